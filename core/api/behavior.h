@@ -10,7 +10,7 @@
 struct c_behavior *behavior_find(struct dz_host *host, const char *name, size_t len);
 /* Returns true if a C behaviour is registered under this name. `host` points to a struct host. */
 bool behavior_exists(void *host, const char *name, size_t len);
-/* If the SPAWN message is for a plain C process (one that does not run through owner.h), starts the process
+/* If the SPAWN message is for a plain C process (one that does not run through activation.h), starts the process
  * and takes ownership of the message. */
 bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
                     struct msg *msg);

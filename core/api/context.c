@@ -37,7 +37,7 @@ struct later {
 /* True while a durable process holds its messages back until its turn is committed. */
 static bool holds_messages(const dz_context *context)
 {
-    return context->c->owner && held_is_on(context->t->vm);
+    return context->c->activation && held_is_on(context->t->vm);
 }
 
 /* Sends the message or holds it back. Takes ownership of the message, even on failure. */
@@ -307,14 +307,14 @@ static int send_call(dz_context *context, struct msg *m, uint64_t timeout_ms, ui
     m->from = requests->pid;
     m->ref = ref;
     requests_sent_to(requests, ref, m->to);
-    err = c->owner ? map_put(&c->owner->calls, own, (void *)(uintptr_t)ref) : OK;
+    err = c->activation ? map_put(&c->activation->calls, own, (void *)(uintptr_t)ref) : OK;
     if (err)
         msg_free(m);
     else
         err = emit(context, m);
     if (err && requests_cancel(requests, ref)) {
-        if (c->owner)
-            map_remove(&c->owner->calls, own);
+        if (c->activation)
+            map_remove(&c->activation->calls, own);
         mem_free(a);
         return err;
     }
@@ -412,8 +412,8 @@ struct action {
 static void begin_action(dz_context *context, struct action *a, const char *function, uint32_t arguments)
 {
     enter_core(context);
-    a->start = context->c->owner->actions.len;
-    build_init(&a->b, &context->c->owner->actions);
+    a->start = context->c->activation->actions.len;
+    build_init(&a->b, &context->c->activation->actions);
     build_array(&a->b, 1 + arguments);
     build_string(&a->b, function, strlen(function));
 }
@@ -422,9 +422,9 @@ static int end_action(dz_context *context, struct action *a)
 {
     int err = build_done(&a->b);
     if (err)
-        context->c->owner->actions.len = a->start;
+        context->c->activation->actions.len = a->start;
     else
-        context->c->owner->action_count++;
+        context->c->activation->action_count++;
     return leave_core(context, err);
 }
 
@@ -579,7 +579,7 @@ enum alarm_change { ALARM_AFTER, ALARM_AT, ALARM_CANCEL };
 static int change_alarm(dz_context *context, const char *name, enum alarm_change change, uint64_t ms)
 {
     struct action a;
-    if (!context || !context->c->owner || !context->c->behavior->callbacks.info || !api_is_name(name) ||
+    if (!context || !context->c->activation || !context->c->behavior->callbacks.info || !api_is_name(name) ||
         ms >= ALARM_LIMIT_MS)
         return ERR_ARGUMENT;
     if (change == ALARM_CANCEL)
@@ -613,7 +613,7 @@ int dz_context_cancel_alarm(dz_context *context, const char *name)
 
 uint64_t dz_context_fencing_token(dz_context *context)
 {
-    return context && context->c->owner ? context->c->owner->token : 0;
+    return context && context->c->activation ? context->c->activation->token : 0;
 }
 
 /* --- links, monitors and the log --- */

@@ -1,5 +1,5 @@
 /* context.h - the data that the callbacks of a C behaviour use. The same data serves plain C processes and
- * owners (processes that are durable or are placed by a shared supervisor).
+ * activations (processes that are durable or are placed by a shared supervisor).
  * Owns:    the timers and watches of each instance. The behaviour's callbacks own the process's state.
  * Threads: the worker of the process. */
 #ifndef API_CONTEXT_H
@@ -25,7 +25,7 @@ struct c_behavior {
 };
 
 /* The additional data of an instance that is durable or is placed by a shared supervisor. */
-struct owner {
+struct activation {
     uint64_t token;
     struct map calls;   /* pending calls: call number given to the behaviour -> the request's ref */
     struct buf actions; /* what the running callback has requested; see begin_action in context.c */
@@ -44,7 +44,7 @@ struct instance {
     void *state;
     struct map timers;   /* number -> struct later */
     struct list watches; /* see vm/lib/io.h */
-    struct owner *owner; /* NULL in a plain C process */
+    struct activation *activation; /* NULL in a plain C process */
 };
 
 struct dz_context {

@@ -12,7 +12,7 @@
 #include "api/events.h"
 #include "api/gateway.h"
 #include "api/module.h"
-#include "api/owner.h"
+#include "api/activation.h"
 #include "api/plugin.h"
 #include "api/selector.h"
 #include "base/alloc.h"
@@ -154,7 +154,7 @@ static bool spawn(struct host *core, struct thread *t, struct slot *slot, const 
 static void worker_lost(struct thread *t)
 {
     behavior_worker_lost(t);
-    owner_worker_lost(t);
+    activation_worker_lost(t);
 }
 
 static const struct host_extension extension = {
@@ -204,8 +204,8 @@ static int init(struct dz_host *host, const struct host_setup *setup)
     host->core.vm_shared.load_native = plugin_load;
     host->core.vm_shared.find_module = module_find;
     host->core.vm_shared.call_function = module_call;
-    host->core.vm_shared.describe_native = owner_describe;
-    host->core.vm_shared.run_native = owner_run;
+    host->core.vm_shared.describe_native = activation_describe;
+    host->core.vm_shared.run_native = activation_run;
     host->core.vm_shared.gateway = gateway_pid;
     return OK;
 }

@@ -45,7 +45,7 @@ static const char *interruption_of(const struct rt *rt, const struct proc *p, co
 {
     if (p->exit_how == EXIT_FENCED)
         return "fenced";
-    if (request->kind == MSG_CALL && request->code == OWNER_REPEATABLE)
+    if (request->kind == MSG_CALL && request->code == ACTIVATION_REPEATABLE)
         return may_follow_from_call(p) ? "crashed" : "deferred";
     bool is_superseded = p->exit == rt->reasons[REASON_SUPERSEDED] ||
                          (p->exit_how == EXIT_SUPERSEDED && (p->flags & PROC_SYSTEM));
@@ -90,7 +90,7 @@ static void send_back(struct thread *t, struct msg *m)
         rt->ports.post(rt->ports.ctx, t, m->code, m);
         return;
     }
-    if (m->kind != MSG_CAST || m->code != OWNER_DELIVER)
+    if (m->kind != MSG_CAST || m->code != ACTIVATION_DELIVER)
         m->code = m->kind;
     m->kind = MSG_INFO;
     m->from = m->to;

@@ -68,7 +68,7 @@ static bool is_sent_by(const struct msg *m, struct pid pid)
 static bool owes_reply(const struct proc *p)
 {
     const struct msg *m = calls_next(&p->calls, NULL);
-    while (m && m->kind == MSG_CALL && m->code == OWNER_REPEATABLE)
+    while (m && m->kind == MSG_CALL && m->code == ACTIVATION_REPEATABLE)
         m = calls_next(&p->calls, m);
     return m != NULL;
 }

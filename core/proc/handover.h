@@ -5,7 +5,7 @@
  * Fails:   REQ_HAND_OVER fails with out_of_memory or bad_argument.
  *
  * A process is ready when it is between two turns, has replied to every call that it has taken (apart from
- * those with OWNER_REPEATABLE), and has handled the messages that were sent to its pid before the handover
+ * those with ACTIVATION_REPEATABLE), and has handled the messages that were sent to its pid before the handover
  * began. Messages that were sent to its address are set aside, and return to their senders when the process
  * exits. A ready process handles only the messages that cannot wait for its successor:
  *  - casts to its address whose sender's node is gone;

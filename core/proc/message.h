@@ -86,7 +86,7 @@ enum msg_flag {
     MSG_HOST = 64, /* a SPAWN in the unencoded form, which is valid only on this host (spawn.h) */
     /* A SEND, CAST or CALL that was sent to an address. If no process starts handling the message, a CALL
      * fails with noproc. A SEND or CAST is instead returned to `from` as an INFO. The INFO has this flag and
-     * the original `ref`, and its `code` is the original message kind, or OWNER_DELIVER. A SEND with `ref` 0 is a marker. A
+     * the original `ref`, and its `code` is the original message kind, or ACTIVATION_DELIVER. A SEND with `ref` 0 is a marker. A
      * marker is returned through the thread whose index is `code`. The marker therefore arrives after the
      * messages already queued on that thread. */
     MSG_ADDRESSED = 128,
@@ -96,23 +96,23 @@ enum msg_flag {
 };
 
 /* The `code` of a CALL or CAST that is handled by the failover wrapper around a behaviour's callbacks
- * (lua/dozor/durable/owner.lua). */
-enum owner_code {
+ * (lua/dozor/durable/activation.lua). */
+enum activation_code {
     /* CALL; data: { id, message }, with named fields because crash reports show the data. */
-    OWNER_REQUEST = 1,
-    OWNER_LOAD,   /* CAST: load the record from the store */
-    OWNER_TIMER,  /* CAST: an alarm or the idle timeout is due */
-    OWNER_STAY,   /* CAST: switch the child to always-on mode */
-    OWNER_COMMIT, /* CAST: commit the turns of the messages that were ahead of this one */
+    ACTIVATION_REQUEST = 1,
+    ACTIVATION_LOAD,   /* CAST: load the record from the store */
+    ACTIVATION_TIMER,  /* CAST: an alarm or the idle timeout is due */
+    ACTIVATION_STAY,   /* CAST: switch the child to always-on mode */
+    ACTIVATION_COMMIT, /* CAST: commit the turns of the messages that were ahead of this one */
     /* CAST: read the durable messages from the store. A process has at most one of these *hints* in its
      * mailbox, where it takes no room, and only a durable process gets any. data: nil, or the address to
      * which a router has sent the hint. */
-    OWNER_DELIVER,
+    ACTIVATION_DELIVER,
     /* A pending CALL that has changed nothing, and that its caller repeats if the process exits. It holds up
      * no handover. */
-    OWNER_REPEATABLE,
-    OWNER_RESUME, /* CAST: continue with the alarms and durable messages; it goes to the front of the mailbox */
-    OWNER_SLEEP, /* CAST: go to sleep if possible, because the worker is short of memory */
+    ACTIVATION_REPEATABLE,
+    ACTIVATION_RESUME, /* CAST: continue with the alarms and durable messages; it goes to the front of the mailbox */
+    ACTIVATION_SLEEP, /* CAST: go to sleep if possible, because the worker is short of memory */
 };
 
 #define MSG_SMALL_ROOM 48u

@@ -151,7 +151,7 @@ struct proc {
     bool is_in_reserve : 1;   /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
     uint8_t lease_generation; /* with ROLE_GUARDED: the only lease under which the process may run */
     uint16_t attempt : 15;    /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
-    bool has_hint : 1;        /* OWNER_DELIVER is in the mailbox */
+    bool has_hint : 1;        /* ACTIVATION_DELIVER is in the mailbox */
     struct handover *handover;
 };
 
@@ -245,7 +245,7 @@ static inline bool process_receives(const struct proc *p, const struct msg *m)
 /* Appends the message to the mailbox, and wakes the process if it is waiting for a message. */
 static inline void process_mail(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (m->code == OWNER_DELIVER && m->kind == MSG_CAST) {
+    if (m->code == ACTIVATION_DELIVER && m->kind == MSG_CAST) {
         slot_give_back(p->slot, m);
         if (p->has_hint || !(p->flags & PROC_DURABLE)) {
             msg_free(m);
@@ -253,7 +253,7 @@ static inline void process_mail(struct thread *t, struct proc *p, struct msg *m)
         }
         p->has_hint = true;
     }
-    if (m->code == OWNER_RESUME && m->kind == MSG_CAST)
+    if (m->code == ACTIVATION_RESUME && m->kind == MSG_CAST)
         mailbox_push_front(&p->mail, m);
     else
         mailbox_push(&p->mail, m);

@@ -40,7 +40,7 @@ bool process_leaves(struct proc *p, const struct msg *m);
 
 /* Replies `overloaded` to a CALL that exceeds the limit on pending calls. Takes ownership of the message. */
 void process_refuse_call(struct thread *t, struct proc *p, struct msg *call);
-/* Fails a CALL that has a request id (OWNER_REQUEST), because the recipient has no record in the store. Takes
+/* Fails a CALL that has a request id (ACTIVATION_REQUEST), because the recipient has no record in the store. Takes
  * ownership of the message. */
 void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m);
 /* Ends the process's turn. A process with an unfinished wait enters the WAITING state. A process that has

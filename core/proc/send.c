@@ -27,9 +27,9 @@ static int send_remote(struct thread *t, struct msg **take)
     return 0;
 }
 
-/* Casts with an enum owner_code are accepted even by a full mailbox, because the process's alarms depend on
+/* Casts with an enum activation_code are accepted even by a full mailbox, because the process's alarms depend on
  * them. A mailbox never holds more than one cast of each code. */
-static bool is_for_owner(const struct msg *m)
+static bool is_for_activation(const struct msg *m)
 {
     return m->kind == MSG_CAST && m->code != 0;
 }
@@ -76,7 +76,7 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
     if (is_counted(m)) {
         if (here ? table_reserve_room_local(slot, m->len) : table_reserve_room(slot, m->to.gen, m->len))
             m->flags |= here ? MSG_RESERVED_LOCAL : MSG_RESERVED;
-        else if (!is_for_owner(m))
+        else if (!is_for_activation(m))
             return refuse(t, slot, m);
     } else if (is_forbidden(slot, thread, m)) {
         return drop_forbidden(t, take);
@@ -276,14 +276,16 @@ void proc_send_failure(struct thread *t, struct pid by, struct pid to, uint64_t 
     proc_send_must(t, m);
 }
 
-void proc_send_to_owner(struct thread *t, struct pid to, enum owner_code code)
+void proc_send_to_activation(struct thread *t, struct pid to, enum activation_code code)
 {
     static const uint8_t nil[] = {0xc0};
     struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);
     memcpy(m->bytes, nil, sizeof nil);
     m->to = to;
     m->code = code;
-    m->flags |= code == OWNER_TIMER || code == OWNER_DELIVER || code == OWNER_RESUME ? MSG_ADDRESSED : 0;
+    m->flags |= code == ACTIVATION_TIMER || code == ACTIVATION_DELIVER || code == ACTIVATION_RESUME
+                    ? MSG_ADDRESSED
+                    : 0;
     (void)proc_send(t, &m);
     msg_free(m);
 }

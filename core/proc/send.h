@@ -60,6 +60,6 @@ struct msg *proc_send_make_error(struct pid by, struct pid to, uint64_t ref, int
 void error_build(struct build *b, int err, const char *message);
 /* Sends a cast with this code. Those that run alarms and durable messages are flagged MSG_ADDRESSED, so that
  * an error in their handlers does not count as a crash of the child. */
-void proc_send_to_owner(struct thread *t, struct pid to, enum owner_code code);
+void proc_send_to_activation(struct thread *t, struct pid to, enum activation_code code);
 
 #endif

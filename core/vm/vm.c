@@ -340,7 +340,7 @@ static void init_fields(struct vm *vm, struct thread *t, struct vm_shared *share
     list_init(&vm->unused);
     list_init(&vm->forgotten);
     map_init(&vm->timers);
-    map_init(&vm->owner_timers);
+    map_init(&vm->activation_timers);
     map_init(&vm->own_timer_counts);
     map_init(&vm->at_end);
     slab_pool_init(&vm->blank);

@@ -134,7 +134,7 @@ function M.reply(from, value, extra)
   local call = request.identified_calls[from]
   if call then call:on_reply(true, value) end
   local is_deferred = core.is_holding() and from ~= core.handled_from()
-  if is_deferred and not (call and call.is_read) then ports.owner.note_deferred_reply() end
+  if is_deferred and not (call and call.is_read) then ports.activation.note_deferred_reply() end
   return core.reply(from, value)
 end
 
@@ -158,7 +158,7 @@ end
 ---@param err any
 ---@return any
 function M.reject(err)
-  if core.is_holding() and ports.owner.refuse(err) then return core.NOREPLY end
+  if core.is_holding() and ports.activation.refuse(err) then return core.NOREPLY end
   if request.replays[core.self()] or request.attempts[core.self()] then
     local advice = "use flow.fail in run, and error { final = true } in a step"
     errors.raise("bad_argument", "a workflow has no caller for dozor.reject; " .. advice)
@@ -218,22 +218,22 @@ end
 ---@param name string
 ---@param when dozor.AlarmTime
 ---@param msg? any
-function M.set_alarm(name, when, msg) return ports.owner.set_alarm(name, when, msg) end
+function M.set_alarm(name, when, msg) return ports.activation.set_alarm(name, when, msg) end
 
 ---@param name string
 ---@return dozor.Alarm?
-function M.get_alarm(name) return ports.owner.get_alarm(name) end
+function M.get_alarm(name) return ports.activation.get_alarm(name) end
 
 ---@param name string
 ---@return boolean was_set
-function M.cancel_alarm(name) return ports.owner.cancel_alarm(name) end
+function M.cancel_alarm(name) return ports.activation.cancel_alarm(name) end
 
 ---@param address dozor.Address
 ---@param msg any
 ---@param options? dozor.EnqueueOptions
 function M.enqueue(address, msg, options)
   core.check_effect "dozor.enqueue"
-  ports.owner.enqueue(address, msg, options)
+  ports.activation.enqueue(address, msg, options)
   local attempt = next(request.attempts) and request.attempts[core.self()]
   if not attempt or options and options.id then return end
   local text = "the step '%s' enqueues a message in each attempt; use flow.queue, or give it { id = key }"
@@ -244,7 +244,7 @@ function M.forget(extra)
   if extra ~= nil then
     check.fail("argument #1", "absent, because forget() concerns the calling child", extra)
   end
-  ports.owner.forget()
+  ports.activation.forget()
 end
 
 ---@return string
@@ -255,10 +255,10 @@ function M.unique_id()
 end
 
 ---@return string
-function M.child_id() return ports.owner.child_id() end
+function M.child_id() return ports.activation.child_id() end
 
 ---@return integer
-function M.fencing_token() return ports.owner.fencing_token() end
+function M.fencing_token() return ports.activation.fencing_token() end
 
 local function remaining(deadline) return deadline and math.max(0, deadline - core.now()) or "infinity" end
 

@@ -309,7 +309,7 @@ local function check_record(sup, id, pid)
   local behavior = type(name) == "string" and (core.describe_native(name) or behaviors.get(name))
   if type(behavior) ~= "table" or not behavior.durable then return end
   local key = path.join(M.stats(sup).path, id)
-  local ok, refusal = pcall(require("dozor.durable.owner").refusal_of, pid, key, name, behavior)
+  local ok, refusal = pcall(require("dozor.durable.activation").refusal_of, pid, key, name, behavior)
   if ok and refusal then error(not_running(id, refusal), 0) end
 end
 

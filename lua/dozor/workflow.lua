@@ -12,7 +12,7 @@ local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
 local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.durable.operations"
-local owners = require "dozor.durable.owner"
+local activations = require "dozor.durable.activation"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local refusals = require "dozor.durable.refusals"
@@ -54,10 +54,10 @@ end
 --- A caller's large signal must fit beside the state, because `run` is likely to keep it there. An enqueued
 --- one has already been accepted, and its wait would expire without it.
 function handle.signal(turn, request, sent_at)
-  local is_enqueued = turns.kind(turn.owner) == "delivery"
+  local is_enqueued = turns.kind(turn.activation) == "delivery"
   local is_large = request.bytes > SMALL_SIGNAL_BYTES and not machine.HAS_ENDED[turn.workflow.status]
   local must_fit = is_large and not is_enqueued
-  if must_fit and request.bytes + core.stored_size(turn.owner.value) > values.LIMITS.state.bytes then
+  if must_fit and request.bytes + core.stored_size(turn.activation.value) > values.LIMITS.state.bytes then
     local text = "the signal's value is %d bytes, and does not fit beside the state, whose limit is 720 KiB"
     return { code = "too_large", message = text:format(request.bytes) }
   end
@@ -104,7 +104,7 @@ end
 --- Reads one of dozor's own messages. Those between a parent and its child are durable, so the store names
 --- their sender, and nobody else can send them.
 local function read_internal(definition, workflow, message)
-  local kind, current = message[INTERNAL], assert(owners.find_current())
+  local kind, current = message[INTERNAL], assert(activations.find_current())
   if kind == "abort" or kind == "expire" then return { operation = kind } end
   local delivered = current.turn and current.turn.message
   local sender = delivered and delivered.sender ~= delivered.id and delivered.sender
@@ -163,7 +163,7 @@ local function defer(state, request, from)
 end
 
 local function refuse(err)
-  owners.refuse(err)
+  activations.refuse(err)
   return process.NOREPLY
 end
 
@@ -191,7 +191,7 @@ local function on_call(definition, message, state, from)
   end
   if operation == "get" then return driver.view_of(state) end
   if READS[operation] then return defer(state, request, from) end
-  err = change(definition, state, request, turns.of(assert(owners.find_current())).called_at)
+  err = change(definition, state, request, turns.of(assert(activations.find_current())).called_at)
   if err then return refuse(err) end
   return true -- a reply is saved with its request id, and must not keep a copy of the state after "forget"
 end
@@ -229,12 +229,12 @@ local function on_alarm(definition, state)
 end
 
 local function on_info(definition, message, state)
-  local owner = assert(owners.find_current())
-  if turns.kind(owner) == "alarm" then
+  local activation = assert(activations.find_current())
+  if turns.kind(activation) == "alarm" then
     on_alarm(definition, state)
   elseif type(message) ~= "table" or message.type ~= "exit" then
     local text = "the workflow '%s' has dropped a message from dozor.send; use dozor.ref or dozor.queue"
-    mistakes.report(text:format(owner.class.name))
+    mistakes.report(text:format(activation.class.name))
   elseif driver.is_attempt(state, message.pid) then
     driver.finish(driver.begin(definition, state))
   end
@@ -243,9 +243,9 @@ end
 --- `terminate_child` removes the alarm, and a move leaves it for a second later. A changed `keep_ms` may need
 --- an earlier one.
 local function on_restored(definition, state)
-  local workflow, owner, now = state.workflow, assert(owners.find_current()), core.wall_ms()
+  local workflow, activation, now = state.workflow, assert(activations.find_current()), core.wall_ms()
   if not workflow then return end
-  local alarm = owner.alarms and owner.alarms[driver.ALARM]
+  local alarm = activation.alarms and activation.alarms[driver.ALARM]
   if workflow.status == "done" and not workflow.dozor_run then -- it has ended in dozor 0.2
     workflow.dozor_run = machine.new(now).dozor_run
     workflow.dozor_run.forget_at = alarm and alarm.at
@@ -260,11 +260,11 @@ local function on_restored(definition, state)
   elseif alarm then
     return
   end
-  driver.set_alarm(owner, workflow)
+  driver.set_alarm(activation, workflow)
 end
 
 local function init()
-  if not assert(owners.find_current()).key then
+  if not assert(activations.find_current()).key then
     errors.raise(
       "invalid_spec",
       "a workflow needs a supervisor, such as supervisor.start_shared { child_template = ... }"

@@ -158,16 +158,17 @@ static const struct replacement {
     {"claim_of_owned", "dozor.store.sqlite.sql", "token <= ?4 AND lease IS NULL", "token <= ?4"},
     /* A save compares neither lease, token nor version. */
     {"blind_save", "dozor.store.sqlite.sql", "$HELD AND version = ?4 - 1", "key = ?1"},
-    /* Owners keep running after the lease has lapsed. */
+    /* Activations keep running after the lease has lapsed. */
     {"no_guard", "dozor.coordinator.lease_driver", "\"infinity\" or state.valid_until)",
      "\"infinity\" or state.id and \"infinity\" or 0)"},
     /* Request ids do not outlive the process that saved them. */
     {"lost_ids", "dozor.store.sqlite.engine", "local token = new_token(self, key)",
      "local token = new_token(self, key) change(self, 'erase_requests', key)"},
-    /* A request id skips its look-up before the owner has read all earlier ids. */
+    /* A request id skips its look-up before the activation has read all earlier ids. */
     {"known_ids_incomplete", "dozor.durable.known_ids", "not filter or filter.after or", "not filter or"},
-    /* An owner forgets the request ids that it has saved itself. */
-    {"known_ids_not_noted", "dozor.durable.commit", "if requests and owner.known_ids then", "if false then"},
+    /* An activation forgets the request ids that it has saved itself. */
+    {"known_ids_not_noted", "dozor.durable.commit", "if requests and activation.known_ids then",
+     "if false then"},
     /* A request id counts as new while its turn is waiting for the save. */
     {"known_ids_unsaved", "dozor.durable.known_ids", "unsaved and unsaved[id]", "false"},
     /* The output of a group leaves before its save. */
@@ -178,7 +179,8 @@ static const struct replacement {
     /* A turn that raises takes the earlier turns of its group with it. */
     {"group_lost_at_exit", "dozor.durable.commit", "not core.is_fenced()", "false"},
     /* The result of a look-up is not updated when its id is saved. */
-    {"group_stale_look_up", "dozor.durable.request_ids", "update_look_ahead(owner, call.id, receipt)", ""},
+    {"group_stale_look_up", "dozor.durable.request_ids", "update_look_ahead(activation, call.id, receipt)",
+     ""},
     /* The output of a group leaves although its save was rejected. */
     {"group_rejected_output", "dozor.durable.commit", "group.state = \"rejected\"",
      "group.state = \"rejected\" core.flush_sealed()"},
@@ -189,7 +191,7 @@ static const struct replacement {
     {"queue_kept_message", "dozor.store.sqlite.engine", "change(self, \"delete_message\", key, handled[i])",
      ""},
     /* After a hint, a receiver does not skip the messages that it has already handled. */
-    {"queue_no_skip", "dozor.durable.inbox", "owner.inbox.has_hint = true", "owner.inbox.next = 1"},
+    {"queue_no_skip", "dozor.durable.inbox", "activation.inbox.has_hint = true", "activation.inbox.next = 1"},
     /* No scan repeats a lost hint. */
     {"queue_no_scan", "dozor.coordinator.scan", "new_source(\"due_messages\", 400, true),", ""},
     /* A message overtakes an earlier one of its sender that has failed. */
@@ -225,9 +227,9 @@ static const struct replacement {
     {"receipt_any_proof", "dozor.durable.receipts", "latest[slot] = number",
      "latest[slot] = number for other in pairs(latest) do latest[other] = number end"},
     {"receipt_fixed_window", "dozor.durable.receipts", "elseif is_needed(list, i) then", "elseif false then"},
-    {"receipt_in_blank_record", "dozor.durable.receipts", " or not owner.saved_value", ""},
-    {"receipt_not_searched", "dozor.durable.request_ids", "record_receipts.find(owner, id)", "nil"},
-    {"receipt_stale_look_ahead", "dozor.durable.receipts", "owner.look_ahead = nil", ""},
+    {"receipt_in_blank_record", "dozor.durable.receipts", " or not activation.saved_value", ""},
+    {"receipt_not_searched", "dozor.durable.request_ids", "record_receipts.find(activation, id)", "nil"},
+    {"receipt_stale_look_ahead", "dozor.durable.receipts", "activation.look_ahead = nil", ""},
     {"receipt_unbounded", "dozor.durable.receipts", "bytes > MAX_COLUMN_BYTES", "false"},
     {"receipt_rows_unknown", "dozor.durable.commit", "if grant.has_requests then", "if false then"},
     /* A repeat of a deferred call runs the handler again. */
@@ -241,7 +243,7 @@ static const struct replacement {
     {"deferred_not_repeated", "dozor.durable.request_ids",
      "if not has_changed then core.mark_repeatable(call.from) end", ""},
     /* A durable message that has been refused counts as handled. */
-    {"refusal_drops_message", "dozor.durable.inbox", "if owner.turn.refusal then", "if false then"},
+    {"refusal_drops_message", "dozor.durable.inbox", "if activation.turn.refusal then", "if false then"},
     /* A new process numbers its history rows from the beginning. */
     {"history_restarted", "dozor.durable.history", "last_seq = grant.history_seq", "last_seq = 0"},
     /* A group saves only the history rows of its last turn. */
@@ -271,7 +273,7 @@ static const struct replacement {
     {"workflow_code_version", "dozor.workflow.replay", "replay.journal.start.version",
      "replay.definition.version"},
     /* A called signal does not wait for the earlier messages. */
-    {"workflow_call_overtakes", "dozor.durable.agenda", "inbox.catch_up(owner)", ""},
+    {"workflow_call_overtakes", "dozor.durable.agenda", "inbox.catch_up(activation)", ""},
     /* A called signal counts from the time at which it is handled. */
     {"workflow_call_when_handled", "dozor.durable.agenda", ".called_at = called_at", ".called_at = nil"},
     /* An alarm does not wait for a message that a crash has interrupted. */

@@ -721,7 +721,7 @@ describe("an alarm", function()
     contains(expect_message()[2].message, "terminate")
   end)
 
-  it("works in a unit that is not durable, and nowhere outside an owner", function()
+  it("works in a unit that is not durable, and nowhere outside an activation", function()
     local timer = server {
       handle_call = function() return dozor.set_alarm("tick", 1) end,
       handle_info = function(message) dozor.send("watcher", message) end,

@@ -61,8 +61,8 @@ const char *activity_callback(const struct co *co)
     case PHASE_CALL:
         return "handle_call";
     case PHASE_CAST:
-        if (co->msg && co->msg->code && co->msg->code != OWNER_DELIVER)
-            return co->msg->code == OWNER_LOAD ? "restoring its state" : "an alarm";
+        if (co->msg && co->msg->code && co->msg->code != ACTIVATION_DELIVER)
+            return co->msg->code == ACTIVATION_LOAD ? "restoring its state" : "an alarm";
         return "handle_cast";
     case PHASE_INFO:
         return "handle_info";

@@ -84,7 +84,7 @@ static void list_sleeper(void *ctx, struct thread *t, struct proc *p)
     struct sleepers *s = ctx;
     const struct msg *next = mailbox_peek(&p->mail);
     (void)t;
-    s->has_pending |= next && next->kind == MSG_CAST && next->code == OWNER_SLEEP;
+    s->has_pending |= next && next->kind == MSG_CAST && next->code == ACTIVATION_SLEEP;
     if (p->may_sleep && p->state == PROC_IDLE && p->calls.count == 0)
         (void)buf_append(&s->idle, &p, sizeof(struct proc *)); /* out of memory: this one stays awake */
 }
@@ -109,7 +109,7 @@ static bool request_sleep(struct vm *vm, size_t wanted)
         qsort(sleepers, count, sizeof(struct proc *), by_start);
     for (size_t i = 0; i < count && bytes < wanted; i++) {
         bytes += weigh_process(&weighing, vm, sleepers[i]);
-        proc_send_to_owner(vm->thread, sleepers[i]->pid, OWNER_SLEEP);
+        proc_send_to_activation(vm->thread, sleepers[i]->pid, ACTIVATION_SLEEP);
         process_run_next(vm->thread, sleepers[i]);
     }
     weighing_fini(&weighing);

@@ -181,14 +181,14 @@ static void keep_event(struct vm *vm, const struct build *b)
     proc_send_must(vm->thread, m);
 }
 
-/* Writes the field `saved_value` of a durable process's owner (durable/owner.lua): the record's value
+/* Writes the field `saved_value` of a durable process's activation (durable/activation.lua): the record's value
  * before the running turn. Writes false if the record has no value, and nil if that is not known. */
 static void build_saved_value(struct build *b, struct vm *vm, const struct proc *p)
 {
-    tvalue owner = (p->flags & PROC_DURABLE) && p->kind_index
-                       ? pages_get(vm->registry, &vm->states, p->kind_index)
-                       : TVALUE_NIL;
-    const GCtab *t = tvalue_type(owner) == T_TABLE ? tvalue_address(owner) : NULL;
+    tvalue activation = (p->flags & PROC_DURABLE) && p->kind_index
+                            ? pages_get(vm->registry, &vm->states, p->kind_index)
+                            : TVALUE_NIL;
+    const GCtab *t = tvalue_type(activation) == T_TABLE ? tvalue_address(activation) : NULL;
     for (uint32_t i = 0; t && i <= t->hmask; i++) {
         const Node *n = &tab_nodes(t)[i];
         if (tvisnil(&n->val) || !tvisstr(&n->key) || strcmp(strVdata(&n->key), "saved_value") != 0)
@@ -204,15 +204,15 @@ static void build_saved_value(struct build *b, struct vm *vm, const struct proc 
 
 static const char *kind_of(const struct co *co, const struct msg *m)
 {
-    if (co &&
-        (co->phase == PHASE_PREPARE || co->phase == PHASE_INIT || (co->msg && co->msg->code == OWNER_LOAD)))
+    if (co && (co->phase == PHASE_PREPARE || co->phase == PHASE_INIT ||
+               (co->msg && co->msg->code == ACTIVATION_LOAD)))
         return "start";
     if (!m)
         return NULL;
     if (co->phase == PHASE_CALL)
         return m->code ? "request" : "call";
     if (co->phase == PHASE_CAST && m->code)
-        return m->code == OWNER_DELIVER ? "enqueue" : "alarm";
+        return m->code == ACTIVATION_DELIVER ? "enqueue" : "alarm";
     if (co->phase == PHASE_CAST)
         return "cast";
     return co->phase == PHASE_INFO ? "send" : NULL;

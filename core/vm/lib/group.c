@@ -53,7 +53,7 @@ static int has_stop_request(lua_State *L)
     return 1;
 }
 
-/* has_mail() -> true if a call or a message is waiting in the mailbox, apart from the owner's own casts */
+/* has_mail() -> true if a call or a message is waiting in the mailbox, apart from the activation's own casts */
 static int has_mail(lua_State *L)
 {
     const struct msg *m = mailbox_peek(&vm_self(L)->mail);
@@ -63,8 +63,8 @@ static int has_mail(lua_State *L)
     return 1;
 }
 
-/* describe_turn(code, bytes): makes reports show the running turn of an owner's cast as that of this enum
- * owner_code, with this encoded message. If memory runs out, they show no message. */
+/* describe_turn(code, bytes): makes reports show the running turn of an activation's cast as that of this enum
+ * activation_code, with this encoded message. If memory runs out, they show no message. */
 static int describe_turn(lua_State *L)
 {
     struct msg *m = vm_state(L)->running->msg;
@@ -80,13 +80,13 @@ static int describe_turn(lua_State *L)
     return 0;
 }
 
-/* mark_backlog(): appends OWNER_COMMIT to this process's mailbox, where it takes no room. */
+/* mark_backlog(): appends ACTIVATION_COMMIT to this process's mailbox, where it takes no room. */
 static int mark_backlog(lua_State *L)
 {
     struct proc *p = vm_self(L);
     struct msg *m = msg_new_must(MSG_CAST, NULL, 0);
     m->to = p->pid;
-    m->code = OWNER_COMMIT;
+    m->code = ACTIVATION_COMMIT;
     mailbox_push(&p->mail, m);
     return 0;
 }
@@ -167,7 +167,7 @@ static int waiting_ids(lua_State *L)
     for (const struct msg *m = mailbox_peek(&p->mail); m && limit > 0; m = msg_next(m), limit--) {
         const char *id;
         size_t len;
-        bool has_id = m->kind == MSG_CALL && m->code == OWNER_REQUEST;
+        bool has_id = m->kind == MSG_CALL && m->code == ACTIVATION_REQUEST;
         if (!has_id || !read_find_string(m->data, m->len, "id", &id, &len))
             continue;
         if (count == 0)
@@ -187,11 +187,11 @@ static struct msg *find_addressed_call(lua_State *L)
 }
 
 /* mark_repeatable(from, code?) -> the previous code. Gives a pending call to the address the code
- * OWNER_REPEATABLE, or its previous code again. */
+ * ACTIVATION_REPEATABLE, or its previous code again. */
 static int mark_repeatable(lua_State *L)
 {
     struct msg *m = find_addressed_call(L);
-    uint16_t code = (uint16_t)luaL_optint(L, 2, OWNER_REPEATABLE);
+    uint16_t code = (uint16_t)luaL_optint(L, 2, ACTIVATION_REPEATABLE);
     if (!m)
         return 0;
     lua_pushnumber(L, m->code);

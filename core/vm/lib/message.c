@@ -357,7 +357,7 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
     return wait_not_begun(L);
 }
 
-/* Calls `to`, or `named` if that is not NULL. `flags` is MSG_ADDRESSED or 0. `code` is OWNER_REQUEST or 0. */
+/* Calls `to`, or `named` if that is not NULL. `flags` is MSG_ADDRESSED or 0. `code` is ACTIVATION_REQUEST or 0. */
 static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const struct named_dest *named,
                             uint64_t timeout, uint8_t flags, uint16_t code)
 {
@@ -430,7 +430,7 @@ static int call_with(lua_State *L)
     bool remote = false;
     vm_check_wait(L, "call");
     uint64_t timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
-    uint16_t code = lua_toboolean(L, 4) ? OWNER_REQUEST : 0;
+    uint16_t code = lua_toboolean(L, 4) ? ACTIVATION_REQUEST : 0;
     uint8_t flags = lua_toboolean(L, 5) ? MSG_ADDRESSED : 0;
     if (!address_is(L, 1))
         (void)check_target(L, vm, 1, &to, &n, &remote);

@@ -35,7 +35,7 @@ void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p)
 static void forget(struct vm *vm, struct handlers *h)
 {
     const int references[] = {h->init,        h->handle_call, h->handle_cast,
-                              h->handle_info, h->terminate,   h->handle_owner};
+                              h->handle_info, h->terminate,   h->handle_activation};
     if (h->number)
         map_remove(&vm->tables, h->number);
     list_remove(&h->idle);
@@ -87,7 +87,8 @@ static struct handlers *create(const char *name, size_t len, uint32_t number)
     h->name = name ? mem_strndup(name, len && name[len - 1] == HANDLERS_UNIT_SUFFIX ? len - 1 : len)
                    : mem_strndup("(table)", 7);
     h->number = name ? 0 : number;
-    h->init = h->handle_call = h->handle_cast = h->handle_info = h->terminate = h->handle_owner = LUA_NOREF;
+    h->init = h->handle_call = h->handle_cast = h->handle_info = h->terminate = h->handle_activation =
+        LUA_NOREF;
     list_init(&h->idle);
     report_init(h);
     if (h->name)
@@ -114,7 +115,8 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
     h->handle_cast = reference(L, table, "handle_cast");
     h->handle_info = reference(L, table, "handle_info");
     h->terminate = reference(L, table, "terminate");
-    h->handle_owner = reference(L, table, "\nowner"); /* the newline avoids clashes with users' fields */
+    h->handle_activation =
+        reference(L, table, "\nactivation"); /* the newline avoids clashes with users' fields */
     lua_pop(L, 1);
     if (!name)
         retire(vm, h); /* the table counts as unused until handlers_attach is called */

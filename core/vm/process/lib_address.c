@@ -204,7 +204,7 @@ static int post(lua_State *L)
     return post_to(L, to, m);
 }
 
-/* post_hint(address, pid) -> like post, for OWNER_DELIVER. The default pid is the one in the host's table. */
+/* post_hint(address, pid) -> like post, for ACTIVATION_DELIVER. The default pid is the one in the host's table. */
 static int post_hint(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -215,7 +215,7 @@ static int post_hint(lua_State *L)
         return 0;
     (void)router_of(L, vm);
     struct msg *m = encode_message(L, vm->thread, 1, "address", 0, MSG_CAST);
-    m->code = OWNER_DELIVER;
+    m->code = ACTIVATION_DELIVER;
     return post_to(L, target.pid, m);
 }
 

@@ -243,80 +243,80 @@ static int local_wall_ms(lua_State *L)
     return 1;
 }
 
-/* --- casts to owners --- */
+/* --- casts to activations --- */
 
-/* allow_sleep(is_allowed): sets whether the memory limit may send OWNER_SLEEP to the running process. */
+/* allow_sleep(is_allowed): sets whether the memory limit may send ACTIVATION_SLEEP to the running process. */
 static int allow_sleep(lua_State *L)
 {
     vm_self(L)->may_sleep = lua_toboolean(L, 1);
     return 0;
 }
 
-/* notify_owner(pid, code) */
-static int notify_owner(lua_State *L)
+/* notify_activation(pid, code) */
+static int notify_activation(lua_State *L)
 {
     (void)vm_self(L);
-    proc_send_to_owner(vm_thread(L), vm_check_pid(L, 1), (uint16_t)luaL_checkint(L, 2));
+    proc_send_to_activation(vm_thread(L), vm_check_pid(L, 1), (uint16_t)luaL_checkint(L, 2));
     return 0;
 }
 
 /* Nearly every awake child has one of these, so it is much smaller than a send_timer and needs no handle. */
-struct owner_timer {
+struct activation_timer {
     struct timer timer;
-    struct map *timers; /* vm.owner_timers */
+    struct map *timers; /* vm.activation_timers */
     struct pid pid;
     uint16_t code;
 };
 
-static uint64_t owner_timer_key(struct pid pid, uint16_t code)
+static uint64_t activation_timer_key(struct pid pid, uint16_t code)
 {
     return (uint64_t)pid.slot << 16 | code;
 }
 
-static void delete_owner_timer(struct thread *t, struct owner_timer *timer)
+static void delete_activation_timer(struct thread *t, struct activation_timer *timer)
 {
     timer_stop(t, &timer->timer);
-    map_remove(timer->timers, owner_timer_key(timer->pid, timer->code));
+    map_remove(timer->timers, activation_timer_key(timer->pid, timer->code));
     mem_free(timer);
 }
 
-static void fire_owner_timer(struct thread *t, struct timer *base)
+static void fire_activation_timer(struct thread *t, struct timer *base)
 {
-    struct owner_timer *timer = container_of(base, struct owner_timer, timer);
-    proc_send_to_owner(t, timer->pid, timer->code);
-    delete_owner_timer(t, timer);
+    struct activation_timer *timer = container_of(base, struct activation_timer, timer);
+    proc_send_to_activation(t, timer->pid, timer->code);
+    delete_activation_timer(t, timer);
 }
 
-static void free_owner_timers(struct vm *vm)
+static void free_activation_timers(struct vm *vm)
 {
     uint32_t it = 0;
     uint64_t key;
     void *timer;
-    while (map_next(&vm->owner_timers, &it, &key, &timer))
-        delete_owner_timer(vm->thread, timer);
-    map_fini(&vm->owner_timers);
+    while (map_next(&vm->activation_timers, &it, &key, &timer))
+        delete_activation_timer(vm->thread, timer);
+    map_fini(&vm->activation_timers);
 }
 
-/* set_owner_timer(code, delay_ms): replaces this process's timer for the code; nil only cancels it. */
-static int set_owner_timer(lua_State *L)
+/* set_activation_timer(code, delay_ms): replaces this process's timer for the code; nil only cancels it. */
+static int set_activation_timer(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct pid pid = vm_self(L)->pid;
     uint16_t code = (uint16_t)luaL_checkint(L, 1);
     uint64_t delay = vm_check_time(L, 2, "delay_ms", TIME_FOREVER);
-    struct owner_timer *timer = map_get(&vm->owner_timers, owner_timer_key(pid, code));
+    struct activation_timer *timer = map_get(&vm->activation_timers, activation_timer_key(pid, code));
     if (timer)
-        delete_owner_timer(vm->thread, timer);
+        delete_activation_timer(vm->thread, timer);
     if (delay == TIME_FOREVER)
         return 0;
     timer = mem_alloc(sizeof *timer);
     if (!timer)
         return vm_raise(L, ERR_NOMEM, "out of memory");
-    *timer = (struct owner_timer){.timers = &vm->owner_timers, .pid = pid, .code = code};
-    timer_init(&timer->timer, fire_owner_timer);
-    if (map_put(&vm->owner_timers, owner_timer_key(pid, code), timer) ||
+    *timer = (struct activation_timer){.timers = &vm->activation_timers, .pid = pid, .code = code};
+    timer_init(&timer->timer, fire_activation_timer);
+    if (map_put(&vm->activation_timers, activation_timer_key(pid, code), timer) ||
         timer_start(vm->thread, &timer->timer, env_now_ns(vm->shared->rt->env) + delay)) {
-        delete_owner_timer(vm->thread, timer);
+        delete_activation_timer(vm->thread, timer);
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }
     return 0;
@@ -338,7 +338,7 @@ void lib_timer_free(struct vm *vm)
 {
     free_all(vm->thread, &vm->timers);
     map_fini(&vm->own_timer_counts);
-    free_owner_timers(vm);
+    free_activation_timers(vm);
 }
 
 /* --- timers of lost workers --- */
@@ -374,7 +374,7 @@ void vm_inherit_timers(struct vm *lost, struct thread *system)
     void *timer;
     while (map_next(&lost->timers, &it, &num, &timer))
         inherit(lost->thread, system, timer, &lost->shared->inherited_timers);
-    free_owner_timers(lost);
+    free_activation_timers(lost);
 }
 
 void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
@@ -384,8 +384,8 @@ void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
 
 const luaL_Reg lib_timer[] = {{"send_after", send_after},
                               {"check_delay", check_delay},
-                              {"notify_owner", notify_owner},
-                              {"set_owner_timer", set_owner_timer},
+                              {"notify_activation", notify_activation},
+                              {"set_activation_timer", set_activation_timer},
                               {"cancel_timer", cancel_timer},
                               {"has_own_timer", has_own_timer},
                               {"now", now},

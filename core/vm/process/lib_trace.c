@@ -241,7 +241,7 @@ static void describe_operation(struct span *span, const char *path, const GCstr 
     span_add_string(span, "dozor.operation", strdata(name));
 }
 
-/* begin_operation(metric, name, is_durable, wait_ms): begins the measurement of an owner's handler, with the labels of
+/* begin_operation(metric, name, is_durable, wait_ms): begins the measurement of an activation's handler, with the labels of
  * its root supervisor and `name`, and holds back the output of a durable one. `metric` is the same in every call.
  * `wait_ms` is nil except for an alarm or a durable message, which begins a trace if it has none. */
 static int begin_operation(lua_State *L)

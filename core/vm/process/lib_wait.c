@@ -299,7 +299,7 @@ static void push_returned(lua_State *L, const struct msg *m)
     lua_setfield(L, -2, "number");
     lua_pushboolean(L, m->code == MSG_CAST);
     lua_setfield(L, -2, "is_cast");
-    if (m->code == OWNER_DELIVER) {
+    if (m->code == ACTIVATION_DELIVER) {
         decode_value(L, m->data, m->len, 0);
         lua_setfield(L, -2, "hinted");
         return;

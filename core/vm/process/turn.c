@@ -217,10 +217,10 @@ static inline void push_function(lua_State *L, const struct vm *vm, int referenc
         lua_rawgeti(L, LUA_REGISTRYINDEX, reference);
 }
 
-/* handle_owner receives (code, state) for a cast, and (message, state, from) for a call. */
-static int push_for_owner(lua_State *L, struct vm *vm, struct co *co, const struct msg *m, int handler)
+/* handle_activation receives (code, state) for a cast, and (message, state, from) for a call. */
+static int push_for_activation(lua_State *L, struct vm *vm, struct co *co, const struct msg *m, int handler)
 {
-    if (m->code == OWNER_DELIVER)
+    if (m->code == ACTIVATION_DELIVER)
         co->proc->has_hint = false;
     push_function(L, vm, handler);
     if (m->kind == MSG_CALL)
@@ -244,7 +244,7 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
         process_refuse_call(vm->thread, p, m);
         return 0;
     }
-    if (m->code && h->handle_owner == LUA_NOREF) {
+    if (m->code && h->handle_activation == LUA_NOREF) {
         process_refuse_request_id(vm->thread, p, m);
         return 0;
     }
@@ -257,7 +257,7 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
     co->from = m->from;
     co->ref = m->ref;
     if (m->code)
-        return push_for_owner(L, vm, co, m, h->handle_owner);
+        return push_for_activation(L, vm, co, m, h->handle_activation);
     push_function(L, vm, h->handle_call);
     decode_message(L, vm, m->data, m->len);
     push_state(L, vm, p);
@@ -278,7 +278,7 @@ static int push_one_way(lua_State *L, struct vm *vm, struct co *co, struct msg *
     co->phase = (uint8_t)phase;
     co->msg = m;
     if (phase == PHASE_CAST && m->code)
-        return push_for_owner(L, vm, co, m, handler);
+        return push_for_activation(L, vm, co, m, handler);
     push_function(L, vm, handler);
     if (phase == PHASE_CAST)
         decode_message(L, vm, m->data, m->len);
@@ -297,7 +297,7 @@ static int push_turn(lua_State *L, struct vm *vm, struct co *co, struct msg *m)
     case MSG_CALL:
         return push_call(L, vm, co, m, h);
     case MSG_CAST:
-        return push_one_way(L, vm, co, m, m->code ? h->handle_owner : h->handle_cast, PHASE_CAST);
+        return push_one_way(L, vm, co, m, m->code ? h->handle_activation : h->handle_cast, PHASE_CAST);
     case MSG_SEND:
     case MSG_INFO:
     case MSG_DOWN:

@@ -171,7 +171,7 @@ struct handlers {
     int handle_cast;
     int handle_info;
     int terminate;
-    int handle_owner;  /* handles messages whose `code` is an enum owner_code */
+    int handle_activation; /* handles messages whose `code` is an enum activation_code */
     bool local;        /* the behaviour belongs to this Lua state and cannot be spawned on another worker */
     bool takes_from;   /* handle_call has a third parameter */
     bool routes;       /* handle_call was created by dozor.http.routes */
@@ -292,7 +292,7 @@ struct vm {
     struct list forgotten;       /* replaced behaviours that still have processes */
     struct map timers;           /* number -> struct timer of lib_timer.c */
     int64_t timer_credit;        /* the bytes of new timers until the next sweep (lib_timer.c) */
-    struct map owner_timers;     /* slot and code -> struct owner_timer of lib_timer.c */
+    struct map activation_timers; /* slot and code -> struct activation_timer of lib_timer.c */
     struct map own_timer_counts; /* by table_key: how many of `timers` a guarded process has set for itself */
     struct map at_end;           /* slot -> hooks to run when that process exits (exit.c) */
     /* The placeholder behaviour of plain processes; used only to rate-limit their crash reports. */

@@ -195,7 +195,7 @@ function core.call(dest, msg, timeout_ms) end
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 ---@param timeout_ms? dozor.Time default 5000
----@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in durable/owner.lua
+---@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in durable/activation.lua
 ---@param is_addressed? boolean `dest` is an address, or the pid that an address has led to
 ---@param age_ms? number how long a call to an address has already waited; `timeout_ms` is what remains
 ---@return any reply
@@ -263,7 +263,7 @@ function core.flush_outgoing() end
 ---@return boolean
 function core.has_backlog() end
 
----Whether anything but an owner's own casts is waiting in this process's mailbox. It also works in
+---Whether anything but an activation's own casts is waiting in this process's mailbox. It also works in
 ---`terminate`.
 ---@return boolean
 function core.has_mail() end
@@ -272,12 +272,13 @@ function core.has_mail() end
 ---@return boolean
 function core.has_stop_request() end
 
----Makes reports describe the running turn, which must be that of an owner's cast, as an alarm or a message.
----@param code integer OWNER_TIMER or OWNER_DELIVER
+---Makes reports describe the running turn, which must be that of an activation's cast, as an alarm or a
+---message.
+---@param code integer ACTIVATION_TIMER or ACTIVATION_DELIVER
 ---@param bytes string the serialized message
 function core.describe_turn(code, bytes) end
 
----Appends a cast with the code OWNER_COMMIT to this process's mailbox, whatever the mailbox's limit is.
+---Appends a cast with the code ACTIVATION_COMMIT to this process's mailbox, whatever the mailbox's limit is.
 function core.mark_backlog() end
 
 ---Ends `hold_outgoing` without sending anything. The held messages and timers are kept, after those of
@@ -526,10 +527,10 @@ function core.check_delay(argument, ms) end
 ---@return boolean was_pending
 function core.cancel_timer(timer) end
 
----Sends a cast that the wrapper in durable/owner.lua handles. `hold_outgoing` does not hold it back.
+---Sends a cast that the wrapper in durable/activation.lua handles. `hold_outgoing` does not hold it back.
 ---@param pid dozor.Pid
----@param code integer an `enum owner_code` of core/proc/message.h
-function core.notify_owner(pid, code) end
+---@param code integer an `enum activation_code` of core/proc/message.h
+function core.notify_activation(pid, code) end
 
 ---Sets whether the memory limit may ask the running process to go to sleep.
 ---@param is_allowed boolean
@@ -538,7 +539,7 @@ function core.allow_sleep(is_allowed) end
 ---Sends this process such a cast later. Replaces the process's earlier timer for the same code.
 ---@param code integer
 ---@param delay_ms? dozor.Time nil only cancels the earlier timer
-function core.set_owner_timer(code, delay_ms) end
+function core.set_activation_timer(code, delay_ms) end
 
 -- ----------------------------------------------------------------------------- behaviours: lib/behavior.c --
 
@@ -748,7 +749,8 @@ function core.drop_routes_to(node) end
 ---@return boolean
 function core.has_taken_all(pid) end
 
----Like `post`, for the hint OWNER_DELIVER. A hint that returns to the router has the address in `hinted`.
+---Like `post`, for the hint ACTIVATION_DELIVER. A hint that returns to the router has the address in
+---`hinted`.
 ---@param address dozor.Address
 ---@param pid? dozor.Pid default: the process in the node's table; without one, nothing is sent
 ---@return boolean? is_sent
@@ -900,7 +902,7 @@ function core.is_stopping() end
 -- ------------------------------------------------------------------- the embedding program: lib/program.c --
 
 ---A new table of the C constants that Lua code uses, by their C names: values of `enum spawn_flag`,
----`enum owner_code`, `enum vm_native_step` and `enum vm_native_result`.
+---`enum activation_code`, `enum vm_native_step` and `enum vm_native_result`.
 ---@return table<string, integer>
 function core.constants() end
 

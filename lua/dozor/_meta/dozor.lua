@@ -791,7 +791,7 @@ function global.register(name, pid) end
 
 ---Releases a cluster-wide name.
 ---@param name string
----@return boolean had_owner
+---@return boolean had_activation
 function global.unregister(name) end
 
 ---Returns the pid that has this cluster-wide name, or nil.

@@ -16,7 +16,7 @@ local request = require "dozor.runtime.request"
 ports.provide("address", "dozor.routing.address")
 ports.provide("coordinator", "dozor.routing.coordinator")
 ports.provide("native", "dozor.durable.native")
-ports.provide("owner", "dozor.durable.owner")
+ports.provide("activation", "dozor.durable.activation")
 ports.provide("steps", "dozor.testing.failing_steps")
 ports.provide("stubs", "dozor.testing.stubs")
 ports.provide("queries", "dozor.inspect.queries")

@@ -181,7 +181,7 @@ return function(internals)
     if not call then return end
     local found, state = core.state_of(call.message.pid)
     if found then
-      found, state = require("dozor.durable.owner").unwrap(state)
+      found, state = require("dozor.durable.activation").unwrap(state)
     end
     if state ~= nil then state = require("dozor.runtime.excerpt").of(state, "state", call.message.bytes) end
     process.reply(call.from, found and { state = state })

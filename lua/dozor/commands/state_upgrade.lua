@@ -81,12 +81,12 @@ end
 --- Raises unless the child has saved its state in the newest version.
 local function upgrade_child(run, record, is_retry)
   local pid, was_woken = process_of(run, record.path)
-  local ok, version = pcall(peers.call_owner, pid, { saves = true }, SAVE_MS)
+  local ok, version = pcall(peers.call_activation, pid, { saves = true }, SAVE_MS)
   if not ok then
     if is_retry or version.code == "timeout" then error(version, 0) end
     return upgrade_child(run, record, true) -- it may just have moved or gone to sleep
   end
-  if was_woken then pcall(peers.call_owner, pid, { unused_since = math.huge }, SLEEP_MS) end
+  if was_woken then pcall(peers.call_activation, pid, { unused_since = math.huge }, SLEEP_MS) end
   if version < run.versions[record.behavior] then
     error(("the child runs version %s on %s"):format(version, text.short(process.node_of(pid))), 0)
   end

@@ -165,14 +165,14 @@ function waiting.hold_lease()
   if client.shared() then process_claims.await_lease() end
 end
 
--- ------------------------------------------------------------------------------------------------- owners --
+-- ------------------------------------------------------------------------------------------------- activations --
 
-immediate.watch_owner = process_claims.watch
+immediate.watch_activation = process_claims.watch
 immediate.watch_supervisor = registrations.watch
 
---- Handles the report of an owner that exits with alarms or messages to handle, or after `dozor.forget`.
+--- Handles the report of an activation that exits with alarms or messages to handle, or after `dozor.forget`.
 ---@param report dozor.durable.ExitReport
-function immediate.owner_exits(report)
+function immediate.activation_exits(report)
   pauses.note_report(report.key)
   if not (report.has_failed or report.is_forgetting) then return end
   if report.has_failed or report.has_work then pauses.note_failure(report.key, report.has_mail) end

@@ -18,8 +18,8 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local DELIVER = core.constants().OWNER_DELIVER
-local OWNER_MS = 10000 -- how long an edit waits for the receiver's running handler
+local DELIVER = core.constants().ACTIVATION_DELIVER
+local ACTIVATION_MS = 10000 -- how long an edit waits for the receiver's running handler
 local MAX_PAGES = 50 -- for one claim, during which the receiver cannot start
 
 local function fail_busy(key, why)
@@ -49,8 +49,8 @@ end
 
 --- Returns nil if the child is between two processes, so that nothing may use its claim right now.
 local function edit_claimed(claim, edit)
-  if claim.pid and claim.has_owner then
-    local ok, result = pcall(peers.call_owner, claim.pid, { edit = edit }, OWNER_MS)
+  if claim.pid and claim.has_activation then
+    local ok, result = pcall(peers.call_activation, claim.pid, { edit = edit }, ACTIVATION_MS)
     if ok then return result end
     if result.code == "timeout" then fail_busy(claim.key, "is busy with another message") end
     return nil
@@ -64,7 +64,7 @@ end
 ---@param job { key: string, edit: dozor.durable.Edit }
 ---@return boolean has_changed
 function M.edit_here(job)
-  local key, edit, deadline = job.key, job.edit, core.now() + OWNER_MS
+  local key, edit, deadline = job.key, job.edit, core.now() + ACTIVATION_MS
   while claims.get(key) do
     local claim = assert(claims.get(key))
     local pid = claim.pid
@@ -135,15 +135,15 @@ local function start(key, request)
   if outcome.retry_in_ms then return not_started(outcome.cause) end
   if outcome.kind ~= "running" then return nil end
   if not outcome.is_durable then return misdirected(outgoing.UNFIT) end
-  core.notify_owner(outcome.pid, DELIVER)
+  core.notify_activation(outcome.pid, DELIVER)
 end
 
 --- Gives a receiver a hint if it is running on this node. Does not wait.
 ---@param key string
 function M.hint_if_running(key)
   local claim = claims.get(key) --[[@as dozor.coordinator.Unit?]]
-  if claim and claim.pid and claim.has_owner and claim.is_durable then
-    core.notify_owner(claim.pid, DELIVER)
+  if claim and claim.pid and claim.has_activation and claim.is_durable then
+    core.notify_activation(claim.pid, DELIVER)
   end
 end
 

@@ -88,7 +88,7 @@ local function request_sleep(unit, unused_since)
   local has_replied, info = pcall(process.info, pid) -- its worker may be blocked
   if not has_replied or not info or info.status ~= "idle" then return "busy" end
   if info.handled == 0 and core.wall_ms() - info.started_at < FIRST_MESSAGE_MS then return "busy" end
-  local ok, reply = pcall(peers.call_owner, pid, { unused_since = unused_since }, REPLY_MS)
+  local ok, reply = pcall(peers.call_activation, pid, { unused_since = unused_since }, REPLY_MS)
   if not ok then return "busy" end
   return reply
 end

@@ -46,7 +46,7 @@ M.SEPARATED_MS = 2000
 ---@field expire dozor.coordinator.LeaseRow[] leases to end by compare-and-set
 ---@field unreachable dozor.coordinator.LeaseRow[] leases of unconnected nodes; any blocks a new lease
 ---@field has_verified? true another holder has been verified
----@field give_up? string why this node must stop its owners and end its lease
+---@field give_up? string why this node must stop its activations and end its lease
 
 ---@alias dozor.coordinator.Connected fun(holder: string): boolean
 

@@ -58,7 +58,7 @@ local login_failure -- { cause, since }, while the store refuses new connections
 local last_valid_at -- when this node last saw its lease valid, in Unix ms
 local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
---- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports that
+--- Set by coordinator_process.lua. `fence()` begins to stop all activations. `ended(id, node)` reports that
 --- another node's lease has ended, and `verified()` that another node has been verified (lease.lua).
 --- `copy_found(node)` reports that a node uses another copy of the store.
 M.hooks = {}
@@ -90,7 +90,8 @@ local function has_unverified_peer()
   return false
 end
 
---- Passes the lease's validity to the core, which pauses the owners after that time, and to the other nodes.
+--- Passes the lease's validity to the core, which pauses the activations after that time, and to the other
+--- nodes.
 local function publish()
   lease.check(state)
   local is_ready = M.is_exclusive() or state.valid_until > core.boot_ms()
@@ -102,8 +103,8 @@ local function publish()
   peers.announce()
 end
 
---- Stops all owners. They can never run again, so the driver ends the lease and acquires a new one without
---- waiting for them.
+--- Stops all activations. They can never run again, so the driver ends the lease and acquires a new one
+--- without waiting for them.
 local function give_up(reason)
   local message = "this node has lost its lease; stopping its durable processes and shared children"
   log.warn(message, { cause = reason })
@@ -281,10 +282,10 @@ local function is_isolated()
   return has_lapsed() and (next(missing) ~= nil or not sees_all_holders())
 end
 
---- A lapsed lease only pauses the owners, while their helper processes keep running. A node that can reach
---- neither the store nor some peer would never learn that the peer has taken over its children, so it gives
---- up its lease. The function counts checks instead of measuring time, because this node may have been frozen
---- along with its peers.
+--- A lapsed lease only pauses the activations, while their helper processes keep running. A node that can
+--- reach neither the store nor some peer would never learn that the peer has taken over its children, so it
+--- gives up its lease. The function counts checks instead of measuring time, because this node may have been
+--- frozen along with its peers.
 local function watch_for_isolation()
   local checks = 0
   while phase == "renewing" or phase == "exclusive" do
@@ -536,7 +537,7 @@ function M.start()
 end
 
 --- Ends the lease for good, so that other nodes need not wait for it to expire, and waits briefly for the
---- store. All owners must have exited.
+--- store. All activations must have exited.
 function M.stop()
   if phase ~= "renewing" then return end
   phase = "retiring"

@@ -100,7 +100,7 @@ local HAS_NO_TOKEN = { claiming = true, releasing = true, fenced = true, gone = 
 ---@field lease integer the lease under which the record is claimed
 ---@field token? integer nil unless this node owns the record, as far as it knows
 ---@field pid? dozor.Pid
----@field has_owner? boolean the child's process has asked for the record, and may save it
+---@field has_activation? boolean the child's process has asked for the record, and may save it
 ---@field has_run? boolean the child has had a running process
 ---@field reason? any why the last process has crashed or exited
 ---@field retry_at? number when a restarting child is started again, on the clock of `core.now`

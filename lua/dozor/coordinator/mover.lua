@@ -108,7 +108,7 @@ end
 --- Runs the behaviour's `before_move`, if it has one. Returns false if the child has not replied in time.
 local function announce_move(unit, pid, deadline)
   if not unit.has_before_move then return true end
-  local ok, err = pcall(peers.call_owner, pid, { is_moving = true }, math.max(deadline - core.now(), 0))
+  local ok, err = pcall(peers.call_activation, pid, { is_moving = true }, math.max(deadline - core.now(), 0))
   return ok or err.code ~= "timeout"
 end
 

@@ -298,18 +298,19 @@ end
 
 local LOST = { timeout = true, noconnection = true, noproc = true, call_failed = true }
 
-local function call(pid, message, timeout_ms, is_for_owner)
-  local reply, has_reply = core.call_with(pid, message, timeout_ms, is_for_owner, true)
+local function call(pid, message, timeout_ms, is_for_activation)
+  local reply, has_reply = core.call_with(pid, message, timeout_ms, is_for_activation, true)
   if has_reply == nil then return core.result() end
   return reply
 end
 
---- Sends a request to the wrapper of an owner (owner.lua), and waits for the reply. Raises like `dozor.call`.
+--- Sends a request to the wrapper of an activation (activation.lua), and waits for the reply. Raises like
+--- `dozor.call`.
 ---@param pid dozor.Pid
 ---@param request table
 ---@param timeout_ms number
 ---@return any
-function M.call_owner(pid, request, timeout_ms) return call(pid, request, timeout_ms, true) end
+function M.call_activation(pid, request, timeout_ms) return call(pid, request, timeout_ms, true) end
 
 --- Runs an operation in a peer's coordinator. Raises the operation's error. Returns nil if the peer is not
 --- connected, or loses its session or its lease before it replies, and after the timeout.

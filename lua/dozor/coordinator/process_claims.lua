@@ -129,7 +129,7 @@ function M.grant(request)
   check_store_of(request.supervisor)
   local claim, record = open_claim(request.key, request.pid, "start")
   claims.step(claim, "grant", request.pid)
-  claim.has_owner = true
+  claim.has_activation = true
   lifecycle.end_job(claim)
   process.cast(me.pid, { "watch_owner", request.key })
   record.generation = core.lease_generation()

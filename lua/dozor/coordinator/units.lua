@@ -24,7 +24,7 @@ local M = {}
 local MAX_CHILDREN = 100000
 --- A larger record is not sent along with the start, because thousands could fill the supervisor's mailbox.
 local MAX_ATTACHED_BYTES = 4096
-local OWNER_STAY = core.constants().OWNER_STAY
+local ACTIVATION_STAY = core.constants().ACTIVATION_STAY
 local me = peers.me
 
 ---@class dozor.coordinator.Unit: dozor.coordinator.Claim
@@ -212,7 +212,7 @@ end
 ---@param traits dozor.coordinator.Traits
 ---@return dozor.coordinator.Grant
 local function new_grant(unit, record, traits)
-  unit.has_owner = true
+  unit.has_activation = true
   unit.is_durable = traits.is_durable
   if unit.has_before_move ~= traits.has_before_move then unit.has_before_move = traits.has_before_move end
   if unit.has_work then unit.has_work = nil end -- even a nil would make the table grow
@@ -594,7 +594,7 @@ local function make_always_on(unit, request)
   if ok and unit.spec then unit.spec = with end
   if ok then unit.mode = mode_of(unit, request) end
   local is_saved = ok and save_mode(unit, request, with)
-  if is_saved and unit.has_owner and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
+  if is_saved and unit.has_activation and unit.pid then core.notify_activation(unit.pid, ACTIVATION_STAY) end
   M.end_job(unit)
   if not ok and not IS_GONE[err.code] then error(err, 0) end
   return is_saved

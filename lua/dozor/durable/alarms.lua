@@ -1,5 +1,5 @@
---- alarms.lua - the alarms and the idle timeout of an owner (owner.lua). Alarms are part of the record, so
---- commit.lua saves them with the state. agenda.lua decides when a due alarm fires.
+--- alarms.lua - the alarms and the idle timeout of an activation (activation.lua). Alarms are part of the
+--- record, so commit.lua saves them with the state. agenda.lua decides when a due alarm fires.
 
 local core = require "dozor.core"
 local alarm_failures = require "dozor.durable.alarm_failures"
@@ -21,7 +21,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local TIMER = core.constants().OWNER_TIMER
+local TIMER = core.constants().ACTIVATION_TIMER
 local CLOCK_SKEW_MS = 30000 -- a clock that is behind by less than this does not repeat a scheduled run
 local NO_HANDLER = "this node's code of the behaviour has no handle_info"
 local KILLED = "the process or its node was killed during the handler"
@@ -51,15 +51,16 @@ end
 
 --- Returns the name and the time of the earliest alarm that has failed, or of the earliest that has not.
 --- Ignores the alarms that are waiting for an interrupted message.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param has_failed boolean
 ---@param time number the current time
 ---@return string? name
 ---@return number at infinite if there is no such alarm
-function M.earliest(owner, has_failed, time)
+function M.earliest(activation, has_failed, time)
   local first_name, first
-  for name, alarm in pairs(owner.alarms or NO_ALARMS) do
-    local is_candidate = (alarm.tries ~= nil) == has_failed and alarm.at < (owner.interrupted_at or math.huge)
+  for name, alarm in pairs(activation.alarms or NO_ALARMS) do
+    local is_candidate = (alarm.tries ~= nil) == has_failed
+      and alarm.at < (activation.interrupted_at or math.huge)
     if is_candidate and (not first or precedes(alarm, name, first, first_name)) then
       first_name = name
       first = alarm
@@ -97,9 +98,9 @@ local function new_retry(alarm)
 end
 
 --- Begins the delay before a retry, which ends no later than the schedule's next time.
-local function set_retry_time(owner, retry, err)
+local function set_retry_time(activation, retry, err)
   local wall_ms, schedule = core.wall_ms(), schedule_of(retry)
-  retry.at = math.ceil(wall_ms) + backoff.delay_ms(owner.class.behavior.backoff, retry.tries, err)
+  retry.at = math.ceil(wall_ms) + backoff.delay_ms(activation.class.behavior.backoff, retry.tries, err)
   if schedule then retry.at = math.min(retry.at, cron.next(schedule, wall_ms)) end
 end
 
@@ -110,29 +111,29 @@ end
 
 --- Moves back each alarm that is later than its schedule's next time, as it is after the wall clock has been
 --- ahead.
----@param owner dozor.durable.Owner
-function M.correct_schedules(owner)
+---@param activation dozor.durable.Activation
+function M.correct_schedules(activation)
   local wall_ms = core.wall_ms()
-  for name, alarm in pairs(owner.alarms or NO_ALARMS) do
+  for name, alarm in pairs(activation.alarms or NO_ALARMS) do
     local schedule = alarm.at > wall_ms + CLOCK_SKEW_MS and schedule_of(alarm)
     if schedule and alarm.at > cron.next(schedule, wall_ms + CLOCK_SKEW_MS) then
       local at = cron.next(schedule, wall_ms)
       log.warn("an alarm was later than its schedule, and was moved", { alarm = name, ms = alarm.at - at })
       alarm.at = at
       alarm.scheduled_at = nil
-      owner.has_new_alarms = true
+      activation.has_new_alarms = true
     end
   end
 end
 
-local function version_of(owner) return owner.class.behavior.version or 1 end
+local function version_of(activation) return activation.class.behavior.version or 1 end
 
 --- Whether only an earlier version of the behaviour has set this schedule in its `init`.
-local function is_retired(owner, alarm) return (alarm.init_version or math.huge) < version_of(owner) end
+local function is_retired(activation, alarm) return (alarm.init_version or math.huge) < version_of(activation) end
 
 --- Returns what replaces an alarm that has been handled: nil, unless it has a schedule that continues.
-local function successor_of(owner, alarm)
-  if not alarm.cron or is_retired(owner, alarm) then return nil end
+local function successor_of(activation, alarm)
+  if not alarm.cron or is_retired(activation, alarm) then return nil end
   local successor = scheduled(alarm.cron, alarm.zone)
   successor.message = alarm.message
   successor.init_version = alarm.init_version
@@ -140,25 +141,25 @@ local function successor_of(owner, alarm)
 end
 
 --- Returns the alarm that retries the running turn, which has failed.
-local function retry_after(owner, firing, reason)
-  set_retry_time(owner, firing.retry, reason)
+local function retry_after(activation, firing, reason)
+  set_retry_time(activation, firing.retry, reason)
   alarm_failures.note(firing.retry, reason)
   return firing.retry
 end
 
-local function postpone_refused(owner, firing)
-  local err = refusals.take(owner)
-  owner.alarms[firing.name] = retry_after(owner, firing, err)
+local function postpone_refused(activation, firing)
+  local err = refusals.take(activation)
+  activation.alarms[firing.name] = retry_after(activation, firing, err)
   log.warn("an alarm was refused, and will be tried again", { alarm = firing.name, cause = err.message })
 end
 
 --- The commit of the turn removes the alarm, or moves it to the next time of its schedule. `on_exit`
 --- postpones it if the turn fails. A turn that kills its host saves nothing, so an alarm that may have done
 --- that is postponed before its turn.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param name string
-function M.fire(owner, name)
-  local alarm, handle_info = owner.alarms[name], owner.class.handlers.info
+function M.fire(activation, name)
+  local alarm, handle_info = activation.alarms[name], activation.class.handlers.info
   local firing = { kind = "alarm", name = name, retry = new_retry(alarm) }
   local message = { type = "alarm", name = name, scheduled_at = firing.retry.scheduled_at }
   if alarm.message then message.message = core.unpack(alarm.message) end
@@ -166,81 +167,83 @@ function M.fire(owner, name)
   firing.began_at = math.floor(core.wall_ms())
   core.set_trace(nil) -- the handler's measurement begins a new one
   local wait_ms = math.max(firing.began_at - (alarm.due_at or alarm.at), 0)
-  local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
+  local is_suspect = alarm.tries or alarm.at <= (activation.crashed_before or -1)
   if not handle_info then alarm_failures.note(firing.retry, NO_HANDLER) end
   if is_suspect or not handle_info then
-    set_retry_time(owner, firing.retry)
-    owner.alarms[name] = firing.retry
-    owner.has_new_alarms = true
-    commit.commit_turn(owner)
+    set_retry_time(activation, firing.retry)
+    activation.alarms[name] = firing.retry
+    activation.has_new_alarms = true
+    commit.commit_turn(activation)
   end
   if not handle_info then -- newer code has set the alarm, so keep it until that code runs the child
     return log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
   end
-  owner.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
-  owner.alarms[name] = successor_of(owner, alarm)
-  commit.take_results(owner, "handle_info", handle_info(message, owner.state, nil, wait_ms))
-  if firing.refusal then postpone_refused(owner, firing) end
-  owner.has_new_alarms = true -- only now, because an operation that refuses must not have changed any alarm
-  commit.commit_turn(owner)
+  activation.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
+  activation.alarms[name] = successor_of(activation, alarm)
+  commit.take_results(activation, "handle_info", handle_info(message, activation.state, nil, wait_ms))
+  if firing.refusal then postpone_refused(activation, firing) end
+  activation.has_new_alarms = true -- only now, because an operation that refuses must not have changed any alarm
+  commit.commit_turn(activation)
 end
 
-local function can_sleep(owner)
-  local is_busy = owner.class.is_busy
-  return not owner.agenda and core.is_quiet() and not (is_busy and is_busy())
+local function can_sleep(activation)
+  local is_busy = activation.class.is_busy
+  return not activation.agenda and core.is_quiet() and not (is_busy and is_busy())
 end
 
 --- Ends the process until its next message.
-local function sleep(owner)
-  if owner.layout and core.has_own_timer() then
+local function sleep(activation)
+  if activation.layout and core.has_own_timer() then
     local text = "'%s' has gone to sleep, which has dropped its timer from dozor.send_after; "
       .. "use dozor.set_alarm, which is saved, or cancel the timer"
-    mistakes.report(text:format(owner.class.name))
+    mistakes.report(text:format(activation.class.name))
   end
   core.exit_as "idle"
 end
 
 --- Handles a request to make room for another child (eviction.lua). Replies "sleeping", and ends the process,
 --- if its last turn was no later than `unused_since`.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param unused_since number on the clock of `core.now`
 ---@param from dozor.From
 ---@return number|"busy"|"never" reply the time of the last turn, or why the process cannot sleep
-function M.sleep_if_unused(owner, unused_since, from)
-  if not owner.idle_ms then return "never" end
-  if not can_sleep(owner) then return "busy" end
-  if owner.used_at > unused_since then return owner.used_at end
+function M.sleep_if_unused(activation, unused_since, from)
+  if not activation.idle_ms then return "never" end
+  if not can_sleep(activation) then return "busy" end
+  if activation.used_at > unused_since then return activation.used_at end
   core.reply(from, "sleeping")
-  sleep(owner) ---@diagnostic disable-line: missing-return (it never returns)
+  sleep(activation) ---@diagnostic disable-line: missing-return (it never returns)
 end
 
 --- Ends the process, unless it is busy or always on.
----@param owner dozor.durable.Owner
-function M.sleep_if_possible(owner)
-  if owner.idle_ms and can_sleep(owner) then sleep(owner) end
+---@param activation dozor.durable.Activation
+function M.sleep_if_possible(activation)
+  if activation.idle_ms and can_sleep(activation) then sleep(activation) end
 end
 
 --- Ends a process that has been idle for long enough.
----@param owner dozor.durable.Owner
-function M.sleep_if_idle(owner)
-  if not owner.idle_ms or owner.used_at + owner.idle_ms > now() then return end
-  M.sleep_if_possible(owner)
-  owner.used_at = now()
+---@param activation dozor.durable.Activation
+function M.sleep_if_idle(activation)
+  if not activation.idle_ms or activation.used_at + activation.idle_ms > now() then return end
+  M.sleep_if_possible(activation)
+  activation.used_at = now()
 end
 
-local function save_failure(owner, firing, reason)
-  local saved = owner.saved_alarms and core.unpack(owner.saved_alarms) or {}
-  saved[firing.name] = retry_after(owner, firing, reason)
-  owner.alarms = saved
-  commit.note_alarms(owner)
-  commit.save_failure(owner)
+local function save_failure(activation, firing, reason)
+  local saved = activation.saved_alarms and core.unpack(activation.saved_alarms) or {}
+  saved[firing.name] = retry_after(activation, firing, reason)
+  activation.alarms = saved
+  commit.note_alarms(activation)
+  commit.save_failure(activation)
 end
 
 --- Postpones an alarm whose turn the exit of the process has interrupted, and saves the cause.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param reason any
-function M.on_exit(owner, reason)
-  if turn.kind(owner) == "alarm" and owner.key then save_failure(owner, owner.turn, reason) end
+function M.on_exit(activation, reason)
+  if turn.kind(activation) == "alarm" and activation.key then
+    save_failure(activation, activation.turn, reason)
+  end
 end
 
 local function has_same_message(a, b)
@@ -270,44 +273,44 @@ end
 
 --- Adds the record's alarms to those that `init` has set. An attempt that an earlier process has left
 --- unfinished has failed.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param grant dozor.coordinator.Grant
-function M.restore(owner, grant)
+function M.restore(activation, grant)
   local saved = core.unpack(grant.alarms)
-  if grant.follows_crash then owner.crashed_before = core.wall_ms() end
-  owner.has_new_alarms = nil
+  if grant.follows_crash then activation.crashed_before = core.wall_ms() end
+  activation.has_new_alarms = nil
   for name, alarm in pairs(saved) do
-    local from_init = owner.alarms and owner.alarms[name]
+    local from_init = activation.alarms and activation.alarms[name]
     if alarm.init_version and not (from_init and from_init.cron) then
-      owner.orphaned_schedules = util.merge(owner.orphaned_schedules or {}, { [name] = true })
+      activation.orphaned_schedules = util.merge(activation.orphaned_schedules or {}, { [name] = true })
     end
     if alarm.is_unfinished then
       alarm_failures.note(alarm, KILLED)
-      owner.has_new_alarms = true
+      activation.has_new_alarms = true
     end
   end
-  for name, alarm in pairs(owner.alarms or {}) do
+  for name, alarm in pairs(activation.alarms or {}) do
     alarm = merged(saved[name], alarm)
-    if alarm ~= saved[name] then owner.has_new_alarms = true end
+    if alarm ~= saved[name] then activation.has_new_alarms = true end
     saved[name] = alarm
   end
-  owner.alarms = saved
-  M.correct_schedules(owner)
+  activation.alarms = saved
+  M.correct_schedules(activation)
 end
 
 --- Ends or reports the saved schedules that `init` no longer sets. Under the same version, the running code
 --- may be the older one. A schedule that is due ends when it has been handled.
----@param owner dozor.durable.Owner
-function M.review_orphaned_schedules(owner)
-  for _, name in ipairs(util.sorted_keys(owner.orphaned_schedules)) do
-    local alarm = owner.alarms[name]
+---@param activation dozor.durable.Activation
+function M.review_orphaned_schedules(activation)
+  for _, name in ipairs(util.sorted_keys(activation.orphaned_schedules)) do
+    local alarm = activation.alarms[name]
     local is_orphaned = alarm and alarm.init_version
-    if is_orphaned and not is_retired(owner, alarm) then
+    if is_orphaned and not is_retired(activation, alarm) then
       local text = "'%s' has the saved schedule '%s', which its init no longer sets; "
         .. "to end the schedule, raise the behaviour's version"
-      mistakes.warn_once(text:format(owner.class.name, name))
+      mistakes.warn_once(text:format(activation.class.name, name))
     elseif is_orphaned and not alarm.tries and alarm.at > core.wall_ms() then
-      M.cancel(owner, name)
+      M.cancel(activation, name)
     end
   end
 end
@@ -368,104 +371,106 @@ local function refuse(text)
 end
 
 --- Raises unless an alarm that this process sets now will be saved, and will fire.
-local function check_can_fire(owner)
-  if not owner.class.behavior.handle_info then
-    local subject = ("the behaviour '%s'"):format(owner.class.name)
+local function check_can_fire(activation)
+  if not activation.class.behavior.handle_info then
+    local subject = ("the behaviour '%s'"):format(activation.class.name)
     check.fail(subject, "one that defines handle_info, which receives the alarm", nil)
   end
-  if turn.kind(owner) == "terminating" then refuse "an alarm that is set in terminate would not be saved" end
-  if owner.is_forgettable then
+  if turn.kind(activation) == "terminating" then
+    refuse "an alarm that is set in terminate would not be saved"
+  end
+  if activation.is_forgettable then
     local text = "nothing would start %s for its alarm after a restart, because the child or a supervisor "
       .. "above it was added at run time. List it in its supervisor's children, or make it a child of "
       .. "supervisor.start_shared { child_template = ... }"
-    refuse(text:format(owner.key))
+    refuse(text:format(activation.key))
   end
 end
 
 --- Adds the argument `msg` of `dozor.set_alarm` to a new alarm. Raises `bad_message`, and `bad_argument` if
---- the owner is an entity that would not accept the message.
----@param owner dozor.durable.Owner
+--- the activation is an entity that would not accept the message.
+---@param activation dozor.durable.Activation
 ---@param name string
 ---@param alarm dozor.durable.Alarm
 ---@param message any
-function M.give_message(owner, name, alarm, message)
+function M.give_message(activation, name, alarm, message)
   if message ~= nil then alarm.message = core.pack(message, "msg") end
-  local entity = owner.class.entity
+  local entity = activation.class.entity
   if not entity then return end
-  local err = operations.error_of(entity, owner.class.name, message == nil and name or message)
+  local err = operations.error_of(entity, activation.class.name, message == nil and name or message)
   if err then refuse(err.message) end
 end
 
 --- An alarm with a message may have any name, so only a word that is close to an operation is suspect.
-local function report_near_miss(owner, function_name, name)
-  local entity = owner.class.entity
+local function report_near_miss(activation, function_name, name)
+  local entity = activation.class.entity
   if not entity or entity.operations[name] or name:find "[^%a_]" then return end
   local near = spelling.meant(name:lower(), entity.names)
   if not near then return end
   local text = "dozor.%s: the entity '%s' has no alarm '%s'; did you mean '%s'?"
-  mistakes.report(text:format(function_name, owner.class.name, name, near))
+  mistakes.report(text:format(function_name, activation.class.name, name, near))
 end
 
 --- A retry (alarm_failures.lua) continues the failures of the alarm that it replaces.
-local function failing_since(owner, name, old)
-  if turn.kind(owner) == "alarm" and owner.turn.name == name then old = owner.turn.retry end
+local function failing_since(activation, name, old)
+  if turn.kind(activation) == "alarm" and activation.turn.name == name then old = activation.turn.retry end
   return old and old.since or math.floor(core.wall_ms())
 end
 
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param name string
 ---@param alarm dozor.durable.Alarm
-function M.set(owner, name, alarm)
-  check_can_fire(owner)
-  owner.alarms = owner.alarms or {}
-  local old = owner.alarms[name]
-  if alarm.cron and not owner.is_loaded then alarm.init_version = version_of(owner) end
-  if owner.is_loaded and old and old.init_version then -- another callback takes the schedule over from `init`
+function M.set(activation, name, alarm)
+  check_can_fire(activation)
+  activation.alarms = activation.alarms or {}
+  local old = activation.alarms[name]
+  if alarm.cron and not activation.is_loaded then alarm.init_version = version_of(activation) end
+  if activation.is_loaded and old and old.init_version then -- another callback takes the schedule over from `init`
     old.init_version = false
-    owner.has_new_alarms = true
+    activation.has_new_alarms = true
   end
   local has_same_schedule = old and alarm.cron and alarm.cron == old.cron and alarm.zone == old.zone
-  if has_same_schedule or turn.kind(owner) == "restoring" then -- the old alarm may already be due
+  if has_same_schedule or turn.kind(activation) == "restoring" then -- the old alarm may already be due
     alarm = merged(old, alarm)
   end
   if alarm == old then return end
-  owner.alarms[name] = alarm
-  owner.has_new_alarms = true
-  owner.has_added_alarm = true
+  activation.alarms[name] = alarm
+  activation.has_new_alarms = true
+  activation.has_added_alarm = true
   -- Otherwise a chain of alarms for a past time would never let the later work run.
-  local began_at = owner.turn and owner.turn.began_at
+  local began_at = activation.turn and activation.turn.began_at
   if began_at and alarm.at < began_at then alarm.due_at = began_at end
-  inbox.note_alarm(owner, alarm.due_at or alarm.at)
-  if alarm.tries and not alarm.since then alarm.since = failing_since(owner, name, old) end
-  if owner.is_loaded then timer.wake_by(owner, alarm.at) end
+  inbox.note_alarm(activation, alarm.due_at or alarm.at)
+  if alarm.tries and not alarm.since then alarm.since = failing_since(activation, name, old) end
+  if activation.is_loaded then timer.wake_by(activation, alarm.at) end
 end
 
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param name string
 ---@return dozor.Alarm?
-function M.get(owner, name)
-  local alarm = owner.alarms and owner.alarms[name]
+function M.get(activation, name)
+  local alarm = activation.alarms and activation.alarms[name]
   if not alarm then
-    report_near_miss(owner, "get_alarm", name)
+    report_near_miss(activation, "get_alarm", name)
     return nil
   end
-  if turn.kind(owner) == "restoring" and is_retired(owner, alarm) then return nil end -- so it is set again
+  if turn.kind(activation) == "restoring" and is_retired(activation, alarm) then return nil end -- so it is set again
   local found = { at = alarm.at, cron = alarm.cron, zone = alarm.zone }
   if alarm.message then found.message = core.unpack(alarm.message) end
   return found
 end
 
 --- Returns true if the alarm was set.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param name string
 ---@return boolean
-function M.cancel(owner, name)
-  if not owner.alarms or not owner.alarms[name] then
-    report_near_miss(owner, "cancel_alarm", name)
+function M.cancel(activation, name)
+  if not activation.alarms or not activation.alarms[name] then
+    report_near_miss(activation, "cancel_alarm", name)
     return false
   end
-  owner.alarms[name] = nil
-  owner.has_new_alarms = true
+  activation.alarms[name] = nil
+  activation.has_new_alarms = true
   return true
 end
 

@@ -1,5 +1,6 @@
---- history.lua - the rows of an owner's history. A turn collects its changes to the history, and commit.lua
---- hands them to the save of that turn. store/common/operations.lua describes how the store keeps them.
+--- history.lua - the rows of an activation's history. A turn collects its changes to the history, and
+--- commit.lua hands them to the save of that turn. store/common/operations.lua describes how the store keeps
+--- them.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -13,21 +14,23 @@ local M = {}
 
 local MAX_ROW_BYTES, MAX_TURN_BYTES = 2 * 1024 * 1024, 20 * 1024 * 1024
 
----@class dozor.durable.History what an owner knows about the history of its record
+---@class dozor.durable.History what an activation knows about the history of its record
 ---@field id string
 ---@field last_seq integer of the finished turns
 ---@field unsaved? dozor.store.HistoryChange what the finished turns add to the next save
 
 --- Takes over the history of a claimed record.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param grant dozor.coordinator.Grant
-function M.load(owner, grant) owner.history = { id = grant.history_id, last_seq = grant.history_seq } end
+function M.load(activation, grant)
+  activation.history = { id = grant.history_id, last_seq = grant.history_seq }
+end
 
 -- --------------------------------------------------------------------------------------- the running turn --
 
 ---@return dozor.store.HistoryChange
-local function change_of(owner)
-  local running = turn.of(owner)
+local function change_of(activation)
+  local running = turn.of(activation)
   running.history = running.history or { rows = {}, bytes = 0 }
   return running.history
 end
@@ -46,39 +49,39 @@ local function encode(row)
 end
 
 --- Returns the number of the last row, including those that are not saved yet, or 0.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@return integer
-function M.last_seq(owner)
-  local finished = owner.history and owner.history.last_seq or 0
-  local running = owner.turn and owner.turn.history
+function M.last_seq(activation)
+  local finished = activation.history and activation.history.last_seq or 0
+  local running = activation.turn and activation.turn.history
   return running and finished + #running.rows or finished
 end
 
 --- Adds a row to the running turn. Raises `bad_message` and `too_large`.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param row table it is packed at once
 ---@return integer seq
 ---@return integer bytes its size in the store
-function M.append(owner, row)
+function M.append(activation, row)
   local body, bytes = encode(row)
-  local change = change_of(owner)
+  local change = change_of(activation)
   if change.bytes + bytes > MAX_TURN_BYTES then
     local text = "the history rows of this turn are more than 20 MiB together"
     errors.raise("too_large", text, { bytes = change.bytes + bytes })
   end
   change.bytes = change.bytes + bytes
   change.rows[#change.rows + 1] = body
-  return M.last_seq(owner), bytes
+  return M.last_seq(activation), bytes
 end
 
 --- Overwrites a row in the save of the running turn, unless the row has been deleted.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param seq integer
 ---@param row table
-function M.replace(owner, seq, row)
-  assert(seq >= 1 and seq <= M.last_seq(owner), "the history has no such row")
+function M.replace(activation, seq, row)
+  assert(seq >= 1 and seq <= M.last_seq(activation), "the history has no such row")
   local body, bytes = encode(row)
-  local change = change_of(owner)
+  local change = change_of(activation)
   change.bytes = change.bytes + bytes
   change.replaced = change.replaced or {}
   change.replaced[seq] = body
@@ -86,11 +89,11 @@ end
 
 --- Schedules the deletion of the rows up to `through_seq`, in the save of the running turn. That replaces an
 --- earlier schedule for the same `through_seq`.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param through_seq integer
 ---@param keep_ms number|false counted from the save; false cancels the deletion
-function M.expire(owner, through_seq, keep_ms)
-  local change = change_of(owner)
+function M.expire(activation, through_seq, keep_ms)
+  local change = change_of(activation)
   change.expiries = change.expiries or {}
   change.expiries[through_seq] = keep_ms and math.ceil(math.min(keep_ms, operations.FOREVER_MS))
 end
@@ -110,13 +113,13 @@ local function add_replacements(unsaved, replaced)
   end
 end
 
---- Adds the changes of a turn that has finished to the owner's next save. Never raises.
----@param owner dozor.durable.Owner
+--- Adds the changes of a turn that has finished to the activation's next save. Never raises.
+---@param activation dozor.durable.Activation
 ---@param change dozor.store.HistoryChange
-function M.finish_turn(owner, change)
-  local history = owner.history or { id = process.unique_id(), last_seq = 0 }
+function M.finish_turn(activation, change)
+  local history = activation.history or { id = process.unique_id(), last_seq = 0 }
   local unsaved = history.unsaved or { id = history.id, rows = {}, bytes = 0, keep_ms = change.keep_ms }
-  owner.history = history
+  activation.history = history
   history.unsaved = unsaved
   history.last_seq = history.last_seq + #change.rows
   unsaved.last_seq = history.last_seq
@@ -126,9 +129,9 @@ function M.finish_turn(owner, change)
   if change.expiries then unsaved.expiries = util.merge(unsaved.expiries or {}, change.expiries) end
 end
 
---- Makes the owner's next save retire its history, and drops the rows that are not saved yet.
----@param owner dozor.durable.Owner that has a history
-function M.forget(owner) owner.history.unsaved = operations.retirement(owner.history.id) end
+--- Makes the activation's next save retire its history, and drops the rows that are not saved yet.
+---@param activation dozor.durable.Activation that has a history
+function M.forget(activation) activation.history.unsaved = operations.retirement(activation.history.id) end
 
 -- ------------------------------------------------------------------------------------------------ reading --
 

@@ -43,13 +43,13 @@ function M.rules_of(behavior)
 end
 
 --- Notes the message of a turn, before its handler runs. An alarm's turn needs no such call.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param kind "call"|"cast"|"message"|"info"|"before_move"
 ---@param message any
 ---@param sender? string
-function M.begin(owner, kind, message, sender)
+function M.begin(activation, kind, message, sender)
   local is_packed, packed = pcall(core.pack, message) -- a local message may contain a function
-  turn.of(owner).cause = { type = kind, message = is_packed and packed or nil, sender = sender }
+  turn.of(activation).cause = { type = kind, message = is_packed and packed or nil, sender = sender }
 end
 
 -- ------------------------------------------------------------------------------------------------ changes --
@@ -126,18 +126,18 @@ end
 -- --------------------------------------------------------------------------------------------------- rows --
 
 --- Prepares the rows for what `upgrade` and `restored` have changed. They are saved with those changes.
----@param owner dozor.durable.Owner that has just loaded its record
+---@param activation dozor.durable.Activation that has just loaded its record
 ---@param upgraded string the record's value before `restored`
-function M.note_load(owner, upgraded)
+function M.note_load(activation, upgraded)
   local rows = {}
   local function add(row, before, after)
-    if add_changes(row, owner.class.history, before, after) then table.insert(rows, row) end
+    if add_changes(row, activation.class.history, before, after) then table.insert(rows, row) end
   end
-  local stored = owner.saved_value --[[@as string]]
-  local is_upgraded = durable.decode(stored).version < (owner.class.behavior.version or 1)
+  local stored = activation.saved_value --[[@as string]]
+  local is_upgraded = durable.decode(stored).version < (activation.class.behavior.version or 1)
   if is_upgraded then add({ type = "upgrade" }, stored, upgraded) end
-  add({ type = "restored" }, upgraded, owner.value)
-  if rows[1] then owner.load_rows = rows end
+  add({ type = "restored" }, upgraded, activation.value)
+  if rows[1] then activation.load_rows = rows end
 end
 
 local function operation_of(packed)
@@ -149,41 +149,41 @@ local function operation_of(packed)
 end
 
 --- Returns the beginning of the running turn's row, its operation and its argument.
-local function cause_of(owner, running)
+local function cause_of(activation, running)
   if running.kind ~= "alarm" then
     local cause = running.cause or { type = "other" }
     return { type = cause.type, sender = cause.sender }, operation_of(cause.message)
   end
   local row, message = { type = "alarm", alarm = running.name }, running.retry.message
-  if message and owner.class.entity then return row, operation_of(message) end
+  if message and activation.class.entity then return row, operation_of(message) end
   return row, running.name, message and core.unpack(message, true)
 end
 
-local function append(owner, row)
-  history.append(owner, row)
-  owner.turn.history.keep_ms = owner.class.history.keep_ms
+local function append(activation, row)
+  history.append(activation, row)
+  activation.turn.history.keep_ms = activation.class.history.keep_ms
 end
 
 --- Adds the row of the running turn, if that has changed a field or an alarm, or has enqueued a message. That
 --- an alarm has fired is no such change.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param value string the encoded state at the end of the turn
-function M.end_turn(owner, value)
-  for _, row in ipairs(owner.load_rows or NOTHING) do
-    append(owner, row)
+function M.end_turn(activation, value)
+  for _, row in ipairs(activation.load_rows or NOTHING) do
+    append(activation, row)
   end
-  owner.load_rows = nil
-  local running, rules = owner.turn or NOTHING, owner.class.history ---@cast rules -?
-  local has_effects = running.sent ~= nil or running.cause ~= nil and owner.has_new_alarms
-  if value == owner.value and not has_effects then return end
-  local row, operation, argument = cause_of(owner, running)
+  activation.load_rows = nil
+  local running, rules = activation.turn or NOTHING, activation.class.history ---@cast rules -?
+  local has_effects = running.sent ~= nil or running.cause ~= nil and activation.has_new_alarms
+  if value == activation.value and not has_effects then return end
+  local row, operation, argument = cause_of(activation, running)
   if rules.is_excepted[operation] then return end
   local copy, is_cut = redaction.copy(operation, argument, VALUE_BYTES, rules.is_left_out)
   row.operation = operation and shortened(operation)
   row.argument = copy
   row.is_cut = is_cut or nil
   row.trace_id = core.trace_id()
-  if add_changes(row, rules, owner.value, value) or has_effects then append(owner, row) end
+  if add_changes(row, rules, activation.value, value) or has_effects then append(activation, row) end
 end
 
 return M

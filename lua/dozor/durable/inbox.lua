@@ -1,8 +1,9 @@
---- inbox.lua - reads and handles the durable messages of an owner (owner.lua). agenda.lua decides when.
+--- inbox.lua - reads and handles the durable messages of an activation (activation.lua). agenda.lua decides
+--- when.
 ---
---- OWNER_DELIVER is only a hint. The owner commits its finished turns and then reads a page of its messages
---- from the store, so it never reads one that it has handled. Each message is a turn, whose save deletes the
---- message. The turns form a group (commit.lua).
+--- ACTIVATION_DELIVER is only a hint. The activation commits its finished turns and then reads a page of its
+--- messages from the store, so it never reads one that it has handled. Each message is a turn, whose save
+--- deletes the message. The turns form a group (commit.lua).
 ---
 --- A message is *fresh* unless it has failed in its handler, or is behind one that has. An *interrupted*
 --- message (store/common/operations.lua) is retried like one that has failed, but the later alarms wait for
@@ -22,7 +23,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local DELIVER = core.constants().OWNER_DELIVER
+local DELIVER = core.constants().ACTIVATION_DELIVER
 local PAGE = operations.MESSAGE_PAGE
 local NEVER = math.huge
 local NO_HANDLER =
@@ -33,7 +34,7 @@ local NO_HANDLER =
 ---@field trace? string its context, once its turn has begun
 ---@field successor? dozor.durable.Message the next message of its lane
 
----@class dozor.durable.Inbox a page of an owner's messages. The times are in Unix ms.
+---@class dozor.durable.Inbox a page of an activation's messages. The times are in Unix ms.
 ---@field fresh dozor.durable.Message[]
 ---@field next integer the index of the next fresh message
 ---@field retries dozor.durable.Message[][] the lanes that have failed and are due, the earliest first
@@ -49,33 +50,33 @@ local function new_inbox(read_at, must_read)
   return { fresh = {}, next = 1, retries = {}, read_at = read_at, rest_at = NEVER, must_read = must_read }
 end
 
-local function can_receive(owner)
-  local is_durable_unit = owner.is_unit and owner.layout
-  return is_durable_unit and owner.class.behavior.handle_cast
+local function can_receive(activation)
+  local is_durable_unit = activation.is_unit and activation.layout
+  return is_durable_unit and activation.class.behavior.handle_cast
 end
 
---- Makes the owner read its messages after those that are in its mailbox.
-function M.hint() core.notify_owner(core.self(), DELIVER) end
+--- Makes the activation read its messages after those that are in its mailbox.
+function M.hint() core.notify_activation(core.self(), DELIVER) end
 
 --- Takes over what a new process's record says about its messages.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param grant dozor.coordinator.Grant
-function M.load(owner, grant)
-  if not can_receive(owner) then
+function M.load(activation, grant)
+  if not can_receive(activation) then
     if grant.has_messages then M.hint() end
     return
   end
   if grant.was_stopped then
-    commit.change_messages(owner, { retries_now = true })
+    commit.change_messages(activation, { retries_now = true })
   elseif grant.has_postponed then
-    commit.change_messages(owner, { resumes = true })
+    commit.change_messages(activation, { resumes = true })
   end
   if grant.has_messages then
-    owner.inbox = new_inbox(-NEVER, true)
-    owner.inbox.suspect_seq = grant.follows_crash and NEVER or nil
-    if grant.interrupted_at then owner.interrupted_at = grant.interrupted_at end
-  elseif (owner.alarm_at or NEVER) <= grant.read_at then
-    owner.inbox = new_inbox(grant.read_at, false) -- the alarm that has woken the child needs no further read
+    activation.inbox = new_inbox(-NEVER, true)
+    activation.inbox.suspect_seq = grant.follows_crash and NEVER or nil
+    if grant.interrupted_at then activation.interrupted_at = grant.interrupted_at end
+  elseif (activation.alarm_at or NEVER) <= grant.read_at then
+    activation.inbox = new_inbox(grant.read_at, false) -- the alarm that has woken the child needs no further read
   end
 end
 
@@ -112,7 +113,7 @@ local function add_lanes(inbox, rows, last_of)
 end
 
 --- Adds the ready messages to the page, and parks those whose sender has a lane.
-local function add_ready(owner, inbox, rows, last_of)
+local function add_ready(activation, inbox, rows, last_of)
   local parked = {}
   for _, message in ipairs(rows) do
     if message.is_behind then
@@ -127,7 +128,7 @@ local function add_ready(owner, inbox, rows, last_of)
     end
   end
   if #rows == PAGE then inbox.rest_at = math.min(inbox.rest_at, earliest_of(rows)) end
-  if parked[1] then commit.change_messages(owner, { parked = parked }) end
+  if parked[1] then commit.change_messages(activation, { parked = parked }) end
 end
 
 local function last_seq_of(messages)
@@ -138,8 +139,8 @@ local function last_seq_of(messages)
   return seq
 end
 
-local function read_page(owner, time, from_ms)
-  local page = client.call("read_messages", owner.key, time, from_ms or 0)
+local function read_page(activation, time, from_ms)
+  local page = client.call("read_messages", activation.key, time, from_ms or 0)
   for _, messages in ipairs { page.ready, page.retries } do
     for _, message in ipairs(messages) do
       message.due_at = math.min(message.enqueued_at, time)
@@ -150,9 +151,9 @@ end
 
 --- Adds the lanes that have failed, after fresh lanes have filled the page. A busy sender can keep such a
 --- lane full for ever.
-local function add_hidden_retries(owner, inbox, time, last_of)
+local function add_hidden_retries(activation, inbox, time, last_of)
   local hidden, their_last = new_inbox(time, true), {}
-  add_lanes(hidden, read_page(owner, time, operations.LONG_AGO_MS).retries, their_last)
+  add_lanes(hidden, read_page(activation, time, operations.LONG_AGO_MS).retries, their_last)
   inbox.retries = hidden.retries
   for _, lane in ipairs(hidden.retries) do
     last_of[lane[1].sender] = their_last[lane[1].sender]
@@ -160,57 +161,59 @@ local function add_hidden_retries(owner, inbox, time, last_of)
 end
 
 --- Returns the ready messages that need not wait for an interrupted one.
-local function deliverable(owner, ready)
-  if not (owner.interrupted_at and owner.class.ordering) then return ready end
+local function deliverable(activation, ready)
+  if not (activation.interrupted_at and activation.class.ordering) then return ready end
   for i, message in ipairs(ready) do
-    if message.enqueued_at >= owner.interrupted_at then return util.first(ready, i - 1) end
+    if message.enqueued_at >= activation.interrupted_at then return util.first(ready, i - 1) end
   end
   return ready
 end
 
---- Replaces the owner's page with a new one. Waits for the store.
----@param owner dozor.durable.Owner
+--- Replaces the activation's page with a new one. Waits for the store.
+---@param activation dozor.durable.Activation
 ---@param time number the current time
-function M.read(owner, time)
-  commit.commit_finished_turns(owner)
-  if owner.inbox and owner.inbox.resumes then commit.change_messages(owner, { resumes = true }) end
-  if owner.interrupted_at then
-    owner.interrupted_at = (client.call("read", owner.key) or {}).interrupted_at
+function M.read(activation, time)
+  commit.commit_finished_turns(activation)
+  if activation.inbox and activation.inbox.resumes then
+    commit.change_messages(activation, { resumes = true })
+  end
+  if activation.interrupted_at then
+    activation.interrupted_at = (client.call("read", activation.key) or {}).interrupted_at
   end
   local inbox = new_inbox(time, true)
-  local page, last_of = read_page(owner, time), {}
+  local page, last_of = read_page(activation, time), {}
   add_lanes(inbox, page.retries, last_of)
   if #inbox.fresh == PAGE then
     inbox.rest_at = earliest_of(inbox.fresh)
-    add_hidden_retries(owner, inbox, time, last_of)
+    add_hidden_retries(activation, inbox, time, last_of)
   end
-  local ready = deliverable(owner, page.ready)
-  add_ready(owner, inbox, ready, last_of)
+  local ready = deliverable(activation, page.ready)
+  add_ready(activation, inbox, ready, last_of)
   inbox.must_read = #ready == PAGE or page.retries[1] ~= nil
-  inbox.suspect_seq = owner.inbox and owner.inbox.suspect_seq
+  inbox.suspect_seq = activation.inbox and activation.inbox.suspect_seq
   if inbox.suspect_seq == NEVER then inbox.suspect_seq = last_seq_of(inbox.fresh) end
-  owner.inbox = inbox
+  activation.inbox = inbox
 end
 
---- Drops the page of an owner that has no more work.
----@param owner dozor.durable.Owner
-function M.close(owner) owner.inbox = nil end
+--- Drops the page of an activation that has no more work.
+---@param activation dozor.durable.Activation
+function M.close(activation) activation.inbox = nil end
 
---- Whether the owner has a message to handle, or must read its messages.
----@param owner dozor.durable.Owner
+--- Whether the activation has a message to handle, or must read its messages.
+---@param activation dozor.durable.Activation
 ---@return boolean
-function M.has_work(owner)
-  local inbox = owner.inbox
+function M.has_work(activation)
+  local inbox = activation.inbox
   if not inbox then return false end
   return inbox.must_read or inbox.fresh[inbox.next] ~= nil or inbox.retries[1] ~= nil
 end
 
 --- Whether the page has a fresh message that was enqueued up to this time.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param time number
 ---@return boolean
-function M.has_fresh(owner, time)
-  local inbox = owner.inbox
+function M.has_fresh(activation, time)
+  local inbox = activation.inbox
   if not inbox then return false end
   for i = inbox.next, #inbox.fresh do
     if inbox.fresh[i].due_at <= time then return true end
@@ -219,40 +222,40 @@ function M.has_fresh(owner, time)
 end
 
 --- Whether the store may have a fresh message that was enqueued up to this time, and is not in the page.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param time number not in the future
 ---@param is_strict boolean also count a message whose hint has not arrived
 ---@return boolean
-function M.may_have_unread(owner, time, is_strict)
-  if not can_receive(owner) then return false end
-  local inbox = owner.inbox
+function M.may_have_unread(activation, time, is_strict)
+  if not can_receive(activation) then return false end
+  local inbox = activation.inbox
   if not inbox or inbox.rest_at <= time then return true end
   return inbox.read_at < time and (is_strict or inbox.has_hint == true)
 end
 
 --- Notes a new alarm. If its time has passed, it is due only now, so an earlier read does not count for it.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param at number
-function M.note_alarm(owner, at)
-  local inbox = owner.inbox
+function M.note_alarm(activation, at)
+  local inbox = activation.inbox
   if inbox and at <= inbox.read_at then inbox.read_at = -NEVER end
 end
 
 --- Returns when the page's earliest retry became due, or infinity if it has none.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@return number
-function M.retry_at(owner)
-  local lane = owner.inbox and owner.inbox.retries[1]
+function M.retry_at(activation)
+  local lane = activation.inbox and activation.inbox.retries[1]
   return lane and lane[1].retry_at or NEVER
 end
 
 -- ----------------------------------------------------------------------------------------------- handling --
 
-local function body_of(owner, message)
+local function body_of(activation, message)
   local bytes = message.body
   if not bytes then
-    commit.commit_finished_turns(owner)
-    local whole = client.call("find_message", owner.key, message.seq)
+    commit.commit_finished_turns(activation)
+    local whole = client.call("find_message", activation.key, message.seq)
     if not whole then core.exit_as "superseded" end
     bytes = whole.body
   end
@@ -265,22 +268,22 @@ end
 --- Parks a message that its operation has refused, and drops its sender's later messages from the page. A
 --- message for an unknown operation has had no attempt, so new code gets it as soon as it runs the entity.
 --- The same applies to a signal for which a workflow has no room; see `resume_postponed`.
-local function park_refused(owner, message)
-  local err = refusals.take(owner)
-  commit.end_unhandled_turn(owner, core.NOREPLY)
+local function park_refused(activation, message)
+  local err = refusals.take(activation)
+  commit.end_unhandled_turn(activation, core.NOREPLY)
   local parked
-  local is_full = err.code == "too_many_signals" and owner.class.behavior[behaviors.WORKFLOW]
+  local is_full = err.code == "too_many_signals" and activation.class.behavior[behaviors.WORKFLOW]
   if err.code == "unhandled_call" or is_full then
     if not message.cause then message.attempts = 0 end -- its earlier attempts were only interrupted
     parked = parking.postponed(message, { cause = err })
   else
     local cause = { message = ("refused with %s: %s"):format(err.code, err.message) }
     cause.retry_after_ms = err.retry_after_ms
-    parked = parking.failed(message, owner.class.behavior.backoff, cause)
+    parked = parking.failed(message, activation.class.behavior.backoff, cause)
     log.warn("a durable message was refused, and will be tried again", { id = message.id, code = err.code })
   end
-  commit.change_messages(owner, { parked = { parked } })
-  local inbox, others = owner.inbox, {}
+  commit.change_messages(activation, { parked = { parked } })
+  local inbox, others = activation.inbox, {}
   for i = inbox.next, #inbox.fresh do
     if inbox.fresh[i].sender ~= message.sender then table.insert(others, inbox.fresh[i]) end
   end
@@ -290,37 +293,41 @@ local function park_refused(owner, message)
 end
 
 --- Runs the turn of one message. An attempt that might kill the host is counted before it begins.
-local function handle(owner, message)
-  if message.attempts > 0 or message.seq <= (owner.inbox.suspect_seq or 0) then
-    local parked = parking.unfinished(message, owner.class.behavior.backoff)
-    commit.change_messages(owner, { parked = { parked } })
+local function handle(activation, message)
+  if message.attempts > 0 or message.seq <= (activation.inbox.suspect_seq or 0) then
+    local parked = parking.unfinished(message, activation.class.behavior.backoff)
+    commit.change_messages(activation, { parked = { parked } })
   end
-  owner.turn = { kind = "delivery", message = message }
-  local body = body_of(owner, message)
-  if owner.class.history then
-    history_rows.begin(owner, "message", body, message.sender ~= message.id and message.sender or nil)
+  activation.turn = { kind = "delivery", message = message }
+  local body = body_of(activation, message)
+  if activation.class.history then
+    history_rows.begin(activation, "message", body, message.sender ~= message.id and message.sender or nil)
   end
   local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
   local due_at = message.attempts > 0 and message.retry_at or message.due_at
   local wait_ms = math.max(core.wall_ms() - math.max(due_at, message.due_at), 0)
-  commit.take_results(owner, "handle_cast", owner.class.handlers.cast(body, owner.state, delivery, wait_ms))
-  if owner.turn.refusal then return park_refused(owner, message) end
+  commit.take_results(
+    activation,
+    "handle_cast",
+    activation.class.handlers.cast(body, activation.state, delivery, wait_ms)
+  )
+  if activation.turn.refusal then return park_refused(activation, message) end
   local successor = message.successor
-  commit.end_delivery(owner, message, successor and parking.promoted(successor.seq, successor.id))
+  commit.end_delivery(activation, message, successor and parking.promoted(successor.seq, successor.id))
 end
 
 --- Handles the page's next fresh message.
----@param owner dozor.durable.Owner
-function M.handle_fresh(owner)
-  local inbox = assert(owner.inbox)
+---@param activation dozor.durable.Activation
+function M.handle_fresh(activation)
+  local inbox = assert(activation.inbox)
   inbox.next = inbox.next + 1
-  handle(owner, inbox.fresh[inbox.next - 1])
+  handle(activation, inbox.fresh[inbox.next - 1])
 end
 
 --- Returns the oldest interrupted message in the first page of failed lanes that has one.
-local function find_interrupted(owner, from_ms)
+local function find_interrupted(activation, from_ms)
   local page, oldest = new_inbox(-NEVER, true), nil
-  local rows = read_page(owner, operations.FOREVER_MS, from_ms).retries
+  local rows = read_page(activation, operations.FOREVER_MS, from_ms).retries
   add_lanes(page, rows, {})
   for _, lane in ipairs(page.retries) do
     local is_older = not oldest or lane[1].seq < oldest.seq
@@ -328,96 +335,96 @@ local function find_interrupted(owner, from_ms)
   end
   if oldest or #rows < PAGE then return oldest end
   local last_head = page.retries[1] and page.retries[#page.retries][1] or rows[1]
-  return find_interrupted(owner, last_head.retry_at + 1)
+  return find_interrupted(activation, last_head.retry_at + 1)
 end
 
 --- Handles an interrupted message, without waiting for its backoff. Returns false if there is none.
-local function handle_interrupted(owner)
-  commit.commit_finished_turns(owner)
-  local oldest = find_interrupted(owner, operations.LONG_AGO_MS)
+local function handle_interrupted(activation)
+  commit.commit_finished_turns(activation)
+  local oldest = find_interrupted(activation, operations.LONG_AGO_MS)
   if not oldest then return false end
-  owner.inbox = owner.inbox or new_inbox(-NEVER, true)
-  handle(owner, oldest)
+  activation.inbox = activation.inbox or new_inbox(-NEVER, true)
+  handle(activation, oldest)
   return true
 end
 
 --- Handles all interrupted and fresh messages that have been committed so far. Waits for the store.
----@param owner dozor.durable.Owner
-function M.catch_up(owner)
-  if not can_receive(owner) then return end
+---@param activation dozor.durable.Activation
+function M.catch_up(activation)
+  if not can_receive(activation) then return end
   repeat
-  until not (owner.interrupted_at and handle_interrupted(owner))
+  until not (activation.interrupted_at and handle_interrupted(activation))
   local cutoff
   repeat
     local time = core.wall_ms()
     cutoff = math.min(cutoff or time, time) -- the clock may have been set back
-    M.read(owner, time)
-    while M.has_fresh(owner, cutoff) do
-      M.handle_fresh(owner)
+    M.read(activation, time)
+    while M.has_fresh(activation, cutoff) do
+      M.handle_fresh(activation)
     end
-  until not M.may_have_unread(owner, cutoff, true)
+  until not M.may_have_unread(activation, cutoff, true)
 end
 
 --- Handles the page's earliest retry. The messages behind it are then fresh, and come next.
----@param owner dozor.durable.Owner
-function M.handle_retry(owner)
-  local inbox = assert(owner.inbox)
+---@param activation dozor.durable.Activation
+function M.handle_retry(activation)
+  local inbox = assert(activation.inbox)
   local lane = table.remove(inbox.retries, 1)
   local last = lane[#lane]
   inbox.fresh = table.move(inbox.fresh, inbox.next, #inbox.fresh, #lane + 1, lane)
   inbox.next = 1
   if last.successor then inbox.rest_at = math.min(inbox.rest_at, last.successor.due_at) end
-  M.handle_fresh(owner)
+  M.handle_fresh(activation)
 end
 
---- Applies an edit to the owner's messages. Returns false if there was nothing to change.
----@param owner dozor.durable.Owner
+--- Applies an edit to the activation's messages. Returns false if there was nothing to change.
+---@param activation dozor.durable.Activation
 ---@param edit dozor.durable.Edit
 ---@return boolean
-function M.edit(owner, edit)
-  local is_outdated = edit.action == "postpone" and can_receive(owner) -- the child has started since
-  commit.commit_finished_turns(owner)
-  owner.inbox = nil
-  local change = not is_outdated and parking.change_for(owner.key, edit)
-  if change then commit.change_messages(owner, change) end
-  if change or can_receive(owner) then M.hint() end
+function M.edit(activation, edit)
+  local is_outdated = edit.action == "postpone" and can_receive(activation) -- the child has started since
+  commit.commit_finished_turns(activation)
+  activation.inbox = nil
+  local change = not is_outdated and parking.change_for(activation.key, edit)
+  if change then commit.change_messages(activation, change) end
+  if change or can_receive(activation) then M.hint() end
   return change and true or false
 end
 
 --- Notes that the store may have new messages. Postpones them if the behaviour has no handler.
----@param owner dozor.durable.Owner
-function M.on_hint(owner)
-  if can_receive(owner) then
-    owner.inbox = owner.inbox or new_inbox(-NEVER, true)
-    owner.inbox.must_read = true
-    owner.inbox.has_hint = true
-  elseif owner.is_unit and owner.layout then -- delivery.lua reports that any other child cannot receive
-    M.edit(owner, NO_HANDLER)
+---@param activation dozor.durable.Activation
+function M.on_hint(activation)
+  if can_receive(activation) then
+    activation.inbox = activation.inbox or new_inbox(-NEVER, true)
+    activation.inbox.must_read = true
+    activation.inbox.has_hint = true
+  elseif activation.is_unit and activation.layout then -- delivery.lua reports that any other child cannot receive
+    M.edit(activation, NO_HANDLER)
   end
 end
 
 --- Makes the postponed messages due once the running turn has finished, and before the next alarm.
----@param owner dozor.durable.Owner
-function M.resume_postponed(owner)
-  M.on_hint(owner)
-  owner.inbox.resumes = true
-  owner.inbox.read_at = -NEVER
+---@param activation dozor.durable.Activation
+function M.resume_postponed(activation)
+  M.on_hint(activation)
+  activation.inbox.resumes = true
+  activation.inbox.read_at = -NEVER
   M.hint()
 end
 
 --- Saves the failure of a message in whose turn the process has exited. A stop only interrupts it.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param reason any
-function M.on_exit(owner, reason)
-  local message = owner.turn and owner.turn.message
+function M.on_exit(activation, reason)
+  local message = activation.turn and activation.turn.message
   if not message then return end
   local sender = message.sender ~= message.id and message.sender or nil
   core.set_trace(message.trace)
   log.warn("a durable message has failed, and will be tried again", { id = message.id, sender = sender })
-  local policy = owner.class.behavior.backoff
+  local policy = activation.class.behavior.backoff
   local parked = reason == "shutdown" and parking.unfinished(message, policy)
     or parking.failed(message, policy, reason)
-  commit.save_failure(owner, { parked = { parked } })
+  commit.save_failure(activation, { parked = { parked } })
 end
 
 return M

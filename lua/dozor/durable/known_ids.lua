@@ -1,5 +1,6 @@
---- known_ids.lua - lets a new request id skip its look-up (request_ids.lua). Only a record's owner adds ids
---- to it, so an owner that has read them all and has noted each of its own saves knows which ids are new.
+--- known_ids.lua - lets a new request id skip its look-up (request_ids.lua). Only a record's activation adds
+--- ids to it, so an activation that has read them all and has noted each of its own saves knows which ids are
+--- new.
 ---
 --- The ids are kept in a Bloom filter, whose false positives only cost a look-up. The claim shows whether
 --- a record has any. If so, each look-up also reads a page of them, until the filter is *complete*.
@@ -53,27 +54,27 @@ end
 
 local function is_full(filter) return filter.count > filter.capacity end
 
---- Gives the owner a filter that has room, unless the record has too many ids. A filter that took longer to
---- fill than its ids are kept is large enough.
----@param owner dozor.durable.Owner
+--- Gives the activation a filter that has room, unless the record has too many ids. A filter that took longer
+--- to fill than its ids are kept is large enough.
+---@param activation dozor.durable.Activation
 ---@param keep_ms number
-function M.prepare(owner, keep_ms)
-  local filter = owner.known_ids
+function M.prepare(activation, keep_ms)
+  local filter = activation.known_ids
   if not filter then
-    owner.known_ids = new_filter(FIRST_CAPACITY, owner.has_requests and "" or false)
+    activation.known_ids = new_filter(FIRST_CAPACITY, activation.has_requests and "" or false)
   elseif is_full(filter) and core.now() - filter.began > keep_ms then
-    owner.known_ids = new_filter(filter.capacity, "")
+    activation.known_ids = new_filter(filter.capacity, "")
   elseif is_full(filter) and filter.capacity < MAX_CAPACITY then
-    owner.known_ids = new_filter(GROWTH * filter.capacity, "")
+    activation.known_ids = new_filter(GROWTH * filter.capacity, "")
   end
 end
 
 --- Whether the id is certainly neither in the store nor in a turn that is waiting for its save.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param id string
 ---@return boolean
-function M.is_new(owner, id)
-  local filter, unsaved = owner.known_ids, owner.group and owner.group.positions
+function M.is_new(activation, id)
+  local filter, unsaved = activation.known_ids, activation.group and activation.group.positions
   if not filter or filter.after or is_full(filter) then return false end
   if unsaved and unsaved[id] then return false end
   local at, bits = bits_of(filter, id)
@@ -90,12 +91,12 @@ function M.note_save(filter, requests)
 end
 
 --- Returns the store operation that reads the next page of ids, or nil if none is needed.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@return any[]?
-function M.next_read(owner)
-  local filter = owner.known_ids
+function M.next_read(activation)
+  local filter = activation.known_ids
   if not filter or not filter.after or is_full(filter) then return nil end
-  return { "list_requests", owner.key, filter.after, math.min(filter.capacity / 2, operations.PAGE) }
+  return { "list_requests", activation.key, filter.after, math.min(filter.capacity / 2, operations.PAGE) }
 end
 
 --- Takes the result of the operation from `next_read`.

@@ -1,4 +1,4 @@
---- measured.lua - runs the handlers of an owner (owner.lua) as measured *operations*; see
+--- measured.lua - runs the handlers of an activation (activation.lua) as measured *operations*; see
 --- runtime/timings.lua. Only names from the behaviour's own code become labels, whatever a client sends.
 --- The handlers of a durable behaviour also hold back their output. commit.lua ends the measurement before
 --- it saves the turn, and releases the output afterwards.

@@ -1,9 +1,9 @@
 --- native.lua - runs a C behaviour as a durable process or as a unit. It presents the C callbacks
---- (core/api/owner.c) as a Lua behaviour, which owner.lua then wraps. The saved state is the value that the
---- `save` callback builds, as with `durable = true`.
+--- (core/api/activation.c) as a Lua behaviour, which activation.lua then wraps. The saved state is the value
+--- that the `save` callback builds, as with `durable = true`.
 
 local core = require "dozor.core"
-local owner = require "dozor.durable.owner"
+local activations = require "dozor.durable.activation"
 local process = require "dozor.process"
 local redaction = require "dozor.runtime.redaction"
 local request_ids = require "dozor.durable.request_ids"
@@ -14,12 +14,12 @@ local C = core.constants()
 local run_native = core.run_native
 
 local ACTIONS = {
-  cancel_alarm = owner.cancel_alarm,
-  enqueue = owner.enqueue,
-  forget = owner.forget,
+  cancel_alarm = activation.cancel_alarm,
+  enqueue = activation.enqueue,
+  forget = activation.forget,
   reply = process.reply,
   reply_error = process.reply_error,
-  set_alarm = owner.set_alarm,
+  set_alarm = activation.set_alarm,
 }
 
 --- Performs the actions that a successful callback has requested.
@@ -39,7 +39,7 @@ end
 local function run(step, value, token, extra) return finish_step(run_native(step, value, token, extra)) end
 
 local function behavior_of(name, native, is_unit)
-  local token = owner.fencing_token
+  local token = activation.fencing_token
   local behavior = { version = native.version, durable = native.durable or nil, history = native.history }
   behavior.backoff = native.backoff
   redaction.publish_names(native.history and native.history.redact)
@@ -100,7 +100,7 @@ end
 ---@return table
 function M.wrap(name, is_unit)
   local behavior = behavior_of(name, core.describe_native(name), is_unit)
-  local callbacks = owner.wrap(name, behavior, is_unit, { is_busy = is_waiting })
+  local callbacks = activations.wrap(name, behavior, is_unit, { is_busy = is_waiting })
   local wrapped = {}
   for key, callback in pairs(callbacks) do
     wrapped[key] = function(...) return end_turn(callback(...)) end

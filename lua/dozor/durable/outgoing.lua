@@ -67,15 +67,15 @@ local function check_store()
   errors.raise("bad_argument", text, { call = "enqueue" })
 end
 
---- Adds a message to those that the running turn of a durable owner will save.
----@param owner dozor.durable.Owner
-function M.add(owner, address, message, options)
+--- Adds a message to those that the running turn of a durable activation will save.
+---@param activation dozor.durable.Activation
+function M.add(activation, address, message, options)
   if options ~= nil then
     check.fail("options", "absent in a durable handler, whose commit saves the message exactly once", options)
   end
-  if not owner.is_unit then check_store() end
+  if not activation.is_unit then check_store() end
   local key, body = encode(address, message)
-  local running = turn.of(owner)
+  local running = turn.of(activation)
   local sent = running.sent or table_new(3, 1)
   local bytes = (sent.bytes or 0) + #key + #body + OVERHEAD_BYTES
   if bytes > MAX_TURN_BYTES then

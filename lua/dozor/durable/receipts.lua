@@ -40,12 +40,12 @@ function M.note_call(slot, number)
   latest[slot] = number
 end
 
---- Adds the receipt of a finished turn to the owner's next save.
----@param owner dozor.durable.Owner
+--- Adds the receipt of a finished turn to the activation's next save.
+---@param activation dozor.durable.Activation
 ---@param entry any[]
-function M.add(owner, entry)
-  entry[1 + VERSION] = owner.version
-  owner.new_receipts = owner.new_receipts and util.append(owner.new_receipts, entry) or entry
+function M.add(activation, entry)
+  entry[1 + VERSION] = activation.version
+  activation.new_receipts = activation.new_receipts and util.append(activation.new_receipts, entry) or entry
 end
 
 --- Returns the entry for a call, which `add` completes.
@@ -57,17 +57,17 @@ function M.new_entry(request, receipt)
   return { request.slot, request.number, receipt, request.keep_ms, no_version_yet }
 end
 
-local function entries_of(owner)
-  if not owner.receipts then return owner.new_receipts or NOTHING end
-  return util.append(core.unpack(owner.receipts), owner.new_receipts or NOTHING)
+local function entries_of(activation)
+  if not activation.receipts then return activation.new_receipts or NOTHING end
+  return util.append(core.unpack(activation.receipts), activation.new_receipts or NOTHING)
 end
 
 --- Returns the receipt of an automatic id, if the record has it or will get it with its next save.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param id string
 ---@return string?
-function M.find(owner, id)
-  local list = entries_of(owner)
+function M.find(activation, id)
+  local list = entries_of(activation)
   for i = 1, #list, WIDTH do
     if automatic_id(list[i], list[i + NUMBER]) == id then return list[i + RECEIPT] end
   end
@@ -81,37 +81,38 @@ local function add_row(rows, list, i)
 end
 
 --- Returns the position of the oldest entry that may stay in the record.
-local function first_kept(owner, list)
+local function first_kept(activation, list)
   local bytes = 0
   for i = #list - WIDTH + 1, 1, -WIDTH do
     if is_needed(list, i) then bytes = bytes + ENTRY_BYTES + #list[i + RECEIPT] end
-    local is_old = owner.version - list[i + VERSION] >= KEPT_SAVES
-    if is_old or bytes > MAX_COLUMN_BYTES or not owner.saved_value then return i + WIDTH end
+    local is_old = activation.version - list[i + VERSION] >= KEPT_SAVES
+    if is_old or bytes > MAX_COLUMN_BYTES or not activation.saved_value then return i + WIDTH end
   end
   return 1
 end
 
 local kept = {} -- reused by every save
 
---- Updates `owner.receipts` for the next save, and returns it. Entries that become rows are added to
---- `owner.receipt_rows`, where they stay until a save has succeeded, because an error may interrupt this one.
----@param owner dozor.durable.Owner
+--- Updates `activation.receipts` for the next save, and returns it. Entries that become rows are added to
+--- `activation.receipt_rows`, where they stay until a save has succeeded, because an error may interrupt this
+--- one.
+---@param activation dozor.durable.Activation
 ---@return string packed
-function M.prepare_save(owner)
-  local list = entries_of(owner)
-  local first = first_kept(owner, list)
+function M.prepare_save(activation)
+  local list = entries_of(activation)
+  local first = first_kept(activation, list)
   table_clear(kept)
   for i = 1, #list, WIDTH do
     if is_needed(list, i) and i >= first then
       table.move(list, i, i + WIDTH - 1, #kept + 1, kept)
     elseif is_needed(list, i) then
-      owner.receipt_rows = add_row(owner.receipt_rows, list, i)
-      owner.look_ahead = nil -- it may have found that there is no such row
+      activation.receipt_rows = add_row(activation.receipt_rows, list, i)
+      activation.look_ahead = nil -- it may have found that there is no such row
     end
   end
-  owner.new_receipts = false
-  owner.receipts = core.pack(kept)
-  return owner.receipts
+  activation.new_receipts = false
+  activation.receipts = core.pack(kept)
+  return activation.receipts
 end
 
 --- Makes a save that has no process, and that removes a record's value, turn all receipts into rows.

@@ -19,10 +19,10 @@ local REPORT_EVERY_MS = 5000
 local last_reports = {}
 
 --- Makes the running turn refuse. If it refuses twice, the first error counts.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param err { code: string, message: string }
-function M.note(owner, err)
-  local running = turn.of(owner)
+function M.note(activation, err)
+  local running = turn.of(activation)
   running.refusal = running.refusal or err
   if not core.exports_spans then return end
   local is_name = running.refusal.code:find "^[%a_][%w_]*$" -- any other text may quote a client's data
@@ -41,38 +41,38 @@ function M.of_schema(err)
   return { code = "unhandled_call", message = text:format(core.node(), err.message), field = err.field }
 end
 
-local function changed_field(owner, value)
-  local before, after = core.unpack(owner.value)[4], core.unpack(value)[4]
-  for _, field in ipairs(util.sorted_keys(owner.class.layout.is_durable)) do
+local function changed_field(activation, value)
+  local before, after = core.unpack(activation.value)[4], core.unpack(value)[4]
+  for _, field in ipairs(util.sorted_keys(activation.class.layout.is_durable)) do
     if core.digest(before[field]) ~= core.digest(after[field]) then return field end
   end
 end
 
-local function describe_change(owner, value)
-  if owner.turn.sent then return "has enqueued a message" end
-  if owner.turn.is_forgetting then return "has called dozor.forget" end
-  if owner.turn.history then return "has changed its history" end
-  if owner.has_new_alarms then return "has changed an alarm" end
-  return ("has changed the field '%s'"):format(changed_field(owner, value))
+local function describe_change(activation, value)
+  if activation.turn.sent then return "has enqueued a message" end
+  if activation.turn.is_forgetting then return "has called dozor.forget" end
+  if activation.turn.history then return "has changed its history" end
+  if activation.has_new_alarms then return "has changed an alarm" end
+  return ("has changed the field '%s'"):format(changed_field(activation, value))
 end
 
 --- Returns the error of a turn that has refused, and raises if that turn has changed something.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@return { code: string, message: string, retry_after_ms?: any }
-function M.take(owner)
-  local err, value = assert(owner.turn.refusal), commit.encode(owner)
-  if not commit.has_changed(owner, value) then return err end
+function M.take(activation)
+  local err, value = assert(activation.turn.refusal), commit.encode(activation)
+  if not commit.has_changed(activation, value) then return err end
   local text = "an operation of '%s' refuses with '%s', but %s; a refusal must change nothing, so write "
     .. "`return dozor.reject(...)`, and make the calls that may refuse, before the first change"
-  error(text:format(owner.class.name, err.code, describe_change(owner, value)), 0)
+  error(text:format(activation.class.name, err.code, describe_change(activation, value)), 0)
 end
 
 --- Ends the turn of a call that has been refused. Returns the value that `handle_call` must return to the
 --- core.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param from dozor.From
-function M.refuse_call(owner, from)
-  return commit.end_unhandled_turn(owner, process.reply_error(from, M.take(owner)))
+function M.refuse_call(activation, from)
+  return commit.end_unhandled_turn(activation, process.reply_error(from, M.take(activation)))
 end
 
 --- Repeats of the last code are only counted for a while, because a sender never learns of the refusal.
@@ -88,13 +88,13 @@ local function report_drop(behavior, err)
 end
 
 --- Ends the turn of a cast or another message that has been refused, and whose sender expects no reply.
----@param owner dozor.durable.Owner
-function M.drop(owner)
-  local err = M.take(owner)
+---@param activation dozor.durable.Activation
+function M.drop(activation)
+  local err = M.take(activation)
   if err.code ~= "unhandled_call" then -- entity/class.lua has reported that
-    report_drop(owner.class.name, err)
+    report_drop(activation.class.name, err)
   end
-  commit.end_unhandled_turn(owner)
+  commit.end_unhandled_turn(activation)
 end
 
 return M

@@ -66,7 +66,7 @@ local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
 ---@field sender? string describes the caller, if a failure may run its code again with a new id
 
 ---@class dozor.durable.IdentifiedCall
----@field owner dozor.durable.Owner
+---@field activation dozor.durable.Activation
 ---@field id string set for a first attempt only if it needs a row, or is deferred
 ---@field digest? integer the message's digest; nil if the id is automatic
 ---@field keep_ms integer
@@ -83,19 +83,19 @@ local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
 local Call = {}
 Call.__index = Call
 
----@class dozor.durable.Deferred an owner's calls whose handlers have returned without a reply
+---@class dozor.durable.Deferred an activation's calls whose handlers have returned without a reply
 ---@field calls table<string, dozor.durable.IdentifiedCall> by id
----@field pid dozor.Pid the owner's process
+---@field pid dozor.Pid the activation's process
 ---@field count integer
 ---@field sweep_at integer the count at which abandoned calls are removed
 
----@class dozor.durable.LookAhead the results of one look-up for the calls in an owner's mailbox
----@field receipts table<string, string|false> by id; updated whenever the owner gives an id a receipt
+---@class dozor.durable.LookAhead the results of one look-up for the calls in an activation's mailbox
+---@field receipts table<string, string|false> by id; updated whenever the activation gives an id a receipt
 ---@field calls integer how many of those calls have yet to be handled
 
-local function update_look_ahead(owner, id, receipt)
-  if not owner.look_ahead then return end
-  owner.look_ahead.receipts[id] = #receipt <= LOOK_AHEAD_BYTES and receipt or TOO_LARGE
+local function update_look_ahead(activation, id, receipt)
+  if not activation.look_ahead then return end
+  activation.look_ahead.receipts[id] = #receipt <= LOOK_AHEAD_BYTES and receipt or TOO_LARGE
 end
 
 local function refuse(from, err)
@@ -106,7 +106,7 @@ end
 -- ----------------------------------------------------------------------------------------- deferred calls --
 
 local function remove_deferred(call)
-  local deferred = call.owner.deferred
+  local deferred = call.activation.deferred
   if deferred.calls[call.id] ~= call then return end
   deferred.calls[call.id] = nil
   deferred.count = deferred.count - 1
@@ -120,13 +120,13 @@ function Call:on_reply(ok, value)
   self.uses_id = self.digest ~= nil and (ok or self.saves_refusal and value.code ~= "unhandled_call")
   identified_calls[self.from] = nil
   if not self.deferred_at then return end
-  local owner = self.owner
+  local activation = self.activation
   remove_deferred(self)
   if self.digest or not self.is_read then
     self.needs_receipt = ok or self.has_changed or self.uses_id
-    owner.answered = owner.answered or {}
-    owner.answered[self.id] = self
-    update_look_ahead(owner, self.id, self.receipt)
+    activation.answered = activation.answered or {}
+    activation.answered[self.id] = self
+    update_look_ahead(activation, self.id, self.receipt)
   end
   local send = ok and core.reply or core.reply_error
   for _, from in ipairs(self.repeats or {}) do
@@ -146,7 +146,7 @@ end
 ---@return boolean
 function Call:is_awaited()
   if has_waiting_attempt(self) then return true end
-  if self.deferred_at and self.owner.deferred.pid == core.self() then remove_deferred(self) end
+  if self.deferred_at and self.activation.deferred.pid == core.self() then remove_deferred(self) end
   return false
 end
 
@@ -161,9 +161,9 @@ end
 
 --- Records that the handler has returned without a reply.
 local function defer(call, has_changed)
-  local deferred = call.owner.deferred
+  local deferred = call.activation.deferred
     or { calls = {}, count = 0, sweep_at = FIRST_SWEEP_AT, pid = core.self() }
-  call.owner.deferred = deferred
+  call.activation.deferred = deferred
   if deferred.count >= deferred.sweep_at then sweep(deferred) end
   deferred.calls[call.id] = call
   deferred.count = deferred.count + 1
@@ -184,49 +184,49 @@ end
 
 -- ------------------------------------------------------------------------------------------------ repeats --
 
---- Looks up an id together with the ids of the calls in the mailbox, whose results go to `owner.look_ahead`.
---- Returns the id's receipt, or false.
-local function look_up(owner, id)
-  commit.commit_finished_turns(owner) -- so that the store has every id that this process has handled
-  local ids, page = core.waiting_ids(LOOK_AHEAD), known_ids.next_read(owner)
-  if not ids and not page then return client.call("find_request", owner.key, id) end
+--- Looks up an id together with the ids of the calls in the mailbox, whose results go to
+--- `activation.look_ahead`. Returns the id's receipt, or false.
+local function look_up(activation, id)
+  commit.commit_finished_turns(activation) -- so that the store has every id that this process has handled
+  local ids, page = core.waiting_ids(LOOK_AHEAD), known_ids.next_read(activation)
+  if not ids and not page then return client.call("find_request", activation.key, id) end
   local reads, receipts = { page }, { [id] = false }
   for _, other in ipairs(ids or {}) do
-    if receipts[other] == nil and not known_ids.is_new(owner, other) then
-      table.insert(reads, { "find_request", owner.key, other, LOOK_AHEAD_BYTES })
+    if receipts[other] == nil and not known_ids.is_new(activation, other) then
+      table.insert(reads, { "find_request", activation.key, other, LOOK_AHEAD_BYTES })
     end
     receipts[other] = false
   end
-  table.insert(reads, { "find_request", owner.key, id })
+  table.insert(reads, { "find_request", activation.key, id })
   local results = client.call_all(reads)
-  if page and results[1] then known_ids.note_page(owner.known_ids, page, results[1]) end
+  if page and results[1] then known_ids.note_page(activation.known_ids, page, results[1]) end
   for i = page and 2 or 1, #reads do
     receipts[reads[i][3]] = results[i]
   end
-  if ids then owner.look_ahead = { receipts = receipts, calls = #ids } end
+  if ids then activation.look_ahead = { receipts = receipts, calls = #ids } end
   return receipts[id]
 end
 
 --- Returns the id's receipt, or false.
-local function find_receipt(owner, id)
-  local look_ahead = owner.look_ahead
+local function find_receipt(activation, id)
+  local look_ahead = activation.look_ahead
   local receipt = look_ahead and look_ahead.receipts[id]
   if receipt == nil then
-    if look_ahead then owner.look_ahead = nil end
-    return not known_ids.is_new(owner, id) and look_up(owner, id)
+    if look_ahead then activation.look_ahead = nil end
+    return not known_ids.is_new(activation, id) and look_up(activation, id)
   end
   look_ahead.calls = look_ahead.calls - 1
-  if look_ahead.calls == 0 then owner.look_ahead = nil end
+  if look_ahead.calls == 0 then activation.look_ahead = nil end
   if receipt ~= TOO_LARGE then return receipt end
-  commit.commit_finished_turns(owner)
-  return client.call("find_request", owner.key, id)
+  commit.commit_finished_turns(activation)
+  return client.call("find_request", activation.key, id)
 end
 
 local function refuse_conflict(call)
   local text = "the request id %q was already used for a different message to %s"
   return refuse(
     call.from,
-    { code = "id_conflict", message = text:format(call.id, call.owner.key), id = call.id }
+    { code = "id_conflict", message = text:format(call.id, call.activation.key), id = call.id }
   )
 end
 
@@ -244,7 +244,7 @@ local function may_have_expired(call, request)
   if not request.first_sent_at or core.wall_ms() - request.first_sent_at <= 0.9 * call.keep_ms then
     return false
   end
-  local entity = call.owner.class.entity
+  local entity = call.activation.class.entity
   return not (entity and entity.reads and entity.reads[operations.name_of(request.message)])
 end
 
@@ -252,14 +252,15 @@ end
 --- must run, and otherwise true and the reply. The age is checked last, because the id may expire while the
 --- look-up waits.
 local function answer_repeat(call, request)
-  local owner, id = call.owner, call.id
-  if owner.key and call.digest then known_ids.prepare(owner, call.keep_ms) end
-  local receipt = not call.digest and record_receipts.find(owner, id) or owner.key and find_receipt(owner, id)
+  local activation, id = call.activation, call.id
+  if activation.key and call.digest then known_ids.prepare(activation, call.keep_ms) end
+  local receipt = not call.digest and record_receipts.find(activation, id)
+    or activation.key and find_receipt(activation, id)
   core.hold_outgoing()
-  local pending = owner.deferred and owner.deferred.calls[id]
+  local pending = activation.deferred and activation.deferred.calls[id]
   if pending and pending.digest ~= call.digest then return true, refuse_conflict(call) end
   if pending then return true, join(pending, call.from) end
-  local answered = owner.answered and owner.answered[id]
+  local answered = activation.answered and activation.answered[id]
   if answered then receipt = answered.receipt end
   if receipt == NOT_APPLIED then return false end
   if receipt then return true, replay(call, receipt) end
@@ -269,21 +270,23 @@ end
 
 -- -------------------------------------------------------------------------------------------------- turns --
 
-local function report_nested_change(owner, request)
+local function report_nested_change(activation, request)
   local text = "%s changes another entity with dozor.ref (the operation '%s' of '%s'), and would change it "
     .. "again after a crash; use dozor.queue or flow.ref, or give the reference an id or retry"
-  mistakes.report(text:format(request.sender, operations.name_of(request.message), owner.class.name))
+  mistakes.report(text:format(request.sender, operations.name_of(request.message), activation.class.name))
 end
 
 local function id_of(request) return request.id or automatic_id(request.slot, request.number) end
 
 local function finish_refused(call, request)
-  local owner = call.owner
-  local reply = process.reply_error(call.from, refusals.take(owner))
-  if not (call.uses_id or owner.turn.has_replied) then return commit.end_unhandled_turn(owner, reply) end
+  local activation = call.activation
+  local reply = process.reply_error(call.from, refusals.take(activation))
+  if not (call.uses_id or activation.turn.has_replied) then
+    return commit.end_unhandled_turn(activation, reply)
+  end
   call.id = id_of(request)
-  update_look_ahead(owner, call.id, call.receipt)
-  return commit.end_unhandled_turn(owner, reply, { call.id, call.receipt, call.keep_ms })
+  update_look_ahead(activation, call.id, call.receipt)
+  return commit.end_unhandled_turn(activation, reply, { call.id, call.receipt, call.keep_ms })
 end
 
 --- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
@@ -292,43 +295,43 @@ end
 ---@param request dozor.durable.IdentifiedRequest
 ---@param ... any the results of `handle_call`
 local function finish(call, request, ...)
-  local owner = call.owner
+  local activation = call.activation
   local reply, state = ...
-  if state ~= nil then commit.take_state(owner, state, "handle_call") end
-  if owner.turn and owner.turn.refusal then return finish_refused(call, request) end
+  if state ~= nil then commit.take_state(activation, state, "handle_call") end
+  if activation.turn and activation.turn.refusal then return finish_refused(call, request) end
   if call.receipt then
     reply = NOREPLY
   elseif select("#", ...) == 0 then
     reply = process.reply_error(call.from, M.UNHANDLED_CALL)
   end
-  local value = commit.encode(owner)
-  local has_changed = value ~= owner.value or commit.has_effects(owner)
-  if has_changed and request.sender and commit.has_changed(owner, value) then
-    report_nested_change(owner, request)
+  local value = commit.encode(activation)
+  local has_changed = value ~= activation.value or commit.has_effects(activation)
+  if has_changed and request.sender and commit.has_changed(activation, value) then
+    report_nested_change(activation, request)
   end
-  local receipt, has_replied = call.receipt, owner.turn and owner.turn.has_replied
+  local receipt, has_replied = call.receipt, activation.turn and activation.turn.has_replied
   if reply == NOREPLY and not receipt then
-    has_changed = has_replied or has_changed and commit.has_changed(owner, value)
+    has_changed = has_replied or has_changed and commit.has_changed(activation, value)
     call.id = id_of(request)
     defer(call, has_changed)
     if not has_changed then
       local marker = request.is_step and not call.is_read and { call.id, NOT_APPLIED, KEEP_NOT_APPLIED_MS }
-      return commit.end_turn(owner, reply, value, marker or nil)
+      return commit.end_turn(activation, reply, value, marker or nil)
     end
     receipt = pack { false, REPLY_NOT_SAVED, call.digest }
   else
     identified_calls[call.from] = nil
     local uses_explicit_id = call.uses_id or call.digest and not receipt
     local needs_receipt = has_changed or has_replied or uses_explicit_id
-    if not needs_receipt then return commit.end_turn(owner, reply, value) end
+    if not needs_receipt then return commit.end_turn(activation, reply, value) end
     receipt = receipt or pack({ true, reply, call.digest }, "reply")
     if request.slot and #receipt <= record_receipts.MAX_BYTES then
-      return commit.end_turn(owner, reply, value, nil, record_receipts.new_entry(request, receipt))
+      return commit.end_turn(activation, reply, value, nil, record_receipts.new_entry(request, receipt))
     end
     call.id = id_of(request)
   end
-  update_look_ahead(owner, call.id, receipt)
-  return commit.end_turn(owner, reply, value, { call.id, receipt, call.keep_ms })
+  update_look_ahead(activation, call.id, receipt)
+  return commit.end_turn(activation, reply, value, { call.id, receipt, call.keep_ms })
 end
 
 --- Notes that the running handler defers a call that only reads. Its caller then repeats it after a move,
@@ -348,16 +351,16 @@ local function refuse_volatile(request, from)
 end
 
 --- Runs the turn for a call with a request id, unless an earlier attempt has run it. Returns the reply.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param request dozor.durable.IdentifiedRequest
 ---@param from dozor.From
-function M.handle_call(owner, request, from)
-  if not owner.layout then return refuse_volatile(request, from) end
-  local handler = owner.class.handlers.call
+function M.handle_call(activation, request, from)
+  if not activation.layout then return refuse_volatile(request, from) end
+  local handler = activation.class.handlers.call
   if not handler then return refuse(from, M.UNHANDLED_CALL) end
-  local call = { owner = owner, id = request.id, from = from, keep_ms = request.keep_ms }
+  local call = { activation = activation, id = request.id, from = from, keep_ms = request.keep_ms }
   if not request.keep_ms then
-    call.keep_ms = owner.keep_ids_ms or KEEP_IDS_MS
+    call.keep_ms = activation.keep_ids_ms or KEEP_IDS_MS
     call.digest = core.digest(request.message)
     call.saves_refusal = request.saves_refusal
     call.fits_schema = request.fits_schema
@@ -366,10 +369,10 @@ function M.handle_call(owner, request, from)
     record_receipts.note_call(request.slot, request.number)
   else
     local is_answered, reply = answer_repeat(call, request)
-    if is_answered then return commit.end_unhandled_turn(owner, reply) end
+    if is_answered then return commit.end_unhandled_turn(activation, reply) end
   end
   identified_calls[from] = setmetatable(call, Call)
-  return finish(call, request, handler(request.message, owner.state, from))
+  return finish(call, request, handler(request.message, activation.state, from))
 end
 
 return M

@@ -1,5 +1,6 @@
---- turn.lua - what an owner (owner.lua) knows about its running turn. Most turns need no such record, so
---- `owner.turn` is nil until something has to be noted. commit.lua removes it when the turn has finished.
+--- turn.lua - what an activation (activation.lua) knows about its running turn. Most turns need no such
+--- record, so `activation.turn` is nil until something has to be noted. commit.lua removes it when the turn
+--- has finished.
 
 local M = {}
 
@@ -27,27 +28,27 @@ local M = {}
 ---@field began_at? number in Unix ms
 
 --- Returns the record of the running turn, which is created if necessary.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@return dozor.durable.Turn
-function M.of(owner)
-  owner.turn = owner.turn or { kind = "handler" }
-  return owner.turn
+function M.of(activation)
+  activation.turn = activation.turn or { kind = "handler" }
+  return activation.turn
 end
 
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@return dozor.durable.TurnKind
-function M.kind(owner) return owner.turn and owner.turn.kind or "handler" end
+function M.kind(activation) return activation.turn and activation.turn.kind or "handler" end
 
 --- Whether the running turn is that of an alarm or a durable message, which are retried if it fails.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@return boolean
-function M.is_retried(owner)
-  local kind = M.kind(owner)
+function M.is_retried(activation)
+  local kind = M.kind(activation)
   return kind == "alarm" or kind == "delivery"
 end
 
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@return boolean
-function M.is_forgetting(owner) return owner.turn ~= nil and owner.turn.is_forgetting == true end
+function M.is_forgetting(activation) return activation.turn ~= nil and activation.turn.is_forgetting == true end
 
 return M

@@ -11,7 +11,7 @@ local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
 local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.durable.operations"
-local owner = require "dozor.durable.owner"
+local activations = require "dozor.durable.activation"
 local redaction = require "dozor.runtime.redaction"
 local refusals = require "dozor.durable.refusals"
 local schema = require "dozor.runtime.schema"
@@ -200,7 +200,7 @@ local function initializer(shape, init)
   local get, set = accessors(shape)
   local has_unsaved = next(shape.unsaved) ~= nil
   return function(...)
-    local meta = { __index = get, __newindex = set, id = owner.child_id() }
+    local meta = { __index = get, __newindex = set, id = activations.child_id() }
     if has_unsaved then meta.unsaved = copy(shape.unsaved, 0) end
     local self = setmetatable(copy(shape.saved, 0), meta)
     if init then init(self, ...) end
@@ -246,14 +246,14 @@ end
 
 --- An operation in `created_by` that returns its reply creates the record, even if it changes nothing.
 local function note_creation(reply)
-  local current = assert(owner.find_current())
+  local current = assert(activations.find_current())
   if current.saved_value or turn.of(current).refusal then return end
   current.turn.may_create = true
   if reply ~= core.NOREPLY then current.first_save = "due" end
 end
 
 local function refuse(err)
-  owner.refuse(err)
+  activations.refuse(err)
   return core.NOREPLY
 end
 
@@ -270,7 +270,7 @@ end
 --- A caller gets an error, which it may catch. Any other sender would never learn of its mistake. During a
 --- rehearsed deployment, old code may get a durable message or an alarm that is meant for new code.
 local function refuse_unknown(entity, message)
-  local current = assert(owner.find_current())
+  local current = assert(activations.find_current())
   local text = operations.describe_unknown(entity, current.class.name, message)
   local is_for_new_code = turn.is_retried(current) and core.sim_is_deploying()
   if not core.handled_from() and not is_for_new_code then mistakes.report(text) end
@@ -290,7 +290,7 @@ local function dispatch(entity, self, message, context)
   if not operation then return refuse_unknown(entity, message) end
   local err = operation.error_of and operation.error_of(argument)
   if err then return refuse(refusals.of_schema(err)) end
-  if operation.creation == "requires" and not assert(owner.find_current()).saved_value then
+  if operation.creation == "requires" and not assert(activations.find_current()).saved_value then
     return refuse_missing(self)
   end
   return finish(operation, name, xpcall(operation.run, with_traceback, self, argument, context))
@@ -299,21 +299,21 @@ end
 --- Any process can send a message that looks like an alarm, but only a real one may run an operation.
 local function is_alarm(message)
   if type(message) ~= "table" or message.type ~= "alarm" then return false end
-  return turn.kind(assert(owner.find_current())) == "alarm"
+  return turn.kind(assert(activations.find_current())) == "alarm"
 end
 
 local function info_handler(entity, handle_info)
   return function(message, self)
     if is_alarm(message) then
       dispatch(entity, self, message.message == nil and message.name or message.message, message)
-    elseif entity.has_created_by and not assert(owner.find_current()).saved_value then
+    elseif entity.has_created_by and not assert(activations.find_current()).saved_value then
       refuse_missing(self)
     elseif handle_info then
       handle_info(self, message)
     else
       local text = "the entity '%s' has dropped a message from send, a timer or a monitor; such messages "
         .. "need the option handle_info"
-      mistakes.report(text:format(assert(owner.find_current()).class.name))
+      mistakes.report(text:format(assert(activations.find_current()).class.name))
     end
   end
 end

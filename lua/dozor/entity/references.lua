@@ -69,7 +69,9 @@ end
 
 --- Describes the running code if a failure may run it again, with new automatic ids for its calls.
 local function repeatable_sender()
-  if core.is_holding() then return ("a handler of '%s'"):format(ports.owner.find_current().class.name) end
+  if core.is_holding() then
+    return ("a handler of '%s'"):format(ports.activation.find_current().class.name)
+  end
   local attempt = next(request.attempts) and request.attempts[core.self()]
   return attempt and ("the step '%s'"):format(attempt.name)
 end

@@ -135,7 +135,7 @@ function M.check_behavior(what, behavior, report)
   if type(behavior.backoff) == "table" then try(check_backoff, behavior.backoff) end
   if behavior.init == nil then try(fail_missing_init, behavior) end
   if behavior.durable ~= nil or behavior.indexes ~= nil or M.has_history(behavior) then
-    try(ports.owner.check, behavior)
+    try(ports.activation.check, behavior)
   end
 end
 

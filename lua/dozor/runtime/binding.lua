@@ -62,7 +62,7 @@ end
 local function bind_value(name, value, is_local, is_unit)
   behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
   local run = value
-  if is_unit or value.durable ~= nil then run = ports.owner.wrap(name, value, is_unit) end
+  if is_unit or value.durable ~= nil then run = ports.activation.wrap(name, value, is_unit) end
   local routes = http_json.routers[value.handle_call] ~= nil
   core.behavior_bind(name, 0, run, takes_from(value), is_local, counts_args(value.init), is_unit, routes)
 end
@@ -100,7 +100,7 @@ function M.bind_table(behavior, number, is_unit)
     errors.raise("bad_argument", text, fields)
   end
   if behavior.jit == false then interpret_table(behavior) end
-  local run = is_unit and ports.owner.wrap("(table)", behavior, true) or behavior
+  local run = is_unit and ports.activation.wrap("(table)", behavior, true) or behavior
   core.behavior_bind(nil, number, run, takes_from(behavior), true, counts_args(behavior.init), is_unit)
 end
 

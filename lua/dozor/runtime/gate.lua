@@ -20,7 +20,7 @@ local M = { call = core.call, receive = core.receive, spawn = core.spawn }
 ---@return boolean has_waited
 function M.pass()
   if not must_commit() then return false end
-  ports.owner.commit_finished_turns()
+  ports.activation.commit_finished_turns()
   return true
 end
 

@@ -19,7 +19,7 @@ local journals = require "dozor.workflow.journal"
 local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
 local metrics = require "dozor.runtime.metrics"
-local owners = require "dozor.durable.owner"
+local activations = require "dozor.durable.activation"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local rehearsal = require "dozor.workflow.rehearsal"
@@ -61,7 +61,7 @@ local INTERRUPTED = "the process or its node has stopped during the attempt"
 ---@field definition dozor.workflow.Definition
 ---@field state table
 ---@field runtime dozor.workflow.Runtime
----@field owner dozor.durable.Owner
+---@field activation dozor.durable.Activation
 ---@field rows dozor.workflow.Row[] those that the turn has appended
 ---@field bytes integer of its rows and messages
 
@@ -79,7 +79,7 @@ function M.begin(definition, state)
     definition = definition,
     state = state,
     runtime = runtime,
-    owner = owners.find_current(),
+    activation = activations.find_current(),
     workflow = workflow,
     run = workflow.dozor_run,
     journal = runtime.journal,
@@ -129,7 +129,7 @@ local function count(turn, name, outcome)
         labels = { "supervisor", "outcome" },
       }),
     }
-  counters[name]:inc(1, { supervisor = turn.owner.key:match "^(.*)/", outcome = outcome })
+  counters[name]:inc(1, { supervisor = turn.activation.key:match "^(.*)/", outcome = outcome })
 end
 
 local perform = {}
@@ -137,7 +137,7 @@ local perform = {}
 function perform.append(turn, row)
   values.normalize_zeros(row)
   row.trace_id = core.trace_id()
-  local seq, bytes = history.append(turn.owner, row)
+  local seq, bytes = history.append(turn.activation, row)
   turn.run.first_seq = turn.run.first_seq or seq
   turn.run.bytes = turn.run.bytes + bytes
   turn.bytes = turn.bytes + bytes
@@ -177,7 +177,7 @@ function perform.tell_parent(turn, outcome)
 end
 
 function perform.expect_signals(turn)
-  if turn.runtime.has_postponed then inbox.resume_postponed(turn.owner) end
+  if turn.runtime.has_postponed then inbox.resume_postponed(turn.activation) end
   turn.runtime.has_postponed = nil
 end
 
@@ -267,7 +267,7 @@ end
 ---@return dozor.workflow.Row[]?
 function M.read_rows(turn)
   local unsaved = util.last(turn.rows, turn.run.rows)
-  return request.without_flush(journals.read_rows, turn.owner.key, turn.run, unsaved)
+  return request.without_flush(journals.read_rows, turn.activation.key, turn.run, unsaved)
 end
 
 --- Makes sure that the turn has the journal. Returns false if the history is incomplete.
@@ -282,7 +282,7 @@ end
 
 local function begin_replay(turn)
   local runtime = turn.runtime
-  local workflow = { id = path.last(turn.owner.key), open_step = turn.run.step }
+  local workflow = { id = path.last(turn.activation.key), open_step = turn.run.step }
   runtime.replay = replays.new(turn.definition, turn.journal, workflow)
   runtime.shadow = rehearsal.is_enabled() and replays.new(turn.definition, turn.journal, workflow) or nil
 end
@@ -349,7 +349,7 @@ local function report_bug(turn, err)
   err.traceback = nil
   drop_replay(turn)
   machine.note_bug(turn, err, turn.definition.backoff)
-  local text = ("the workflow %s cannot continue: %s"):format(turn.owner.key, describe(err))
+  local text = ("the workflow %s cannot continue: %s"):format(turn.activation.key, describe(err))
   core.count_crash(err, text)
   local fields = { cause = describe(err), failures = turn.run.bug.failures }
   fields.traceback = turn.run.bug.failures == 1 and traceback or nil
@@ -359,7 +359,7 @@ end
 --- Makes the run the root of a new trace.
 ---@param turn dozor.workflow.Turn
 function M.begin_trace(turn)
-  timings.begin_trace(path.root_label(turn.owner.key) .. " run")
+  timings.begin_trace(path.root_label(turn.activation.key) .. " run")
   turn.run.trace = core.trace()
 end
 
@@ -474,11 +474,11 @@ end
 -- ---------------------------------------------------------------------------------------- ending the turn --
 
 --- Sets the alarm. If the workflow is failing, the alarm says so, which makes `dozor status` report it.
----@param owner dozor.durable.Owner
+---@param activation dozor.durable.Activation
 ---@param workflow dozor.workflow.Saved
-function M.set_alarm(owner, workflow)
-  local at, old = workflow.dozor_run.wake_at, owner.alarms and owner.alarms[M.ALARM]
-  if not at then return old and alarms.cancel(owner, M.ALARM) end
+function M.set_alarm(activation, workflow)
+  local at, old = workflow.dozor_run.wake_at, activation.alarms and activation.alarms[M.ALARM]
+  if not at then return old and alarms.cancel(activation, M.ALARM) end
   if old and old.at == at and old.tries == workflow.failures then return end
   local when = { at = at }
   if workflow.failures then
@@ -486,7 +486,7 @@ function M.set_alarm(owner, workflow)
     if not workflow.dozor_run.bug then cause = ("the step '%s': %s"):format(workflow.step, cause) end
     when = alarm_failures.retry(at, workflow.failures, cause)
   end
-  alarms.set(owner, M.ALARM, alarms.new(when))
+  alarms.set(activation, M.ALARM, alarms.new(when))
 end
 
 --- Lets an unfinished workflow continue as far as it can, and returns when it needs its next turn.
@@ -520,7 +520,7 @@ function M.finish(turn)
   reply_to_callers(turn)
   wake_at = math.min(wake_at, retention.settle(turn))
   turn.run.wake_at = wake_at < math.huge and math.ceil(wake_at) or nil
-  M.set_alarm(turn.owner, turn.workflow)
+  M.set_alarm(turn.activation, turn.workflow)
   if own_trace then core.set_trace(own_trace) end
 end
 

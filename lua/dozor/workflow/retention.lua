@@ -39,9 +39,9 @@ end
 --- Schedules the deletion and the redaction of a run whose last row has just been appended.
 ---@param turn dozor.workflow.Turn
 function M.close_run(turn)
-  local run, definition, last_seq = turn.run, turn.definition, history.last_seq(turn.owner)
+  local run, definition, last_seq = turn.run, turn.definition, history.last_seq(turn.activation)
   local age_ms = turn.now - (turn.workflow.ended_at or turn.now)
-  history.expire(turn.owner, last_seq, definition.keep_history_ms - age_ms)
+  history.expire(turn.activation, last_seq, definition.keep_history_ms - age_ms)
   if not definition.redact then return end
   run.redacting = { after = run.redacting and run.redacting.after or run.first_seq - 1, through = last_seq }
 end
@@ -50,7 +50,7 @@ end
 ---@param turn dozor.workflow.Turn
 function M.reopen_run(turn)
   local run = turn.run
-  history.expire(turn.owner, history.last_seq(turn.owner), false)
+  history.expire(turn.activation, history.last_seq(turn.activation), false)
   if run.redacting then run.redacting.through = run.first_seq - 1 end
 end
 
@@ -89,11 +89,11 @@ function M.redact_page(turn)
   local run = turn.run
   local range = run.redacting
   if not range then return end
-  local page = request.without_flush(history.read, turn.owner.key, range.after)
+  local page = request.without_flush(history.read, turn.activation.key, range.after)
   for _, entry in ipairs(page) do
     local row = entry.seq <= range.through and redacted(entry.row, turn.definition.redact or {})
     if row then
-      history.replace(turn.owner, entry.seq, row)
+      history.replace(turn.activation, entry.seq, row)
       if entry.seq >= run.first_seq then run.is_final = true end
     end
     range.after = entry.seq
@@ -145,8 +145,8 @@ local function time_to_forget(turn)
   local has_just_ended = (workflow.ended_at or turn.now) == turn.now -- dozor 0.2 saved no time
   if keep_ms and has_just_ended then run.forget_at = run.forget_at or turn.now + keep_ms end
   local at = M.expires_at(workflow, keep_ms)
-  if at > turn.now or turn.owner.is_listed or not turn.owner.is_unit then return at end
-  local supervisor = path.parse_address("<@" .. turn.owner.key .. ">")
+  if at > turn.now or turn.activation.is_listed or not turn.activation.is_unit then return at end
+  local supervisor = path.parse_address("<@" .. turn.activation.key .. ">")
   return M.expires_at(workflow, coordinator.call("keep_ms", supervisor))
 end
 

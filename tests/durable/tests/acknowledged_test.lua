@@ -276,14 +276,14 @@ test("neither a move nor a change from outside an operation creates an entity th
   local options = { created_by = { "open" }, init = function(self) leaked = self end }
   function options.before_move(self) self.score = 1 end
   W.start_shared("orders", dozor.entity(Room, options))
-  local function call_owner(request)
-    return require("dozor.coordinator.peers").call_owner(dozor.whereis(W.address()), request, 1000)
+  local function call_activation(request)
+    return require("dozor.coordinator.peers").call_activation(dozor.whereis(W.address()), request, 1000)
   end
   test.raises("not_found", dozor.call, W.address(), "get")
-  test.equal({ call_owner { is_moving = true }, leaked.score }, { true, 0 })
+  test.equal({ call_activation { is_moving = true }, leaked.score }, { true, 0 })
   test.expect_crash "before it was created"
   leaked.score = 2
-  test.raises("call_failed", call_owner, { saves = true })
+  test.raises("call_failed", call_activation, { saves = true })
   test.equal(dozor.count "orders", 0)
 end)
 

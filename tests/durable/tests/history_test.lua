@@ -2,7 +2,7 @@
 
 local dozor = require "dozor"
 local history = require "dozor.durable.history"
-local owner = require "dozor.durable.owner"
+local activations = require "dozor.durable.activation"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
 
@@ -243,10 +243,10 @@ end
 
 test("a turn may append, replace and expire rows itself, and a refusal after that is a bug", function()
   local Log = {}
-  function Log.append(_, n) return (history.append(owner.find_current(), { type = "step", n = n })) end
+  function Log.append(_, n) return (history.append(activations.find_current(), { type = "step", n = n })) end
   function Log.finish(_, keep_ms)
-    history.replace(owner.find_current(), 1, { type = "replaced" })
-    history.expire(owner.find_current(), 2, keep_ms)
+    history.replace(activations.find_current(), 1, { type = "replaced" })
+    history.expire(activations.find_current(), 2, keep_ms)
   end
   function Log.refuse() return Log.append() and dozor.reject "no" end
   local log = start_shared(dozor.entity(Log))

@@ -2,7 +2,7 @@
 
 local dozor = require "dozor"
 local history = require "dozor.durable.history"
-local owners = require "dozor.durable.owner"
+local activations = require "dozor.durable.activation"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
 local W = require "workflows"
@@ -318,7 +318,7 @@ local function restore(workflow, rows, definition)
     init = function() return {} end,
     handle_call = function(_, state)
       state.workflow = workflow
-      for _, row in ipairs(rows) do history.append(owners.find_current(), row) end
+      for _, row in ipairs(rows) do history.append(activations.find_current(), row) end
       return true
     end,
   })

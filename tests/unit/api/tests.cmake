@@ -1,4 +1,4 @@
-set(tests answer api arguments request behavior context control conversion events gateway host metric module owner plugin queue selector supervisor values watch)
+set(tests answer api arguments request behavior context control conversion events gateway host metric module activation plugin queue selector supervisor values watch)
 dz_unit_test(api ${tests} LABELS tsan)
 dz_fault_test(api answer host)
 

@@ -410,13 +410,13 @@ function M.restore(backup, path)
   if target and target.ino == source.ino and target.dev == source.dev then
     fail(true, "%s: this file is the store itself, not a backup", backup)
   end
-  local function give_to_owner(file) -- root may be restoring the store of a service account
+  local function give_to_activation(file) -- root may be restoring the store of a service account
     if uv.getuid() == 0 then must(file, uv.fs_lchown(file, owner.uid, owner.gid)) end
   end
   local lock_fd = lock(path .. ".lock", false)
-  give_to_owner(path .. ".lock")
+  give_to_activation(path .. ".lock")
   copy(M.open_backup(backup), path, function(partial)
-    give_to_owner(partial)
+    give_to_activation(partial)
     aside = target and set_aside(path)
     for _, suffix in ipairs { "-journal", unpack(SQLITE_SUFFIXES) } do
       os.remove(path .. suffix)

@@ -1,4 +1,4 @@
-/* test_owner.c - C behaviours that are durable or run as units. */
+/* test_activation.c - C behaviours that are durable or run as units. */
 #include "ledger.h"
 
 #define A "<@ledgers/a>"

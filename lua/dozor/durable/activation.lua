@@ -1,10 +1,10 @@
---- owner.lua - wraps the callbacks of an *owner*: a durable process, or a unit of a shared supervisor. The
---- wrapper loads the record, and runs each turn so that its changes are committed before its messages leave
---- (commit.lua). alarms.lua, request_ids.lua and inbox.lua run the turns for alarms, for calls with a request
---- id and for durable messages. agenda.lua orders the alarms and the messages.
+--- activation.lua - wraps the callbacks of an *activation*: a durable process, or a unit of a shared
+--- supervisor. The wrapper loads the record, and runs each turn so that its changes are committed before its
+--- messages leave (commit.lua). alarms.lua, request_ids.lua and inbox.lua run the turns for alarms, for calls
+--- with a request id and for durable messages. agenda.lua orders the alarms and the messages.
 --- Other behaviours are not wrapped, so they pay nothing for any of this.
 ---
---- The core stores an `Owner` as the state of the process. The behaviour's own state is a field of it.
+--- The core stores an `Activation` as the state of the process. The behaviour's own state is a field of it.
 
 local core = require "dozor.core"
 local agenda = require "dozor.durable.agenda"
@@ -37,7 +37,7 @@ local C = core.constants()
 local NOREPLY = core.NOREPLY
 local PEEK_MS = 500
 
----@class dozor.durable.Class the data that all owners of one behaviour share
+---@class dozor.durable.Class the data that all activations of one behaviour share
 ---@field name string
 ---@field behavior table
 ---@field handlers dozor.durable.Handlers
@@ -50,8 +50,8 @@ local PEEK_MS = 500
 ---@field changes_in_place boolean no callback may replace a state that is a table
 
 --- Each group of fields belongs to the file that is named above it.
----@class dozor.durable.Owner
---- owner.lua
+---@class dozor.durable.Activation
+--- activation.lua
 ---@field state any the behaviour's own state
 ---@field class dozor.durable.Class
 ---@field is_unit boolean
@@ -80,7 +80,7 @@ local PEEK_MS = 500
 ---@field has_warned? boolean the warning about a large state has been logged
 ---@field used_at? number when the last turn ended
 ---@field group? dozor.durable.Group
----@field is_commit_queued? boolean OWNER_COMMIT is in the mailbox
+---@field is_commit_queued? boolean ACTIVATION_COMMIT is in the mailbox
 --- history.lua
 ---@field history? dozor.durable.History
 --- history_rows.lua
@@ -111,9 +111,9 @@ local PEEK_MS = 500
 ---@field deferred? dozor.durable.Deferred
 ---@field answered? table<string, dozor.durable.IdentifiedCall> the deferred calls that have had their
 ---   replies since the last turn; commit.lua saves and removes them
-local Owner = {}
+local Activation = {}
 
-local starting = setmetatable({}, { __mode = "v" }) -- the owners whose `init` is running, by pid
+local starting = setmetatable({}, { __mode = "v" }) -- the activations whose `init` is running, by pid
 
 -- ------------------------------------------------------------------------------------------------ loading --
 
@@ -245,7 +245,7 @@ local function init(class, is_unit, ...)
   local me, behavior = core.self(), class.behavior
   local key, has_generated_id, is_dynamic = core.start_path()
   if not is_unit then identity.check_key(class.name, behavior, key, has_generated_id) end
-  local self = setmetatable(table_new(0, 16), Owner)
+  local self = setmetatable(table_new(0, 16), Activation)
   self.class = class
   self.key = key
   self.is_unit = is_unit
@@ -259,7 +259,7 @@ local function init(class, is_unit, ...)
     load(self)
   elseif key then
     if behavior.upgrade then upgrade_early(self) end
-    core.notify_owner(me, C.OWNER_LOAD)
+    core.notify_activation(me, C.ACTIVATION_LOAD)
   elseif class.entity then -- it saves nothing, but its refusals are checked
     self.layout = class.layout
     commit.note_restored(self, commit.encode(self))
@@ -268,7 +268,7 @@ local function init(class, is_unit, ...)
   return self
 end
 
---- Calls an owner with no request id and no message. It replies once it has loaded its record.
+--- Calls an activation with no request id and no message. It replies once it has loaded its record.
 local function await_load(pid)
   local _, has_reply = core.call_with(pid, {}, nil, true)
   if has_reply == nil then core.result() end
@@ -324,9 +324,9 @@ local function stay_on(self)
   if self.first_save == "due" and self.alarms and not self.saved_value then commit.commit_turn(self) end
 end
 
---- Handles the messages that the core sends only to owners: a call with a request id, a request of the
+--- Handles the messages that the core sends only to activations: a call with a request id, a request of the
 --- coordinator, or the code of a cast.
-local function on_owner_message(message, self, from)
+local function on_activation_message(message, self, from)
   if not self.is_loaded then load(self) end
   if from then
     if message.unused_since then
@@ -342,11 +342,11 @@ local function on_owner_message(message, self, from)
     end
     return request_ids.handle_call(self, message, from)
   end
-  if message == C.OWNER_COMMIT then commit.on_end_of_backlog(self) end
-  if message == C.OWNER_DELIVER or message == C.OWNER_RESUME then agenda.on_hint(self) end
-  if message == C.OWNER_TIMER then agenda.on_timer(self) end
-  if message == C.OWNER_STAY then stay_on(self) end
-  if message == C.OWNER_SLEEP then alarms.sleep_if_possible(self) end
+  if message == C.ACTIVATION_COMMIT then commit.on_end_of_backlog(self) end
+  if message == C.ACTIVATION_DELIVER or message == C.ACTIVATION_RESUME then agenda.on_hint(self) end
+  if message == C.ACTIVATION_TIMER then agenda.on_timer(self) end
+  if message == C.ACTIVATION_STAY then stay_on(self) end
+  if message == C.ACTIVATION_SLEEP then alarms.sleep_if_possible(self) end
 end
 
 local function with_ordering(handler, is_ordered)
@@ -417,7 +417,7 @@ function M.wrap(name, behavior, is_unit, native)
     handle_cast = wrap_one_way(class.handlers.cast, "handle_cast"),
     handle_info = wrap_one_way(class.handlers.info, "handle_info"),
     terminate = wrap_terminate(behavior.terminate),
-    ["\nowner"] = on_owner_message,
+    ["\nactivation"] = on_activation_message,
   }
   if not class.history then return callbacks end
   for _, kind in ipairs { "call", "cast", "info" } do
@@ -430,22 +430,22 @@ end
 ---@return boolean is_known false if the record has not been read yet
 ---@return any state
 function M.unwrap(state)
-  if getmetatable(state) ~= Owner then return true, state end
+  if getmetatable(state) ~= Activation then return true, state end
   return state.is_loaded, state.state
 end
 
 -- ------------------------------------------------------------------------------------- functions of dozor --
 
---- Returns the owner of the calling process, if it has one.
----@return dozor.durable.Owner?
+--- Returns the activation of the calling process, if it has one.
+---@return dozor.durable.Activation?
 local function find_current()
   local me = core.self()
   local self = starting[me] or select(2, core.state_of(me))
-  if getmetatable(self) == Owner then return self end
+  if getmetatable(self) == Activation then return self end
 end
 M.find_current = find_current
 
---- Returns the owner of the calling process, or raises `bad_argument`.
+--- Returns the activation of the calling process, or raises `bad_argument`.
 local function current(function_name)
   local self = find_current()
   if self then return self end

@@ -1,4 +1,4 @@
-#include "api/owner.h"
+#include "api/activation.h"
 
 #include <string.h>
 
@@ -15,10 +15,10 @@
 
 struct owned_instance {
     struct instance instance;
-    struct owner owner;
+    struct activation activation;
 };
 
-bool owner_describe(void *host, const char *name, size_t len, struct vm_native *out)
+bool activation_describe(void *host, const char *name, size_t len, struct vm_native *out)
 {
     const struct c_behavior *found = behavior_find(api_host(host), name, len);
     if (!found)
@@ -49,9 +49,9 @@ static void end_calls(struct thread *t, struct instance *c)
     uint32_t it = 0;
     uint64_t number;
     void *ref;
-    while (map_next(&c->owner->calls, &it, &number, &ref))
+    while (map_next(&c->activation->calls, &it, &number, &ref))
         proc_send_error(t, c->pid, c->host->core.requests.pid, (uintptr_t)ref, ERR_CALLFAILED, NULL);
-    map_fini(&c->owner->calls);
+    map_fini(&c->activation->calls);
 }
 
 static void delete_instance(struct vm *vm, void *arg)
@@ -64,9 +64,9 @@ static void delete_instance(struct vm *vm, void *arg)
         c->behavior->callbacks.free_state(c->state);
         interrupt_c_end(vm);
     }
-    buf_fini(&c->owner->actions);
-    buf_fini(&c->owner->saved);
-    blob_unref(c->owner->exit);
+    buf_fini(&c->activation->actions);
+    buf_fini(&c->activation->saved);
+    blob_unref(c->activation->exit);
     mem_free(c);
 }
 
@@ -80,13 +80,13 @@ static struct instance *new_instance(struct dz_host *host, struct thread *t, str
     }
     struct c_behavior *behavior = behavior_find(host, name, strlen(name));
     ASSERT(behavior);
-    o->instance =
-        (struct instance){.proc = p, .pid = p->pid, .host = host, .behavior = behavior, .owner = &o->owner};
+    o->instance = (struct instance){
+        .proc = p, .pid = p->pid, .host = host, .behavior = behavior, .activation = &o->activation};
     map_init(&o->instance.timers);
     list_init(&o->instance.watches);
-    map_init(&o->owner.calls);
-    buf_init(&o->owner.actions);
-    buf_init(&o->owner.saved);
+    map_init(&o->activation.calls);
+    buf_init(&o->activation.actions);
+    buf_init(&o->activation.saved);
     return &o->instance;
 }
 
@@ -98,7 +98,7 @@ static void cancel_waits_of(void *ctx, struct thread *t, struct proc *p)
         context_cancel_waits(t, c);
 }
 
-void owner_worker_lost(struct thread *t)
+void activation_worker_lost(struct thread *t)
 {
     sched_each_process(worker_of_thread(t), cancel_waits_of, NULL);
 }
@@ -134,14 +134,14 @@ static int dispatch(struct dz_context *context, const struct vm_native_call *cal
     }
 }
 
-/* If the message is the reply to a pending call, removes that call from owner->calls. */
-static void note_reply(struct owner *owner, const dz_reader *message)
+/* If the message is the reply to a pending call, removes that call from activation->calls. */
+static void note_reply(struct activation *activation, const dz_reader *message)
 {
     dz_reader field;
     int64_t number;
-    if (owner->calls.count && dz_reader_find(message, "type", &field) && dz_reader_is(&field, "reply") &&
+    if (activation->calls.count && dz_reader_find(message, "type", &field) && dz_reader_is(&field, "reply") &&
         dz_reader_find(message, "number", &field) && dz_reader_int(&field, &number))
-        map_remove(&owner->calls, (uint64_t)number);
+        map_remove(&activation->calls, (uint64_t)number);
 }
 
 /* `save` and `upgrade` must build one value other than nil. */
@@ -157,15 +157,15 @@ static int check_state(struct dz_context *context, const dz_builder *state)
 }
 
 /* Empties `state` if it equals the previously saved state, so that Lua need not decode it. */
-static int skip_if_unchanged(struct owner *owner, dz_builder *state)
+static int skip_if_unchanged(struct activation *activation, dz_builder *state)
 {
     const struct buf *bytes = &state->buf;
-    if (bytes->len == owner->saved.len && memcmp(bytes->data, owner->saved.data, bytes->len) == 0) {
+    if (bytes->len == activation->saved.len && memcmp(bytes->data, activation->saved.data, bytes->len) == 0) {
         dz_builder_clear(state);
         return OK;
     }
-    buf_clear(&owner->saved);
-    return buf_append(&owner->saved, bytes->data, bytes->len);
+    buf_clear(&activation->saved);
+    return buf_append(&activation->saved, bytes->data, bytes->len);
 }
 
 _Static_assert(DZ_NO_REPLY == NATIVE_NO_REPLY && DZ_UNHANDLED == NATIVE_UNHANDLED, "results must match");
@@ -178,9 +178,9 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
     struct dz_conversion *conversions = NULL;
     dz_reader in = reader_over(call->value->data, call->value->len, c->host, &conversions);
     if (step == NATIVE_INFO)
-        note_reply(c->owner, &in);
+        note_reply(c->activation, &in);
     if (step == NATIVE_RESTORE)
-        buf_clear(&c->owner->saved);
+        buf_clear(&c->activation->saved);
     interrupt_c_begin(context->t->vm, c->proc);
     int result = dispatch(context, call, &in, out);
     interrupt_c_end(context->t->vm);
@@ -190,7 +190,7 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
     if (!result && (step == NATIVE_SAVE || step == NATIVE_UPGRADE))
         result = check_state(context, out);
     if (!result && step == NATIVE_SAVE)
-        result = skip_if_unchanged(c->owner, out);
+        result = skip_if_unchanged(c->activation, out);
     bool is_message = step == NATIVE_CALL || step == NATIVE_CAST || step == NATIVE_INFO;
     if (!result || (is_message && (result == DZ_NO_REPLY || result == DZ_UNHANDLED)))
         return result;
@@ -200,10 +200,10 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
 
 /* Writes an array that contains the value built by the callback (or nil), and the list of its actions if it
  * has any. */
-static int write_results(struct buf *value, struct owner *owner, const dz_builder *built)
+static int write_results(struct buf *value, struct activation *activation, const dz_builder *built)
 {
     static const uint8_t nil[] = {0xc0};
-    uint32_t count = owner->action_count;
+    uint32_t count = activation->action_count;
     const uint8_t results[] = {count ? 0x92 : 0x91};
     const uint8_t list[] = {0xdd, (uint8_t)(count >> 24), (uint8_t)(count >> 16), (uint8_t)(count >> 8),
                             (uint8_t)count};
@@ -213,34 +213,34 @@ static int write_results(struct buf *value, struct owner *owner, const dz_builde
     if (err || !count)
         return err;
     err = buf_append(value, list, sizeof list);
-    return err ? err : buf_append(value, owner->actions.data, owner->actions.len);
+    return err ? err : buf_append(value, activation->actions.data, activation->actions.len);
 }
 
 static int run_step(struct thread *t, struct instance *c, const struct vm_native_call *call)
 {
     struct dz_context context = {.t = t, .c = c, .trace = trace_current(t->vm), .call = call};
-    struct owner *owner = c->owner;
+    struct activation *activation = c->activation;
     struct dz_builder out;
     builder_init(&out);
-    owner->token = call->token ? call->token : owner->token;
+    activation->token = call->token ? call->token : activation->token;
     int result = run_callback(&context, call, &out);
     buf_clear(call->value);
     int err = result < 0 ? buf_append(call->value, context.failure, strlen(context.failure))
-                         : write_results(call->value, owner, result == OK ? &out : NULL);
+                         : write_results(call->value, activation, result == OK ? &out : NULL);
     builder_fini(&out);
-    buf_fini(&owner->actions); /* it may have held megabytes of messages */
-    buf_init(&owner->actions);
-    owner->action_count = 0;
+    buf_fini(&activation->actions); /* it may have held megabytes of messages */
+    buf_init(&activation->actions);
+    activation->action_count = 0;
     if (context.exit) {
-        blob_unref(owner->exit);
-        owner->exit = context.exit;
+        blob_unref(activation->exit);
+        activation->exit = context.exit;
     }
     if (err)
         buf_clear(call->value);
     return err ? err : result;
 }
 
-int owner_run(void *host, struct thread *t, struct proc *p, const struct vm_native_call *call)
+int activation_run(void *host, struct thread *t, struct proc *p, const struct vm_native_call *call)
 {
     struct instance *c = call->step == NATIVE_INIT ? new_instance(api_host(host), t, p, call->name)
                                                    : vm_at_end_find(t->vm, p, delete_instance);
@@ -249,7 +249,7 @@ int owner_run(void *host, struct thread *t, struct proc *p, const struct vm_nati
     buf_clear(call->value);
     if (!c)
         return call->step == NATIVE_INIT ? ERR_NOMEM : ERR_ARGUMENT;
-    if (call->step == NATIVE_END_TURN && c->owner->exit)
-        process_begin_exit(t, p, c->owner->exit, 0);
-    return call->step == NATIVE_IS_WAITING && (c->owner->calls.count > 0 || !list_empty(&c->watches));
+    if (call->step == NATIVE_END_TURN && c->activation->exit)
+        process_begin_exit(t, p, c->activation->exit, 0);
+    return call->step == NATIVE_IS_WAITING && (c->activation->calls.count > 0 || !list_empty(&c->watches));
 }

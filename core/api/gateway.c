@@ -8,7 +8,7 @@
 
 #define LONGEST_TIMEOUT_MS (UINT64_C(1) << 50)
 #define SEGMENT_MAX_BYTES  255u
-#define ENQUEUE_MAX_BYTES  (1u << 20) /* as in lua/dozor/durable/outgoing.lua */
+#define ENQUEUE_MAX_BYTES  (1u << 20) /* as in lua/dozor/durable/outbox.lua */
 
 /* --- addresses --- */
 

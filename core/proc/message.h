@@ -104,9 +104,9 @@ enum activation_code {
     ACTIVATION_TIMER,  /* CAST: an alarm or the idle timeout is due */
     ACTIVATION_STAY,   /* CAST: switch the child to always-on mode */
     ACTIVATION_COMMIT, /* CAST: commit the turns of the messages that were ahead of this one */
-    /* CAST: read the durable messages from the store. A process has at most one of these *hints* in its
+    /* CAST: read the durable messages from the store. A process has at most one of these *wakeups* in its
      * mailbox, where it takes no room, and only a durable process gets any. data: nil, or the address to
-     * which a router has sent the hint. */
+     * which a router has sent the wakeup. */
     ACTIVATION_DELIVER,
     /* A pending CALL that has changed nothing, and that its caller repeats if the process exits. It holds up
      * no handover. */

@@ -151,7 +151,7 @@ struct proc {
     bool is_in_reserve : 1;   /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
     uint8_t lease_generation; /* with ROLE_GUARDED: the only lease under which the process may run */
     uint16_t attempt : 15;    /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
-    bool has_hint : 1;        /* ACTIVATION_DELIVER is in the mailbox */
+    bool has_wakeup : 1;      /* ACTIVATION_DELIVER is in the mailbox */
     struct handover *handover;
 };
 
@@ -247,11 +247,11 @@ static inline void process_mail(struct thread *t, struct proc *p, struct msg *m)
 {
     if (m->code == ACTIVATION_DELIVER && m->kind == MSG_CAST) {
         slot_give_back(p->slot, m);
-        if (p->has_hint || !(p->flags & PROC_DURABLE)) {
+        if (p->has_wakeup || !(p->flags & PROC_DURABLE)) {
             msg_free(m);
             return;
         }
-        p->has_hint = true;
+        p->has_wakeup = true;
     }
     if (m->code == ACTIVATION_RESUME && m->kind == MSG_CAST)
         mailbox_push_front(&p->mail, m);

@@ -8,7 +8,7 @@ local errors = require "dozor.runtime.errors"
 local gate = require "dozor.runtime.gate"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
@@ -237,7 +237,7 @@ function M.enqueue(address, msg, options)
   local attempt = next(request.attempts) and request.attempts[core.self()]
   if not attempt or options and options.id then return end
   local text = "the step '%s' enqueues a message in each attempt; use flow.queue, or give it { id = key }"
-  mistakes.report(text:format(attempt.name))
+  diagnostics.report(text:format(attempt.name))
 end
 
 function M.forget(extra)

@@ -6,7 +6,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local client = require "dozor.store.client"
 local crypto = require "dozor.crypto"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local history_pages = require "dozor.store.common.history_pages"
@@ -52,14 +52,16 @@ end
 
 local function check_values(argument, field, operator, value)
   if operator ~= "in" then
-    if not durable.is_comparable(value) then fail_value(argument, field, VALUE, value) end
+    if not saved_state.is_comparable(value) then fail_value(argument, field, VALUE, value) end
     return { value }
   end
   if not length_of(value, MAX_VALUES) then
     fail_value(argument, field, "a list of at most 1000 values", value)
   end
   for i, item in ipairs(value) do
-    if not durable.is_comparable(item) then fail_value(("%s[%d]"):format(argument, i), field, VALUE, item) end
+    if not saved_state.is_comparable(item) then
+      fail_value(("%s[%d]"):format(argument, i), field, VALUE, item)
+    end
   end
   return value
 end
@@ -74,7 +76,7 @@ local function check_where(argument, where)
     if type(condition) ~= "table" or table.maxn(condition) > 3 then
       check.fail(at, "a condition { field, operator, value }", condition)
     end
-    local field, operator = durable.parse_field(at .. "[1]", condition[1]), condition[2]
+    local field, operator = saved_state.parse_field(at .. "[1]", condition[1]), condition[2]
     if not OPERATORS[operator] then check.fail(at .. "[2]", "one of =, <, <=, >, >= and in", operator) end
     local values = check_values(at .. "[3]", condition[1], operator, condition[3])
     conditions[i] = { field = field, operator = operator, values = values }
@@ -112,7 +114,7 @@ end
 --- A cursor is the packed list { order, id, sort value }. It names neither the supervisor nor a condition, so
 --- a forged one can only choose where the caller's own query continues.
 local function cursor_of(order, row, query)
-  local value = query.order_by and durable.field_of(row.state, query.order_by)
+  local value = query.order_by and saved_state.field_of(row.state, query.order_by)
   return crypto.base64url_encode(core.pack { order, row.id, value })
 end
 
@@ -125,7 +127,7 @@ local function position_of(cursor, order, query)
   local is_packed, list = pcall(unpack_cursor, cursor)
   if is_packed and type(list) == "table" and list[1] == order and type(list[2]) == "string" then
     local value = list[3]
-    if value == nil or query.order_by and durable.is_comparable(value) then
+    if value == nil or query.order_by and saved_state.is_comparable(value) then
       return { key = path.join(query.supervisor, list[2]), value = value }
     end
   end
@@ -181,7 +183,7 @@ function M.query(supervisor, options)
   local where = options.where == nil and {} or check_where("options.where", options.where)
   local query = new_query(supervisor, where, options.timeout_ms)
   if options.order_by ~= nil then
-    query.order_by = durable.parse_field("options.order_by", options.order_by)
+    query.order_by = saved_state.parse_field("options.order_by", options.order_by)
   end
   check_paging(options)
   query.descending = options.descending
@@ -190,7 +192,7 @@ function M.query(supervisor, options)
   if options.after ~= nil then query.after = position_of(options.after, order, query) end
   local page, rows = run("query", supervisor, query), json.list {}
   for i, row in ipairs(page.rows) do
-    local is_valid, saved = pcall(durable.decode, row.value)
+    local is_valid, saved = pcall(saved_state.decode, row.value)
     if not is_valid then errors.raise("bad_format", ("the saved state of %s is damaged"):format(row.key)) end
     rows[i] = { id = path.last(row.key), version = saved.version, state = saved.fields }
     local workflow = type(saved.fields) == "table" and saved.fields.workflow

@@ -10,7 +10,7 @@ local errors = require "dozor.runtime.errors"
 local journals = require "dozor.workflow.journal"
 local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local activations = require "dozor.durable.activation"
 local path = require "dozor.runtime.path"
@@ -208,7 +208,7 @@ local function on_cast(definition, message, state, delivery)
     return log.warn("a workflow has ignored a message", { reason = err.message })
   end
   local is_for_new_code = delivery and core.sim_is_deploying()
-  if err.code == "unhandled_call" and not is_for_new_code then mistakes.report(err.message) end
+  if err.code == "unhandled_call" and not is_for_new_code then diagnostics.report(err.message) end
   refuse(err)
 end
 
@@ -234,7 +234,7 @@ local function on_info(definition, message, state)
     on_alarm(definition, state)
   elseif type(message) ~= "table" or message.type ~= "exit" then
     local text = "the workflow '%s' has dropped a message from dozor.send; use dozor.ref or dozor.queue"
-    mistakes.report(text:format(activation.class.name))
+    diagnostics.report(text:format(activation.class.name))
   elseif driver.is_attempt(state, message.pid) then
     driver.finish(driver.begin(definition, state))
   end

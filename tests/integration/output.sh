@@ -90,7 +90,7 @@ LUA
 }
 
 mistaken_destinations_and_arguments_get_advice() {
-  write mistakes.lua <<'LUA'
+  write diagnostics.lua <<'LUA'
 local dozor = require "dozor"
 local rooms = dozor.supervisor.start { name = "rooms", child_template = { behavior = "cache" } }
 for _, name in ipairs { "nobody", "rooms/1", "rooms/2" } do dozor.cast(name, "hello") end
@@ -99,7 +99,7 @@ print(pcall(dozor.call, dozor.address("rooms", "1"), "hello"))
 print(pcall(dozor.spawn, "cache", { name = "x" }))
 dozor.supervisor.stop(rooms)
 LUA
-  run 0 "$dozor" run --store memory "$work/mistakes.lua"
+  run 0 "$dozor" run --store memory "$work/diagnostics.lua"
   expect err "use dozor.address(supervisor, id) name=rooms/1"
   [ "$(grep -c dropped "$work/err.log")" = 1 ] || fail "more than one warning"
   expect out "registered as rooms/1; to reach a supervisor's child, use dozor.address"

@@ -264,7 +264,7 @@ LUA
 
 # PostgreSQL publishes the statistics of a session when it ends.
 an_old_snapshot_is_reported_and_handled_messages_are_not_read_again() {
-  write floors.lua <<'LUA'
+  write postgres/low_watermarks.lua <<'LUA'
 local dozor = require "dozor"
 local admin = require("dozor.pg").new(arg[1])
 local engine = require("dozor.store.postgres.engine").open { url = arg[1], prefix = "old" }
@@ -280,7 +280,7 @@ end
 churn()
 repeat
   dozor.sleep(500)
-until read() == 0 and engine.floors:get() == 20000
+until read() == 0 and engine.watermarks:get() == 20000
 for _ = 1, 50 do read() end
 
 local run_all = engine.session.run_all
@@ -290,7 +290,7 @@ function engine.session:run_all(list)
   return run_all(self, list)
 end
 local function scan()
-  engine.floors.checked_at = -math.huge -- as after a pause
+  engine.watermarks.checked_at = -math.huge -- as after a pause
   transactions = 0
   return #engine:commit({ { "due_messages", 0, -1, "" } })[1]
 end
@@ -308,7 +308,7 @@ LUA
   ask "INSERT INTO old_record (key, token) VALUES ('s/a', 0);
     INSERT INTO old_message (receiver, sender, id, body) SELECT 's/a', '', '', '' FROM generate_series(1, 10000);
     DELETE FROM old_message"
-  run 0 "$dozor" run "$work/floors.lua" "$POSTGRES" 9>&-
+  run 0 "$dozor" run "$work/postgres/low_watermarks.lua" "$POSTGRES" 9>&-
   becomes 0 "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
   becomes t "SELECT sum(idx_scan) > 100 AND sum(idx_tup_read) < 100000 FROM pg_stat_user_indexes WHERE relname = 'old_message'"
   ask "CREATE ROLE watcher LOGIN; $(grep '^ *GRANT ' "$root/docs/state.md" | sed 's/dozor_/old_/g; s/TO app/TO watcher/')"
@@ -338,7 +338,7 @@ dozor.behaviors.register("order", {
 dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "order" } }
 io.stderr:write "ready\n"
 for _ = 1, math.huge do -- SQL sends no hints
-  require("dozor.routing.router").hint { dozor.address("boxes", "ann") }
+  require("dozor.routing.router").wake { dozor.address("boxes", "ann") }
   dozor.sleep(10)
 end
 LUA

@@ -306,7 +306,7 @@ local store, count, after = require "dozor.store.client", 0, ""
 repeat
   local rows = store.call("list", after, "\255")
   for _, row in ipairs(rows) do
-    count = count + (row.mark == "always" and 1 or 0)
+    count = count + (row.desired_state == "always" and 1 or 0)
     after = row.key
   end
 until #rows == 0

@@ -224,7 +224,7 @@ function commands.recorded(count)
   local deadline = dozor.now() + 5000
   local function marked()
     local n = 0
-    for _, row in ipairs(require("dozor.store.client").call("list", "rooms/", "rooms0")) do n = n + (row.mark and 1 or 0) end
+    for _, row in ipairs(require("dozor.store.client").call("list", "rooms/", "rooms0")) do n = n + (row.desired_state and 1 or 0) end
     return n
   end
   while marked() ~= tonumber(count) do

@@ -190,17 +190,19 @@ static const struct replacement {
     /* The save of a turn does not delete the message that the turn has handled. */
     {"queue_kept_message", "dozor.store.sqlite.engine", "change(self, \"delete_message\", key, handled[i])",
      ""},
-    /* After a hint, a receiver does not skip the messages that it has already handled. */
-    {"queue_no_skip", "dozor.durable.inbox", "activation.inbox.has_hint = true", "activation.inbox.next = 1"},
-    /* No scan repeats a lost hint. */
+    /* After a wakeup, a receiver does not skip the messages that it has already handled. */
+    {"queue_no_skip", "dozor.durable.inbox", "activation.inbox.has_wakeup = true",
+     "activation.inbox.next = 1"},
+    /* No scan repeats a lost wakeup. */
     {"queue_no_scan", "dozor.coordinator.scan", "new_source(\"due_messages\", 400, true),", ""},
     /* A message overtakes an earlier one of its sender that has failed. */
     {"queue_overtaking", "dozor.durable.inbox", "if message.is_behind then", "if false then"},
     /* A message that has failed is not tried again. */
     {"queue_no_retry", "dozor.coordinator.scan", "  RETRIES,\n", ""},
     /* An alarm fires without a look at the messages that were enqueued before its time. */
-    {"alarm_overtaking", "dozor.durable.agenda", "choice and after or NEVER", "choice and -NEVER or NEVER"},
-    /* A stale hint starts a child that has no messages. */
+    {"alarm_overtaking", "dozor.durable.work_scheduler", "choice and after or NEVER",
+     "choice and -NEVER or NEVER"},
+    /* A stale wakeup starts a child that has no messages. */
     {"needless_start", "dozor.coordinator.units", "if not request.only_for_work or", "if true or"},
     /* An automatic request id is not saved with its change. */
     {"auto_id_unsaved", "dozor.durable.request_ids", "needs_receipt = has_changed or", "needs_receipt ="},
@@ -252,7 +254,7 @@ static const struct replacement {
     /* A new process runs its failing work before the calls that the crash has returned. */
     {"progress_no_pause", "dozor.coordinator.pauses", "if streak.resumes_at > now then", "if false then"},
     /* Retries go before the fresh work that is waiting. */
-    {"progress_retries_first", "dozor.durable.agenda", "agenda.cutoff or time, time", "0, time"},
+    {"progress_retries_first", "dozor.durable.work_scheduler", "scheduler.cutoff or time, time", "0, time"},
     /* An enqueued signal counts from the time at which it is handled. */
     {"workflow_signal_when_handled", "dozor.workflow", "sent_at = delivery and", "sent_at = nil and"},
     /* A wait takes a signal that was enqueued after its deadline. */
@@ -273,9 +275,10 @@ static const struct replacement {
     {"workflow_code_version", "dozor.workflow.replay", "replay.journal.start.version",
      "replay.definition.version"},
     /* A called signal does not wait for the earlier messages. */
-    {"workflow_call_overtakes", "dozor.durable.agenda", "inbox.catch_up(activation)", ""},
+    {"workflow_call_overtakes", "dozor.durable.work_scheduler", "inbox.catch_up(activation)", ""},
     /* A called signal counts from the time at which it is handled. */
-    {"workflow_call_when_handled", "dozor.durable.agenda", ".called_at = called_at", ".called_at = nil"},
+    {"workflow_call_when_handled", "dozor.durable.work_scheduler", ".called_at = called_at",
+     ".called_at = nil"},
     /* An alarm does not wait for a message that a crash has interrupted. */
     {"workflow_interrupted", "dozor.durable.inbox", "if grant.interrupted_at then", "if false then"},
     /* A node follows its own wall clock. */

@@ -5,7 +5,7 @@
 
 local dozor = require "dozor"
 local connection = require "dozor.store.connection"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local frame = require "dozor.store.common.frame"
 
 local store = { memory = require("dozor.store.sqlite.engine").open_in_memory "held", held = {}, saves = 0, look_ups = 0 }
@@ -49,13 +49,13 @@ function store.run(...) return store.memory:commit({ { ... } })[1] end
 --- Returns the saved state of a record, or nil.
 function store.saved(key)
   local record = store.run("read", key)
-  return record and record.value and durable.decode(record.value) or nil
+  return record and record.value and saved_state.decode(record.value) or nil
 end
 
 --- Writes a record as another node would have left it.
 function store.put(key, saved)
   local token = store.run("claim", key, 1, store.run("look_up", key).token).token
-  local value = type(saved) == "string" and saved or durable.encode(saved)
+  local value = type(saved) == "string" and saved or saved_state.encode(saved)
   local version = store.run("read", key).version + 1
   assert(store.memory:commit({ { "save", key = key, lease = 1, token = token, version = version, value = value } })[1])
 end

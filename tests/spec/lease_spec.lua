@@ -5,7 +5,7 @@ local lease = require "dozor.coordinator.lease"
 local function everyone() return true end
 local function nobody() return false end
 
-local function row(id, beat, cut) return { id = id, holder = "n" .. id .. "@h:1 1 1", beat = beat, cut = cut or {} } end
+local function row(id, renewals, unreachable) return { id = id, holder = "n" .. id .. "@h:1 1 1", renewals = renewals, unreachable = unreachable or {} } end
 
 --- Creates a node with the lease `id`. `round(ms, rows)` advances the time and renews the lease.
 local function node(id, is_connected)
@@ -13,7 +13,7 @@ local function node(id, is_connected)
   if id then lease.entered(state, id) end
   local function round(ms, rows, refused)
     now = now + ms
-    local sent = { id = state.id or false, holder = row(id or 0).holder, cut = lease.cut(state, is_connected), at = now }
+    local sent = { id = state.id or false, holder = row(id or 0).holder, unreachable = lease.unreachable(state, is_connected), at = now }
     local decision = lease.step(state, sent, { renewed = not refused, leases = rows }, now, is_connected)
     lease.check(state)
     return decision
@@ -23,9 +23,9 @@ end
 
 --- Returns the time until the node makes the decision `field`, with a renewal every 500 ms, or nil if it takes more than 20 s.
 local function time_until(round, field, rows_at)
-  for beat = 0, 40 do
-    local value = round(beat > 0 and 500 or 0, rows_at(beat))[field]
-    if type(value) == "string" or type(value) == "table" and value[1] then return beat * 500 end
+  for renewals = 0, 40 do
+    local value = round(renewals > 0 and 500 or 0, rows_at(renewals))[field]
+    if type(value) == "string" or type(value) == "table" and value[1] then return renewals * 500 end
   end
 end
 
@@ -33,14 +33,14 @@ it("a lease is valid for 2,500 ms from the moment its renewal was sent, however 
   local state = lease.new()
   lease.entered(state, 1)
   equal(state.valid_until, 0)
-  lease.step(state, { id = 1, holder = "a", cut = {}, at = 100 }, { renewed = true, leases = {} }, 2000, everyone)
+  lease.step(state, { id = 1, holder = "a", unreachable = {}, at = 100 }, { renewed = true, leases = {} }, 2000, everyone)
   equal(state.valid_until, 2600)
 end)
 
 it("the reply to an earlier lease's renewal does not make the current one valid", function()
   local state = lease.new()
   lease.entered(state, 2)
-  local decision = lease.step(state, { id = 1, holder = "a", cut = {}, at = 0 }, { renewed = true, leases = {} }, 0, everyone)
+  local decision = lease.step(state, { id = 1, holder = "a", unreachable = {}, at = 0 }, { renewed = true, leases = {} }, 0, everyone)
   equal({ state.valid_until, decision.give_up }, { 0, nil })
 end)
 
@@ -55,7 +55,7 @@ it("a holder is verified once its lease has appeared or advanced, and until it r
   equal(verified(), { false, false, false, false })
   round(500, { row(2, 7), row(3, 6), row(4, 8), row(5, 0) })
   equal(verified(), { false, false, true, true })
-  round(500, { { id = 9, holder = "n5@h:1 2 2", beat = 0, cut = {} } })
+  round(500, { { id = 9, holder = "n5@h:1 2 2", renewals = 0, unreachable = {} } })
   equal(verified(), { false, false, true, false })
 end)
 
@@ -69,7 +69,7 @@ it("another lease expires after 3 s without a change, or after 10 s if its holde
   equal(time_until(select(2, node(1, nobody)), "expire", still), 3000)
   equal(time_until(select(2, node(nil, nobody)), "expire", still), 3000)
   equal(time_until(select(2, node(1, everyone)), "expire", still), 10000)
-  equal(time_until(select(2, node(1, nobody)), "expire", function(beat) return { row(2, beat) } end), nil)
+  equal(time_until(select(2, node(1, nobody)), "expire", function(renewals) return { row(2, renewals) } end), nil)
 end)
 
 it("a node reads the leases when one is due to expire, and not a whole period later", function()
@@ -111,9 +111,9 @@ describe("in a partition", function()
   local function gives_up_after(id, is_connected, cuts)
     local _, round = node(id, is_connected)
     round(0, {}) -- the other leases appear afterwards, which verifies them
-    return time_until(round, "give_up", function(beat)
+    return time_until(round, "give_up", function(renewals)
       local rows = {}
-      for other, cut in pairs(cuts) do rows[#rows + 1] = row(other, beat, cut) end
+      for other, unreachable in pairs(cuts) do rows[#rows + 1] = row(other, renewals, unreachable) end
       return rows
     end)
   end
@@ -128,7 +128,7 @@ describe("in a partition", function()
     equal(gives_up_after(2, nobody, { [1] = { 2 } }), 2000)
   end)
 
-  it("a cut counts even if only one of the two nodes reports it", function()
+  it("a unreachable counts even if only one of the two nodes reports it", function()
     equal(gives_up_after(2, everyone, { [1] = { 2 } }), 2000)
   end)
 
@@ -137,8 +137,8 @@ describe("in a partition", function()
     equal(time_until(round, "give_up", function() return { row(1, 9), row(2, 9), row(3, 9), row(4, 9) } end), nil)
   end)
 
-  it("a cut that heals within 2 s changes nothing", function()
+  it("a unreachable that heals within 2 s changes nothing", function()
     local _, round = node(2, everyone)
-    equal(time_until(round, "give_up", function(beat) return { row(1, beat, beat % 5 < 4 and { 2 } or {}) } end), nil)
+    equal(time_until(round, "give_up", function(renewals) return { row(1, renewals, renewals % 5 < 4 and { 2 } or {}) } end), nil)
   end)
 end)

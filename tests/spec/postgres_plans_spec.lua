@@ -1,4 +1,4 @@
---- postgres_plans_spec.lua - when the agent's connection to PostgreSQL checks its plans and floors. store.sh runs it.
+--- postgres_plans_spec.lua - when the agent's connection to PostgreSQL checks its plans and low watermarks. store.sh runs it.
 
 local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
@@ -41,7 +41,7 @@ describe("a cached plan", function()
   end)
 end)
 
-describe("the checks of the plans and the floors", function()
+describe("the checks of the plans and the low watermarks", function()
   local engine = postgres.open { url = url, prefix = "checks" }
   local admin = postgres.open({ url = url, prefix = "checks" }).session
   local real_now_ms = posix.now_ms
@@ -60,7 +60,7 @@ describe("the checks of the plans and the floors", function()
     local events = {}
     local host = { now_ms = function() return 0 end }
     local function note_checks()
-      if engine.floors.checked_at == now_ms then table.insert(events, "floors") end
+      if engine.watermarks.checked_at == now_ms then table.insert(events, "watermarks") end
       if engine.session.plans_checked_at == now_ms then table.insert(events, "plans") end
       now_ms = now_ms + 1
     end
@@ -90,20 +90,20 @@ describe("the checks of the plans and the floors", function()
   serve { 1000 }
 
   it("precede the first batch after a long pause", function()
-    equal(serve { 1000 }, { "floors", "plans", "reply" })
+    equal(serve { 1000 }, { "watermarks", "plans", "reply" })
   end)
 
   it("follow a reply while batches keep arriving", function()
     serve { 1000 }
-    equal(serve { 150, 150, 150 }, { "reply", "reply", "floors", "plans", "reply" })
+    equal(serve { 150, 150, 150 }, { "reply", "reply", "watermarks", "plans", "reply" })
   end)
 
-  it("leave the floors alone while no messages are read", function()
+  it("leave the low watermarks alone while no messages are read", function()
     serve { 1000, 300 }
     equal(serve({ 300 }, LOOK_UP), { "reply", "plans" })
   end)
 
-  it("keep the connection, and try the floors only once, while the queue is locked", function()
+  it("keep the connection, and try the low watermarks only once, while the queue is locked", function()
     serve { 1000 }
     local pid = backend()
     run "BEGIN"
@@ -119,6 +119,6 @@ describe("the checks of the plans and the floors", function()
     local pid = backend()
     local function disconnect() run(("SELECT pg_terminate_backend(%d, 10000)"):format(pid)) end
     equal(serve({ 300 }, nil, disconnect), { "reply" })
-    equal(serve { 0 }, { "floors", "plans", "reply" })
+    equal(serve { 0 }, { "watermarks", "plans", "reply" })
   end)
 end)

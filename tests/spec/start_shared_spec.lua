@@ -27,7 +27,7 @@ local function till(id, restart) return { id = id, behavior = "till", args = { i
 
 local function add(address, n) return dozor.call(address, { "add", n }) end
 
-local function mark_of(key) return store.run("look_up", key).mark end
+local function desired_state_of(key) return store.run("look_up", key).desired_state end
 
 local function ids_of(name)
   local ids = {}
@@ -53,7 +53,7 @@ describe("start_shared", function()
       equal(ids_of(name), { "a", "b" })
       equal(S.start_shared { name = name, children = {} }, name)
       equal({ S.child(name, "a").pid, S.count_children(name).active, S.stats(name).id }, { pid, 2, name })
-      equal({ S.is_running(name), mark_of(name .. "/a") }, { true, "always" })
+      equal({ S.is_running(name), desired_state_of(name .. "/a") }, { true, "always" })
     end)
   end)
 
@@ -117,7 +117,7 @@ describe("start_shared", function()
       local brake = dozor.spawn(function() dozor.receive "infinity" end, {}, { name = "brake" })
       raises("timeout", S.restart_child, name, "a")
       dozor.stop(brake)
-      equal({ dozor.call(at "a", "ping"), mark_of(name .. "/a") }, { true, "always" })
+      equal({ dozor.call(at "a", "ping"), desired_state_of(name .. "/a") }, { true, "always" })
     end)
   end)
 
@@ -324,7 +324,7 @@ describe("marks", function()
     local spec = { children = { till("finished", "transient"), till "terminated", till "stopped" } }
     with(spec, function(name, address)
       dozor.cast(address "finished", { "exit", "normal" })
-      wait_until(function() return mark_of(name .. "/finished") == "stopped" end)
+      wait_until(function() return desired_state_of(name .. "/finished") == "stopped" end)
       S.terminate_child(name, "terminated")
       S.stop_child(name, "stopped")
       S.stop(name)
@@ -332,7 +332,7 @@ describe("marks", function()
       for _, child in ipairs(spec.children) do
         raises("noproc", add, address(child.id), 1)
         equal(S.restart_child(name, child.id), dozor.whereis(address(child.id)))
-        equal(mark_of(name .. "/" .. child.id), "always")
+        equal(desired_state_of(name .. "/" .. child.id), "always")
       end
     end)
   end)
@@ -342,7 +342,7 @@ describe("marks", function()
       add(address "a", 1)
       S.terminate_child(name, "a")
       local pid = S.start_child(name, till "a")
-      equal({ dozor.whereis(address "a"), add(address "a", 1), mark_of(name .. "/a") }, { pid, 2, "always" })
+      equal({ dozor.whereis(address "a"), add(address "a", 1), desired_state_of(name .. "/a") }, { pid, 2, "always" })
     end)
   end)
 
@@ -355,9 +355,9 @@ describe("marks", function()
       S.start_shared { name = name, children = {} }
       local cause = wait_until(function() return (coordinator.call("missing")[name] or { first = { {} } }).first[1].cause end)
       contains(cause.message, "no connected node has it in its spec")
-      equal({ mark_of(key), store.run("read", key).alarm_at > 0 }, { "always", true })
+      equal({ desired_state_of(key), store.run("read", key).alarm_at > 0 }, { "always", true })
       S.terminate_child(name, "old")
-      equal({ mark_of(key), store.run("read", key).alarm_at, store.saved(key).fields.n }, { false, false, 3 })
+      equal({ desired_state_of(key), store.run("read", key).alarm_at, store.saved(key).fields.n }, { false, false, 3 })
     end)
   end)
 
@@ -427,7 +427,7 @@ describe("a tree that is one unit", function()
     child.significant = true
     with({ auto_shutdown = "any_significant", children = { child } }, function(name, address)
       dozor.cast(address "a", { "exit", "normal" })
-      wait_until(function() return mark_of(name) == "stopped" end)
+      wait_until(function() return desired_state_of(name) == "stopped" end)
       raises("noproc", add, address "a", 1)
     end)
   end)

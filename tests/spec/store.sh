@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # store.sh DOZOR - runs store_spec.lua and saved_values_spec.lua against memory and both kinds of SQLite file. With POSTGRES set,
 # it runs them against that database instead: directly, and through pgbouncer in transaction mode. query_spec.lua and
-# agenda_spec.lua are slower, and run once on each engine.
+# work_scheduler_spec.lua are slower, and run once on each engine.
 set -euo pipefail
 dozor="$1" here="$(dirname "$0")" work="$(mktemp -d)" pooler=""
 trap '[ -z "$pooler" ] || kill "$pooler"; rm -rf "$work"' EXIT
@@ -14,7 +14,7 @@ against() {
 
 query() {
   "$dozor" run --log-level error --store "$@" "$here/run.lua" "$here/query_spec.lua"
-  "$dozor" run --log-level off --store "$@" "$here/run.lua" "$here/agenda_spec.lua"
+  "$dozor" run --log-level off --store "$@" "$here/run.lua" "$here/work_scheduler_spec.lua"
 }
 
 if [ -z "${POSTGRES:-}" ]; then

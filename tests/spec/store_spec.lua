@@ -102,13 +102,13 @@ end
 describe("a claim", function()
   it("inserts a record that does not exist", function()
     local holder, key = new_lease(), new_key()
-    equal(call("look_up", key), { token = 0, lease = false, mark = false })
+    equal(call("look_up", key), { token = 0, lease = false, desired_state = false })
     equal(call("read", key), false)
     local token = claim(key, holder, 0)
     truthy(token > 0)
-    equal(call("look_up", key), { token = token, lease = holder, last_lease = holder, mark = false })
+    equal(call("look_up", key), { token = token, lease = holder, last_lease = holder, desired_state = false })
     equal(call("read", key), {
-      lease = holder, token = token, version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false,
+      lease = holder, token = token, version = 0, value = false, alarms = false, alarm_at = false, desired_state = false, args = false,
       failing_alarms = false,
       has_messages = false, has_postponed = false,
     })
@@ -140,7 +140,7 @@ describe("a claim", function()
   it("that is blind leaves a record that is stopped, has crashed, or names a lease that has ended", function()
     local holder = new_lease()
     local stopped, token = claimed(holder)
-    call("mark", stopped, holder, token, "stopped", false, false)
+    call("set_desired_state", stopped, holder, token, "stopped", false, false)
     call("release", stopped, holder, token)
     local crashed, crashed_token = claimed(holder)
     call("release", crashed, holder, crashed_token, true)
@@ -238,14 +238,14 @@ describe("a save", function()
     equal(at_once(4, replies), { { false, false }, { "a2", "b2" }, { false, false }, { "a4", "b4" } })
   end)
 
-  it("clears the mark of its own record if asked to", function()
+  it("clears the desired state of its own record if asked to", function()
     local holder = new_lease()
     equal(at_once(2, function(i)
       local key, token = claimed(holder)
-      call("mark", key, holder, token, "always", "args", false)
-      store.run { "save", key = key, lease = holder, token = token, version = 1, unmarks = i == 1 }
+      call("set_desired_state", key, holder, token, "always", "args", false)
+      store.run { "save", key = key, lease = holder, token = token, version = 1, clears_desired_state = i == 1 }
       local record = call("read", key)
-      return { record.mark, record.args }
+      return { record.desired_state, record.args }
     end), { { false, false }, { "always", "args" } })
   end)
 
@@ -287,22 +287,22 @@ describe("list_requests", function()
   end)
 end)
 
-describe("a mark", function()
+describe("a desired state", function()
   it("leaves version and value alone, and clears the alarms if asked to", function()
     local holder = new_lease()
     local key, token = claimed(holder)
     save_alarms(key, holder, token, "v", "alarms", 5)
-    equal(call("mark", key, holder, token + 1, "always", false, true), false)
-    equal(call("mark", key, holder - 1, token, "always", false, true), false)
-    equal(call("mark", key, holder, token, "always", "args", false), true)
-    local record = { lease = holder, token = token, version = 1, value = "v", alarms = "alarms", alarm_at = 5, mark = "always", args = "args" }
+    equal(call("set_desired_state", key, holder, token + 1, "always", false, true), false)
+    equal(call("set_desired_state", key, holder - 1, token, "always", false, true), false)
+    equal(call("set_desired_state", key, holder, token, "always", "args", false), true)
+    local record = { lease = holder, token = token, version = 1, value = "v", alarms = "alarms", alarm_at = 5, desired_state = "always", args = "args" }
     record.failing_alarms = false
     record.has_messages = false
     record.has_postponed = false
     equal(call("read", key), record)
-    equal(call("look_up", key).mark, "always")
-    equal(call("mark", key, holder, token, false, false, true), true)
-    record.alarms, record.alarm_at, record.mark, record.args = false, false, false, false
+    equal(call("look_up", key).desired_state, "always")
+    equal(call("set_desired_state", key, holder, token, false, false, true), true)
+    record.alarms, record.alarm_at, record.desired_state, record.args = false, false, false, false
     equal(call("read", key), record)
   end)
 end)
@@ -313,7 +313,7 @@ describe("a release", function()
     local key, token = claimed(holder)
     local new_token = call("release", key, holder, token, true)
     truthy(new_token > token)
-    equal(call("look_up", key), { token = new_token, lease = false, last_lease = 0, mark = false })
+    equal(call("look_up", key), { token = new_token, lease = false, last_lease = 0, desired_state = false })
   end)
 
   it("deletes an empty record, and only its own", function()
@@ -321,18 +321,18 @@ describe("a release", function()
     local key, token = claimed(holder)
     call("release", key, holder, token + 1)
     call("release", key, holder - 1, token)
-    equal(call("look_up", key), { token = token, lease = holder, last_lease = holder, mark = false })
+    equal(call("look_up", key), { token = token, lease = holder, last_lease = holder, desired_state = false })
     call("release", key, holder, token)
     equal(call("read", key), false)
   end)
 
-  it("keeps a record with a value, alarms, a mark or a request id", function()
+  it("keeps a record with a value, alarms, a desired state or a request id", function()
     local holder = new_lease()
     local fills = {
       function(key, token) return save(key, holder, token, 1, "v") end,
       function(key, token) return save_alarms(key, holder, token, false, "alarms", 2 ^ 50) end,
       function(key, token) return save(key, holder, token, 1, false, "id", "reply") end,
-      function(key, token) return call("mark", key, holder, token, "stopped", false, false) end,
+      function(key, token) return call("set_desired_state", key, holder, token, "stopped", false, false) end,
     }
     at_once(#fills, function(i)
       local key, token = claimed(holder)
@@ -363,10 +363,10 @@ describe("due and list", function()
     local living, ended = new_lease(), new_lease()
     local folder, after = new_folder()
     local tokens = {}
-    local function add(name, holder, mark, alarm_at)
+    local function add(name, holder, desired_state, alarm_at)
       local key, token = claimed(holder, folder .. name)
       save_alarms(key, holder, token, name, alarm_at and "alarms", alarm_at)
-      call("mark", key, holder, token, mark, "args", false)
+      call("set_desired_state", key, holder, token, desired_state, "args", false)
       tokens[name] = token
     end
     local function row(name, at) return { key = folder .. name, at = at, token = tokens[name], last_lease = ended } end
@@ -382,8 +382,8 @@ describe("due and list", function()
     equal(due("due_alarms", 100, folder), { row("a", 100) })
     equal(due("due_alarms", 101, folder), { row("a", 100), row("d", 101) })
     equal(call("list", folder .. "c", folder .. "f"), {
-      { key = folder .. "d", lease = false, mark = false, alarm_at = 101, value = "d", args = "args" },
-      { key = folder .. "e", lease = living, mark = "always", alarm_at = 100, value = "e", args = "args" },
+      { key = folder .. "d", lease = false, desired_state = false, alarm_at = 101, value = "d", args = "args" },
+      { key = folder .. "e", lease = living, desired_state = "always", alarm_at = 100, value = "e", args = "args" },
     })
     equal(#call("list", folder, after), 6)
     local seen = call("look_up", folder .. "a")
@@ -394,12 +394,12 @@ describe("due and list", function()
   it("list the failing and the overdue alarms of all records that are not stopped", function()
     local holder, folder = new_lease(), new_folder()
     local tokens, large = {}, ("x"):rep(65537)
-    local function add(name, mark, alarm_at, failing, alarms)
+    local function add(name, desired_state, alarm_at, failing, alarms)
       local key, token = claimed(holder, folder .. name)
       local operation = { "save", key = key, lease = holder, token = token, version = 1, alarm_at = alarm_at }
       operation.alarms, operation.failing_alarms = alarms or name, failing
       store.run(operation)
-      call("mark", key, holder, token, mark, false, false)
+      call("set_desired_state", key, holder, token, desired_state, false, false)
       tokens[name] = token
     end
     add("a", false, 8, 3, large)
@@ -418,7 +418,7 @@ describe("due and list", function()
       if row.key:find(folder, 1, true) == 1 then overdue[#overdue + 1] = row end
     end
     equal(overdue, { { key = folder .. "b", at = 7 }, { key = folder .. "a", at = 8 }, { key = folder .. "d", at = 9 } })
-    call("mark", folder .. "a", holder, tokens.a, false, false, true)
+    call("set_desired_state", folder .. "a", holder, tokens.a, false, false, true)
     save(folder .. "b", holder, tokens.b, 2, "value")
     call("erase", folder .. "e", holder, tokens.e)
     equal(call "list_failing", {})
@@ -429,7 +429,7 @@ describe("due and list", function()
     local holder, folder, tokens = new_lease(), new_folder(), {}
     local function put(name, version, fields)
       tokens[name] = tokens[name] or select(2, claimed(holder, folder .. name))
-      local value = require("dozor.store.durable").encode { behavior = "b", version = 1, known = {}, fields = fields }
+      local value = require("dozor.store.saved_state").encode { behavior = "b", version = 1, known = {}, fields = fields }
       equal(save(folder .. name, holder, tokens[name], version, value), true)
     end
     local function failed(failure, padding) return { workflow = { dozor_run = { failure = failure } }, padding = padding } end
@@ -469,7 +469,7 @@ describe("due and list", function()
       local key, token = claimed(10 + group, key_of(i))
       local last_lease = group > 0 and 10 + group
       if i <= 1100 then
-        call("mark", key, 10 + group, token, "always", false, false)
+        call("set_desired_state", key, 10 + group, token, "always", false, false)
         always_on[i] = { key = key, at = last_lease or 0, token = token, last_lease = last_lease }
       else
         save_alarms(key, 10 + group, token, false, "alarms", group)
@@ -631,7 +631,7 @@ describe("messages", function()
     equal({ ids(receiver.read().ready), sender.read().ready, call("read", receiver.key).version }, { { "b" }, {}, 1 })
   end)
 
-  it("that are parked are read lane by lane when they are due", function()
+  it("that are parked are read queue by queue when they are due", function()
     local ann, bob, receiver = new_owner(), new_owner(), new_owner()
     ann.send(receiver, "a1", "a2", "a3")
     bob.send(receiver, "b1", "b2")
@@ -892,13 +892,13 @@ describe("a history", function()
 end)
 
 describe("a lease", function()
-  it("counts its renewals, each of which writes its holder and cut", function()
+  it("counts its renewals, each of which writes its holder and unreachable", function()
     local id = new_lease()
     local holder = "holder\0" .. counter
     equal(lease("enter", id, holder, false), true)
-    equal(lease_row(id), { id = id, holder = holder, beat = 0, cut = {} })
+    equal(lease_row(id), { id = id, holder = holder, renewals = 0, unreachable = {} })
     equal(lease("renew", id, "renamed", { 2 ^ 53 - 1, 7 }).renewed, true)
-    equal(lease_row(id), { id = id, holder = "renamed", beat = 1, cut = { 2 ^ 53 - 1, 7 } })
+    equal(lease_row(id), { id = id, holder = "renamed", renewals = 1, unreachable = { 2 ^ 53 - 1, 7 } })
     equal(lease("renew", false, "holder", {}).renewed, false)
   end)
 
@@ -916,7 +916,7 @@ describe("a lease", function()
   it("that is acquired exclusively ends all other leases", function()
     new_lease()
     lease("enter", 5, "alone", true)
-    equal(lease("renew", false, "holder", {}).leases, { { id = 5, holder = "alone", beat = 0, cut = {} } })
+    equal(lease("renew", false, "holder", {}).leases, { { id = 5, holder = "alone", renewals = 0, unreachable = {} } })
     lease("leave", 5)
     local reply = lease("renew", 5, "holder", {})
     equal({ reply.renewed, reply.leases }, { false, {} })

@@ -1,4 +1,4 @@
-/* record.c - converts a record's value (lua/dozor/store/durable.lua) to and from the two JSON columns of
+/* record.c - converts a record's value (lua/dozor/store/saved_state.lua) to and from the two JSON columns of
  * an SQL store. These functions need no host, because the store's agent calls them.
  *
  * The `header` is the list of the value's first three items, and the `state` is its last item. A value that

@@ -204,8 +204,8 @@ static int post(lua_State *L)
     return post_to(L, to, m);
 }
 
-/* post_hint(address, pid) -> like post, for ACTIVATION_DELIVER. The default pid is the one in the host's table. */
-static int post_hint(lua_State *L)
+/* post_wakeup(address, pid) -> like post, for ACTIVATION_DELIVER. The default pid is the one in the host's table. */
+static int post_wakeup(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct address_target target;
@@ -297,7 +297,7 @@ const luaL_Reg lib_address[] = {
     {"drop_routes_to", drop_routes_to},
     {"has_taken_all", has_taken_all},
     {"post", post},
-    {"post_hint", post_hint},
+    {"post_wakeup", post_wakeup},
     {"post_marker", post_marker},
     {"is_connected", is_connected},
     {"abandon_calls", abandon_calls},

@@ -301,7 +301,7 @@ static void push_returned(lua_State *L, const struct msg *m)
     lua_setfield(L, -2, "is_cast");
     if (m->code == ACTIVATION_DELIVER) {
         decode_value(L, m->data, m->len, 0);
-        lua_setfield(L, -2, "hinted");
+        lua_setfield(L, -2, "wakeup_for");
         return;
     }
     lua_pushlstring(L, (const char *)m->data, m->len);

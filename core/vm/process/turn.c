@@ -221,7 +221,7 @@ static inline void push_function(lua_State *L, const struct vm *vm, int referenc
 static int push_for_activation(lua_State *L, struct vm *vm, struct co *co, const struct msg *m, int handler)
 {
     if (m->code == ACTIVATION_DELIVER)
-        co->proc->has_hint = false;
+        co->proc->has_wakeup = false;
     push_function(L, vm, handler);
     if (m->kind == MSG_CALL)
         decode_message(L, vm, m->data, m->len);

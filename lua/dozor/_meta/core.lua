@@ -749,12 +749,12 @@ function core.drop_routes_to(node) end
 ---@return boolean
 function core.has_taken_all(pid) end
 
----Like `post`, for the hint ACTIVATION_DELIVER. A hint that returns to the router has the address in
----`hinted`.
+---Like `post`, for the wakeup ACTIVATION_DELIVER. A wakeup that returns to the router has the address in
+---`wakeup_for`.
 ---@param address dozor.Address
 ---@param pid? dozor.Pid default: the process in the node's table; without one, nothing is sent
 ---@return boolean? is_sent
-function core.post_hint(address, pid) end
+function core.post_wakeup(address, pid) end
 
 ---Delivers a message for an address to a pid. If the process exits without handling the message, the router
 ---gets it back as `{ type = "returned" }`. A full local mailbox drops the message. Never yields.

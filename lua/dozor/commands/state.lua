@@ -73,7 +73,7 @@ function M.find_record(client, word)
   return must_exist(record_of(client, path, target), path)
 end
 
-local MARKS = { always = "always on", stopped = "stopped" }
+local DESIRED_STATES = { always = "always on", stopped = "stopped" }
 
 local actions = {}
 
@@ -84,7 +84,8 @@ local function print_records(client, list, is_first)
     end
     return
   end
-  local rows = { is_first and { "path", "behavior", "version", "bytes", "mark", "next alarm" } or nil }
+  local rows =
+    { is_first and { "path", "behavior", "version", "bytes", "desired state", "next alarm" } or nil }
   if is_first and list[1].node then rows[1][7] = "node" end
   for _, record in ipairs(list) do
     local behavior = record.behavior or "-"
@@ -93,7 +94,7 @@ local function print_records(client, list, is_first)
       record.is_damaged and "(damaged)" or behavior,
       record.version or "-",
       record.bytes,
-      MARKS[record.mark] or "-",
+      DESIRED_STATES[record.desired_state] or "-",
       record.alarm_at and text.clock(record.alarm_at) or "-",
       record.node and text.short(record.node),
     }
@@ -146,7 +147,7 @@ local function show_live(client, pid)
 end
 
 local function print_extras(client, record)
-  if record.mark then client.out("  marked as %s\n", MARKS[record.mark]) end
+  if record.desired_state then client.out("  marked as %s\n", DESIRED_STATES[record.desired_state]) end
   for _, alarm in ipairs(record.alarms or {}) do
     client.out("  %s\n", text.alarm(alarm))
   end

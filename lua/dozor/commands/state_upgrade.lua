@@ -64,7 +64,7 @@ local function obstacle(run, record)
   if not run.versions[record.behavior] then
     return ("no node has the behaviour %s"):format(record.behavior)
   end
-  if record.mark == "stopped" then return "the child is stopped" end
+  if record.desired_state == "stopped" then return "the child is stopped" end
 end
 
 --- Returns a child's process, and whether it was woken for this command. Only a unit can be woken.

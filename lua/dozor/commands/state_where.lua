@@ -1,6 +1,6 @@
 --- state_where.lua - `dozor state ls SUPERVISOR --where CONDITION`, which is a `dozor.query`.
 
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local json = require "dozor.json"
 local paths = require "dozor.runtime.path"
 local query = require "dozor.query"
@@ -29,11 +29,11 @@ local function condition_of(word)
   if not OPERATORS[operator] then
     serve.refuse("--where %s: expected a field, one of = < <= > >=, and a value, as in status=held", word)
   end
-  if not pcall(durable.parse_field, "--where", field) then
+  if not pcall(saved_state.parse_field, "--where", field) then
     serve.refuse("--where %s: a field consists of letters, digits and _, or is nested, as in a.b", word)
   end
   local value = value_of(rest)
-  if not durable.is_comparable(value) then
+  if not saved_state.is_comparable(value) then
     local expected = "a finite number, true, false, or text of at most 512 bytes with balanced quotes"
     serve.refuse("--where %s: the value must be %s", word, expected)
   end

@@ -2,7 +2,7 @@
 --- Lua code is made of constants and the name of the data file, so no text of a client can get into it.
 
 local core = require "dozor.core"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local find = require "dozor.inspect.find"
 local json = require "dozor.json"
@@ -121,7 +121,8 @@ local function present(case, kind, cause)
 end
 
 local function failing_workflow(case)
-  local workflow = case.work.value and workflow_records.workflow_of(durable.decode(case.work.value).fields)
+  local workflow = case.work.value
+    and workflow_records.workflow_of(saved_state.decode(case.work.value).fields)
   if not (workflow and (workflow.status == "failed" or workflow.failures)) then return nil end
   if not case.work.rows then fail("the history of %s lacks rows, so it cannot be replayed", case.path) end
   local failure = present(case, "workflow", workflow_records.cause_of(workflow))
@@ -146,7 +147,7 @@ local function failing_alarm(case)
   end
 end
 
-local function state_digest(value) return value and core.digest(durable.decode(value).fields) end
+local function state_digest(value) return value and core.digest(saved_state.decode(value).fields) end
 
 local function message_of(crash)
   if not crash.kind then
@@ -254,7 +255,7 @@ end
 local function saved_of(case, failure, mask, counts)
   local saved = { wall_ms = failure.at, alarms = alarms_of(case, failure, mask) }
   if not failure.value then return saved end
-  local record = durable.decode(failure.value)
+  local record = saved_state.decode(failure.value)
   saved.version = record.version
   saved.state = record.fields
   saved.nil_fields = json.list {}
@@ -288,7 +289,7 @@ local function spec_of(case, failure, target)
   end
   spec.behavior = failure.behavior
     or spec.behavior
-    or failure.value and durable.decode(failure.value).behavior
+    or failure.value and saved_state.decode(failure.value).behavior
   if not spec.behavior or spec.behavior == "function" or spec.behavior == "table" then
     fail("%s has no behaviour with a name, so a test cannot start it", case.path)
   end

@@ -1,6 +1,6 @@
 --- claims.lua - the table of the records that this node has claimed, and the store operations that claim,
---- mark, erase and release them. A key is in the table from before its claim until after its release, so this
---- node never runs two processes for one record. lifecycle.lua defines the states of an entry.
+--- change, erase and release them. A key is in the table from before its claim until after its release, so
+--- this node never runs two processes for one record. lifecycle.lua defines the states of an entry.
 ---
 --- The operations on one record run one at a time, because a claim replaces the token that the others need.
 
@@ -200,15 +200,15 @@ function M.acquire(claim, seen_token, was_released)
   return record
 end
 
---- Writes the record's mark and saved arguments. Returns false if this node has lost the record.
+--- Writes the record's desired state and saved arguments. Returns false if this node has lost the record.
 ---@param claim dozor.coordinator.Claim
----@param mark dozor.store.Mark
+---@param desired_state dozor.store.DesiredState
 ---@param args string|false
 ---@param clears_alarms boolean
 ---@return boolean
-function M.mark(claim, mark, args, clears_alarms)
+function M.set_desired_state(claim, desired_state, args, clears_alarms)
   if not M.owns(claim) then return false end
-  if write(claim, "mark", claim.token, mark, args, clears_alarms) then return true end
+  if write(claim, "set_desired_state", claim.token, desired_state, args, clears_alarms) then return true end
   claim.token = nil
   return false
 end

@@ -85,7 +85,7 @@ end
 --- The start errors that a retry cannot fix. `noproc` means that the child is stopped.
 local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, noproc = true }
 
---- Handles a router's request for a route, which is { address, router, is_only_hint }.
+--- Handles a router's request for a route, which is { address, router, is_only_wakeup }.
 --- See router.lua for the reply.
 function waiting.route(route)
   local address, router = route[1], route[2]
@@ -165,7 +165,7 @@ function waiting.hold_lease()
   if client.shared() then process_claims.await_lease() end
 end
 
--- ------------------------------------------------------------------------------------------------- activations --
+-- -------------------------------------------------------------------------------------------- activations --
 
 immediate.watch_activation = process_claims.watch
 immediate.watch_supervisor = registrations.watch

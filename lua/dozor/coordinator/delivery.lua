@@ -7,7 +7,7 @@ local client = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local directory = require "dozor.coordinator.directory"
 local log = require "dozor.log"
-local outgoing = require "dozor.durable.outgoing"
+local outbox = require "dozor.durable.outbox"
 local parking = require "dozor.durable.parking"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
@@ -101,7 +101,7 @@ local function without_supervisor(key)
   if coordinator.call "is_starting_shared" then return nil end
   local name = path.split(key)[1]
   local is_valid, pid = pcall(core.whereis_dest, name) -- another program may have enqueued for any name
-  if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outgoing.UNFIT) end
+  if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outbox.UNFIT) end
   local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
   local cause = ("unknown receiver: no connected node has the shared supervisor '%s'%s"):format(name, hint)
   if hint ~= "" and not has_warned[hint] then
@@ -126,7 +126,7 @@ local function not_started(cause)
   return { action = "postpone", cause = cause or "the receiver has crashed" }
 end
 
---- Starts the receiver, and gives it a hint. Returns an edit if its messages must be postponed instead.
+--- Starts the receiver, and gives it a wakeup. Returns an edit if its messages must be postponed instead.
 ---@return dozor.durable.Edit?
 local function start(key, request)
   if not request then return without_supervisor(key) end
@@ -134,13 +134,13 @@ local function start(key, request)
   if not ok then return not_started(outcome) end
   if outcome.retry_in_ms then return not_started(outcome.cause) end
   if outcome.kind ~= "running" then return nil end
-  if not outcome.is_durable then return misdirected(outgoing.UNFIT) end
+  if not outcome.is_durable then return misdirected(outbox.UNFIT) end
   core.notify_activation(outcome.pid, DELIVER)
 end
 
---- Gives a receiver a hint if it is running on this node. Does not wait.
+--- Gives a receiver a wakeup if it is running on this node. Does not wait.
 ---@param key string
-function M.hint_if_running(key)
+function M.wake_if_running(key)
   local claim = claims.get(key) --[[@as dozor.coordinator.Unit?]]
   if claim and claim.pid and claim.has_activation and claim.is_durable then
     core.notify_activation(claim.pid, DELIVER)

@@ -231,7 +231,7 @@ end
 --- Whether the operation has something to act on, given the result of `look_up` for a free record.
 local function exists(registration, operation, request, seen)
   if is_listed(registration, request) or request.change == "forget" then return true end
-  if operation == "change" and seen.mark then return true end
+  if operation == "change" and seen.desired_state then return true end
   if not has_spec(registration, request) then return false end
   return operation == "start" or seen.token > 0
 end
@@ -246,7 +246,9 @@ local function locate_free(registration, operation, request, seen)
   end
   if not exists(registration, operation, request, seen) then fail_unknown(request) end
   if operation == "change" then return units.change(request) end
-  if seen.mark == "stopped" and not request.is_manual then units.fail(request, "noproc", "is stopped") end
+  if seen.desired_state == "stopped" and not request.is_manual then
+    units.fail(request, "noproc", "is stopped")
+  end
   request.token = seen.token
   request.was_released = not seen.last_lease
   local lost_node = seen.last_lease and losses.note_abandoned(seen.last_lease, request)
@@ -298,7 +300,7 @@ local function locate_unit(operation, request)
     seen = outcome.seen
   end
   seen = seen or client.call("look_up", units.key(request.name, request.id))
-  if is_own_wake then expects_released = not seen.last_lease and seen.mark ~= "stopped" end
+  if is_own_wake then expects_released = not seen.last_lease and seen.desired_state ~= "stopped" end
   if seen.lease then return run_on_holder(seen.lease, operation, request) end
   return locate_free(registration, operation, request, seen)
 end

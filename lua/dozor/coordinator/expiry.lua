@@ -8,7 +8,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local lease_driver = require "dozor.coordinator.lease_driver"
 local log = require "dozor.log"
 local operations = require "dozor.store.common.operations"
@@ -71,8 +71,8 @@ end
 
 --- Raises an error if the record is not that of a workflow.
 local function needs_earlier_alarm(row, keep_ms)
-  local workflow = durable.decode(row.value).fields.workflow
-  if row.mark == "stopped" then return false end
+  local workflow = saved_state.decode(row.value).fields.workflow
+  if row.desired_state == "stopped" then return false end
   if not workflow.ended_at then return workflow.status == "done" and not row.alarm_at end -- from dozor 0.2
   local due_at = math.max(workflow.ended_at + keep_ms, workflow.dozor_run.forget_at or 0)
   return (row.alarm_at or huge) > math.ceil(due_at)

@@ -99,7 +99,7 @@ function M.start_of(path) return entries[path] end
 local function is_over(entry, is_running)
   local seen = client.try("look_up", entry.path)
   if not seen then return false end
-  if seen.mark == "stopped" then return true end
+  if seen.desired_state == "stopped" then return true end
   if seen.lease and is_running(entry.path) then return true end
   entry.token = entry.token or seen.token
   if core.now() - entry.last_at <= START_KEPT_MS then return false end

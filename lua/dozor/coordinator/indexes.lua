@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
@@ -25,7 +25,7 @@ local function indexes_of(registration)
     for _, names in ipairs(child and child.indexes or {}) do
       local index = { supervisor = supervisor, fields = {}, text = table.concat(names, ", ") }
       for i, name in ipairs(names) do
-        index.fields[i] = durable.parse_field("indexes", name)
+        index.fields[i] = saved_state.parse_field("indexes", name)
       end
       index.name = ("%014x"):format(core.digest(supervisor .. "\0" .. index.text))
       by_name[index.name] = index

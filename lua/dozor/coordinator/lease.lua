@@ -28,8 +28,8 @@ M.SEPARATED_MS = 2000
 ---@class dozor.coordinator.LeaseRow
 ---@field id integer
 ---@field holder string begins with the node id
----@field beat integer the renewal counter
----@field cut integer[] the leases whose holders this lease's holder is not connected to
+---@field renewals integer the renewal counter
+---@field unreachable integer[] the leases whose holders this lease's holder is not connected to
 ---@field still_ms? number how long this node has seen the counter unchanged
 
 ---@class dozor.coordinator.LeaseState
@@ -84,10 +84,10 @@ function M.is_verified(state, holder) return state.verified[M.node_of(holder)] =
 
 local function sorted_others(state) return util.sorted_values(state.others, "id") end
 
---- Returns the `cut` for the next renewal: the leases whose holders this node is not connected to.
+--- Returns the `unreachable` for the next renewal: the leases whose holders this node is not connected to.
 ---@param is_connected dozor.coordinator.Connected
 ---@return integer[]
-function M.cut(state, is_connected)
+function M.unreachable(state, is_connected)
   local ids = {}
   for _, row in ipairs(sorted_others(state)) do
     if not is_connected(row.holder) then ids[#ids + 1] = row.id end
@@ -96,7 +96,7 @@ function M.cut(state, is_connected)
 end
 
 local function lists(row, id)
-  for _, listed in ipairs(row.cut) do
+  for _, listed in ipairs(row.unreachable) do
     if listed == id then return true end
   end
   return false
@@ -128,8 +128,8 @@ local function update_others(state, rows, gap_ms, decision)
   for _, row in ipairs(rows) do
     local before = state.others[row.id]
     row.still_ms = 0
-    if before and before.beat == row.beat then row.still_ms = before.still_ms + gap_ms end
-    local has_advanced = state.replied_at and (not before or before.beat < row.beat)
+    if before and before.renewals == row.renewals then row.still_ms = before.still_ms + gap_ms end
+    local has_advanced = state.replied_at and (not before or before.renewals < row.renewals)
     if has_advanced and row.id ~= state.id and not M.is_verified(state, row.holder) then
       state.verified[M.node_of(row.holder)] = row.holder
       decision.has_verified = true
@@ -143,7 +143,7 @@ local function update_others(state, rows, gap_ms, decision)
 end
 
 --- Handles the reply to a renewal, or to a read by a node without a lease.
----@param sent { id: integer|false, holder: string, cut: integer[], at: number } the request
+---@param sent { id: integer|false, holder: string, unreachable: integer[], at: number } the request
 ---@param reply { renewed: boolean, leases: dozor.coordinator.LeaseRow[] }
 ---@param now number when the reply arrived
 ---@param is_connected dozor.coordinator.Connected

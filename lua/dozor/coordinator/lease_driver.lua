@@ -34,8 +34,8 @@ local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
 --- periodically, until the time at which its peers may revoke the lease.
 local ISOLATION_CHECK_MS = 100
 local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
---- Renewals go on for this long without the coordinator (store/side.lua). The lease then lapses before any
---- node that is still connected would end it, so a coordinator that is stuck keeps no children.
+--- Renewals go on for this long without the coordinator (store/auxiliary_agent.lua). The lease then lapses
+--- before any node that is still connected would end it, so a coordinator that is stuck keeps no children.
 local STAND_IN_MS, STAND_IN_AFTER_MS = 5000, lease.RENEW_MS + 100
 local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
 local me = peers.me
@@ -76,7 +76,7 @@ end
 local function is_connected(holder) return connected_peer(holder) ~= nil end
 
 --- Whether this node is connected to every other node that holds a lease.
-local function sees_all_holders() return #lease.cut(state, is_connected) == 0 end
+local function sees_all_holders() return #lease.unreachable(state, is_connected) == 0 end
 
 --- Whether the peer has a store with the same id, which is not yet known to be the same store.
 local function needs_verification(peer)
@@ -143,7 +143,7 @@ end
 local function broadcast_end(id) peers.broadcast("lease_ended", { id = id, reporter = me.holder }) end
 
 local function expire(row)
-  if not client.lease("expire", row.id, row.beat) then return end
+  if not client.lease("expire", row.id, row.renewals) then return end
   if row.holder ~= me.holder then
     log.warn("a node's lease has expired", { peer_node = lease.node_of(row.holder) })
   end
@@ -389,7 +389,7 @@ local function send_renewal(sent)
     valid_ms = lease.VALID_MS,
     ends_at = sent.at + STAND_IN_MS,
   }
-  local reply, cause = client.lease("renew", sent.id, sent.holder, sent.cut, terms)
+  local reply, cause = client.lease("renew", sent.id, sent.holder, sent.unreachable, terms)
   if reply and reply.wall_ms then clock.follow(reply.wall_ms, sent.at) end
   if not reply or not reply.timeline then return reply, cause end
   if reply.timeline ~= me.timeline then
@@ -448,8 +448,8 @@ end
 local function renew()
   refresh_holder()
   follow_timeline()
-  local cut = lease.cut(state, is_connected)
-  local sent = { id = state.id or false, holder = me.holder, cut = cut, at = core.boot_ms() }
+  local unreachable = lease.unreachable(state, is_connected)
+  local sent = { id = state.id or false, holder = me.holder, unreachable = unreachable, at = core.boot_ms() }
   local reply, cause = send_renewal(sent)
   if not reply then
     lease.failed(state)

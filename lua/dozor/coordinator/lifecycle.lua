@@ -52,7 +52,7 @@ local M = {}
 ---| "released"
 ---| "fence"
 
----@alias dozor.coordinator.Job "start"|"mark"|"change"|"move"|"restart"|"edit"|"clean_up"
+---@alias dozor.coordinator.Job "start"|"set_desired_state"|"change"|"move"|"restart"|"edit"|"clean_up"
 
 --- An event that is not listed for a state has been overtaken by another event, and is ignored.
 ---@type table<dozor.coordinator.State, table<dozor.coordinator.Event, dozor.coordinator.State>>

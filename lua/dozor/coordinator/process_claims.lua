@@ -131,7 +131,7 @@ function M.grant(request)
   claims.step(claim, "grant", request.pid)
   claim.has_activation = true
   lifecycle.end_job(claim)
-  process.cast(me.pid, { "watch_owner", request.key })
+  process.cast(me.pid, { "watch_activation", request.key })
   record.generation = core.lease_generation()
   record.pause_ms = pauses.before_work(request.key, record.follows_crash)
   return record

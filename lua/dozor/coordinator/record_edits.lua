@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local peers = require "dozor.coordinator.peers"
 local process_claims = require "dozor.coordinator.process_claims"
 local receipts = require "dozor.durable.receipts"
@@ -52,8 +52,9 @@ local function takeover_of(key, source)
   return { id = source.history_id, last_seq = source.history_seq, rows = {}, source = from }
 end
 
---- Moves a record's state, alarms and history to a key that has none. Marks and request ids stay where they
---- are. The copy is committed first, so a failure in between loses nothing. Raises `not_found` and `exists`.
+--- Moves a record's state, alarms and history to a key that has none. Desired states and request ids stay
+--- where they are. The copy is committed first, so a failure in between loses nothing. Raises `not_found` and
+--- `exists`.
 ---@param job { from: string, to: string }
 function M.move(job)
   edit(job.from, function(source, save_source)
@@ -83,10 +84,10 @@ end
 function M.adopt(job)
   local former = edit(job.key, function(record, save)
     if not record.value then fail("not_found", "%s has no saved state", job.key) end
-    local saved = durable.decode(record.value)
+    local saved = saved_state.decode(record.value)
     local name = saved.behavior
     saved.behavior = job.behavior
-    record.value = durable.encode(saved)
+    record.value = saved_state.encode(saved)
     save(record)
     return name
   end)

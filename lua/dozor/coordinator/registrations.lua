@@ -58,7 +58,7 @@ local function stop_supervisor(registration)
   end)
 end
 
---- Stops a local supervisor, and waits until its records are released. The records keep their marks.
+--- Stops a local supervisor, and waits until its records are released. The records keep their desired states.
 ---@param name string
 function M.stop(name)
   local registration = me.registrations[name]
@@ -101,7 +101,7 @@ function M.on_down(ref)
 end
 
 --- Requests the start of a unit until the unit runs or has failed once, and returns the error of that
---- failure. Later attempts are left to scan.lua, which finds the unit by its record's mark.
+--- failure. Later attempts are left to scan.lua, which finds the unit by its record's desired state.
 local function start_once(registration, id, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do

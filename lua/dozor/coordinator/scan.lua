@@ -1,5 +1,5 @@
 --- scan.lua - starts the units that should be running but that no node owns: always-on units, and units with
---- a due alarm. It also finds the receivers of durable messages, whose hints may have been lost.
+--- a due alarm. It also finds the receivers of durable messages, whose wakeups may have been lost.
 --- Every node with a lease scans the store once a second and whenever a lease ends, and starts
 --- the units for which it is the directory node.
 ---
@@ -45,25 +45,25 @@ local me = peers.me
 ---@field operation string see store/common/operations.lua
 ---@field delivers? boolean the keys are those of receivers
 ---@field limit integer the maximum number of starts under way for one supervisor
----@field shares table<dozor.coordinator.Lane, dozor.coordinator.Share>
+---@field shares table<dozor.coordinator.Category, dozor.coordinator.Share>
 ---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
 ---@field cost_ms? number how long the store has worked on the last page
 ---@field previous_cost_ms? number the same for the previous pass
 
----@class dozor.coordinator.Lane the first attempts or the retries of one supervisor, from all sources
+---@class dozor.coordinator.Category the first attempts or the retries of one supervisor, from all sources
 ---@field load dozor.coordinator.Load
 ---@field under_way integer
 ---@field room table a condition that is signalled when more starts may begin
 
 ---@class dozor.coordinator.Load the starts of one supervisor
 ---@field name string "" for unknown receivers
----@field first dozor.coordinator.Lane
----@field retries dozor.coordinator.Lane
+---@field first dozor.coordinator.Category
+---@field retries dozor.coordinator.Category
 ---@field rested_at number from this time on, a retry no longer yields to the first attempts
 
----@class dozor.coordinator.Share the starts that one source makes in one lane
+---@class dozor.coordinator.Share the starts that one source makes in one category
 ---@field source dozor.coordinator.Source
----@field lane dozor.coordinator.Lane
+---@field category dozor.coordinator.Category
 ---@field under_way integer
 ---@field has_feeder boolean
 
@@ -172,10 +172,11 @@ end
 ---@return dozor.coordinator.Share
 local function share_of(source, key, request)
   local load = load_of(request and request.name or "")
-  local lane = is_retry(source, key) and load.retries or load.first
+  local category = is_retry(source, key) and load.retries or load.first
   local shares = source.shares
-  shares[lane] = shares[lane] or { source = source, lane = lane, under_way = 0, has_feeder = false }
-  return shares[lane]
+  shares[category] = shares[category]
+    or { source = source, category = category, under_way = 0, has_feeder = false }
+  return shares[category]
 end
 
 --- Whether the share may begin another start. It leaves half of `max_children` to the calls. If a retry has
@@ -186,26 +187,28 @@ end
 ---@param share dozor.coordinator.Share
 local function has_room(share)
   if share.under_way >= share.source.limit then return false end
-  local load = share.lane.load
+  local load = share.category.load
   local registration = me.registrations[load.name]
   local max_children = registration and registration.max_children or math.huge
   local half = math.ceil(max_children / 2)
-  if share.lane == load.first then return share.under_way < half and load.retries.under_way < max_children end
+  if share.category == load.first then
+    return share.under_way < half and load.retries.under_way < max_children
+  end
   if load.retries.under_way == 0 and core.now() >= load.rested_at then return true end
   return load.first.under_way + load.retries.under_way < half
 end
 
 local function count_start(share, change)
   share.under_way = share.under_way + change
-  share.lane.under_way = share.lane.under_way + change
+  share.category.under_way = share.category.under_way + change
 end
 
 local function run_job(key, request, share)
-  local source, load, began = share.source, share.lane.load, core.now()
+  local source, load, began = share.source, share.category.load, core.now()
   local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
   starting[key] = nil
   count_start(share, -1)
-  if share.lane == load.retries then
+  if share.category == load.retries then
     load.rested_at = core.now() + RETRY_REST_FACTOR * (core.now() - began)
   end
   tasks.wake(load.first.room) -- before the retries, which get the room that is left
@@ -222,7 +225,7 @@ end
 --- Begins the start for a row that needs one. Waits for room, during which another source may start it.
 local function begin_job(share, key, request)
   while needs_start(share.source, key) and not has_room(share) do
-    tasks.wait(share.lane.room)
+    tasks.wait(share.category.room)
   end
   if not needs_start(share.source, key) then return end
   starting[key] = true
@@ -320,7 +323,7 @@ local function scan_once(source)
     if not share.has_feeder then
       begin_job(share, row.key, request)
     elseif source.delivers then
-      delivery.hint_if_running(row.key) -- it needs no start, so it does not wait for the feeder
+      delivery.wake_if_running(row.key) -- it needs no start, so it does not wait for the feeder
     end
     previous = row
   end)
@@ -503,7 +506,7 @@ function M.missing()
   end)
   tasks.each(util.sorted_keys(M.unstarted), function(key)
     local seen = client.call("look_up", key)
-    if not seen.lease and not seen.mark then add(key) end
+    if not seen.lease and not seen.desired_state then add(key) end
   end, operations.PAGE)
   return missing
 end

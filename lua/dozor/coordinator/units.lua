@@ -32,7 +32,7 @@ local me = peers.me
 ---@field registration dozor.coordinator.Registration
 ---A unit that is on demand may sleep. A temporary unit never sleeps, and is never started again.
 ---@field mode? "on_demand"|"always_on"|"temporary"
----@field mark? dozor.store.Mark the record's mark
+---@field desired_state? dozor.store.DesiredState the record's desired state
 ---@field args? string the record's saved arguments
 ---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
 ---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
@@ -158,8 +158,8 @@ local function add(key, request, job)
 end
 
 --- An assignment of nil would make the table grow, so only a change is written.
-local function note_mark(unit, mark, args)
-  if unit.mark or mark then unit.mark = mark or nil end
+local function note_desired_state(unit, desired_state, args)
+  if unit.desired_state or desired_state then unit.desired_state = desired_state or nil end
   if unit.args or args then unit.args = args or nil end
 end
 
@@ -167,22 +167,25 @@ end
 local function acquire(unit, seen_token, was_released)
   local record, seen = claims.acquire(unit, seen_token, was_released)
   if not record then return nil, seen end
-  note_mark(unit, record.mark, record.args)
+  note_desired_state(unit, record.desired_state, record.args)
   return record
 end
 
---- Writes the mark and the arguments, unless the record has them. Returns false if the record is lost.
-local function set_mark(unit, mark, args, clears_alarms)
-  local is_unchanged = unit.mark == (mark or nil) and unit.args == (args or nil)
+--- Writes the desired state and the arguments, unless the record has them. Returns false if the record is
+--- lost.
+local function set_desired_state(unit, desired_state, args, clears_alarms)
+  local is_unchanged = unit.desired_state == (desired_state or nil) and unit.args == (args or nil)
   if is_unchanged and not clears_alarms then return true end
-  if not claims.mark(unit, mark, args or false, clears_alarms or false) then return false end
-  note_mark(unit, mark, args)
+  if not claims.set_desired_state(unit, desired_state, args or false, clears_alarms or false) then
+    return false
+  end
+  note_desired_state(unit, desired_state, args)
   return true
 end
 
 --- Marks the record so that nothing starts the unit again by itself.
 local function mark_finished(unit, clears_alarms)
-  return set_mark(unit, is_static(unit) and "stopped", false, clears_alarms)
+  return set_desired_state(unit, is_static(unit) and "stopped", false, clears_alarms)
 end
 
 local function terminate(unit, reason)
@@ -223,7 +226,7 @@ local function new_grant(unit, record, traits)
   if registration.keep_ids_ms then grant.keep_ids_ms = registration.keep_ids_ms end
   if pause_ms then grant.pause_ms = pause_ms end
   if is_static(unit) then grant.is_listed = true end
-  if record.mark == "stopped" and unit.is_durable then grant.was_stopped = true end
+  if record.desired_state == "stopped" and unit.is_durable then grant.was_stopped = true end
   return grant
 end
 
@@ -278,7 +281,7 @@ local NORMAL_EXITS = { normal = true, shutdown = true }
 local function has_finished(unit)
   local code = type(unit.reason) == "table" and unit.reason.code or unit.reason
   if INTERRUPTIONS[code] then return false end
-  if unit.mark == "always" and not NORMAL_EXITS[code] then return false end
+  if unit.desired_state == "always" and not NORMAL_EXITS[code] then return false end
   local has_replied, is_running = pcall(call_supervisor, unit, core_request.IS_SUPERVISOR)
   if not (has_replied and is_running) then return false end -- a supervisor that stops has ended the process
   return M.is_registered(unit) and not unit.registration.is_stopping
@@ -296,8 +299,8 @@ end
 --- The job that follows an exit which no other job has asked for, for example when the child goes to sleep.
 --- A child that has left work starts again at once. If that start fails, the scan repeats and reports it.
 local function clean_up(unit)
-  local has_mark_to_change = is_static(unit) or unit.mark
-  if has_mark_to_change and has_finished(unit) then mark_finished(unit) end
+  local has_desired_state = is_static(unit) or unit.desired_state
+  if has_desired_state and has_finished(unit) then mark_finished(unit) end
   claims.release(unit)
   if unit.has_work then
     pcall(M.start, { name = unit.registration.name, id = unit.id, only_for_work = true })
@@ -500,7 +503,7 @@ local function submit(unit, request, with)
   start.with = with
   start.token = unit.token
   start.grant = attach_grant(unit)
-  if request.always_on or unit.mark == "always" then start.always_on = true end
+  if request.always_on or unit.desired_state == "always" then start.always_on = true end
   if request.from_node and request.from_node ~= core.node() then
     start.from_node = request.from_node
     start.cause = request.cause
@@ -529,10 +532,10 @@ end
 
 --- Writes the unit's mode into its record. `with` is saved if the request makes a dynamic child always on.
 local function save_mode(unit, request, with)
-  if unit.mode ~= "always_on" then return set_mark(unit, false, false) end
+  if unit.mode ~= "always_on" then return set_desired_state(unit, false, false) end
   local args = unit.args
   if request.always_on and with then args = core.pack(with) end
-  return set_mark(unit, "always", args)
+  return set_desired_state(unit, "always", args)
 end
 
 --- Returns the arguments or the spec from which a child that is not in its supervisor's spec is started.
@@ -543,10 +546,10 @@ local function dynamic_start_value(unit, request)
   M.fail(request, "child_not_found", "is not a child of its supervisor")
 end
 
---- A hint or a scan may be older than the turn that has handled its work. A start would then have effects of
---- its own: `init` may set an alarm, and so bring back a child that has been forgotten.
+--- A wakeup or a scan may be older than the turn that has handled its work. A start would then have effects
+--- of its own: `init` may set an alarm, and so bring back a child that has been forgotten.
 local function is_needless(request, record)
-  if not request.only_for_work or record.mark or record.has_messages then return false end
+  if not request.only_for_work or record.desired_state or record.has_messages then return false end
   return (record.alarm_at or math.huge) > core.wall_ms()
 end
 
@@ -555,7 +558,9 @@ end
 local function claim_and_start(unit, request)
   local record, seen = acquire(unit, request.token, request.was_released)
   if not record then return { kind = "retry_now", seen = seen } end
-  if record.mark == "stopped" and not request.is_manual then M.fail(request, "noproc", "is stopped") end
+  if record.desired_state == "stopped" and not request.is_manual then
+    M.fail(request, "noproc", "is stopped")
+  end
   unit.record = record
   if is_static(unit) then
     unit.mode = mode_of(unit, request)
@@ -584,10 +589,11 @@ end
 --- The errors of a request to the local supervisor whose child, or which itself, has exited.
 local IS_GONE = { child_not_found = true, supervisor_not_found = true, noproc = true, call_failed = true }
 
---- The job `mark`, which makes a child always on, and saves the arguments or the spec for its next start.
---- Raises if the local supervisor finds them invalid. Returns false if the child or its record is gone.
+--- The job `set_desired_state`, which makes a child always on, and saves the arguments or the spec for its
+--- next start. Raises if the local supervisor finds them invalid. Returns false if the child or its record is
+--- gone.
 local function make_always_on(unit, request)
-  if not M.begin_job(unit, "mark") then return false end
+  if not M.begin_job(unit, "set_desired_state") then return false end
   local with = request.with or { unit.id }
   local ok, err =
     pcall(call_supervisor, unit, core_request.START_CHILD, { ensure = unit.id, next_with = with })
@@ -615,7 +621,7 @@ local function route_to(unit)
 end
 
 --- Whether the request makes an on-demand child always on, or is an `ensure_child` with new arguments.
-local function needs_mark(unit, request)
+local function needs_desired_state(unit, request)
   if not request.always_on or unit.job or is_static(unit) then return false end
   if unit.mode == "on_demand" then return unit.registration.template ~= nil end
   if not (unit.args and request.with) or request.is_manual then return false end
@@ -628,7 +634,7 @@ local function await_outcome(unit, request)
   local is_marked = false
   while unit.state ~= "gone" do
     local route = route_to(unit)
-    if (route or unit.state == "restarting") and not is_marked and needs_mark(unit, request) then
+    if (route or unit.state == "restarting") and not is_marked and needs_desired_state(unit, request) then
       is_marked = make_always_on(unit, request)
       if not is_marked then return { kind = "retry_later" } end
     elseif route then
@@ -692,7 +698,7 @@ local changes = {}
 --- Also deletes the alarms, which would start the child again.
 function changes.terminate(unit) return mark_finished(unit, true) end
 
-function changes.stop(unit) return set_mark(unit, "stopped", unit.args) end
+function changes.stop(unit) return set_desired_state(unit, "stopped", unit.args) end
 
 --- A static child stays stopped until it is started by hand, and then begins with `init`.
 function changes.forget(unit)
@@ -726,7 +732,7 @@ function M.change(request)
   return { kind = is_done and "done" or "retry_now" }
 end
 
---- Restarts the unit on this node, during a job. If the restart fails, the record keeps its mark.
+--- Restarts the unit on this node, during a job. If the restart fails, the record keeps its desired state.
 ---@param unit dozor.coordinator.Unit
 ---@return dozor.Pid
 function M.restart(unit) return call_supervisor(unit, core_request.RESTART_CHILD, child_id(unit)) end
@@ -746,7 +752,7 @@ end
 function M.count_starting()
   local starting, queued = {}, {}
   for _, claim in claims.each() do
-    local state = claim.mark == "always" and claim.state
+    local state = claim.desired_state == "always" and claim.state
     if state == "claimed" or state == "starting" then
       local name = claim.registration.name
       starting[name] = (starting[name] or 0) + 1

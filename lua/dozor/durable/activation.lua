@@ -1,25 +1,25 @@
 --- activation.lua - wraps the callbacks of an *activation*: a durable process, or a unit of a shared
 --- supervisor. The wrapper loads the record, and runs each turn so that its changes are committed before its
 --- messages leave (commit.lua). alarms.lua, request_ids.lua and inbox.lua run the turns for alarms, for calls
---- with a request id and for durable messages. agenda.lua orders the alarms and the messages.
+--- with a request id and for durable messages. work_scheduler.lua orders the alarms and the messages.
 --- Other behaviours are not wrapped, so they pay nothing for any of this.
 ---
 --- The core stores an `Activation` as the state of the process. The behaviour's own state is a field of it.
 
 local core = require "dozor.core"
-local agenda = require "dozor.durable.agenda"
+local work_scheduler = require "dozor.durable.work_scheduler"
 local alarms = require "dozor.durable.alarms"
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local commit = require "dozor.durable.commit"
 local coordinator = require "dozor.routing.coordinator"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local errors = require "dozor.runtime.errors"
 local history_rows = require "dozor.durable.history_rows"
 local identity = require "dozor.durable.identity"
 local inbox = require "dozor.durable.inbox"
 local measured = require "dozor.durable.measured"
-local outgoing = require "dozor.durable.outgoing"
+local outbox = require "dozor.durable.outbox"
 local path = require "dozor.runtime.path"
 local refusals = require "dozor.durable.refusals"
 local request_ids = require "dozor.durable.request_ids"
@@ -27,7 +27,7 @@ local turn = require "dozor.durable.turn"
 
 local table_new = require "table.new"
 
-local M = { check = durable.check }
+local M = { check = saved_state.check }
 
 local end_turn, take_state = commit.end_turn, commit.take_state
 local take_results = commit.take_results
@@ -93,8 +93,8 @@ local PEEK_MS = 500
 ---@field crashed_before? number an alarm that was due by this time may have killed the last process
 --- timer.lua
 ---@field timer_at? number when the timer expires, on the clock of `core.now`
---- agenda.lua
----@field agenda? dozor.durable.Agenda
+--- work_scheduler.lua
+---@field scheduler? dozor.durable.Scheduler
 ---@field grace? { alarm_at: number, ends_at: number } of the last late alarm; `ends_at` is like `core.now`
 --- inbox.lua
 ---@field inbox? dozor.durable.Inbox
@@ -161,10 +161,10 @@ end
 local function decode(self, value)
   if self.peeked and self.peeked.value == value then return self.peeked.saved end
   local class = self.class
-  local saved = durable.decode(value)
-  local refusal = durable.refusal(self.key, saved, class.name, class.behavior)
+  local saved = saved_state.decode(value)
+  local refusal = saved_state.refusal(self.key, saved, class.name, class.behavior)
   if refusal then return nil, refusal end
-  return durable.upgrade(saved, class.behavior, class.changes_in_place and type(self.state) == "table")
+  return saved_state.upgrade(saved, class.behavior, class.changes_in_place and type(self.state) == "table")
 end
 
 local function restore_state(self, value)
@@ -176,7 +176,7 @@ local function restore_state(self, value)
   if refusal then give_up(self, refusal) end
   local class = self.class
   local state, layout, current =
-    durable.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
+    saved_state.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
   self.state = state
   self.layout = layout
   commit.note_restored(self, current)
@@ -222,7 +222,7 @@ local function load(self)
     core.allow_sleep(self.layout ~= nil)
     self.used_at = core.now() + math.max(0, coordinator.FIRST_MESSAGE_MS - grant.idle_ms)
   end
-  agenda.start(self, grant.pause_ms)
+  work_scheduler.start(self, grant.pause_ms)
   if not self.is_unit then core.excuse_delay() end -- calls reach a unit only after it has loaded
 end
 
@@ -285,7 +285,7 @@ end
 function M.refusal_of(pid, key, name, behavior)
   if not client.shared() and core.node_of(pid) ~= core.node() then return nil end
   local value = peek(key)
-  local refusal = value and durable.refusal(key, durable.decode(value), name, behavior)
+  local refusal = value and saved_state.refusal(key, saved_state.decode(value), name, behavior)
   if not refusal then return nil end
   local ok, err = pcall(await_load, pid) ---@type boolean, any
   if not ok and (err.code == "noproc" or err.code == "call_failed") then return refusal end
@@ -330,7 +330,7 @@ local function on_activation_message(message, self, from)
   if not self.is_loaded then load(self) end
   if from then
     if message.unused_since then
-      agenda.end_grace(self)
+      work_scheduler.end_grace(self)
       return alarms.sleep_if_unused(self, message.unused_since, from)
     end
     if message.edit then return inbox.edit(self, message.edit) end
@@ -343,15 +343,15 @@ local function on_activation_message(message, self, from)
     return request_ids.handle_call(self, message, from)
   end
   if message == C.ACTIVATION_COMMIT then commit.on_end_of_backlog(self) end
-  if message == C.ACTIVATION_DELIVER or message == C.ACTIVATION_RESUME then agenda.on_hint(self) end
-  if message == C.ACTIVATION_TIMER then agenda.on_timer(self) end
+  if message == C.ACTIVATION_DELIVER or message == C.ACTIVATION_RESUME then work_scheduler.on_wakeup(self) end
+  if message == C.ACTIVATION_TIMER then work_scheduler.on_timer(self) end
   if message == C.ACTIVATION_STAY then stay_on(self) end
   if message == C.ACTIVATION_SLEEP then alarms.sleep_if_possible(self) end
 end
 
 local function with_ordering(handler, is_ordered)
   return function(message, state, from)
-    if is_ordered(message) then agenda.begin_ordered_call(assert(M.find_current()), from) end
+    if is_ordered(message) then work_scheduler.begin_ordered_call(assert(M.find_current()), from) end
     return handler(message, state, from)
   end
 end
@@ -386,7 +386,7 @@ end
 
 local function wrap_terminate(terminate)
   return function(reason, self)
-    agenda.on_exit(self, reason, commit.on_exit(self))
+    work_scheduler.on_exit(self, reason, commit.on_exit(self))
     self.turn = { kind = "terminating" }
     if terminate then return terminate(reason, self.state) end
   end
@@ -404,7 +404,7 @@ function M.wrap(name, behavior, is_unit, native)
   class.entity = behavior[behaviors.ENTITY]
   class.changes_in_place = is_durable and not native
   class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil or nil }
-  if is_durable then class.layout = durable.layout(name, behavior) end
+  if is_durable then class.layout = saved_state.layout(name, behavior) end
   class.history = history_rows.rules_of(behavior)
   class.handlers = measured.handlers_of(behavior)
   class.ordering = class.entity and class.entity.ordering
@@ -487,9 +487,9 @@ end
 function M.enqueue(address, message, options)
   local self = find_current()
   local is_saved = self and self.class.layout and self.key
-  if not self or not is_saved then return outgoing.send(address, message, options) end
+  if not self or not is_saved then return outbox.send(address, message, options) end
   check_in_handler(self, "enqueue")
-  outgoing.add(self, address, message, options)
+  outbox.add(self, address, message, options)
 end
 
 --- See `dozor.forget`.

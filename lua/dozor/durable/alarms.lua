@@ -1,5 +1,5 @@
 --- alarms.lua - the alarms and the idle timeout of an activation (activation.lua). Alarms are part of the
---- record, so commit.lua saves them with the state. agenda.lua decides when a due alarm fires.
+--- record, so commit.lua saves them with the state. work_scheduler.lua decides when a due alarm fires.
 
 local core = require "dozor.core"
 local alarm_failures = require "dozor.durable.alarm_failures"
@@ -10,7 +10,7 @@ local cron = require "dozor.durable.cron"
 local errors = require "dozor.runtime.errors"
 local inbox = require "dozor.durable.inbox"
 local log = require "dozor.log"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local refusals = require "dozor.durable.refusals"
 local spelling = require "dozor.runtime.spelling"
@@ -129,7 +129,10 @@ end
 local function version_of(activation) return activation.class.behavior.version or 1 end
 
 --- Whether only an earlier version of the behaviour has set this schedule in its `init`.
-local function is_retired(activation, alarm) return (alarm.init_version or math.huge) < version_of(activation) end
+local function is_retired(activation, alarm)
+  local set_by = alarm.init_version
+  return set_by and set_by < version_of(activation)
+end
 
 --- Returns what replaces an alarm that has been handled: nil, unless it has a schedule that continues.
 local function successor_of(activation, alarm)
@@ -182,13 +185,14 @@ function M.fire(activation, name)
   activation.alarms[name] = successor_of(activation, alarm)
   commit.take_results(activation, "handle_info", handle_info(message, activation.state, nil, wait_ms))
   if firing.refusal then postpone_refused(activation, firing) end
-  activation.has_new_alarms = true -- only now, because an operation that refuses must not have changed any alarm
+  -- Note the change only now, because an operation that refuses must not have changed any alarm.
+  activation.has_new_alarms = true
   commit.commit_turn(activation)
 end
 
 local function can_sleep(activation)
   local is_busy = activation.class.is_busy
-  return not activation.agenda and core.is_quiet() and not (is_busy and is_busy())
+  return not activation.scheduler and core.is_quiet() and not (is_busy and is_busy())
 end
 
 --- Ends the process until its next message.
@@ -196,7 +200,7 @@ local function sleep(activation)
   if activation.layout and core.has_own_timer() then
     local text = "'%s' has gone to sleep, which has dropped its timer from dozor.send_after; "
       .. "use dozor.set_alarm, which is saved, or cancel the timer"
-    mistakes.report(text:format(activation.class.name))
+    diagnostics.report(text:format(activation.class.name))
   end
   core.exit_as "idle"
 end
@@ -308,7 +312,7 @@ function M.review_orphaned_schedules(activation)
     if is_orphaned and not is_retired(activation, alarm) then
       local text = "'%s' has the saved schedule '%s', which its init no longer sets; "
         .. "to end the schedule, raise the behaviour's version"
-      mistakes.warn_once(text:format(activation.class.name, name))
+      diagnostics.warn_once(text:format(activation.class.name, name))
     elseif is_orphaned and not alarm.tries and alarm.at > core.wall_ms() then
       M.cancel(activation, name)
     end
@@ -408,7 +412,7 @@ local function report_near_miss(activation, function_name, name)
   local near = spelling.meant(name:lower(), entity.names)
   if not near then return end
   local text = "dozor.%s: the entity '%s' has no alarm '%s'; did you mean '%s'?"
-  mistakes.report(text:format(function_name, activation.class.name, name, near))
+  diagnostics.report(text:format(function_name, activation.class.name, name, near))
 end
 
 --- A retry (alarm_failures.lua) continues the failures of the alarm that it replaces.
@@ -425,7 +429,8 @@ function M.set(activation, name, alarm)
   activation.alarms = activation.alarms or {}
   local old = activation.alarms[name]
   if alarm.cron and not activation.is_loaded then alarm.init_version = version_of(activation) end
-  if activation.is_loaded and old and old.init_version then -- another callback takes the schedule over from `init`
+  -- Another callback takes the schedule over from `init`.
+  if activation.is_loaded and old and old.init_version then
     old.init_version = false
     activation.has_new_alarms = true
   end
@@ -454,7 +459,8 @@ function M.get(activation, name)
     report_near_miss(activation, "get_alarm", name)
     return nil
   end
-  if turn.kind(activation) == "restoring" and is_retired(activation, alarm) then return nil end -- so it is set again
+  -- Hide a retired schedule from `restored`, so that it sets the schedule again.
+  if turn.kind(activation) == "restoring" and is_retired(activation, alarm) then return nil end
   local found = { at = alarm.at, cron = alarm.cron, zone = alarm.zone }
   if alarm.message then found.message = core.unpack(alarm.message) end
   return found

@@ -17,13 +17,13 @@
 local core = require "dozor.core"
 local alarm_failures = require "dozor.durable.alarm_failures"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local errors = require "dozor.runtime.errors"
 local history = require "dozor.durable.history"
 local history_rows = require "dozor.durable.history_rows"
 local known_ids = require "dozor.durable.known_ids"
 local log = require "dozor.log"
-local outgoing = require "dozor.durable.outgoing"
+local outbox = require "dozor.durable.outbox"
 local receipts = require "dozor.durable.receipts"
 local timer = require "dozor.durable.timer"
 local timings = require "dozor.runtime.timings"
@@ -36,7 +36,7 @@ local M = {}
 
 local retain_outgoing, flush_outgoing, has_backlog =
   core.retain_outgoing, core.flush_outgoing, core.has_backlog
-local value_of = durable.value
+local value_of = saved_state.value
 
 local ALARM_BYTES = 16
 local MAX_GROUP_COUNT = 1000 -- of turns, and of messages
@@ -55,7 +55,7 @@ local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of ea
 ---@field sent? string[]
 ---@field handled? any[]
 ---@field parked? dozor.store.Parking[]
----@field unmarks? boolean
+---@field clears_desired_state? boolean
 
 --- Takes over a new process's copy of its record.
 ---@param activation dozor.durable.Activation
@@ -165,7 +165,7 @@ end
 --- Raises `too_large` if the alarms and the state together exceed the limit.
 local function check_alarms(activation, value)
   local bytes, count = size_with_alarms(activation, value)
-  if bytes <= durable.MAX_BYTES then return end
+  if bytes <= saved_state.MAX_BYTES then return end
   local text = "the saved state of %s and its %d alarms are %d bytes; the limit is 1 MiB"
   errors.raise("too_large", text:format(activation.key, count, bytes), { bytes = bytes })
 end
@@ -222,7 +222,7 @@ local function note_changes(activation, value)
     return false
   end
   if layout then ---@cast value string
-    activation.has_warned = durable.check_size(
+    activation.has_warned = saved_state.check_size(
       activation.key,
       layout,
       activation.state,
@@ -264,7 +264,8 @@ local function finish_turn(activation, value, requests)
   end
   local finished, sent = activation.turn, nil
   local rows = finished and not finished.is_forgetting and finished.history
-  if rows and not activation.saved_value then activation.first_save = "due" end -- only a value can have a history
+  -- Only a value can have a history.
+  if rows and not activation.saved_value then activation.first_save = "due" end
   local has_changed = note_changes(activation, value)
   if finished then
     if rows then history.finish_turn(activation, rows) end
@@ -301,7 +302,7 @@ local function describe_change(change)
   if change.retries_now then operation.retries_now = true end
   if change.resumes then operation.resumes = true end
   if change.discards then operation.discards = true end
-  if change.unmarks then operation.unmarks = true end
+  if change.clears_desired_state then operation.clears_desired_state = true end
 end
 
 --- Returns the running turn's context if its spans are exported.
@@ -339,7 +340,7 @@ local function save(activation, requests, sent, change, traces)
   if requests or sent or rows then operation.at = core.wall_ms() end
   if requests then activation.has_requests = true end
   if requests and activation.known_ids then known_ids.note_save(activation.known_ids, requests) end
-  if sent then outgoing.before_save() end
+  if sent then outbox.before_save() end
   local run = traces and run_with_spans or client.run
   if not run(operation, traces) then
     log.warn(
@@ -351,7 +352,7 @@ local function save(activation, requests, sent, change, traces)
   activation.version = version
   if activation.receipt_rows then activation.receipt_rows = nil end
   if rows then activation.history.unsaved = nil end
-  if sent then outgoing.after_save(sent) end
+  if sent then outbox.after_save(sent) end
   return true
 end
 
@@ -411,7 +412,7 @@ local function join_group(activation, sent, requests)
     messages = messages + #sent / 3
     group.sent = group.sent and util.append(group.sent, sent) or sent
   end
-  if turn.is_forgetting(activation) and not activation.is_listed then group.unmarks = true end
+  if turn.is_forgetting(activation) and not activation.is_listed then group.clears_desired_state = true end
   if requests then add_requests(group, requests) end
   local trace = recorded_trace()
   if trace then group.traces = util.append(group.traces or {}, { trace }) end
@@ -473,7 +474,8 @@ function M.on_exit(activation)
   if not activation.group then return can_commit end
   local is_committed = false
   if can_commit and activation.group.state ~= "rejected" then
-    local ok, result = pcall(commit_group, activation) -- `terminate` must run even if the store cannot be opened
+    -- `terminate` must run even if the store cannot be opened.
+    local ok, result = pcall(commit_group, activation)
     is_committed = ok and result
   end
   activation.group = nil
@@ -532,7 +534,7 @@ end
 --- Ends the turn of a durable message, and leaves its group open unless that has reached a limit.
 ---@param activation dozor.durable.Activation
 ---@param message dozor.store.Message
----@param successor? dozor.store.Parking the next message of the same lane
+---@param successor? dozor.store.Parking the next message of the same retry queue
 function M.end_delivery(activation, message, successor)
   if activation.group then finish_interrupted_save(activation) end
   local _, sent, requests = finish_turn(activation)

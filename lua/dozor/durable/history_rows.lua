@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local history = require "dozor.durable.history"
 local operations = require "dozor.durable.operations"
 local redaction = require "dozor.runtime.redaction"
@@ -134,7 +134,7 @@ function M.note_load(activation, upgraded)
     if add_changes(row, activation.class.history, before, after) then table.insert(rows, row) end
   end
   local stored = activation.saved_value --[[@as string]]
-  local is_upgraded = durable.decode(stored).version < (activation.class.behavior.version or 1)
+  local is_upgraded = saved_state.decode(stored).version < (activation.class.behavior.version or 1)
   if is_upgraded then add({ type = "upgrade" }, stored, upgraded) end
   add({ type = "restored" }, upgraded, activation.value)
   if rows[1] then activation.load_rows = rows end

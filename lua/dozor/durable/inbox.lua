@@ -1,8 +1,8 @@
---- inbox.lua - reads and handles the durable messages of an activation (activation.lua). agenda.lua decides
---- when.
+--- inbox.lua - reads and handles the durable messages of an activation (activation.lua). work_scheduler.lua
+--- decides when.
 ---
---- ACTIVATION_DELIVER is only a hint. The activation commits its finished turns and then reads a page of its
---- messages from the store, so it never reads one that it has handled. Each message is a turn, whose save
+--- ACTIVATION_DELIVER is only a wakeup. The activation commits its finished turns and then reads a page of
+--- its messages from the store, so it never reads one that it has handled. Each message is a turn, whose save
 --- deletes the message. The turns form a group (commit.lua).
 ---
 --- A message is *fresh* unless it has failed in its handler, or is behind one that has. An *interrupted*
@@ -32,16 +32,16 @@ local NO_HANDLER =
 ---@class dozor.durable.Message: dozor.store.Message
 ---@field due_at number `enqueued_at`, or the time of the read if the store's clock is ahead of that
 ---@field trace? string its context, once its turn has begun
----@field successor? dozor.durable.Message the next message of its lane
+---@field successor? dozor.durable.Message the next message of its retry queue
 
 ---@class dozor.durable.Inbox a page of an activation's messages. The times are in Unix ms.
 ---@field fresh dozor.durable.Message[]
 ---@field next integer the index of the next fresh message
----@field retries dozor.durable.Message[][] the lanes that have failed and are due, the earliest first
+---@field retries dozor.durable.Message[][] the retry queues that have failed and are due, the earliest first
 ---@field read_at number the page covers the messages that were committed by this time
 ---@field rest_at number no fresh message that did not fit into the page was enqueued before this time
 ---@field must_read boolean the store may have messages that are due and are not in the page
----@field has_hint? boolean a hint has arrived since the read
+---@field has_wakeup? boolean a wakeup has arrived since the read
 ---@field resumes? true the next read makes the postponed messages due
 ---@field suspect_seq? number the messages up to this one may have killed the last process
 
@@ -56,14 +56,14 @@ local function can_receive(activation)
 end
 
 --- Makes the activation read its messages after those that are in its mailbox.
-function M.hint() core.notify_activation(core.self(), DELIVER) end
+function M.wake() core.notify_activation(core.self(), DELIVER) end
 
 --- Takes over what a new process's record says about its messages.
 ---@param activation dozor.durable.Activation
 ---@param grant dozor.coordinator.Grant
 function M.load(activation, grant)
   if not can_receive(activation) then
-    if grant.has_messages then M.hint() end
+    if grant.has_messages then M.wake() end
     return
   end
   if grant.was_stopped then
@@ -76,7 +76,8 @@ function M.load(activation, grant)
     activation.inbox.suspect_seq = grant.follows_crash and NEVER or nil
     if grant.interrupted_at then activation.interrupted_at = grant.interrupted_at end
   elseif (activation.alarm_at or NEVER) <= grant.read_at then
-    activation.inbox = new_inbox(grant.read_at, false) -- the alarm that has woken the child needs no further read
+    -- The alarm that has woken the child needs no further read.
+    activation.inbox = new_inbox(grant.read_at, false)
   end
 end
 
@@ -90,29 +91,30 @@ local function earliest_of(messages)
   return earliest
 end
 
---- Adds the lanes that are due to the page. The row after the first PAGE is only a successor.
----@param last_of table<string, dozor.durable.Message> gets the last message of each complete lane, by sender
-local function add_lanes(inbox, rows, last_of)
-  local lane
+--- Adds the retry queues that are due to the page. The row after the first PAGE is only a successor.
+---@param last_of table<string, dozor.durable.Message> gets the last message of each complete retry queue, by
+---   sender
+local function add_retry_queues(inbox, rows, last_of)
+  local retry_queue
   for i = 1, math.min(#rows, PAGE) do
     local message, following = rows[i], rows[i + 1]
-    if not lane and message.attempts == 0 then
-      lane = inbox.fresh
-    elseif not lane then
-      lane = {}
-      table.insert(inbox.retries, lane)
+    if not retry_queue and message.attempts == 0 then
+      retry_queue = inbox.fresh
+    elseif not retry_queue then
+      retry_queue = {}
+      table.insert(inbox.retries, retry_queue)
     end
-    table.insert(lane, message)
+    table.insert(retry_queue, message)
     if following and following.sender == message.sender then
       message.successor = following
     else
       last_of[message.sender] = message
-      lane = nil
+      retry_queue = nil
     end
   end
 end
 
---- Adds the ready messages to the page, and parks those whose sender has a lane.
+--- Adds the ready messages to the page, and parks those whose sender has a retry queue.
 local function add_ready(activation, inbox, rows, last_of)
   local parked = {}
   for _, message in ipairs(rows) do
@@ -149,14 +151,14 @@ local function read_page(activation, time, from_ms)
   return page
 end
 
---- Adds the lanes that have failed, after fresh lanes have filled the page. A busy sender can keep such a
---- lane full for ever.
+--- Adds the retry queues that have failed, after fresh retry queues have filled the page. A busy sender can
+--- keep such a retry queue full for ever.
 local function add_hidden_retries(activation, inbox, time, last_of)
   local hidden, their_last = new_inbox(time, true), {}
-  add_lanes(hidden, read_page(activation, time, operations.LONG_AGO_MS).retries, their_last)
+  add_retry_queues(hidden, read_page(activation, time, operations.LONG_AGO_MS).retries, their_last)
   inbox.retries = hidden.retries
-  for _, lane in ipairs(hidden.retries) do
-    last_of[lane[1].sender] = their_last[lane[1].sender]
+  for _, retry_queue in ipairs(hidden.retries) do
+    last_of[retry_queue[1].sender] = their_last[retry_queue[1].sender]
   end
 end
 
@@ -182,7 +184,7 @@ function M.read(activation, time)
   end
   local inbox = new_inbox(time, true)
   local page, last_of = read_page(activation, time), {}
-  add_lanes(inbox, page.retries, last_of)
+  add_retry_queues(inbox, page.retries, last_of)
   if #inbox.fresh == PAGE then
     inbox.rest_at = earliest_of(inbox.fresh)
     add_hidden_retries(activation, inbox, time, last_of)
@@ -224,13 +226,13 @@ end
 --- Whether the store may have a fresh message that was enqueued up to this time, and is not in the page.
 ---@param activation dozor.durable.Activation
 ---@param time number not in the future
----@param is_strict boolean also count a message whose hint has not arrived
+---@param is_strict boolean also count a message whose wakeup has not arrived
 ---@return boolean
 function M.may_have_unread(activation, time, is_strict)
   if not can_receive(activation) then return false end
   local inbox = activation.inbox
   if not inbox or inbox.rest_at <= time then return true end
-  return inbox.read_at < time and (is_strict or inbox.has_hint == true)
+  return inbox.read_at < time and (is_strict or inbox.has_wakeup == true)
 end
 
 --- Notes a new alarm. If its time has passed, it is due only now, so an earlier read does not count for it.
@@ -245,8 +247,8 @@ end
 ---@param activation dozor.durable.Activation
 ---@return number
 function M.retry_at(activation)
-  local lane = activation.inbox and activation.inbox.retries[1]
-  return lane and lane[1].retry_at or NEVER
+  local retry_queue = activation.inbox and activation.inbox.retries[1]
+  return retry_queue and retry_queue[1].retry_at or NEVER
 end
 
 -- ----------------------------------------------------------------------------------------------- handling --
@@ -324,14 +326,14 @@ function M.handle_fresh(activation)
   handle(activation, inbox.fresh[inbox.next - 1])
 end
 
---- Returns the oldest interrupted message in the first page of failed lanes that has one.
+--- Returns the oldest interrupted message in the first page of failed retry queues that has one.
 local function find_interrupted(activation, from_ms)
   local page, oldest = new_inbox(-NEVER, true), nil
   local rows = read_page(activation, operations.FOREVER_MS, from_ms).retries
-  add_lanes(page, rows, {})
-  for _, lane in ipairs(page.retries) do
-    local is_older = not oldest or lane[1].seq < oldest.seq
-    if is_older and parking.is_interrupted(lane[1]) then oldest = lane[1] end
+  add_retry_queues(page, rows, {})
+  for _, retry_queue in ipairs(page.retries) do
+    local is_older = not oldest or retry_queue[1].seq < oldest.seq
+    if is_older and parking.is_interrupted(retry_queue[1]) then oldest = retry_queue[1] end
   end
   if oldest or #rows < PAGE then return oldest end
   local last_head = page.retries[1] and page.retries[#page.retries][1] or rows[1]
@@ -369,9 +371,9 @@ end
 ---@param activation dozor.durable.Activation
 function M.handle_retry(activation)
   local inbox = assert(activation.inbox)
-  local lane = table.remove(inbox.retries, 1)
-  local last = lane[#lane]
-  inbox.fresh = table.move(inbox.fresh, inbox.next, #inbox.fresh, #lane + 1, lane)
+  local retry_queue = table.remove(inbox.retries, 1)
+  local last = retry_queue[#retry_queue]
+  inbox.fresh = table.move(inbox.fresh, inbox.next, #inbox.fresh, #retry_queue + 1, retry_queue)
   inbox.next = 1
   if last.successor then inbox.rest_at = math.min(inbox.rest_at, last.successor.due_at) end
   M.handle_fresh(activation)
@@ -387,18 +389,19 @@ function M.edit(activation, edit)
   activation.inbox = nil
   local change = not is_outdated and parking.change_for(activation.key, edit)
   if change then commit.change_messages(activation, change) end
-  if change or can_receive(activation) then M.hint() end
+  if change or can_receive(activation) then M.wake() end
   return change and true or false
 end
 
 --- Notes that the store may have new messages. Postpones them if the behaviour has no handler.
 ---@param activation dozor.durable.Activation
-function M.on_hint(activation)
+function M.on_wakeup(activation)
   if can_receive(activation) then
     activation.inbox = activation.inbox or new_inbox(-NEVER, true)
     activation.inbox.must_read = true
-    activation.inbox.has_hint = true
-  elseif activation.is_unit and activation.layout then -- delivery.lua reports that any other child cannot receive
+    activation.inbox.has_wakeup = true
+  elseif activation.is_unit and activation.layout then
+    -- delivery.lua reports that any other child cannot receive.
     M.edit(activation, NO_HANDLER)
   end
 end
@@ -406,10 +409,10 @@ end
 --- Makes the postponed messages due once the running turn has finished, and before the next alarm.
 ---@param activation dozor.durable.Activation
 function M.resume_postponed(activation)
-  M.on_hint(activation)
+  M.on_wakeup(activation)
   activation.inbox.resumes = true
   activation.inbox.read_at = -NEVER
-  M.hint()
+  M.wake()
 end
 
 --- Saves the failure of a message in whose turn the process has exited. A stop only interrupts it.

@@ -14,12 +14,12 @@ local C = core.constants()
 local run_native = core.run_native
 
 local ACTIONS = {
-  cancel_alarm = activation.cancel_alarm,
-  enqueue = activation.enqueue,
-  forget = activation.forget,
+  cancel_alarm = activations.cancel_alarm,
+  enqueue = activations.enqueue,
+  forget = activations.forget,
   reply = process.reply,
   reply_error = process.reply_error,
-  set_alarm = activation.set_alarm,
+  set_alarm = activations.set_alarm,
 }
 
 --- Performs the actions that a successful callback has requested.
@@ -39,7 +39,7 @@ end
 local function run(step, value, token, extra) return finish_step(run_native(step, value, token, extra)) end
 
 local function behavior_of(name, native, is_unit)
-  local token = activation.fencing_token
+  local token = activations.fencing_token
   local behavior = { version = native.version, durable = native.durable or nil, history = native.history }
   behavior.backoff = native.backoff
   redaction.publish_names(native.history and native.history.redact)

@@ -93,7 +93,7 @@ end
 ---@return dozor.store.Parking
 function M.behind(message) return { seq = message.seq, id = message.id, attempts = 0 } end
 
---- Makes a parked message the first of its lane.
+--- Makes a parked message the first of its retry queue.
 ---@return dozor.store.Parking
 function M.promoted(seq, id) return { seq = seq, id = id, attempts = 0, retry_at = seq } end
 

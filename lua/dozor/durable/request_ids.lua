@@ -20,7 +20,7 @@ local client = require "dozor.store.client"
 local commit = require "dozor.durable.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
 local known_ids = require "dozor.durable.known_ids"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local process = require "dozor.process"
 local record_receipts = require "dozor.durable.receipts"
@@ -273,7 +273,7 @@ end
 local function report_nested_change(activation, request)
   local text = "%s changes another entity with dozor.ref (the operation '%s' of '%s'), and would change it "
     .. "again after a crash; use dozor.queue or flow.ref, or give the reference an id or retry"
-  mistakes.report(text:format(request.sender, operations.name_of(request.message), activation.class.name))
+  diagnostics.report(text:format(request.sender, operations.name_of(request.message), activation.class.name))
 end
 
 local function id_of(request) return request.id or automatic_id(request.slot, request.number) end

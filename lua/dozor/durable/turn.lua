@@ -21,7 +21,7 @@ local M = {}
 ---@field may_create? true the turn runs an operation that `created_by` lists
 ---@field has_replied? true the turn has sent a successful reply to a deferred call
 ---@field refusal? { code: string, message: string } see refusals.lua
----@field called_at? number when an ordered call (agenda.lua) was made, in Unix ms
+---@field called_at? number when an ordered call (work_scheduler.lua) was made, in Unix ms
 ---@field message? dozor.durable.Message for a delivery
 ---@field name? string for an alarm, like the next two
 ---@field retry? dozor.durable.Alarm replaces the alarm if the turn fails
@@ -49,6 +49,6 @@ end
 
 ---@param activation dozor.durable.Activation
 ---@return boolean
-function M.is_forgetting(activation) return activation.turn ~= nil and activation.turn.is_forgetting == true end
+function M.is_forgetting(activation) return activation.turn and activation.turn.is_forgetting or false end
 
 return M

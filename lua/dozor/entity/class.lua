@@ -7,9 +7,9 @@ local core = require "dozor.core"
 local backoff = require "dozor.runtime.backoff"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local errors = require "dozor.runtime.errors"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local activations = require "dozor.durable.activation"
 local redaction = require "dozor.runtime.redaction"
@@ -273,7 +273,7 @@ local function refuse_unknown(entity, message)
   local current = assert(activations.find_current())
   local text = operations.describe_unknown(entity, current.class.name, message)
   local is_for_new_code = turn.is_retried(current) and core.sim_is_deploying()
-  if not core.handled_from() and not is_for_new_code then mistakes.report(text) end
+  if not core.handled_from() and not is_for_new_code then diagnostics.report(text) end
   return refuse { code = "unhandled_call", message = text }
 end
 
@@ -313,7 +313,7 @@ local function info_handler(entity, handle_info)
     else
       local text = "the entity '%s' has dropped a message from send, a timer or a monitor; such messages "
         .. "need the option handle_info"
-      mistakes.report(text:format(assert(activations.find_current()).class.name))
+      diagnostics.report(text:format(assert(activations.find_current()).class.name))
     end
   end
 end
@@ -353,7 +353,7 @@ function M.entity(class, options)
   entity.warnings = check_callback_names(shape.methods, options)
   entity.operations, entity.names = read_operations(shape.methods, options)
   if options.history ~= nil then
-    durable.check_history("options.history", options.history)
+    saved_state.check_history("options.history", options.history)
     local declared = util.append(util.sorted_keys(shape.saved), entity.names)
     redaction.check_names(options.history.redact, declared, options.accepts or {})
     if not options.handle_info then -- whose messages may have any name

@@ -8,7 +8,7 @@ local crypto = require "dozor.crypto"
 local shared_specs = require "dozor.routing.shared_specs"
 local entities = require "dozor.entity.class"
 local http_errors = require "dozor.http.errors"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local references = require "dozor.entity.references"
 local schema = require "dozor.runtime.schema"
@@ -227,7 +227,7 @@ function M.server(exposed, statuses)
     if not is_surveyed[spec] then
       is_surveyed[spec] = true
       for _, problem in ipairs(select(2, M.survey(supervisor, spec, exposed[supervisor]))) do
-        mistakes.report(problem)
+        diagnostics.report(problem)
       end
     end
     return shared_specs.behavior_of(spec.children[id] or spec.template or fail_not_found())

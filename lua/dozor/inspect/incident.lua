@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local journals = require "dozor.workflow.journal"
 local messages = require "dozor.inspect.messages"
@@ -71,7 +71,7 @@ local function failing_message(path)
 end
 
 local function rows_of(path, value)
-  local is_valid, saved = pcall(durable.decode, value)
+  local is_valid, saved = pcall(saved_state.decode, value)
   local workflow = is_valid and workflow_records.workflow_of(saved.fields)
   local run = workflow and workflow.dozor_run
   local rows = run and journals.read_rows(path, run, {})

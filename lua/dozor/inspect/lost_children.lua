@@ -42,7 +42,7 @@ local function condition_of(path)
   local record = records.read(path) or {}
   local workflow = workflow_records.workflow_of(record.state)
   if not (workflow and machine.is_unfinished(workflow)) then return nil end
-  return record.mark == "stopped" and "stopped" or "live"
+  return record.desired_state == "stopped" and "stopped" or "live"
 end
 
 --- A child is first a message to itself, then an unfinished record, then a message to its parent, and then a

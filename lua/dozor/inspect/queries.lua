@@ -339,7 +339,7 @@ function M.root_states(roots)
     local root = escape(name)
     running[root] = roots[root]
     if roots[root] and registration.kind == "tree" then
-      stopped[root] = (records.read(root) or {}).mark == "stopped" or nil
+      stopped[root] = (records.read(root) or {}).desired_state == "stopped" or nil
     end
   end
   each_supervisor(core.now() + QUERY_MS, function(stats, pid)

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local history_pages = require "dozor.store.common.history_pages"
 local operations = require "dozor.store.common.operations"
 local redaction = require "dozor.runtime.redaction"
@@ -29,7 +29,7 @@ local HISTORY_ROWS = 200 -- in a page
 ---@field version? number the version of the behaviour that saved the state
 ---@field state? any omitted by M.page
 ---@field is_damaged? boolean the saved state cannot be decoded
----@field mark? "always"|"stopped"
+---@field desired_state? "always"|"stopped"
 ---@field alarm_at? number the time of the earliest alarm
 ---@field alarms? dozor.inspect.Alarm[] earliest first; omitted by M.page
 ---@field alarm_count? integer for the dashboard, which gets only the first alarms
@@ -44,13 +44,13 @@ end
 
 local function try(...) return must(client.try(...)) end
 
-local function is_empty(row) return not (row.value or row.mark or row.alarm_at) end
+local function is_empty(row) return not (row.value or row.desired_state or row.alarm_at) end
 
 local function describe(path, row, with_state)
-  local record = { path = path, bytes = #(row.value or ""), mark = row.mark or nil }
+  local record = { path = path, bytes = #(row.value or ""), desired_state = row.desired_state or nil }
   record.alarm_at = row.alarm_at or nil
   if not row.value then return record end
-  local ok, saved = pcall(durable.decode, row.value)
+  local ok, saved = pcall(saved_state.decode, row.value)
   if not ok then
     record.is_damaged = true
     return record
@@ -77,7 +77,7 @@ function M.alarms(packed)
   return list
 end
 
---- Returns the record at a path, or nil if it has no state, mark or alarm.
+--- Returns the record at a path, or nil if it has no state, desired state or alarm.
 ---@param path string
 ---@return dozor.inspect.Record?
 function M.read(path)

@@ -54,10 +54,10 @@ local function count_resting(name)
     bytes = bytes + #(row.value or "")
     local is_free = not row.lease and not row.key:find("/", #root + 2, true)
     local has_data = row.value or row.alarm_at
-    if is_free and row.mark == "stopped" then
+    if is_free and row.desired_state == "stopped" then
       counts.stopped = counts.stopped + 1
       if counts.stopped <= EXAMPLES then counts.stopped_ids[counts.stopped] = paths.last(row.key) end
-    elseif is_free and has_data and not row.mark then
+    elseif is_free and has_data and not row.desired_state then
       counts.sleeping = counts.sleeping + 1
     end
   end
@@ -74,7 +74,7 @@ end
 
 local function read_records(name, registration)
   if registration.kind == "tree" then
-    registration.is_stopped = (records.read(paths.escape(name)) or {}).mark == "stopped"
+    registration.is_stopped = (records.read(paths.escape(name)) or {}).desired_state == "stopped"
   else
     registration.resting = count_resting(name)
     if not registration.has_template then registration.resting.sleeping = 0 end
@@ -138,7 +138,7 @@ end
 ---@field has_template? boolean
 ---@field failure? { cause: any, retry_in_ms: number } set if the last attempt to start the unit failed
 ---@field has_record? boolean
----@field mark? string
+---@field desired_state? string
 ---@field alarms? dozor.inspect.Alarm[]
 ---@field is_claimed? boolean a lease holds the unit's record
 ---@field holder? string the node with that lease
@@ -148,7 +148,7 @@ local function read_unit(unit, key, holders)
   local record, lease = records.read(key), records.lease_of(key)
   unit.store_error = nil
   unit.has_record = record ~= nil
-  unit.mark = record and record.mark
+  unit.desired_state = record and record.desired_state
   unit.alarms = record and record.alarms
   unit.is_claimed = lease ~= nil
   unit.holder = lease and holders[lease]
@@ -192,8 +192,8 @@ end
 local function absent_status(unit, replied)
   if unit.store_error then return "unknown" end
   if unit.is_claimed then return replied[unit.holder] and "starting" or "unreachable" end
-  if unit.mark == "stopped" then return "stopped" end
-  if unit.mark == "always" or unit.is_listed and not unit.is_temporary then return "missing" end
+  if unit.desired_state == "stopped" then return "stopped" end
+  if unit.desired_state == "always" or unit.is_listed and not unit.is_temporary then return "missing" end
   if not unit.has_template and not unit.is_listed then return nil end
   if unit.failure then return "failing" end
   if unit.has_record or unit.is_listed then return "sleeping" end

@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.control.nodes"
@@ -72,7 +72,7 @@ local function run_query(operation, query)
   local where = {}
   for i, condition in ipairs(query.where) do
     local field, operator, value = unpack(condition)
-    where[i] = { field = durable.parse_field("field", field), operator = operator }
+    where[i] = { field = saved_state.parse_field("field", field), operator = operator }
     where[i].values = operator == "in" and value or { value }
   end
   query.where = where
@@ -93,7 +93,7 @@ function M.page(supervisor, where, options)
   local page, list = run_query("query", query), {}
   if not page then return nil end
   for _, row in ipairs(page.rows) do
-    local saved = durable.decode(row.value)
+    local saved = saved_state.decode(row.value)
     local workflow = M.workflow_of(saved.fields)
     if workflow then
       table.insert(

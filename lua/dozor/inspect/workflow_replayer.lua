@@ -6,7 +6,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local definitions = require "dozor.workflow.definition"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local journals = require "dozor.workflow.journal"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
@@ -159,7 +159,7 @@ local function bug_in(record, behavior)
   if not definition then
     return { code = "bad_argument", message = ("'%s' is no longer a workflow"):format(record.behavior) }
   end
-  local refusal = durable.refusal("its record", record, record.behavior, behavior)
+  local refusal = saved_state.refusal("its record", record, record.behavior, behavior)
   if refusal then return refusal end
   if not record.rows then return LACKS_ROWS end
   local workflow = { id = paths.last(record.path), open_step = record.workflow.dozor_run.step }

@@ -4,7 +4,7 @@
 
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
@@ -110,13 +110,13 @@ local function last_state(query, order_by)
   local has_run, page = pcall(client.query, "query", last)
   if not has_run or not page then return false end
   if not page.rows[1] then return true end
-  local is_valid, saved = pcall(durable.decode, page.rows[1].value)
+  local is_valid, saved = pcall(saved_state.decode, page.rows[1].value)
   return is_valid, is_valid and saved.fields or nil
 end
 
 local function is_in_no_record(query, field)
   local is_known, state = last_state(query, field)
-  return is_known and durable.field_of(state, field) == nil
+  return is_known and saved_state.field_of(state, field) == nil
 end
 
 --- Returns the field of a saved state of which `field` is probably a misspelling.
@@ -164,7 +164,7 @@ function M.check(argument, field, name, query)
   local declared = declared_fields(known)
   if declared and not declared[field[1]] then
     if is_in_no_record(query, field) then
-      durable.fail_unsaved(argument, field[1], util.sorted_keys(declared))
+      saved_state.fail_unsaved(argument, field[1], util.sorted_keys(declared))
     end
   elseif not declared or field[2] then
     warn_if_misspelt(field, name, query)

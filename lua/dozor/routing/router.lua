@@ -1,9 +1,9 @@
 --- router.lua - a worker's router. It queues messages while an address has no process, and follows the casts
 --- and sends that a process has yet to take. A process never changes its worker, so one router per worker
---- keeps each sender's messages in order. Calls and hints need no route here, because nothing resends them in
---- order: they use the node's table (coordinator/routes.lua), unless the worker has a route.
+--- keeps each sender's messages in order. Calls and wakeups need no route here, because nothing resends them
+--- in order: they use the node's table (coordinator/routes.lua), unless the worker has a route.
 ---
----     resolving --a process is found--> open, or forgotten if only calls and hints were waiting
+---     resolving --a process is found--> open, or forgotten if only calls and wakeups were waiting
 ---     resolving --the start fails--> retrying --a pause, or a call--> resolving
 ---     open --a sweep--> unused --a message--> open
 ---     unused --the process has taken all its messages--> forgotten
@@ -15,7 +15,7 @@
 --- route's process has exited, the router sends a *marker* along the same path as the messages. Once the
 --- marker has come back, so have all unhandled messages, and they can be resent in their original order.
 ---
---- A route's `hint` is "new" until the coordinator has been asked for the route, and then "submitted".
+--- A route's `wakeup` is "new" until the coordinator has been asked for the route, and then "submitted".
 
 local core = require "dozor.core"
 local coordinator = require "dozor.routing.coordinator"
@@ -34,7 +34,7 @@ if core.worker_memory_mb > 0 then -- the queues must leave most of the memory to
   MAX_HELD_BYTES = math.min(MAX_HELD_BYTES, core.worker_memory_mb * 1024 * 1024 / 4)
   MAX_HELD = math.min(MAX_HELD, MAX_HELD_BYTES / 256)
 end
-local MAX_HINTED = 1000 -- while this many routes are being resolved, further hints are left to the scan
+local MAX_WAKEUPS = 1000 -- while this many routes are being resolved, further wakeups are left to the scan
 local STALLED_MS, ROUND_MS = 20, 1000
 local REPORT_EVERY_MS = 5000
 local SWEEP_MS, MAX_PROBED = 2000, 1000
@@ -115,19 +115,19 @@ local open
 local function resolve(route)
   if route.paused then route.paused = nil end
   if route.state then prune_callers(route) end
-  if not (route.held or route.callers or route.hint) then return forget(route) end
+  if not (route.held or route.callers or route.wakeup) then return forget(route) end
   local pid, worker, lease = core.find_route(route.address)
   if pid then return open(route, pid, worker, lease) end
   set_state(route, "resolving")
-  if route.hint then route.hint = "submitted" end
-  local is_only_hint = not (route.held or route.callers) or nil
-  process.cast(coordinator_pid, { "route", { route.address, me, is_only_hint } })
+  if route.wakeup then route.wakeup = "submitted" end
+  local is_only_wakeup = not (route.held or route.callers) or nil
+  process.cast(coordinator_pid, { "route", { route.address, me, is_only_wakeup } })
 end
 
-local function send_hint(route, pid)
-  if not route.hint then return end
-  route.hint = nil
-  core.post_hint(route.address, pid)
+local function send_wakeup(route, pid)
+  if not route.wakeup then return end
+  route.wakeup = nil
+  core.post_wakeup(route.address, pid)
 end
 
 local function reply_to_callers(route, pid)
@@ -149,7 +149,7 @@ local function deliver(route)
     count(message, -1)
   end
   if held then route.held = nil end
-  send_hint(route, route.pid)
+  send_wakeup(route, route.pid)
   if route.callers and not core.is_connected(route.pid) then return stall(route) end
   cache[route.address] = route.pid
   finish_flushes(route)
@@ -165,7 +165,7 @@ end
 --- Gives a route the process that has been found for it.
 function open(route, pid, worker, lease)
   if not route.held and core.is_connected(pid) then
-    send_hint(route, pid)
+    send_wakeup(route, pid)
     forget(route)
     return reply_to_callers(route, pid)
   end
@@ -268,16 +268,16 @@ local function on_forward(message)
   advance(route)
 end
 
-local function on_hint(address)
-  local route = routes[address] or resolving < MAX_HINTED and route_of(address)
+local function on_wakeup(address)
+  local route = routes[address] or resolving < MAX_WAKEUPS and route_of(address)
   if not route then return end
-  route.hint = "new"
+  route.wakeup = "new"
   advance(route)
 end
 
-function handlers.hint(message)
+function handlers.wakeup(message)
   for _, address in ipairs(message.addresses) do
-    on_hint(address)
+    on_wakeup(address)
   end
 end
 
@@ -395,8 +395,8 @@ end
 
 function handlers.route(outcome)
   local route = routes[outcome.address]
-  local keeps_hint = outcome.kind == "running" or outcome.kind == "absent" and route.hint == "new"
-  if route.hint and not keeps_hint then route.hint = nil end -- the scan takes over
+  local keeps_wakeup = outcome.kind == "running" or outcome.kind == "absent" and route.wakeup == "new"
+  if route.wakeup and not keeps_wakeup then route.wakeup = nil end -- the scan takes over
   if outcome.kind == "failed" then return on_failure(route, outcome.cause, false) end
   if outcome.kind == "no_child" then return on_failure(route, outcome.cause, true) end
   if outcome.kind == "running" then return open(route, outcome.pid, outcome.worker, outcome.lease) end
@@ -418,9 +418,9 @@ function handlers.returned(message)
     return
   end
   if not message.bytes then
-    if not path.is_address(message.hinted) then return end
-    on_gone(message.hinted, message.pid)
-    return on_hint(message.hinted)
+    if not path.is_address(message.wakeup_for) then return end
+    on_gone(message.wakeup_for, message.pid)
+    return on_wakeup(message.wakeup_for)
   end
   if not route then return report_drop(message.pid, 1, "the destination node was lost") end
   close(route)
@@ -519,17 +519,17 @@ function handlers.taken(probe)
 end
 
 --- Tells the children at these addresses that they have durable messages, and wakes them if necessary. Any
---- process on this worker may call this function. It never waits, and a hint may be lost.
+--- process on this worker may call this function. It never waits, and a wakeup may be lost.
 ---@param addresses dozor.Address[]
-function M.hint(addresses)
+function M.wake(addresses)
   local unrouted
   for _, address in ipairs(addresses) do
-    if not core.post_hint(address) and (not unrouted or #unrouted < MAX_HINTED) then
+    if not core.post_wakeup(address) and (not unrouted or #unrouted < MAX_WAKEUPS) then
       unrouted = unrouted or {}
       unrouted[#unrouted + 1] = address
     end
   end
-  if unrouted then core.post(core.router(), false, core.pack { type = "hint", addresses = unrouted }) end
+  if unrouted then core.post(core.router(), false, core.pack { type = "wakeup", addresses = unrouted }) end
 end
 
 local function on_message(message) return (handlers[message.type] or on_forward)(message) end

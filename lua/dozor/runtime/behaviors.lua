@@ -26,7 +26,7 @@ M.IDLE_TIMEOUT = "\nidle_timeout_ms" -- the default for a supervisor that has th
 
 M.DEFAULT_IDLE_TIMEOUT_MS = 60000 -- of entities and workflows
 
---- Every field of a behaviour that dozor reads, with its type. store/durable.lua checks the lists and the
+--- Every field of a behaviour that dozor reads, with its type. store/saved_state.lua checks the lists and the
 --- options.
 local FIELDS = {
   backoff = "table",

@@ -2,7 +2,7 @@
 --- as crash reports do (core/term/secret.h).
 
 local core = require "dozor.core"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local settings = require "dozor.runtime.settings"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
@@ -146,7 +146,7 @@ function M.check_names(names, declared, schemas)
   for _, name in ipairs(names or NOTHING) do
     local meant = not known[name] and spelling.meant(name, util.sorted_keys(known))
     if meant and not is_listed[meant] then
-      mistakes.report(
+      diagnostics.report(
         ("history.redact lists '%s', which nothing declares; did you mean '%s'?"):format(name, meant)
       )
     end

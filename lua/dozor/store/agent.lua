@@ -10,8 +10,9 @@
 --- The agent also starts if it cannot connect to PostgreSQL, so the frame after `true` reports whether the
 --- store is available. A frame { timeline =, server = } on the first socket reports each connection.
 ---
---- With the setting `backup`, the agent copies the store, replies and exits. With a `role` (side.lua), it
---- makes one attempt at each operation. The agent for leases also ends the host's lease when the host dies.
+--- With the setting `backup`, the agent copies the store, replies and exits. With a `role`
+--- (auxiliary_agent.lua), it makes one attempt at each operation. The agent for leases also ends the host's
+--- lease when the host dies.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"

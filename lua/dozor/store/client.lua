@@ -633,14 +633,14 @@ function M.require_timeline(timeline)
   end
 end
 
---- Makes one attempt at an operation on another agent (side.lua). Returns { result } or { message = }. Raises
---- `timeout` after `wait_ms`.
+--- Makes one attempt at an operation on another agent (auxiliary_agent.lua). Returns { result } or { message
+--- = }. Raises `timeout` after `wait_ms`.
 ---@param role dozor.store.Role
 local function run_aside(role, operation, timeout_ms, wait_ms)
   local name = "$store/" .. role
   local has_own_worker = role == "queries" or role == "listings" or role == "leases"
   local dest = core.whereis_dest(name)
-    or find_or_spawn("dozor.store.side", name, "service", has_own_worker, { role })
+    or find_or_spawn("dozor.store.auxiliary_agent", name, "service", has_own_worker, { role })
   operation.timeline = M.timeline()
   describe_wait "store"
   local reply = send_and_wait(dest, { operation = operation, timeout_ms = timeout_ms, pid = self() }, wait_ms)

@@ -49,14 +49,17 @@ local lease_operations = {}
 
 function lease_operations.enter(state, id, holder, is_alone)
   if is_alone then state.leases = { [id] = state.leases[id] } end
-  state.leases[id] = state.leases[id] or { id = id, holder = holder, beat = 0, cut = {} }
+  state.leases[id] = state.leases[id] or { id = id, holder = holder, renewals = 0, unreachable = {} }
   core.sim_write("will", 0, ("%d "):format(id), true)
   return true
 end
 
-function lease_operations.renew(state, id, holder, cut)
+function lease_operations.renew(state, id, holder, unreachable)
   local mine = state.leases[id]
-  if mine then state.leases[id] = { id = id, holder = holder, beat = mine.beat + 1, cut = cut or {} } end
+  if mine then
+    state.leases[id] =
+      { id = id, holder = holder, renewals = mine.renewals + 1, unreachable = unreachable or {} }
+  end
   return { renewed = mine ~= nil, leases = util.sorted_values(state.leases, "id") }
 end
 
@@ -65,8 +68,8 @@ function lease_operations.leave(state, id)
   return true
 end
 
-function lease_operations.expire(state, id, beat)
-  if not state.leases[id] or state.leases[id].beat ~= beat then return false end
+function lease_operations.expire(state, id, renewals)
+  if not state.leases[id] or state.leases[id].renewals ~= renewals then return false end
   return lease_operations.leave(state, id)
 end
 

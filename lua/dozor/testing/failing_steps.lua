@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.store.common.operations"
 local process = require "dozor.process"
@@ -15,7 +15,7 @@ local RECOVERY_MS = 15000 -- a simulation ends 20 s after it has settled
 --- Returns the field `workflow` of a record, if that is a workflow's.
 local function workflow_of(record)
   if not (record.value and record.value:find("dozor_run", 1, true)) then return nil end
-  local ok, saved = pcall(durable.decode, record.value)
+  local ok, saved = pcall(saved_state.decode, record.value)
   local workflow = ok and type(saved.fields) == "table" and saved.fields.workflow
   return type(workflow) == "table" and workflow.dozor_run and workflow or nil
 end
@@ -34,7 +34,7 @@ local function list_failing()
     for _, record in ipairs(page) do
       local workflow = workflow_of(record)
       has_workflow = has_workflow or workflow ~= nil
-      if workflow and record.mark ~= "stopped" and is_failing(workflow) then
+      if workflow and record.desired_state ~= "stopped" and is_failing(workflow) then
         table.insert(found, { key = record.key, workflow = workflow })
       end
       after = record.key

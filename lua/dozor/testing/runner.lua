@@ -252,7 +252,8 @@ local function is_known_receiver(key)
   local name, id = unpack(paths.split(key))
   if not is_shared(name) then return false end
   local unit = coordinator.call("describe_unit", { name = name, id = id })
-  return unit.kind == "units" and (unit.is_listed or unit.has_template or store.call("look_up", key).mark)
+  return unit.kind == "units"
+    and (unit.is_listed or unit.has_template or store.call("look_up", key).desired_state)
 end
 
 local function describe_misdirected(row)

@@ -3,7 +3,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local coordinator = require "dozor.routing.coordinator"
-local durable = require "dozor.store.durable"
+local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.store.common.operations"
@@ -66,7 +66,7 @@ local function value_of(saved, behavior, version)
     known[#known + 1] = field
   end
   version = saved.version or version
-  return durable.encode { behavior = behavior, version = version, known = known, fields = saved.state }
+  return saved_state.encode { behavior = behavior, version = version, known = known, fields = saved.state }
 end
 
 local function add_alarms(record, given)

@@ -59,7 +59,7 @@ local function check_records()
   repeat
     local rows, monitors = client.call("list", after, "\255"), 0
     for _, row in ipairs(rows) do
-      if row.mark ~= "stopped" and (row.value or row.alarm_at) then
+      if row.desired_state ~= "stopped" and (row.value or row.alarm_at) then
         process.spawn(check_record, { row }, { monitor = true })
         monitors = monitors + 1
       end

@@ -7,7 +7,7 @@ local address = require "dozor.routing.address"
 local client = require "dozor.store.client"
 local commands = require "dozor.workflow.commands"
 local errors = require "dozor.runtime.errors"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local timings = require "dozor.runtime.timings"
@@ -29,7 +29,7 @@ local MISUSES = util.set_of { "bad_argument", "bad_message", "unhandled_call" }
 
 local function report_bug(attempt, err)
   local message = err.where and ("%s: %s"):format(err.where, err.message) or err.message
-  mistakes.report(("the step '%s' has a bug: %s"):format(attempt.name, message))
+  diagnostics.report(("the step '%s' has a bug: %s"):format(attempt.name, message))
 end
 
 --- Another attempt would not make a result smaller, and would repeat its effect.

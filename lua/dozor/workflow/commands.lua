@@ -12,9 +12,9 @@ local check = require "dozor.check"
 local definitions = require "dozor.workflow.definition"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
-local outgoing = require "dozor.durable.outgoing"
+local outbox = require "dozor.durable.outbox"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local times = require "dozor.runtime.times"
@@ -263,14 +263,14 @@ function KINDS.call.check_new(command)
   local err = refusal_of(command)
   if err and (err.code == "unhandled_call" or err.code == "bad_argument") then raise(err) end
   if not err or err.code ~= "invalid_input" then return end
-  mistakes.report(("the step '%s' has an invalid argument: %s"):format(command.name, err.message))
+  diagnostics.report(("the step '%s' has an invalid argument: %s"):format(command.name, err.message))
 end
 
 KINDS.enqueue = { identify = identify_message }
 
 function KINDS.enqueue.prepare(command)
   prepare_message(command)
-  outgoing.encode(command.address, command.message)
+  outbox.encode(command.address, command.message)
 end
 
 function KINDS.enqueue.check_new(command)

@@ -257,7 +257,7 @@ local function read_history(definition, history)
   definition.redact = history.redact
 end
 
---- store/durable.lua checks everything else about the indexes.
+--- store/saved_state.lua checks everything else about the indexes.
 local function check_indexes(indexes)
   for _, names in pairs(type(indexes) == "table" and indexes or {}) do
     for _, name in pairs(type(names) == "table" and names or {}) do

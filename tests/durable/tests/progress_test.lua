@@ -140,11 +140,11 @@ test("a child that forgets itself for each message works off its backlog at once
   at_most(time_until(function() return waiting() == 0 end), 500)
 end)
 
-test("a hint that arrives after its message has been handled does not bring back a forgotten child", function()
+test("a wakeup that arrives after its message has been handled does not bring back a forgotten child", function()
   desks()
   dozor.enqueue(desk "billed", { forgets = true })
   test.eventually(function() return waiting "billed" == 0 end)
-  require("dozor.routing.router").hint { desk "billed" }
+  require("dozor.routing.router").wake { desk "billed" }
   dozor.sleep(2000)
   test.equal({ dozor.count "desks", store.call("read", "desks/billed") }, { 0, false })
 end)
@@ -162,9 +162,9 @@ test("a move does not bring back a child that forgets itself meanwhile", functio
   test.equal({ moves, dozor.whereis(box) }, { {} })
 end)
 
-test("a call that arrives together with a stale hint starts the child", function()
+test("a call that arrives together with a stale wakeup starts the child", function()
   desks()
-  require("dozor.routing.router").hint { desk "billed" }
+  require("dozor.routing.router").wake { desk "billed" }
   test.equal(dozor.call(desk "billed", {}, 100), true)
 end)
 
@@ -443,13 +443,13 @@ test("a running child gets its message from another program while its siblings w
   desks()
   S.start_shared { name = "slow_desks", child_template = { behavior = "slow_desk" }, max_children = 4 }
   S.ensure_child("slow_desks", "running")
-  local function enqueue_without_hint(id, job)
+  local function enqueue_without_wakeup(id, job)
     store.run { "enqueue", "slow_desks/" .. id, id, require("dozor.core").pack(job), id, math.floor(dozor.wall_ms()) }
   end
-  for i = 1, 40 do enqueue_without_hint("new " .. i, {}) end
+  for i = 1, 40 do enqueue_without_wakeup("new " .. i, {}) end
   dozor.enqueue(desk(), {}) -- wakes the scan of a node that has the store to itself
   dozor.sleep(3000)
-  enqueue_without_hint("running", { name = "message" })
+  enqueue_without_wakeup("running", { name = "message" })
   at_most(time_until(function() return counts.message end), 1100)
   test.equal(store.call("count_messages", "slow_desks/new 9"), 1)
 end)

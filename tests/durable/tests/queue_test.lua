@@ -54,7 +54,7 @@ test("a message wakes its receiver at once, and leaves no row behind", function(
   test.eventually(function() return not store.call("read", "boxes/a") end) -- the sender has saved no state
 end)
 
-test("a hint reaches a receiver on another node at once", function()
+test("a wakeup reaches a receiver on another node at once", function()
   local other = test.start_node()
   boxes { idle_timeout_ms = 1000 }
   S.ensure_child("boxes", "b")
@@ -137,7 +137,7 @@ test("a failing message is retried with a growing delay, and holds up only its o
   end
 end)
 
-test("a second failure in the same lane keeps the order", function()
+test("a second failure in the same retry queue keeps the order", function()
   test.expect_crash "a planned crash"
   boxes()
   observe(function(_, delivery) return delivery.attempt == 1 and { "raise" } or nil end)
@@ -255,7 +255,7 @@ test("an operator can retry and discard, whether or not the receiver runs", func
   test.equal(log_of "b", { 3 })
 end)
 
-test("hints take no room in a full mailbox", function()
+test("wakeups take no room in a full mailbox", function()
   boxes { child_template = { behavior = "inbox", mailbox_limit = 2 } }
   dozor.enqueue(box "b", { name = 0, { "sleep", 1000 } })
   for i = 1, 20 do run("a", send("b", { name = i })) end
@@ -299,7 +299,7 @@ test("bad input raises an error that names the problem, and enqueues nothing", f
   test.equal(log_of "b", { 1, 2, 3 })
 end)
 
-test("forget deletes the state, the alarms and the mark, but sends the reply and the messages, and keeps the id", function()
+test("forget deletes the state, the alarms and the desired state, but sends the reply and the messages, and keeps the id", function()
   boxes()
   S.ensure_child("boxes", "a")
   run("a", { "note", "secret" }, { "alarm", 5000 })
@@ -307,7 +307,7 @@ test("forget deletes the state, the alarms and the mark, but sends the reply and
   test.equal(dozor.call(box "a", closing, { id = "close" }).note, "secret")
   dozor.sleep(10000)
   local record = store.call("read", "boxes/a")
-  test.equal({ dozor.alive(pid), record.value, record.alarms, record.mark, record.lease }, { false, false, false, false, false })
+  test.equal({ dozor.alive(pid), record.value, record.alarms, record.desired_state, record.lease }, { false, false, false, false, false })
   test.equal(dozor.call(box "a", closing, { id = "close" }).note, "secret")
   test.equal({ run("a").note, log_of "b" }, { nil, { "last words" } })
 end)

@@ -48,7 +48,7 @@ test("a route is kept while its casts wait in the mailbox, so they are resent af
   test.equal(dozor.call(address "a", {}), { 1, 2 })
 end)
 
-test("a hint that comes back wakes its child, although the worker has no route", function()
+test("a wakeup that comes back wakes its child, although the worker has no route", function()
   start_shared()
   dozor.call(address "a", {})
   dozor.cast(dozor.whereis(address "a"), { sleep = 10, exit = "broken" })

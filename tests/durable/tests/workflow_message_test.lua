@@ -194,7 +194,7 @@ test("signals beyond the limit wait in the queue, and none misses a wait", funct
 end)
 
 for name, message in pairs { signal = { signal = "reject" }, cancellation = "cancel" } do
-  test(("a called %s does not overtake a signal whose hint has not arrived"):format(name), function()
+  test(("a called %s does not overtake a signal whose wakeup has not arrived"):format(name), function()
     start(function(flow) return (select(2, flow.wait { "approve", "reject" })) end)
     local body = require("dozor.core").pack { signal = "approve" }
     test.equal(store.call("enqueue", "orders/1", "early", body, "early", dozor.wall_ms(), false), true)

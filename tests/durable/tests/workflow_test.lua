@@ -628,7 +628,7 @@ test("a run that returns nil and an error has failed", function()
 end)
 
 test("a Lua bug inside a step fails a test, even if run catches the step's failure", function()
-  local mistakes, reports = require "dozor.runtime.mistakes", {}
+  local mistakes, reports = require "dozor.runtime.diagnostics", {}
   local report = mistakes.report
   function mistakes.report(text) table.insert(reports, text:match "^the step '(%w+)'") end ---@diagnostic disable-line: duplicate-set-field
   start(function(flow)

@@ -186,17 +186,17 @@ static void old_record_is_upgraded_and_newer_record_is_rejected(void **state)
     second.version = 2;
     second.upgrade = upgrade_from_tens;
     assert_int_equal(dz_host_register_behavior(f->host, "second", &second), 0);
-    hosted_run_script(f,
-                      "local store, durable = require 'dozor.store.client', require 'dozor.store.durable'\n"
-                      "for key, version in pairs { ['v/old'] = 1, ['v/new'] = 3 } do\n"
-                      "  local token = store.call('claim', key, 7, store.call('look_up', key).token).token\n"
-                      "  local saved = { behavior = 'second', version = version, known = { 'tens' } }\n"
-                      "  saved.fields = { tens = 4 }\n"
-                      "  local value = durable.encode(saved)\n"
-                      "  assert(store.run { 'save', key = key, lease = 7, token = token, version = 1, "
-                      "value = value })\n"
-                      "end\n"
-                      "require('dozor').cast('recorder', 'written')");
+    hosted_run_script(
+        f, "local store, durable = require 'dozor.store.client', require 'dozor.store.saved_state'\n"
+           "for key, version in pairs { ['v/old'] = 1, ['v/new'] = 3 } do\n"
+           "  local token = store.call('claim', key, 7, store.call('look_up', key).token).token\n"
+           "  local saved = { behavior = 'second', version = version, known = { 'tens' } }\n"
+           "  saved.fields = { tens = 4 }\n"
+           "  local value = durable.encode(saved)\n"
+           "  assert(store.run { 'save', key = key, lease = 7, token = token, version = 1, "
+           "value = value })\n"
+           "end\n"
+           "require('dozor').cast('recorder', 'written')");
     seen_await(&f->heard, 1);
     assert_int_equal(start_shared(f, "{ name = \"v\", child_template = { behavior = \"second\" } }", NULL),
                      0);

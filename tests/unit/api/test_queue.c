@@ -308,7 +308,7 @@ static void only_the_handlers_can_enqueue_and_forget(void **state)
     for (int place = 0; place < PLACES; place++)
         refusals[place] = 0;
     hosted_run_script(
-        f, "local store, durable = require 'dozor.store.client', require 'dozor.store.durable'\n"
+        f, "local store, durable = require 'dozor.store.client', require 'dozor.store.saved_state'\n"
            "local token = store.call('claim', 'posts/a', 7, store.call('look_up', 'posts/a').token).token\n"
            "local old = { behavior = 'post', version = 1, known = { 'sum' }, fields = { sum = 7 } }\n"
            "assert(store.run { 'save', key = 'posts/a', lease = 7, token = token, version = 1,\n"

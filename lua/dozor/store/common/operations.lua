@@ -3,29 +3,31 @@
 --- arguments, and absent fields of a result, are `false`.
 ---
 --- A record has a `key`, the `lease` that holds it, a fencing `token`, a `version` (0 when new), `value`,
---- `alarms` and `args` (bytes), a `mark` ("always" or "stopped") and `alarm_at` (Unix ms). Tokens grow across
---- the whole store, also when records are deleted. A record is *blank* if it has no value, alarms or mark,
---- and *empty* if it has no request ids either. Leases, tokens, versions and times are integers below 2^53.
---- `failing_alarms` is the number of the record's alarms that keep failing, or false if there are none.
---- The engines store a value as JSON (core/vm/lib/record.c), so its maps may come back in another order.
+--- `alarms` and `args` (bytes), a `desired_state` ("always" or "stopped") and `alarm_at` (Unix ms). Tokens
+--- grow across the whole store, also when records are deleted. A record is *blank* if it has no value, alarms
+--- or desired state, and *empty* if it has no request ids either. Leases, tokens, versions and times are
+--- integers below 2^53. `failing_alarms` is the number of the record's alarms that keep failing, or false if
+--- there are none. The engines store a value as JSON (core/vm/lib/record.c), so its maps may come back in
+--- another order.
 ---
 ---   store_id()                        the store's random id
 ---   wall_ms()                         the server's time. Only for PostgreSQL
 ---   probe_servers()                   { timeline, login_error }: the connection's timeline, or a later one
 ---                                     on which some server of the URL has this store and accepts writes; and
 ---                                     why no server accepts a new connection. Only for PostgreSQL
----   look_up(key)                      { token, lease, mark, last_lease }: token 0 without a record; `lease`
----                                     only if that lease exists, and `last_lease` also if it has ended
+---   look_up(key)                      { token, lease, desired_state, last_lease }: token 0 without a record;
+---                                     `lease` only if that lease exists, and `last_lease` also if it has
+---                                     ended
 ---   read(key)                         a dozor.store.Record, or false
 ---   claim(key, lease, token_seen, is_blind)
 ---                                     the record with its new token, or false. Compares only the token; 0
 ---                                     inserts the record. A *blind* claim has not seen the record, and
 ---                                     `token_seen` is any earlier token. It takes a record that is absent,
----                                     or has no lease, no greater token and no mark "stopped"
+---                                     or has no lease, no greater token and no desired state "stopped"
 ---   save { ... }                      see dozor.store.Save. True if lease and token match, the stored
 ---                                     version is `version - 1`, and all its messages still exist. Also true,
 ---                                     without any effect, if the stored version is already `version`
----   mark(key, lease, token, mark, args, clear_alarms)
+---   set_desired_state(key, lease, token, desired_state, args, clear_alarms)
 ---                                     true if lease and token match
 ---   release(key, lease, token, has_crashed)
 ---                                     a new token. If both match, clears the lease and stores that token, or
@@ -35,9 +37,9 @@
 ---                                     record is gone, so that a repeat has the same result
 ---   find_request(key, id, max_bytes)  the saved reply, or false; "" if it is longer than `max_bytes`
 ---   list_requests(key, after, limit)  the first `limit` of the record's request ids that follow `after`
----   list(after, before)               { key, lease, mark, alarm_at, value, args } of the first PAGE records
----                                     between the two keys; `lease` only if that lease exists. The list has
----                                     `is_cut` if it ends early, to stay within LIST_BYTES
+---   list(after, before)               { key, lease, desired_state, alarm_at, value, args } of the first PAGE
+---                                     records between the two keys; `lease` only if that lease exists. The
+---                                     list has `is_cut` if it ends early, to stay within LIST_BYTES
 ---   list_flagged(flag, after)         { flag, key, size, at } of the next FLAGGED_PAGE records that have a
 ---                                     flag: a failed workflow's `failure`, or else "large" above
 ---                                     NEAR_LIMIT_BYTES. `at` is the time of the last save
@@ -61,11 +63,12 @@
 --- client.lua reads the record in a later batch. A record of at most INLINE_BYTES does not count.
 ---
 --- A message belongs to the key of its receiver, which need not have a record. It is *ready* or *parked*. The
---- parked messages of one sender to one receiver form a *lane*, and only the first of them has a `retry_at`.
---- Saves add, park and delete messages. `attempts` counts only those that have reached the handler. A lane
---- whose first message has had none is either *postponed*, or has that message's `seq` as its `retry_at`.
---- Such lanes are therefore due before any that has failed, and the oldest comes first. A message is
---- *interrupted* if it has had fewer than MAX_INTERRUPTIONS attempts, and none of them has left a `cause`.
+--- parked messages of one sender to one receiver form a *retry queue*, and only the first of them has a
+--- `retry_at`. Saves add, park and delete messages. `attempts` counts only those that have reached the
+--- handler. A retry queue whose first message has had none is either *postponed*, or has that message's `seq`
+--- as its `retry_at`. Such retry queues are therefore due before any that has failed, and the oldest comes
+--- first. A message is *interrupted* if it has had fewer than MAX_INTERRUPTIONS attempts, and none of them
+--- has left a `cause`.
 ---
 ---   enqueue(key, id, body, request_id, now_ms, digest?)
 ---                                     adds a message without a sender, unless the receiver has had one with
@@ -74,8 +77,8 @@
 ---   read_messages(key, now_ms, from_ms?)
 ---                                     { ready, retries }, two lists of dozor.store.Message: the first
 ---                                     MESSAGE_PAGE ready messages, and the first MESSAGE_PAGE + 1 messages
----                                     of the lanes that are due, lane by lane. `from_ms` omits the lanes
----                                     with an earlier `retry_at`
+---                                     of the retry queues that are due, queue by queue. `from_ms` omits the
+---                                     retry queues with an earlier `retry_at`
 ---   find_message(key, seq)            a message with its whole body, `next_seq` and `next_id`, or false
 ---   count_messages(key)               the number of the receiver's messages
 ---   list_messages(now_ms, is_parked, after, after_seq, before)
@@ -101,9 +104,10 @@
 ---
 ---   due_always_on                     records that are marked "always" and name no existing lease; `at` is
 ---                                     the lease that they name, or 0
----   due_alarms                        records without a mark that name no existing lease; `at` is `alarm_at`
+---   due_alarms                        records without a desired state that name no existing lease; `at` is
+---                                     `alarm_at`
 ---   due_messages                      receivers with ready messages; `at` is 0
----   due_retries                       receivers with a lane that is due; `at` is its `retry_at`
+---   due_retries                       receivers with a retry queue that is due; `at` is its `retry_at`
 ---
 --- PostgreSQL measures the age of request ids, messages and history rows with the server's clock, and ignores
 --- the caller's. SQLite runs on the caller's machine.
@@ -113,15 +117,15 @@
 --- A lost connection may also deliver a claim after its repeat was refused. That claim is refused too, even
 --- if it is blind, because the next release gives the record a greater token.
 ---
---- A lease has an `id`, an opaque `holder`, a renewal counter `beat`, and `cut`, the ids of the leases whose
---- holders it cannot reach.
+--- A lease has an `id`, an opaque `holder`, the counter `renewals`, and `unreachable`, the ids of the
+--- leases whose holders it cannot reach.
 ---
 ---   enter(id, holder, alone)          true. `alone` first deletes all other leases
----   renew(id, holder, cut)            { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
+---   renew(id, holder, unreachable)    { renewed, leases }, where `leases` lists all leases by id. With
 ---                                     id false it only reads. The renewed lease may show its old values.
 ---                                     PostgreSQL adds `wall_ms`, and `timeline` if the server reveals it.
----                                     The engines ignore a fourth argument, which is for side.lua
----   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did
+---                                     The engines ignore a fourth argument, which is for auxiliary_agent.lua
+---   expire(id, renewals)              deletes the lease if its counter is unchanged; true if it did
 ---   leave(id)                         true
 
 local path = require "dozor.runtime.path"
@@ -129,7 +133,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
----@alias dozor.store.Mark "always"|"stopped"|false
+---@alias dozor.store.DesiredState "always"|"stopped"|false
 
 ---@class dozor.store.Record
 ---@field lease integer|false
@@ -139,12 +143,12 @@ local M = {}
 ---@field alarms string|false
 ---@field alarm_at integer|false
 ---@field failing_alarms integer|false
----@field mark dozor.store.Mark
+---@field desired_state dozor.store.DesiredState
 ---@field args string|false
 ---@field receipts? string see durable/receipts.lua; absent if no save has had any
 ---@field has_requests? true the record has rows of request ids
 ---@field has_messages boolean ready or parked
----@field has_postponed boolean some lane is postponed
+---@field has_postponed boolean some retry queue is postponed
 ---@field interrupted_at? integer when the oldest interrupted message was enqueued; absent if there is none
 ---@field history_id? string absent if the record has no history, like `history_seq`
 ---@field history_seq? integer
@@ -164,10 +168,10 @@ local M = {}
 ---@field sent? string[] the messages to add, each as its receiver, its id and its body
 ---@field handled? any[] the messages to delete, each as its seq and its id
 ---@field parked? dozor.store.Parking[] no message may be listed twice, or also in `handled`
----@field retries_now? boolean make every lane due; not together with `handled` or `parked`
----@field resumes? boolean like `retries_now`, for the postponed lanes
+---@field retries_now? boolean make every retry queue due; not together with `handled` or `parked`
+---@field resumes? boolean like `retries_now`, for the postponed retry queues
 ---@field discards? boolean an operator has deleted the messages in `handled`; only for queue_check.lua
----@field unmarks? boolean clear the mark and the arguments
+---@field clears_desired_state? boolean clear the desired state and the arguments
 ---@field history? dozor.store.HistoryChange
 ---@field at? number the caller's time, with `requests`, `sent` or `history`
 ---@field header? string|false set by the engines, like `state`: the value as JSON
@@ -205,8 +209,9 @@ local M = {}
 ---@field attempts integer
 ---@field cause string|false
 ---@field retry_at integer|false
----@field is_behind? boolean the message is ready, but its sender has a lane
----@field next_seq? integer|false the next message in the lane; only from `find_message`, like `next_id`
+---@field is_behind? boolean the message is ready, but its sender has a retry queue
+---@field next_seq? integer|false the next message in the retry queue; only from `find_message`, like
+---   `next_id`
 ---@field next_id? string|false
 
 ---@class dozor.store.ListedMessage
@@ -300,7 +305,8 @@ end
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
   list_failing list_overdue read_history list_requests wall_ms probe_servers list_flagged]]
-M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index
+M.WRITES =
+  set_of_words [[claim save set_desired_state release erase purge_requests purge_records enqueue build_index
   purge_rows purge_histories clear]]
 M.LEASES = set_of_words "enter renew expire leave"
 

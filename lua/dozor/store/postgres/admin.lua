@@ -12,7 +12,7 @@ local M = {}
 
 local RENEWAL_WAIT_MS = 2000
 local PAGE_BYTES = 4 * 1024 * 1024
-local BEATS = "SELECT id, beat, holder FROM dozor_lease"
+local LEASES = "SELECT id, beat AS renewals, holder FROM dozor_lease"
 
 local function fail(text, ...) error({ message = text:format(...), fatal = true }, 0) end
 
@@ -38,13 +38,13 @@ local function format_of(db) return (db.run(sql.STORE)[1] or {}).format end
 
 --- Raises if a node renews its lease, and otherwise locks all tables.
 local function lock_unused_store(db)
-  local beats = {}
-  for _, lease in ipairs(db.run(BEATS)) do
-    beats[lease.id] = lease.beat
+  local seen = {}
+  for _, lease in ipairs(db.run(LEASES)) do
+    seen[lease.id] = lease.renewals
   end
-  if next(beats) then posix.sleep(RENEWAL_WAIT_MS) end
-  for _, lease in ipairs(db.run(BEATS)) do
-    if lease.beat ~= beats[lease.id] then fail("the store is in use by %s", lease.holder:match "^%S*") end
+  if next(seen) then posix.sleep(RENEWAL_WAIT_MS) end
+  for _, lease in ipairs(db.run(LEASES)) do
+    if lease.renewals ~= seen[lease.id] then fail("the store is in use by %s", lease.holder:match "^%S*") end
   end
   db.run("LOCK dozor_store, dozor_lease, dozor_" .. table.concat(common.TABLES, ", dozor_"))
 end

@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local common = require "dozor.store.common.operations"
-local floors = require "dozor.store.postgres.floors"
+local watermarks = require "dozor.store.postgres.low_watermarks"
 local posix = require "dozor.store.common.posix"
 local query_sql = require "dozor.store.common.query_sql"
 local sequences = require "dozor.store.postgres.sequences"
@@ -34,7 +34,7 @@ local ENCODINGS = { UTF8 = true, SQL_ASCII = true } -- SQL_ASCII stores any byte
 local ORDER = {
   "save",
   "enqueue",
-  "mark",
+  "set_desired_state",
   "release",
   "erase",
   "claim",
@@ -51,8 +51,8 @@ local ORDER = {
 local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "enqueue" }
 local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
 local CHANGES_NO_RECORD = { enqueue = true, locked_messages = true }
-local HAS_FLOOR = { read = true, read_messages = true }
-local NO_RECORD = { token = 0, lease = false, mark = false }
+local HAS_WATERMARK = { read = true, read_messages = true }
+local NO_RECORD = { token = 0, lease = false, desired_state = false }
 local NOTHING = {}
 
 -- --------------------------------------------------------------------------------------------- statements --
@@ -260,8 +260,8 @@ local function lock_timeout(name, page)
 end
 
 local function keyed_transaction(self, name, page)
-  for _, operation in ipairs(HAS_FLOOR[name] and page or {}) do
-    operation.floor = self.floors:get(operation.key)
+  for _, operation in ipairs(HAS_WATERMARK[name] and page or {}) do
+    operation.watermark = self.watermarks:get(operation.key)
   end
   for _, read in ipairs(name == "read_history" and page or NOTHING) do
     read.max_bytes = math.floor(common.READ_BYTES / #page)
@@ -301,7 +301,7 @@ local function take_messages(self, page, rows, results)
     row.is_parked = nil
   end
   for _, read in ipairs(page) do
-    self.floors:note_messages(read.key, results[read.place].ready)
+    self.watermarks:note_messages(read.key, results[read.place].ready)
   end
 end
 
@@ -330,7 +330,7 @@ end
 
 --- Only a `due_messages` that has seen every receiver says something about all of them.
 local function take_receivers(self, operation, rows)
-  if operation[4] == "" and #rows < common.PAGE then self.floors:note_all_receivers(rows) end
+  if operation[4] == "" and #rows < common.PAGE then self.watermarks:note_all_receivers(rows) end
   for _, row in ipairs(rows) do
     row.seq = nil
   end
@@ -384,16 +384,19 @@ end
 --- Gives each successful claim the record that was read after it. If the token was too small, as after a
 --- promotion or a restore, raises the sequence and leaves the other claims without a result.
 local function take_claims(self, page, claimed, records, results)
-  local floor, has_won = claimed.floor, {}
+  local min_token, has_won = claimed.min_token, {}
   each_position(page, claimed.positions, function(claim) has_won[claim] = true end)
   for _, claim in ipairs(page) do
-    floor = math.max(floor, claim[4])
+    min_token = math.max(min_token, claim[4])
   end
-  if claimed.token <= floor then
-    transact(self, { { expand(sql.SCHEMA_LOCK, self.prefix) }, { self.raise_token, session.integer(floor) } })
+  if claimed.token <= min_token then
+    transact(
+      self,
+      { { expand(sql.SCHEMA_LOCK, self.prefix) }, { self.raise_token, session.integer(min_token) } }
+    )
   end
   for _, claim in ipairs(page) do
-    if has_won[claim] or claimed.token > floor then results[claim.place] = false end
+    if has_won[claim] or claimed.token > min_token then results[claim.place] = false end
   end
   for _, record in ipairs(records) do
     local claim = page[record.position]
@@ -437,7 +440,12 @@ local function leases_of(rows)
   local reply = { renewed = rows[1].renewed, timeline = rows[1].timeline, leases = {} }
   reply.wall_ms = rows[1].wall_ms
   for i, row in ipairs(rows[1].id and rows or {}) do
-    reply.leases[i] = { id = row.id, holder = row.holder, beat = row.beat, cut = common.split_ids(row.cut) }
+    reply.leases[i] = {
+      id = row.id,
+      holder = row.holder,
+      renewals = row.renewals,
+      unreachable = common.split_ids(row.unreachable),
+    }
   end
   return reply
 end
@@ -447,7 +455,7 @@ end
 local SINGLE = {
   due_always_on = { parameters = function(_, at, key) return integer(at), key end },
   due_alarms = { parameters = due_parameters },
-  due_messages = { parameters = function(_, _, key) return key end }, -- and the floor
+  due_messages = { parameters = function(_, _, key) return key end }, -- and the low watermark
   due_retries = { parameters = due_parameters },
   list = { parameters = function(after, before) return after, before end, result = query_sql.listing },
   list_failing = { parameters = no_parameters },
@@ -470,11 +478,11 @@ local SINGLE = {
     result = always_true,
   },
   renew = {
-    parameters = function(id, holder, cut) return integer(id), holder, common.join_ids(cut) end,
+    parameters = function(id, holder, ids) return integer(id), holder, common.join_ids(ids) end,
     result = leases_of,
   },
   expire = {
-    parameters = function(id, beat) return integer(id), integer(beat) end,
+    parameters = function(id, renewals) return integer(id), integer(renewals) end,
     result = function(rows) return #rows == 1 end,
   },
   leave = { parameters = integer, result = always_true },
@@ -482,7 +490,7 @@ local SINGLE = {
 
 local function single_transaction(self, name, operation)
   local statement = { self.single[name], SINGLE[name].parameters(unpack(operation, 2)) }
-  if name == "due_messages" then statement[3] = integer(self.floors:get()) end
+  if name == "due_messages" then statement[3] = integer(self.watermarks:get()) end
   if common.LEASES[name] then return { { self.settings.lease }, statement } end
   if common.READS[name] then return { { self.settings.scan }, statement } end
   return { { self.settings.write, "lazy", LOCK_TIMEOUT }, statement }
@@ -678,7 +686,7 @@ end
 local function attempt(self, jobs, results)
   for _, job in ipairs(jobs) do
     local reads_messages = job.name == "read_messages" or job.name == "due_messages"
-    local is_empty = reads_messages and self.floors:validate()
+    local is_empty = reads_messages and self.watermarks:validate()
     if is_empty and job.name == "due_messages" and #jobs == 1 then -- another job could add a message
       results[job[1].place] = {}
       return nil
@@ -850,7 +858,9 @@ local function connect(self)
   local function expand_here(text) return expand(text, self.prefix) end
   if not self.role then sequences.repair(self.session, expand_here) end
   if not self.id and not self.role then repair_function(self) end
-  if not self.role or self.role == "scans" then self.floors = floors.new(self.session, expand_here) end
+  if not self.role or self.role == "scans" then
+    self.watermarks = watermarks.new(self.session, expand_here)
+  end
   self.has_session_settings = not self.role and self.session:is_direct() -- a pooler would pass them on
   if self.has_session_settings then
     transact(self, { { expand(sql.SESSION_SETTINGS, self.prefix, { IS_LOCAL = "false" }), LOCK_TIMEOUT } })
@@ -910,12 +920,13 @@ function M:commit(batch)
 end
 
 local function check_early(self)
-  self.floors:refresh()
+  self.watermarks:refresh()
   self.session:check_plans(PLANS_VALID_MS / 2)
 end
 
---- Repeats the checks of the floors and the plans before they expire, so that only the first batch after a
---- pause has to wait for them. A failure is not reported, because a batch that needs the check repeats it.
+--- Repeats the checks of the low watermarks and the plans before they expire, so that only the first batch
+--- after a pause has to wait for them. A failure is not reported, because a batch that needs the check
+--- repeats it.
 function M:after_reply()
   local ok, err = pcall(check_early, self) ---@type boolean, any
   if not ok and not err.sqlstate then self.is_ready = false end -- the session must reconnect

@@ -78,6 +78,7 @@ M.SCHEMA = {
     WITH (fillfactor = 10)]],
   -- `header` and `state` are the record's value, and `size` is its core.stored_size. `supervisor` and `id`
   -- repeat the key as text, for the view. A blank record is not examined for deletion before `purge_at`.
+  -- `mark` is the desired state.
   -- The indexes are on generated columns, so that most saves, claims and releases touch no index.
   [[CREATE TABLE IF NOT EXISTS dozor_record (key bytea PRIMARY KEY, lease bigint, token bigint NOT NULL,
     version bigint NOT NULL DEFAULT 0, mark text, alarm_at bigint, alarms bytea, args bytea,
@@ -103,7 +104,8 @@ M.SCHEMA = {
     cause text, is_json boolean NOT NULL DEFAULT false, body bytea NOT NULL,
     PRIMARY KEY (is_parked, receiver, seq))
     WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = false)]],
-  "CREATE INDEX IF NOT EXISTS dozor_message_lane ON dozor_message (receiver, sender, seq) WHERE $IN_LANE",
+  [[CREATE INDEX IF NOT EXISTS dozor_message_lane ON dozor_message (receiver, sender, seq)
+    WHERE $IN_RETRY_QUEUE]],
   "CREATE INDEX IF NOT EXISTS dozor_message_head ON dozor_message (receiver, retry_at) WHERE $IS_HEAD",
   -- Every head is parked. That condition hides the index from the statements for one receiver, which omit it.
   [[CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver)
@@ -218,7 +220,7 @@ M.FRAGMENTS = {
   TIMELINE_NUMBER = "('x' || $TIMELINE)::bit(32)::bigint",
   FIRST_TOKEN = "(least($TIMELINE_NUMBER, 8191) - 1) << 40",
   IS_SAVED = "(key IN (SELECT key FROM saved)) IS TRUE",
-  IN_LANE = "attempts IS NOT NULL",
+  IN_RETRY_QUEUE = "attempts IS NOT NULL",
   IS_HEAD = "retry_at IS NOT NULL",
   IS_INTERRUPTED = "attempts > 0 AND attempts < $MAX_INTERRUPTIONS AND cause IS NULL",
   IS_POSTPONED = "attempts = 0 AND retry_at > seq",
@@ -226,7 +228,8 @@ M.FRAGMENTS = {
     ORDER BY retry_at]],
   OF_RECEIVER = "m.is_parked IN (false, true) AND m.receiver = n.key",
   ROW_ID = "(SELECT ctid FROM dozor_message m WHERE $OF_RECEIVER AND m.seq = n.seq AND m.id = n.id LIMIT 1)",
-  SAME_LANE = "dozor_message l WHERE l.attempts IS NOT NULL AND l.receiver = n.key AND l.sender = m.sender",
+  SAME_RETRY_QUEUE = [[dozor_message l
+    WHERE l.attempts IS NOT NULL AND l.receiver = n.key AND l.sender = m.sender]],
   SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause, retry_at",
   -- `extract` would compute a numeric, which is slow. Half a microsecond outweighs the rounding error.
   ENQUEUED_AT = "floor(date_part('epoch', created_at) * 1000 + 0.0005)::bigint AS enqueued_at",
@@ -256,18 +259,19 @@ M.TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boole
 --- Statements for many keys. `columns` names the operation's arguments in order. A name after a dot is a
 --- field of the operation instead. $ARGUMENTS is the table `n` of these columns, with each operation's
 --- `position`. A statement that reads returns rows with the position for each key that it finds. A statement
---- that writes returns the positions that it has changed. For `floor`, see postgres/floors.lua.
+--- that writes returns the positions that it has changed. For `watermark`, see
+--- postgres/low_watermarks.lua.
 M.KEYED = {
   look_up = {
     columns = "key:bytes",
     sql = [[SELECT position, found.* FROM $ARGUMENTS,
-      LATERAL (SELECT token, $LEASE AS lease, mark, r.lease AS last_lease FROM dozor_record r
+      LATERAL (SELECT token, $LEASE AS lease, mark AS desired_state, r.lease AS last_lease FROM dozor_record r
         WHERE r.key = n.key LIMIT 1) found]],
   },
   read = {
-    columns = "key:bytes .floor:integer",
-    sql = [[SELECT position, lease, token, version, $CONTENTS, alarm_at, failing_alarms, mark, has_messages,
-        has_postponed, history_id, history_seq, has_requests,
+    columns = "key:bytes .watermark:integer",
+    sql = [[SELECT position, lease, token, version, $CONTENTS, alarm_at, failing_alarms,
+        mark AS desired_state, has_messages, has_postponed, history_id, history_seq, has_requests,
         CASE WHEN NOT is_deferred THEN alarms END AS alarms,
         CASE WHEN NOT is_deferred THEN receipts END AS receipts,
         CASE WHEN has_messages THEN (SELECT $ENQUEUED_AT FROM dozor_message
@@ -275,7 +279,8 @@ M.KEYED = {
       FROM (SELECT position, key, found.*, $LARGE_SO_FAR > $READ_BYTES AS is_deferred FROM $ARGUMENTS,
       LATERAL (SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
           history_id, history_seq, receipts, NOT $NO_REQUESTS AS has_requests, $RECORD_BYTES,
-          EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key AND seq > floor OFFSET 0)
+          EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key
+            AND seq > watermark OFFSET 0)
             OR EXISTS (SELECT FROM dozor_message WHERE receiver = n.key AND $IS_HEAD OFFSET 0)
             AS has_messages,
           EXISTS (SELECT FROM dozor_message WHERE receiver = n.key AND $IS_POSTPONED OFFSET 0)
@@ -294,22 +299,22 @@ M.KEYED = {
       WHERE q.key = n.key AND q.id > after ORDER BY q.id LIMIT max_rows) found]],
   },
   read_messages = {
-    columns = "key:bytes now_ms:integer from_ms:integer .floor:integer",
+    columns = "key:bytes now_ms:integer from_ms:integer .watermark:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS, LATERAL (
-      (SELECT $DELIVERY, is_parked, EXISTS (SELECT FROM $SAME_LANE OFFSET 0) AS is_behind
-        FROM dozor_message m WHERE NOT is_parked AND receiver = n.key AND seq > floor
+      (SELECT $DELIVERY, is_parked, EXISTS (SELECT FROM $SAME_RETRY_QUEUE OFFSET 0) AS is_behind
+        FROM dozor_message m WHERE NOT is_parked AND receiver = n.key AND seq > watermark
         ORDER BY seq LIMIT $MESSAGE_PAGE)
-      UNION ALL (SELECT lane.* FROM (SELECT sender FROM dozor_message WHERE receiver = n.key
+      UNION ALL (SELECT retry_queue.* FROM (SELECT sender FROM dozor_message WHERE receiver = n.key
           AND retry_at BETWEEN coalesce(from_ms, 0) AND now_ms ORDER BY retry_at LIMIT $MESSAGE_PAGE) m,
-        LATERAL (SELECT $DELIVERY, true, false FROM $SAME_LANE
-          ORDER BY seq LIMIT $MESSAGE_PAGE + 1) lane LIMIT $MESSAGE_PAGE + 1)) found]],
+        LATERAL (SELECT $DELIVERY, true, false FROM $SAME_RETRY_QUEUE
+          ORDER BY seq LIMIT $MESSAGE_PAGE + 1) retry_queue LIMIT $MESSAGE_PAGE + 1)) found]],
   },
   find_message = {
     columns = "key:bytes wanted:integer",
     sql = [[SELECT position, m.*, following.* FROM $ARGUMENTS,
       LATERAL (SELECT $SUMMARY, $ENQUEUED_AT, is_json, body FROM dozor_message m
         WHERE $OF_RECEIVER AND seq = wanted LIMIT 1) m
-      LEFT JOIN LATERAL (SELECT seq AS next_seq, id AS next_id FROM $SAME_LANE AND l.seq > m.seq
+      LEFT JOIN LATERAL (SELECT seq AS next_seq, id AS next_id FROM $SAME_RETRY_QUEUE AND l.seq > m.seq
         ORDER BY seq LIMIT 1) following ON true]],
   },
   --- Also returns the first row that does not fit into the page, but without its data.
@@ -342,13 +347,14 @@ M.KEYED = {
   --- the leases: its snapshot may be older than the lease that it would take the record from.
   claim = {
     columns = "key:bytes lease:integer token:integer is_blind:boolean",
-    sql = [[WITH next AS MATERIALIZED (SELECT nextval('dozor_token') AS token, $FIRST_TOKEN AS floor),
+    sql = [[WITH next AS MATERIALIZED (SELECT nextval('dozor_token') AS token, $FIRST_TOKEN AS min_token),
       claimed AS (UPDATE dozor_record r SET lease = n.lease, token = (SELECT token FROM next) FROM $ARGUMENTS
-        WHERE r.key = n.key AND n.token < (SELECT token FROM next WHERE token > floor) AND CASE WHEN is_blind
+        WHERE r.key = n.key AND n.token < (SELECT token FROM next WHERE token > min_token)
+          AND CASE WHEN is_blind
           THEN r.token <= n.token AND r.lease IS NULL AND mark IS DISTINCT FROM 'stopped'
           ELSE r.token = n.token END
         RETURNING position)
-      SELECT token, floor, (SELECT $POSITIONS FROM claimed) FROM next]],
+      SELECT token, min_token, (SELECT $POSITIONS FROM claimed) FROM next]],
   },
   --- Tells a save that was repeated from one that was rejected.
   has_version = {
@@ -369,7 +375,7 @@ M.KEYED = {
         SELECT key, id, id, body FROM fresh ORDER BY position)
       SELECT $POSITIONS FROM fresh]],
   },
-  mark = {
+  set_desired_state = {
     columns = "key:bytes lease:integer token:integer mark:text args:bytes clears:boolean",
     sql = [[WITH marked AS (UPDATE dozor_record r SET mark = n.mark, args = n.args,
         alarms = CASE WHEN clears THEN NULL ELSE alarms END,
@@ -479,7 +485,7 @@ M.SAVE_PARTS = {
       WHERE receiver = ANY (ARRAY(SELECT key FROM $ARGUMENTS WHERE $IS_SAVED)) AND $IS_POSTPONED)]],
   },
   {
-    field = "unmarks",
+    field = "clears_desired_state",
     columns = ".key:bytes",
     BEFORE = "unmarked AS (SELECT key FROM $ARGUMENTS),",
     SET = [[, mark = CASE WHEN n.key NOT IN (SELECT key FROM unmarked) THEN mark END,
@@ -550,7 +556,7 @@ M.SINGLE = {
   due_alarms = [[SELECT alarm_at AS at, key, token, lease AS last_lease FROM dozor_record r
     WHERE mark IS NULL AND (alarm_at, key) > ($1::bigint, $2::bytea) AND alarm_at <= $3::bigint
       AND $LEASE IS NULL ORDER BY alarm_at, key LIMIT $PAGE]],
-  -- $2 is the floor of all receivers. The index is not read at all if no seq above it has been drawn.
+  -- $2 is the low watermark of all receivers. The index is not read at all if no seq above it has been drawn.
   due_messages = [[WITH RECURSIVE found (key, seq) AS (
       ($NEXT_RECEIVER > $1::bytea AND (SELECT coalesce($LAST_DRAWN > $2::bigint, true)) ORDER BY 1, 2 LIMIT 1)
       UNION ALL SELECT next.* FROM found, LATERAL ($NEXT_RECEIVER > key ORDER BY 1, 2 LIMIT 1) next)
@@ -558,7 +564,7 @@ M.SINGLE = {
   due_retries = [[SELECT retry_at AS at, receiver AS key FROM dozor_message
     WHERE is_parked AND (retry_at, receiver) > ($1::bigint, $2::bytea) AND retry_at <= $3::bigint
     ORDER BY retry_at, receiver LIMIT $PAGE]],
-  list = [[SELECT key, lease, mark, alarm_at, $CONTENTS
+  list = [[SELECT key, lease, mark AS desired_state, alarm_at, $CONTENTS
     FROM (SELECT page.*, $LARGE_SO_FAR > $LIST_BYTES AS is_deferred
       FROM (SELECT key, $LEASE AS lease, mark, alarm_at, header, state, args, $RECORD_BYTES
         FROM dozor_record r WHERE key > $1::bytea AND key < $2::bytea ORDER BY key LIMIT $PAGE) page
@@ -640,7 +646,7 @@ M.SINGLE = {
     INSERT INTO dozor_lease (id, holder, timeline) VALUES ($1, $2::bytea, $TIMELINE) ON CONFLICT DO NOTHING]],
   renew = [[WITH mine AS (UPDATE dozor_lease SET beat = beat + 1, holder = $2::bytea, cut = $3::text
       WHERE id = $1::bigint AND timeline = $TIMELINE RETURNING id)
-    SELECT id, holder, beat, cut, EXISTS (SELECT FROM mine) AS renewed, server.*
+    SELECT id, holder, beat AS renewals, cut AS unreachable, EXISTS (SELECT FROM mine) AS renewed, server.*
       FROM (SELECT $TIMELINE_NUMBER AS timeline, $NOW_MS AS wall_ms) server
       LEFT JOIN dozor_lease ON true ORDER BY id]],
   expire = "DELETE FROM dozor_lease WHERE id = $1::bigint AND beat = $2::bigint RETURNING id",

@@ -189,7 +189,7 @@ local operations = {}
 function operations.store_id(self) return self.id end
 
 function operations.look_up(self, key)
-  return query(self, "look_up", key)[1] or { token = 0, lease = false, mark = false }
+  return query(self, "look_up", key)[1] or { token = 0, lease = false, desired_state = false }
 end
 
 --- Returns the size of a row, or 0 if it is too small to count towards a limit.
@@ -289,7 +289,7 @@ local function save_extras(self, save)
   end
   if save.retries_now then change(self, "retry_now", key) end
   if save.resumes then change(self, "resume", key) end
-  if save.unmarks then change(self, "mark", key, save.lease, save.token) end
+  if save.clears_desired_state then change(self, "set_desired_state", key, save.lease, save.token) end
   if save.history then save_history(self, key, save.history, save.at) end
 end
 
@@ -325,13 +325,13 @@ local function run_save(self, save)
   finish(self, statement, lib.sqlite3_step(statement))
   if lib.sqlite3_changes(self.db) == 0 then return is_repeat(self, save) end
   local adds_rows = save.requests or save.sent or save.history
-  local has_flags = save.retries_now or save.resumes or save.unmarks
+  local has_flags = save.retries_now or save.resumes or save.clears_desired_state
   if adds_rows or changes_messages or has_flags then save_extras(self, save) end
   return true
 end
 
-function operations.mark(self, key, lease, token, mark, args, clears_alarms)
-  return change(self, "mark", key, lease, token, mark, args, clears_alarms and 1) == 1
+function operations.set_desired_state(self, key, lease, token, desired_state, args, clears_alarms)
+  return change(self, "set_desired_state", key, lease, token, desired_state, args, clears_alarms and 1) == 1
 end
 
 function operations.release(self, key, lease, token, has_crashed)
@@ -478,8 +478,10 @@ function operations.read_messages(self, key, now_ms, from_ms)
   for _, row in ipairs(ready) do
     as_message(row)
   end
-  for _, lane in ipairs(query(self, "due_lanes", key, now_ms, from_ms or 0)) do
-    for _, row in ipairs(query(self, "lane", key, lane.sender, common.MESSAGE_PAGE + 1 - #retries)) do
+  for _, retry_queue in ipairs(query(self, "due_retry_queues", key, now_ms, from_ms or 0)) do
+    for _, row in
+      ipairs(query(self, "retry_queue", key, retry_queue.sender, common.MESSAGE_PAGE + 1 - #retries))
+    do
       retries[#retries + 1] = as_message(row)
     end
   end
@@ -524,16 +526,16 @@ function operations.enter(self, id, holder, is_alone)
   return true
 end
 
-function operations.renew(self, id, holder, cut)
-  local renewed = id and change(self, "renew", id, holder, common.join_ids(cut)) == 1
+function operations.renew(self, id, holder, unreachable)
+  local renewed = id and change(self, "renew", id, holder, common.join_ids(unreachable)) == 1
   local leases = query(self, "leases")
   for _, lease in ipairs(leases) do
-    lease.cut = common.split_ids(lease.cut --[[@as string]])
+    lease.unreachable = common.split_ids(lease.unreachable --[[@as string]])
   end
   return { renewed = renewed, leases = leases }
 end
 
-function operations.expire(self, id, beat) return change(self, "expire", id, beat) == 1 end
+function operations.expire(self, id, renewals) return change(self, "expire", id, renewals) == 1 end
 
 function operations.leave(self, id)
   change(self, "leave", id)

@@ -11,7 +11,7 @@ CREATE TABLE IF NOT EXISTS dozor_store AS
   SELECT $FORMAT AS format, lower(hex(randomblob(16))) AS id, 0 AS token, 0 AS seq]]
 
 --- Records, messages and history rows have a rowid. Without one, SQLite reads all of each large row that a
---- search passes.
+--- search passes. The column `mark` is the desired state.
 M.TABLES = [[
 CREATE TABLE IF NOT EXISTS dozor_record (
   key BLOB NOT NULL PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
@@ -40,7 +40,7 @@ CREATE INDEX IF NOT EXISTS dozor_record_blank ON dozor_record (purge_at) WHERE $
 CREATE INDEX IF NOT EXISTS dozor_record_name ON dozor_record (supervisor, id);
 CREATE INDEX IF NOT EXISTS dozor_request_expiry ON dozor_request (expires_at);
 CREATE INDEX IF NOT EXISTS dozor_message_order ON dozor_message (is_parked, receiver, seq);
-CREATE INDEX IF NOT EXISTS dozor_message_lane ON dozor_message (receiver, sender, seq) WHERE $IN_LANE;
+CREATE INDEX IF NOT EXISTS dozor_message_lane ON dozor_message (receiver, sender, seq) WHERE $IN_RETRY_QUEUE;
 CREATE INDEX IF NOT EXISTS dozor_message_head ON dozor_message (receiver, retry_at) WHERE $IS_HEAD;
 CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver) WHERE $IS_HEAD;
 CREATE INDEX IF NOT EXISTS dozor_message_postponed ON dozor_message (receiver) WHERE $IS_POSTPONED;
@@ -81,15 +81,16 @@ M.FRAGMENTS = {
     CASE WHEN size > $NEAR_LIMIT_BYTES THEN 'large' END))]],
   IS_BLANK = "size IS NULL AND alarms IS NULL AND mark IS NULL",
   NO_REQUESTS = "NOT EXISTS (SELECT 1 FROM dozor_request q WHERE q.key = r.key)",
-  IN_LANE = "attempts IS NOT NULL",
+  IN_RETRY_QUEUE = "attempts IS NOT NULL",
   IS_HEAD = "retry_at IS NOT NULL",
   IS_INTERRUPTED = "attempts > 0 AND attempts < $MAX_INTERRUPTIONS AND cause IS NULL",
   IS_POSTPONED = "attempts = 0 AND retry_at > seq",
   POSTPONED = "dozor_message INDEXED BY dozor_message_postponed",
   IS_FAILING = "$IS_HEAD AND (cause IS NOT NULL OR attempts >= 2)",
-  LANES = "dozor_message INDEXED BY dozor_message_lane WHERE $IN_LANE",
+  RETRY_QUEUES = "dozor_message INDEXED BY dozor_message_lane WHERE $IN_RETRY_QUEUE",
   MESSAGE = "receiver = ?1 AND seq = ?2",
-  NEXT_IN_LANE = "FROM $LANES AND receiver = ?1 AND sender = m.sender AND seq > ?2 ORDER BY seq LIMIT 1",
+  NEXT_IN_RETRY_QUEUE = [[FROM $RETRY_QUEUES AND receiver = ?1 AND sender = m.sender AND seq > ?2
+    ORDER BY seq LIMIT 1]],
   SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause, retry_at",
   DELIVERY = "$SUMMARY, created_at AS enqueued_at, iif(length(body) <= $INLINE_BYTES, body, NULL) AS body",
   HISTORY_ROWS = [[SELECT seq, at, size, data FROM dozor_history_row
@@ -111,14 +112,16 @@ M.STATEMENTS = {
   any_value = "SELECT 1 FROM dozor_record WHERE version > 0 LIMIT 1",
 
   next_token = "UPDATE dozor_store SET token = token + 1 RETURNING token",
-  look_up = "SELECT token, $LEASE AS lease, mark, lease AS last_lease FROM dozor_record r WHERE key = ?1",
+  look_up = [[SELECT token, $LEASE AS lease, mark AS desired_state, lease AS last_lease
+    FROM dozor_record r WHERE key = ?1]],
   insert = [[INSERT INTO dozor_record (key, lease, token, supervisor, id)
     VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), CAST(?5 AS TEXT)) ON CONFLICT DO NOTHING]],
   claim = "UPDATE dozor_record SET lease = ?2, token = ?3 WHERE key = ?1 AND token = ?4",
   claim_blindly = [[UPDATE dozor_record SET lease = ?2, token = ?3
     WHERE key = ?1 AND token <= ?4 AND lease IS NULL AND mark IS NOT 'stopped']],
-  read = [[SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
-    history_id, history_seq, receipts, EXISTS (SELECT 1 FROM dozor_request WHERE key = ?1) AS has_requests,
+  read = [[SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms,
+    mark AS desired_state, args, history_id, history_seq, receipts,
+    EXISTS (SELECT 1 FROM dozor_request WHERE key = ?1) AS has_requests,
     EXISTS (SELECT 1 FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1) AS has_messages,
     EXISTS (SELECT 1 FROM $POSTPONED WHERE receiver = ?1 AND $IS_POSTPONED) AS has_postponed,
     (SELECT min(created_at) FROM dozor_message INDEXED BY dozor_message_interrupted
@@ -132,7 +135,7 @@ M.STATEMENTS = {
     ON CONFLICT DO NOTHING]],
   set_request = [[INSERT INTO dozor_request (key, id, expires_at, reply) VALUES (?1, ?2, ?3, ?4)
     ON CONFLICT (key, id) DO UPDATE SET expires_at = ?3, reply = ?4]],
-  mark = [[UPDATE dozor_record SET mark = CAST(?4 AS TEXT), args = ?5,
+  set_desired_state = [[UPDATE dozor_record SET mark = CAST(?4 AS TEXT), args = ?5,
     alarms = iif(?6, NULL, alarms), alarm_at = iif(?6, NULL, alarm_at),
     failing_alarms = iif(?6, NULL, failing_alarms) WHERE $HELD]],
   delete_empty = "DELETE FROM dozor_record AS r WHERE $HELD AND $IS_BLANK AND $NO_REQUESTS",
@@ -141,7 +144,8 @@ M.STATEMENTS = {
   erase_requests = "DELETE FROM dozor_request WHERE key = ?1",
   find_request = "SELECT reply FROM dozor_request WHERE key = ?1 AND id = ?2",
   list_requests = "SELECT id FROM dozor_request WHERE key = ?1 AND id > ?2 ORDER BY id LIMIT ?3",
-  list = [[SELECT key, $LEASE AS lease, mark, alarm_at, header, state, args FROM dozor_record r
+  list = [[SELECT key, $LEASE AS lease, mark AS desired_state, alarm_at, header, state, args
+    FROM dozor_record r
     WHERE key > ?1 AND key < ?2 ORDER BY key LIMIT $PAGE]],
   list_failing = [[SELECT key, failing_alarms AS count,
       iif(length(alarms) <= $LISTED_ALARM_BYTES, alarms, NULL) AS alarms,
@@ -191,13 +195,14 @@ M.STATEMENTS = {
     SET retry_at = iif(attempts = 0, seq, $LONG_AGO_MS) WHERE receiver = ?1 AND $IS_HEAD]],
   resume = "UPDATE $POSTPONED SET retry_at = seq WHERE receiver = ?1 AND $IS_POSTPONED",
   ready_messages = [[SELECT $DELIVERY,
-      EXISTS (SELECT 1 FROM $LANES AND receiver = ?1 AND sender = m.sender) AS is_behind
+      EXISTS (SELECT 1 FROM $RETRY_QUEUES AND receiver = ?1 AND sender = m.sender) AS is_behind
     FROM dozor_message m WHERE is_parked = 0 AND receiver = ?1 ORDER BY seq LIMIT $MESSAGE_PAGE]],
-  due_lanes = [[SELECT sender FROM dozor_message INDEXED BY dozor_message_head
+  due_retry_queues = [[SELECT sender FROM dozor_message INDEXED BY dozor_message_head
     WHERE receiver = ?1 AND retry_at BETWEEN ?3 AND ?2 ORDER BY retry_at LIMIT $MESSAGE_PAGE]],
-  lane = "SELECT $DELIVERY FROM $LANES AND receiver = ?1 AND sender = ?2 ORDER BY seq LIMIT ?3",
-  find_message = [[SELECT $SUMMARY, created_at AS enqueued_at, body, (SELECT seq $NEXT_IN_LANE) AS next_seq,
-    (SELECT id $NEXT_IN_LANE) AS next_id FROM dozor_message m WHERE $MESSAGE]],
+  retry_queue = "SELECT $DELIVERY FROM $RETRY_QUEUES AND receiver = ?1 AND sender = ?2 ORDER BY seq LIMIT ?3",
+  find_message = [[SELECT $SUMMARY, created_at AS enqueued_at, body,
+    (SELECT seq $NEXT_IN_RETRY_QUEUE) AS next_seq,
+    (SELECT id $NEXT_IN_RETRY_QUEUE) AS next_id FROM dozor_message m WHERE $MESSAGE]],
   count_messages = "SELECT count(*) AS count FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1",
   list_messages = [[SELECT $LISTING FROM dozor_message
     WHERE is_parked = ?2 AND (receiver, seq) > (?3, ?4) AND receiver < ?5
@@ -229,7 +234,7 @@ M.STATEMENTS = {
   end_others = "DELETE FROM dozor_lease WHERE id <> ?1",
   enter = "INSERT INTO dozor_lease (id, holder) VALUES (?1, ?2) ON CONFLICT DO NOTHING",
   renew = "UPDATE dozor_lease SET beat = beat + 1, holder = ?2, cut = ?3 WHERE id = ?1",
-  leases = "SELECT id, holder, beat, cut FROM dozor_lease ORDER BY id",
+  leases = "SELECT id, holder, beat AS renewals, cut AS unreachable FROM dozor_lease ORDER BY id",
   expire = "DELETE FROM dozor_lease WHERE id = ?1 AND beat = ?2",
   leave = "DELETE FROM dozor_lease WHERE id = ?1",
 }

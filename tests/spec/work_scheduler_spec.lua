@@ -1,4 +1,4 @@
---- agenda_spec.lua - the order of alarms and durable messages. store.sh runs it against every engine.
+--- work_scheduler_spec.lua - the order of alarms and durable messages. store.sh runs it against every engine.
 
 local dozor = require "dozor"
 local store = require "dozor.store.client"

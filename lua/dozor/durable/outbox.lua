@@ -1,4 +1,4 @@
---- outgoing.lua - `dozor.enqueue`: checks and encodes a durable message. A durable handler's messages are
+--- outbox.lua - `dozor.enqueue`: checks and encodes a durable message. A durable handler's messages are
 --- saved with its turn (commit.lua). Any other process saves each message on its own.
 
 local core = require "dozor.core"
@@ -93,7 +93,7 @@ local EXPECT_MESSAGES = core.pack { "expect_messages" }
 local expected_at = -math.huge
 
 --- Call before messages are saved. A host that has the store to itself does not scan it while nothing is due,
---- but only the scan repeats a lost hint. Never waits, and is not held back.
+--- but only the scan repeats a lost wakeup. Never waits, and is not held back.
 function M.before_save()
   if core.now() - expected_at < EXPECT_EVERY_MS or not client.is_exclusive() then return end
   local pid = core.whereis_dest(coordinator.NAME)
@@ -105,13 +105,13 @@ end
 --- Notifies the receivers of messages that have been committed. Never waits.
 ---@param sent string[] see dozor.store.Save
 function M.after_save(sent)
-  if #sent == 3 then return router.hint { "<@" .. sent[1] .. ">" } end
+  if #sent == 3 then return router.wake { "<@" .. sent[1] .. ">" } end
   local addresses, is_listed = {}, {}
   for i = 1, #sent, 3 do
     if not is_listed[sent[i]] then addresses[#addresses + 1] = "<@" .. sent[i] .. ">" end
     is_listed[sent[i]] = true
   end
-  router.hint(addresses)
+  router.wake(addresses)
 end
 
 --- Saves a message on its own, and waits until it is committed.
@@ -129,7 +129,7 @@ function M.send(address, message, options)
   local digest = request_id and core.digest(message) or false
   local operation = { "enqueue", key, id, body, request_id or id, core.wall_ms(), digest }
   local result = client.enqueue(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
-  if result == true then return router.hint { address } end
+  if result == true then return router.wake { address } end
   if result == operations.ID_CONFLICT then
     local text = ("the request id %q was already used for a different message to %s"):format(request_id, key)
     errors.raise("id_conflict", text, { id = request_id })

@@ -1,4 +1,4 @@
---- mistakes_test.lua - mistakes in saved state, queries, times and names are reported. Run: dozor test tests/durable
+--- diagnostics_test.lua - mistakes in saved state, queries, times and names are reported. Run: dozor test tests/durable
 
 local core = require "dozor.core"
 local dozor = require "dozor"

@@ -1,6 +1,6 @@
---- agenda.lua - decides in which order an activation (activation.lua) runs its due alarms (alarms.lua) and
---- its durable messages (inbox.lua). An alarm or a message that has failed is a *retry*, and any other is
---- *fresh*.
+--- work_scheduler.lua - decides in which order an activation (activation.lua) runs its due alarms
+--- (alarms.lua) and its durable messages (inbox.lua). An alarm or a message that has failed is a *retry*, and
+--- any other is *fresh*.
 ---
 ---   1. An alarm fires only after the fresh and interrupted messages that were enqueued up to its time.
 ---   2. After a retry, and in a new process, the fresh work that is waiting goes before the next retry.
@@ -34,7 +34,7 @@ local LATE_MS, LONGEST_GRACE_MS = 50, 2000
 local NEVER = math.huge
 local now = core.now
 
----@class dozor.durable.Agenda exists while an activation has work that is due, or is pausing
+---@class dozor.durable.Scheduler exists while an activation has work that is due, or is pausing
 ---@field cutoff? number the fresh work up to this time goes before the next retry; nil stands for now
 ---@field paused_until? number on the clock of `core.now`
 
@@ -70,10 +70,10 @@ local function choose(activation, cutoff, time)
   return has_retry or nil, cutoff
 end
 
-local function fire(activation, agenda, name)
+local function fire(activation, scheduler, name)
   local is_retry = activation.alarms[name].tries
   alarms.fire(activation, name)
-  if is_retry then agenda.cutoff = nil end
+  if is_retry then scheduler.cutoff = nil end
 end
 
 --- Returns how much longer the alarm for this time must wait for the calls that are on their way.
@@ -89,11 +89,11 @@ local function has_earlier_call(at) return core.wall_ms() - core.oldest_call_age
 
 --- Runs one turn, or reads a page of messages. Returns "turn", "read", "end" if the slice must end, or "wait"
 --- during an alarm's grace period.
-local function step(activation, agenda)
+local function step(activation, scheduler)
   if core.has_stop_request() then return "end" end
   local time = core.wall_ms()
-  agenda.cutoff = math.min(agenda.cutoff or time, time) -- the clock may have been set back
-  local choice, after = choose(activation, agenda.cutoff, time)
+  scheduler.cutoff = math.min(scheduler.cutoff or time, time) -- the clock may have been set back
+  local choice, after = choose(activation, scheduler.cutoff, time)
   if inbox.has_fresh(activation, choice and after or NEVER) then
     inbox.handle_fresh(activation)
     return "turn"
@@ -109,19 +109,19 @@ local function step(activation, agenda)
     if grace_ms(activation, after, time) > 0 then return "wait" end
     if has_earlier_call(after) then return "end" end
   end
-  if is_alarm then fire(activation, agenda, choice) end
+  if is_alarm then fire(activation, scheduler, choice) end
   if choice ~= true then return "end" end
   inbox.handle_retry(activation)
-  agenda.cutoff = nil
+  scheduler.cutoff = nil
   return "turn"
 end
 
 --- Runs a slice, and returns how long its turns have taken. A slice reads at most twice without a turn, which
 --- is enough unless every page consists of messages that must be parked. Returns nil during a grace period.
-local function run_slice(activation, agenda)
+local function run_slice(activation, scheduler)
   local began, reads = now(), 0
   while true do
-    local result = step(activation, agenda)
+    local result = step(activation, scheduler)
     if result == "wait" then return nil end
     local time = now()
     if result == "read" then
@@ -135,22 +135,22 @@ end
 --- Runs a slice, and arranges for the next one. That begins after the messages that are now in the mailbox,
 --- or earlier if they take longer than this slice did.
 local function work(activation)
-  local agenda = activation.agenda or table_new(0, 1)
-  activation.agenda = agenda
-  local pause_ms = agenda.paused_until and agenda.paused_until - now()
+  local scheduler = activation.scheduler or table_new(0, 1)
+  activation.scheduler = scheduler
+  local pause_ms = scheduler.paused_until and scheduler.paused_until - now()
   if pause_ms and pause_ms > 0 then return timer.wake_within(activation, pause_ms) end
   core.set_activation_timer(RESUME, nil)
   if activation.has_new_alarms then commit.commit_turn(activation) end -- a luv callback has changed them
-  local took_ms = run_slice(activation, agenda)
+  local took_ms = run_slice(activation, scheduler)
   commit.commit_unless_backlog(activation)
   if not took_ms then return timer.wake_within(activation, activation.grace.ends_at - now()) end
   if not has_work(activation) then
-    activation.agenda = nil
+    activation.scheduler = nil
     inbox.close(activation)
   elseif core.has_mail() then
     core.set_activation_timer(RESUME, math.max(took_ms, SLICE_MS))
   end
-  if inbox.has_work(activation) then inbox.hint() end
+  if inbox.has_work(activation) then inbox.wake() end
   timer.set(activation)
 end
 
@@ -170,7 +170,7 @@ function M.begin_ordered_call(activation, from)
   end
   commit.commit_finished_turns(activation)
   if inbox.has_work(activation) then
-    inbox.hint()
+    inbox.wake()
   else
     inbox.close(activation)
   end
@@ -183,7 +183,7 @@ end
 --- Ends a grace period and runs the work, so that the process can make room for another child.
 ---@param activation dozor.durable.Activation
 function M.end_grace(activation)
-  if not (activation.grace and activation.agenda) then return end
+  if not (activation.grace and activation.scheduler) then return end
   activation.grace.ends_at = 0
   work(activation)
 end
@@ -192,16 +192,16 @@ end
 ---@param activation dozor.durable.Activation
 ---@param pause_ms? number
 function M.start(activation, pause_ms)
-  if pause_ms then activation.agenda = { paused_until = now() + pause_ms } end
+  if pause_ms then activation.scheduler = { paused_until = now() + pause_ms } end
   if pause_ms then return timer.wake_within(activation, pause_ms) end
-  if inbox.has_work(activation) then inbox.hint() end
+  if inbox.has_work(activation) then inbox.wake() end
   timer.set(activation)
 end
 
 --- Handles ACTIVATION_DELIVER and ACTIVATION_RESUME. Either may stand for a new message.
 ---@param activation dozor.durable.Activation
-function M.on_hint(activation)
-  inbox.on_hint(activation)
+function M.on_wakeup(activation)
+  inbox.on_wakeup(activation)
   work(activation)
 end
 
@@ -210,7 +210,9 @@ end
 function M.on_timer(activation)
   timer.on_expiry(activation)
   if not has_due_alarm(activation) then alarms.correct_schedules(activation) end
-  if activation.agenda or activation.has_new_alarms or has_work(activation) then return work(activation) end
+  if activation.scheduler or activation.has_new_alarms or has_work(activation) then
+    return work(activation)
+  end
   alarms.sleep_if_idle(activation)
   timer.set(activation)
 end
@@ -228,7 +230,7 @@ function M.on_exit(activation, reason, can_save)
     alarms.on_exit(activation, reason)
     inbox.on_exit(activation, reason)
   end
-  if not activation.key or not (has_failed or is_forgetting or activation.agenda) then return end
+  if not activation.key or not (has_failed or is_forgetting or activation.scheduler) then return end
   local report = { key = activation.key, has_failed = has_failed, has_mail = core.has_mail() }
   report.has_work = has_work(activation)
   report.is_forgetting = is_forgetting

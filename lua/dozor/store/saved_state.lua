@@ -1,7 +1,7 @@
---- durable.lua - converts between a durable behaviour's state and the value of its record. The value is the
---- packed list { behaviour, version, known fields, saved fields }. A known field that is not among the saved
---- fields was nil. A field that is not known was added to the code after the save, and keeps its value from
---- `init`.
+--- saved_state.lua - converts between a durable behaviour's state and the value of its record. The value is
+--- the packed list { behaviour, version, known fields, saved fields }. A known field that is not among the
+--- saved fields was nil. A field that is not known was added to the code after the save, and keeps its value
+--- from `init`.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -12,7 +12,7 @@ local log = require "dozor.log"
 local metatables = require "dozor.store.metatables"
 local operations = require "dozor.store.common.operations"
 local spelling = require "dozor.runtime.spelling"
-local state_mistakes = require "dozor.store.state_mistakes"
+local state_diagnostics = require "dozor.store.state_diagnostics"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -234,7 +234,7 @@ end
 function M.layout(name, behavior)
   local names = behavior.durable ~= true and behavior.durable or nil
   local head = head_of(name, behavior.version or 1, names or {})
-  local layout = { head = head, names = names, watch = state_mistakes.new(name, behavior) }
+  local layout = { head = head, names = names, watch = state_diagnostics.new(name, behavior) }
   layout.is_durable = names and util.set_of(names)
   layout.picked = names and {}
   layout.pick = names and compile_pick(names)
@@ -259,9 +259,9 @@ function M.value(layout, state)
   local restorable = shape and metatables.maintain(shape, saved) or 0
   local value, metatable_count, has_repeated_table = pack_state(saved, layout.head)
   if metatable_count > restorable or has_repeated_table then
-    state_mistakes.report_losses(watch, shape, saved)
+    state_diagnostics.report_losses(watch, shape, saved)
   end
-  if watch.unset then state_mistakes.check_names(watch, state) end
+  if watch.unset then state_diagnostics.check_names(watch, state) end
   return value
 end
 
@@ -368,7 +368,7 @@ end
 ---@return string? value the encoded state, or nil if the first turn must save the state
 function M.restore(name, behavior, layout, state, saved, id)
   local shape = metatables.shape_of(saved_part(layout, state))
-  if layout.watch.unset then state_mistakes.check_names(layout.watch, state) end
+  if layout.watch.unset then state_diagnostics.check_names(layout.watch, state) end
   local is_complete
   if not layout.names then
     state, layout, is_complete = restore_whole(name, behavior, layout, state, saved)

@@ -1,13 +1,13 @@
---- floors.lua - lets reads of ready messages skip the deleted ones, which stay in the index for as
---- long as any session has an old snapshot. A *floor* is a seq at or below which a receiver has no ready
---- message, and will never have one. Floors are kept in memory, for one connection.
+--- low_watermarks.lua - lets reads of ready messages skip the deleted ones, which stay in the index for as
+--- long as any session has an old snapshot. A *low watermark* is a seq at or below which a receiver has no
+--- ready message, and will never have one. Low watermarks are kept in memory, for one connection.
 ---
 --- Messages are not committed in the order of seq, so a read alone proves nothing about the seqs that it has
 --- not found. A seq is *settled* once every transaction that could still insert it, or a smaller one, has
 --- ended. An inserter locks the table before it draws a seq, and holds the lock until its rows are visible.
 --- A seq that has been drawn is therefore settled when all who held that lock afterwards have released it.
---- A parked message never becomes ready again, so a floor may rise to the settled seq, or to just below the
---- first ready message that a later read finds.
+--- A parked message never becomes ready again, so a low watermark may rise to the settled seq, or to just
+--- below the first ready message that a later read finds.
 
 local posix = require "dozor.store.common.posix"
 local integer = require("dozor.store.postgres.session").integer
@@ -15,12 +15,12 @@ local integer = require("dozor.store.postgres.session").integer
 local M = {}
 M.__index = M
 
---- A read relies on floors that were checked at most this long ago. A check costs a round trip, so the
---- shorter time applies only behind a pooler, or if BUSY_MESSAGES have been read.
+--- A read relies on low watermarks that were checked at most this long ago. A check costs a round trip, so
+--- the shorter time applies only behind a pooler, or if BUSY_MESSAGES have been read.
 local VALID_MS = 500
 local URGENT_VALID_MS = 50
 local BUSY_MESSAGES = 32
-local GENERATION = 10000 -- the floors of between this many receivers and twice as many are kept
+local GENERATION = 10000 -- the low watermarks of between this many receivers and twice as many are kept
 --- Stands for every prepared transaction, whose id may have changed since it drew its seq.
 local PREPARED = "prepared"
 
@@ -75,14 +75,14 @@ local function take_progress(self, progress)
   end
 end
 
-local function floor_below(self, first_seq) return math.min(self.settled, (first_seq or math.huge) - 1) end
+local function watermark_below(self, seq) return math.min(self.settled, (seq or math.huge) - 1) end
 
 local function start_over(self)
   self.settled = 0
   self.pending = nil -- { drawn, writers }: a seq that is settled when those transactions have ended
   self.highest_seen = 0
-  self.common = 0 -- the floor of all receivers
-  self.recent = {} -- key -> floor
+  self.common = 0 -- the low watermark of all receivers
+  self.recent = {} -- key -> low watermark
   self.older = {}
   self.count = 0 -- of `recent`
   local progress = query(self, { self.progress_sql, false })
@@ -90,10 +90,10 @@ local function start_over(self)
   self.era = progress.era
   take_progress(self, progress)
   local first = self.settled > 0 and query(self, { self.first_ready_sql })
-  if first then self.common = floor_below(self, first.seq) end
+  if first then self.common = watermark_below(self, first.seq) end
 end
 
---- Returns the floors for a session that has just connected.
+--- Returns the low watermarks for a session that has just connected.
 ---@param session table see postgres/session.lua
 ---@param expand fun(text: string): string completes a statement
 function M.new(session, expand)
@@ -130,7 +130,7 @@ function M:refresh()
   settle(self)
 end
 
---- Returns the floor of a receiver, or without a key that of all receivers.
+--- Returns the low watermark of a receiver, or without a key that of all receivers.
 ---@param key? string
 ---@return integer
 function M:get(key) return math.max(self.common, self.recent[key] or self.older[key] or 0) end
@@ -141,10 +141,10 @@ function M:get(key) return math.max(self.common, self.recent[key] or self.older[
 function M:note_messages(key, ready)
   if ready[1] then self.highest_seen = math.max(self.highest_seen, ready[#ready].seq) end
   self.messages_read = self.messages_read + #ready
-  local floor = floor_below(self, ready[1] and ready[1].seq)
-  if floor <= self:get(key) then return end
+  local watermark = watermark_below(self, ready[1] and ready[1].seq)
+  if watermark <= self:get(key) then return end
   if not self.recent[key] then self.count = self.count + 1 end
-  self.recent[key] = floor
+  self.recent[key] = watermark
   if self.count < GENERATION then return end
   self.older = self.recent
   self.recent = {}
@@ -154,12 +154,12 @@ end
 --- Takes the first ready message of every receiver that has one.
 ---@param firsts { seq: integer }[]
 function M:note_all_receivers(firsts)
-  local floor = self.settled
+  local watermark = self.settled
   for _, first in ipairs(firsts) do
-    floor = math.min(floor, first.seq - 1)
+    watermark = math.min(watermark, first.seq - 1)
     self.highest_seen = math.max(self.highest_seen, first.seq)
   end
-  self.common = math.max(self.common, floor)
+  self.common = math.max(self.common, watermark)
 end
 
 return M

@@ -1,12 +1,12 @@
---- state_mistakes.lua - reports what a behaviour keeps in its state, but would not get back after a restart.
---- The searches are too slow for every turn, so durable.lua asks for one only if it has a suspicion, and a
---- suspicion that lasts is followed up only now and then.
+--- state_diagnostics.lua - reports what a behaviour keeps in its state, but would not get back after a
+--- restart. The searches are too slow for every turn, so saved_state.lua asks for one only if it has a
+--- suspicion, and a suspicion that lasts is followed up only now and then.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local log = require "dozor.log"
 local metatables = require "dozor.store.metatables"
-local mistakes = require "dozor.runtime.mistakes"
+local diagnostics = require "dozor.runtime.diagnostics"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
@@ -53,7 +53,7 @@ local function report_loss(watch, loss)
   local key = template .. (watch.is_durable and loss.field or "")
   if watch.is_reported[key] and not watch.is_testing then return end
   watch.is_reported[key] = true
-  mistakes.report(template:format(watch.name, loss.path, loss.twin))
+  diagnostics.report(template:format(watch.name, loss.path, loss.twin))
 end
 
 --- Reports the metatables that are not in the shape, and the tables that occur twice.

@@ -1,6 +1,6 @@
---- side.lua - the behaviour of a process that runs single operations on agents of its own, so that they
---- neither wait for commits nor delay them. An agent that does not reply in time is killed, so a late reply
---- never arrives.
+--- auxiliary_agent.lua - the behaviour of a process that runs single operations on agents of its own, so that
+--- they neither wait for commits nor delay them. An agent that does not reply in time is killed, so a late
+--- reply never arrives.
 ---
 --- The process for leases has a worker of its own. If the coordinator is late with a renewal, for example
 --- during a long garbage collection, this process repeats the last one for a while.

@@ -1,4 +1,4 @@
---- mistakes.lua - reports a mistake in the user's code that must not stop a process in production.
+--- diagnostics.lua - reports a mistake in the user's code that must not stop a process in production.
 
 local core = require "dozor.core"
 

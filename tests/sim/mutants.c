@@ -167,7 +167,7 @@ static const struct replacement {
     /* A request id skips its look-up before the activation has read all earlier ids. */
     {"known_ids_incomplete", "dozor.durable.known_ids", "not filter or filter.after or", "not filter or"},
     /* An activation forgets the request ids that it has saved itself. */
-    {"known_ids_not_noted", "dozor.durable.commit", "if requests and activation.known_ids then",
+    {"known_ids_not_noted", "dozor.durable.record", "if requests and activation.known_ids then",
      "if false then"},
     /* A request id counts as new while its turn is waiting for the save. */
     {"known_ids_unsaved", "dozor.durable.known_ids", "unsaved and unsaved[id]", "false"},
@@ -233,7 +233,7 @@ static const struct replacement {
     {"receipt_not_searched", "dozor.durable.request_ids", "record_receipts.find(activation, id)", "nil"},
     {"receipt_stale_look_ahead", "dozor.durable.receipts", "activation.look_ahead = nil", ""},
     {"receipt_unbounded", "dozor.durable.receipts", "bytes > MAX_COLUMN_BYTES", "false"},
-    {"receipt_rows_unknown", "dozor.durable.commit", "if grant.has_requests then", "if false then"},
+    {"receipt_rows_unknown", "dozor.durable.record", "if grant.has_requests then", "if false then"},
     /* A repeat of a deferred call runs the handler again. */
     {"deferred_no_join", "dozor.durable.request_ids", "if pending then return true, join(",
      "if false then return true, join("},

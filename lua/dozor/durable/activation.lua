@@ -7,6 +7,7 @@
 --- The core stores an `Activation` as the state of the process. The behaviour's own state is a field of it.
 
 local core = require "dozor.core"
+local record = require "dozor.durable.record"
 local work_scheduler = require "dozor.durable.work_scheduler"
 local alarms = require "dozor.durable.alarms"
 local behaviors = require "dozor.runtime.behaviors"
@@ -29,8 +30,8 @@ local table_new = require "table.new"
 
 local M = { check = saved_state.check }
 
-local end_turn, take_state = commit.end_turn, commit.take_state
-local take_results = commit.take_results
+local end_turn, take_state = commit.end_turn, turn.take_state
+local take_results = turn.take_results
 local select = select
 
 local C = core.constants()
@@ -68,7 +69,7 @@ local PEEK_MS = 500
 ---@field idle_ms? number nil if the process never goes to sleep; infinite if it does so only to make room
 --- turn.lua
 ---@field turn? dozor.durable.Turn
---- commit.lua
+--- record.lua
 ---@field version? integer the record's version, which each save increments
 ---@field value string|false|nil the encoded state after the last turn; a turn saves only if it differs
 ---@field first_save? "due"|"optional" the record lacks something from `init` or `upgrade`. The next turn that
@@ -78,6 +79,7 @@ local PEEK_MS = 500
 ---@field alarm_at? integer|false
 ---@field failing_alarms? integer
 ---@field has_warned? boolean the warning about a large state has been logged
+--- commit.lua
 ---@field used_at? number when the last turn ended
 ---@field group? dozor.durable.Group
 ---@field is_commit_queued? boolean ACTIVATION_COMMIT is in the mailbox
@@ -179,7 +181,7 @@ local function restore_state(self, value)
     saved_state.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
   self.state = state
   self.layout = layout
-  commit.note_restored(self, current)
+  record.note_restored(self, current)
 end
 
 --- A message that starts an entity may yet be refused, and must then leave no record, whatever `init` has
@@ -199,7 +201,7 @@ local function load(self)
   local grant, behavior = self.grant, self.class.behavior
   self.grant = nil
   if grant.keep_ids_ms then self.keep_ids_ms = grant.keep_ids_ms end
-  commit.load(self, grant)
+  record.load(self, grant)
   if grant.is_listed then self.is_listed = true end
   if self.class.layout then restore_state(self, grant.value) end
   if grant.alarms then alarms.restore(self, grant) end
@@ -209,12 +211,12 @@ local function load(self)
     self.turn = { kind = "restoring" }
     behavior.restored(self.state)
     self.turn = nil
-    if self.class.entity or self.class.history then commit.note_restored_changes(self) end
+    if self.class.entity or self.class.history then record.note_restored_changes(self) end
   end
   if self.orphaned_schedules then alarms.review_orphaned_schedules(self) end
   if self.class.history and grant.value then history_rows.note_load(self, upgraded) end
   if self.class.entity and not grant.value then delay_first_save(self, grant) end
-  if self.has_new_alarms then commit.commit_turn(self) end
+  if self.has_new_alarms then commit.run_internal_turn(self) end
   inbox.load(self, grant)
   local would_lose_state = grant.idle_ms == math.huge and not self.layout
   if grant.idle_ms and not would_lose_state then
@@ -262,7 +264,7 @@ local function init(class, is_unit, ...)
     core.notify_activation(me, C.ACTIVATION_LOAD)
   elseif class.entity then -- it saves nothing, but its refusals are checked
     self.layout = class.layout
-    commit.note_restored(self, commit.encode(self))
+    record.note_restored(self, record.encode(self))
   end
   starting[me] = nil
   return self
@@ -300,11 +302,12 @@ local function finish_call(self, ...)
   if state ~= nil then take_state(self, state, "handle_call") end
   if self.turn and self.turn.refusal then return refusals.refuse_call(self, core.handled_from()) end
   if reply ~= nil or select("#", ...) > 0 then return end_turn(self, reply) end
-  commit.commit_turn(self)
+  end_turn(self, NOREPLY)
+  commit.commit_finished_turns(self) -- the core then fails the call
 end
 
 local function before_move(self, from)
-  if commit.is_missing(self) then return true end
+  if record.is_missing(self) then return true end
   if self.class.layout then core.hold_outgoing() end
   if self.class.history then history_rows.begin(self, "before_move") end
   local result = self.class.behavior.before_move(self.state, from)
@@ -313,7 +316,7 @@ end
 
 --- Saves a state that `upgrade` has changed, and returns its version.
 local function save_version(self)
-  commit.commit_turn(self)
+  commit.run_internal_turn(self)
   return self.class.behavior.version or 1
 end
 
@@ -321,7 +324,7 @@ end
 local function stay_on(self)
   self.idle_ms = nil
   core.allow_sleep(false)
-  if self.first_save == "due" and self.alarms and not self.saved_value then commit.commit_turn(self) end
+  if self.first_save == "due" and self.alarms and not self.saved_value then commit.run_internal_turn(self) end
 end
 
 --- Handles the messages that the core sends only to activations: a call with a request id, a request of the

@@ -12,6 +12,7 @@ local inbox = require "dozor.durable.inbox"
 local log = require "dozor.log"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
+local record = require "dozor.durable.record"
 local refusals = require "dozor.durable.refusals"
 local spelling = require "dozor.runtime.spelling"
 local timer = require "dozor.durable.timer"
@@ -176,18 +177,18 @@ function M.fire(activation, name)
     set_retry_time(activation, firing.retry)
     activation.alarms[name] = firing.retry
     activation.has_new_alarms = true
-    commit.commit_turn(activation)
+    commit.run_internal_turn(activation)
   end
   if not handle_info then -- newer code has set the alarm, so keep it until that code runs the child
     return log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
   end
   activation.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
   activation.alarms[name] = successor_of(activation, alarm)
-  commit.take_results(activation, "handle_info", handle_info(message, activation.state, nil, wait_ms))
+  turn.take_results(activation, "handle_info", handle_info(message, activation.state, nil, wait_ms))
   if firing.refusal then postpone_refused(activation, firing) end
   -- Note the change only now, because an operation that refuses must not have changed any alarm.
   activation.has_new_alarms = true
-  commit.commit_turn(activation)
+  commit.end_turn(activation, core.NOREPLY)
 end
 
 local function can_sleep(activation)
@@ -237,7 +238,7 @@ local function save_failure(activation, firing, reason)
   local saved = activation.saved_alarms and core.unpack(activation.saved_alarms) or {}
   saved[firing.name] = retry_after(activation, firing, reason)
   activation.alarms = saved
-  commit.note_alarms(activation)
+  record.note_alarms(activation)
   commit.save_failure(activation)
 end
 

@@ -168,7 +168,7 @@ end
 --- an alarm has fired is no such change.
 ---@param activation dozor.durable.Activation
 ---@param value string the encoded state at the end of the turn
-function M.end_turn(activation, value)
+function M.add(activation, value)
   for _, row in ipairs(activation.load_rows or NOTHING) do
     append(activation, row)
   end

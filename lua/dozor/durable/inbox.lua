@@ -19,6 +19,7 @@ local message_body = require "dozor.store.common.message_body"
 local operations = require "dozor.store.common.operations"
 local parking = require "dozor.durable.parking"
 local refusals = require "dozor.durable.refusals"
+local turn = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -272,7 +273,7 @@ end
 --- The same applies to a signal for which a workflow has no room; see `resume_postponed`.
 local function park_refused(activation, message)
   local err = refusals.take(activation)
-  commit.end_unhandled_turn(activation, core.NOREPLY)
+  commit.end_turn(activation, core.NOREPLY)
   local parked
   local is_full = err.code == "too_many_signals" and activation.class.behavior[behaviors.WORKFLOW]
   if err.code == "unhandled_call" or is_full then
@@ -303,19 +304,15 @@ local function handle(activation, message)
   activation.turn = { kind = "delivery", message = message }
   local body = body_of(activation, message)
   if activation.class.history then
-    history_rows.begin(activation, "message", body, message.sender ~= message.id and message.sender or nil)
+    history_rows.begin(activation, "message", body, turn.sender(activation))
   end
   local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
   local due_at = message.attempts > 0 and message.retry_at or message.due_at
   local wait_ms = math.max(core.wall_ms() - math.max(due_at, message.due_at), 0)
-  commit.take_results(
-    activation,
-    "handle_cast",
-    activation.class.handlers.cast(body, activation.state, delivery, wait_ms)
-  )
+  local handle_cast = activation.class.handlers.cast
+  turn.take_results(activation, "handle_cast", handle_cast(body, activation.state, delivery, wait_ms))
   if activation.turn.refusal then return park_refused(activation, message) end
-  local successor = message.successor
-  commit.end_delivery(activation, message, successor and parking.promoted(successor.seq, successor.id))
+  commit.end_turn(activation, core.NOREPLY)
 end
 
 --- Handles the page's next fresh message.
@@ -421,7 +418,7 @@ end
 function M.on_exit(activation, reason)
   local message = activation.turn and activation.turn.message
   if not message then return end
-  local sender = message.sender ~= message.id and message.sender or nil
+  local sender = turn.sender(activation)
   core.set_trace(message.trace)
   log.warn("a durable message has failed, and will be tried again", { id = message.id, sender = sender })
   local policy = activation.class.behavior.backoff

@@ -8,6 +8,7 @@ local commit = require "dozor.durable.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
 local log = require "dozor.log"
 local process = require "dozor.process"
+local record = require "dozor.durable.record"
 local turn = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
@@ -56,12 +57,16 @@ local function describe_change(activation, value)
   return ("has changed the field '%s'"):format(changed_field(activation, value))
 end
 
---- Returns the error of a turn that has refused, and raises if that turn has changed something.
+--- Marks a turn that has refused as skipped, and returns its error. Raises if that turn has changed
+--- something.
 ---@param activation dozor.durable.Activation
 ---@return { code: string, message: string, retry_after_ms?: any }
 function M.take(activation)
-  local err, value = assert(activation.turn.refusal), commit.encode(activation)
-  if not commit.has_changed(activation, value) then return err end
+  local err, value = assert(activation.turn.refusal), record.encode(activation)
+  if not record.has_changed(activation, value) then
+    if turn.kind(activation) ~= "alarm" then activation.turn.kind = "skipped" end -- an alarm saves its retry
+    return err
+  end
   local text = "an operation of '%s' refuses with '%s', but %s; a refusal must change nothing, so write "
     .. "`return dozor.reject(...)`, and make the calls that may refuse, before the first change"
   error(text:format(activation.class.name, err.code, describe_change(activation, value)), 0)
@@ -72,7 +77,7 @@ end
 ---@param activation dozor.durable.Activation
 ---@param from dozor.From
 function M.refuse_call(activation, from)
-  return commit.end_unhandled_turn(activation, process.reply_error(from, M.take(activation)))
+  return commit.end_turn(activation, process.reply_error(from, M.take(activation)))
 end
 
 --- Repeats of the last code are only counted for a while, because a sender never learns of the refusal.
@@ -94,7 +99,7 @@ function M.drop(activation)
   if err.code ~= "unhandled_call" then -- entity/class.lua has reported that
     report_drop(activation.class.name, err)
   end
-  commit.end_unhandled_turn(activation)
+  commit.end_turn(activation, core.NOREPLY)
 end
 
 return M

@@ -23,8 +23,10 @@ local known_ids = require "dozor.durable.known_ids"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local process = require "dozor.process"
+local record = require "dozor.durable.record"
 local record_receipts = require "dozor.durable.receipts"
 local refusals = require "dozor.durable.refusals"
+local turn = require "dozor.durable.turn"
 
 local M = {}
 
@@ -281,12 +283,10 @@ local function id_of(request) return request.id or automatic_id(request.slot, re
 local function finish_refused(call, request)
   local activation = call.activation
   local reply = process.reply_error(call.from, refusals.take(activation))
-  if not (call.uses_id or activation.turn.has_replied) then
-    return commit.end_unhandled_turn(activation, reply)
-  end
+  if not (call.uses_id or activation.turn.has_replied) then return commit.end_turn(activation, reply) end
   call.id = id_of(request)
   update_look_ahead(activation, call.id, call.receipt)
-  return commit.end_unhandled_turn(activation, reply, { call.id, call.receipt, call.keep_ms })
+  return commit.end_turn(activation, reply, nil, { call.id, call.receipt, call.keep_ms })
 end
 
 --- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
@@ -297,21 +297,21 @@ end
 local function finish(call, request, ...)
   local activation = call.activation
   local reply, state = ...
-  if state ~= nil then commit.take_state(activation, state, "handle_call") end
+  if state ~= nil then turn.take_state(activation, state, "handle_call") end
   if activation.turn and activation.turn.refusal then return finish_refused(call, request) end
   if call.receipt then
     reply = NOREPLY
   elseif select("#", ...) == 0 then
     reply = process.reply_error(call.from, M.UNHANDLED_CALL)
   end
-  local value = commit.encode(activation)
-  local has_changed = value ~= activation.value or commit.has_effects(activation)
-  if has_changed and request.sender and commit.has_changed(activation, value) then
+  local value = record.encode(activation)
+  local has_changed = value ~= activation.value or record.has_effects(activation)
+  if has_changed and request.sender and record.has_changed(activation, value) then
     report_nested_change(activation, request)
   end
   local receipt, has_replied = call.receipt, activation.turn and activation.turn.has_replied
   if reply == NOREPLY and not receipt then
-    has_changed = has_replied or has_changed and commit.has_changed(activation, value)
+    has_changed = has_replied or has_changed and record.has_changed(activation, value)
     call.id = id_of(request)
     defer(call, has_changed)
     if not has_changed then
@@ -369,7 +369,10 @@ function M.handle_call(activation, request, from)
     record_receipts.note_call(request.slot, request.number)
   else
     local is_answered, reply = answer_repeat(call, request)
-    if is_answered then return commit.end_unhandled_turn(activation, reply) end
+    if is_answered then
+      turn.of(activation).kind = "skipped"
+      return commit.end_turn(activation, reply)
+    end
   end
   identified_calls[from] = setmetatable(call, Call)
   return finish(call, request, handler(request.message, activation.state, from))

@@ -8,6 +8,8 @@ local M = {}
 ---| "handler" # a call, a cast or another message from the mailbox
 ---| "alarm"
 ---| "delivery" # a durable message
+---| "skipped" # the message has been refused, or has reached no handler
+---| "internal" # saves what has changed outside a handler
 ---| "restoring" # the callback `restored`
 ---| "terminating"
 ---| "forgotten" # a turn that has called `dozor.forget` has finished, so the process is about to exit
@@ -50,5 +52,46 @@ end
 ---@param activation dozor.durable.Activation
 ---@return boolean
 function M.is_forgetting(activation) return activation.turn and activation.turn.is_forgetting or false end
+
+--- Adopts the state that a callback has returned. A durable state that is a table changes only in place, so
+--- that a result such as that of `return nil, "refused"` cannot replace the record by accident.
+---@param activation dozor.durable.Activation
+---@param state any not nil
+---@param callback string the name of the callback, for the error message
+function M.take_state(activation, state, callback)
+  if
+    activation.class.changes_in_place
+    and type(activation.state) == "table"
+    and not rawequal(state, activation.state)
+  then
+    local fn = debug.getinfo(activation.class.behavior[callback], "S")
+    local text = "%s:%d: %s returned a %s as the new state, but a durable state that is a table can "
+      .. "only be changed in place; return nothing instead, or refuse a call with dozor.reject { code = ... }"
+    error(text:format(fn.short_src, fn.linedefined, callback, type(state)), 0)
+  end
+  activation.state = state
+end
+
+--- Like `take_state`, for the results of `handle_cast` or `handle_info`. Lua's `return nil, err` must not
+--- count as success there, because the save would delete the durable message or the alarm.
+---@param activation dozor.durable.Activation
+---@param callback string
+---@param state any
+---@param err any
+function M.take_results(activation, callback, state, err)
+  if state ~= nil then return M.take_state(activation, state, callback) end
+  if err == nil or not activation.layout then return end
+  local fn = debug.getinfo(activation.class.behavior[callback], "S")
+  local text = "%s:%d: %s returned nil and an error: %s; raise it to fail, or return nothing to succeed"
+  error(text:format(fn.short_src, fn.linedefined, callback, tostring(err)), 0)
+end
+
+--- Returns the path of the child that has enqueued the running turn's message, if a child has.
+---@param activation dozor.durable.Activation
+---@return string?
+function M.sender(activation)
+  local message = activation.turn and activation.turn.message
+  return message and message.sender ~= message.id and message.sender or nil
+end
 
 return M

@@ -2,6 +2,7 @@
 --- docs/workflows.md describes it, and ARCHITECTURE.md the files in workflow/.
 
 local core = require "dozor.core"
+local alarms = require "dozor.durable.alarms"
 local behaviors = require "dozor.runtime.behaviors"
 local crypto = require "dozor.crypto"
 local definitions = require "dozor.workflow.definition"
@@ -15,6 +16,7 @@ local operations = require "dozor.durable.operations"
 local activations = require "dozor.durable.activation"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
+local record = require "dozor.durable.record"
 local refusals = require "dozor.durable.refusals"
 local replays = require "dozor.workflow.replay"
 local request_ids = require "dozor.durable.request_ids"
@@ -23,6 +25,8 @@ local steps = require "dozor.workflow.steps"
 local turns = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
+
+local refuse = activations.refuse
 
 local INTERNAL = definitions.INTERNAL
 local SMALL_SIGNAL_BYTES = 64 * 1024
@@ -57,7 +61,7 @@ function handle.signal(turn, request, sent_at)
   local is_enqueued = turns.kind(turn.activation) == "delivery"
   local is_large = request.bytes > SMALL_SIGNAL_BYTES and not machine.HAS_ENDED[turn.workflow.status]
   local must_fit = is_large and not is_enqueued
-  if must_fit and request.bytes + core.stored_size(turn.activation.value) > values.LIMITS.state.bytes then
+  if must_fit and request.bytes + record.state_size(turn.activation) > values.LIMITS.state.bytes then
     local text = "the signal's value is %d bytes, and does not fit beside the state, whose limit is 720 KiB"
     return { code = "too_large", message = text:format(request.bytes) }
   end
@@ -104,10 +108,8 @@ end
 --- Reads one of dozor's own messages. Those between a parent and its child are durable, so the store names
 --- their sender, and nobody else can send them.
 local function read_internal(definition, workflow, message)
-  local kind, current = message[INTERNAL], assert(activations.find_current())
+  local kind, sender = message[INTERNAL], turns.sender(activations.current())
   if kind == "abort" or kind == "expire" then return { operation = kind } end
-  local delivered = current.turn and current.turn.message
-  local sender = delivered and delivered.sender ~= delivered.id and delivered.sender
   if sender and kind == "outcome" then
     return { operation = "outcome", sender = sender, outcome = message }
   end
@@ -162,11 +164,6 @@ local function defer(state, request, from)
   return process.NOREPLY
 end
 
-local function refuse(err)
-  activations.refuse(err)
-  return process.NOREPLY
-end
-
 -- ---------------------------------------------------------------------------------------------- callbacks --
 
 --- Whether a message is a signal or a cancellation, whose order decides the workflow's outcome, or would
@@ -191,7 +188,7 @@ local function on_call(definition, message, state, from)
   end
   if operation == "get" then return driver.view_of(state) end
   if READS[operation] then return defer(state, request, from) end
-  err = change(definition, state, request, turns.of(assert(activations.find_current())).called_at)
+  err = change(definition, state, request, turns.of(activations.current()).called_at)
   if err then return refuse(err) end
   return true -- a reply is saved with its request id, and must not keep a copy of the state after "forget"
 end
@@ -229,7 +226,7 @@ local function on_alarm(definition, state)
 end
 
 local function on_info(definition, message, state)
-  local activation = assert(activations.find_current())
+  local activation = activations.current()
   if turns.kind(activation) == "alarm" then
     on_alarm(definition, state)
   elseif type(message) ~= "table" or message.type ~= "exit" then
@@ -243,9 +240,9 @@ end
 --- `terminate_child` removes the alarm, and a move leaves it for a second later. A changed `keep_ms` may need
 --- an earlier one.
 local function on_restored(definition, state)
-  local workflow, activation, now = state.workflow, assert(activations.find_current()), core.wall_ms()
+  local workflow, activation, now = state.workflow, activations.current(), core.wall_ms()
   if not workflow then return end
-  local alarm = activation.alarms and activation.alarms[driver.ALARM]
+  local alarm = alarms.find(activation, driver.ALARM)
   if workflow.status == "done" and not workflow.dozor_run then -- it has ended in dozor 0.2
     workflow.dozor_run = machine.new(now).dozor_run
     workflow.dozor_run.forget_at = alarm and alarm.at
@@ -264,7 +261,7 @@ local function on_restored(definition, state)
 end
 
 local function init()
-  if not assert(activations.find_current()).key then
+  if not activations.current().key then
     errors.raise(
       "invalid_spec",
       "a workflow needs a supervisor, such as supervisor.start_shared { child_template = ... }"
@@ -290,14 +287,19 @@ end
 ---@return dozor.Behavior
 return function(definition)
   local checked = definitions.new(definition)
-  local entity = { operations = checked.operations, names = checked.names, has_created_by = false }
-  entity.name_of_internal = name_of_internal
-  entity.reads = READS
-  entity.ordering =
-    { is_ordered = function(message) return is_ordered(checked, message) end, expects_call = has_deadline }
+  local function is_ordered_here(message) return is_ordered(checked, message) end
   return {
     [behaviors.WORKFLOW] = checked,
-    [behaviors.ENTITY] = entity,
+    [behaviors.ENTITY] = {
+      operations = checked.operations,
+      names = checked.names,
+      name_of_internal = name_of_internal,
+      reads = READS,
+      ordering = { is_ordered = is_ordered_here, expects_call = has_deadline },
+      postpones = "too_many_signals",
+      writes_history = true,
+      has_private_info = true,
+    },
     [behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS,
     operations = describe_operations(checked, definition),
     durable = not checked.fields or util.append(util.sorted_keys(checked.fields), { "workflow" }),

@@ -8,6 +8,7 @@
 
 local core = require "dozor.core"
 local record = require "dozor.durable.record"
+local util = require "dozor.runtime.util"
 local work_scheduler = require "dozor.durable.work_scheduler"
 local alarms = require "dozor.durable.alarms"
 local behaviors = require "dozor.runtime.behaviors"
@@ -38,19 +39,17 @@ local C = core.constants()
 local NOREPLY = core.NOREPLY
 local PEEK_MS = 500
 
----@class dozor.durable.Class the data that all activations of one behaviour share
+---@class dozor.durable.Class: dozor.durable.Declaration the data that all activations of one behaviour share
 ---@field name string
 ---@field behavior table
 ---@field handlers dozor.durable.Handlers
 ---@field layout? dozor.store.Layout nil if the behaviour is not durable
----@field entity? dozor.durable.Entity if `dozor.entity` has made the behaviour
----@field ordering? dozor.durable.Ordering
 ---@field history? dozor.durable.HistoryRules if dozor writes a row for each turn that changes something
 ---@field traits dozor.coordinator.Traits
 ---@field is_busy? fun(): boolean returns true to keep an idle unit awake
 ---@field changes_in_place boolean no callback may replace a state that is a table
 
---- Each group of fields belongs to the file that is named above it.
+--- Each group of fields belongs to the file that is named above it. Other folders may only read the first.
 ---@class dozor.durable.Activation
 --- activation.lua
 ---@field state any the behaviour's own state
@@ -187,11 +186,10 @@ end
 --- A message that starts an entity may yet be refused, and must then leave no record, whatever `init` has
 --- done. The class's own state needs no record at all.
 local function delay_first_save(self, grant)
-  local entity = self.class.entity
-  local is_on_demand = grant.idle_ms ~= nil
-  if self.has_new_alarms and not is_on_demand and not entity.has_created_by then return end
-  local is_initial = not self.first_save or core.digest(self.state) == entity.initial_digest
-  local is_optional = entity.has_created_by or is_initial and not self.has_new_alarms
+  local class, is_on_demand = self.class, grant.idle_ms ~= nil
+  if self.has_new_alarms and not is_on_demand and not class.must_be_created then return end
+  local is_initial = not self.first_save or core.digest(self.state) == class.initial_digest
+  local is_optional = class.must_be_created or is_initial and not self.has_new_alarms
   self.first_save = is_optional and "optional" or "due"
   self.has_new_alarms = nil
 end
@@ -211,11 +209,11 @@ local function load(self)
     self.turn = { kind = "restoring" }
     behavior.restored(self.state)
     self.turn = nil
-    if self.class.entity or self.class.history then record.note_restored_changes(self) end
+    if self.class.operations or self.class.history then record.note_restored_changes(self) end
   end
   if self.orphaned_schedules then alarms.review_orphaned_schedules(self) end
   if self.class.history and grant.value then history_rows.note_load(self, upgraded) end
-  if self.class.entity and not grant.value then delay_first_save(self, grant) end
+  if self.class.operations and not grant.value then delay_first_save(self, grant) end
   if self.has_new_alarms then commit.run_internal_turn(self) end
   inbox.load(self, grant)
   local would_lose_state = grant.idle_ms == math.huge and not self.layout
@@ -262,7 +260,7 @@ local function init(class, is_unit, ...)
   elseif key then
     if behavior.upgrade then upgrade_early(self) end
     core.notify_activation(me, C.ACTIVATION_LOAD)
-  elseif class.entity then -- it saves nothing, but its refusals are checked
+  elseif class.operations then -- it saves nothing, but its refusals are checked
     self.layout = class.layout
     record.note_restored(self, record.encode(self))
   end
@@ -404,13 +402,12 @@ end
 function M.wrap(name, behavior, is_unit, native)
   local is_durable = behavior.durable ~= nil
   local class = { name = name, behavior = behavior, is_busy = native and native.is_busy }
-  class.entity = behavior[behaviors.ENTITY]
+  util.merge(class, behavior[behaviors.ENTITY] or {})
   class.changes_in_place = is_durable and not native
   class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil or nil }
   if is_durable then class.layout = saved_state.layout(name, behavior) end
-  class.history = history_rows.rules_of(behavior)
-  class.handlers = measured.handlers_of(behavior)
-  class.ordering = class.entity and class.entity.ordering
+  if not class.writes_history then class.history = history_rows.rules_of(behavior) end
+  class.handlers = measured.handlers_of(class)
   if class.ordering then
     class.handlers.call = with_ordering(class.handlers.call, class.ordering.is_ordered)
   end
@@ -456,6 +453,7 @@ local function current(function_name)
     "dozor.%s can be called only from a durable behaviour or from a unit of supervisor.start_shared"
   errors.raise("bad_argument", text:format(function_name), { call = function_name })
 end
+M.current = current
 
 --- See `dozor.set_alarm`.
 function M.set_alarm(name, when, message)
@@ -507,14 +505,12 @@ function M.forget()
   turn.of(self).is_forgetting = true
 end
 
---- Makes the running turn refuse, if it is an entity's. Returns false otherwise. See `dozor.reject`.
----@param err any
----@return boolean
+--- Makes the running turn refuse. Returns NOREPLY, or nil if the process is not an entity.
 function M.refuse(err)
-  local self = find_current()
-  if not (self and self.class.entity) then return false end
+  local self = current "reject"
+  if not self.class.operations then return nil end
   refusals.note(self, errors.as_refusal(err))
-  return true
+  return NOREPLY
 end
 
 --- Notes that the running turn has replied to a deferred call. See request_ids.lua.

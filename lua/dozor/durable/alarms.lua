@@ -400,17 +400,17 @@ end
 ---@param message any
 function M.give_message(activation, name, alarm, message)
   if message ~= nil then alarm.message = core.pack(message, "msg") end
-  local entity = activation.class.entity
-  if not entity then return end
-  local err = operations.error_of(entity, activation.class.name, message == nil and name or message)
+  local class = activation.class
+  if not class.operations then return end
+  local err = operations.error_of(class, class.name, message == nil and name or message)
   if err then refuse(err.message) end
 end
 
 --- An alarm with a message may have any name, so only a word that is close to an operation is suspect.
 local function report_near_miss(activation, function_name, name)
-  local entity = activation.class.entity
-  if not entity or entity.operations[name] or name:find "[^%a_]" then return end
-  local near = spelling.meant(name:lower(), entity.names)
+  local class = activation.class
+  if not class.operations or class.operations[name] or name:find "[^%a_]" then return end
+  local near = spelling.meant(name:lower(), class.names)
   if not near then return end
   local text = "dozor.%s: the entity '%s' has no alarm '%s'; did you mean '%s'?"
   diagnostics.report(text:format(function_name, activation.class.name, name, near))
@@ -466,6 +466,10 @@ function M.get(activation, name)
   if alarm.message then found.message = core.unpack(alarm.message) end
   return found
 end
+
+--- Like `get`, but returns the alarm as it is saved, which the caller must not change.
+---@return dozor.durable.Alarm?
+function M.find(activation, name) return activation.alarms and activation.alarms[name] end
 
 --- Returns true if the alarm was set.
 ---@param activation dozor.durable.Activation

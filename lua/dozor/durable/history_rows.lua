@@ -2,7 +2,6 @@
 --- turn, and which saved fields it has changed. _meta/types.lua describes them as dozor.HistoryRow.
 
 local core = require "dozor.core"
-local behaviors = require "dozor.runtime.behaviors"
 local saved_state = require "dozor.store.saved_state"
 local history = require "dozor.durable.history"
 local operations = require "dozor.durable.operations"
@@ -27,12 +26,12 @@ local NOTHING = {}
 ---@field message? string packed, because the handler may change it
 ---@field sender? string
 
---- Returns nil if dozor writes no rows for the behaviour. A workflow writes its own.
+--- Returns nil if dozor writes no rows for the behaviour.
 ---@param behavior table
 ---@return dozor.durable.HistoryRules?
 function M.rules_of(behavior)
   local options = behavior.history
-  if type(options) ~= "table" or not behavior.durable or behavior[behaviors.WORKFLOW] then return nil end
+  if type(options) ~= "table" or not behavior.durable then return nil end
   local rules = { is_excepted = util.set_of(options.except or {}) }
   rules.is_left_out = util.set_of(options.redact or {})
   local keep_ms = options.keep_ms or KEEP_MS
@@ -155,7 +154,7 @@ local function cause_of(activation, running)
     return { type = cause.type, sender = cause.sender }, operation_of(cause.message)
   end
   local row, message = { type = "alarm", alarm = running.name }, running.retry.message
-  if message and activation.class.entity then return row, operation_of(message) end
+  if message and activation.class.operations then return row, operation_of(message) end
   return row, running.name, message and core.unpack(message, true)
 end
 

@@ -10,7 +10,6 @@
 --- it.
 
 local core = require "dozor.core"
-local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local commit = require "dozor.durable.commit"
 local history_rows = require "dozor.durable.history_rows"
@@ -270,13 +269,12 @@ end
 
 --- Parks a message that its operation has refused, and drops its sender's later messages from the page. A
 --- message for an unknown operation has had no attempt, so new code gets it as soon as it runs the entity.
---- The same applies to a signal for which a workflow has no room; see `resume_postponed`.
+--- The same applies to a refusal that the class `postpones`.
 local function park_refused(activation, message)
   local err = refusals.take(activation)
   commit.end_turn(activation, core.NOREPLY)
   local parked
-  local is_full = err.code == "too_many_signals" and activation.class.behavior[behaviors.WORKFLOW]
-  if err.code == "unhandled_call" or is_full then
+  if err.code == "unhandled_call" or err.code == activation.class.postpones then
     if not message.cause then message.attempts = 0 end -- its earlier attempts were only interrupted
     parked = parking.postponed(message, { cause = err })
   else

@@ -4,7 +4,6 @@
 --- it saves the turn, and releases the output afterwards.
 
 local core = require "dozor.core"
-local behaviors = require "dozor.runtime.behaviors"
 local timings = require "dozor.runtime.timings"
 
 local M = {}
@@ -20,9 +19,9 @@ local type, next = type, next
 ---@field cast? dozor.durable.Handler
 ---@field info? dozor.durable.Handler
 
----@param entity dozor.durable.Entity
-local function of_entity(handler, metric, is_durable, entity)
-  local operations, name_of_internal = entity.operations, entity.name_of_internal
+---@param class dozor.durable.Declaration
+local function of_operations(handler, metric, is_durable, class)
+  local operations, name_of_internal = class.operations, class.name_of_internal
   return function(message, state, context, wait_ms)
     local name = message
     if type(message) == "table" then name = next(message) end
@@ -55,8 +54,8 @@ local function of_info(handler, metric, is_durable, operations)
   end
 end
 
---- Only a workflow's own machinery uses its `handle_info`, so that is not an operation.
-local function of_workflow_info(handler)
+--- Holds the handler's output back without measuring it.
+local function unmeasured(handler)
   return function(message, state)
     core.hold_outgoing()
     return handler(message, state)
@@ -64,16 +63,16 @@ local function of_workflow_info(handler)
 end
 
 --- Returns the measured handlers of a behaviour.
----@param behavior table
+---@param class dozor.durable.Class
 ---@return dozor.durable.Handlers
-function M.handlers_of(behavior)
-  local metric, entity = timings.metric "operation", behavior[behaviors.ENTITY]
+function M.handlers_of(class)
+  local metric, behavior = timings.metric "operation", class.behavior
   local is_durable = behavior.durable ~= nil
-  local handlers = { info = of_info(behavior.handle_info, metric, is_durable, entity and entity.operations) }
-  if behavior[behaviors.WORKFLOW] then handlers.info = of_workflow_info(behavior.handle_info) end
-  if entity then
-    handlers.call = of_entity(behavior.handle_call, metric, is_durable, entity)
-    handlers.cast = of_entity(behavior.handle_cast, metric, is_durable, entity)
+  local handlers = { info = of_info(behavior.handle_info, metric, is_durable, class.operations) }
+  if class.has_private_info then handlers.info = unmeasured(behavior.handle_info) end
+  if class.operations then
+    handlers.call = of_operations(behavior.handle_call, metric, is_durable, class)
+    handlers.cast = of_operations(behavior.handle_cast, metric, is_durable, class)
   else
     handlers.call = of_one_kind(behavior.handle_call, metric, is_durable, "handle_call")
     handlers.cast = of_one_kind(behavior.handle_cast, metric, is_durable, "handle_cast")

@@ -13,15 +13,20 @@ local NOT_AN_OPERATION = "a message for the entity '%s' must be \"operation\" or
 ---@field error_of? fun(argument: any): dozor.Error? checks the argument against its schema
 ---@field creation? "creates"|"requires" whether `created_by` lists the operation; nil without that option
 
----@class dozor.durable.Entity what `dozor.entity` has found in a class
+--- What a behaviour with operations declares to this layer. `dozor.entity` and `dozor.workflow` make one.
+---@class dozor.durable.Declaration
 ---@field operations table<string, dozor.durable.Operation>
 ---@field names string[] of the operations, sorted
----@field name_of_internal? fun(message: any): string? names one of dozor's own messages to a workflow
+---@field name_of_internal? fun(message: any): string? names one of the class's own messages
 ---@field ordering? dozor.durable.Ordering
 ---@field reads? table<string, true> the operations that never change anything
+---@field postpones? string a durable message that is refused with this code waits for
+---   `inbox.resume_postponed`
+---@field writes_history? true the class appends its own rows, in place of those of history_rows.lua
+---@field has_private_info? true only the class itself uses `handle_info`, which is therefore not measured
+---@field must_be_created? boolean only a turn that calls `record.allow_creation` may create the record
+---@field initial_digest? integer the digest of a state that needs no record
 ---@field warnings? string[] for `dozor check`
----@field has_created_by boolean
----@field initial_digest integer the digest of the class's own state
 
 --- Returns the operation's name and its argument, or nil if the message has another form.
 ---@param message any
@@ -54,7 +59,7 @@ function M.advice(word, known, plural)
 end
 
 --- Explains why an entity has no operation for a message.
----@param entity dozor.durable.Entity
+---@param entity dozor.durable.Declaration
 ---@param behavior_name string
 ---@param message any
 ---@return string
@@ -66,7 +71,7 @@ function M.describe_unknown(entity, behavior_name, message)
 end
 
 --- Returns the error with which an entity would refuse a message before its operation runs, or nil.
----@param entity dozor.durable.Entity
+---@param entity dozor.durable.Declaration
 ---@param behavior_name string
 ---@param message any
 ---@return { code: string, message: string, field: string? }?

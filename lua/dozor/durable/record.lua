@@ -13,6 +13,7 @@ local receipts = require "dozor.durable.receipts"
 local saved_state = require "dozor.store.saved_state"
 local timer = require "dozor.durable.timer"
 local timings = require "dozor.runtime.timings"
+local turn = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
 local table_clear, table_new = require "table.clear", require "table.new"
@@ -129,9 +130,19 @@ end
 --- Whether the activation is an entity with `created_by` that has not been created.
 ---@param activation dozor.durable.Activation
 ---@return boolean?
-function M.is_missing(activation)
-  return not activation.saved_value and activation.class.entity and activation.class.entity.has_created_by
+function M.is_missing(activation) return not activation.saved_value and activation.class.must_be_created end
+
+--- Lets the running turn create a missing record.
+---@param activation dozor.durable.Activation
+---@param is_certain boolean create it even if the turn changes nothing
+function M.allow_creation(activation, is_certain)
+  if activation.saved_value or turn.of(activation).refusal then return end
+  activation.turn.may_create = true
+  if is_certain then activation.first_save = "due" end
 end
+
+--- Returns the size of the state after the last turn, in bytes.
+function M.state_size(activation) return core.stored_size(activation.value) end
 
 --- Raises if the turn has changed an entity that does not exist.
 local function check_unchanged(activation, value)

@@ -246,8 +246,8 @@ local function may_have_expired(call, request)
   if not request.first_sent_at or core.wall_ms() - request.first_sent_at <= 0.9 * call.keep_ms then
     return false
   end
-  local entity = call.activation.class.entity
-  return not (entity and entity.reads and entity.reads[operations.name_of(request.message)])
+  local reads = call.activation.class.reads
+  return not (reads and reads[operations.name_of(request.message)])
 end
 
 --- Answers a call that an earlier attempt may have made, or joins that attempt. Returns false if the handler

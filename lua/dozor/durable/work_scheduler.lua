@@ -140,7 +140,7 @@ local function work(activation)
   local pause_ms = scheduler.paused_until and scheduler.paused_until - now()
   if pause_ms and pause_ms > 0 then return timer.wake_within(activation, pause_ms) end
   core.set_activation_timer(RESUME, nil)
-  if activation.has_new_alarms then commit.run_internal_turn(activation) end -- a luv callback has changed them
+  if activation.has_new_alarms then commit.run_internal_turn(activation) end -- set by a luv callback
   local took_ms = run_slice(activation, scheduler)
   commit.commit_unless_backlog(activation)
   if not took_ms then return timer.wake_within(activation, activation.grace.ends_at - now()) end

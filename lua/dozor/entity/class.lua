@@ -7,6 +7,7 @@ local core = require "dozor.core"
 local backoff = require "dozor.runtime.backoff"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
+local record = require "dozor.durable.record"
 local saved_state = require "dozor.store.saved_state"
 local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
@@ -18,6 +19,8 @@ local schema = require "dozor.runtime.schema"
 local spelling = require "dozor.runtime.spelling"
 local turn = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
+
+local refuse = activations.refuse
 
 local M = {}
 
@@ -244,33 +247,22 @@ local function fail_second_result(operation, name)
   error(text:format(where.short_src, where.linedefined, name), 0)
 end
 
---- An operation in `created_by` that returns its reply creates the record, even if it changes nothing.
-local function note_creation(reply)
-  local current = assert(activations.find_current())
-  if current.saved_value or turn.of(current).refusal then return end
-  current.turn.may_create = true
-  if reply ~= core.NOREPLY then current.first_save = "due" end
-end
-
-local function refuse(err)
-  activations.refuse(err)
-  return core.NOREPLY
-end
-
 local function finish(operation, name, ok, reply, ...)
   if not ok then
     if is_refusal(reply) then return refuse(reply) end
     error(reply, 0)
   end
   if select("#", ...) > 0 then fail_second_result(operation, name) end
-  if operation.creation == "creates" then note_creation(reply) end
+  if operation.creation == "creates" then
+    record.allow_creation(activations.current(), reply ~= core.NOREPLY)
+  end
   return reply
 end
 
 --- A caller gets an error, which it may catch. Any other sender would never learn of its mistake. During a
 --- rehearsed deployment, old code may get a durable message or an alarm that is meant for new code.
 local function refuse_unknown(entity, message)
-  local current = assert(activations.find_current())
+  local current = activations.current()
   local text = operations.describe_unknown(entity, current.class.name, message)
   local is_for_new_code = turn.is_retried(current) and core.sim_is_deploying()
   if not core.handled_from() and not is_for_new_code then diagnostics.report(text) end
@@ -282,7 +274,7 @@ local function refuse_missing(self)
 end
 
 --- Runs the operation that a message names, and returns its reply.
----@param entity dozor.durable.Entity
+---@param entity dozor.durable.Declaration
 ---@param context any the call's `from`, the delivery or the alarm
 local function dispatch(entity, self, message, context)
   local name, argument = parse(message)
@@ -290,7 +282,7 @@ local function dispatch(entity, self, message, context)
   if not operation then return refuse_unknown(entity, message) end
   local err = operation.error_of and operation.error_of(argument)
   if err then return refuse(refusals.of_schema(err)) end
-  if operation.creation == "requires" and not assert(activations.find_current()).saved_value then
+  if operation.creation == "requires" and record.is_missing(activations.current()) then
     return refuse_missing(self)
   end
   return finish(operation, name, xpcall(operation.run, with_traceback, self, argument, context))
@@ -299,21 +291,21 @@ end
 --- Any process can send a message that looks like an alarm, but only a real one may run an operation.
 local function is_alarm(message)
   if type(message) ~= "table" or message.type ~= "alarm" then return false end
-  return turn.kind(assert(activations.find_current())) == "alarm"
+  return turn.kind(activations.current()) == "alarm"
 end
 
 local function info_handler(entity, handle_info)
   return function(message, self)
     if is_alarm(message) then
       dispatch(entity, self, message.message == nil and message.name or message.message, message)
-    elseif entity.has_created_by and not assert(activations.find_current()).saved_value then
+    elseif record.is_missing(activations.current()) then
       refuse_missing(self)
     elseif handle_info then
       handle_info(self, message)
     else
       local text = "the entity '%s' has dropped a message from send, a timer or a monitor; such messages "
         .. "need the option handle_info"
-      diagnostics.report(text:format(assert(activations.find_current()).class.name))
+      diagnostics.report(text:format(activations.current().class.name))
     end
   end
 end
@@ -349,7 +341,7 @@ function M.entity(class, options)
   local shape = shape_of(class, options)
   local initial = copy(shape.saved, 0)
   core.pack(initial, "class") -- raises for a value that cannot be saved
-  local entity = { has_created_by = options.created_by ~= nil, initial_digest = core.digest(initial) }
+  local entity = { must_be_created = options.created_by ~= nil, initial_digest = core.digest(initial) }
   entity.warnings = check_callback_names(shape.methods, options)
   entity.operations, entity.names = read_operations(shape.methods, options)
   if options.history ~= nil then

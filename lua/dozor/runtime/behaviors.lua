@@ -20,7 +20,7 @@ local CALLBACKS = { "init", "handle_call", "handle_cast", "handle_info", "termin
 M.CALLBACKS = CALLBACKS
 
 --- The keys of the fields that only dozor gives a behaviour. The newline avoids clashes with users' fields.
-M.ENTITY = "\nentity" -- a dozor.durable.Entity
+M.ENTITY = "\nentity" -- a dozor.durable.Declaration
 M.WORKFLOW = "\nworkflow" -- a dozor.workflow.Definition
 M.IDLE_TIMEOUT = "\nidle_timeout_ms" -- the default for a supervisor that has the behaviour as its template
 

@@ -35,7 +35,7 @@ M.INTERNAL = true
 ---@field initial table the declared fields of the state that have a value
 ---@field fields? table<string, true> all fields of the state; nil if they are not declared
 ---@field signals? table<string, true|fun(value: any): dozor.Error?> nil if any name is accepted
----@field operations table<string, { error_of: function }> as in dozor.durable.Entity, like `names`
+---@field operations table<string, { error_of: function }> as in dozor.durable.Declaration, like `names`
 ---@field names string[]
 
 ---@class dozor.workflow.Request a message that has been checked

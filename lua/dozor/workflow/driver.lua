@@ -477,7 +477,7 @@ end
 ---@param activation dozor.durable.Activation
 ---@param workflow dozor.workflow.Saved
 function M.set_alarm(activation, workflow)
-  local at, old = workflow.dozor_run.wake_at, activation.alarms and activation.alarms[M.ALARM]
+  local at, old = workflow.dozor_run.wake_at, alarms.find(activation, M.ALARM)
   if not at then return old and alarms.cancel(activation, M.ALARM) end
   if old and old.at == at and old.tries == workflow.failures then return end
   local when = { at = at }

@@ -158,7 +158,7 @@ end
 ---@param err any
 ---@return any
 function M.reject(err)
-  if core.is_holding() and ports.activation.refuse(err) then return core.NOREPLY end
+  if core.is_holding() then return ports.activation.refuse(err) end
   if request.replays[core.self()] or request.attempts[core.self()] then
     local advice = "use flow.fail in run, and error { final = true } in a step"
     errors.raise("bad_argument", "a workflow has no caller for dozor.reject; " .. advice)

@@ -354,15 +354,15 @@ function dozor.reply_error(from, err) end
 ---Refuses the message being handled, without crashing the process. Use it as `return dozor.reject(err)`. A
 ---caller's call raises `err`. Does not wait.
 ---
----In an entity, a refusal changes nothing, and a string is the error's code. An operation that refuses
----although it has changed its state or alarms, enqueued a message or called `forget` crashes, which discards
----those changes. A refused durable message or alarm is retried like one that has failed, and a refused cast
----is logged. An operation that does not catch the refusal of a call that it has made refuses with the same
----error.
+---In an entity or any other durable behaviour, a refusal changes nothing, and a string is the error's code. A
+---handler that refuses although it has changed its state or alarms, enqueued a message or called `forget`
+---crashes, which discards those changes; to keep them, use `reply_error`. A refused durable message or alarm
+---is retried like one that has failed; to give it up, return normally. A refused cast is logged. An entity's
+---operation that does not catch the refusal of a call that it has made refuses with the same error.
 ---
----In other behaviours, `reject` *keeps* the handler's changes. In `handle_cast` and `handle_info` it logs the
----error as a warning, and a durable message or an alarm counts as handled. If `err` is not a table, `reject`
----raises it there, so an ordinary Lua error that `pcall` has caught still crashes the process.
+---In a behaviour that is not durable, `reject` *keeps* the handler's changes. In `handle_cast` and
+---`handle_info` it logs the error as a warning. If `err` is not a table, `reject` raises it, so an ordinary
+---Lua error that `pcall` has caught still crashes the process.
 ---@param err { code: string, message: string? }|string|any such as an error of `dozor.check`
 ---@return any
 function dozor.reject(err) end

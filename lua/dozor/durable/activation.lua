@@ -209,7 +209,7 @@ local function load(self)
     self.turn = { kind = "restoring" }
     behavior.restored(self.state)
     self.turn = nil
-    if self.class.operations or self.class.history then record.note_restored_changes(self) end
+    record.note_restored_changes(self)
   end
   if self.orphaned_schedules then alarms.review_orphaned_schedules(self) end
   if self.class.history and grant.value then history_rows.note_load(self, upgraded) end
@@ -260,7 +260,7 @@ local function init(class, is_unit, ...)
   elseif key then
     if behavior.upgrade then upgrade_early(self) end
     core.notify_activation(me, C.ACTIVATION_LOAD)
-  elseif class.operations then -- it saves nothing, but its refusals are checked
+  elseif class.layout then -- it saves nothing, but its refusals are checked
     self.layout = class.layout
     record.note_restored(self, record.encode(self))
   end
@@ -505,11 +505,9 @@ function M.forget()
   turn.of(self).is_forgetting = true
 end
 
---- Makes the running turn refuse. Returns NOREPLY, or nil if the process is not an entity.
+--- Makes the running turn of a durable process refuse, and returns NOREPLY. See `dozor.reject`.
 function M.refuse(err)
-  local self = current "reject"
-  if not self.class.operations then return nil end
-  refusals.note(self, errors.as_refusal(err))
+  refusals.note(current "reject", errors.as_refusal(err))
   return NOREPLY
 end
 

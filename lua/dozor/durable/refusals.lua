@@ -1,4 +1,4 @@
---- refusals.lua - `dozor.reject` in an entity. A refusal only marks the turn. When the operation has
+--- refusals.lua - `dozor.reject` in a durable process. A refusal only marks the turn. When the handler has
 --- returned, a turn that has changed something crashes, which discards the changes, so nothing is ever rolled
 --- back. Any other turn ends without a save. inbox.lua and alarms.lua then retry a durable message or an
 --- alarm.
@@ -44,7 +44,8 @@ end
 
 local function changed_field(activation, value)
   local before, after = core.unpack(activation.value)[4], core.unpack(value)[4]
-  for _, field in ipairs(util.sorted_keys(activation.class.layout.is_durable)) do
+  if type(before) ~= "table" or type(after) ~= "table" then return nil end
+  for field in pairs(util.merge(util.merge({}, before), after)) do
     if core.digest(before[field]) ~= core.digest(after[field]) then return field end
   end
 end
@@ -54,7 +55,8 @@ local function describe_change(activation, value)
   if activation.turn.is_forgetting then return "has called dozor.forget" end
   if activation.turn.history then return "has changed its history" end
   if activation.has_new_alarms then return "has changed an alarm" end
-  return ("has changed the field '%s'"):format(changed_field(activation, value))
+  local field = changed_field(activation, value)
+  return field and ("has changed the field '%s'"):format(field) or "has changed its state"
 end
 
 --- Marks a turn that has refused as skipped, and returns its error. Raises if that turn has changed
@@ -67,8 +69,9 @@ function M.take(activation)
     if turn.kind(activation) ~= "alarm" then activation.turn.kind = "skipped" end -- an alarm saves its retry
     return err
   end
-  local text = "an operation of '%s' refuses with '%s', but %s; a refusal must change nothing, so write "
-    .. "`return dozor.reject(...)`, and make the calls that may refuse, before the first change"
+  local text = "a handler of '%s' refuses with '%s', but %s; a refusal must change nothing, so write "
+    .. "`return dozor.reject(...)`, and make the calls that may refuse, before the first change. "
+    .. "To keep a change, fail a call with dozor.reply_error, or give a message up with a plain `return`"
   error(text:format(activation.class.name, err.code, describe_change(activation, value)), 0)
 end
 
@@ -96,9 +99,8 @@ end
 ---@param activation dozor.durable.Activation
 function M.drop(activation)
   local err = M.take(activation)
-  if err.code ~= "unhandled_call" then -- entity/class.lua has reported that
-    report_drop(activation.class.name, err)
-  end
+  local is_reported_by_class = err.code == "unhandled_call" and activation.class.operations
+  if not is_reported_by_class then report_drop(activation.class.name, err) end
   commit.end_turn(activation, core.NOREPLY)
 end
 

@@ -355,7 +355,8 @@ end
 ---@param request dozor.durable.IdentifiedRequest
 ---@param from dozor.From
 function M.handle_call(activation, request, from)
-  if not activation.layout then return refuse_volatile(request, from) end
+  local accepts_ids = activation.layout and (activation.key or activation.class.operations)
+  if not accepts_ids then return refuse_volatile(request, from) end
   local handler = activation.class.handlers.call
   if not handler then return refuse(from, M.UNHANDLED_CALL) end
   local call = { activation = activation, id = request.id, from = from, keep_ms = request.keep_ms }

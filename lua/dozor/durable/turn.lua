@@ -2,6 +2,8 @@
 --- record, so `activation.turn` is nil until something has to be noted. commit.lua removes it when the turn
 --- has finished.
 
+local core = require "dozor.core"
+
 local M = {}
 
 ---@alias dozor.durable.TurnKind
@@ -79,6 +81,7 @@ end
 ---@param state any
 ---@param err any
 function M.take_results(activation, callback, state, err)
+  if state == core.NOREPLY and activation.turn and activation.turn.refusal then return end
   if state ~= nil then return M.take_state(activation, state, callback) end
   if err == nil or not activation.layout then return end
   local fn = debug.getinfo(activation.class.behavior[callback], "S")

@@ -519,3 +519,52 @@ test("an entity without a supervisor refuses like any other", function()
   test.equal(dozor.call(pid, { deposit = 2 }), 2)
   test.raises("insufficient_funds", dozor.call, pid, { withdraw = 3 })
 end)
+
+--- Defines a durable behaviour that is not an entity, and whose handlers refuse while `is_closed()`.
+local function start_gate(durable, is_closed)
+  local function handle(message, state)
+    if message == "change first" then state.n = 100 end
+    if is_closed() then return dozor.reject "closed" end
+    state.n = state.n + 1
+  end
+  defined = defined + 1
+  dozor.behaviors.register("gate" .. defined, {
+    durable = durable,
+    init = function() return { n = 0, loads = 0 } end,
+    restored = function(state) state.loads = state.loads + 1 end,
+    handle_cast = handle,
+    handle_info = handle,
+    handle_call = function(message, state)
+      if message == "alarm" then dozor.set_alarm("ring", 0) end
+      if message == "alarm" or message == "get" then return state.n end
+      return handle(message, state)
+    end,
+  })
+  S.start_shared { name = "things", child_template = { behavior = "gate" .. defined } }
+end
+
+for form, durable in pairs { ["durable = true"] = true, ["a list of durable fields"] = { "n", "loads" } } do
+  test("a refused message or alarm is retried in a behaviour with " .. form, function()
+    local refusals = 0
+    start_gate(durable, function()
+      refusals = refusals + 1
+      return refusals <= 4
+    end)
+    dozor.enqueue(thing(), "add")
+    dozor.call(thing(), "alarm")
+    test.eventually(function() return dozor.call(thing(), "get") == 2 end, HOUR)
+  end)
+
+  test("a refusal changes nothing in a behaviour with " .. form, function()
+    local is_closed = false
+    start_gate(durable, function() return is_closed end)
+    dozor.cast(thing(), "add")
+    test.equal(dozor.call(thing(), "get"), 1)
+    is_closed = true
+    test.expect_crash "has changed the field 'n'"
+    contains(crash_of(dozor.call, thing(), "change first"), "dozor.reply_error")
+    contains(crash_of(dozor.call, dozor.spawn("gate" .. defined), "change first"), "a refusal must change nothing")
+    test.raises("closed", dozor.call, thing(), "add") -- the change of `restored` does not count
+    test.equal(dozor.call(thing(), "get"), 1)
+  end)
+end

@@ -55,6 +55,9 @@ migration_keeps_everything_and_a_second_run_changes_nothing() {
   expect out "already has format 4"
   [ "$(records)" = "$before" ] || fail "the second run has changed the store"
   [ "$(ask "SELECT behavior FROM dozor_state WHERE supervisor = 'boxes' AND id = 'plain'")" = box ] || fail "the view lacks a record"
+  count_with() { ask "SELECT count(*) FROM $1 WHERE CAST(state AS text) LIKE '%\"$2\"%'"; }
+  [ "$(count_with dozor_state dozor_run)" = 0 ] || fail "the view shows a workflow's private field"
+  [ "$(count_with dozor_record dozor_run)" != 0 ] && [ "$(count_with dozor_state status)" != 0 ] || fail "no workflow is shown"
   host 0
   expect out "everything has survived"
 }

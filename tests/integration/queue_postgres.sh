@@ -54,7 +54,7 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
   [ "$took_ms" -le 2000 ] || fail "the delivery took $took_ms ms"
   is 0 "SELECT count(*) FROM dozor_message" || fail "a message is left"
   ask "SELECT dozor_enqueue('boxes', 'nulls', '{\"a\": null, \"b\": [null]}'),
-    dozor_enqueue('boxes', 'kept', '{\"a\": null}', keep_nulls => true)" >/dev/null
+    dozor_enqueue(supervisor => 'boxes', id => 'kept', message => '{\"a\": null}', keep_nulls => true)" >/dev/null
   becomes '[{"b": [null]}]' "SELECT state -> 'got' FROM dozor_state WHERE id = 'nulls'"
   becomes '[{"a": null}]' "SELECT state -> 'got' FROM dozor_state WHERE id = 'kept'"
 
@@ -64,7 +64,7 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
   }
   for value in NULL "''" "repeat('x', 256)"; do
     refused "supervisor must be 1 to 255 bytes" "$value, 'ann', '1'"
-    refused "child_id must be 1 to 255 bytes" "'boxes', $value, '1'"
+    refused " id must be 1 to 255 bytes" "'boxes', $value, '1'"
     [ "$value" = NULL ] || refused "request_id must be NULL, or 1 to 255 bytes" "'boxes', 'ann', '1', $value"
   done
   refused "id_conflict: the request id 'once' was already used" "'boxes', 'ann', '{\"n\": 3}', 'once'"

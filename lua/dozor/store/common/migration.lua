@@ -29,6 +29,7 @@ function M.convert(run, apply_schema)
   M.check(run)
   run "ALTER TABLE dozor_record ADD COLUMN $RECEIPTS_COLUMN"
   run "ALTER TABLE dozor_record ADD COLUMN $FLAG_COLUMN"
+  run "$DROP_CHANGED" -- what the schema cannot replace in place
   apply_schema()
   run "UPDATE dozor_store SET format = $FORMAT"
   return run("SELECT count(*) AS count FROM dozor_record")[1].count

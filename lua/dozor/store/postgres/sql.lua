@@ -20,14 +20,14 @@ local M = {}
 M.ENQUEUE_BODY = [[
   DECLARE
     receiver_key bytea := convert_to(replace(replace(supervisor, '%', '%25'), '/', '%2F') || '/'
-      || replace(replace(child_id, '%', '%25'), '/', '%2F'), 'UTF8');
+      || replace(replace(id, '%', '%25'), '/', '%2F'), 'UTF8');
     message_id bytea := convert_to(gen_random_uuid()::text, 'UTF8');
     ids_key bytea := decode('00', 'hex') || receiver_key;
     receipt bytea;
     problem text := CASE
       WHEN coalesce(octet_length(supervisor), 0) NOT BETWEEN 1 AND 255
         THEN 'supervisor must be 1 to 255 bytes'
-      WHEN coalesce(octet_length(child_id), 0) NOT BETWEEN 1 AND 255 THEN 'child_id must be 1 to 255 bytes'
+      WHEN coalesce(octet_length(id), 0) NOT BETWEEN 1 AND 255 THEN 'id must be 1 to 255 bytes'
       WHEN octet_length(request_id) NOT BETWEEN 1 AND 255 THEN 'request_id must be NULL, or 1 to 255 bytes'
       WHEN message IS NULL THEN 'message must not be NULL'
       WHEN octet_length(message::text) > 1048576 THEN 'message must be at most 1 MiB'
@@ -43,7 +43,7 @@ M.ENQUEUE_BODY = [[
       IF NOT FOUND THEN
         INSERT INTO dozor_request (key, id, expires_at, reply) VALUES (ids_key, message_id, 0, '');
         IF NOT has_table_privilege('dozor_request', 'SELECT') THEN RETURN; END IF;
-        PERFORM FROM dozor_request WHERE key = ids_key AND id = convert_to(request_id, 'UTF8')
+        PERFORM FROM dozor_request r WHERE key = ids_key AND r.id = convert_to(request_id, 'UTF8')
           AND substr(reply, 1, 1) = substr(receipt, 1, 1) AND reply <> receipt;
         IF NOT FOUND THEN RETURN; END IF;
         RAISE unique_violation USING MESSAGE = format(
@@ -60,7 +60,7 @@ M.ENQUEUE_BODY = [[
 M.ENQUEUE_FUNCTION = [[DO $do$ DECLARE own_path text := current_setting('search_path');
   BEGIN
     PERFORM set_config('search_path', relnamespace::regnamespace || ', pg_temp', true) FROM $MESSAGE_TABLE;
-    CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text, child_id text, message jsonb,
+    CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text, id text, message jsonb,
       request_id text DEFAULT NULL, keep_nulls boolean DEFAULT false) RETURNS void LANGUAGE plpgsql
       SET search_path FROM CURRENT AS $body$]] .. M.ENQUEUE_BODY .. [[$body$;
     PERFORM set_config('search_path', own_path, true);
@@ -128,7 +128,8 @@ M.SCHEMA = {
     WHERE NOT is_blank]],
   -- The join makes the view read-only.
   [[CREATE OR REPLACE VIEW dozor_state AS SELECT supervisor, id, header::jsonb ->> 0 AS behavior,
-    (header::jsonb ->> 1)::numeric AS version, state, updated_at
+    (header::jsonb ->> 1)::numeric AS version, CASE jsonb_typeof(state -> 'workflow')
+      WHEN 'object' THEN state #- ARRAY['workflow', 'dozor' || '_run'] ELSE state END AS state, updated_at
     FROM dozor_record, (SELECT) read_only WHERE NOT is_blank AND header IS NOT NULL]],
   M.ENQUEUE_FUNCTION,
   "CREATE TABLE IF NOT EXISTS dozor_store AS SELECT $FORMAT::bigint AS format, gen_random_uuid()::text AS id",
@@ -181,6 +182,7 @@ M.FRAGMENTS = {
   ALWAYS_ON_LEASE = [[always_on_lease bigint GENERATED ALWAYS AS
     (CASE WHEN mark = 'always' THEN coalesce(lease, 0) END) STORED]],
   IS_BLANK = "is_blank boolean GENERATED ALWAYS AS (size IS NULL AND alarms IS NULL AND mark IS NULL) STORED",
+  DROP_CHANGED = "DROP FUNCTION IF EXISTS dozor_enqueue(text, text, jsonb, text, boolean)",
   RECEIPTS_COLUMN = "receipts bytea",
   -- The name of the workflow's field is split, because it does not take the prefix of the tables.
   FLAG_COLUMN = [[flag text GENERATED ALWAYS AS (coalesce(

@@ -53,7 +53,9 @@ CREATE VIEW IF NOT EXISTS dozor_history AS SELECT supervisor, id, seq,
   strftime('%Y-%m-%d %H:%M:%f', at / 1000.0, 'unixepoch') AS at, json_extract(data, '$.type') AS type, data
   FROM dozor_record CROSS JOIN dozor_history_row USING (history_id);
 CREATE VIEW IF NOT EXISTS dozor_state AS SELECT supervisor, id, json_extract(header, '$[0]') AS behavior,
-  json_extract(header, '$[1]') AS version, state, datetime(updated_at, 'unixepoch') AS updated_at
+  json_extract(header, '$[1]') AS version, CASE WHEN state GLOB '*_run":*' AND json_valid(state)
+    THEN json_remove(state, '$.workflow.dozor' || '_run') ELSE state END AS state,
+  datetime(updated_at, 'unixepoch') AS updated_at
   FROM dozor_record WHERE header IS NOT NULL;
 ]]
 
@@ -74,6 +76,7 @@ M.FRAGMENTS = {
   HAS_FAILING = "failing_alarms IS NOT NULL AND $NOT_STOPPED",
   FAILING_RECORDS = [[dozor_record INDEXED BY dozor_record_failing WHERE $HAS_FAILING
     ORDER BY failing_alarms, key]],
+  DROP_CHANGED = "DROP VIEW IF EXISTS dozor_state",
   RECEIPTS_COLUMN = "receipts BLOB",
   -- The name of the workflow's field is split, because it does not take the prefix of the tables.
   FLAG_COLUMN = [[flag TEXT AS (coalesce(CASE WHEN state GLOB '*"failure":*' AND json_valid(state)

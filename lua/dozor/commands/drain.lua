@@ -2,12 +2,12 @@
 --- nodes.
 
 local core = require "dozor.core"
-local change = require "dozor.commands.restart"
 local child_path = require("dozor.runtime.path").join
 local find = require "dozor.inspect.find"
 local handover = require "dozor.coordinator.handover"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
+local restart = require "dozor.commands.restart"
 local serve = require "dozor.control.serve"
 local shared_view = require "dozor.inspect.shared_view"
 local supervisor = require "dozor.supervisor"
@@ -84,7 +84,7 @@ local function print_drained(client, all, began, totals)
     elseif first.kind == "pinned" then
       client.out("%s can run only on that node\n", subject)
     elseif first.kind == "no_node" then
-      client.out("%s left running: %s\n", subject, change.why_no_node(first.cause))
+      client.out("%s left running: %s\n", subject, restart.why_no_node(first.cause))
     else
       print_failed(client, moves)
     end
@@ -96,7 +96,7 @@ end
 local function drain_units(client, pid, node, totals)
   local began = core.now()
   local function drain() return call_coordinator(pid, "drain", true) end
-  print_drained(client, change.patiently(client, node.name, drain, "dozor status"), began, totals)
+  print_drained(client, restart.patiently(client, node.name, drain, "dozor status"), began, totals)
 end
 
 local function pid_of(sup, id)
@@ -208,8 +208,8 @@ function M.move(client)
     return 0
   end
   client.audit("move", target.path .. " to " .. node.name)
-  local function move() return change.restart_child(client, target, node.id) end
-  return change.patiently(client, target.path, move) and 0 or 1
+  local function move() return restart.restart_child(client, target, node.id) end
+  return restart.patiently(client, target.path, move) and 0 or 1
 end
 
 --- Refuses a name that no node has started.

@@ -3,19 +3,19 @@
 --- children that run the behaviour are restarted one at a time. The reload stops at the first crash.
 
 local core = require "dozor.core"
-local change = require "dozor.commands.restart"
+local behaviors = require "dozor.runtime.behaviors"
 local cluster = require "dozor.cluster"
 local find = require "dozor.inspect.find"
-local paths = require "dozor.runtime.path"
 local nodes = require "dozor.control.nodes"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
-local behaviors = require "dozor.runtime.behaviors"
+local restart = require "dozor.commands.restart"
 local serve = require "dozor.control.serve"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
-local workflow_check = require "dozor.commands.workflows_check"
+local workflows_check = require "dozor.commands.workflows_check"
 
 local M = {}
 
@@ -107,9 +107,9 @@ end
 --- Returns true if the new code would stop a workflow that the running code does not stop. The check comes
 --- before any node loads the file, because a workflow that wakes after that gets the new code.
 local function strands_workflows(client, name)
-  local result = workflow_check.new_result()
+  local result = workflows_check.new_result()
   for _, job in ipairs(check_jobs(name)) do
-    local ok, err = pcall(workflow_check.run, client, job, result)
+    local ok, err = pcall(workflows_check.run, client, job, result)
     if not ok then
       serve.refuse("nothing was changed; on %s: %s", text.short(job.node), text.line(text.reason(err)))
     end
@@ -125,7 +125,7 @@ local function strands_workflows(client, name)
     text.number(result.failed),
     checked
   )
-  workflow_check.print_findings(client.err, result)
+  workflows_check.print_findings(client.err, result)
   client.err("  to load it anyway: dozor reload %s --force\n", text.quoted(name))
   return true
 end
@@ -232,7 +232,7 @@ function M.reload(client)
   end
   local children, silent = children_with(name)
   for _, child in ipairs(children) do
-    local obstacle = change.obstacle(child.sup, child.id)
+    local obstacle = restart.obstacle(child.sup, child.id)
     if obstacle then
       restore(name, before)
       serve.refuse("nothing was changed; %s could not be restarted: %s", child.path, obstacle)

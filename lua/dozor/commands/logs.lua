@@ -3,7 +3,7 @@
 local core = require "dozor.core"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.inspect.find"
-local contains_any = require("dozor.inspect.queries").contains_any
+local contains_any = require("dozor.inspect.queries.log").contains_any
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"

@@ -3,9 +3,11 @@
 
 local core = require "dozor.core"
 local commands = require "dozor.dashboard.commands"
+local contains_any = require("dozor.inspect.queries.log").contains_any
 local entities = require "dozor.dashboard.entities"
 local membership = require "dozor.health.membership"
 local messages = require "dozor.inspect.messages"
+local logs = require "dozor.commands.logs"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local redactor = require "dozor.dashboard.redactor"
@@ -188,7 +190,7 @@ end
 --- Returns the most recent events of the last 24 hours.
 function queries.events()
   local since = core.wall_ms() - DAY_MS
-  local events = require("dozor.commands.logs").collect((nodes.query("history", { since = since })))
+  local events = logs.collect((nodes.query("history", { since = since })))
   return { rows = util.last(M.rows(events), ROWS), since = since }
 end
 
@@ -224,18 +226,17 @@ end
 
 --- A line must match in its redacted form too, or repeated searches would reveal what is hidden.
 function queries.log(params)
-  local history, contains_any = require "dozor.commands.logs", require("dozor.inspect.queries").contains_any
   local wanted = params.of ~= "" and params.of or nil
-  local words, all = history.words_for(wanted), {}
+  local words, all = logs.words_for(wanted), {}
   for line in commands.read("logs", { wanted }, { json = true }).text:gmatch "[^\n]+" do
     local entry = line:sub(1, 1) == "{" and core.json_decode(line) -- skip warnings about silent nodes
-    if entry and (not wanted or contains_any(redactor.clean(history.readable(entry.line)), words)) then
+    if entry and (not wanted or contains_any(redactor.clean(logs.readable(entry.line)), words)) then
       table.insert(all, entry)
     end
   end
   local lines = util.last(all, ROWS)
   for _, entry in ipairs(lines) do
-    entry.line = history.readable(entry.line)
+    entry.line = logs.readable(entry.line)
   end
   return { lines = lines, count = #all }
 end

@@ -8,7 +8,7 @@ local M = {}
 ---@field at number Unix ms
 ---@field reason string that of the event `node_down`
 ---@field is_replaced boolean
----@field moved? integer set by queries.lua, like the next two
+---@field moved? integer set by queries/node.lua, like the next two
 ---@field moved_ms? number
 ---@field more? boolean
 

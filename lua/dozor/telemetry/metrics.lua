@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local checks = require "dozor.health.checks"
 local monitor = require "dozor.health.monitor"
-local node = require "dozor.inspect.queries"
+local queries = require "dozor.inspect.queries"
 local request = require "dozor.runtime.request"
 local root_label = require("dozor.runtime.path").root_label
 local store = require "dozor.store.client"
@@ -257,7 +257,7 @@ local function server_families(add, servers)
 end
 
 local function behavior_families(add)
-  local sums = node.behaviors()
+  local sums = queries.behaviors()
   local function samples(key)
     local list = {}
     for i, name in ipairs(util.sorted_keys(sums)) do
@@ -353,7 +353,7 @@ function M.text(node_id, plain)
   )
   add("dozor_nodes", "gauge", "Number of cluster nodes by status, as seen from this node.", states)
   local help = "Nodes that are lost, or with expect_nodes, the number that the cluster lacks."
-  add("dozor_missing_nodes", "gauge", help, { { node.missing_nodes(host.expect_nodes) } })
+  add("dozor_missing_nodes", "gauge", help, { { queries.missing_nodes(host.expect_nodes) } })
   add(
     "dozor_fullest_mailbox_messages",
     "gauge",
@@ -367,7 +367,7 @@ function M.text(node_id, plain)
     { { host.cluster.messages_in } }
   )
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
-  local recorded = node.metrics()
+  local recorded = queries.metrics()
   supervisor_families(add, recorded)
   server_families(add, host.servers)
   if store.is_open() then

@@ -1,0 +1,53 @@
+--- common.lua - what several files of queries need. Its functions are not queries.
+
+local core = require "dozor.core"
+local find = require "dozor.inspect.find"
+local request = require "dozor.runtime.request"
+local supervisor = require "dozor.supervisor"
+
+local M = {}
+
+M.QUERY_MS = 1400 -- the time budget of one query
+M.DAY_MS = 24 * 3600 * 1000
+
+function M.history(types, since)
+  return request.call(core.events(), request.HISTORY, { types = types, since = since })
+end
+
+local CACHE_MS = 60000
+local cache, cache_since = {}, 0
+
+--- Returns the result of compute(), cached until an event occurs for which concerns(event) is true. The
+--- dashboard polls every few seconds, and reading thousands of events takes 10 ms.
+function M.cached(key, types, concerns, compute)
+  local now = core.wall_ms()
+  if core.now() - cache_since > CACHE_MS then
+    cache, cache_since = {}, core.now()
+  end
+  local known = cache[key]
+  local valid = known and known.at <= now
+  for _, event in ipairs(valid and M.history(types, known.at) or {}) do
+    valid = valid and not concerns(event)
+  end
+  local value = valid and known.value or compute()
+  cache[key] = { at = now, value = value }
+  return value
+end
+
+--- Calls visit(stats, pid) for each supervisor of this node, skipping any that exits meanwhile. Returns false
+--- if the deadline passed before all were visited.
+function M.each_supervisor(deadline, visit)
+  for _, pid in ipairs(supervisor.list()) do
+    if core.now() > deadline then return false end
+    local ok, err = pcall(function() visit(supervisor.stats(pid), pid) end) ---@type boolean, any
+    if not ok and not find.GONE[err.code] then error(err, 0) end
+  end
+  return true
+end
+
+function M.store_error()
+  local ok, err = pcall(require("dozor.store.client").current_error)
+  return ok and err or nil
+end
+
+return M

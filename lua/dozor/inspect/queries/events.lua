@@ -1,0 +1,99 @@
+--- events.lua - the queries about the events that this node retains.
+
+local core = require "dozor.core"
+local child_path = require("dozor.runtime.path").join
+local common = require "dozor.inspect.queries.common"
+local root_of = require("dozor.runtime.path").root_of
+local supervisors = require "dozor.inspect.queries.supervisors"
+local timeline = require "dozor.control.timeline"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+--- Returns this node's retained events, oldest first.
+---@param args { since: number, types?: string[], limit?: integer }
+function M.history(args)
+  local events = common.history(args.types, args.since)
+  table.sort(events, timeline.by_time)
+  return util.last(events, args.limit or #events)
+end
+
+--- Ranks the children by their restarts in the last hour. Only retained events are counted.
+---@param args { limit: integer }
+function M.restarts(args)
+  local by_path, list = {}, {}
+  for _, event in ipairs(common.history({ "child_restarted" }, core.wall_ms() - 3600000)) do
+    local entry = by_path[event.path]
+    if not entry then
+      entry = { path = event.path, score = 0 }
+      by_path[event.path] = entry
+      list[#list + 1] = entry
+    end
+    entry.score = entry.score + 1
+    entry.reason = event.reason
+  end
+  table.sort(list, function(a, b) return a.score > b.score end)
+  list = util.first(list, args.limit)
+  return { count = #list, list = list, silent = 0 }
+end
+
+--- Returns the last restart of each of a supervisor's children, newest first.
+---@param args { supervisor: string, limit: integer }
+function M.last_restarts(args)
+  local events, seen, list = common.history { "child_restarted" }, {}, {}
+  for i = #events, 1, -1 do
+    local event = events[i]
+    if event.supervisor_id == args.supervisor and not seen[event.path] and #list < args.limit then
+      seen[event.path] = true
+      list[#list + 1] =
+        { path = event.path, id = event.child_id, at = event.timestamp, reason = event.reason }
+    end
+  end
+  return list
+end
+
+local PAST_TYPES = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
+
+--- Returns the last `limit` events of a child whose supervisor or local supervisor runs on this node.
+---@param args { supervisor: string, child: string, limit: integer }
+function M.past(args)
+  local sup, child = args.supervisor, args.child
+  local function is_about_child(event) return event.supervisor_id == sup and event.child_id == child end
+  return common.cached(args.limit .. " " .. child_path(sup, child), PAST_TYPES, is_about_child, function()
+    local events = {}
+    for _, event in ipairs(common.history(PAST_TYPES)) do
+      if is_about_child(event) then events[#events + 1] = event end
+    end
+    return util.last(events, args.limit)
+  end)
+end
+
+--- Returns the history of a name that no longer exists: the exit record of its root supervisor, and the
+--- events of the children that match the name.
+---@param args { word: string, limit: integer }
+function M.departed(args)
+  local events, word = {}, args.word
+  local ended = supervisors.ended(word:match "^[^/]+" or word)
+  for _, past in ipairs(common.history(PAST_TYPES)) do
+    if past.child_id == word or past.path == word or past.supervisor_id == word then
+      events[#events + 1] = past
+    end
+  end
+  if not ended and #events > 0 then ended = supervisors.ended(root_of(events[#events].path)) end
+  return { events = util.last(events, args.limit), ended = ended }
+end
+
+--- Returns this node's crash events for the given processes.
+---@param pids dozor.Pid[]
+function M.crashes(pids)
+  local wanted, found = {}, {}
+  for _, pid in ipairs(pids) do
+    wanted[pid] = true
+  end
+  for _, event in ipairs(common.history { "process_crashed" }) do
+    if wanted[event.pid] then found[#found + 1] = event end
+  end
+  return found
+end
+
+return M

@@ -1,0 +1,122 @@
+--- node.lua - the queries about this node as a member of the cluster, and about the nodes that it has lost.
+
+local core = require "dozor.core"
+local common = require "dozor.inspect.queries.common"
+local coordinator = require "dozor.routing.coordinator"
+local losses = require "dozor.inspect.losses"
+local request = require "dozor.runtime.request"
+local settings = require "dozor.runtime.settings"
+local shared_view = require "dozor.inspect.shared_view"
+
+local M = {}
+
+local MOVE_MS = 60000 -- the children of a lost node are assumed to have moved within this time
+local moves = {} -- the results of moved_from for losses older than MOVE_MS, which no longer change
+local HISTORY_CHILDREN = 8000 -- the number of child events that a node retains (core/host/history.h)
+
+--- Returns how many children of this node's supervisors have moved off `node` since the time `since`, how
+--- long that took, and whether the count may be too low because older events were dropped.
+local function moved_from(node, since)
+  local key = node .. since
+  if moves[key] then return unpack(moves[key]) end
+  local function is_move(event) return event.type == "child_migrated" and event.from_node == node end
+  local found = common.cached(key, { "child_migrated" }, is_move, function()
+    local count, last, events = 0, since, common.history(nil, since)
+    for _, event in ipairs(events) do
+      if is_move(event) then
+        count, last = count + 1, event.timestamp
+      end
+    end
+    return { count, last - since, #events >= HISTORY_CHILDREN }
+  end)
+  if core.wall_ms() - since > MOVE_MS then moves[key] = found end
+  return unpack(found)
+end
+
+local function is_forgotten(event) return settings.get("forgotten " .. event.node_id) == event.timestamp end
+
+--- Lists the nodes that this node has lost, and that have neither returned nor been forgotten. One that
+--- has been replaced is listed for a day.
+function M.lost_nodes()
+  local list = losses.find(common.history { "node_up", "node_down" }, is_forgotten)
+  local reported = {}
+  for _, loss in ipairs(list) do
+    if not loss.is_replaced or loss.at > core.wall_ms() - common.DAY_MS then
+      loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
+      table.insert(reported, loss)
+    end
+  end
+  return reported
+end
+
+--- Returns how many nodes the cluster lacks, as far as this node knows.
+---@param expected integer the option `expect_nodes`, or 0
+---@return integer
+function M.missing_nodes(expected)
+  local count = expected
+  if expected > 0 then
+    for _, node in ipairs(require("dozor.cluster").nodes()) do
+      if node.status ~= "suspect" then count = count - 1 end
+    end
+    return math.max(count, 0)
+  end
+  for _, loss in ipairs(M.lost_nodes()) do
+    if not loss.is_replaced then count = count + 1 end
+  end
+  return count
+end
+
+--- Makes this node forget the losses of the nodes with this name or id, and returns their ids.
+---@param word string
+---@return string[]
+function M.forget_node(word)
+  local ids = {}
+  for _, loss in ipairs(M.lost_nodes()) do
+    if loss.node == word or loss.node:match "^[^@]*" == word then
+      settings.set("forgotten " .. loss.node, loss.at)
+      ids[#ids + 1] = loss.node
+    end
+  end
+  return ids
+end
+
+--- Returns this node's data for `dozor nodes`.
+function M.node()
+  local host = request.call(core.system(), request.STATS_HOST)
+  return {
+    processes = host.processes,
+    memory_bytes = host.memory_bytes,
+    uptime_ms = host.uptime_ms,
+    lease = shared_view.lease(),
+    lost = M.lost_nodes(),
+  }
+end
+
+--- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.
+function M.metrics()
+  local metrics = require "dozor.runtime.metrics"
+  if require("dozor.store.client").is_open() then
+    local left_ms = core.lease_left_ms()
+    local help = "1 if this node's lease allows it to run durable processes, otherwise 0."
+    metrics.define("gauge", "dozor_store_lease_valid", { help = help }):set(left_ms > 0 and 1 or 0)
+    if left_ms < math.huge then
+      help = "Time until this node's lease expires, unless it is renewed."
+      metrics.define("gauge", "dozor_store_lease_left_seconds", { help = help }):set(left_ms / 1000)
+    end
+  end
+  return metrics.read()
+end
+
+--- Returns this node's coordinator, if it has one.
+---@return dozor.Pid?
+function M.coordinator() return coordinator.runs() and coordinator.pid() or nil end
+
+--- Sets or clears this node's draining status. Returns the coordinator, which the caller must also notify. A
+--- coordinator that starts later reads the status itself.
+---@param on boolean
+function M.drain(on)
+  request.call(core.system(), request.DRAIN, on)
+  return M.coordinator()
+end
+
+return M

@@ -1,0 +1,176 @@
+--- processes.lua - the queries that rank this node's processes and show what its threads are doing.
+
+local core = require "dozor.core"
+local child_path = require("dozor.runtime.path").join
+local common = require "dozor.inspect.queries.common"
+local deadlock = require "dozor.runtime.deadlock"
+local nodes = require "dozor.control.nodes"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local supervisor = require "dozor.supervisor"
+local supervisors = require "dozor.inspect.queries.supervisors"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local BUSY_MS = 400 -- the time over which processes are sampled
+local LONG_TURN = "in a long turn"
+local NAME_MS = 300 -- the timeout for looking up the paths of processes in their supervisors
+
+--- Sends a PROCESSES request to all threads in parallel. Returns the threads and the results of at_once.
+local function scan_threads(by, limit, marks)
+  local threads = request.call(core.system(), request.STATS_HOST).workers
+  local function scan(thread)
+    local args = { thread = thread.index, by = by, limit = limit, marks = marks and marks[thread.index] }
+    return request.call(core.system(), request.PROCESSES, args, common.QUERY_MS / 2)
+  end
+  return threads, nodes.at_once(threads, scan, common.QUERY_MS / 2 + 50)
+end
+
+--- Collects the top processes of each thread. A thread that is stuck in a turn is counted in `silent`.
+local function rank(args, marks)
+  local threads, results = scan_threads(args.by, args.limit, marks)
+  local found = { count = 0, list = {}, silent = 0, marks = {} }
+  for i, thread in ipairs(threads) do
+    local result = results[i]
+    if result and result.ok then
+      found.count = found.count + result.value.count
+      found.marks[thread.index] = result.value.marks
+      for _, entry in ipairs(result.value.list) do
+        entry.info.score = entry.score
+        found.list[#found.list + 1] = entry.info
+      end
+    else
+      found.silent = found.silent + 1
+    end
+  end
+  return found
+end
+
+--- Returns the totals of processes, waiting messages and memory for each behaviour.
+---@return table<string, { processes: integer, messages: integer, bytes: integer }>
+function M.behaviors()
+  local _, results = scan_threads("behavior", 1)
+  local sums = {}
+  for _, result in pairs(results) do
+    for name, found in pairs(result.ok and result.value or {}) do
+      sums[name] = util.add_counts(sums[name] or { processes = 0, messages = 0, bytes = 0 }, found)
+    end
+  end
+  return sums
+end
+
+--- Samples the running processes for BUSY_MS. Returns the hits by pid, and the number of samples.
+local function sample()
+  local samples, seen = 0, {}
+  local until_ms = core.now() + BUSY_MS
+  while core.now() < until_ms do
+    for _, pid in ipairs(request.call(core.system(), request.RUNNING)) do
+      seen[pid] = (seen[pid] or 0) + 1
+    end
+    samples = samples + 1
+    process.sleep(1)
+  end
+  return seen, samples
+end
+
+--- Lists the processes that are using the CPU. The score is a percentage of one core.
+local function busiest()
+  local seen, samples = sample()
+  local found = { count = #process.processes(), list = {}, silent = 0 }
+  local pids = {}
+  for pid in pairs(seen) do
+    pids[#pids + 1] = pid
+  end
+  -- A process that is stuck in a turn does not reply to process.info.
+  local infos = nodes.at_once(pids, process.info, BUSY_MS)
+  for i, pid in ipairs(pids) do
+    local result = infos[i] or {}
+    local info = result.ok and result.value or { status = LONG_TURN }
+    info.pid = pid
+    info.score = math.floor(seen[pid] * 100 / samples + 0.5)
+    found.list[#found.list + 1] = info
+  end
+  return found
+end
+
+--- Sets `child` to the path of each supervised process. A stuck process is searched for in all supervisors.
+local function name_children(list)
+  nodes.at_once(list, function(process_info)
+    local sup, pid = process_info.supervisor, process_info.pid
+    if not sup then
+      local found = process_info.status == LONG_TURN
+        and supervisors.find { word = tostring(pid), only_running = true }[1]
+      process_info.child = found and found.path or nil
+      return
+    end
+    local child = request.call(sup, request.CHILD, pid, NAME_MS)
+    if child then process_info.child = child_path(supervisor.stats(sup).path, child.id) end
+  end, NAME_MS)
+end
+
+--- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu.
+---@param args { by: string, limit: integer }
+function M.processes(args)
+  local found
+  if args.by == "cpu" then
+    found = busiest()
+  else
+    found = rank(args)
+    if args.by == "handled" then
+      local began = core.now()
+      process.sleep(BUSY_MS)
+      local took = core.now() - began
+      found = rank(args, found.marks)
+      for _, info in ipairs(found.list) do
+        info.score = math.floor(info.score * 1000 / took + 0.5)
+      end
+    end
+  end
+  found.marks = nil
+  table.sort(found.list, function(a, b) return a.score > b.score end)
+  found.list = util.first(found.list, args.limit)
+  name_children(found.list)
+  return found
+end
+
+local BACKLOGS = 10
+
+--- Returns the processes with the longest mailboxes, longest first, and what each is doing.
+function M.longest_backlogs()
+  local list = {}
+  for _, info in ipairs(rank({ by = "mailbox", limit = BACKLOGS }).list) do
+    if info.mailbox > 0 then table.insert(list, info) end
+  end
+  table.sort(list, function(a, b) return a.mailbox > b.mailbox end)
+  list = util.first(list, BACKLOGS)
+  nodes.at_once(list, function(info)
+    info.activity = deadlock.activity(info.pid, nil, NAME_MS)
+    info.child = info.activity and info.activity.path
+  end, NAME_MS)
+  return list
+end
+
+local TRACE_MS = 300 -- how long to wait for the threads to report their tracebacks
+
+--- Returns the state of every thread, with tracebacks of the running turns.
+function M.dump()
+  local began = core.wall_ms()
+  local found = { text = request.call(core.system(), request.DUMP), turns = {} }
+  process.sleep(TRACE_MS)
+  for _, event in ipairs(common.history({ "long_turn" }, began)) do
+    if event.pid ~= core.self() then
+      found.turns[#found.turns + 1] = {
+        worker = event.worker,
+        pid = event.pid,
+        ms = event.turn_ms,
+        traceback = event.traceback,
+        status = LONG_TURN,
+      }
+    end
+  end
+  name_children(found.turns)
+  return found
+end
+
+return M

@@ -1,0 +1,268 @@
+--- summary.lua - the queries that collect this node's facts for the health checks and the dashboard.
+
+local core = require "dozor.core"
+local alarms = require "dozor.inspect.alarms"
+local common = require "dozor.inspect.queries.common"
+local coordinator = require "dozor.routing.coordinator"
+local flagged = require "dozor.inspect.flagged"
+local lost_children = require "dozor.inspect.lost_children"
+local messages = require "dozor.inspect.messages"
+local node = require "dozor.inspect.queries.node"
+local nodes = require "dozor.control.nodes"
+local processes = require "dozor.inspect.queries.processes"
+local recurrence = require "dozor.inspect.recurrence"
+local request = require "dozor.runtime.request"
+local root_of = require("dozor.runtime.path").root_of
+local settings = require "dozor.runtime.settings"
+local shared_view = require "dozor.inspect.shared_view"
+local sql = require "dozor.inspect.sql"
+local supervisor = require "dozor.supervisor"
+local supervisors = require "dozor.inspect.queries.supervisors"
+local text = require "dozor.control.text"
+local timings = require "dozor.inspect.timings"
+local util = require "dozor.runtime.util"
+local workflow_records = require "dozor.inspect.workflow_records"
+
+local M = {}
+
+local QUERY_MS = common.QUERY_MS
+local OVERLOAD_MS = 10000 -- how long an overload is reported; its event is repeated twice as often
+local EXAMPLES = 3 -- how many children are named for each status
+
+--- Returns the last event of this type, or an empty table.
+local function last_event(event_type) return table.remove(common.history { event_type }) or {} end
+
+--- Describes the children with one status: their count, and a few examples with their last errors.
+local function examples(pid, status, count)
+  local named = {}
+  for _, child in ipairs(supervisor.children(pid, { status = status, limit = EXAMPLES })) do
+    local known = supervisor.child(pid, child.id) or child
+    named[#named + 1] = {
+      id = child.id,
+      failure = known.last_failure,
+      exit = known.last_exit,
+      held = known.held,
+      retry_in_ms = known.retry_in_ms,
+      since = known.down_since,
+    }
+  end
+  return { count = count, children = named }
+end
+
+--- Whether this node must read the totals of its store, because no other node does.
+local function reads_totals(reader)
+  local store = require "dozor.store.client"
+  return store.is_open() and (not store.shared() or not reader or reader == core.node())
+end
+
+local function in_parallel(functions)
+  nodes.run_all(functions, function(run) run() end)
+end
+
+--- Returns the facts that decide whether this node is ready. Its cost does not depend on the children.
+---@param host? table the reply to STATS_HOST
+function M.readiness(host)
+  host = host or request.call(core.system(), request.STATS_HOST)
+  local found = {
+    uptime_ms = host.uptime_ms,
+    started_at = core.wall_ms() - host.uptime_ms,
+    script_runs = host.script_runs,
+    stated_readiness = settings.get "readiness",
+    is_shutdown_announced = host.is_shutdown_announced,
+    awaits_seeds = host.cluster.awaits_seeds,
+    is_draining = (require("dozor.cluster").node(core.node()) or {}).status == "draining",
+    coordinator = shared_view.status() or {},
+    missed_roots = supervisors.missed_roots(),
+    store_error = common.store_error(),
+  }
+  found.store_since = found.store_error and last_event("store_unavailable").timestamp
+  return found
+end
+
+--- Adds the counts of children, and `notable`: the supervisors that have recent restarts or children that are
+--- not running. Returns false if the deadline has passed.
+local function add_supervisors(found, deadline)
+  util.merge(found, { supervisors = 0, children = 0, running = 0, stopped = 0, by_node = {}, notable = {} })
+  return common.each_supervisor(deadline, function(stats, pid)
+    local by = stats.children_by_status
+    found.supervisors = found.supervisors + 1
+    found.children = found.children + stats.child_count
+    found.running = found.running + (by.running or 0)
+    found.stopped = found.stopped + (by.stopped or 0)
+    util.add_counts(found.by_node, stats.children_by_node)
+    local entry = {
+      path = stats.path,
+      is_local_supervisor = stats.is_local_supervisor,
+      restarts = stats.total_restarts,
+      left = stats.restarts_left,
+      most = stats.max_restarts,
+      within_ms = stats.within_ms,
+    }
+    local is_notable = stats.restarts_left ~= nil and stats.restarts_left < stats.max_restarts
+    for _, status in ipairs { "pending", "restarting", "stopped" } do
+      if by[status] then
+        local ok, some = pcall(examples, pid, status, by[status])
+        entry[status] = ok and some or nil
+        is_notable = true
+      end
+    end
+    if is_notable then found.notable[#found.notable + 1] = entry end
+  end)
+end
+
+local RECURRENCE_MS = 1800000 -- how far back restarts and crashes are read
+
+local FEW_MESSAGES = 10
+local IS_OPERATION = util.set_of { "handle_call", "handle_cast", "an alarm" }
+
+--- A supervisor or an operator has stopped a child whose reason is "shutdown".
+local function restarted_child(event) return event.reason ~= "shutdown" and event.path end
+
+local function crashed_behavior(event) return event["in"] == "handle_call" and event.behavior end
+
+--- Returns the recent restarts by child, and the crashed calls by behaviour. `exits` has the restarts without
+--- a crash report, by root supervisor.
+local function read_recurrences()
+  local since, crash_of = core.wall_ms() - RECURRENCE_MS, {}
+  local crashes, restarts =
+    common.history({ "process_crashed" }, since), common.history({ "child_restarted" }, since)
+  for _, crash in ipairs(crashes) do
+    crash.path = crash.child
+    crash_of[crash.pid] = crash
+  end
+  for _, restart in ipairs(restarts) do
+    local crash = crash_of[restart.ended]
+    restart.follows_work = crash and IS_OPERATION[crash["in"]] and crash.handled > FEW_MESSAGES
+  end
+  local function root_of_exit(event)
+    return restarted_child(event) and not crash_of[event.ended] and root_of(event.path)
+  end
+  return {
+    restarts = recurrence.group(restarts, restarted_child),
+    crashed_calls = recurrence.group(crashes, crashed_behavior),
+    exits = recurrence.group(restarts, root_of_exit),
+  }
+end
+
+--- Returns the worker with the largest live heap, or nil if there is no limit.
+local function fullest_heap(workers)
+  if core.worker_memory_mb == 0 then return nil end
+  local fullest = { bytes = 0, limit_bytes = core.worker_memory_mb * 2 ^ 20 }
+  for _, worker in ipairs(workers) do
+    local bytes = math.min(worker.live_bytes, worker.memory_bytes) -- the second is more recent
+    if bytes > fullest.bytes then util.merge(fullest, { bytes = bytes, worker = worker.index }) end
+  end
+  return fullest
+end
+
+--- Returns the hash of each behaviour file that this node has read, by name. A single node needs none.
+local function code_hashes()
+  local hashes = {}
+  if require("dozor.cluster").status() ~= "running" then return hashes end
+  for _, name in ipairs(core.behavior_names()) do
+    hashes[name] = core.behavior_hash(name)
+  end
+  return hashes
+end
+
+--- Returns the part of `summary` that needs neither the store nor another node.
+function M.local_summary(host)
+  host = host or request.call(core.system(), request.STATS_HOST)
+  local has_coordinator, found = coordinator.runs(), M.readiness(host)
+  for _, field in ipairs { "processes", "workers_lost", "memory_bytes", "expect_nodes", "servers" } do
+    found[field] = host[field]
+  end
+  found.certificates = host.cluster.certificates
+  found.heap = fullest_heap(host.workers)
+  found.code_hashes = code_hashes()
+  if not add_supervisors(found, core.now() + QUERY_MS) then
+    found.local_failure = "cannot check all supervisors in time"
+  elseif has_coordinator and not found.coordinator.lease then
+    found.local_failure = "cannot check its lease: the coordinator is not responding"
+  end
+  found.backlogs = processes.longest_backlogs()
+  found.overloads = common.history({ "child_overloaded" }, core.wall_ms() - OVERLOAD_MS)
+  local types = { "process_crashed", "child_restarted" }
+  util.merge(found, common.cached("recurrences", types, function() return true end, read_recurrences))
+  found.outcomes = timings.outcomes(host)
+  found.lost = node.lost_nodes()
+  found.clock_offset_ms = settings.get "wall_offset_ms" or 0
+  found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
+  found.long_turns = {}
+  for _, worker in ipairs(host.workers) do
+    found.long_turns[#found.long_turns + 1] = worker.long_turn
+  end
+  found.shared = { registrations = {}, is_complete = false }
+  return found
+end
+
+--- The facts that need a database. Only one node reads the totals of a shared store.
+local STORED = {
+  {
+    field = "shared",
+    subject = "shared supervisors",
+    read = function(found) return shared_view.report(found.store_error) end,
+  },
+  { field = "slow_pools", subject = "SQL statements", read = function() return sql.slow_pools() end },
+  {
+    field = "store_blocker",
+    subject = "locks",
+    read = function(found) return sql.store_blocker(found.store_error ~= nil) end,
+  },
+  { field = "alarms", subject = "alarms", is_total = true, read = alarms.totals },
+  { field = "queue", subject = "messages", is_total = true, read = messages.totals },
+  { field = "flagged", subject = "records", is_total = true, read = flagged.totals },
+  {
+    field = "lost_children",
+    subject = "child workflows",
+    is_total = true,
+    read = function(_, args) return lost_children.find(args.is_polled) end,
+  },
+}
+
+--- Completes a `local_summary` with the facts of an earlier `summary`.
+function M.copy_stored(found, earlier)
+  for _, part in ipairs(STORED) do
+    found[part.field] = earlier[part.field]
+  end
+  found.read_failure = earlier.read_failure
+end
+
+--- Returns all of this node's facts for the health checks. Those in a database are read concurrently, so that
+--- a slow one does not use up the time of the others.
+---@param args? { reader: string?, is_polled: boolean? } see `messages.reader` and `lost_children.find`
+function M.summary(args)
+  args = args or {}
+  local deadline, found = core.now() + QUERY_MS, M.local_summary()
+  local has_totals = not found.store_error and reads_totals(args.reader)
+  local function read(part) return (has_totals or not part.is_total) and part.read(found, args) or nil end
+  local results, failure = nodes.at_once(STORED, read, math.max(deadline - core.now(), 1)), nil
+  for i, part in ipairs(STORED) do
+    local result = results[i] or { value = "the store has not replied in time" }
+    if result.ok then
+      found[part.field] = result.value
+    else
+      failure = failure or ("cannot check %s: %s"):format(part.subject, text.reason(result.value))
+    end
+  end
+  if not found.shared.is_complete then failure = failure or "cannot check shared supervisors in time" end
+  if not found.store_error then found.read_failure = failure end
+  return found
+end
+
+--- Returns the summary, the trees, the timings, the counts of restarts and moves in the last day, and the
+--- supervisors that have workflows, for the dashboard.
+function M.board(args)
+  local since = math.floor(core.wall_ms() - common.DAY_MS)
+  local counts = request.call(core.events(), request.HISTORY, { counts = true, since = since })
+  local board = { counts = counts, timings = timings.of_node() }
+  in_parallel {
+    function() board.summary = M.summary(args) end,
+    function() board.with_workflows = nodes.try(workflow_records.supervisors, true, QUERY_MS) or {} end,
+  }
+  board.trees = supervisors.trees_of(args)
+  board.shared = board.summary.shared
+  return board
+end
+
+return M

@@ -1,0 +1,198 @@
+--- supervisors.lua - the queries about this node's supervisors, including root supervisors that have exited.
+
+local core = require "dozor.core"
+local child_path = require("dozor.runtime.path").join
+local common = require "dozor.inspect.queries.common"
+local escape = require("dozor.runtime.path").escape
+local find = require "dozor.inspect.find"
+local last_id = require("dozor.runtime.path").last
+local records = require "dozor.inspect.records"
+local request = require "dozor.runtime.request"
+local root_of = require("dozor.runtime.path").root_of
+local settings = require "dozor.runtime.settings"
+local shared_view = require "dozor.inspect.shared_view"
+local supervisor = require "dozor.supervisor"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+--- Lists the supervisors of this node, each with at most `args.fold` of its children.
+function M.trees_of(args)
+  local deadline, trees = core.now() + common.QUERY_MS, {}
+  common.each_supervisor(deadline, function(stats, pid)
+    local tree = {
+      path = stats.path,
+      id = stats.id,
+      pid = pid,
+      is_local_supervisor = stats.is_local_supervisor,
+      strategy = stats.strategy,
+      count = stats.child_count,
+      by_status = stats.children_by_status,
+      by_node = stats.children_by_node,
+      restarts = stats.total_restarts,
+      node = core.node(),
+      children = {},
+    }
+    for _, child in ipairs(supervisor.children(pid, { limit = args.fold })) do
+      tree.children[#tree.children + 1] =
+        { id = child.id, status = child.status, node = child.node_id, restarts = child.restart_count }
+    end
+    trees[#trees + 1] = tree
+  end)
+  return trees
+end
+
+--- Returns this node's report on shared supervisors.
+function M.shared() return { shared = shared_view.report(common.store_error()) } end
+
+function M.trees(args) return { trees = M.trees_of(args), shared = M.shared().shared } end
+
+--- Finds this node's supervisors, children and registered processes that are named `word`. Also finds the
+--- units with that name, unless `only_running` is set.
+---@param args { word: string, id: string?, only_running: boolean? }
+function M.find(args)
+  local word, known, pid = args.word, {}, nil
+  local found = args.only_running and {} or shared_view.find(word, args.id)
+  for _, entry in ipairs(found) do
+    entry.child = find.plain(entry.child)
+  end
+  local ok, named = pcall(core.whereis_dest, word)
+  if ok and named and core.alive_local(named) then pid = named end
+  common.each_supervisor(core.now() + common.QUERY_MS, function(stats, sup)
+    if stats.path == word or stats.id == word or sup == pid then
+      known[sup] = true
+      found[#found + 1] = {
+        path = stats.path,
+        sup = sup,
+        is_supervisor = true,
+        is_local_supervisor = stats.is_local_supervisor,
+      }
+    end
+    local child = request.call(sup, request.CHILD, word, "infinity")
+    if not child and pid then child = request.call(sup, request.CHILD, pid, "infinity") end
+    if child then
+      if child.pid then known[child.pid] = true end
+      found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = find.plain(child) }
+      found[#found].unit = stats.is_local_supervisor and { name = stats.id, id = child.id, kind = "units" }
+        or nil
+    end
+  end)
+  if pid and not known[pid] then found[#found + 1] = { path = word, pid = pid } end
+  return found
+end
+
+--- Lists the supervisors with children on `node`, except local supervisors, which the coordinator drains.
+---@param node string
+function M.supervisors_of(node)
+  local list = {}
+  common.each_supervisor(core.now() + common.QUERY_MS, function(stats, pid)
+    if stats.children_by_node[node] and not stats.is_local_supervisor then
+      list[#list + 1] = { pid = pid, path = stats.path }
+    end
+  end)
+  -- Parents come first, because their subtrees move with them.
+  table.sort(list, function(a, b) return #a.path < #b.path end)
+  return list
+end
+
+--- Lists this node's root supervisors that have descendants on other nodes. Stopping this node would stop
+--- those descendants too. Shared supervisors are omitted, because they restart on another node.
+function M.roots_reaching_out()
+  local roots, reaches_out = {}, {}
+  common.each_supervisor(core.now() + common.QUERY_MS, function(stats)
+    local root = root_of(stats.path)
+    if root == stats.path then roots[#roots + 1] = root end
+    for node in pairs(stats.children_by_node) do
+      if node ~= core.node() then reaches_out[root] = true end
+    end
+  end)
+  local paths, registrations = {}, shared_view.registrations()
+  for _, root in ipairs(roots) do
+    if reaches_out[root] and not registrations[last_id(root)] then paths[#paths + 1] = root end
+  end
+  return paths
+end
+
+--- Lists this node's root supervisors that have exited and have not been started again on any node.
+local function ended_roots()
+  local list, registrations = {}, nil
+  for _, root in ipairs(request.call(core.events(), request.ENDED_ROOTS)) do
+    registrations = registrations or shared_view.registrations()
+    local name = root.named and last_id(root.path)
+    if not (name and (registrations[name] or core.global_whereis(name))) then list[#list + 1] = root end
+  end
+  return list
+end
+
+--- Lists the root supervisors that gave up, were killed or were stopped manually, and that no operator has
+--- dismissed. Only the last exit of a path counts.
+function M.missed_roots()
+  local by_path = {}
+  for _, root in ipairs(ended_roots()) do
+    local reason = type(root.reason) == "table" and root.reason or {}
+    local is_missed = root.gave_up or root.reason == "killed" or reason.by_hand
+    root.reason = reason.cause or root.reason
+    root.by_hand = reason.by_hand
+    by_path[root.path] = is_missed and settings.get("dismissed " .. root.path) ~= root.at and root or nil
+  end
+  return util.sorted_values(by_path, "path")
+end
+
+--- Stops reporting a root supervisor until its next exit. Returns false if it was not being reported.
+---@param path string
+function M.dismiss_root(path)
+  for _, root in ipairs(M.missed_roots()) do
+    if root.path == path then
+      settings.set("dismissed " .. path, root.at)
+      return true
+    end
+  end
+  return false
+end
+
+local MAX_STOPPED = 10000 -- for one supervisor
+
+--- Returns which of these root supervisors this node runs, and the paths at or below them that are stopped.
+---@param roots table<string, boolean>
+---@return { running: table<string, boolean>, stopped: table<string, boolean> }
+function M.root_states(roots)
+  local running, stopped = {}, {}
+  for name, registration in pairs(shared_view.registrations()) do
+    local root = escape(name)
+    running[root] = roots[root]
+    if roots[root] and registration.kind == "tree" then
+      stopped[root] = (records.read(root) or {}).desired_state == "stopped" or nil
+    end
+  end
+  common.each_supervisor(core.now() + common.QUERY_MS, function(stats, pid)
+    local root = root_of(stats.path)
+    running[root] = roots[root]
+    if not roots[root] or not stats.children_by_status.stopped then return end
+    for _, child in ipairs(supervisor.children(pid, { status = "stopped", limit = MAX_STOPPED })) do
+      stopped[child_path(stats.path, child.id)] = true
+    end
+  end)
+  for _, root in ipairs(ended_roots()) do
+    local is_by_hand = type(root.reason) == "table" and root.reason.by_hand
+    if roots[root.path] and is_by_hand then stopped[root.path] = true end
+  end
+  return { running = running, stopped = stopped }
+end
+
+--- Returns the latest exit record of a root supervisor that is not running, or nil.
+---@param path string
+function M.ended(path)
+  local last
+  for _, root in ipairs(ended_roots()) do
+    if root.path == path then last = root end
+  end
+  return last
+end
+
+---@param path string
+function M.start_ended(path)
+  local spec = request.call(core.events(), request.ENDED_ROOTS, path)
+  return supervisor.start(spec)
+end
+
+return M

@@ -3,6 +3,7 @@
 file(GLOB_RECURSE embedded LIST_DIRECTORIES false RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS
   ${PROJECT_SOURCE_DIR}/lua/dozor/* ${PROJECT_SOURCE_DIR}/behaviors/*.lua)
 list(FILTER embedded EXCLUDE REGEX "^lua/dozor/_meta/core.lua$") # dozor.core is internal
+list(FILTER embedded EXCLUDE REGEX "^lua/dozor/([^/]+/)?README.md$") # the templates keep theirs
 list(TRANSFORM embedded PREPEND ${PROJECT_SOURCE_DIR}/ OUTPUT_VARIABLE embedded_paths)
 add_custom_command(OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
   COMMAND embed ${PROJECT_SOURCE_DIR}/core/tools/embed.lua ${CMAKE_CURRENT_BINARY_DIR}/embedded.c ${PROJECT_SOURCE_DIR} ${embedded}

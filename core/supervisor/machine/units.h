@@ -3,7 +3,7 @@
  * Owns:    the request in progress for each child, and the requests that are queued behind it.
  *
  * A *unit* is a child, or a supervision tree, that fails over as a whole. The *coordinator*
- * (lua/dozor/failover) is the process that holds the node's lease. The coordinator claims a unit in the
+ * (lua/dozor/coordinator) is the process that holds the node's lease. The coordinator claims a unit in the
  * store, then asks the local supervisor to start the unit. A local supervisor differs from other supervisors:
  *  - It starts children only on request, and only on its own node.
  *  - No operation blocks the request queue. A request waits only for earlier requests for the same child.

@@ -1,4 +1,4 @@
-/* durable.c - Lua functions that support durable processes and leases (lua/dozor/failover). */
+/* durable.c - Lua functions that support durable processes and leases (lua/dozor/durable). */
 #include "base/err.h"
 #include "proc/deadline.h"
 #include "proc/lease.h"

@@ -1,6 +1,5 @@
 --- checks.lua - the table of health checks. `dozor status`, the dashboard, /readyz and /metrics are views of
---- the problems that these checks find. A new check needs a row here, a function in node.lua,
---- membership.lua, supervision.lua or work.lua, and a section in docs/runbooks.md whose title is its code.
+--- the problems that these checks find. CONTRIBUTING.md has the checklist for a new one.
 
 local text = require "dozor.control.text"
 

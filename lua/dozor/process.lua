@@ -203,14 +203,15 @@ local function check_segment(argument, value)
   end
 end
 
+local function looks_like_pid(name) return name:sub(1, 1) == "<" end
+
 --- The address of a named supervisor's child. See `dozor.address` in _meta/dozor.lua.
 ---@param name string
 ---@param id string
 ---@return dozor.Address
 function M.address(name, id)
   check_segment("name", name)
-  -- Raises an error, because no name starts with "<".
-  if name:byte() == 60 then core.check_name(name, "name") end
+  if looks_like_pid(name) then core.check_name(name, "name") end -- raises
   check_segment("id", id)
   return path.address(name, id)
 end

@@ -43,7 +43,7 @@ local function keeps_history(unit)
   return behavior and type(behavior.history) == "table"
 end
 
---- Only a call with a request id can name its caller for a history.
+--- Calls the process. A child with a history gets a request id, so that its history can name the caller.
 local function send(client, unit, dest, message)
   if not paths.is_address(dest) or not keeps_history(unit) then return process.call(dest, message) end
   return address.call_once(dest, message, nil, nil, (client.options.user or "somebody") .. ", by dozor call")

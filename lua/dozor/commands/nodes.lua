@@ -54,7 +54,7 @@ local function collect()
   return list
 end
 
---- Each node remembers the losses that it has seen, so all must forget.
+--- Makes every node forget a lost node.
 local function forget(client, word)
   local replies, silent = nodes.query("forget_node", word)
   local is_forgotten = {}

@@ -26,7 +26,7 @@ local function retry_text(message)
   return delay_ms > 0 and "in " .. text.duration(delay_ms) or "now"
 end
 
---- A path without a slash is never a child's id here, unlike in other commands.
+--- Describes a path. Unlike in other commands, a path without a slash always names a supervisor.
 local function subject_of(path) return path:find "/" and path or "the supervisor " .. path end
 
 function actions.ls(client, path)

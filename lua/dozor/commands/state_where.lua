@@ -14,7 +14,7 @@ local M = {}
 local PAGE, STATE_BYTES = 1000, 100
 local OPERATORS = { ["="] = true, ["<"] = true, ["<="] = true, [">"] = true, [">="] = true }
 
---- A JSON number, boolean or string stands for its value, and any other text for itself.
+--- Parses a word as a JSON number, boolean or string. Any other unquoted word is a string.
 local function value_of(word)
   local is_json, value = pcall(json.decode, word)
   local kind = is_json and type(value)

@@ -183,7 +183,7 @@ local function last_crash(case)
   return failure
 end
 
---- A start that fails is not always reported as a crash.
+--- Returns the failure of the child's last start, if any. Such a failure may have no crash event.
 local function failing_start(case, target)
   local child = target and target.child
   local cause = child and child.status ~= "running" and child.last_failure
@@ -212,7 +212,7 @@ local function mask_fields(owner, fields, mask, name)
   end
 end
 
---- A digest of a step's arguments would not match the redacted ones, so the replay must not compare it.
+--- Adds the rewound workflow to the test's data, without digests that redacted arguments would not match.
 local function add_workflow(saved, case, mask, counts)
   local workflow = assert(workflow_records.workflow_of(saved.state))
   local run, err = workflow.dozor_run, workflow.error
@@ -241,7 +241,7 @@ local function add_workflow(saved, case, mask, counts)
   end
 end
 
---- Only the failing alarm may fire during the test. The others can still be read and cancelled.
+--- Returns the test's alarms. All but the failing one are postponed, so that they do not fire.
 local function alarms_of(case, failure, mask)
   local alarms = {}
   for name, alarm in pairs(case.alarms) do
@@ -279,7 +279,7 @@ local function own_spec(target)
   return { behavior = spec.behavior, args = core.pack(spec.args or {}), is_listed = spec.id ~= nil }
 end
 
---- Any child runs as an entity in the test, under a supervisor with the name of its own.
+--- Returns the spec with which the test runs the child as an entity, under its supervisor's name.
 local function spec_of(case, failure, target)
   local ids = paths.split(case.path)
   local template = #ids == 2 and case.specs[ids[1]]
@@ -296,7 +296,7 @@ local function spec_of(case, failure, target)
   return spec, ids[#ids - 1], ids[#ids]
 end
 
---- The other supervisors get no arguments, which may be credentials without a name.
+--- Lists the test's supervisors. Only the child's own keeps its arguments, which may contain credentials.
 local function supervisors_of(case, own_name, mask)
   local list, incomplete = {}, {}
   for _, name in ipairs(util.sorted_keys(case.specs)) do

@@ -54,7 +54,7 @@ local function group_records(list)
   return groups
 end
 
---- Only a workflow's alarm knows when its failures began.
+--- Returns when a workflow's failures began, which is saved only in its alarm.
 local function failing_since(path)
   local alarms = (records.read(path) or {}).alarms
   return alarms and alarms[1] and alarms[1].since

@@ -160,7 +160,7 @@ local function report_progress(run)
   run.client.out("  %s %s so far\n", text.number(run.result.changed), ACTIONS[run.action].done)
 end
 
---- Time that is lost to a slow store is not made up, so the rate is never exceeded.
+--- Applies the action to a list of workflows, at no more than `run.rate` per second, even after a delay.
 ---@param run dozor.commands.BulkRun
 ---@param list string[] paths
 local function apply(run, list)
@@ -179,7 +179,7 @@ local function apply(run, list)
   end
 end
 
---- A page is about a second's work, so that few workflows change between their selection and their call.
+--- Applies the action in pages of about a second's work, so that few workflows change after their selection.
 ---@param run dozor.commands.BulkRun
 local function apply_to_selections(run, selections)
   local is_seen = {}

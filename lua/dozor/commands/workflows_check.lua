@@ -45,8 +45,8 @@ function M.new_result()
   return { checked = 0, failed = 0, files = {}, findings = json.list {}, is_partial = false }
 end
 
---- A workflow that a bug has already stopped loses nothing by another bug. A mismatch is different, because
---- it hides whether the bug has been fixed.
+--- Whether the running code already fails on this workflow, so that the new bug changes nothing. A new
+--- history mismatch does not count as known, because it hides whether the old bug has been fixed.
 local function is_known(bug, running_bug)
   if not running_bug then return false end
   return bug.code ~= "history_mismatch" or bug.message == running_bug.message

@@ -158,7 +158,8 @@ function M.filters_of(params)
   return options
 end
 
---- Repeated comparisons would reveal a value that the page redacts. Any text may contain one, as a URL does.
+--- Refuses conditions that could reveal a redacted value through repeated searches. Any string may contain
+--- such a value, as a URL does, so strings can be compared only for equality.
 local function refuse_secrets(conditions)
   for _, condition in ipairs(conditions) do
     local within

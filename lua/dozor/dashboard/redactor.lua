@@ -28,7 +28,8 @@ end
 ---@return boolean
 function M.hides(name, within) return is_listed[name] or core.is_secret(name, within) end
 
---- A table of the dashboard's own may be indexed by node ids, or describe the change of a named field.
+--- Whether a field's value must be redacted. In the dashboard's own tables, `old` and `new` are values of the
+--- field `name`, and a key with "@" is a node id.
 local function is_hidden(owner, key, is_user_data)
   if type(key) ~= "string" then return false end
   if is_user_data then return is_listed[key] end

@@ -224,7 +224,7 @@ function queries.processes(params)
   return { by = by, list = reply.values[1] or {}, text = reply.text }
 end
 
---- A line must match in its redacted form too, or repeated searches would reveal what is hidden.
+--- Returns the last matching log lines. A line must also match after redaction, or searches would reveal it.
 function queries.log(params)
   local wanted = params.of ~= "" and params.of or nil
   local words, all = logs.words_for(wanted), {}

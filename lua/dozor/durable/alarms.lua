@@ -80,7 +80,7 @@ local function schedule_of(alarm)
   return has_zone and schedule or nil
 end
 
---- Returns the time for which a repeating alarm runs now: the last of its times that has passed.
+--- Returns the latest cron occurrence that is due, or the scheduled time of an alarm that does not repeat.
 local function scheduled_time(alarm)
   local schedule, at = schedule_of(alarm), alarm.scheduled_at or alarm.at
   return schedule and cron.last(schedule, at, core.wall_ms()) or at

@@ -6,8 +6,8 @@ local text = require "dozor.control.text"
 local M = {}
 
 ---@alias dozor.health.Severity
----| "info" # needs nobody
----| "degraded" # needs a person
+---| "info" # needs no action
+---| "degraded" # needs an operator
 ---| "down" # the service cannot answer
 
 ---@class dozor.health.Check

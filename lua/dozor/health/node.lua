@@ -61,7 +61,8 @@ local function check_store(add, node, facts)
   add(code, node, text.line(cause, 280), "dozor logs lease", lease.last_valid_at or facts.started_at)
 end
 
---- A node can serve without a supervisor that a child has started as its helper.
+--- Reports a root supervisor that has exited. One that a child has started as its helper does not make the
+--- node unready.
 local function check_ended_root(add, node, root)
   local command = checks.command(root.again and "start" or "dismiss", root.path)
   if root.by_hand then
@@ -148,7 +149,8 @@ local function check_heap(add, node, heap)
   add("heap_near_limit", node, cause, "dozor ps --by memory")
 end
 
---- A short-lived certificate is usually renewed when a third of its lifetime is left.
+--- Reports a certificate that expires within RENEWAL_MS. A short-lived one is reported only in the last third
+--- of its lifetime, when it is usually renewed.
 local function check_certificate(add, node, certificate)
   local left_ms = certificate.expires_at - core.wall_ms()
   local margin_ms = math.min(RENEWAL_MS, (certificate.expires_at - certificate.issued_at) / 3)
@@ -171,7 +173,8 @@ local function check_servers(add, node, servers)
   end
 end
 
---- A long statement that delays nobody needs no person, because it may be a report.
+--- Reports a pool's slow statement. It degrades the cluster only if it waits for a lock or delays other
+--- calls, because some statements are expected to be slow.
 ---@param slow dozor.inspect.SlowPool
 local function check_slow_pool(add, node, slow)
   local statement = slow.statements[1]
@@ -203,7 +206,7 @@ local function check_mailboxes(add, facts)
   end
 end
 
---- A wait for the store has its own checks.
+--- Reports the handlers that are stuck while messages wait. Waits for the store have their own checks.
 local function check_handlers(add, backlogs)
   for _, info in ipairs(backlogs) do
     local activity = info.activity or {}

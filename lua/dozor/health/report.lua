@@ -110,7 +110,8 @@ local function has_starting_node(problems)
   end
 end
 
---- A supervisor of entities answers without a running child, and a node that is starting is about to.
+--- Reports that the cluster is down if a problem explains why no child is running. It is not down while a
+--- node is starting, or if a supervisor can start children on demand.
 local function check_any_running(add, replies, problems)
   if has_starting_node(problems) then return end
   for _, reply in ipairs(replies) do

@@ -159,8 +159,8 @@ local function recurrence_text(verb, series)
   return ("%s %s since %s: %s"):format(verb, times, text.clock(series.since), reason)
 end
 
---- A busy entity meets even a rare bug again and again, so such restarts are left to the checks of calls,
---- messages and alarms.
+--- Reports the children that keep restarting. A busy entity hits even a rare bug repeatedly, so such restarts
+--- are left to the checks of calls, messages and alarms.
 local function check_flapping(add, replies, rates)
   local named = 0
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "restarts"))) do
@@ -179,7 +179,7 @@ local function check_flapping(add, replies, rates)
   end
 end
 
---- Where the operations are counted, their failure rate decides how dense the crashes must be.
+--- Reports calls that keep crashing. The higher their failure rate, the less often they need to crash.
 local function check_crashes(add, replies, rates)
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "crashed_calls"))) do
     local rate = rates[root_label(series.path)] or RARE

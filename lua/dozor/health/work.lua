@@ -18,7 +18,7 @@ local RECEIVERS = 5 -- how many receivers of failing messages are named
 local FAILED_WORKFLOWS = 3 -- fewer that have failed in a step may be a coincidence
 local FAILED_ATTEMPTS = 10 -- of one step in the last minutes, if none has succeeded
 
---- The nodes share the store, so one report is enough.
+--- Reports a lock that blocks the store, once for all nodes.
 local function check_store_lock(add, replies)
   for _, reply in ipairs(replies) do
     local blocker = reply.value.store_blocker
@@ -46,7 +46,8 @@ local function add_failing_messages(add, code, list, total, is_named)
   add(code, "queue", (total >= MAX_COUNTED and "at least " or "") .. more .. " failing", "dozor queue ls")
 end
 
---- A first retry needs nobody, unless more messages are failing than the store lists.
+--- Reports failing and late messages. A first retry is only information, unless too many messages are failing
+--- to list them all.
 ---@param totals dozor.inspect.QueueTotals
 local function check_queue(add, totals)
   local stuck, retrying, is_named, now = {}, {}, {}, core.wall_ms()
@@ -64,7 +65,7 @@ local function check_queue(add, totals)
   end
 end
 
---- An old snapshot needs nobody, because every backup has one.
+--- Reports a session that keeps an old snapshot open. This is only information, because every backup does.
 ---@param snapshot dozor.store.OldSnapshot
 local function check_snapshot(add, snapshot)
   local who = text.line(snapshot.application ~= "" and snapshot.application or snapshot.role, 40)
@@ -88,8 +89,8 @@ local function failing_text(alarm)
   return ("alarm %s has failed %s%s"):format(text.name(alarm.name), text.plural(alarm.count, "time"), cause)
 end
 
---- An alarm whose supervisor is running may be part of a backlog, or have a slow handler, so it gets as much
---- time as a message.
+--- Reports an overdue alarm. If its supervisor is running, the alarm may be part of a backlog, so it is
+--- reported only after LATE_MS, like a message.
 ---@param overdue dozor.inspect.Overdue
 local function check_overdue(add, overdue, is_partial)
   local late_ms = core.wall_ms() - overdue.at
@@ -168,7 +169,7 @@ end
 
 local CHILD_PROBLEMS = { stopped = "has been stopped", lost = "has no unfinished record and no message" }
 
---- Several nodes may have found the same parent.
+--- Reports each workflow that waits for a lost child, once even if several nodes have found it.
 local function check_lost_children(add, replies)
   local is_reported = {}
   for _, reply in ipairs(replies) do

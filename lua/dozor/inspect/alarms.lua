@@ -84,7 +84,7 @@ local function is_stopped(states, path)
   return false
 end
 
---- An entity may have an alarm with the same name.
+--- Whether the record is a workflow's. The alarm's name is no proof, because an entity may use it too.
 local function is_workflow(path) return workflow_records.read(path) ~= nil end
 
 local function add_examples(examples, row)

@@ -45,8 +45,9 @@ local function condition_of(path)
   return record.desired_state == "stopped" and "stopped" or "live"
 end
 
---- A child is first a message to itself, then an unfinished record, then a message to its parent, and then a
---- row of the parent. Each change is one commit, so reading in the same order cannot miss a healthy child.
+--- Returns "stopped" or "lost" if the child will not report to its parent, and otherwise nil. A child is
+--- first a message to itself, then an unfinished record, then a message to its parent, and then a row of the
+--- parent. Each change is one commit, so reading in the same order cannot miss a healthy child.
 ---@param parent string
 ---@param child string
 ---@return "stopped"|"lost"|nil
@@ -89,7 +90,7 @@ local function search_all()
   end
 end
 
---- No pause follows a failure, so that it is reported only while its cause lasts.
+--- Runs a search, and records its outcome. A failed search is repeated without a pause.
 local function search()
   local began = core.now()
   ended_at = math.huge

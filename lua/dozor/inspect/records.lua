@@ -119,13 +119,13 @@ function M.page(args)
   return { list = list, after = has_more and rows[#rows].key or nil }
 end
 
---- Only the rows of history_rows.lua have `changes`.
+--- Whether a history row is a workflow's. All other rows have `changes` (history_rows.lua).
 ---@param row dozor.HistoryRow
 ---@return boolean
 function M.is_of_workflow(row) return row.changes == nil end
 
---- A workflow's rows are complete in the store, so its credentials are removed here. The name of a step or a
---- signal counts as the name of its value.
+--- Redacts a workflow's history row, which is saved unredacted. The name of a step or a signal counts as the
+--- name of its value.
 local function without_secrets(row)
   if not M.is_of_workflow(row) then return row end
   local copy = redaction.copy(nil, row, math.huge)

@@ -83,7 +83,7 @@ function M.store_blocker(has_failed)
   if client.may_be_locked(has_failed) then return locks.store_blocker() end
 end
 
---- For example, "2 statements have been running for up to 12 s: INSERT INTO audit VALUES ($1)".
+--- Describes a slow statement, as in "2 statements have been running for up to 12 s: SELECT 1".
 ---@param statement dozor.inspect.SlowStatement
 ---@param most integer bytes of the statement
 ---@return string

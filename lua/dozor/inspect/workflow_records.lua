@@ -115,7 +115,7 @@ function M.count(supervisor, where, timeout_ms)
   return result and result.count
 end
 
---- This worker lacks the code of a behaviour that a script has registered as a table, so a record decides.
+--- Whether a shared supervisor runs workflows. Reads a record if this worker lacks a behaviour's code.
 local function has_workflows(name)
   local spec, is_certain = shared_specs.get(name), true
   if not spec or spec.kind ~= "units" then return false end

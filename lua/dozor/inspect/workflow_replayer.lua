@@ -63,7 +63,7 @@ local function new_source(name)
   return behaviors.changed_file(name) or source, path
 end
 
---- After an interrupted reload, the children still run the outdated source.
+--- Returns the source that the children run, and its path. After an interrupted reload, that is the old one.
 local function running_source(name)
   local _, source, path = core.behavior_find(name)
   return settings.outdated(name) or source, path
@@ -135,7 +135,8 @@ end
 
 local function mismatch(text, ...) return { code = "history_mismatch", message = text:format(...) } end
 
---- A replay checks none of these. A higher `version` says that the code knows the input of older runs.
+--- Returns an error if the new code cannot use the state, the signals or the input, which a replay does not
+--- check. Code with a higher `version` is assumed to accept older inputs.
 local function unusable_data(replay, command)
   local definition, journal = replay.definition, replay.journal
   local bytes, state_error = values.measure(replay.state, "state", values.LIMITS.state)

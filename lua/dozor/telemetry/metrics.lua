@@ -207,7 +207,7 @@ local function supervisor_families(add, recorded)
   add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
 end
 
---- Every check has a series, so that its first problem is a change.
+--- Adds the metrics of problems. A check without problems has the value 0, so that alerts see an increase.
 local function problem_families(add, problems, facts)
   local counts, samples, failed = {}, {}, 0
   for _, problem in ipairs(problems) do

@@ -59,7 +59,7 @@ local function has_key(request, key)
     or is_key(bearer and (bearer:gsub("%%(%x%x)", char_of)), key)
 end
 
---- If the two keys are equal, the lesser access applies.
+--- Returns the access that the request's key grants, or nil. If both keys are equal, access is read-only.
 ---@return "full"|"read"|nil
 local function access_of(request, state)
   if has_key(request, state.read_key) then return "read" end

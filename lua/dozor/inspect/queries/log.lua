@@ -18,7 +18,7 @@ local function contains_word(line, word)
   return false
 end
 
---- `dozor history` shows only the first eight digits of a trace id.
+--- Whether the line's trace id begins with `word`. `dozor history` shows only the first eight digits.
 local function has_trace(line, word)
   return #word >= 8 and word:find "^%x+$" and line:find('trace_id"?[=:]"?' .. word)
 end

@@ -115,7 +115,7 @@ local RECURRENCE_MS = 1800000 -- how far back restarts and crashes are read
 local FEW_MESSAGES = 10
 local IS_OPERATION = util.set_of { "handle_call", "handle_cast", "an alarm" }
 
---- A supervisor or an operator has stopped a child whose reason is "shutdown".
+--- Returns the path of a restarted child, unless a supervisor or an operator had stopped it.
 local function restarted_child(event) return event.reason ~= "shutdown" and event.path end
 
 local function crashed_behavior(event) return event["in"] == "handle_call" and event.behavior end

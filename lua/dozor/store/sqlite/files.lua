@@ -169,7 +169,8 @@ end
 
 local magic = ffi.new("char[?]", #LOG_MAGIC)
 
---- A commit in progress can restore the size of an emptied log, but not its header.
+--- Fails if another program has truncated the WAL. Checks the header too, because a commit may have regrown
+--- the file.
 local function check_log(store)
   if not store.log then return end
   check_log_size(store)

@@ -19,7 +19,7 @@ local M = { version = 1 }
 local TYPE = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 local PLAIN = "text/plain; version=0.0.4; charset=utf-8"
 
---- The endpoint needs no key, and a cause may quote a password or a field of `history.redact`.
+--- Returns the response to /readyz. Causes are redacted, because the endpoint needs no key.
 local function readiness()
   local lines, names = {}, table.concat(redaction.published_names(), "\0") .. "\0"
   for i, problem in ipairs(monitor.unready_problems()) do

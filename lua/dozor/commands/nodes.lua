@@ -20,12 +20,9 @@ end
 
 --- Returns a record for each node, sorted by id. Only the nodes that replied have statistics.
 local function collect()
-  local by_id, list = {}, json.list {}
+  local by_id = {}
   local function record(id, status)
-    if not by_id[id] then
-      by_id[id] = { id = id, name = text.short(id), status = status }
-      list[#list + 1] = by_id[id]
-    end
+    by_id[id] = by_id[id] or { id = id, name = text.short(id), status = status }
     return by_id[id]
   end
   local replies, silent = nodes.query "node"
@@ -50,17 +47,13 @@ local function collect()
       if not by_id[lost.node] then record(lost.node, "down").detail = loss_text(lost) end
     end
   end
-  table.sort(list, function(a, b) return a.id < b.id end)
-  return list
+  return json.list(util.sorted_values(by_id, "id"))
 end
 
 --- Makes every node forget a lost node.
 local function forget(client, word)
   local replies, silent = nodes.query("forget_node", word)
-  local is_forgotten = {}
-  for _, id in ipairs(nodes.concat_replies(replies)) do
-    is_forgotten[id] = true
-  end
+  local is_forgotten = util.set_of(nodes.concat_replies(replies))
   local ids = json.list(util.sorted_keys(is_forgotten))
   if not ids[1] and not silent[1] then refuse("%s is not a lost node; see dozor nodes", word) end
   for _, id in ipairs(ids) do

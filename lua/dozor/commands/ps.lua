@@ -38,8 +38,7 @@ local function collect(options, only)
       found.list[#found.list + 1] = info
     end
   end
-  table.sort(found.list, function(a, b) return a.score > b.score end)
-  found.list = util.first(found.list, options.limit)
+  found.list = util.top(found.list, "score", options.limit)
   found.nodes = #replies
   found.silent = silent
   return found

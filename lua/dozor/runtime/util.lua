@@ -43,6 +43,12 @@ function M.first(list, count) return table.move(list, 1, math.min(count, #list),
 --- Returns a new list of the last `count` items.
 function M.last(list, count) return table.move(list, math.max(1, #list - count + 1), #list, 1, {}) end
 
+--- Sorts a list by `field`, highest first, and returns its first `count` items.
+function M.top(list, field, count)
+  table.sort(list, function(a, b) return a[field] > b[field] end)
+  return M.first(list, count)
+end
+
 --- Adds each number in `counts` to the number with the same key in `totals`, and returns `totals`.
 function M.add_counts(totals, counts)
   for key, count in pairs(counts) do

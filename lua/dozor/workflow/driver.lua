@@ -210,7 +210,6 @@ local function perform_actions(turn)
     perform[action[1]](turn, unpack(action, 2, action.n))
   end
 end
-M.perform_actions = perform_actions
 
 -- ------------------------------------------------------------------------------------------------ callers --
 

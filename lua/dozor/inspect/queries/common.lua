@@ -35,8 +35,9 @@ function M.cached(key, types, concerns, compute)
 end
 
 --- Calls visit(stats, pid) for each supervisor of this node, skipping any that exits meanwhile. Returns false
---- if the deadline passed before all were visited.
-function M.each_supervisor(deadline, visit)
+--- if not all were visited within QUERY_MS.
+function M.each_supervisor(visit)
+  local deadline = core.now() + M.QUERY_MS
   for _, pid in ipairs(supervisor.list()) do
     if core.now() > deadline then return false end
     local ok, err = pcall(function() visit(supervisor.stats(pid), pid) end) ---@type boolean, any

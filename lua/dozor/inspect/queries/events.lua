@@ -32,8 +32,7 @@ function M.restarts(args)
     entry.score = entry.score + 1
     entry.reason = event.reason
   end
-  table.sort(list, function(a, b) return a.score > b.score end)
-  list = util.first(list, args.limit)
+  list = util.top(list, "score", args.limit)
   return { count = #list, list = list, silent = 0 }
 end
 
@@ -86,10 +85,7 @@ end
 --- Returns this node's crash events for the given processes.
 ---@param pids dozor.Pid[]
 function M.crashes(pids)
-  local wanted, found = {}, {}
-  for _, pid in ipairs(pids) do
-    wanted[pid] = true
-  end
+  local wanted, found = util.set_of(pids), {}
   for _, event in ipairs(common.history { "process_crashed" }) do
     if wanted[event.pid] then found[#found + 1] = event end
   end

@@ -78,10 +78,7 @@ end
 local function busiest()
   local seen, samples = sample()
   local found = { count = #process.processes(), list = {}, silent = 0 }
-  local pids = {}
-  for pid in pairs(seen) do
-    pids[#pids + 1] = pid
-  end
+  local pids = util.sorted_keys(seen)
   -- A process that is stuck in a turn does not reply to process.info.
   local infos = nodes.at_once(pids, process.info, BUSY_MS)
   for i, pid in ipairs(pids) do
@@ -128,8 +125,7 @@ function M.processes(args)
     end
   end
   found.marks = nil
-  table.sort(found.list, function(a, b) return a.score > b.score end)
-  found.list = util.first(found.list, args.limit)
+  found.list = util.top(found.list, "score", args.limit)
   name_children(found.list)
   return found
 end
@@ -142,8 +138,7 @@ function M.longest_backlogs()
   for _, info in ipairs(rank({ by = "mailbox", limit = BACKLOGS }).list) do
     if info.mailbox > 0 then table.insert(list, info) end
   end
-  table.sort(list, function(a, b) return a.mailbox > b.mailbox end)
-  list = util.first(list, BACKLOGS)
+  list = util.top(list, "mailbox", BACKLOGS)
   nodes.at_once(list, function(info)
     info.activity = deadlock.activity(info.pid, nil, NAME_MS)
     info.child = info.activity and info.activity.path

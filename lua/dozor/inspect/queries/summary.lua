@@ -80,10 +80,10 @@ function M.readiness(host)
 end
 
 --- Adds the counts of children, and `notable`: the supervisors that have recent restarts or children that are
---- not running. Returns false if the deadline has passed.
-local function add_supervisors(found, deadline)
+--- not running. Returns false after a timeout.
+local function add_supervisors(found)
   util.merge(found, { supervisors = 0, children = 0, running = 0, stopped = 0, by_node = {}, notable = {} })
-  return common.each_supervisor(deadline, function(stats, pid)
+  return common.each_supervisor(function(stats, pid)
     local by = stats.children_by_status
     found.supervisors = found.supervisors + 1
     found.children = found.children + stats.child_count
@@ -175,7 +175,7 @@ function M.local_summary(host)
   found.certificates = host.cluster.certificates
   found.heap = fullest_heap(host.workers)
   found.code_hashes = code_hashes()
-  if not add_supervisors(found, core.now() + QUERY_MS) then
+  if not add_supervisors(found) then
     found.local_failure = "cannot check all supervisors in time"
   elseif has_coordinator and not found.coordinator.lease then
     found.local_failure = "cannot check its lease: the coordinator is not responding"

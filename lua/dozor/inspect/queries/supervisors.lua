@@ -18,8 +18,8 @@ local M = {}
 
 --- Lists the supervisors of this node, each with at most `args.fold` of its children.
 function M.trees_of(args)
-  local deadline, trees = core.now() + common.QUERY_MS, {}
-  common.each_supervisor(deadline, function(stats, pid)
+  local trees = {}
+  common.each_supervisor(function(stats, pid)
     local tree = {
       path = stats.path,
       id = stats.id,
@@ -58,7 +58,7 @@ function M.find(args)
   end
   local ok, named = pcall(core.whereis_dest, word)
   if ok and named and core.alive_local(named) then pid = named end
-  common.each_supervisor(core.now() + common.QUERY_MS, function(stats, sup)
+  common.each_supervisor(function(stats, sup)
     if stats.path == word or stats.id == word or sup == pid then
       known[sup] = true
       found[#found + 1] = {
@@ -85,7 +85,7 @@ end
 ---@param node string
 function M.supervisors_of(node)
   local list = {}
-  common.each_supervisor(core.now() + common.QUERY_MS, function(stats, pid)
+  common.each_supervisor(function(stats, pid)
     if stats.children_by_node[node] and not stats.is_local_supervisor then
       list[#list + 1] = { pid = pid, path = stats.path }
     end
@@ -99,7 +99,7 @@ end
 --- those descendants too. Shared supervisors are omitted, because they restart on another node.
 function M.roots_reaching_out()
   local roots, reaches_out = {}, {}
-  common.each_supervisor(core.now() + common.QUERY_MS, function(stats)
+  common.each_supervisor(function(stats)
     local root = root_of(stats.path)
     if root == stats.path then roots[#roots + 1] = root end
     for node in pairs(stats.children_by_node) do
@@ -164,7 +164,7 @@ function M.root_states(roots)
       stopped[root] = (records.read(root) or {}).desired_state == "stopped" or nil
     end
   end
-  common.each_supervisor(core.now() + common.QUERY_MS, function(stats, pid)
+  common.each_supervisor(function(stats, pid)
     local root = root_of(stats.path)
     running[root] = roots[root]
     if not roots[root] or not stats.children_by_status.stopped then return end

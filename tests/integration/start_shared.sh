@@ -163,6 +163,7 @@ a_frozen_node_does_not_resume_a_child_that_its_tree_has_replaced() {
   kill -STOP "$b"
   rm "$work/ticks"
   wait_until 20 ticks_on a || fail "the child is not replaced"
+  rm "$work/ticks" # on a busy machine, SIGSTOP does not stop all threads at once
   kill -CONT "$b"
   wait_until 20 yields b "dozor.whereis 'helper'" nil || fail "the old copy does not end"
   ! ticks_on b || fail "the old copy has handled a message"

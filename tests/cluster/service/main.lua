@@ -1,6 +1,7 @@
 -- The service under test, the same on every node: accounts, orders and a rollout behind an HTTP server.
 local dozor = require "dozor"
 
+dozor.set_ready(false, "starting")
 dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, rebalance = true }
 dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" }, rebalance = true }
 for _, name in ipairs { "rollout", "update", "fleet" } do
@@ -12,3 +13,4 @@ dozor.supervisor.start {
     { id = "web", behavior = "http_server", args = { { host = "0.0.0.0", port = 8080, behavior = "api" } } },
   },
 }
+dozor.set_ready(true)

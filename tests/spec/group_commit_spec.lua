@@ -160,6 +160,10 @@ test("request ids are looked up and saved together, and a repeat in the same bac
   local child = start():block()
   child:call(ADD)
   child:run()
+  S.restart_child(child.name, "only")
+  child:block():call(READ, "first")
+  equal({ child:run(), store.look_ups }, { { 1 }, 0 }) -- the claim has shown that the record has no ids
+  S.restart_child(child.name, "only")
   child:block()
   for _, id in ipairs { "a", "b", "c" } do child:call(ADD, id) end
   equal({ child:run(), store.look_ups, store.saves }, { { 2, 3, 4 }, 1, 1 })

@@ -177,7 +177,7 @@ function M.is_waiting(from)
   return core.awaits(from)
 end
 
-local is_address = path.is_address
+local is_address, to_address = path.is_address, path.to_address
 local id_prefix, id_count = nil, 0
 
 --- Sends a call and waits for the reply. See `dozor.call` in _meta/dozor.lua.
@@ -189,6 +189,7 @@ function M.call(dest, msg, options, extra)
   if extra ~= nil then check.fail("argument #4", "absent in call(dest, msg, options)", extra) end
   local reply, given = core_call(dest, msg, options)
   if given then return reply end
+  dest = to_address(dest)
   if given == false then
     if gate.pass() then return M.call(dest, msg, options) end
     return ports.address.call(dest, msg, options)
@@ -234,7 +235,7 @@ function M.cancel_alarm(name) return ports.activation.cancel_alarm(name) end
 ---@param options? dozor.EnqueueOptions
 function M.enqueue(address, msg, options)
   core.check_effect "dozor.enqueue"
-  ports.activation.enqueue(address, msg, options)
+  ports.activation.enqueue(to_address(address), msg, options)
   local attempt = next(request.attempts) and request.attempts[core.self()]
   if not attempt or options and options.id then return end
   local text = "the step '%s' enqueues a message in each attempt; use flow.queue, or give it { id = key }"
@@ -331,12 +332,13 @@ end
 --- Checks the arguments of `call_all` before any call is sent, and returns the limit for all calls together.
 ---@return dozor.Time timeout_ms
 local function check_call_all(dests, options)
-  if type(dests) ~= "table" then check.fail("dests", "a list of pids or names", dests) end
+  if type(to_address(dests)) ~= "table" then check.fail("dests", "a list of destinations", dests) end
   local has_options, default_ms = type(options) == "table", 5000
   for i = 1, table.maxn(dests) do
-    if dests[i] == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
-    if is_address(dests[i]) then default_ms = 15000 end
-    if has_options then ports.address.check_options(options, dests[i]) end
+    local dest = to_address(dests[i])
+    if dest == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
+    if is_address(dest) then default_ms = 15000 end
+    if has_options then ports.address.check_options(options, dest) end
   end
   local timeout_ms = options
   if has_options then timeout_ms = options.timeout_ms end
@@ -577,6 +579,7 @@ M.unregister = core.unregister
 ---@param name string|dozor.Address
 ---@return dozor.Pid?
 function M.whereis(name)
+  name = to_address(name)
   if is_address(name) then return ports.address.whereis(name) end
   return (core.whereis(name))
 end

@@ -194,7 +194,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
     vm_check_count(L, kind == MSG_CAST ? "cast(dest, msg)" : "send(dest, msg)", 2);
     vm_check_effect(L, vm, kind == MSG_CAST ? "dozor.cast" : "dozor.send");
     bool known = ident_known(vm, L, 1, &to);
-    if (!known && address_is(L, 1))
+    if (!known && address_coerce(L, 1))
         return one_way_to_address(L, vm, kind);
     known = known || find_target(L, vm, 1, &to, &n, &remote);
     struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
@@ -408,7 +408,7 @@ static int call(lua_State *L)
         timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
     if (ident_known(vm, L, 1, &to))
         return send_call(L, vm, to, NULL, timeout, 0, 0);
-    if (!address_is(L, 1)) {
+    if (!address_coerce(L, 1)) {
         (void)find_target(L, vm, 1, &to, &n, &remote);
         return send_call(L, vm, to, remote ? &n : NULL, timeout, 0, 0);
     }
@@ -432,7 +432,7 @@ static int call_with(lua_State *L)
     uint64_t timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
     uint16_t code = lua_toboolean(L, 4) ? ACTIVATION_REQUEST : 0;
     uint8_t flags = lua_toboolean(L, 5) ? MSG_ADDRESSED : 0;
-    if (!address_is(L, 1))
+    if (!address_coerce(L, 1))
         (void)check_target(L, vm, 1, &to, &n, &remote);
     else if (!address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);

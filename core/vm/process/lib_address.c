@@ -10,10 +10,15 @@
 #include "vm/codec/ident.h"
 #include "vm/state/lib.h"
 
-bool address_is(lua_State *L, int idx)
+bool address_coerce(lua_State *L, int idx)
 {
     const GCstr *s = stack_string(L, idx);
-    return s && s->len > 2 && strdata(s)[0] == '<' && strdata(s)[1] == '@';
+    if (s)
+        return s->len > 2 && strdata(s)[0] == '<' && strdata(s)[1] == '@';
+    if (!luaL_callmeta(L, idx, "__address"))
+        return false;
+    lua_replace(L, idx);
+    return stack_string(L, idx) != NULL;
 }
 
 static bool find_shared(lua_State *L, struct vm *vm, int idx, struct address_target *target)

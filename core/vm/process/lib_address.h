@@ -12,8 +12,9 @@
 
 #include "vm/state/state.h"
 
-/* True if the value at idx (a positive index) is an address. */
-bool address_is(lua_State *L, int idx);
+/* True if the value at idx (a positive index) is an address. A reference is first replaced with its address
+ * (see lua/dozor/entity/references.lua), which may raise. */
+bool address_coerce(lua_State *L, int idx);
 /* Resolves the address at idx to a pid. Returns false if the message must go through the router. The function
  * also returns false while the router has unread messages, because one of those messages may be an earlier
  * message from the running process. */

@@ -79,7 +79,7 @@ function dozor.node() end
 ---node is full. Where waiting is not possible, such as in a luv callback, `send` raises `overloaded` instead.
 ---A message is one value, and there are no options: a further argument raises `bad_argument`, as it does in
 ---`cast`, `send_after`, `call`, `call_all`, `reply`, `reply_error` and `groups.send`.
----@param dest dozor.Dest|dozor.Address
+---@param dest dozor.Dest|dozor.Address|dozor.EntityRef
 ---@param msg any
 function dozor.send(dest, msg) end
 
@@ -99,7 +99,7 @@ function dozor.send(dest, msg) end
 ---Raises `deadlock` if callbacks wait for each other in a cycle of calls, at least one of which is to an
 ---address, and this call was refused to break the cycle. The call is then never handled. `cycle` lists the
 ---members by path, or by pid if they have none. A child that calls its own address gets this error at once.
----@param dest dozor.Dest|dozor.Address
+---@param dest dozor.Dest|dozor.Address|dozor.EntityRef
 ---@param msg any
 ---@param options? dozor.Time|dozor.CallOptions the timeout in ms: by default 5000, and 15000 for an address
 ---@return any reply
@@ -156,8 +156,9 @@ function dozor.entity(class, options) end
 ---reference. A durable handler or a workflow's step may itself run again, with new ids. If it changes another
 ---entity through a reference without `id` or `retry`, a test fails, and production logs a warning.
 ---
----A reference cannot be sent or saved. `dozor.ref` itself raises `bad_argument`, and does not wait. The
----editor takes the reference's type from the class that is named like the supervisor.
+---A reference can be passed in place of an address, as in `dozor.whereis(reference)`, but cannot be sent or
+---saved. `dozor.ref` itself raises `bad_argument`, and does not wait. The editor takes the reference's type
+---from the class that is named like the supervisor.
 ---@generic T
 ---@param supervisor `T` the supervisor's name
 ---@param id string the entity's id, 1 to 255 bytes
@@ -229,7 +230,7 @@ function dozor.fencing_token() end
 ---Both results are keyed by the elements of `dests`. A process that replies with nil appears in neither
 ---table. Every call has the same `options`. One `id` serves them all, because each process has its own ids.
 ---Raises `bad_argument` and `bad_message`. Waits.
----@param dests (dozor.Dest|dozor.Address)[]
+---@param dests (dozor.Dest|dozor.Address|dozor.EntityRef)[]
 ---@param msg any
 ---@param options? dozor.Time|dozor.CallOptions as in `call`. The timeout applies to all the calls together;
 ---  the default is 5000, or 15000 if there is an address among `dests`
@@ -247,7 +248,7 @@ function dozor.is_waiting(from) end
 
 ---Sends a message to `handle_cast`, and expects no reply. A plain process (a spawned function) gets the
 ---message from `receive`. Waits and raises errors under the same conditions as `send`.
----@param dest dozor.Dest|dozor.Address
+---@param dest dozor.Dest|dozor.Address|dozor.EntityRef
 ---@param msg any
 function dozor.cast(dest, msg) end
 
@@ -265,7 +266,7 @@ function dozor.cast(dest, msg) end
 ---and `terminate` of a durable process. Raises `bad_message` for a value that cannot be sent, and `too_large`
 ---for a message over 1 MiB or for more than 16 MiB in one turn. After a `timeout` the message may still be
 ---delivered. A message with an `id` can raise `id_conflict`.
----@param address dozor.Address
+---@param address dozor.Address|dozor.EntityRef
 ---@param msg any
 ---@param options? dozor.EnqueueOptions not allowed in a durable handler, which needs none
 function dozor.enqueue(address, msg, options) end
@@ -439,7 +440,7 @@ function dozor.sleep(ms) end
 ---
 ---As in OTP, a timer for the pid of a local process ends when that process does.
 ---@param ms number
----@param dest dozor.Dest|dozor.Address
+---@param dest dozor.Dest|dozor.Address|dozor.EntityRef
 ---@param msg any
 ---@return any timer a handle to pass to `cancel_timer`
 function dozor.send_after(ms, dest, msg) end
@@ -471,7 +472,7 @@ function dozor.unregister(name) end
 
 ---Returns the pid that has this name on this node, or nil. Given an address, returns the child's current pid,
 ---or nil if the child is not running. Looking up an address waits, and does not wake a sleeping child.
----@param name string|dozor.Address
+---@param name string|dozor.Address|dozor.EntityRef
 ---@return dozor.Pid?
 function dozor.whereis(name) end
 

@@ -39,7 +39,7 @@ function test.expect_crash(text) end
 ---
 ---Raises `bad_argument`, `exists` if the entity has a saved state, and `owned_elsewhere` if it is running.
 ---Waits.
----@param address dozor.Address
+---@param address dozor.Address|dozor.EntityRef
 ---@param saved dozor.TestSaved
 function test.restore(address, saved) end
 

@@ -17,6 +17,11 @@
 ---`dozor.address`. An address can be sent, saved, compared and used as a table key.
 ---@alias dozor.Address string
 
+---A result of `dozor.ref`, `dozor.queue`, `flow.ref` or `flow.queue`. Whatever takes an address also takes a
+---reference, and uses only its address: the timeout, the retries and the automatic request id apply only to
+---the reference's methods. A reference with an `id` raises `bad_argument` there, so that no id is lost.
+---@alias dozor.EntityRef table
+
 ---@class dozor.CallOptions
 ---@field timeout_ms? dozor.Time the total time limit for all attempts
 ---Marks the call as safe to repeat. If the child's node is lost, the call is sent again, unless another node
@@ -202,8 +207,9 @@
 ---Calls a durable child exactly once, and returns the reply or raises the refusal. It retries any other
 ---failure, and waits for a deferred reply without a limit. If nobody can know whether the call has had its
 ---effect, the workflow stays, with the error `outcome_unknown`, until `retry` repeats the call.
----@field call fun(name: string, address: dozor.Address, msg: any): any
----@field enqueue fun(name: string, address: dozor.Address, msg: any) `dozor.enqueue`, exactly once
+---@field call fun(name: string, address: dozor.Address|dozor.EntityRef, msg: any): any
+---`dozor.enqueue`, exactly once.
+---@field enqueue fun(name: string, address: dozor.Address|dozor.EntityRef, msg: any)
 ---Waits for a time, which may be years. A negative time counts as 0.
 ---@field sleep fun(name: string, ms: number, options: dozor.WaitOptions?)
 ---Returns the value of the oldest signal with one of these names, or nil after the timeout. If `names` is a

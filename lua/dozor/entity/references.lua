@@ -1,5 +1,6 @@
 --- references.lua - `dozor.ref` and `dozor.queue`. A reference is the list { address, options, function }, so
---- that every name is free for an operation. The function keeps it from being sent or saved.
+--- that every name is free for an operation. The function keeps it from being sent or saved. Whatever takes
+--- an address converts a reference with the metamethod `__address`.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -23,6 +24,7 @@ local MAX_CACHED_METHODS = 4096
 local NEEDS_COLON = "write %s.%s(...):%s(...) with a colon, not a dot"
 local ONE_ARGUMENT = "an operation has at most one argument; write :%s { a = ..., b = ... }"
 local NO_ASSIGNMENT = "cannot assign to '%s' through a reference; call an operation that changes it"
+local HAS_ID = "a reference with a request id cannot be used as an address, which has no id; use its methods"
 local UNSENDABLE = "a reference cannot be sent or saved; use the id, and make a new reference from it"
 
 --- The function that sends a message, for each kind of reference.
@@ -57,6 +59,11 @@ local function new_kind(kind)
 
   meta.__index = setmetatable({}, { __index = new_method })
   meta.__unsendable = UNSENDABLE
+
+  function meta.__address(self)
+    if type(self[2]) == "table" and self[2].id then fail(HAS_ID) end
+    return self[1]
+  end
 
   function meta.__newindex(_, name) fail(NO_ASSIGNMENT, tostring(name)) end
 
@@ -151,7 +158,12 @@ function M.of_workflow(kind, address, send, misuse)
     end
   end
   local function assign(_, name) report(NO_ASSIGNMENT, tostring(name)) end
-  return setmetatable({ print }, { __index = method, __newindex = assign, __unsendable = UNSENDABLE })
+  return setmetatable({ print }, {
+    __index = method,
+    __newindex = assign,
+    __address = function() return address end,
+    __unsendable = UNSENDABLE,
+  })
 end
 
 return M

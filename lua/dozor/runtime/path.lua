@@ -84,16 +84,24 @@ function M.address(name, id) return "<@" .. M.escape(name) .. "/" .. M.escape(id
 ---@return boolean
 function M.is_address(dest) return type(dest) == "string" and dest:byte(1) == 60 and dest:byte(2) == 64 end
 
+--- Returns the address of a reference (see entity/references.lua), and any other value unchanged.
+---@return any
+function M.to_address(dest)
+  local meta = type(dest) == "table" and getmetatable(dest)
+  return type(meta) == "table" and meta.__address and meta.__address(dest) or dest
+end
+
 --- The path of the child that a valid address leads to.
 ---@param address dozor.Address
 ---@return string
 function M.of_address(address) return address:sub(3, -2) end
 
---- The inverse of `address`. Returns nothing unless `address` could have produced exactly this string.
----@param address string
+--- The inverse of `address`. Returns nothing unless `address` could have produced exactly this value.
+---@param address any
 ---@return string? name
 ---@return string? id
 function M.parse_address(address)
+  if not M.is_address(address) then return end
   local slash = address:find("/", 4, true)
   if not slash or slash + 1 >= #address or address:find("\0", 1, true) then return end
   local name, id = address:sub(3, slash - 1), address:sub(slash + 1, -2)

@@ -48,10 +48,7 @@ end
 -- ---------------------------------------------------------------------------------------------- restoring --
 
 local function behavior_of(address)
-  local name, id
-  if paths.is_address(address) then
-    name, id = paths.parse_address(address)
-  end
+  local name, id = paths.parse_address(address)
   local supervisor = name and shared_specs.get(name)
   local child = supervisor and supervisor.kind == "units" and (supervisor.children[id] or supervisor.template)
   if not (child and child.behavior) then
@@ -96,6 +93,7 @@ end
 ---@param address dozor.Address
 ---@param saved dozor.TestSaved
 function M.restore(address, saved)
+  address = paths.to_address(address)
   local behavior, version = behavior_of(address)
   if type(saved) ~= "table" then check.fail("saved", "a table, such as { state = { ... } }", saved) end
   check.options("saved", saved, FIELDS)

@@ -32,10 +32,7 @@ end
 
 local function observe(dest, ok, result)
   if ok then return result end
-  local name, id
-  if path.is_address(dest) then
-    name, id = path.parse_address(dest)
-  end
+  local name, id = path.parse_address(dest)
   if name and id and is_caused_by_deployment(result) then
     local child = path.join(path.escape(name), id)
     core.sim_failed(core.sim_check "a call fails", ("%s: %s"):format(child, tostring(result)))

@@ -148,10 +148,9 @@ end
 -- ----------------------------------------------------------------------------------------------- messages --
 
 local function identify_message(command)
-  local address = command.address
-  if not (path.is_address(address) and path.parse_address(address)) then
-    check.fail("address", "an address returned by dozor.address", address)
-  end
+  local address = path.to_address(command.address)
+  if not path.parse_address(address) then check.fail("address", "an address or a reference", address) end
+  command.address = address
   command.to = path.of_address(address)
   command.hash = core.digest { address, command.message }
 end

@@ -568,3 +568,52 @@ for form, durable in pairs { ["durable = true"] = true, ["a list of durable fiel
     test.equal(dozor.call(thing(), "get"), 1)
   end)
 end
+
+local function start_counter()
+  local Counter = { count = 0 }
+  function Counter:add() self.count = self.count + 1 end
+  function Counter:get() return { self.count } end
+  return start(Counter, { handle_info = function(self) self.count = self.count + 10 end })
+end
+
+test("whatever takes an address takes a reference", function()
+  local a, b = start_counter(), dozor.queue("things", "b")
+  test.restore(b, { state = { count = 100 } })
+  for _, reference in ipairs { a, b } do
+    test.equal(dozor.whereis(reference), nil)
+    dozor.call(reference, "add") -- through the router
+    dozor.call(reference, "add")
+    dozor.call(reference, "add", { retry = true })
+    dozor.cast(reference, "add")
+    dozor.enqueue(reference, "add")
+    dozor.send(reference, "ten")
+    dozor.send_after(1, reference, "ten")
+  end
+  test.eventually(function()
+    local replies = dozor.call_all({ a, b }, "get", { retry = true })
+    return replies[a][1] == 25 and replies[b][1] == 125
+  end)
+  test.equal(dozor.whereis(a), assert(dozor.whereis(thing())))
+  test.equal(test.raises("unhandled_call", dozor.call, a, "nothing").dest, thing())
+  test.raises("dests must be a list", dozor.call_all, a, "add")
+end)
+
+test("a workflow's call and enqueue take a reference", function()
+  local counter = start_counter()
+  dozor.behaviors.register("adding", dozor.workflow {
+    run = function(flow)
+      flow.call("first", flow.ref("things", "a"), "add")
+      flow.enqueue("second", dozor.ref("things", "a"), "add")
+    end,
+  })
+  S.start_shared { name = "addings", child_template = { behavior = "adding" } }
+  dozor.ref("addings", "1"):start()
+  test.eventually(function() return counter:get()[1] == 2 end)
+end)
+
+test("a reference with a request id is not taken as an address", function()
+  start_counter()
+  for _, send in ipairs { dozor.call, dozor.cast, dozor.enqueue } do
+    test.raises("a reference with a request id", send, dozor.ref("things", "a", { id = "once" }), "add")
+  end
+end)

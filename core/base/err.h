@@ -70,7 +70,7 @@
     X(ERR_CLOSED, -30, "closed", "closed")                                                                   \
     /* The object to be created already exists. */                                                           \
     X(ERR_EXIST, -31, "exists", "already exists")                                                            \
-    /* The other node could not prove that it knows the cluster's secret. */                                 \
+    /* A client or another node has not proved its identity. The HTTP status is 401. */                      \
     X(ERR_AUTH, -32, "unauthenticated", "the peer failed to authenticate")                                   \
     /* The other node has an incompatible version. */                                                        \
     X(ERR_VERSION, -33, "version_mismatch", "the peer uses a different protocol version")                    \
@@ -142,8 +142,8 @@
     X(ERR_STEPS, -65, "too_many_steps", "the workflow has too many steps")                                   \
     /* An assertion of `dozor.test` has failed. Field: `at`. */                                              \
     X(ERR_TEST, -66, "test_failed", "an assertion of a test has failed")                                     \
-    /* A client of `http.expose` has not been authenticated. The HTTP status is 401. */                      \
-    X(ERR_UNAUTHORIZED, -67, "unauthorized", "the client has not been authenticated")                        \
+    /* The client is known, but is not allowed to do this. The HTTP status is 403. */                        \
+    X(ERR_UNAUTHORIZED, -67, "unauthorized", "the client is not allowed to do this")                         \
     /* The workflow has been cancelled. Field: `step`; for a list also `results` and `failures`. */          \
     X(ERR_CANCELLED, -68, "cancelled", "the workflow has been cancelled")                                    \
     /* The workflow's definition has `cancellable = false`. */                                               \

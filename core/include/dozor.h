@@ -127,7 +127,7 @@ typedef enum dz_error {
     DZ_ERROR_TOO_MANY_SIGNALS = -64,           /* too many signals are waiting */
     DZ_ERROR_TOO_MANY_STEPS = -65,             /* the workflow has too many steps */
     DZ_ERROR_TEST_FAILED = -66,                /* an assertion of a test has failed */
-    DZ_ERROR_UNAUTHORIZED = -67,               /* the client has not been authenticated */
+    DZ_ERROR_UNAUTHORIZED = -67,               /* the client is not allowed to do this */
     DZ_ERROR_CANCELLED = -68,                  /* the workflow has been cancelled */
     DZ_ERROR_NOT_CANCELLABLE = -69,            /* the workflow cannot be cancelled */
     DZ_ERROR_ABORTED = -70,                    /* the workflow has been aborted */

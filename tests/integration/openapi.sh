@@ -49,7 +49,7 @@ local add, item = paths["/api/accounts/{id}/add"].post, paths["/items/{id}"]
 equal(json.encode(add.requestBody.content["application/json"].schema.required), "[]")
 equal(paths["/api/accounts/{id}/get"].post.requestBody, nil)
 equal({ add.responses["404"].description, add.responses["409"].description }, { "not_found", "any other refusal by the operation" })
-equal({ add.parameters[1].name, add.responses["401"].description }, { "Idempotency-Key", "unauthorized" })
+equal({ add.parameters[1].name, add.responses["401"].description }, { "Idempotency-Key", "unauthenticated" })
 equal(item.parameters, { { name = "id", ["in"] = "path", required = true, schema = { type = "string" } } })
 equal(item.put.requestBody.content["application/json"].schema, { type = "string" })
 equal({ item.get.responses["410"].description, item.get.responses["504"] }, { "gone" })

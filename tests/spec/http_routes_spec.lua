@@ -86,7 +86,7 @@ describe("errors", function()
 
   it("has defaults, which can be changed and removed", function()
     for code, status in pairs { invalid_input = 400, not_started = 404, already_finished = 409, id_conflict = 422, overloaded = 503,
-      noconnection = 503, store_unavailable = 503, timeout = 504, too_large = 413 } do
+      noconnection = 503, store_unavailable = 503, timeout = 504, too_large = 413, unauthenticated = 401, unauthorized = 403 } do
       equal((respond(raising { code = code })), status)
       equal((respond(raising { code = code }, { [code] = 429 })), 429)
       raises(code, respond, raising { code = code, message = "m" }, { [code] = false })

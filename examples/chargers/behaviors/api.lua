@@ -11,7 +11,7 @@ local FRAME = dozor.object { id = { type = "integer" }, operation = OPERATION, a
 local function authenticate(request)
   request.client = request.params.charger and "chargers/" .. request.params.charger or "office"
   local is_genuine = dozor.crypto.equal(request.headers.authorization or "", keys.bearer(request.client))
-  if not is_genuine then return http.response { status = 401, body = { code = "unauthorized" } } end
+  if not is_genuine then return http.response { status = 401, body = { code = "unauthenticated" } } end
 end
 
 local function connect(request, connection)

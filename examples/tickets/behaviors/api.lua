@@ -16,8 +16,8 @@ local function invalid(field, message) error { code = "invalid_input", field = f
 
 local function authenticate(request)
   if IS_OPEN[request.route] then return end
-  request.user = token.verify(request.headers.authorization) or error { code = "unauthorized" }
-  if request.route:find " /admin/" and request.user ~= "admin" then error { code = "forbidden" } end
+  request.user = token.verify(request.headers.authorization) or error { code = "unauthenticated" }
+  if request.route:find " /admin/" and request.user ~= "admin" then error { code = "unauthorized" } end
   local name = request.params.name or ""
   if #name > 64 or name:find "[^%w_-]" then invalid("name", "name must be 1 to 64 of A-Z a-z 0-9 _ -") end
 end
@@ -112,7 +112,7 @@ return {
   handle_info = function(event, connection) dozor.cast(connection.pid, http.event { data = event }) end,
   handle_call = http.routes {
     before = authenticate,
-    errors = { unauthorized = 401, forbidden = 403, erased = 410 },
+    errors = { erased = 410 },
     ["GET /*"] = http.files "public",
     ["POST /guests"] = function() return { token = token.issue() } end,
     ["GET /events"] = function(request) return page(request, "events", {}, with_id) end,

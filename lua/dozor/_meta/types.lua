@@ -715,10 +715,10 @@ function Flow.queue(supervisor, id) end
 ---Maps error codes to statuses from 400 to 599. If `before` or a route raises an error with such a code, the
 ---response is the JSON object `{ code, message, field }`, and the process does not crash. From status 500
 ---upwards, the error's own message is logged instead of being sent. The defaults are `invalid_input` 400,
----`not_found` and `not_started` 404, `already_finished` 409, `too_large` 413, `id_conflict` 422,
----`overloaded`, `noconnection` and `store_unavailable` 503, and `timeout` 504; `false` removes a default. A
----string that is not a valid id for `dozor.address` or `dozor.call`, and an invalid cursor, count as
----`invalid_input`.
+---`unauthenticated` 401, `unauthorized` 403, `not_found` and `not_started` 404, `already_finished` 409,
+---`too_large` 413, `id_conflict` 422, `overloaded`, `noconnection` and `store_unavailable` 503, and `timeout`
+---504; `false` removes a default. A string that is not a valid id for `dozor.address` or `dozor.call`, and an
+---invalid cursor, count as `invalid_input`.
 ---@field errors? table<string, integer|false>
 ---Handles WebSocket messages. A route must first accept the WebSocket by responding with status 101.
 ---@field message? fun(data: string, state: any, from: dozor.From, type: "text"|"binary"): any, any
@@ -983,7 +983,7 @@ function Flow.queue(supervisor, id) end
 ---| "too_large" A size or a count exceeds its limit.
 ---| "too_many_signals" 1,000 signals, or 4 MiB of them, are waiting for the workflow.
 ---| "too_many_steps" A run of a workflow has reached 50,000 rows or 32 MiB of history.
----| "unauthenticated" The other node could not prove that it knows the cluster's secret.
----| "unauthorized" A client of `http.expose` has not been authenticated. The HTTP status is 401.
+---| "unauthenticated" A client or another node has not proved its identity. The HTTP status is 401.
+---| "unauthorized" The client is known, but is not allowed to do this. The HTTP status is 403.
 ---| "unhandled_call" The behaviour has no `handle_call`, or `handle_call` returned no value.
 ---| "version_mismatch" The other node has an incompatible version.

@@ -12,6 +12,8 @@ local M = {}
 
 local DEFAULTS = {
   invalid_input = 400,
+  unauthenticated = 401,
+  unauthorized = 403,
   not_found = 404,
   not_started = 404,
   already_finished = 409,

@@ -130,7 +130,7 @@ end
 ---@return integer? status, table? body the response that refuses the request
 function M.admit(request)
   local client = request.client
-  if not client or client == "" then return 401, { code = "unauthorized" } end
+  if not client or client == "" then return 401, { code = "unauthenticated" } end
   check.text("request.client", client)
   if (request.headers["content-type"] or ""):match("^[^;%s]*"):lower() ~= "application/json" then
     return 415, { code = "invalid_input", message = "the content type must be application/json" }

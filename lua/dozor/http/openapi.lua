@@ -71,7 +71,7 @@ end
 
 local function exposed_operation(target, statuses)
   local accepts = target.behavior.operations[target.operation].accepts
-  local causes = { unauthorized = 401, ["a content type other than application/json"] = 415 }
+  local causes = { unauthenticated = 401, ["a content type other than application/json"] = 415 }
   causes["any other refusal by the operation"] = expose.REFUSAL_STATUS
   util.merge(causes, statuses)
   for _, code in ipairs(target.behavior[behaviors.WORKFLOW] and {} or WORKFLOW_CODES) do

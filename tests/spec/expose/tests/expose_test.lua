@@ -32,7 +32,7 @@ end)
 test("a client without a name learns nothing", function()
   for _, user in ipairs { false, "" } do
     for _, path in ipairs { "accounts/a/add", "accounts/a/wipe", "nothing/a/get" } do
-      test.equal(outcome(path, "{", { user = user }), { 401, { code = "unauthorized" } })
+      test.equal(outcome(path, "{", { user = user }), { 401, { code = "unauthenticated" } })
     end
   end
 end)

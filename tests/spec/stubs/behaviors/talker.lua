@@ -35,7 +35,6 @@ return {
     return { connection = table.remove(args).pid, watcher = args[1] }
   end,
   handle_call = http.routes {
-    errors = { unauthorized = 401 },
     ["GET /talk"] = function(_, state)
       dozor.cast(state.connection, "welcome")
       return UPGRADE
@@ -44,7 +43,7 @@ return {
       dozor.cast(state.connection, request.protocol)
       return UPGRADE
     end },
-    ["GET /private"] = function(request) error { code = "unauthorized", message = request.headers.user } end,
+    ["GET /private"] = function(request) error { code = "unauthenticated", message = request.headers.user } end,
     message = function(data, state, from)
       if COMMANDS[data] then return COMMANDS[data](state, from) end
       return data

@@ -56,7 +56,7 @@ end)
 
 test("a refused upgrade returns nil and the response", function()
   local socket, response = test.websocket("talker", "GET /private", { headers = { user = "ann" }, args = { dozor.self() } })
-  test.equal({ socket, response.status, response.json }, { nil, 401, { code = "unauthorized", message = "ann" } })
+  test.equal({ socket, response.status, response.json }, { nil, 401, { code = "unauthenticated", message = "ann" } })
   test.equal(dozor.receive(5000), "ended")
   test.equal(select(2, test.websocket("talker", "GET /nowhere")).status, 404)
 end)

@@ -140,17 +140,14 @@ function M.start(spec, args)
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
   spec = specs.prepare(spec, name)
-  local global = spec.name or spec.global
-  if type(global) == "string" and core.whereis_dest "$coordinator" and as_shared(global) then
-    local text = ("the name %s is already in use by a shared supervisor (supervisor.start_shared)"):format(
-      global
-    )
-    errors.raise("name_taken", text, { name = global })
+  if type(spec.name) == "string" and core.whereis_dest "$coordinator" and as_shared(spec.name) then
+    local text = "the name %s is already in use by a shared supervisor (supervisor.start_shared)"
+    errors.raise("name_taken", text:format(spec.name), { name = spec.name })
   end
   if core.is_clustered() then require("dozor.routing.expected_nodes").await(spec) end
   core.spawn_supervisor(spec, core.own_path() ~= nil)
   local ok, reply = pcall(core.result)
-  local is_taken = not ok and reply.code == "name_taken" and reply.name == global
+  local is_taken = not ok and reply.code == "name_taken" and reply.name == spec.name
   if is_taken and core.node_of(reply.owner) ~= core.node() then
     reply.message = reply.message
       .. "; to run one supervisor on several nodes, use supervisor.start_shared"

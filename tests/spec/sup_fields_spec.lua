@@ -137,9 +137,6 @@ describe("a child's field", function()
     local err = raises("child_start_failed", S.start, { children = { { id = "t", behavior = "spec_table", own_worker = true } } })
     contains(err.cause.message, "own_worker: a behaviour table cannot be moved to another worker")
   end)
-  it("on_supervisor_loss other than stop is refused", function()
-    refused({ children = { child { on_supervisor_loss = "keep" } } }, "invalid_spec", "on_supervisor_loss")
-  end)
 end)
 
 local sup_fields = {
@@ -150,7 +147,6 @@ local sup_fields = {
     { 5, "x", true, { max_restarts = -1 }, { max_restarts = "x" }, { within_ms = -1 }, { within_ms = "x" }, { max = 3 }, { max_restarts = 1.5 }, { within_ms = 0 } } },
   { "auto_shutdown", { "never", "any_significant", "all_significant" }, { "all", 5, true, {} } },
   { "name", { "sup_name" }, { 5, true, {}, "" } },
-  { "global", { "sup_name" }, { 5, true, {}, "" } },
 }
 
 describe("a supervisor's field", function()
@@ -206,8 +202,9 @@ describe("a supervisor's field", function()
     end
     raises("behavior_not_found", S.start, "no_such_spec_anywhere")
   end)
-  it("name and global may both be given only if they are equal", function()
-    refused({ children = {}, name = "a1", global = "b1" }, "invalid_spec", "name")
+  it("a supervisor has neither global nor on_supervisor_loss", function()
+    refused({ children = {}, global = "a1" }, "invalid_spec", "global")
+    refused({ children = {}, on_supervisor_loss = "stop" }, "invalid_spec", "on_supervisor_loss")
   end)
   it("a hole in the children is refused", function()
     refused({ children = { child { id = "a" }, nil, child { id = "c" } } }, "invalid_spec", "children")
@@ -318,7 +315,7 @@ describe("every field with a value of every other type", function()
     ["node_selector.node"] = "", ["node_selector.selector"] = "string" }
   local what = { behavior = "string list map", supervisor = "string", start = "fn" }
   local of_supervisor = { strategy = "", node_selector = "fn", children = "", child_template = "", restart_intensity = "", auto_shutdown = "",
-    name = "string", global = "string", on_supervisor_loss = "" }
+    name = "string" }
   local inside_supervisor = { ["restart_intensity.max_restarts"] = "", ["restart_intensity.within_ms"] = "number" }
 
   local function inner(path, value, base)

@@ -435,30 +435,6 @@ static int max_restarts(struct fields *x, struct read *r, void *target)
     return err;
 }
 
-/* `global` is a synonym for `name`. */
-static int supervisor_name(struct fields *x, struct read *r, void *target)
-{
-    static const struct field name = {.type = FIELD_REGISTERED};
-    char **kept = target, *given = NULL;
-    int err = fields_value(x, r, &name, &given);
-    if (err == OK && *kept == NULL) {
-        *kept = given;
-        return OK;
-    }
-    if (err == OK && strcmp(*kept, given) != 0)
-        err = fields_fail(x, ERR_SPEC,
-                          "`name` and `global` are synonyms; if both are set, they must have the same value");
-    mem_free(given);
-    return err;
-}
-
-/* "stop" is the only valid value, because the children of a lost supervisor always stop. */
-static int on_supervisor_loss(struct fields *x, struct read *r, void *target)
-{
-    (void)target;
-    return fields_is(r, "stop") ? OK : fields_wrong(x, r, "\"stop\"");
-}
-
 static int read_per_child(struct fields *x, struct read *r, void *target)
 {
     static const struct field flag = {.type = FIELD_BOOL};
@@ -534,9 +510,7 @@ static const struct field supervisor_fields[] = {
     {"child_template", .type = FIELD_LATER},
     {"restart_intensity", FIELD_OWN, .read = read_intensity},
     {"auto_shutdown", FIELD_WORD, AT(auto_shutdown), .words = auto_shutdowns},
-    {"name", FIELD_OWN, AT(name), .read = supervisor_name},
-    {"global", FIELD_OWN, AT(name), .read = supervisor_name},
-    {"on_supervisor_loss", FIELD_OWN, .read = on_supervisor_loss},
+    {"name", FIELD_REGISTERED, AT(name)},
     {"idle_timeout_ms", FIELD_OWN, .mark = GIVEN_IDLE_TIMEOUT, .read = read_idle_timeout},
     {"keep_ids_ms", FIELD_OWN, .read = read_keep_ids},
     {"max_children", FIELD_OWN, .mark = GIVEN_MAX_CHILDREN, .read = read_max_children},

@@ -475,9 +475,6 @@ function Flow.queue(supervisor, id) end
 ---shared supervisor keeps running.
 ---@field auto_shutdown? "never"|"any_significant"|"all_significant"
 ---@field name? string the supervisor's cluster-wide name
----@field global? string an alias for `name`
----Children on other nodes stop if the supervisor's node is lost. "stop" is the only policy.
----@field on_supervisor_loss? "stop"
 ---A child goes to sleep after this long without a message. Valid only for `supervisor.start_shared` with a
 ---`child_template`. The default is "infinity".
 ---@field idle_timeout_ms? dozor.Time

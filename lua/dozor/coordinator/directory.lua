@@ -17,6 +17,7 @@ local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local spelling = require "dozor.runtime.spelling"
 local tasks = require "dozor.coordinator.tasks"
+local specs = require "dozor.runtime.spec"
 local units = require "dozor.coordinator.units"
 local util = require "dozor.runtime.util"
 
@@ -223,7 +224,7 @@ end
 local function load_saved_spec(request)
   if not request.with then
     local record = client.call("read", units.key(request.name, request.id))
-    if record and record.args then request.with = core.unpack(record.args) end
+    if record and record.args then request.with = specs.decode_saved(record.args) end
   end
   request.is_dynamic = request.with ~= nil
 end

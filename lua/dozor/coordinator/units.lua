@@ -15,6 +15,7 @@ local path = require "dozor.runtime.path"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
+local specs = require "dozor.runtime.spec"
 local tasks = require "dozor.coordinator.tasks"
 
 local table_new = require "table.new"
@@ -540,7 +541,7 @@ end
 
 --- Returns the arguments or the spec from which a child that is not in its supervisor's spec is started.
 local function dynamic_start_value(unit, request)
-  if unit.args and not (request.always_on and request.with) then return core.unpack(unit.args) end
+  if unit.args and not (request.always_on and request.with) then return specs.decode_saved(unit.args) end
   if request.with then return request.with end
   if unit.registration.template then return { unit.id } end
   M.fail(request, "child_not_found", "is not a child of its supervisor")
@@ -625,7 +626,7 @@ local function needs_desired_state(unit, request)
   if not request.always_on or unit.job or is_static(unit) then return false end
   if unit.mode == "on_demand" then return unit.registration.template ~= nil end
   if not (unit.args and request.with) or request.is_manual then return false end
-  return core.digest(core.unpack(unit.args)) ~= core.digest(request.with)
+  return core.digest(specs.decode_saved(unit.args)) ~= core.digest(request.with)
 end
 
 --- Waits until the unit is running, paused or gone.

@@ -158,7 +158,7 @@ end
 ---@return string name
 function M.start_shared(given, spec_name)
   local spec = specs.prepare(given, spec_name)
-  local name = spec.name or spec.global
+  local name = spec.name
   if name == nil then
     invalid("name", "supervisor.start_shared requires a name, which identifies the supervisor on all nodes")
   end

@@ -129,7 +129,6 @@ local function functions_stay(w)
     child_template = { behavior = 'probe', node_selector = { node = ... } } }, { 'f', { print } })]], b.id)
   w:equal(err.cause.code, "bad_message")
   w:equal(a:run("return dozor.supervisor.count_children(S.sup)").specs, 0)
-  a:raises("invalid_spec", "dozor.supervisor.start { on_supervisor_loss = 'keep', children = {} }")
   w:equal(w:live(), {})
 end
 

@@ -6,7 +6,7 @@
 #include "supervisor/machine/spec.h"
 
 static const char rich[] =
-    "{ strategy = \"rest_for_one\", node_selector = { node = \"b@h:2\" }, name = \"s\", global = \"s\", "
+    "{ strategy = \"rest_for_one\", node_selector = { node = \"b@h:2\" }, name = \"s\", "
     "auto_shutdown = \"any_significant\", children = { "
     "{ id = \"a\", behavior = \"w\", args = { 1 = 1, 3 = \"x\" }, name = \"n\", global = \"m\", "
     "node_selector = { selector = \"mine\" } }, "

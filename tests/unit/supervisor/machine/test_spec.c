@@ -26,8 +26,7 @@ static void every_field_is_parsed(void **state)
     struct sup_spec *s = read_spec(
         "{ strategy = \"rest_for_one\", node_selector = { node = \"b@h:2\" }, restart_intensity = { "
         "max_restarts = inf, "
-        "within_ms = \"infinity\" }, auto_shutdown = \"any_significant\", global = \"g\", on_supervisor_loss "
-        "= \"stop\", "
+        "within_ms = \"infinity\" }, auto_shutdown = \"any_significant\", name = \"g\", "
         "children = { { id = \"a\", behavior = table, args = { 1 = 1, 3 = \"x\" }, name = \"n\", global = "
         "\"m\", "
         "restart = \"transient\", node_selector = { selector = \"mine\" }, shutdown_timeout_ms = inf, "
@@ -97,7 +96,6 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
 {
     (void)state;
     expect_error("{ strategy = 1 }", ERR_SPEC, "strategy", "or \"simple_one_for_one\", got 1");
-    expect_error("{ on_supervisor_loss = \"keep\" }", ERR_SPEC, "on_supervisor_loss", "expected \"stop\"");
     expect_error("{ restart_intensity = { max_restarts = -1 } }", ERR_SPEC, "restart_intensity.max_restarts",
                  "an integer");
     expect_error("{ restart_intensity = { max_restarts = 1.5 } }", ERR_SPEC, "restart_intensity.max_restarts",
@@ -113,7 +111,6 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
     expect_error("{ node_selector = \"nearest\" }", ERR_SPEC, "node_selector", "local_first");
     expect_error("{ node_selector = { node = \"nowhere\" } }", ERR_SPEC, "node_selector.node",
                  "name@host:port");
-    expect_error("{ name = \"a\", global = \"b\" }", ERR_SPEC, "global", "must have the same value");
     expect_error("{ name = \"<a>\" }", ERR_SPEC, "name", "does not begin with");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", name = \"<a\" } } }", ERR_SPEC,
                  "children[1].name", "does not begin with");

@@ -92,7 +92,7 @@ static const struct cli_option openapi_options[] = {{NULL, NULL, NULL, NULL}};
 const struct cli_command cli_openapi = {
     .name = "openapi",
     .usage = "openapi BEHAVIOR [SCRIPT]",
-    .summary = "print an OpenAPI document for a behaviour's routes",
+    .summary = "print an OpenAPI document for a behaviour's routes (experimental)",
     .help =
         "Prints an OpenAPI 3.1 document for the routes of BEHAVIOR. The project is the directory of SCRIPT\n"
         "(default: main.lua). If the behaviour or an exposed supervisor has no file in behaviors/, the "

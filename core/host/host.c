@@ -173,7 +173,7 @@ static void overloaded(void *ctx, struct thread *t, const struct proc *p)
     build_kstring(&b, "type", "child_overloaded");
     build_key(&b, "pid");
     build_pid_of(&b, &host->rt.nodes, p->pid);
-    build_kstring(&b, "who", p->path);
+    build_kstring(&b, "process_name", p->path);
     if (build_done(&b) == OK)
         events_emit(t, buf.data, buf.len);
     buf_fini(&buf);

@@ -286,17 +286,17 @@ static void build_long_turn(struct worker *w, struct build *b)
     struct rt *rt = w->sched->rt;
     struct pid pid = worker_running(w);
     uint64_t age_ms = d->watch.age_ns / 1000000u;
-    char who[ALARM_WHO_MAX];
+    char name[ALARM_NAME_MAX];
     /* acquire: pairs with the release in sched_turn_begin and _end. */
     if (age_ms < WATCHDOG_REPORT_MS || d->lost ||
         atomic_load_explicit(&w->turn, memory_order_acquire) != d->watch.turn) {
         build_nil(b);
         return;
     }
-    alarm_identify(rt, pid, who);
+    alarm_identify(rt, pid, name);
     build_map(b, 3);
     build_kint(b, "ms", (int64_t)age_ms);
-    build_kstring(b, "who", *who ? who : NULL);
+    build_kstring(b, "process_name", *name ? name : NULL);
     build_key(b, "pid");
     build_pid_of(b, &rt->nodes, pid);
 }

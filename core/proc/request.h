@@ -10,7 +10,7 @@ enum request {
     REQ_TERMINATE_CHILD, /* id, or { id=, reason= } -> nil */
     /* id, or { id=, node= } -> pid; { id=, dry_run=true } -> nil if a node is available for the child */
     REQ_RESTART_CHILD,
-    REQ_CHILDREN,       /* nil or { from=, limit=, status= } -> list of child records */
+    REQ_CHILDREN,       /* nil or { after=, limit=, status= } -> list of child records */
     REQ_CHILD,          /* id or pid -> child record, including its last exit, or nil */
     REQ_COUNT_CHILDREN, /* nil -> { specs, active, supervisors, workers } */
     REQ_STATS,          /* nil -> stats table */

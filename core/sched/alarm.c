@@ -13,7 +13,7 @@ static void format(struct thread *t, struct pid pid, char out[PID_TEXT_MAX])
     out[len] = '\0';
 }
 
-bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX])
+bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_NAME_MAX])
 {
     struct buf path;
     buf_init(&path);
@@ -22,7 +22,7 @@ bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX])
         rt->ports.child_path(rt->ports.ctx, pid, &path);
     bool is_child = path.len > 0;
     if (is_child)
-        snprintf(out, ALARM_WHO_MAX, "%.*s", (int)path.len, (const char *)path.data);
+        snprintf(out, ALARM_NAME_MAX, "%.*s", (int)path.len, (const char *)path.data);
     else if (!pid_is_none(pid))
         names_find_by_pid(&rt->names, pid, out);
     buf_fini(&path);
@@ -30,11 +30,11 @@ bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX])
 }
 
 static void build_head(struct build *b, struct thread *t, uint32_t fields, const char *type, uint32_t worker,
-                       struct pid pid, const char *who)
+                       struct pid pid, const char *name)
 {
-    build_map(b, fields + (*who != '\0'));
-    if (*who)
-        build_kstring(b, "who", who);
+    build_map(b, fields + (*name != '\0'));
+    if (*name)
+        build_kstring(b, "process_name", name);
     build_kstring(b, "type", type);
     build_kint(b, "worker", worker);
     build_key(b, "pid");
@@ -58,18 +58,18 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
 {
     struct buf buf;
     struct build b;
-    char text[PID_TEXT_MAX], age[24], who[ALARM_WHO_MAX];
-    const char *field = alarm_identify(t->rt, pid, who) ? "child" : "who";
+    char text[PID_TEXT_MAX], age[24], name[ALARM_NAME_MAX];
+    const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
     buf_init(&buf);
     build_init(&b, &buf);
-    build_head(&b, t, 5, "long_turn", worker, pid, who);
+    build_head(&b, t, 5, "long_turn", worker, pid, name);
     build_kint(&b, "turn_ms", (int64_t)age_ms);
     build_kstring(&b, "traceback", traceback);
     emit(t, &b);
     buf_fini(&buf);
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
-    log_warn(t->rt->log, "a process has been running for a long time without waiting", field, who, "process",
+    log_warn(t->rt->log, "a process has been running for a long time without waiting", field, name, "process",
              text, LOG_NUMBER("ms", age), "traceback",
              traceback ? traceback : "unavailable (the thread is in C code or a system call)", NULL);
 }
@@ -108,11 +108,11 @@ void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t
 
 void alarm_prompt(struct thread *t, struct pid pid)
 {
-    char text[PID_TEXT_MAX], who[ALARM_WHO_MAX];
-    const char *field = alarm_identify(t->rt, pid, who) ? "child" : "who";
+    char text[PID_TEXT_MAX], name[ALARM_NAME_MAX];
+    const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
     format(t, pid, text);
     log_warn(t->rt->log, "a process is waiting in a debugger; its worker is paused, so calls may time out",
-             *who ? field : NULL, who, "process", text, "hint",
+             *name ? field : NULL, name, "process", text, "hint",
              "`dozor test` without --real-time stops the clock at a prompt", NULL);
 }
 
@@ -120,12 +120,12 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
 {
     struct buf buf;
     struct build b;
-    char text[PID_TEXT_MAX], processes[16], who[ALARM_WHO_MAX];
-    const char *field = alarm_identify(t->rt, pid, who) ? "child" : "who";
+    char text[PID_TEXT_MAX], processes[16], name[ALARM_NAME_MAX];
+    const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
     const struct blob *why = t->rt->reasons[reason];
     buf_init(&buf);
     build_init(&b, &buf);
-    build_head(&b, t, 5, "worker_stuck", worker, pid, who);
+    build_head(&b, t, 5, "worker_stuck", worker, pid, name);
     build_kraw(&b, "reason", why->data, why->len);
     build_kint(&b, "processes", count);
     emit(t, &b);
@@ -134,5 +134,5 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     snprintf(processes, sizeof processes, "%u", count);
     log_error(t->rt->log,
               reason == REASON_OUT_OF_MEMORY ? "worker lost: out of memory" : "worker lost: thread is stuck",
-              field, who, "running", text, LOG_NUMBER("processes", processes), NULL);
+              field, name, "running", text, LOG_NUMBER("processes", processes), NULL);
 }

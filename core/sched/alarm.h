@@ -6,12 +6,12 @@
 
 #include "proc/rt.h"
 
-#define ALARM_WHO_MAX 512u
+#define ALARM_NAME_MAX 512u
 
 /* Writes a display name for a process. The name is the process's path in the supervision tree, or a
  * registered name if there is no path, or "" if there is neither. The function sends no request to the
  * process, which may be stuck. Returns true if the name is a path. Call it on the system thread only. */
-bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX]);
+bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_NAME_MAX]);
 
 /* Reports that a process has been running for too long without yielding. Pass PID_NONE for an unknown `pid`,
  * and NULL for an unknown `traceback`. */

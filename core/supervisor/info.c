@@ -97,7 +97,7 @@ static void put_history(struct build *b, const struct supervisor *s, const struc
 {
     uint64_t now = supervisor_now(s), retry_ms = child_retry_ms(c);
     if (c->phase == IS_HELD)
-        build_kbool(b, "held", true);
+        build_kbool(b, "is_stopped_manually", true);
     if (c->end.data)
         build_kraw(b, "last_exit", c->end.data, c->end.len);
     if (c->failure.data)
@@ -138,28 +138,28 @@ static enum sup_status status_named(const char *name, size_t len)
     return i;
 }
 
-/* Lists up to `limit` children, starting at position `from`. If a `status` is given, other children do not
+/* Lists up to `limit` children, skipping the first `after`. If a `status` is given, other children do not
  * count. */
 static void put_children(struct build *b, const struct supervisor *s, const struct msg *m)
 {
     const struct sup *sup = s->sup;
     const char *name;
     size_t len;
-    int64_t from = 1, limit = INT64_MAX, count = sup->child_count;
+    int64_t after = 0, limit = INT64_MAX, count = sup->child_count;
     enum sup_status status = CHILD_STATUSES;
     bool all = !read_find_string(m->data, m->len, "status", &name, &len);
     if (!all) {
         status = status_named(name, len);
         count = status < CHILD_STATUSES ? sup->by_status[status] : 0;
     }
-    read_find_int(m->data, m->len, "from", &from);
+    read_find_int(m->data, m->len, "after", &after);
     read_find_int(m->data, m->len, "limit", &limit);
-    from = from < 1 ? 1 : from;
-    int64_t left = from > count || limit < 0 ? 0 : count - (from - 1);
+    after = after < 0 ? 0 : after;
+    int64_t left = after >= count || limit < 0 ? 0 : count - after;
     left = left < limit ? left : limit < 0 ? 0 : limit;
     build_array(b, (uint32_t)left);
     for (const struct sup_child *c = children_first(sup); left > 0; c = children_next(sup, c)) {
-        if ((!all && c->status != status) || --from >= 1)
+        if ((!all && c->status != status) || after-- > 0)
             continue;
         put_child(b, s, c, false);
         left--;

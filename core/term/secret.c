@@ -181,7 +181,7 @@ static const char *read_assignment(const char **at, const char *end)
 }
 
 /* True if a URL has been cut after `colon`, and what remains is not a port. */
-static bool is_cut_password(const char *colon, const char *stop)
+static bool is_truncated_password(const char *colon, const char *stop)
 {
     for (bool is_port = true; stop - colon > 3; colon++) {
         if (memcmp(colon + 1, "...", 3) == 0)
@@ -198,7 +198,7 @@ static const char *read_user(const char **at, const char *end)
     const char *host = stop;
     while (host > colon && host[-1] != '@')
         host--;
-    if (host == colon && !is_cut_password(colon, stop))
+    if (host == colon && !is_truncated_password(colon, stop))
         return NULL;
     *at = colon + 1;
     return host == colon ? stop : host - 1;

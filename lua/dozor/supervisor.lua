@@ -7,6 +7,7 @@ local path = require "dozor.runtime.path"
 local events = require "dozor.events"
 local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
+local diagnostics = require "dozor.runtime.diagnostics"
 local errors = require "dozor.runtime.errors"
 local request = require "dozor.runtime.request"
 local specs = require "dozor.runtime.spec"
@@ -181,17 +182,9 @@ function M.start_shared(spec, args)
   return result
 end
 
-local has_warned = false
-
 --- The name of `start_shared` in version 0.3.
 function M.ensure(spec, args)
-  if not has_warned then
-    has_warned = true
-    require("dozor.log").warn(
-      "supervisor.ensure has been renamed to supervisor.start_shared; "
-        .. "the old name will stop working in a later release"
-    )
-  end
+  diagnostics.warn_renamed("supervisor.ensure", "supervisor.start_shared")
   return M.start_shared(spec, args)
 end
 
@@ -294,7 +287,7 @@ local function pid_of(sup, id)
   local child = M.child(sup, id)
   if not child then error(not_running(id, "it has just exited"), 0) end
   if child.pid then return child.pid end
-  if child.held then error(not_running(id, "stopped manually"), 0) end
+  if child.is_stopped_manually then error(not_running(id, "stopped manually"), 0) end
   error(not_running(id, child.last_failure or child.last_exit or child.status), 0)
 end
 
@@ -385,13 +378,17 @@ local PAGE = 5000
 
 --- The children's records in start order.
 ---@param sup dozor.Dest
----@param opts? { from?: integer, limit?: integer, status?: string } `status` filters the children; `from`
----   (default 1) and `limit` select a page
+---@param opts? { after?: integer, limit?: integer, status?: string }
 ---@return dozor.ChildRecord[]
 function M.children(sup, opts)
-  opts = check.options("options", opts, { "from", "limit", "status" })
-  if opts.from ~= nil and not util.is_integer(opts.from, 1, 2 ^ 53 - 1) then
-    check.fail("from", "an integer >= 1", opts.from)
+  if type(opts) == "table" and opts.after == nil and util.is_integer(opts.from, 1) then
+    diagnostics.warn_renamed("the option from = n of supervisor.children", "after = n - 1")
+    opts = util.merge({ after = opts.from - 1 }, opts)
+    opts.from = nil
+  end
+  opts = check.options("options", opts, { "after", "limit", "status" })
+  if opts.after ~= nil and not util.is_integer(opts.after, 0, 2 ^ 53 - 1) then
+    check.fail("after", "a number of children (an integer >= 0)", opts.after)
   end
   if opts.limit ~= nil and opts.limit ~= math.huge and not util.is_integer(opts.limit, 0) then
     check.fail("limit", "an integer >= 0", opts.limit)
@@ -399,23 +396,24 @@ function M.children(sup, opts)
   if opts.status ~= nil and not IS_STATUS[opts.status] then
     check.fail("status", "one of " .. table.concat(STATUSES, ", "), opts.status)
   end
-  local from, left, all = opts.from or 1, opts.limit or math.huge, {}
+  local after, left, all = opts.after or 0, opts.limit or math.huge, {}
   local shared, found = as_shared(sup)
   if shared then
     local children = shared.children(
       found,
       function(local_supervisor) return M.children(local_supervisor, { status = opts.status }) end
     )
-    for i = from, math.min(#children, from + left - 1) do
+    for i = after + 1, math.min(#children, after + left) do
       all[#all + 1] = children[i]
     end
     return all
   end
   repeat
     local limit = math.min(left, PAGE)
-    local page = call_supervisor(sup, request.CHILDREN, { from = from, limit = limit, status = opts.status })
+    local page =
+      call_supervisor(sup, request.CHILDREN, { after = after, limit = limit, status = opts.status })
     table.move(page, 1, #page, #all + 1, all)
-    from, left = from + limit, left - limit
+    after, left = after + limit, left - limit
   until #page < PAGE or left == 0
   return all
 end
@@ -427,8 +425,13 @@ end
 function M.child(sup, id)
   check_id(id)
   local shared, found = as_shared(sup)
-  if shared then return shared.child(found, id) end
-  return call_supervisor(sup, request.CHILD, id)
+  local child
+  if shared then
+    child = shared.child(found, id)
+  else
+    child = call_supervisor(sup, request.CHILD, id)
+  end
+  return diagnostics.keep_old_name(child, "held", "is_stopped_manually")
 end
 
 --- Counts the children: all of them, the running ones, the supervisors and the workers.

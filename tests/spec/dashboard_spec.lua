@@ -318,7 +318,7 @@ describe("the dashboard's page of an entity", function()
     with_accounts(function(page)
       dozor.ref("accounts", "ann"):rename(("x"):rep(200000))
       local saved = page.get("why", { of = "accounts/ann" }).saved
-      equal({ saved.is_cut, #saved.state < 20000 }, { true, true })
+      equal({ saved.is_truncated, #saved.state < 20000 }, { true, true })
       contains(saved.state, '  api_token = "<redacted>",\n  balance = 0,')
       local row = page.get("entities", { of = "accounts" }).rows[1]
       equal({ #row.state <= 400, row.state:find "hunter2" }, { true, nil })

@@ -508,7 +508,7 @@ describe("large records", function()
       tokens[i] = record.token
     end)
     local first = call("list", folder, after)
-    equal({ #first, first.is_cut }, { 20, true })
+    equal({ #first, first.is_truncated }, { 20, true })
     equal(#first + #call("list", first[#first].key, after), COUNT)
 
     local other, other_token = claimed(holder)

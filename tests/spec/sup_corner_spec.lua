@@ -97,15 +97,15 @@ describe("unusual arguments", function()
     for i = 1, 10 do kids[i] = kid("k" .. i) end
     local sup = S.start { children = kids }
     local function ids(opts) local t = {} for i, c in ipairs(S.children(sup, opts)) do t[i] = c.id end return table.concat(t, " ") end
-    equal(ids { from = 9 }, "k9 k10")
-    equal(ids { from = 2, limit = 3 }, "k2 k3 k4")
+    equal(ids { after = 8 }, "k9 k10")
+    equal(ids { after = 1, limit = 3 }, "k2 k3 k4")
     equal(ids { limit = 2 }, "k1 k2")
-    equal(ids { from = 11 }, "")
+    equal(ids { after = 10 }, "")
     equal(ids { limit = 0 }, "")
     equal(#S.children(sup, { limit = math.huge }), 10)
     equal(#S.children(sup, {}), 10)
-    for _, bad in ipairs { 0, -1, 1.5, math.huge, 0 / 0, "1", true } do
-      equal(raises("bad_argument", S.children, sup, { from = bad }).argument, "from")
+    for _, bad in ipairs { -1, 1.5, math.huge, 0 / 0, "1", true } do
+      equal(raises("bad_argument", S.children, sup, { after = bad }).argument, "after")
     end
     for _, bad in ipairs { -1, 1.5, 0 / 0, "1", {} } do
       equal(raises("bad_argument", S.children, sup, { limit = bad }).argument, "limit")
@@ -641,8 +641,8 @@ describe("many children", function()
     local all = dozor.supervisor.children(sup)
     equal(#all, 5003)
     for i, child in ipairs(all) do equal(child.id, "c" .. i) end
-    equal(#dozor.supervisor.children(sup, { from = 2, limit = 5001 }), 5001)
-    equal(dozor.supervisor.children(sup, { from = 5003 })[1].id, "c5003")
+    equal(#dozor.supervisor.children(sup, { after = 1, limit = 5001 }), 5001)
+    equal(dozor.supervisor.children(sup, { after = 5002 })[1].id, "c5003")
     equal(#dozor.supervisor.children(sup, { limit = 0 }), 0)
     dozor.supervisor.stop(sup)
   end)

@@ -114,7 +114,7 @@ describe("a supervisor", function()
   it("pages through its children", function()
     local trace = {}
     local sup = supervisor.start { children = children_of(trace, { "a", "b", "c", "d" }) }
-    local page = supervisor.children(sup, { from = 2, limit = 2 })
+    local page = supervisor.children(sup, { after = 1, limit = 2 })
     equal({ #page, page[1].id, page[2].id }, { 2, "b", "c" })
     raises("bad_argument", supervisor.children, sup, { form = 2 })
     supervisor.stop(sup)

@@ -702,8 +702,8 @@ function supervisor.restart_child(sup, id, node) end
 ---sorted by id. If there are more than 5,000 children, the list is fetched in batches and is not a consistent
 ---snapshot. Waits.
 ---@param sup dozor.Dest
----@param opts? { from?: integer, limit?: integer, status?: string } `from` and `limit` select a range, and
----  `status` selects only the children with that status
+---@param opts? { after?: integer, limit?: integer, status?: string } `status` selects only the children with
+---  that status. A page skips the first `after` of them, and has at most `limit`
 ---@return dozor.ChildRecord[]
 function supervisor.children(sup, opts) end
 

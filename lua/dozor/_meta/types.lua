@@ -119,14 +119,14 @@
 ---@field trace_id? string 32 hex digits, if the turn has belonged to a trace; see docs/tracing.md
 ---The saved fields that the turn has changed. A state that is not a table has the name "state".
 ---@field changes? table<string, dozor.HistoryChange>
----@field is_cut? true the argument or a change has been cut, or more than 100 fields have changed
+---@field is_truncated? true the argument or a change has been truncated, or more than 100 fields have changed
 
 ---@class dozor.HistoryChange
 ---@field old any
 ---@field new any
 ---A value had more than about 1 KiB. A string then ends with "...". Two tables keep only the entries in which
 ---they differ, as far as those fit.
----@field is_cut? true
+---@field is_truncated? true
 
 ---A row of `dozor.query`.
 ---@class dozor.Row
@@ -489,7 +489,8 @@ function Flow.queue(supervisor, id) end
 ---`supervisor.start_shared`.
 ---@field rebalance? boolean
 
----The state of a child. The fields from `held` onwards are returned only by `supervisor.child`.
+---The state of a child. The fields from `is_stopped_manually` onwards are returned only by
+---`supervisor.child`.
 ---@class dozor.ChildRecord
 ---@field id string
 ---@field pid? dozor.Pid
@@ -501,7 +502,7 @@ function Flow.queue(supervisor, id) end
 ---Numbers separated by dots, which are compared like version numbers. A newer process of the same child
 ---always has a greater epoch.
 ---@field epoch? string
----@field held? boolean true if the child was stopped by `stop_child`
+---@field is_stopped_manually? boolean true if the child was stopped by `stop_child`
 ---@field last_exit? any the child's last exit reason
 ---@field last_failure? any why the child's last restart failed
 ---The time at which the child went down, in ms since 1970. This time is not reset if the child is restarted
@@ -586,7 +587,7 @@ function Flow.queue(supervisor, id) end
 ---@field path? string
 ---@field node_id? string
 ---@field pid? dozor.Pid
----@field who? string the path or name of the process that was running on the worker
+---@field process_name? string the path or the registered name of the process `pid`
 ---@field ended? dozor.Pid the process that has ended
 ---@field epoch? string as in `ChildRecord`
 ---@field attempt? integer which restart of the child this is, starting at 1
@@ -898,11 +899,13 @@ function Flow.queue(supervisor, id) end
 ---has left gracefully, and "failed" if it has exited with an error.
 ---| "node_down"
 ---| "mailbox_overflow" A full mailbox has dropped messages. Fields: `pid`, `messages`, `bytes`, `dropped`.
----| "child_overloaded" A child is refusing calls that it cannot answer in time. Fields: `pid`, `who`.
----A long-running handler is blocking its worker. Fields: `worker`, `pid`, `who`, `turn_ms`, `traceback`.
+---A child is refusing calls that it cannot answer in time. Fields: `pid`, `process_name`.
+---| "child_overloaded"
+---A long-running handler is blocking its worker. Fields: `worker`, `pid`, `process_name`, `turn_ms`,
+---`traceback`.
 ---| "long_turn"
----A worker could not be interrupted, and its processes have been ended. Fields: `worker`, `pid`, `who`,
----`reason`, `processes`.
+---A worker could not be interrupted, and its processes have been ended. Fields: `worker`, `pid`,
+---`process_name`, `reason`, `processes`.
 ---| "worker_stuck"
 ---| "operator" An operator has run a `dozor` command that can change something. Fields: `user`, `command`,
 ---`target`, and `input` for `call` and `shell`.

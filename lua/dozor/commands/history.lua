@@ -81,7 +81,7 @@ local function entity_parts(row)
     changes[i] = ("%s %s -> %s"):format(change.name, change.old, change.new)
   end
   if changes[1] then table.insert(parts, table.concat(changes, ", ")) end
-  if row.is_cut then table.insert(parts, "(cut)") end
+  if row.is_truncated then table.insert(parts, "(truncated)") end
   if row.sender then table.insert(parts, "from " .. text.line(row.sender)) end
   return parts
 end
@@ -96,7 +96,7 @@ function M.describe(row)
   else
     entry.title = cause_text(row)
     entry.changes = changes_of(row)
-    entry.notes = { row.is_cut and "(cut)" or nil }
+    entry.notes = { row.is_truncated and "(truncated)" or nil }
   end
   return entry
 end

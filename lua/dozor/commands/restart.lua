@@ -134,7 +134,7 @@ end
 local function restart_children(client, target)
   local has_failed = find.each_child(target.inner, function(child)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
-    if known and known.held then return false end
+    if known and known.is_stopped_manually then return false end
     local path = paths.join(target.path, child.id)
     return not restart_child(client, { path = path, sup = target.inner, child = child })
   end)

@@ -119,7 +119,7 @@ end
 -- ------------------------------------------------------------------------------------------ current state --
 
 local function status_of(child)
-  if child.held then return "stopped manually" end
+  if child.is_stopped_manually then return "stopped manually" end
   if child.status == "running" and child.started_at then
     return "running", " for " .. text.duration(core.wall_ms() - child.started_at)
   end
@@ -142,7 +142,7 @@ end
 
 --- Prints a graceful exit from the child's record, because the node retains no event for such an exit.
 local function print_orderly_end(out, child, last)
-  if child.status ~= "stopped" or child.held then return end
+  if child.status ~= "stopped" or child.is_stopped_manually then return end
   if child.last_failure ~= nil or child.last_exit == nil then return end
   if last and last.type == "child_stopped" then return end
   out("  exited and will not be restarted  %s\n", text.line(text.reason(child.last_exit)))

@@ -198,8 +198,8 @@ local function new_mask(behavior)
   local names = util.set_of(type(history) == "table" and history.redact or {})
   local counts = { redacted = 0, cut = 0, names = {} }
   return function(value, name)
-    local copy, is_cut = redaction.masked(name, value, names, counts.names)
-    if is_cut then counts.cut = counts.cut + 1 end
+    local copy, is_truncated = redaction.masked(name, value, names, counts.names)
+    if is_truncated then counts.cut = counts.cut + 1 end
     if core.digest(copy) ~= core.digest(value) then counts.redacted = counts.redacted + 1 end
     return copy
   end,

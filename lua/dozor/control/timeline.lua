@@ -76,11 +76,14 @@ local FORMATS = {
     return e.pid,
       ("mailbox full at %s, %s dropped"):format(text.plural(e.messages, "message"), text.number(e.dropped))
   end,
-  child_overloaded = function(e) return e.who or e.pid, "is overloaded, and refuses calls" end,
-  long_turn = function(e) return e.who or e.pid or "?", "is blocking its worker in a slow callback" end,
+  child_overloaded = function(e) return e.process_name or e.pid, "is overloaded, and refuses calls" end,
+  long_turn = function(e)
+    local subject = e.process_name or e.pid or "?"
+    return subject, "is blocking its worker in a slow callback"
+  end,
   worker_stuck = function(e)
     return "worker " .. tostring(e.worker),
-      "abandoned because it was stuck" .. (e.who and " in " .. e.who or "")
+      "abandoned because it was stuck" .. (e.process_name and " in " .. e.process_name or "")
   end,
   store_unavailable = function(e) return text.short(e.node_id), "cannot save state: " .. e.cause end,
   operator = function(e)

@@ -102,8 +102,8 @@ M.history = or_text(history)
 function M.message(params)
   local reply = commands.read("queue", { "show", params.of or "", params.id }, { json = true })
   if not reply.values[1] then return { text = reply.text } end
-  local body, is_cut = values.text(reply.values[1].body, TEXT_BYTES)
-  return { body = body, is_cut = is_cut }
+  local body, is_truncated = values.text(reply.values[1].body, TEXT_BYTES)
+  return { body = body, is_truncated = is_truncated }
 end
 
 -- ----------------------------------------------------------------------------------------------- searches --

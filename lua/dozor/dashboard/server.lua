@@ -92,7 +92,7 @@ local function describe_supervisors(replies, entries)
         tree.unhealthy[#tree.unhealthy + 1] = {
           id = child.id,
           status = state,
-          held = child.held,
+          is_stopped_manually = child.is_stopped_manually,
           retry_in_ms = child.retry_in_ms,
           cause = cause ~= nil and text.line(text.reason(cause), 200) or nil,
         }
@@ -154,16 +154,18 @@ local queries = {}
 function queries.now(_, session) return util.merge(M.now(), { is_read_only = session.is_read_only }) end
 
 --- Returns one page of children. `of` is a supervisor's pid, or the pids of several local supervisors.
-local function page_of(of, from, limit, state)
-  if not of:find "> <" then return supervisor.children(of, { from = from, limit = limit, status = state }) end
+local function page_of(of, after, limit, state)
+  if not of:find "> <" then
+    return supervisor.children(of, { after = after, limit = limit, status = state })
+  end
   local page = {}
   for sup in of:gmatch "<.->" do
     local stats = supervisor.stats(sup)
-    local children = supervisor.children(sup, { from = from, limit = limit - #page, status = state })
+    local children = supervisor.children(sup, { after = after, limit = limit - #page, status = state })
     util.append(page, children)
     local count = stats.child_count
     if state then count = stats.children_by_status[state] or 0 end
-    from = math.max(1, from - count)
+    after = math.max(0, after - count)
   end
   return page
 end
@@ -172,7 +174,7 @@ end
 function queries.children(params)
   local list = {}
   local from = count_of(params.from, 1, 2 ^ 40)
-  local ok, found = pcall(page_of, params.of, from, count_of(params.limit, 100, 1000), params.status)
+  local ok, found = pcall(page_of, params.of, from - 1, count_of(params.limit, 100, 1000), params.status)
   if not ok then return end
   for i, child in ipairs(found) do
     list[i] = {

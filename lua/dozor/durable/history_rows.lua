@@ -78,9 +78,9 @@ end
 --- The beginning of a large table would rarely show the change, so its unchanged entries are cut first.
 local function change_of(rules, name, old, new)
   local function copy(before, after)
-    local old_copy, is_old_cut = redaction.copy(name, before, VALUE_BYTES, rules.is_left_out)
-    local new_copy, is_new_cut = redaction.copy(name, after, VALUE_BYTES, rules.is_left_out)
-    return { old = old_copy, new = new_copy, is_cut = is_old_cut or is_new_cut or nil }
+    local old_copy, is_old_truncated = redaction.copy(name, before, VALUE_BYTES, rules.is_left_out)
+    local new_copy, is_new_truncated = redaction.copy(name, after, VALUE_BYTES, rules.is_left_out)
+    return { old = old_copy, new = new_copy, is_cut = is_old_truncated or is_new_truncated or nil }
   end
   local change = copy(old, new)
   if not change.is_cut or type(old) ~= "table" or type(new) ~= "table" then return change end
@@ -177,10 +177,10 @@ function M.add(activation, value)
   if value == activation.value and not has_effects then return end
   local row, operation, argument = cause_of(activation, running)
   if rules.is_excepted[operation] then return end
-  local copy, is_cut = redaction.copy(operation, argument, VALUE_BYTES, rules.is_left_out)
+  local copy, is_truncated = redaction.copy(operation, argument, VALUE_BYTES, rules.is_left_out)
   row.operation = operation and shortened(operation)
   row.argument = copy
-  row.is_cut = is_cut or nil
+  row.is_cut = is_truncated or nil
   row.trace_id = core.trace_id()
   if add_changes(row, rules, activation.value, value) or has_effects then append(activation, row) end
 end

@@ -133,12 +133,13 @@ local function check_workers(add, node, facts)
   for _, turn in ipairs(facts.long_turns) do
     local form = "has been blocking a worker on %s for %s; other processes on that worker are waiting"
     local cause = form:format(node, text.duration(turn.ms))
-    add("worker_blocked", turn.who or turn.pid or node, cause, "dozor dump", core.wall_ms() - turn.ms)
+    local subject = turn.process_name or turn.pid or node
+    add("worker_blocked", subject, cause, "dozor dump", core.wall_ms() - turn.ms)
   end
   local lost = facts.worker_lost
   if not lost then return end
   local cause = "abandoned " .. text.plural(facts.workers_lost, "stuck worker")
-  if lost.who then cause = cause .. ", most recently in " .. lost.who end
+  if lost.process_name then cause = cause .. ", most recently in " .. lost.process_name end
   add("worker_lost", node, cause, "dozor logs worker", lost.timestamp)
 end
 
@@ -198,11 +199,11 @@ local function check_mailboxes(add, facts)
     add(code, subject, text.plural(fullest.mailbox, "message") .. " waiting", "dozor ps")
   end
   for _, event in ipairs(facts.overloads) do
-    local who = event.who or event.pid
-    if not is_reported[who] then
-      add("process_overloaded", who, "is overloaded, and refuses calls", "dozor ps")
+    local name = event.process_name or event.pid
+    if not is_reported[name] then
+      add("process_overloaded", name, "is overloaded, and refuses calls", "dozor ps")
     end
-    is_reported[who] = true
+    is_reported[name] = true
   end
 end
 

@@ -46,7 +46,7 @@ end
 local function check_stopped(add, sup)
   for _, child in ipairs(sup.stopped and sup.stopped.children or {}) do
     local path = child_path(sup.path, child.id)
-    if child.held then
+    if child.is_stopped_manually then
       add("child_stopped", path, "stopped manually", command("start", path), child.since)
     elseif child.failure ~= nil then
       local what = "stopped after failing to start: " .. cause_of(child)

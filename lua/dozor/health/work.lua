@@ -68,12 +68,12 @@ end
 --- Reports a session that keeps an old snapshot open. This is only information, because every backup does.
 ---@param snapshot dozor.store.OldSnapshot
 local function check_snapshot(add, snapshot)
-  local who = text.line(snapshot.application ~= "" and snapshot.application or snapshot.role, 40)
+  local client_name = text.line(snapshot.application ~= "" and snapshot.application or snapshot.role, 40)
   local age = snapshot.age_ms and " for " .. text.duration(snapshot.age_ms) or ""
   local form = "PostgreSQL session %d (%s) has kept an old snapshot open%s, so vacuum cannot remove old rows"
   local query = ("psql -c 'SELECT * FROM pg_stat_activity WHERE pid = %d'"):format(snapshot.pid)
   local since = snapshot.age_ms and core.wall_ms() - snapshot.age_ms or nil
-  add("snapshot_old", "store", form:format(snapshot.pid, who, age), query, since)
+  add("snapshot_old", "store", form:format(snapshot.pid, client_name, age), query, since)
 end
 
 ---@param alarm dozor.inspect.FailingAlarm

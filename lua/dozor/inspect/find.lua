@@ -38,7 +38,7 @@ function M.plain(child)
       pid = child.pid,
       status = child.status,
       node = child.node_id,
-      held = child.held,
+      is_stopped_manually = child.is_stopped_manually,
       restarts = child.restart_count,
       started_at = child.started_at,
       last_exit = child.last_exit,
@@ -107,13 +107,13 @@ local PAGE = 1000
 ---@param status? string visit only the children with this status
 ---@return boolean
 function M.each_child(sup, visit, status)
-  local from = 1
+  local after = 0
   repeat
-    local children = supervisor.children(sup, { from = from, limit = PAGE, status = status })
+    local children = supervisor.children(sup, { after = after, limit = PAGE, status = status })
     for _, child in ipairs(children) do
       if visit(child) then return true end
     end
-    from = from + #children
+    after = after + #children
   until #children < PAGE
   return false
 end
@@ -127,7 +127,7 @@ function M.select_children(sup, describe)
   local pages, is_seen, all = {}, {}, {}
   for number = math.ceil(supervisor.stats(sup).child_count / PAGE), 1, -1 do
     pages[number] = {}
-    for _, child in ipairs(supervisor.children(sup, { from = (number - 1) * PAGE + 1, limit = PAGE })) do
+    for _, child in ipairs(supervisor.children(sup, { after = (number - 1) * PAGE, limit = PAGE })) do
       local item = not is_seen[child.id] and describe(child)
       if item then table.insert(pages[number], item) end
       is_seen[child.id] = true

@@ -46,7 +46,7 @@ function M.saved_state(path)
   if not record then return nil end
   if record.behavior then
     local state = workflow_records.without_run(record.state)
-    record.state, record.is_cut = require("dozor.inspect.values").text(state, STATE_BYTES)
+    record.state, record.is_truncated = require("dozor.inspect.values").text(state, STATE_BYTES)
   end
   record.alarm_count = #(record.alarms or {})
   record.alarms = util.first(record.alarms or {}, ALARMS)

@@ -33,7 +33,7 @@ local HISTORY_ROWS = 200 -- in a page
 ---@field alarm_at? number the time of the earliest alarm
 ---@field alarms? dozor.inspect.Alarm[] earliest first; omitted by M.page
 ---@field alarm_count? integer for the dashboard, which gets only the first alarms
----@field is_cut? boolean for the dashboard: the state has been shortened
+---@field is_truncated? boolean for the dashboard: the state has been shortened
 ---@field node? string the node whose store contains the record
 
 --- Returns the result of a store operation that does not wait for an unavailable store, or raises its error.
@@ -96,7 +96,7 @@ function M.lease_of(path) return try("look_up", path).lease or nil end
 --- Returns one page of the rows with keys between `after` and `before`, and whether more may follow.
 function M.rows(after, before)
   local rows = must(client.inspect("list", after, before))
-  return rows, #rows == operations.PAGE or rows.is_cut == true
+  return rows, #rows == operations.PAGE or rows.is_truncated == true
 end
 
 --- Returns one page of the records at and below `path`, or of all records. `after` is set if more may follow.

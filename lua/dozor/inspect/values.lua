@@ -23,10 +23,10 @@ end
 ---@param value any
 ---@param most integer
 ---@return string
----@return boolean is_cut
+---@return boolean is_truncated
 function M.text(value, most)
-  local copy, is_cut = redaction.copy(nil, value, most)
-  if not is_cut or type(value) ~= "table" then return show(copy, ""), is_cut end
+  local copy, is_truncated = redaction.copy(nil, value, most)
+  if not is_truncated or type(value) ~= "table" then return show(copy, ""), is_truncated end
   return show(redaction.copy(nil, with_short_fields(value, most), 2 * most), ""), true
 end
 

@@ -75,8 +75,8 @@ function M.of(sql)
     at = after
   end
   local line = table.concat(parts):gsub("%s+", " "):gsub("^ ", ""):gsub(" $", "")
-  local is_cut = #line > MAX_BYTES or #head < #sql
-  return core.printable(line:sub(1, MAX_BYTES)) .. (is_cut and "..." or "")
+  local is_truncated = #line > MAX_BYTES or #head < #sql
+  return core.printable(line:sub(1, MAX_BYTES)) .. (is_truncated and "..." or "")
 end
 
 return M

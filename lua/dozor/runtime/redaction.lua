@@ -24,7 +24,7 @@ M.SECRET = SECRET
 ---@field is_left_out table<string, true>
 ---@field is_masked? table<string, true> see `masked`, like `found`
 ---@field found? table<string, true>
----@field is_cut boolean
+---@field is_truncated boolean
 
 local function copy_text(redaction, text)
   local room = math.max(redaction.room, 0)
@@ -32,7 +32,7 @@ local function copy_text(redaction, text)
   text = redact(is_long and text:sub(1, room + SEARCHED_BYTES) or text)
   redaction.room = room - #text
   if #text <= room and not is_long then return text end
-  redaction.is_cut = true
+  redaction.is_truncated = true
   return text:sub(1, room):gsub("[\192-\255][\128-\191]*$", "") .. "..."
 end
 
@@ -60,7 +60,7 @@ local function copy_table(redaction, value, within, depth)
   for key, item in next, value do
     local key_bytes = type(key) == "string" and #key or 0
     if redaction.room <= key_bytes or depth == MAX_DEPTH or type(key) == "table" then
-      redaction.is_cut = true
+      redaction.is_truncated = true
       break
     end
     redaction.room = redaction.room - key_bytes - ITEM_BYTES
@@ -91,11 +91,11 @@ end
 ---@param max_bytes number approximate
 ---@param is_left_out? table<string, true> the names of fields to omit, at any depth
 ---@return any copy
----@return boolean is_cut
+---@return boolean is_truncated
 function M.copy(name, value, max_bytes, is_left_out)
-  local redaction = { room = max_bytes, is_left_out = is_left_out or NOTHING, is_cut = false }
+  local redaction = { room = max_bytes, is_left_out = is_left_out or NOTHING, is_truncated = false }
   local copy = copy_field(redaction, name, value, nil, 0)
-  return copy, redaction.is_cut
+  return copy, redaction.is_truncated
 end
 
 --- Like `copy`, without a size limit, for a value that code will run on. A credential therefore keeps its
@@ -105,12 +105,12 @@ end
 ---@param is_masked table<string, true> the names of further fields that count as credentials
 ---@param found table<string, true> receives the names of the credentials
 ---@return any copy
----@return boolean is_cut
+---@return boolean is_truncated
 function M.masked(name, value, is_masked, found)
   local redaction =
-    { room = math.huge, is_left_out = NOTHING, is_masked = is_masked, found = found, is_cut = false }
+    { room = math.huge, is_left_out = NOTHING, is_masked = is_masked, found = found, is_truncated = false }
   local copy = copy_field(redaction, name, value, nil, 0)
-  return copy, redaction.is_cut
+  return copy, redaction.is_truncated
 end
 
 --- Makes the names of a behaviour's `history.redact` known to every worker, for the dashboard.

@@ -43,7 +43,7 @@ local function list_failing()
     if is_full and supervisor and not has_workflow and supervisor == page[1].key:match "^(.*)/" then
       after = supervisor .. "0"
     end
-  until not is_full and not page.is_cut
+  until not is_full and not page.is_truncated
   return found
 end
 

@@ -68,7 +68,7 @@ local function check_records()
     for _ = 1, monitors do
       process.receive()
     end
-  until #rows < operations.PAGE and not rows.is_cut
+  until #rows < operations.PAGE and not rows.is_truncated
 end
 
 --- True if this node should check the store. A shared store is checked by the node with the lowest id.

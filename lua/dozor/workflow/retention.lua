@@ -123,7 +123,7 @@ local function forget_children(run)
         run.child_supervisors[supervisor] = child.key
       end
       count = count + #page
-    until #page < operations.PAGE and not page.is_cut
+    until #page < operations.PAGE and not page.is_truncated
   end
   return true
 end

@@ -153,9 +153,10 @@ test("a large value is cut and marked, and a large table keeps the entries that 
   ann:set { notes = notes, card = ("é"):rep(5000) }
   ann:note "note250"
   local rows = rows_of()
-  assert(rows[1].is_cut and #dozor.json.encode(rows[1]) < 5000)
-  test.equal(rows[1].changes.card, { new = ("é"):rep(511) .. "...", is_cut = true })
-  test.equal(rows[2].changes.notes, { old = { note250 = "unchanged" }, new = { note250 = "changed" }, is_cut = true })
+  assert(rows[1].is_truncated and #dozor.json.encode(rows[1]) < 5000)
+  test.equal(rows[1].changes.card, { new = ("é"):rep(511) .. "...", is_truncated = true })
+  test.equal(rows[2].changes.notes, { old = { note250 = "unchanged" }, new = { note250 = "changed" }, is_truncated = true })
+  assert(rows[1].is_cut and rows[1].changes.card.is_cut, "the name of 0.3")
 end)
 
 test("upgrade and restored get rows of their own, which are saved with their changes", function()

@@ -71,7 +71,8 @@ static void long_turn_emits_an_event_and_a_log_line(void **state)
     assert_non_null(strstr(t.event, "traceback = \"stack traceback: here\""));
     assert_non_null(strstr(t.event, "pid = <local@"));
     assert_non_null(strstr(
-        t.line, "warn a process has been running for a long time without waiting who= process=<local@"));
+        t.line,
+        "warn a process has been running for a long time without waiting process_name= process=<local@"));
     assert_non_null(strstr(t.line, "ms=5000 traceback=stack traceback: here"));
     told_fini(&t);
 }
@@ -86,7 +87,7 @@ static void unknown_fields_are_left_empty(void **state)
     assert_non_null(strstr(t.event, "pid = nil"));
     assert_non_null(strstr(t.event, "traceback = nil"));
     assert_string_equal(t.line,
-                        "warn a process has been running for a long time without waiting who= "
+                        "warn a process has been running for a long time without waiting process_name= "
                         "process= ms=7 traceback=unavailable (the thread is in C code or a system call)");
     told_fini(&t);
 }
@@ -101,11 +102,11 @@ static void worker_loss_reports_the_reason_and_process_count(void **state)
     assert_non_null(strstr(t.event, "type = \"worker_stuck\""));
     assert_non_null(strstr(t.event, "reason = \"worker_stuck\""));
     assert_non_null(strstr(t.event, "processes = 31"));
-    assert_string_equal(t.line, "error worker lost: thread is stuck who= running= processes=31");
+    assert_string_equal(t.line, "error worker lost: thread is stuck process_name= running= processes=31");
     alarm_worker_lost(&t.runtime.threads[0], 2, PID_NONE, REASON_OUT_OF_MEMORY, 1);
     stepped_turn(&t.runtime);
     assert_non_null(strstr(t.event, "reason = \"out_of_memory\""));
-    assert_string_equal(t.line, "error worker lost: out of memory who= running= processes=1");
+    assert_string_equal(t.line, "error worker lost: out of memory process_name= running= processes=1");
     told_fini(&t);
 }
 

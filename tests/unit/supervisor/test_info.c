@@ -12,7 +12,7 @@ static void queries_are_answered_while_an_init_is_slow(void **state)
                 "\"ok\" } } }");
     tree_ask(&w, REQ_START_CHILD, "{ id = \"s\", behavior = \"slow\" }");
     tree_expect(&w, "init s;");
-    tree_ask(&w, REQ_CHILDREN, "{ from = 2, limit = 2 }");
+    tree_ask(&w, REQ_CHILDREN, "{ after = 1, limit = 2 }");
     tree_ask(&w, REQ_CHILD, "\"s\"");
     tree_ask(&w, REQ_CHILD, "\"x\"");
     tree_ask(&w, REQ_COUNT_CHILDREN, "nil");
@@ -29,7 +29,7 @@ static void queries_are_answered_while_an_init_is_slow(void **state)
         "children_by_status={starting=1,running=2},max_restarts=3,within_ms=5000,restarts_left=3,total_"
         "restarts=0,node_failure_restarts=0,"
         "started_at=1000,uptime_ms=0};#8 true;");
-    tree_ask(&w, REQ_CHILDREN, "{ from = 9 }");
+    tree_ask(&w, REQ_CHILDREN, "{ after = 8 }");
     tree_ask(&w, REQ_CHILDREN, "{ limit = 0 }");
     tree_expect(&w, "#9 [];#10 [];");
     stepped_pass_ms(&w.runtime, 100);
@@ -107,8 +107,8 @@ static void invalid_queries_still_get_a_reply(void **state)
     struct tree w;
     tree_init(&w);
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\" } } }");
-    tree_ask(&w, REQ_CHILDREN, "{ from = -5, limit = -1 }");
-    tree_ask(&w, REQ_CHILDREN, "{ from = 9007199254740992 }");
+    tree_ask(&w, REQ_CHILDREN, "{ after = -6, limit = -1 }");
+    tree_ask(&w, REQ_CHILDREN, "{ after = 9007199254740991 }");
     tree_ask(&w, REQ_CHILD, "7");
     tree_ask(&w, REQ_CHILD, "nil");
     tree_ask(&w, REQ_LOG_LINES, "nil");

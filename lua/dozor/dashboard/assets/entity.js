@@ -81,7 +81,7 @@ function messages(path, queue) {
   const all = list(queue?.messages)
   const bodyOf = id => {
     const { reply, fault } = body.get({ of: path, id })
-    return reply?.body ? h('pre', { class: 'saved' }, reply.body, reply.is_cut && '\n(cut)') : reply || fault ? empty(reply?.text ?? fault) : loading()
+    return reply?.body ? h('pre', { class: 'saved' }, reply.body, reply.is_truncated && '\n(truncated)') : reply || fault ? empty(reply?.text ?? fault) : loading()
   }
   const row = message => h('li', { key: message.id },
     h('p', {}, pill(message.status), h('span', { class: 'dim' }, `for ${duration(message.age_ms)}${message.attempts > 0 ? `, ${plural(message.attempts, 'attempt')}` : ''}`)),

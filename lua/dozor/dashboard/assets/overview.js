@@ -65,7 +65,7 @@ function childRow(tree, child, index) {
 }
 
 function unhealthyRow(tree, child) {
-  const how = child.held ? 'stopped manually' : child.status + (child.retry_in_ms ? `, retrying in ${duration(child.retry_in_ms)}` : '')
+  const how = child.is_stopped_manually ? 'stopped manually' : child.status + (child.retry_in_ms ? `, retrying in ${duration(child.retry_in_ms)}` : '')
   return h('div', { key: child.id, class: 'child', role: 'listitem' }, whyLink(`${tree.path}/${escape(child.id)}`,
     sign(child.status), h('b', {}, child.id), h('span', { class: 'text' }, how, child.cause && `: ${child.cause}`)))
 }

@@ -30,7 +30,7 @@ function run(past, index) {
   const { event, crash } = past
   const what = past.type === 'child_migrated' ? `moved from ${short(event.from_node)} to ${short(event.to_node)}` : crash ? `crashed in ${crash.in}` : WHAT[past.type] || past.type
   return h('li', { key: index }, sign(crash ? 'process_crashed' : past.type), h('div', {},
-    h('p', {}, h('time', {}, clock(event.timestamp)), ' ', h('b', {}, past.who ? `${past.who} ${what}` : what)),
+    h('p', {}, h('time', {}, clock(event.timestamp)), ' ', h('b', {}, past.child ? `${past.child} ${what}` : what)),
     past.type !== 'child_migrated' && h('p', { class: 'reason' }, past.reason),
     crash && crashOf(crash),
     past.count > 1 && h('p', { class: 'dim' }, `occurred ${plural(past.count, 'time')} since ${clock(past.since)}`)))
@@ -58,7 +58,7 @@ export function facts(found, info, others) {
   for (const [name, value] of others) add(name, value)
   if (child) {
     const since = child.status === 'running' && child.started_at ? ` for ${duration(state.now.time - child.started_at)}` : ''
-    add('process', sign(child.status), child.held ? 'stopped manually' : child.status + since)
+    add('process', sign(child.status), child.is_stopped_manually ? 'stopped manually' : child.status + since)
     if (found.explanation) add('meaning', found.explanation)
     if (child.retry_in_ms) add('next attempt', `in ${duration(child.retry_in_ms)}`)
     if (child.node) add(child.pid || found.unit?.is_claimed ? 'node' : 'last node', nodeMark(child.node), short(child.node))
@@ -91,7 +91,7 @@ export function facts(found, info, others) {
   return h('dl', { class: 'facts' }, rows)
 }
 
-export const savedState = saved => saved?.state && h('pre', { class: 'saved' }, saved.state, saved.is_cut && h('small', {}, '\nCut; dozor state show prints all of it.'))
+export const savedState = saved => saved?.state && h('pre', { class: 'saved' }, saved.state, saved.is_truncated && h('small', {}, '\nTruncated; dozor state show prints all of it.'))
 
 export const pastList = found => h('ol', { class: 'past' }, list(found.past).map(run))
 
@@ -104,7 +104,7 @@ function departed(found, target) {
     ended?.again && target === ended.path && actionBar(target, [childOffer('start', target)]),
     h('h3', {}, 'History'),
     events.length === 0 ? h('p', { class: 'empty' }, 'No events recorded.')
-      : h('ol', { class: 'past' }, events.map((event, i) => run({ type: event.type, event, who: event.child_id, reason: reason(event.reason ?? event.cause), count: 1 }, i)))]
+      : h('ol', { class: 'past' }, events.map((event, i) => run({ type: event.type, event, child: event.child_id, reason: reason(event.reason ?? event.cause), count: 1 }, i)))]
 }
 
 function contents({ reply, fault }, target) {

@@ -41,7 +41,7 @@ local function examples(pid, status, count)
       id = child.id,
       failure = known.last_failure,
       exit = known.last_exit,
-      held = known.held,
+      is_stopped_manually = known.is_stopped_manually,
       retry_in_ms = known.retry_in_ms,
       since = known.down_since,
     }

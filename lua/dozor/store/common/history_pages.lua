@@ -1,6 +1,7 @@
 --- history_pages.lua - reads a page of a history, for `dozor.history` and `dozor history`.
 
 local core = require "dozor.core"
+local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.store.common.operations"
 
 local M = {}
@@ -21,6 +22,13 @@ local function seq_before(read, since)
     end
   end
   return low
+end
+
+--- Gives the flag of a row or a change its public name. It is saved as `is_cut`.
+local function rename_flag(part)
+  part.is_truncated = part.is_cut
+  part.is_cut = nil
+  diagnostics.keep_old_name(part, "is_cut", "is_truncated")
 end
 
 --- Returns a page of rows, and the value of `options.after` for the next page, if there may be one.
@@ -44,6 +52,10 @@ function M.read(read, options)
       local row = core.unpack(saved.body, true)[4]
       row.seq = saved.seq
       row.at = saved.at
+      rename_flag(row)
+      for _, change in pairs(row.is_truncated and row.changes or {}) do
+        rename_flag(change)
+      end
       rows[#rows + 1] = row
     end
   end

@@ -39,7 +39,7 @@
 ---   list_requests(key, after, limit)  the first `limit` of the record's request ids that follow `after`
 ---   list(after, before)               { key, lease, desired_state, alarm_at, value, args } of the first PAGE
 ---                                     records between the two keys; `lease` only if that lease exists. The
----                                     list has `is_cut` if it ends early, to stay within LIST_BYTES
+---                                     list has `is_truncated` if it ends early, to stay within LIST_BYTES
 ---   list_flagged(flag, after)         { flag, key, size, at } of the next FLAGGED_PAGE records that have a
 ---                                     flag: a failed workflow's `failure`, or else "large" above
 ---                                     NEAR_LIMIT_BYTES. `at` is the time of the last save

@@ -77,7 +77,7 @@ function M.listing(rows)
   local result = {}
   for i, row in ipairs(rows) do
     if row.is_deferred then
-      result.is_cut = true
+      result.is_truncated = true
       break
     end
     result[i] = M.with_value(row)

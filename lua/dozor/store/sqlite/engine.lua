@@ -371,9 +371,9 @@ function operations.list(self, after, before)
   each_row(self, statement, self.columns.list, function(row)
     local before_row = bytes
     bytes = bytes + counted_bytes(row)
-    rows.is_cut = before_row > 0 and bytes > common.LIST_BYTES or nil
-    if not rows.is_cut then rows[#rows + 1] = query_sql.with_value(row) end
-    return rows.is_cut
+    rows.is_truncated = before_row > 0 and bytes > common.LIST_BYTES or nil
+    if not rows.is_truncated then rows[#rows + 1] = query_sql.with_value(row) end
+    return rows.is_truncated
   end)
   return rows
 end

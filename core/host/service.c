@@ -115,7 +115,7 @@ static void register_name(struct service_parts *host, struct thread *t, const st
         len > NAME_BYTES_MAX || !read_find(m->data, m->len, "pid", &pid) ||
         read_pid_of(&pid, &t->rt->nodes, &p) || pid_is_none(p))
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT,
-                        "the name must be a string of 1 to 255 bytes, and its owner must be a pid");
+                        "the name must be a string of 1 to 255 bytes, and its process must be a pid");
     else
         cluster_global_register(host->cluster->cluster, s, len, p, m->from, m->ref);
 }

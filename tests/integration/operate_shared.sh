@@ -135,6 +135,7 @@ waits_deadlocks_and_log_lines_name_the_child() {
   sees "waiting for a call to jobs/j-2" why j-1
   expect out "in handle_call for "
   sees '"waits_for":"sleep"' why j-2 --json
+  sees '"placement":{' why j-2 --json
 }
 
 sleeping_child_can_be_inspected_woken_stopped_and_forgotten() {

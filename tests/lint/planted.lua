@@ -46,6 +46,9 @@ local CASES = {
     finds = "runtime/a.lua:1: require of a computed name",
     ["lua/dozor/runtime/a.lua"] = 'return require("dozor.cli." .. "main")\n',
   },
+  { name = "a private term in a Lua message", finds = "the term 'unit'", ["lua/dozor/a.lua"] = 'error "not a unit"\n' },
+  { name = "a private term in a C message", finds = "the term 'owner'", ["core/base/a.h"] = '#define A "no owner"\n' },
+  { name = "a private term in a guide", finds = "docs/a.md:2: users do not", ["docs/a.md"] = "A systemd unit.\nIts mark stays.\n" },
   { name = "a folder in no layer", finds = "in no layer", ["lua/dozor/misc/a.lua"] = "return {}\n" },
   {
     name = "a behaviour that uses the core",

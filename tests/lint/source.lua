@@ -9,10 +9,12 @@
 ---   - a file's header comment only refers to another file;
 ---   - the Lua modules break a rule of requires.lua, or a pattern breaks the rule of patterns.lua;
 ---   - dozor raises or compares an error code that core/base/err.h lacks (codes.lua);
+---   - a message or a guide uses a term of the implementation (words.lua);
 ---   - luacheck warns; .luacheckrc has its settings, among them the limit of 110 columns.
 local check_codes = require "codes"
 local check_patterns = require "patterns"
 local check_requires = require "requires"
+local check_words = require "words"
 local graph = require "graph"
 
 local sorted_keys = graph.sorted_keys
@@ -21,6 +23,7 @@ local root = ...
 assert(root, "usage: dozor run tests/lint/source.lua SOURCE_DIR")
 
 local FOLDERS = { "core", "tests", "lua", "behaviors", "examples", "scripts" }
+local GUIDES = { "docs", "README.md", "SECURITY.md" }
 local MAX_MODULES = 32
 --- External identifiers that comments may mention.
 local FOREIGN = {
@@ -40,9 +43,9 @@ local function read(path)
   return text
 end
 
-local function list_files()
+local function list_files(folders)
   local paths = {}
-  local pipe = assert(io.popen(("cd '%s' && find %s -type f -name '*.*'"):format(root, table.concat(FOLDERS, " "))))
+  local pipe = assert(io.popen(("cd '%s' && find %s -type f -name '*.*' 2>/dev/null"):format(root, table.concat(folders, " "))))
   for path in pipe:lines() do paths[#paths + 1] = path end
   pipe:close()
   table.sort(paths)
@@ -279,7 +282,7 @@ local function run_luacheck()
 end
 
 local files, sources, comments, known, exists = {}, {}, {}, {}, {}
-for _, path in ipairs(list_files()) do
+for _, path in ipairs(list_files(FOLDERS)) do
   local text = read(root .. "/" .. path)
   local code, list = text, nil
   if path:find("%.[ch]$") then code, list = split_comments(text) end
@@ -288,7 +291,9 @@ for _, path in ipairs(list_files()) do
   for name in code:gmatch("[%a_][%w_]*") do known[name] = true end
   known[path:match("([^/]+)%.%w+$") or path] = true
   exists[path] = true
+  check_words(path, text, problem)
 end
+for _, path in ipairs(list_files(GUIDES)) do check_words(path, read(root .. "/" .. path), problem) end
 local covered = covered_by_specs(sources, exists)
 for path, code in pairs(files) do
   check_includes(path, code)

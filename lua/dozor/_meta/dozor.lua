@@ -195,8 +195,8 @@ function dozor.queue(supervisor, id, options) end
 ---retry is never later than the schedule's next time. The message, which is also an operation's last
 ---parameter, has the field `scheduled_at`: the schedule's last time that has passed, in ms since 1970.
 ---
----The process must have `handle_info`, and must either be durable or be a unit (an independently placed
----child) of `supervisor.start_shared`. A child that is not a unit must be listed in its supervisor's spec,
+---The process must have `handle_info`, and must either be durable or be a shared child (see
+---`supervisor.start_shared`). A child that is not shared must be listed in its supervisor's spec,
 ---because nothing would start a child that was added at run time. Otherwise, and in `terminate`, this
 ---function raises `bad_argument`. It also does so for an `at` that can only be in seconds, and for a delay
 ---that can only be a time since 1970. Does not wait.
@@ -207,7 +207,7 @@ function dozor.set_alarm(name, when, msg) end
 
 ---Returns an alarm of this process, or nil if it is not set. While an alarm is being handled, the result is
 ---nil, or the next time of its schedule. `init` does not see the saved alarms, which are loaded later.
----Raises `bad_argument` unless the process is durable or is a unit. Does not wait.
+---Raises `bad_argument` unless the process is durable or is a shared child. Does not wait.
 ---@param name string
 ---@return dozor.Alarm?
 function dozor.get_alarm(name) end
@@ -253,8 +253,8 @@ function dozor.is_waiting(from) end
 function dozor.cast(dest, msg) end
 
 ---Sends a *durable message*, which changes its receiver's saved state exactly once, whatever fails. The
----receiver is an entity, which the message wakes. Any other durable behaviour that is a unit of
----`supervisor.start_shared` can do what an entity can, and gets the message in `handle_cast(msg, state,
+---receiver is an entity, which the message wakes. Any other durable shared child (see
+---`supervisor.start_shared`) can do what an entity can, and gets the message in `handle_cast(msg, state,
 ---delivery)`. If the receiver's turn fails, the message is tried again after the receiver's `backoff`,
 ---without end.
 ---
@@ -271,7 +271,7 @@ function dozor.cast(dest, msg) end
 ---@param options? dozor.EnqueueOptions not allowed in a durable handler, which needs none
 function dozor.enqueue(address, msg, options) end
 
----Deletes the calling child's saved state, its alarms and its always-on mark when the running handler
+---Deletes the calling child's saved state, its alarms and its always-on status when the running handler
 ---commits. The handler's reply and enqueued messages still go out. The process then ends as if it had gone to
 ---sleep, and the next message starts the child with its initial state. Request ids are kept until they
 ---expire, so that a retried call does not run twice. A child that is listed in its supervisor's spec stays
@@ -601,18 +601,18 @@ function supervisor.start(spec, args) end
 ---child is assigned to one node, which supervises the child. The assignments are recorded in the store. When
 ---a node is lost, its children are restarted on the remaining nodes. No other children are restarted.
 ---
----Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*. A unit
+---Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *shared child*. It
 ---starts, restarts and moves independently of its siblings, in no particular order. With any other spec, the
----whole tree is one unit.
+---whole tree fails over as one *shared tree*.
 ---
 ---Waits until every child in the spec either is running on some node or has failed once. The wait is limited
 ---to 10 s, after the wait for the expected nodes that `supervisor.start` describes. A second call with the
 ---same name has no effect. An invalid spec raises the same errors as in `supervisor.start`. Raises
 ---`name_taken` if a connected node uses that name with `supervisor.start`. The same error is raised if a
----connected node divides the supervisor into units differently, such as one unit per child instead of one for
----the whole tree. In a cluster whose nodes do not share a store, raises `invalid_spec` with the `field`
----"store". It also raises `invalid_spec` for an entity or a workflow that would not be a unit, and for a
----server without a `node_selector` of its own.
+---connected node has shared children under that name while this spec makes a shared tree, or the other way
+---round. In a cluster whose nodes do not share a store, raises `invalid_spec` with the `field`
+---"store". It also raises `invalid_spec` for an entity or a workflow that would not be a shared child, and
+---for a server without a `node_selector` of its own.
 ---@param spec dozor.SupervisorSpec|string a spec with a `name`, or the name of a registered one
 ---@param args? any[] the arguments to pass if the registered spec is a function
 ---@return string name pass this name to the other functions of `supervisor`, and to `dozor.address`
@@ -1034,8 +1034,8 @@ function json.encode(value) end
 function json.decode(text) end
 
 ---Marks a table as a list, and returns it. An empty list is encoded as `[]`, and any other empty table as
----`{}`. A list keeps its mark in messages and in saved state, so it is still a list after its last item has
----been removed. When a state is restored, every table with the keys 1 to n gets the mark.
+---`{}`. A list stays marked in messages and in saved state, so it is still a list after its last item has
+---been removed. When a state is restored, every table with the keys 1 to n is marked.
 ---@param list? table default: a new table
 ---@return table
 function json.list(list) end

@@ -452,7 +452,7 @@ function Flow.queue(supervisor, id) end
 ---Applies the restart limit to each child separately. Valid only for `one_for_one` and `simple_one_for_one`.
 ---A child that exceeds the limit is paused before its next restart, and the supervisor never gives up. The
 ---pause starts at 1 s and grows to at most 1 min. Errors raised while handling a call are not counted. The
----default is true for durable children and for the independently placed children (units) of
+---default is true for durable children and for the independently placed children of
 ---`supervisor.start_shared`.
 ---@field per_child? boolean
 
@@ -461,8 +461,8 @@ function Flow.queue(supervisor, id) end
 ---children (`one_for_all`), or that child and those after it (`rest_for_one`). `simple_one_for_one` is
 ---`one_for_one` for children that are created from `child_template`, and is the default if that field is set.
 ---@field strategy? "one_for_one"|"one_for_all"|"rest_for_one"|"simple_one_for_one"
----The default is "local_first", or "hash" for the units of `supervisor.start_shared`. Without a selector, an
----`http_server` or `tcp_server` stays on its node, and so do the supervisors above it.
+---The default is "local_first", or "hash" for the shared children of `supervisor.start_shared`. Without a
+---selector, an `http_server` or `tcp_server` stays on its node, and so do the supervisors above it.
 ---@field node_selector? dozor.Selector
 ---@field children? dozor.ChildSpec[] started in order, and stopped in reverse order
 ---The spec of every child under `simple_one_for_one`. The template's `args` come before the arguments passed

@@ -192,7 +192,7 @@ local function explain_unit(target)
   elseif status == "unreachable" then
     local holder = unit.holder and text.short(unit.holder) or "a node"
     return holder
-      .. " owns the child but is not responding; another node can start it once the owner's lease expires"
+      .. " owns the child but is not responding; another node can start it once that node's lease expires"
   elseif status == "unknown" then
     return "no responding node is running the child, and the store cannot be read: "
       .. text.line(unit.store_error)
@@ -401,12 +401,11 @@ function M.why(client)
       end
     end
     target.nodes = nil
-    target.parts = target.local_supervisors -- --json uses the keys `parts` and `trouble`
+    target.parts = target.local_supervisors -- --json uses the keys `parts` and `placement`
     target.local_supervisors = nil
-    if target.unit then
-      target.unit.trouble = target.unit.store_error
-      target.unit.store_error = nil
-    end
+    target.placement = target.unit
+    target.unit = nil
+    if target.placement then target.placement.kind = nil end -- `id` is false for a tree
     client.json(target)
     return 0
   end

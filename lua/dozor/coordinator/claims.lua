@@ -122,7 +122,7 @@ function M.check()
     count_unit(counted, claim, 1)
   end
   for name, count in pairs(unit_counts) do
-    assert(count == (counted[name] or 0), "a supervisor's count must equal its number of units")
+    assert(count == (counted[name] or 0), "a supervisor's count must equal its number of claims")
   end
 end
 

@@ -50,7 +50,7 @@ end
 --- Returns the saved state of a target of `dozor why`, with the node whose store has it, or nil.
 local function saved_of(found)
   local node = found.child and found.child.node
-  if found.unit then node = process.node_of(found.sup) end
+  if found.placement then node = process.node_of(found.sup) end
   local reply = node and nodes.query("saved_state", found.path, node, true)[1]
   return reply and reply.value and util.merge(reply.value, { node = node })
 end
@@ -58,7 +58,7 @@ end
 --- The alarms are sent with the saved state.
 local function shorten_lists(found)
   local workflow = found.workflow
-  if found.unit then found.unit.alarms = nil end
+  if found.placement then found.placement.alarms = nil end
   if found.queue then found.queue.messages = util.first(found.queue.messages, PAGE) end
   if not workflow then return end
   if #workflow.steps > STEPS then workflow.history = "partial" end

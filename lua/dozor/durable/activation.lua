@@ -450,7 +450,7 @@ local function current(function_name)
   local self = find_current()
   if self then return self end
   local text =
-    "dozor.%s can be called only from a durable behaviour or from a unit of supervisor.start_shared"
+    "dozor.%s can be called only from a durable behaviour or from a shared child (supervisor.start_shared)"
   errors.raise("bad_argument", text:format(function_name), { call = function_name })
 end
 M.current = current
@@ -497,8 +497,7 @@ end
 function M.forget()
   local self = find_current()
   if not (self and self.class.layout and self.is_unit) then
-    local text =
-      "dozor.forget can be called only from an entity, or another durable unit of supervisor.start_shared"
+    local text = "dozor.forget can be called only from an entity, or another durable shared child"
     return errors.raise("bad_argument", text, { call = "forget" })
   end
   check_in_handler(self, "forget")

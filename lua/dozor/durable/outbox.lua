@@ -24,7 +24,7 @@ local TIMEOUT_MS = 15000
 local OPTIONS = { "id", "timeout_ms" }
 local EXPECT_EVERY_MS = 1000
 
-M.UNFIT = "only an entity, or another durable unit of supervisor.start_shared, can receive durable messages"
+M.UNFIT = "only an entity, or another durable shared child, can receive durable messages"
 
 --- Whether this node knows that the child cannot receive durable messages. Another node may have a supervisor
 --- or a child that this node does not know of.

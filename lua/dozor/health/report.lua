@@ -33,7 +33,7 @@ local function add_resting(sum, all_shared)
   sum.sleeping = 0
   sum.missing = 0
   for _, all in ipairs(all_shared) do
-    if all.kind == "units" then
+    if not all.is_tree then
       sum.children = sum.children + all.unlisted + all.stopped
       sum.stopped = sum.stopped + all.stopped
       sum.sleeping = sum.sleeping + all.sleeping

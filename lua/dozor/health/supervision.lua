@@ -93,7 +93,7 @@ end
 local function check_shared(add, all, is_starting)
   local first = all.first_missing or { path = all.path }
   local awaits_start = is_starting and not first.cause
-  if all.kind ~= "units" then return check_tree(add, all, awaits_start) end
+  if all.is_tree then return check_tree(add, all, awaits_start) end
   if all.missing > 0 and not awaits_start then
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
     local what = ("%s missing: %s"):format(text.number(all.missing), cause)

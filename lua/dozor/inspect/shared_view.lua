@@ -244,7 +244,7 @@ end
 ---@class dozor.inspect.Shared
 ---@field name string
 ---@field path string
----@field kind string
+---@field is_tree boolean
 ---@field nodes string[] the nodes that have started the supervisor
 ---@field missing integer always-on units that have not started yet
 ---@field unlisted integer the missing units that no local supervisor lists
@@ -266,7 +266,7 @@ function M.merge(replies)
     for name, registration in pairs(reply.value.shared.registrations) do
       local all = by_name[name]
       if not all then
-        all = { name = name, path = paths.escape(name), kind = registration.kind, nodes = {} }
+        all = { name = name, path = paths.escape(name), is_tree = registration.kind == "tree", nodes = {} }
         util.merge(all, { missing = 0, unlisted = 0, unclaimed = 0, sleeping = 0, stopped = 0 })
         all.stopped_ids = {}
         by_name[name] = all

@@ -61,7 +61,7 @@ export function facts(found, info, others) {
     add('process', sign(child.status), child.is_stopped_manually ? 'stopped manually' : child.status + since)
     if (found.explanation) add('meaning', found.explanation)
     if (child.retry_in_ms) add('next attempt', `in ${duration(child.retry_in_ms)}`)
-    if (child.node) add(child.pid || found.unit?.is_claimed ? 'node' : 'last node', nodeMark(child.node), short(child.node))
+    if (child.node) add(child.pid || found.placement?.is_claimed ? 'node' : 'last node', nodeMark(child.node), short(child.node))
     add('restarts', number(child.restarts))
     if (child.status === 'restarting' && child.last_exit) add('last exit', reason(child.last_exit))
     if (child.status !== 'running' && child.last_failure) add('last attempt', reason(child.last_failure.code === 'child_start_failed' && child.last_failure.cause || child.last_failure))
@@ -82,7 +82,7 @@ export function facts(found, info, others) {
     if (links.length > 0) add('links', links.slice(0, LINKS).map(pid => whyLink(pid, pid)), links.length > LINKS && `and ${number(links.length - LINKS)} more`)
   }
   const stats = found.stats
-  if (stats && found.unit?.id !== false) {
+  if (stats && found.placement?.id !== false) {
     const limit = stats.max_restarts === undefined ? 'never gives up' :
       `${stats.per_child ? 'pauses a child after' : 'allows'} ${plural(stats.max_restarts, 'restart')}${stats.within_ms >= 0 ? ` in ${duration(stats.within_ms).replace(' ', '\u00a0')}` : ''}${stats.per_child ? '' : `, ${stats.restarts_left} left`}`
     add('supervisor', whyLink(stats.path, stats.path), h('span', { class: 'dim' }, ` ${limit}`))

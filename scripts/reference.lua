@@ -12,7 +12,13 @@ local PAGE = "docs/reference.md"
 
 --- The C files that contain field tables, and the classes that must document all of their fields.
 local FIELD_TABLES = {
-  ["core/supervisor/machine/spec.c"] = { "SupervisorSpec", "ChildSpec", "RestartIntensity", "RestartBackoff", "Selector" },
+  ["core/supervisor/machine/spec.c"] = {
+    "SupervisorSpec",
+    "ChildSpec",
+    "RestartIntensity",
+    "RestartBackoff",
+    "Selector",
+  },
   ["core/host/config.c"] = { "ClusterConfig", "TlsFiles" },
   ["core/cli/config_up.c"] = { "UpConfig", "UpNode" },
 }
@@ -62,7 +68,9 @@ local function add_line(item, line)
   if line:find "^| " then
     tag, rest = "value", line:sub(3)
   end
-  if tag == "class" or tag == "alias" or tag == "meta" then
+  if line == "**Experimental.**" then
+    item.is_experimental = true
+  elseif tag == "class" or tag == "alias" or tag == "meta" then
     item.kind = tag
     item.name, item.rest = rest:match "^(%S*) ?(.*)"
   elseif tag then
@@ -88,7 +96,10 @@ local function parse(source)
     elseif item then
       if owner then
         item.kind, item.name, item.call, item.parameters = "function", name, call, parameters
-        if owners[owner] then table.insert(owners[owner].functions, item) end
+        if owners[owner] then
+          table.insert(owners[owner].functions, item)
+          item.is_experimental = item.is_experimental or owners[owner].is_experimental
+        end
       elseif item.kind == "class" then
         owners[line:match "^local ([%w_]+)" or line:match "^([%w_.]+) =" or ""] = item
       end
@@ -184,6 +195,7 @@ end
 --- Adds an item's description, and its parameters, results, fields and values.
 local function add_body(out, item)
   local text = table.concat(item.text, "\n"):match "^%s*(.-)%s*$"
+  if item.is_experimental then out[#out + 1] = "**[Experimental](upgrading.md#stable-and-experimental).**" end
   if text ~= "" then out[#out + 1] = prose(text) end
   local rows = { param = {}, field = {}, value = {} }
   for _, tag in ipairs(item.tags) do

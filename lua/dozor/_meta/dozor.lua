@@ -1102,6 +1102,8 @@ function crypto.base64url_encode(data) end
 function crypto.base64url_decode(text) end
 
 ---Checks and trace notes for `dozor sim`. These functions have no effect under `dozor run` and `dozor up`.
+---
+---**Experimental.**
 ---@class dozor.sim
 local sim = {}
 
@@ -1151,6 +1153,8 @@ dozor.cluster, dozor.global, dozor.groups, dozor.http, dozor.log, dozor.json, do
 ---Argument checks for your own behaviours and libraries. A failed check raises `bad_argument`, with the
 ---fields `argument`, `expected` and `got`. The error's message is "ARGUMENT must be EXPECTED, got VALUE".
 ---`argument` is the user-facing name of the value, such as "options.port". None of these functions waits.
+---
+---**Experimental.**
 ---@class dozor.check
 dozor.check = {}
 
@@ -1210,6 +1214,8 @@ function dozor.check.nearest(word, known) end
 
 ---The socket listener that `tcp_server` and `http_server` are built on. Use the listener to write a server
 ---behaviour of your own.
+---
+---**Experimental.**
 ---@class dozor.listener
 dozor.listener = {}
 

@@ -5,6 +5,8 @@
 
 ---The first query opens the connection. If the connection is lost, the next query reopens it. The connection
 ---is closed when the process that opened it ends. A connection may be used by only one process.
+---
+---**Experimental.**
 ---@class dozor.pg.Connection
 local Connection = {} -- luacheck: ignore 241
 
@@ -37,6 +39,7 @@ function Connection:reset(timeout_ms) end
 ---not wait.
 function Connection:close() end
 
+---**Experimental.**
 ---@class dozor.pg
 local pg = {}
 

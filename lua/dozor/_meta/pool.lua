@@ -32,20 +32,30 @@ function M.stats(pool) end
 
 ---Starts the members, and makes the calling process trap exits. Raises `bad_argument`, and the error of a
 ---member that cannot start. Waits.
+---
+---**Experimental.**
 ---@param options dozor.PoolOptions
 ---@return table state the state to pass to the four callbacks below
 function M.init(options) end
 
 ---Forwards the call to a free member, or queues the call if all members are busy.
+---
+---**Experimental.**
 function M.handle_call(msg, state, from) end
 
 ---Releases a member that `with` reserved. Any other cast is dropped with a warning.
+---
+---**Experimental.**
 function M.handle_cast(msg, state) end
 
 ---Forwards replies to their callers, and replaces members that have ended or whose callers have left.
+---
+---**Experimental.**
 function M.handle_info(msg, state) end
 
 ---Stops the members once they have finished their current calls. Waits.
+---
+---**Experimental.**
 function M.terminate(_, state) end
 
 return M

@@ -121,7 +121,7 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
     usage = "why CHILD [--test]",
     takes_path = true,
     module = "commands.why",
-    options = { { "--test", "print a test that repeats the child's failure" }, JSON, NODE },
+    options = { { "--test", "print a test that repeats the child's failure (experimental)" }, JSON, NODE },
     prepare = add_data_file,
     least = 1,
     most = 1,

@@ -169,7 +169,7 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
     bool has_folder = control_folder(folder, sizeof folder, true);
     if (has_folder) {
         if (in_cluster)
-            snprintf(c->path, sizeof c->path, "%s/%s.sock", folder, dz_host_node(host));
+            snprintf(c->path, sizeof c->path, "%s/%s.sock", folder, nodes_self_id(&host->core.rt.nodes));
         else
             snprintf(c->path, sizeof c->path, "%s/local-%d.sock", folder, (int)getpid());
         c->fd = listen_at(c->path);
@@ -253,7 +253,7 @@ static int new_thread(struct dz_host *host)
         mem_free(t);
         return ERR_IO;
     }
-    bool in_cluster = strcmp(dz_host_node(host), LOCAL_NODE_ID) != 0;
+    bool in_cluster = strcmp(nodes_self_id(&host->core.rt.nodes), LOCAL_NODE_ID) != 0;
     int err = uv_async_init(&t->loop, &t->stop, on_stop) ? ERR_IO : OK;
     err = err ? err : control_open(&t->control, host, &t->loop, in_cluster);
     err = err ? err : api_start_thread(&t->thread, serve, &t->loop);

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "api/answer.h"
+#include "api/future.h"
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
@@ -20,19 +20,19 @@ struct api_request {
     enum api_reply_kind kind;
     dz_done done;
     void *ctx;
-    uint64_t number;   /* if `ctx` is a dz_answer: the result of answer_begin */
+    uint64_t number;   /* if `ctx` is a dz_future: the result of future_begin */
     struct pid target; /* the process to kill if the request times out, or PID_NONE */
     struct dz_conversion *conversions;
 };
 
 /* Completes and frees the request. A NULL `value` means that the request was never sent. In that case a
- * dz_answer still gets the error, but no other callback is called. */
+ * dz_future still gets the error, but no other callback is called. */
 static void finish(struct api_request *a, int err, const dz_reader *value)
 {
     if (!a)
         return;
-    if (a->done == dz_answer_done)
-        answer_end(a->ctx, a->number, err, value);
+    if (a->done == dz_future_done)
+        future_end(a->ctx, a->number, err, value);
     else if (a->done && value)
         a->done(a->ctx, err, value);
     conversion_free_all(&a->conversions);
@@ -74,22 +74,22 @@ static struct api_request *api_request_new(struct dz_host *host, enum api_reply_
     if (!a)
         return NULL;
     *a = (struct api_request){.host = host, .kind = kind, .done = done, .ctx = ctx};
-    if (done == dz_answer_done)
-        a->number = answer_begin(ctx, host);
+    if (done == dz_future_done)
+        a->number = future_begin(ctx, host);
     return a;
 }
 
 int api_request_check(const dz_host *host, const dz_builder *value, dz_done done, const void *ctx)
 {
-    if (done == dz_answer_done && !ctx)
-        return ERR_NOMEM; /* dz_answer_new ran out of memory */
+    if (done == dz_future_done && !ctx)
+        return ERR_NOMEM; /* dz_future_new ran out of memory */
     return !host ? ERR_ARGUMENT : value ? dz_builder_error(value) : OK;
 }
 
 int api_request_refuse(dz_done done, void *ctx, int err)
 {
-    if (done == dz_answer_done)
-        dz_answer_done(ctx, err, NULL);
+    if (done == dz_future_done)
+        dz_future_done(ctx, err, NULL);
     return err;
 }
 

@@ -18,8 +18,8 @@ enum api_reply_kind {
 /* Validates the arguments of a request: checks the host and the reply callback, and checks that `value` was
  * built without error. `value` is NULL if the request has no value. */
 int api_request_check(const dz_host *host, const dz_builder *value, dz_done done, const void *ctx);
-/* Rejects a request without sending it, and returns `err`. If the reply was to go to a dz_answer, the error
- * is stored in the dz_answer, so that dz_answer_wait returns the error. */
+/* Rejects a request without sending it, and returns `err`. If the reply was to go to a dz_future, the error
+ * is stored in the dz_future, so that dz_future_wait returns the error. */
 int api_request_refuse(dz_done done, void *ctx, int err);
 /* Sends a REQUEST without a deadline. A NULL `value` is sent as nil. */
 int api_request_send(dz_host *host, struct pid to, uint16_t code, const dz_builder *value,

@@ -106,7 +106,7 @@ int dz_host_child(dz_host *host, dz_process supervisor, const char *id, dz_done 
     return request_for_child(host, supervisor, REQ_CHILD, id, done, ctx);
 }
 
-int dz_host_stats(dz_host *host, dz_process supervisor, dz_done done, void *ctx)
+int dz_host_supervisor_stats(dz_host *host, dz_process supervisor, dz_done done, void *ctx)
 {
     return request_supervisor(host, supervisor, REQ_STATS, NULL, done, ctx);
 }

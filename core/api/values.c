@@ -233,7 +233,7 @@ dz_builder *dz_builder_new(void)
     return b;
 }
 
-void dz_builder_delete(dz_builder *builder)
+void dz_builder_free(dz_builder *builder)
 {
     if (!builder)
         return;

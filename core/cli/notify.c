@@ -92,7 +92,7 @@ static int await_ready(struct notify *n)
     dz_builder_nil(message);
     int err = host_spawn_apart(&n->host->core, &n->worker, "@readiness", RANK_SERVICE, &no_args, &pid);
     err = err ? err : dz_host_call(n->host, process_of(n->host, pid), message, DZ_FOREVER, on_ready, n);
-    dz_builder_delete(message);
+    dz_builder_free(message);
     return err;
 }
 

@@ -53,7 +53,7 @@ struct run {
     uv_async_t wake; /* signalled when one of the next two flags is set */
     atomic_bool is_join_done;
     atomic_bool is_finished;
-    dz_answer *answer; /* the result of joining the cluster */
+    dz_future *answer; /* the result of joining the cluster */
     uv_poll_t life;    /* watches the launcher's pipe, if there is a launcher */
     uv_timer_t delay;  /* runs in STOP_DELAYED */
     struct signals signals;
@@ -448,7 +448,7 @@ static void close_loop(struct run *run)
 static void on_joined(void *ctx, int err, const dz_reader *value)
 {
     struct run *run = ctx;
-    dz_answer_done(run->answer, err, value);
+    dz_future_done(run->answer, err, value);
     atomic_store(&run->is_join_done, true);
     uv_async_send(&run->wake);
 }
@@ -458,7 +458,7 @@ static void on_joined(void *ctx, int err, const dz_reader *value)
 static int join_cluster(struct run *run)
 {
     dz_builder *config = dz_builder_new();
-    dz_answer *answer = run->answer = dz_answer_new();
+    dz_future *answer = run->answer = dz_future_new();
     dz_reader value, message;
     const char *text = "";
     size_t len = 0;
@@ -469,14 +469,14 @@ static int join_cluster(struct run *run)
         cli_fail(0, "%s", dz_error_text(err));
     } else {
         run_loop_until(run, &run->is_join_done);
-        err = dz_answer_wait(answer, &value);
+        err = dz_future_wait(answer, &value);
         if (host_shutdown_begun(&run->host->core.shutdown))
             err = 0;
         if (err && dz_reader_find(&value, "message", &message) && dz_reader_string(&message, &text, &len))
             cli_fail(0, "%s: %.*s", dz_error_name(err), (int)len, text);
     }
-    dz_answer_delete(answer);
-    dz_builder_delete(config);
+    dz_future_free(answer);
+    dz_builder_free(config);
     return err ? EXIT_FAILED : 0;
 }
 

@@ -428,7 +428,7 @@ static int join(struct sim_node *n)
         dz_builder_copy(config, &reader);
         err = dz_host_cluster_start(n->host, config, joined, n);
     }
-    dz_builder_delete(config);
+    dz_builder_free(config);
     return err;
 }
 

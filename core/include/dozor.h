@@ -18,7 +18,7 @@
  *           on failure. On failure, output parameters are set to NULL or to the null process id (all zeros).
  * Arguments Passing NULL for a required object or string fails with bad_argument. A function that cannot
  *           return an error returns false, 0 or the null process id instead. Passing a NULL builder or
- *           dz_answer fails with out_of_memory. The constructors of these types return NULL only when memory
+ *           dz_future fails with out_of_memory. The constructors of these types return NULL only when memory
  *           runs out.
  * Threads   Any thread may call the dz_host_* functions, unless a comment says otherwise. Only one thread at
  *           a time may use a dz_reader or dz_builder. A dz_context is valid only in the callback that
@@ -44,10 +44,11 @@ extern "C" {
 
 #if defined(__GNUC__)
 #define DZ_API           __attribute__((visibility("default")))
-#define DZ_RENAMED(name) __attribute__((deprecated("use " name)))
+#define DZ_PRAGMA(text)  _Pragma(#text)
+#define DZ_WARNING(text) DZ_PRAGMA(GCC warning #text)
 #else
 #define DZ_API
-#define DZ_RENAMED(name)
+#define DZ_WARNING(text)
 #endif
 
 #define DZ_VERSION "0.3.0"
@@ -391,11 +392,11 @@ DZ_API size_t dz_reader_print(const dz_reader *reader, char *out, size_t size);
  * error. */
 typedef struct dz_builder dz_builder;
 
-/* Returns a new builder, or NULL when out of memory. Free the builder with dz_builder_delete. The other
+/* Returns a new builder, or NULL when out of memory. Free the builder with dz_builder_free. The other
  * functions treat NULL as a builder with the error out_of_memory, so you do not need to check the result. The
  * exception is an optional builder parameter, where NULL means that the argument is omitted. */
 DZ_API dz_builder *dz_builder_new(void);
-DZ_API void dz_builder_delete(dz_builder *builder); /* accepts NULL */
+DZ_API void dz_builder_free(dz_builder *builder); /* accepts NULL */
 /* Empties the builder and resets its error. The memory is kept for reuse. */
 DZ_API void dz_builder_clear(dz_builder *builder);
 /* Returns 0 or the first error: out_of_memory, too_large (16 MiB), too_deep (64 levels), bad_format (the
@@ -440,30 +441,30 @@ DZ_API dz_reader dz_builder_read(const dz_builder *builder);
  * fails with" lists the values of `err` that the callback can receive. */
 typedef void (*dz_done)(void *ctx, int err, const dz_reader *value);
 
-/* Lets one of your threads wait for a reply. Pass dz_answer_done as the callback and the dz_answer as its
- * ctx:
+/* A future lets one of your threads wait for a reply. Pass dz_future_done as the callback, and the future as
+ * its ctx:
  *
- *     dz_answer *answer = dz_answer_new();
- *     dz_host_call(host, dz_host_find_process(host, "counter"), message, 5000, dz_answer_done, answer);
- *     int err = dz_answer_wait(answer, &value);
- *     dz_answer_delete(answer);
+ *     dz_future *future = dz_future_new();
+ *     dz_host_call(host, dz_host_find_process(host, "counter"), message, 5000, dz_future_done, future);
+ *     int err = dz_future_wait(future, &value);
+ *     dz_future_free(future);
  *
- * If the request cannot be sent, dz_answer_wait returns that error. You therefore need to check only the
- * result of dz_answer_wait. */
-typedef struct dz_answer dz_answer;
-/* Returns NULL when out of memory. Requests and waits with a NULL answer fail with out_of_memory. */
-DZ_API dz_answer *dz_answer_new(void);
-DZ_API void dz_answer_done(void *answer, int err, const dz_reader *value);
+ * If the request cannot be sent, dz_future_wait returns that error. You therefore need to check only the
+ * result of dz_future_wait. */
+typedef struct dz_future dz_future;
+/* Returns NULL when out of memory. Requests and waits with a NULL future fail with out_of_memory. */
+DZ_API dz_future *dz_future_new(void);
+DZ_API void dz_future_done(void *future, int err, const dz_reader *value);
 /* Waits for the reply and returns its `err`. If `value` is not NULL, *value is set to a reader of the reply.
- * The reader is valid until the next request or dz_answer_delete. If no request was made, this function waits
+ * The reader is valid until the next request or dz_future_free. If no request was made, this function waits
  * forever. Returns cannot_wait if called from a thread of the host that received the request. */
-DZ_API int dz_answer_wait(dz_answer *answer, dz_reader *value);
-/* Like dz_answer_wait, but returns timeout after timeout_ms. The request is not cancelled. You may wait
- * again, delete the dz_answer, or reuse it for another request. After a delete or a reuse, a late reply is
+DZ_API int dz_future_wait(dz_future *future, dz_reader *value);
+/* Like dz_future_wait, but returns timeout after timeout_ms. The request is not cancelled. You may wait
+ * again, free the future, or reuse it for another request. In the last two cases, a late reply is
  * discarded. */
-DZ_API int dz_answer_wait_for(dz_answer *answer, uint64_t timeout_ms, dz_reader *value);
-/* Frees a dz_answer, which may be NULL. Do not free a dz_answer while a thread is waiting on it. */
-DZ_API void dz_answer_delete(dz_answer *answer);
+DZ_API int dz_future_wait_for(dz_future *future, uint64_t timeout_ms, dz_reader *value);
+/* Frees a dz_future, which may be NULL. Do not free a dz_future while a thread is waiting on it. */
+DZ_API void dz_future_free(dz_future *future);
 
 /* The options of dz_host_spawn. Zero the struct, then set the fields you need. */
 typedef struct dz_spawn_options {
@@ -653,7 +654,7 @@ DZ_API int dz_host_children(dz_host *host, dz_process supervisor, dz_done done, 
 DZ_API int dz_host_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx);
 /* The reply is a map with the supervisor's statistics: id, strategy, child_count, children_by_node,
  * total_restarts, node_failure_restarts, started_at (ms since 1970) and uptime_ms. */
-DZ_API int dz_host_stats(dz_host *host, dz_process supervisor, dz_done done, void *ctx);
+DZ_API int dz_host_supervisor_stats(dz_host *host, dz_process supervisor, dz_done done, void *ctx);
 
 /* ------------------------------------------------------------------------------------ cluster, events --- */
 
@@ -1057,19 +1058,20 @@ DZ_API int dz_host_load_plugin(dz_host *host, const char *path, char **why);
 
 /* ---------------------------------------------------------------------------------------- older names --- */
 
-/* These names of version 0.3 keep their meaning, and will be removed in a later release. */
+/* These names of version 0.3 still compile, with a warning, and will be removed in a later release. */
 
-DZ_RENAMED("dz_host_start_shared_supervisor")
-static inline int dz_host_ensure_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx)
-{
-    return dz_host_start_shared_supervisor(host, spec, done, ctx);
-}
+#define DZ_RENAMED(name) DZ_WARNING(this has been renamed to name) name
 
-DZ_RENAMED("dz_context_start_shared_supervisor")
-static inline int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number)
-{
-    return dz_context_start_shared_supervisor(context, spec, number);
-}
+#define dz_answer                    DZ_RENAMED(dz_future)
+#define dz_answer_new                DZ_RENAMED(dz_future_new)
+#define dz_answer_done               DZ_RENAMED(dz_future_done)
+#define dz_answer_wait               DZ_RENAMED(dz_future_wait)
+#define dz_answer_wait_for           DZ_RENAMED(dz_future_wait_for)
+#define dz_answer_delete             DZ_RENAMED(dz_future_free)
+#define dz_builder_delete            DZ_RENAMED(dz_builder_free)
+#define dz_host_stats                DZ_RENAMED(dz_host_supervisor_stats)
+#define dz_host_ensure_supervisor    DZ_RENAMED(dz_host_start_shared_supervisor)
+#define dz_context_ensure_supervisor DZ_RENAMED(dz_context_start_shared_supervisor)
 
 #ifdef __cplusplus
 }

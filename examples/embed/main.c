@@ -70,13 +70,13 @@ static void die(const char *what, int err)
 
 static int call(dz_host *host, const char *name, dz_builder *message, int64_t *number)
 {
-    dz_answer *answer = dz_answer_new();
+    dz_future *future = dz_future_new();
     dz_reader value;
-    dz_host_call(host, dz_host_find_process(host, name), message, 5000, dz_answer_done, answer);
-    int err = dz_answer_wait(answer, &value);
+    dz_host_call(host, dz_host_find_process(host, name), message, 5000, dz_future_done, future);
+    int err = dz_future_wait(future, &value);
     if (!err && !dz_reader_int(&value, number))
         *number = -1;
-    dz_answer_delete(answer);
+    dz_future_free(future);
     dz_builder_clear(message);
     return err;
 }
@@ -95,16 +95,16 @@ static const char spec_text[] =
 static dz_process start_supervisor(dz_host *host)
 {
     dz_builder *spec = dz_builder_new();
-    dz_answer *answer = dz_answer_new();
+    dz_future *future = dz_future_new();
     dz_reader value;
     dz_process supervisor;
     dz_builder_lua(spec, spec_text, NULL);
-    dz_host_start_supervisor(host, spec, dz_answer_done, answer);
-    int err = dz_answer_wait(answer, &value);
+    dz_host_start_supervisor(host, spec, dz_future_done, future);
+    int err = dz_future_wait(future, &value);
     if (err || !dz_reader_process(&value, &supervisor))
         die("the supervisor did not start", err);
-    dz_answer_delete(answer);
-    dz_builder_delete(spec);
+    dz_future_free(future);
+    dz_builder_free(spec);
     return supervisor;
 }
 
@@ -154,12 +154,12 @@ int main(int argc, char **argv)
     printf("the sum is %lld\n", (long long)number);
     crash_and_wait(host, message);
 
-    dz_answer *stopped = dz_answer_new();
-    dz_host_stop_process(host, supervisor, NULL, 5000, dz_answer_done, stopped);
-    dz_answer_wait(stopped, NULL);
+    dz_future *stopped = dz_future_new();
+    dz_host_stop_process(host, supervisor, NULL, 5000, dz_future_done, stopped);
+    dz_future_wait(stopped, NULL);
     printf("processes left: %zu\n", dz_host_process_count(host));
-    dz_answer_delete(stopped);
-    dz_builder_delete(message);
+    dz_future_free(stopped);
+    dz_builder_free(message);
     dz_host_shutdown(host, 0);
     int code = dz_host_wait(host);
     dz_host_free(host);

@@ -254,7 +254,7 @@ static void server_free(void *state)
             close(c->fd);
     if (s->fd >= 0)
         close(s->fd);
-    dz_builder_delete(s->value);
+    dz_builder_free(s->value);
     free(s);
 }
 

@@ -218,7 +218,7 @@ void before(void)
     dz_builder_lua(builder, "{ 1.5, 2.25 }", NULL);
     dz_reader reader = dz_builder_read(builder);
     dz_reader_print(&reader, text, sizeof text);
-    dz_builder_delete(builder);
+    dz_builder_free(builder);
     printf("%.1f %s\n", 0.5, text);
 }'
   write json.lua <<LUA

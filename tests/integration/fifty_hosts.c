@@ -71,7 +71,7 @@ static dz_host *new_host(void)
     return host;
 }
 
-static void join(dz_host *host, int number, const dz_host *seed, dz_answer *answer)
+static void join(dz_host *host, int number, const dz_host *seed, dz_future *future)
 {
     dz_builder *config = dz_builder_new();
     char name[16];
@@ -87,20 +87,20 @@ static void join(dz_host *host, int number, const dz_host *seed, dz_answer *answ
     dz_builder_array(config, seed ? 1 : 0);
     if (seed)
         dz_builder_string(config, dz_host_node(seed));
-    assert_int_equal(dz_host_cluster_start(host, config, dz_answer_done, answer), 0);
-    dz_builder_delete(config);
+    assert_int_equal(dz_host_cluster_start(host, config, dz_future_done, future), 0);
+    dz_builder_free(config);
 }
 
 static dz_process spawn_census(dz_host *host, const char *global)
 {
     dz_spawn_options options = {.global = global};
-    dz_answer *answer = dz_answer_new();
+    dz_future *future = dz_future_new();
     dz_reader value;
     dz_process pid;
-    assert_int_equal(dz_host_spawn(host, "census", NULL, &options, dz_answer_done, answer), 0);
-    assert_int_equal(dz_answer_wait(answer, &value), 0);
+    assert_int_equal(dz_host_spawn(host, "census", NULL, &options, dz_future_done, future), 0);
+    assert_int_equal(dz_future_wait(future, &value), 0);
     assert_true(dz_reader_process(&value, &pid));
-    dz_answer_delete(answer);
+    dz_future_free(future);
     return pid;
 }
 
@@ -108,15 +108,15 @@ static dz_process spawn_census(dz_host *host, const char *global)
 static int64_t nodes_up(dz_host *host, dz_process pid)
 {
     dz_builder *question = dz_builder_new();
-    dz_answer *answer = dz_answer_new();
+    dz_future *future = dz_future_new();
     dz_reader value;
     int64_t up = 0;
     dz_builder_string(question, "up");
-    assert_int_equal(dz_host_call(host, pid, question, 20000, dz_answer_done, answer), 0);
-    assert_int_equal(dz_answer_wait(answer, &value), 0);
+    assert_int_equal(dz_host_call(host, pid, question, 20000, dz_future_done, future), 0);
+    assert_int_equal(dz_future_wait(future, &value), 0);
     assert_true(dz_reader_int(&value, &up));
-    dz_answer_delete(answer);
-    dz_builder_delete(question);
+    dz_future_free(future);
+    dz_builder_free(question);
     return up;
 }
 
@@ -141,19 +141,19 @@ static double mesh(int count)
 {
     dz_host *hosts[HOSTS];
     dz_process pids[HOSTS];
-    dz_answer *joined[HOSTS];
+    dz_future *joined[HOSTS];
     memset(pids, 0, sizeof pids);
     for (int i = 0; i < count; i++) {
         hosts[i] = new_host();
-        joined[i] = dz_answer_new();
+        joined[i] = dz_future_new();
         join(hosts[i], i, i ? hosts[0] : NULL, joined[i]);
         if (i == 0)
-            assert_int_equal(dz_answer_wait(joined[0], NULL), 0); /* now the seed's port is known */
+            assert_int_equal(dz_future_wait(joined[0], NULL), 0); /* now the seed's port is known */
     }
     for (int i = 0; i < count; i++) {
         if (i)
-            assert_int_equal(dz_answer_wait(joined[i], NULL), 0);
-        dz_answer_delete(joined[i]);
+            assert_int_equal(dz_future_wait(joined[i], NULL), 0);
+        dz_future_free(joined[i]);
         pids[i] = spawn_census(hosts[i], NULL);
     }
     wait_for_mesh(hosts, pids, count);

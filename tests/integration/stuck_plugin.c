@@ -14,7 +14,7 @@ static int init(dz_context *context, dz_reader *args, void **state)
     *state = NULL;
     dz_builder_nil(message);
     int err = dz_context_start_timer(context, 600, message, NULL); /* still pending when the worker is lost */
-    dz_builder_delete(message);
+    dz_builder_free(message);
     if (err || pipe(silent))
         return -1;
     return dz_context_watch_fd(context, silent[0], DZ_READABLE); /* likewise */

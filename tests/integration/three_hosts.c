@@ -112,7 +112,7 @@ static dz_host *new_host(void)
 static void join(dz_host *host, const char *name, const dz_host *seed)
 {
     dz_builder *config = dz_builder_new();
-    dz_answer *answer = dz_answer_new();
+    dz_future *future = dz_future_new();
     dz_reader value;
     dz_builder_map(config, 4);
     dz_builder_string(config, "node_name");
@@ -125,11 +125,11 @@ static void join(dz_host *host, const char *name, const dz_host *seed)
     dz_builder_array(config, seed ? 1 : 0);
     if (seed)
         dz_builder_string(config, dz_host_node(seed));
-    assert_int_equal(dz_host_cluster_start(host, config, dz_answer_done, answer), 0);
-    assert_int_equal(dz_answer_wait(answer, &value), 0);
+    assert_int_equal(dz_host_cluster_start(host, config, dz_future_done, future), 0);
+    assert_int_equal(dz_future_wait(future, &value), 0);
     assert_true(dz_reader_is(&value, dz_host_node(host)));
-    dz_answer_delete(answer);
-    dz_builder_delete(config);
+    dz_future_free(future);
+    dz_builder_free(config);
 }
 
 static void put(dz_builder *b, const char *key, const char *value)
@@ -141,7 +141,7 @@ static void put(dz_builder *b, const char *key, const char *value)
 static void start_supervisor(dz_host *host)
 {
     dz_builder *spec = dz_builder_new();
-    dz_answer *answer = dz_answer_new();
+    dz_future *future = dz_future_new();
     char id[16];
     dz_builder_map(spec, 3);
     put(spec, "strategy", "one_for_one");
@@ -155,10 +155,10 @@ static void start_supervisor(dz_host *host)
         put(spec, "behavior", "worker");
         put(spec, "global", id);
     }
-    assert_int_equal(dz_host_start_supervisor(host, spec, dz_answer_done, answer), 0);
-    assert_int_equal(dz_answer_wait(answer, NULL), 0);
-    dz_answer_delete(answer);
-    dz_builder_delete(spec);
+    assert_int_equal(dz_host_start_supervisor(host, spec, dz_future_done, future), 0);
+    assert_int_equal(dz_future_wait(future, NULL), 0);
+    dz_future_free(future);
+    dz_builder_free(spec);
 }
 
 /* Looks up a child on this host by its cluster-wide name. */
@@ -175,18 +175,18 @@ static dz_process child_of(dz_host *host, int child)
 static int64_t work_and_count(dz_host *host, dz_process pid)
 {
     dz_builder *b = dz_builder_new();
-    dz_answer *answer = dz_answer_new();
+    dz_future *future = dz_future_new();
     dz_reader value;
     int64_t count = -1;
     dz_builder_string(b, "work");
     assert_int_equal(dz_host_cast(host, pid, b), 0);
     dz_builder_clear(b);
     dz_builder_string(b, "status");
-    assert_int_equal(dz_host_call(host, pid, b, 5000, dz_answer_done, answer), 0);
-    assert_int_equal(dz_answer_wait(answer, &value), 0);
+    assert_int_equal(dz_host_call(host, pid, b, 5000, dz_future_done, future), 0);
+    assert_int_equal(dz_future_wait(future, &value), 0);
     assert_true(dz_reader_int(&value, &count));
-    dz_answer_delete(answer);
-    dz_builder_delete(b);
+    dz_future_free(future);
+    dz_builder_free(b);
     return count;
 }
 
@@ -250,12 +250,12 @@ static void hosts_with_the_same_names_do_not_see_each_other(void **state)
     dz_spawn_options options = {.name = "only"};
     dz_process pids[2];
     for (int h = 0; h < 2; h++) {
-        dz_answer *answer = dz_answer_new();
+        dz_future *future = dz_future_new();
         dz_reader value;
-        assert_int_equal(dz_host_spawn(hosts[h], "worker", NULL, &options, dz_answer_done, answer), 0);
-        assert_int_equal(dz_answer_wait(answer, &value), 0);
+        assert_int_equal(dz_host_spawn(hosts[h], "worker", NULL, &options, dz_future_done, future), 0);
+        assert_int_equal(dz_future_wait(future, &value), 0);
         assert_true(dz_reader_process(&value, &pids[h]));
-        dz_answer_delete(answer);
+        dz_future_free(future);
     }
     for (int h = 0; h < 2; h++) {
         assert_true(dz_process_equal(dz_host_find_process(hosts[h], "only"), pids[h]));

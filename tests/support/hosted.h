@@ -20,7 +20,7 @@
 struct hosted {
     dz_host *host;
     dz_builder *b;
-    dz_answer *answer;
+    dz_future *future;
     struct thread thread; /* the test's own thread context, used for sending */
     struct files files;
     struct env real;
@@ -119,7 +119,7 @@ static inline struct hosted *hosted_empty(void)
     f->heard = none;
     files_make(&f->files);
     f->b = dz_builder_new();
-    f->answer = dz_answer_new();
+    f->future = dz_future_new();
     return f;
 }
 
@@ -141,8 +141,8 @@ static inline void hosted_make(struct hosted *f)
 static inline void hosted_free(struct hosted *f)
 {
     dz_host_free(f->host);
-    dz_answer_delete(f->answer);
-    dz_builder_delete(f->b);
+    dz_future_free(f->future);
+    dz_builder_free(f->b);
     files_remove(&f->files);
     close(f->log);
     free(f);
@@ -200,7 +200,7 @@ static inline dz_builder *hosted_value(struct hosted *f, const char *text)
 static inline int hosted_wait(struct hosted *f, int asked, dz_reader *value)
 {
     assert_int_equal(asked, 0);
-    return dz_answer_wait(f->answer, value);
+    return dz_future_wait(f->future, value);
 }
 
 static inline int hosted_spawn(struct hosted *f, const char *behavior, const char *args, const char *name,
@@ -209,7 +209,7 @@ static inline int hosted_spawn(struct hosted *f, const char *behavior, const cha
     dz_spawn_options options = {.name = name};
     dz_reader value;
     int err = hosted_wait(
-        f, dz_host_spawn(f->host, behavior, hosted_value(f, args), &options, dz_answer_done, f->answer),
+        f, dz_host_spawn(f->host, behavior, hosted_value(f, args), &options, dz_future_done, f->future),
         &value);
     if (!err)
         assert_true(dz_reader_process(&value, out));
@@ -224,7 +224,7 @@ static inline dz_process hosted_full_recorder(struct hosted *f)
     dz_process recorder;
     hosted_value(f, "{}");
     assert_int_equal(
-        hosted_wait(f, dz_host_spawn(f->host, "recorder", f->b, &options, dz_answer_done, f->answer), &value),
+        hosted_wait(f, dz_host_spawn(f->host, "recorder", f->b, &options, dz_future_done, f->future), &value),
         0);
     assert_true(dz_reader_process(&value, &recorder));
     return recorder;
@@ -240,13 +240,13 @@ static inline dz_process hosted_recorder(struct hosted *f)
 static inline int hosted_call(struct hosted *f, dz_process to, const char *message, dz_reader *value)
 {
     return hosted_wait(
-        f, dz_host_call(f->host, to, hosted_value(f, message), 30000, dz_answer_done, f->answer), value);
+        f, dz_host_call(f->host, to, hosted_value(f, message), 30000, dz_future_done, f->future), value);
 }
 
 static inline int hosted_end(struct hosted *f, dz_process process, const char *reason)
 {
     return hosted_wait(
-        f, dz_host_stop_process(f->host, process, hosted_value(f, reason), 30000, dz_answer_done, f->answer),
+        f, dz_host_stop_process(f->host, process, hosted_value(f, reason), 30000, dz_future_done, f->future),
         NULL);
 }
 
@@ -254,7 +254,7 @@ static inline int hosted_supervise(struct hosted *f, const char *spec, dz_proces
 {
     dz_reader value;
     int err = hosted_wait(
-        f, dz_host_start_supervisor(f->host, hosted_value(f, spec), dz_answer_done, f->answer), &value);
+        f, dz_host_start_supervisor(f->host, hosted_value(f, spec), dz_future_done, f->future), &value);
     if (!err)
         assert_true(dz_reader_process(&value, out));
     return err;
@@ -265,7 +265,7 @@ static inline int hosted_join(struct hosted *f, const char *name, const char *mo
 {
     char config[2048];
     snprintf(config, sizeof config, "{ node_name = \"%s\", host = \"127.0.0.1\", %s }", name, more);
-    return hosted_wait(f, dz_host_cluster_start(f->host, hosted_value(f, config), dz_answer_done, f->answer),
+    return hosted_wait(f, dz_host_cluster_start(f->host, hosted_value(f, config), dz_future_done, f->future),
                        value);
 }
 
@@ -274,7 +274,7 @@ static inline void hosted_answered(void *ctx, struct thread *t, int err, const u
     struct hosted *f = ctx;
     dz_reader reader = {.at = data, .end = data + len, .host = f->host};
     (void)t;
-    dz_answer_done(f->answer, err, &reader);
+    dz_future_done(f->future, err, &reader);
 }
 
 /* Sends a REQUEST from request.h. If `data` is NULL, the argument is nil. */

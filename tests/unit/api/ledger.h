@@ -29,7 +29,7 @@ static inline int notify_recorder(dz_context *context, const dz_reader *value)
     dz_builder *b = dz_builder_new();
     dz_builder_copy(b, value);
     int err = dz_context_cast(context, dz_host_find_process(dz_context_host(context), "recorder"), b);
-    dz_builder_delete(b);
+    dz_builder_free(b);
     return err;
 }
 
@@ -76,7 +76,7 @@ static inline int ledger_forward(dz_context *context, const dz_reader *op, const
         err = dz_context_count(context, "ledgers", NULL, 20000, NULL);
     else if (dz_reader_is(op, "timer"))
         err = dz_context_start_timer(context, (uint64_t)int_field(message, "ms"), b, NULL);
-    dz_builder_delete(b);
+    dz_builder_free(b);
     return err;
 }
 
@@ -87,7 +87,7 @@ static inline int ledger_refuse(dz_context *context, dz_from from, const dz_read
     dz_builder *fields = dz_reader_find(message, "body", &body) ? dz_builder_new() : NULL;
     dz_builder_copy(fields, &body);
     int result = dz_context_reply_error(context, from, "sold_out", "none left", fields);
-    dz_builder_delete(fields);
+    dz_builder_free(fields);
     return result;
 }
 
@@ -220,7 +220,7 @@ static const dz_native_behavior ledger = {
 static inline int start_shared(struct hosted *f, const char *spec, dz_reader *value)
 {
     return hosted_wait(
-        f, dz_host_start_shared_supervisor(f->host, hosted_value(f, spec), dz_answer_done, f->answer), value);
+        f, dz_host_start_shared_supervisor(f->host, hosted_value(f, spec), dz_future_done, f->future), value);
 }
 
 /* "tally" is the ledger behaviour, registered as a program built with an older dozor.h would register it. */
@@ -263,9 +263,9 @@ static inline int ledger_teardown(void **state)
 static inline int call_with(struct hosted *f, const char *address, const char *message,
                             const dz_call_options *options, dz_reader *value)
 {
-    dz_host_call_address(f->host, address, hosted_value(f, message), 20000, options, dz_answer_done,
-                         f->answer);
-    return dz_answer_wait(f->answer, value);
+    dz_host_call_address(f->host, address, hosted_value(f, message), 20000, options, dz_future_done,
+                         f->future);
+    return dz_future_wait(f->future, value);
 }
 
 /* Makes a call that must succeed, and returns its reply. */

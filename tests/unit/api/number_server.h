@@ -61,7 +61,7 @@ static inline int call(struct hosted *f, dz_process to, const char *text, uint64
 {
     dz_builder_clear(f->b);
     dz_builder_string(f->b, text);
-    return hosted_wait(f, dz_host_call(f->host, to, f->b, timeout_ms, dz_answer_done, f->answer), value);
+    return hosted_wait(f, dz_host_call(f->host, to, f->b, timeout_ms, dz_future_done, f->future), value);
 }
 
 #endif

@@ -28,8 +28,8 @@ static void a_crash_keeps_the_committed_state_and_raises_the_token(void **state)
         assert_true(before > 0 && call_number(f, addresses[i], "{ op = \"token\" }") > before);
     }
     int64_t token = call_number(f, addresses[1], "{ op = \"token\" }");
-    dz_host_restart_child(f->host, supervisor, "a", dz_answer_done, f->answer);
-    assert_int_equal(dz_answer_wait(f->answer, NULL), 0);
+    dz_host_restart_child(f->host, supervisor, "a", dz_future_done, f->future);
+    assert_int_equal(dz_future_wait(f->future, NULL), 0);
     assert_true(call_number(f, addresses[1], "{ op = \"token\" }") > token);
     assert_int_equal(call_number(f, addresses[1], "{}"), 5);
 }
@@ -46,18 +46,18 @@ static void large_integers_are_saved_exactly(void **state)
 static void messages_of_an_uncommitted_turn_are_discarded(void **state)
 {
     struct hosted *f = *state;
-    dz_answer *waiting = dz_answer_new();
+    dz_future *waiting = dz_future_new();
     hosted_value(f, "{ op = \"wait\", tell = \"waiting\" }");
-    assert_int_equal(dz_host_call_address(f->host, A, f->b, 20000, NULL, dz_answer_done, waiting), 0);
+    assert_int_equal(dz_host_call_address(f->host, A, f->b, 20000, NULL, dz_future_done, waiting), 0);
     seen_await(&f->heard, 1);
     crash(f, A, "{ op = \"release\", tell = \"lost\", cannot_save = true }", "exactly one value");
-    assert_int_equal(dz_answer_wait(waiting, NULL), ERR_CALLFAILED);
+    assert_int_equal(dz_future_wait(waiting, NULL), ERR_CALLFAILED);
     crash(f, A, "{ op = \"cast_other\", body = 1, cannot_save = true }", "exactly one value");
     crash(f, A, "{ op = \"call_other\", body = { n = 1 }, cannot_save = true }", "exactly one value");
     call_number(f, A, "{ op = \"call_other\", body = { n = 7 }, n = 1 }");
     seen_await(&f->heard, 2);
     assert_string_equal(f->heard.last, "7");
-    dz_answer_delete(waiting);
+    dz_future_free(waiting);
 }
 
 static void change_is_discarded_if_the_reply_or_the_exit_reason_is_incomplete(void **state)
@@ -203,8 +203,8 @@ static void old_record_is_upgraded_and_newer_record_is_rejected(void **state)
     assert_int_equal(call_number(f, "<@v/old>", "{ n = 1 }"), 41);
     crash(f, "<@v/old>", "{ op = \"crash\" }", "asked to crash");
     assert_int_equal(call_number(f, "<@v/old>", "{}"), 41);
-    dz_host_call_address(f->host, "<@v/new>", f->b, 900, NULL, dz_answer_done, f->answer);
-    assert_int_not_equal(dz_answer_wait(f->answer, &error), 0);
+    dz_host_call_address(f->host, "<@v/new>", f->b, 900, NULL, dz_future_done, f->future);
+    assert_int_not_equal(dz_future_wait(f->future, &error), 0);
     assert_non_null(strstr(hosted_text(f, &error, "message"), "saved by version 3"));
 }
 
@@ -264,17 +264,17 @@ static void a_late_reply_or_refusal_is_saved_with_its_request_id(void **state)
     struct hosted *f = *state;
     const char *endings[] = {"{ op = \"release\" }", "{ op = \"refuse_waiting\" }"};
     const char *wait = "{ op = \"wait\", n = 1, tell = 1 }";
-    dz_answer *waiting = dz_answer_new();
+    dz_future *waiting = dz_future_new();
     for (int i = 0; i < 2; i++) {
         dz_call_options options = {.size = sizeof options, .id = endings[i]};
-        dz_host_call_address(f->host, A, hosted_value(f, wait), 20000, &options, dz_answer_done, waiting);
+        dz_host_call_address(f->host, A, hosted_value(f, wait), 20000, &options, dz_future_done, waiting);
         seen_await(&f->heard, i + 1);
         call_number(f, A, endings[i]);
-        assert_int_equal(dz_answer_wait(waiting, NULL), i ? DZ_ERROR_APPLICATION : 0);
+        assert_int_equal(dz_future_wait(waiting, NULL), i ? DZ_ERROR_APPLICATION : 0);
         assert_int_equal(call_with(f, A, wait, &options, NULL), i ? DZ_ERROR_APPLICATION : 0);
     }
     assert_int_equal(call_number(f, A, "{}"), 2);
-    dz_answer_delete(waiting);
+    dz_future_free(waiting);
 }
 
 static void each_registration_has_its_own_user_data(void **state)

@@ -59,7 +59,7 @@ static void ask_everything(dz_host *host, dz_process p, const dz_builder *value,
         dz_host_restart_child(host, p, "id", done, ctx),
         dz_host_children(host, p, done, ctx),
         dz_host_child(host, p, "id", done, ctx),
-        dz_host_stats(host, p, done, ctx),
+        dz_host_supervisor_stats(host, p, done, ctx),
         dz_host_cluster_start(host, value, done, ctx),
         dz_host_cluster_stop(host, done, ctx),
         dz_host_cluster_nodes(host, done, ctx),
@@ -148,7 +148,7 @@ static void builder_allocation_failure_is_reported_by_every_function_that_takes_
     dz_builder_map(NULL, 1);
     dz_builder_copy(NULL, &one);
     dz_builder_clear(NULL);
-    dz_builder_delete(NULL);
+    dz_builder_free(NULL);
     dz_reader nothing = dz_builder_read(NULL);
     assert_int_equal(dz_reader_type(&nothing), DZ_TYPE_NONE);
     assert_int_equal(dz_builder_error(NULL), ERR_NOMEM);
@@ -162,22 +162,22 @@ static void answer_allocation_failure_is_reported_to_sender_and_waiter(void **st
     static const int all[12] = {[0 ... 11] = ERR_NOMEM};
     struct hosted *f = *state;
     dz_reader value = {.at = (const uint8_t *)"x", .end = (const uint8_t *)"y"};
-    ask_everything(f->host, hosted_recorder(f), hosted_value(f, "1"), dz_answer_done, NULL, all);
-    assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, NULL, dz_answer_done, NULL), ERR_NOMEM);
-    assert_int_equal(dz_answer_wait(NULL, &value), ERR_NOMEM);
+    ask_everything(f->host, hosted_recorder(f), hosted_value(f, "1"), dz_future_done, NULL, all);
+    assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, NULL, dz_future_done, NULL), ERR_NOMEM);
+    assert_int_equal(dz_future_wait(NULL, &value), ERR_NOMEM);
     assert_int_equal(dz_reader_type(&value), DZ_TYPE_NONE);
-    assert_int_equal(dz_answer_wait_for(NULL, 1, NULL), ERR_NOMEM);
-    dz_answer_delete(NULL);
+    assert_int_equal(dz_future_wait_for(NULL, 1, NULL), ERR_NOMEM);
+    dz_future_free(NULL);
 }
 
 static void failure_to_send_a_request_is_also_returned_by_the_wait(void **state)
 {
     struct hosted *f = *state;
-    assert_int_equal(dz_host_call(f->host, none(), hosted_value(f, "1"), 1, dz_answer_done, f->answer),
+    assert_int_equal(dz_host_call(f->host, none(), hosted_value(f, "1"), 1, dz_future_done, f->future),
                      ERR_NOPROC);
-    assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_NOPROC);
-    assert_int_equal(dz_host_spawn(f->host, "", NULL, NULL, dz_answer_done, f->answer), ERR_ARGUMENT);
-    assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_future_wait(f->future, NULL), ERR_NOPROC);
+    assert_int_equal(dz_host_spawn(f->host, "", NULL, NULL, dz_future_done, f->future), ERR_ARGUMENT);
+    assert_int_equal(dz_future_wait(f->future, NULL), ERR_ARGUMENT);
     dz_process recorder;
     assert_int_equal(hosted_spawn(f, "recorder", "{}", "recorder", &recorder),
                      0); /* a valid request does not get the earlier error */
@@ -325,9 +325,9 @@ static void wait_inside(void *ctx, int err, const dz_reader *value)
     struct inside *x = ctx;
     (void)err;
     (void)value;
-    dz_host_call(x->f->host, dz_host_find_process(x->f->host, "recorder"), x->f->b, 1000, dz_answer_done,
-                 x->f->answer);
-    x->answer = dz_answer_wait(x->f->answer, NULL);
+    dz_host_call(x->f->host, dz_host_find_process(x->f->host, "recorder"), x->f->b, 1000, dz_future_done,
+                 x->f->future);
+    x->answer = dz_future_wait(x->f->future, NULL);
     x->waited = dz_host_wait(x->f->host);
     x->free_wait = dz_host_run(x->f->host);
     dz_host_free(x->f->host);
@@ -347,8 +347,8 @@ static void callback_waiting_on_its_own_host_gets_cannot_wait(void **state)
     assert_int_equal(x.free_wait, ERR_CANNOTWAIT);
     expect_text(hosted_log(f), "dz_host_free was called on one of the host's own threads");
     sem_destroy(&x.over);
-    assert_int_equal(dz_host_cluster_nodes(f->host, dz_answer_done, f->answer), 0); /* still running */
-    assert_int_equal(dz_answer_wait(f->answer, NULL), 0);
+    assert_int_equal(dz_host_cluster_nodes(f->host, dz_future_done, f->future), 0); /* still running */
+    assert_int_equal(dz_future_wait(f->future, NULL), 0);
 }
 
 struct once {

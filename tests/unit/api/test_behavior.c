@@ -29,7 +29,7 @@ static int act(dz_context *context, dz_reader *message)
             dz_builder_map(reason, 1);
         dz_builder_string(reason, "enough");
         dz_context_exit(context, reason);
-        dz_builder_delete(reason);
+        dz_builder_free(reason);
     }
     return 0;
 }
@@ -247,8 +247,8 @@ static void unknown_callback_result_is_reported_as_a_failure(void **state)
     dz_builder_map(f->b, 1);
     dz_builder_string(f->b, "returns");
     dz_builder_int(f->b, 12);
-    assert_int_equal(dz_host_spawn(f->host, "all", f->b, NULL, dz_answer_done, f->answer), 0);
-    assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_INITFAILED);
+    assert_int_equal(dz_host_spawn(f->host, "all", f->b, NULL, dz_future_done, f->future), 0);
+    assert_int_equal(dz_future_wait(f->future, NULL), ERR_INITFAILED);
     assert_int_equal(frees, 2);
     p = start_all(f);
     assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "{ returns = 2 }")), 0); /* DZ_UNHANDLED */
@@ -329,7 +329,7 @@ static void failing_init_fails_the_spawn_without_calling_free(void **state)
     hosted_value(f, "{ \"fail\" }");
     assert_int_equal(hosted_wait(f,
                                  dz_host_spawn(f->host, "all", f->b, &(dz_spawn_options){.name = "all"},
-                                               dz_answer_done, f->answer),
+                                               dz_future_done, f->future),
                                  &value),
                      ERR_INITFAILED);
     expect_text(hosted_text(f, &value, NULL), "as you wish");
@@ -346,7 +346,7 @@ static void duplicate_name_fails_the_spawn_before_init(void **state)
     hosted_value(f, "{}");
     assert_int_equal(hosted_wait(f,
                                  dz_host_spawn(f->host, "all", f->b, &(dz_spawn_options){.name = "all"},
-                                               dz_answer_done, f->answer),
+                                               dz_future_done, f->future),
                                  &value),
                      ERR_NAMETAKEN);
     assert_true(dz_reader_find(&value, "name", &at) && dz_reader_is(&at, "all"));
@@ -364,12 +364,12 @@ static void global_name_is_unique_and_registered_before_init(void **state)
     dz_process p;
     hosted_value(f, "{}");
     assert_int_equal(
-        hosted_wait(f, dz_host_spawn(f->host, "all", f->b, &options, dz_answer_done, f->answer), &value), 0);
+        hosted_wait(f, dz_host_spawn(f->host, "all", f->b, &options, dz_future_done, f->future), &value), 0);
     assert_true(dz_reader_process(&value, &p));
     assert_true(dz_process_equal(dz_host_find_process(f->host, "one"), p));
     heard(f, "init {};");
     assert_int_equal(
-        hosted_wait(f, dz_host_spawn(f->host, "all", f->b, &options, dz_answer_done, f->answer), &value),
+        hosted_wait(f, dz_host_spawn(f->host, "all", f->b, &options, dz_future_done, f->future), &value),
         ERR_NAMETAKEN);
     assert_int_equal(seen_count(&f->heard), 0);
     assert_int_equal(hosted_end(f, p, "\"normal\""), 0);
@@ -406,9 +406,9 @@ static void call_pending_at_exit_fails_with_the_exit_reason(void **state)
     dz_process p = start_all(f);
     dz_reader value;
     assert_int_equal(
-        dz_host_call(f->host, p, hosted_value(f, "\"no reply\""), DZ_FOREVER, dz_answer_done, f->answer), 0);
+        dz_host_call(f->host, p, hosted_value(f, "\"no reply\""), DZ_FOREVER, dz_future_done, f->future), 0);
     assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "\"exit\"")), 0);
-    assert_int_equal(dz_answer_wait(f->answer, &value), ERR_CALLFAILED);
+    assert_int_equal(dz_future_wait(f->future, &value), ERR_CALLFAILED);
     expect_text(hosted_text(f, &value, "reason"), "enough");
 }
 

@@ -70,7 +70,7 @@ static int act(dz_context *context, dz_reader *message)
         memset(text, 'x', sizeof text);
         text[sizeof text - 1] = 0;
         last_result = ERR_IO;
-        dz_builder_delete(b);
+        dz_builder_free(b);
         return dz_context_fail(context, ERR_IO, text);
     } else if (word(message, "answer")) {
         dz_builder_string(b, "late");
@@ -78,7 +78,7 @@ static int act(dz_context *context, dz_reader *message)
     } else if (word(message, "answer nothing")) {
         last_result = dz_context_reply(context, kept, b);
     }
-    dz_builder_delete(b);
+    dz_builder_free(b);
     return 0;
 }
 
@@ -162,7 +162,7 @@ static int64_t told_about(struct hosted *f, dz_process p, const char *what, dz_p
     int64_t result = 1;
     assert_int_equal(
         hosted_wait(f,
-                    dz_host_call(f->host, p, about(f, what, other, value), 30000, dz_answer_done, f->answer),
+                    dz_host_call(f->host, p, about(f, what, other, value), 30000, dz_future_done, f->future),
                     &answer),
         0);
     assert_true(dz_reader_int(&answer, &result));
@@ -320,11 +320,11 @@ static void deferred_reply_is_sent_only_once(void **state)
     dz_process p = start_doer(f);
     dz_reader value;
     assert_int_equal(
-        dz_host_call(f->host, p, hosted_value(f, "\"keep\""), DZ_FOREVER, dz_answer_done, f->answer), 0);
+        dz_host_call(f->host, p, hosted_value(f, "\"keep\""), DZ_FOREVER, dz_future_done, f->future), 0);
     assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "{ \"answer nothing\" }")), 0);
     assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "{ \"answer\" }")), 0);
     assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "{ \"answer\" }")), 0);
-    assert_int_equal(dz_answer_wait(f->answer, &value), 0);
+    assert_int_equal(dz_future_wait(f->future, &value), 0);
     assert_true(dz_reader_is(&value, "late"));
     assert_int_equal(told(f, p, "{ \"send to none\" }"), 0);
 }

@@ -73,9 +73,9 @@ static void call_fails_with_the_same_errors_as_in_lua(void **state)
     assert_int_equal(call_with(f, A, "{}", &empty_id, &error), ERR_ARGUMENT);
     assert_non_null(strstr(hosted_text(f, &error, "message"), "options.id"));
     assert_int_equal(call_with(f, "<@a/b/c>", "{}", NULL, NULL), ERR_ARGUMENT);
-    dz_host_call_address(f->host, A, hosted_value(f, "{ op = \"wait\" }"), 20, NULL, dz_answer_done,
-                         f->answer);
-    assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_TIMEOUT);
+    dz_host_call_address(f->host, A, hosted_value(f, "{ op = \"wait\" }"), 20, NULL, dz_future_done,
+                         f->future);
+    assert_int_equal(dz_future_wait(f->future, NULL), ERR_TIMEOUT);
 }
 
 static void invalid_arguments_are_rejected_immediately(void **state)
@@ -110,21 +110,21 @@ static void a_call_with_retry_is_sent_again_when_its_child_is_stopped(void **sta
 {
     struct hosted *f = *state;
     dz_call_options options = {.size = sizeof options, .retry = true};
-    dz_answer *waiting = dz_answer_new();
+    dz_future *waiting = dz_future_new();
     hosted_value(f, "{ op = \"wait\", tell = \"waiting\" }");
-    assert_int_equal(dz_host_call_address(f->host, A, f->b, DZ_FOREVER, &options, dz_answer_done, waiting),
+    assert_int_equal(dz_host_call_address(f->host, A, f->b, DZ_FOREVER, &options, dz_future_done, waiting),
                      0);
     seen_await(&f->heard, 1);
     assert_int_equal(dz_host_restart_child(f->host, dz_host_supervisor(f->host, "ledgers"), "a", NULL, NULL),
                      0);
     seen_await(&f->heard, 2);
     call_number(f, A, "{ op = \"release\" }");
-    assert_int_equal(dz_answer_wait(waiting, NULL), 0);
-    dz_answer_delete(waiting);
+    assert_int_equal(dz_future_wait(waiting, NULL), 0);
+    dz_future_free(waiting);
 }
 
 #define REQUEST(function, value, ...)                                                                        \
-    hosted_wait(f, function(f->host, __VA_ARGS__, dz_answer_done, f->answer), value)
+    hosted_wait(f, function(f->host, __VA_ARGS__, dz_future_done, f->future), value)
 
 static void supervisor_functions_take_the_name_of_a_shared_supervisor(void **state)
 {
@@ -133,7 +133,7 @@ static void supervisor_functions_take_the_name_of_a_shared_supervisor(void **sta
     dz_reader value;
     uint32_t count;
     assert_true(dz_process_equal(jobs, dz_host_supervisor(f->host, "jobs")));
-    assert_int_equal(REQUEST(dz_host_stats, NULL, jobs), ERR_NOSUPERVISOR);
+    assert_int_equal(REQUEST(dz_host_supervisor_stats, NULL, jobs), ERR_NOSUPERVISOR);
     assert_int_equal(
         start_shared(f, "{ name = \"jobs\", children = { { id = \"a\", behavior = \"tally\" } } }", NULL), 0);
     assert_int_equal(
@@ -148,7 +148,7 @@ static void supervisor_functions_take_the_name_of_a_shared_supervisor(void **sta
     assert_int_equal(REQUEST(dz_host_child, &value, jobs, "a"), 0);
     assert_string_equal(hosted_text(f, &value, "status"), "\"running\"");
     assert_int_equal(REQUEST(dz_host_terminate_child, NULL, jobs, "b"), 0);
-    assert_int_equal(REQUEST(dz_host_stats, &value, jobs), 0);
+    assert_int_equal(REQUEST(dz_host_supervisor_stats, &value, jobs), 0);
     assert_int_equal(int_field(&value, "child_count"), 1);
     assert_int_equal(hosted_end(f, jobs, "\"normal\""), 0);
     assert_int_equal(REQUEST(dz_host_children, NULL, jobs), ERR_NOSUPERVISOR);
@@ -178,8 +178,8 @@ static void a_plain_c_process_starts_a_shared_supervisor_and_uses_addresses(void
 
 static int query(struct hosted *f, const char *supervisor, const char *options, dz_reader *page)
 {
-    dz_host_query(f->host, supervisor, options ? hosted_value(f, options) : NULL, dz_answer_done, f->answer);
-    return dz_answer_wait(f->answer, page);
+    dz_host_query(f->host, supervisor, options ? hosted_value(f, options) : NULL, dz_future_done, f->future);
+    return dz_future_wait(f->future, page);
 }
 
 static void a_program_queries_and_counts_saved_state(void **state)
@@ -200,8 +200,8 @@ static void a_program_queries_and_counts_saved_state(void **state)
     assert_string_equal(hosted_text(f, &rows, "state"), "{sum = 9}");
     assert_false(dz_reader_find(&page, "cursor", NULL));
     dz_host_count(f->host, "ledgers", hosted_value(f, "{ { \"sum\", \">\", 5 } }"), DZ_FOREVER,
-                  dz_answer_done, f->answer);
-    assert_int_equal(dz_answer_wait(f->answer, &page), 0);
+                  dz_future_done, f->future);
+    assert_int_equal(dz_future_wait(f->future, &page), 0);
     assert_string_equal(hosted_text(f, &page, NULL), "1");
     assert_int_equal(query(f, "ledgers", "{ limt = 1 }", NULL), ERR_ARGUMENT);
     assert_int_equal(query(f, NULL, NULL, NULL), ERR_ARGUMENT);

@@ -270,10 +270,10 @@ static void requests_fail_if_the_host_is_not_running(void **state)
     struct hosted *f = *state;
     dz_process recorder = {{0, 5, 1, f->host->mark}};
     hosted_value(f, "{}");
-    assert_int_equal(dz_host_spawn(f->host, "recorder", f->b, NULL, dz_answer_done, f->answer), ERR_CLOSED);
-    assert_int_equal(dz_host_call(f->host, recorder, f->b, 1, dz_answer_done, f->answer), ERR_CLOSED);
+    assert_int_equal(dz_host_spawn(f->host, "recorder", f->b, NULL, dz_future_done, f->future), ERR_CLOSED);
+    assert_int_equal(dz_host_call(f->host, recorder, f->b, 1, dz_future_done, f->future), ERR_CLOSED);
     assert_int_equal(dz_host_send(f->host, recorder, f->b), ERR_CLOSED);
-    assert_int_equal(dz_host_cluster_nodes(f->host, dz_answer_done, f->answer), ERR_CLOSED);
+    assert_int_equal(dz_host_cluster_nodes(f->host, dz_future_done, f->future), ERR_CLOSED);
 }
 
 static void versions_and_errors_have_names(void **state)

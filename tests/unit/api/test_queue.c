@@ -22,7 +22,7 @@ static int enqueue_number(dz_context *context, const char *address, int64_t n)
     dz_builder_string(b, "n");
     dz_builder_int(b, n);
     int err = dz_context_enqueue(context, address, b);
-    dz_builder_delete(b);
+    dz_builder_free(b);
     return err;
 }
 
@@ -49,7 +49,7 @@ static int64_t fill_turn(dz_context *context, size_t size)
     int err;
     while (!(err = dz_context_enqueue(context, B, b)))
         count++;
-    dz_builder_delete(b);
+    dz_builder_free(b);
     return err == ERR_TOOLARGE ? count : -1;
 }
 
@@ -108,7 +108,7 @@ static int post_cast(dz_context *context, void *state, dz_reader *message)
     dz_builder *b = dz_builder_new();
     dz_builder_string(b, text);
     err = err ? err : dz_context_cast(context, dz_host_find_process(dz_context_host(context), "recorder"), b);
-    dz_builder_delete(b);
+    dz_builder_free(b);
     return err;
 }
 
@@ -118,7 +118,7 @@ static int post_info(dz_context *context, void *state, dz_reader *message)
     dz_builder *b = dz_builder_new();
     dz_builder_int(b, ((struct ledger *)state)->sum);
     int err = dz_context_cast(context, dz_host_find_process(dz_context_host(context), "recorder"), b);
-    dz_builder_delete(b);
+    dz_builder_free(b);
     return err;
 }
 
@@ -187,8 +187,8 @@ static int post_setup(void **state)
 
 static int enqueue(struct hosted *f, const char *address, const char *message, const char *id)
 {
-    dz_host_enqueue(f->host, address, hosted_value(f, message), 20000, id, dz_answer_done, f->answer);
-    return dz_answer_wait(f->answer, NULL);
+    dz_host_enqueue(f->host, address, hosted_value(f, message), 20000, id, dz_future_done, f->future);
+    return dz_future_wait(f->future, NULL);
 }
 
 static void expect_report(struct hosted *f, int count, const char *text)
@@ -254,8 +254,8 @@ static void a_program_enqueues_once_for_each_id(void **state)
     for (int i = 0; i < 5; i++)
         assert_int_equal(enqueue(f, B, i < 2 ? "{ n = 100 }" : "{ n = 1 }", ids[i]), 0);
     dz_reader error, code;
-    dz_host_enqueue(f->host, B, hosted_value(f, "{ n = 7 }"), 20000, "first", dz_answer_done, f->answer);
-    assert_int_equal(dz_answer_wait(f->answer, &error), DZ_ERROR_ID_CONFLICT);
+    dz_host_enqueue(f->host, B, hosted_value(f, "{ n = 7 }"), 20000, "first", dz_future_done, f->future);
+    assert_int_equal(dz_future_wait(f->future, &error), DZ_ERROR_ID_CONFLICT);
     assert_true(dz_reader_find(&error, "code", &code) && dz_reader_is(&code, "id_conflict"));
     seen_await(&f->heard, 4);
     assert_int_equal(call_number(f, B, "{}"), 103);
@@ -276,7 +276,7 @@ static void bad_input_from_a_program_is_refused(void **state)
     assert_int_equal(dz_host_enqueue(f->host, B, large, 1000, NULL, NULL, NULL), ERR_TOOLARGE);
     assert_int_equal(enqueue(f, "<@tallies/a>", "{}", NULL), ERR_ARGUMENT);
     assert_int_equal(enqueue(f, "<@posts/a%2F50%25>", "{}", NULL), 0);
-    dz_builder_delete(large);
+    dz_builder_free(large);
 }
 
 static void bad_input_in_a_callback_fails_only_that_function(void **state)
@@ -335,7 +335,7 @@ static void an_error_in_a_backlog_discards_only_its_own_turn(void **state)
 {
     enum { BEFORE = 20, CALLS = BEFORE + 2 };
     struct hosted *f = *state;
-    dz_answer *answers[CALLS];
+    dz_future *answers[CALLS];
     dz_process a;
     dz_reader reply;
     int64_t n;
@@ -344,15 +344,15 @@ static void an_error_in_a_backlog_discards_only_its_own_turn(void **state)
     assert_int_equal(dz_host_call(f->host, a, hosted_value(f, "{ hold = 1 }"), 20000, NULL, NULL), 0);
     seen_await(&at_gate, 1);
     for (int i = 0; i < CALLS; i++) {
-        answers[i] = dz_answer_new();
+        answers[i] = dz_future_new();
         hosted_value(f, i == BEFORE ? "{ n = 100, copies = 1, fail = 1 }" : "{ n = 1, copies = 1 }");
-        assert_int_equal(dz_host_call(f->host, a, f->b, 20000, dz_answer_done, answers[i]), 0);
+        assert_int_equal(dz_host_call(f->host, a, f->b, 20000, dz_future_done, answers[i]), 0);
     }
     seen_note(&gate, "");
     for (int i = 0; i < CALLS; i++) {
-        assert_int_equal(dz_answer_wait(answers[i], &reply), i < BEFORE ? 0 : ERR_CALLFAILED);
+        assert_int_equal(dz_future_wait(answers[i], &reply), i < BEFORE ? 0 : ERR_CALLFAILED);
         assert_true(i >= BEFORE || (dz_reader_int(&reply, &n) && n == i + 1));
-        dz_answer_delete(answers[i]);
+        dz_future_free(answers[i]);
     }
     assert_int_equal(call_number(f, A, "{ n = 1000, copies = 1 }"), BEFORE + 1000);
     expect_report(f, BEFORE + 1, "\"sum 1020, attempt 1, new id\"");

@@ -69,7 +69,7 @@ static void process_that_starts_after_the_spawn_timeout_is_stopped(void **state)
     sem_init(&gate, 0, 0);
     assert_int_equal(dz_host_register_behavior(f->host, "gated", &gated), 0);
     int err =
-        hosted_wait(f, dz_host_spawn(f->host, "gated", NULL, &options, dz_answer_done, f->answer), NULL);
+        hosted_wait(f, dz_host_spawn(f->host, "gated", NULL, &options, dz_future_done, f->future), NULL);
     assert_string_equal(dz_error_name(err), "timeout");
     sem_post(&gate);
     hosted_until(f, is_empty);
@@ -114,20 +114,20 @@ static void reply_from_another_process_clears_the_pending_call(void **state)
         .size = sizeof passing, .init = number_server_init, .call = passing_call, .free_state = free};
     struct hosted *f = *state;
     dz_process asked_one, other;
-    dz_answer *answer = dz_answer_new();
+    dz_future *future = dz_future_new();
     dz_reader value;
     sem_init(&gate, 0, 0);
     assert_int_equal(dz_host_register_behavior(f->host, "passing", &passing), 0);
     assert_int_equal(spawn(f, "passing", "k", &asked_one), 0);
     assert_int_equal(spawn(f, "passing", NULL, &other), 0);
     assert_int_equal(
-        dz_host_call(f->host, asked_one, hosted_value(f, "\"ask\""), DZ_FOREVER, dz_answer_done, answer), 0);
+        dz_host_call(f->host, asked_one, hosted_value(f, "\"ask\""), DZ_FOREVER, dz_future_done, future), 0);
     sem_wait(&gate);
     assert_int_equal(call(f, other, "answer", 30000, NULL), 0);
-    assert_int_equal(dz_answer_wait(answer, &value), 0);
+    assert_int_equal(dz_future_wait(future, &value), 0);
     assert_true(dz_reader_is(&value, "from another"));
     hosted_until(f, owes_nothing);
-    dz_answer_delete(answer);
+    dz_future_free(future);
     sem_destroy(&gate);
 }
 
@@ -188,8 +188,8 @@ static void duplicate_name_or_failing_init_fails_the_spawn(void **state)
         dz_host_spawn(f->host, "number_server", NULL, &(dz_spawn_options){.name = ""}, NULL, NULL),
         ERR_ARGUMENT);
     hosted_value(f, "{ \"x\" }");
-    assert_int_equal(dz_host_spawn(f->host, "number_server", f->b, NULL, dz_answer_done, f->answer), 0);
-    assert_string_equal(dz_error_name(dz_answer_wait(f->answer, NULL)), "init_failed");
+    assert_int_equal(dz_host_spawn(f->host, "number_server", f->b, NULL, dz_future_done, f->future), 0);
+    assert_string_equal(dz_error_name(dz_future_wait(f->future, NULL)), "init_failed");
     assert_int_equal(dz_host_process_count(f->host), 1);
 }
 
@@ -214,8 +214,8 @@ static void a_monitor_fires_once_with_the_reason(void **state)
     assert_false(dz_host_demonitor(f->host, second));
     dz_builder_clear(f->b);
     dz_builder_string(f->b, "enough");
-    assert_int_equal(dz_host_stop_process(f->host, p, f->b, 5000, dz_answer_done, f->answer), 0);
-    assert_int_equal(dz_answer_wait(f->answer, NULL), 0);
+    assert_int_equal(dz_host_stop_process(f->host, p, f->b, 5000, dz_future_done, f->future), 0);
+    assert_int_equal(dz_future_wait(f->future, NULL), 0);
     seen_await(&seen, 1);
     assert_non_null(strstr(seen.last, "enough"));
     assert_int_equal(dz_host_monitor(f->host, p, on_down, &seen, NULL), 0);
@@ -231,11 +231,11 @@ static void pending_calls_fail_when_the_host_stops(void **state)
     assert_int_equal(spawn(f, "number_server", NULL, &p), 0);
     dz_builder_clear(f->b);
     dz_builder_string(f->b, "silence");
-    assert_int_equal(dz_host_call(f->host, p, f->b, DZ_FOREVER, dz_answer_done, f->answer), 0);
+    assert_int_equal(dz_host_call(f->host, p, f->b, DZ_FOREVER, dz_future_done, f->future), 0);
     dz_host_shutdown(f->host, 9);
     assert_int_equal(dz_host_wait(f->host), 9);
-    assert_int_not_equal(dz_answer_wait(f->answer, NULL), 0);
-    assert_string_equal(dz_error_name(dz_host_call(f->host, p, f->b, 1, dz_answer_done, f->answer)),
+    assert_int_not_equal(dz_future_wait(f->future, NULL), 0);
+    assert_string_equal(dz_error_name(dz_host_call(f->host, p, f->b, 1, dz_future_done, f->future)),
                         "closed");
 }
 

@@ -80,30 +80,31 @@ static void supervisor_can_be_queried_and_modified(void **state)
     assert_int_equal(hosted_supervise(f, spec, &sup), 0);
     hosted_value(f, "{ id = \"second\", behavior = \"number_server\", args = { 7 } }");
     assert_int_equal(
-        hosted_wait(f, dz_host_start_child(f->host, sup, f->b, dz_answer_done, f->answer), &value), 0);
+        hosted_wait(f, dz_host_start_child(f->host, sup, f->b, dz_future_done, f->future), &value), 0);
     assert_true(dz_reader_process(&value, &child) && dz_reader_is(&value, "second"));
     assert_int_equal(call(f, child, "get", 5000, &value), 0);
     assert_true(dz_reader_int(&value, NULL));
     hosted_value(f, "{ id = \"second\", behavior = \"number_server\" }");
-    assert_int_equal(hosted_wait(f, dz_host_start_child(f->host, sup, f->b, dz_answer_done, f->answer), NULL),
+    assert_int_equal(hosted_wait(f, dz_host_start_child(f->host, sup, f->b, dz_future_done, f->future), NULL),
                      ERR_DUPLICATECHILD);
     assert_int_equal(
-        hosted_wait(f, dz_host_restart_child(f->host, sup, "second", dz_answer_done, f->answer), &value), 0);
+        hosted_wait(f, dz_host_restart_child(f->host, sup, "second", dz_future_done, f->future), &value), 0);
     assert_true(dz_reader_process(&value, &again) && !dz_process_equal(child, again));
-    assert_int_equal(hosted_wait(f, dz_host_children(f->host, sup, dz_answer_done, f->answer), &value), 0);
+    assert_int_equal(hosted_wait(f, dz_host_children(f->host, sup, dz_future_done, f->future), &value), 0);
     assert_true(dz_reader_array(&value, &count) && count == 2 && dz_reader_find(&value, "id", &id) &&
                 dz_reader_is(&id, "k"));
-    assert_int_equal(hosted_wait(f, dz_host_child(f->host, sup, "second", dz_answer_done, f->answer), &value),
+    assert_int_equal(hosted_wait(f, dz_host_child(f->host, sup, "second", dz_future_done, f->future), &value),
                      0);
     assert_int_equal(number_in(&value, "restart_count"), 1);
-    assert_int_equal(hosted_wait(f, dz_host_stats(f->host, sup, dz_answer_done, f->answer), &value), 0);
+    assert_int_equal(
+        hosted_wait(f, dz_host_supervisor_stats(f->host, sup, dz_future_done, f->future), &value), 0);
     assert_int_equal(number_in(&value, "child_count"), 2);
     assert_int_equal(
-        hosted_wait(f, dz_host_terminate_child(f->host, sup, "second", dz_answer_done, f->answer), NULL), 0);
+        hosted_wait(f, dz_host_terminate_child(f->host, sup, "second", dz_future_done, f->future), NULL), 0);
     assert_int_equal(
-        hosted_wait(f, dz_host_terminate_child(f->host, sup, "second", dz_answer_done, f->answer), NULL),
+        hosted_wait(f, dz_host_terminate_child(f->host, sup, "second", dz_future_done, f->future), NULL),
         ERR_NOCHILD);
-    assert_int_equal(hosted_wait(f, dz_host_child(f->host, sup, "second", dz_answer_done, f->answer), &value),
+    assert_int_equal(hosted_wait(f, dz_host_child(f->host, sup, "second", dz_future_done, f->future), &value),
                      0);
     assert_true(dz_reader_nil(&value));
 }
@@ -114,12 +115,13 @@ static void dead_process_or_non_supervisor_is_not_found(void **state)
     dz_process plain, sup;
     dz_reader error, code;
     assert_int_equal(spawn(f, "number_server", NULL, &plain), 0);
-    assert_int_equal(hosted_wait(f, dz_host_stats(f->host, plain, dz_answer_done, f->answer), &error),
-                     ERR_NOSUPERVISOR);
+    assert_int_equal(
+        hosted_wait(f, dz_host_supervisor_stats(f->host, plain, dz_future_done, f->future), &error),
+        ERR_NOSUPERVISOR);
     assert_true(dz_reader_find(&error, "code", &code) && dz_reader_is(&code, "supervisor_not_found"));
     assert_int_equal(hosted_supervise(f, "{ children = {} }", &sup), 0);
     assert_int_equal(hosted_end(f, sup, "\"normal\""), 0);
-    assert_int_equal(hosted_wait(f, dz_host_children(f->host, sup, dz_answer_done, f->answer), NULL),
+    assert_int_equal(hosted_wait(f, dz_host_children(f->host, sup, dz_future_done, f->future), NULL),
                      ERR_NOSUPERVISOR);
 }
 

@@ -13,7 +13,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    dz_builder_delete(*state);
+    dz_builder_free(*state);
     return 0;
 }
 

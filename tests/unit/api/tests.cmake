@@ -1,6 +1,6 @@
-set(tests answer api arguments request behavior context control conversion events gateway host metric module activation plugin queue selector supervisor values watch)
+set(tests future api arguments request behavior context control conversion events gateway host metric module activation plugin queue selector supervisor values watch)
 dz_unit_test(api ${tests} LABELS tsan)
-dz_fault_test(api answer host)
+dz_fault_test(api future host)
 
 # Plug-ins that find the C API in the test's program. SAMPLE: the name of the function; SAMPLE_RESULT: what it returns.
 function(dz_sample_plugin name entry result)

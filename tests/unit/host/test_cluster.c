@@ -6,7 +6,7 @@
 
 static int leave(struct hosted *f)
 {
-    return hosted_wait(f, dz_host_cluster_stop(f->host, dz_answer_done, f->answer), NULL);
+    return hosted_wait(f, dz_host_cluster_stop(f->host, dz_future_done, f->future), NULL);
 }
 
 static unsigned port_of(struct hosted *f)
@@ -149,7 +149,7 @@ static uint32_t node_count(struct hosted *f)
 {
     dz_reader nodes;
     uint32_t count = 0;
-    assert_int_equal(hosted_wait(f, dz_host_cluster_nodes(f->host, dz_answer_done, f->answer), &nodes), 0);
+    assert_int_equal(hosted_wait(f, dz_host_cluster_nodes(f->host, dz_future_done, f->future), &nodes), 0);
     assert_true(dz_reader_array(&nodes, &count));
     return count;
 }
@@ -236,11 +236,11 @@ static void interrupted_start_fails_and_every_stop_request_completes(void **stat
     char seeds[64], config[256];
     int fd = silent_seed(seeds, sizeof seeds);
     snprintf(config, sizeof config, "{ node_name = \"a\", host = \"127.0.0.1\", %s }", seeds);
-    assert_int_equal(dz_host_cluster_start(f->host, hosted_value(f, config), dz_answer_done, f->answer), 0);
+    assert_int_equal(dz_host_cluster_start(f->host, hosted_value(f, config), dz_future_done, f->future), 0);
     hosted_until(f, is_starting);
     for (int i = 0; i < 3; i++)
         assert_int_equal(dz_host_cluster_stop(f->host, on_left, &left), 0);
-    assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_SHUTDOWN);
+    assert_int_equal(dz_future_wait(f->future, NULL), ERR_SHUTDOWN);
     seen_await(&left, 3);
     assert_false(host_cluster_is_on(&f->host->core.cluster));
     close(fd);
@@ -252,10 +252,10 @@ static void silent_seed_delays_the_start_by_a_bounded_time(void **state)
     char seeds[64], config[256];
     int fd = silent_seed(seeds, sizeof seeds);
     snprintf(config, sizeof config, "{ node_name = \"a\", host = \"127.0.0.1\", %s }", seeds);
-    assert_int_equal(dz_host_cluster_start(f->host, hosted_value(f, config), dz_answer_done, f->answer), 0);
+    assert_int_equal(dz_host_cluster_start(f->host, hosted_value(f, config), dz_future_done, f->future), 0);
     hosted_until(f, is_starting);
     hosted_skip(f, 2100);
-    assert_int_equal(dz_answer_wait(f->answer, NULL), 0);
+    assert_int_equal(dz_future_wait(f->future, NULL), 0);
     close(fd);
 }
 
@@ -279,11 +279,11 @@ static void two_hosts_connect_and_the_goodbye_is_received(void **state)
     snprintf(seeds, sizeof seeds, "seeds = { \"%.300s\" }", dz_host_node(f->host));
     assert_int_equal(hosted_join(other, "b", seeds, NULL), 0);
     assert_int_equal(
-        hosted_wait(other, dz_host_cluster_nodes(other->host, dz_answer_done, other->answer), &nodes), 0);
+        hosted_wait(other, dz_host_cluster_nodes(other->host, dz_future_done, other->future), &nodes), 0);
     assert_true(dz_reader_array(&nodes, &count) && count == 2);
     hosted_free(other);
     do {
-        assert_int_equal(hosted_wait(f, dz_host_cluster_nodes(f->host, dz_answer_done, f->answer), &nodes),
+        assert_int_equal(hosted_wait(f, dz_host_cluster_nodes(f->host, dz_future_done, f->future), &nodes),
                          0);
         assert_true(dz_reader_array(&nodes, &count));
     } while (count > 1);

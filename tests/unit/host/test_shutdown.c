@@ -252,7 +252,7 @@ static void cluster_keeps_the_host_running_and_is_left_at_shutdown(void **state)
     while (!script_is_done(&f->host->core.shutdown))
         hosted_sync(f);
     assert_false(host_shutdown_begun(&f->host->core.shutdown));
-    assert_int_equal(hosted_wait(f, dz_host_cluster_stop(f->host, dz_answer_done, f->answer), NULL), 0);
+    assert_int_equal(hosted_wait(f, dz_host_cluster_stop(f->host, dz_future_done, f->future), NULL), 0);
     assert_int_equal(dz_host_wait(f->host), 0);
     assert_int_equal(f->host->core.cluster.state, CLUSTER_OFF);
 }

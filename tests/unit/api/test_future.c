@@ -1,20 +1,20 @@
-/* test_answer.c - dz_answer, the object on which a thread waits for one reply. */
+/* test_future.c - dz_future, the object on which a thread waits for one reply. */
 #include "../supervisor/machine/literal.h"
 #include "base/err.h"
 #include "dozor.h"
 #include "fault_alloc.h"
-#include "api/answer.h"
+#include "api/future.h"
 
 #include <pthread.h>
 
-static dz_answer *answer;
+static dz_future *future;
 static struct buf term;
 
 static int setup(void **state)
 {
     (void)state;
     fault_alloc_reset();
-    answer = dz_answer_new();
+    future = dz_future_new();
     term = literal("{ \"x\", 7 }");
     return 0;
 }
@@ -22,7 +22,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    dz_answer_delete(answer);
+    dz_future_free(future);
     buf_fini(&term);
     assert_int_equal(fault_alloc_live(), 0);
     return 0;
@@ -39,9 +39,9 @@ static void reply_that_arrives_before_the_wait_is_stored(void **state)
     uint32_t count = 0;
     int64_t n = 0;
     (void)state;
-    dz_answer_done(answer, OK, &given);
-    memset(term.data, 0xc1, term.len); /* the dz_answer has its own copy */
-    assert_int_equal(dz_answer_wait(answer, &got), OK);
+    dz_future_done(future, OK, &given);
+    memset(term.data, 0xc1, term.len); /* the dz_future has its own copy */
+    assert_int_equal(dz_future_wait(future, &got), OK);
     assert_true(dz_reader_array(&got, &count) && dz_reader_skip(&got) && dz_reader_int(&got, &n));
     assert_int_equal(count, 2);
     assert_int_equal(n, 7);
@@ -50,7 +50,7 @@ static void reply_that_arrives_before_the_wait_is_stored(void **state)
 static void *answers(void *arg)
 {
     dz_reader given = value_of(arg);
-    dz_answer_done(answer, ERR_NOPROC, &given);
+    dz_future_done(future, ERR_NOPROC, &given);
     return NULL;
 }
 
@@ -59,7 +59,7 @@ static void another_thread_wakes_the_waiter_with_an_error(void **state)
     pthread_t other;
     (void)state;
     assert_int_equal(pthread_create(&other, NULL, answers, &term), 0);
-    assert_int_equal(dz_answer_wait(answer, NULL), ERR_NOPROC);
+    assert_int_equal(dz_future_wait(future, NULL), ERR_NOPROC);
     pthread_join(other, NULL);
 }
 
@@ -70,7 +70,7 @@ static void answer_object_is_reusable(void **state)
         pthread_t other;
         dz_reader got;
         assert_int_equal(pthread_create(&other, NULL, answers, &term), 0);
-        assert_int_equal(dz_answer_wait(answer, &got), ERR_NOPROC);
+        assert_int_equal(dz_future_wait(future, &got), ERR_NOPROC);
         pthread_join(other, NULL);
         assert_int_equal(dz_reader_type(&got), DZ_TYPE_ARRAY);
     }
@@ -81,9 +81,9 @@ static void reply_that_cannot_be_allocated_is_an_error_without_a_value(void **st
     dz_reader given = value_of(&term), got;
     (void)state;
     fault_alloc_fail_at(1);
-    dz_answer_done(answer, OK, &given);
+    dz_future_done(future, OK, &given);
     assert_true(fault_alloc_failed());
-    assert_int_equal(dz_answer_wait(answer, &got), ERR_NOMEM);
+    assert_int_equal(dz_future_wait(future, &got), ERR_NOMEM);
     assert_int_equal(dz_reader_type(&got), DZ_TYPE_NONE);
 }
 
@@ -91,11 +91,11 @@ static void wait_times_out_and_can_be_resumed(void **state)
 {
     dz_reader given = value_of(&term), got;
     (void)state;
-    assert_int_equal(dz_answer_wait_for(answer, 0, &got), ERR_TIMEOUT);
+    assert_int_equal(dz_future_wait_for(future, 0, &got), ERR_TIMEOUT);
     assert_int_equal(dz_reader_type(&got), DZ_TYPE_NONE);
-    assert_int_equal(dz_answer_wait_for(answer, 20, NULL), ERR_TIMEOUT);
-    dz_answer_done(answer, OK, &given);
-    assert_int_equal(dz_answer_wait_for(answer, DZ_FOREVER, &got), OK);
+    assert_int_equal(dz_future_wait_for(future, 20, NULL), ERR_TIMEOUT);
+    dz_future_done(future, OK, &given);
+    assert_int_equal(dz_future_wait_for(future, DZ_FOREVER, &got), OK);
     assert_int_equal(dz_reader_type(&got), DZ_TYPE_ARRAY);
 }
 
@@ -103,11 +103,11 @@ static void late_reply_is_not_mistaken_for_the_next_reply(void **state)
 {
     dz_reader given = value_of(&term);
     (void)state;
-    uint64_t first = answer_begin(answer, NULL), second = answer_begin(answer, NULL);
-    answer_end(answer, first, ERR_NOPROC, &given);
-    assert_int_equal(dz_answer_wait_for(answer, 0, NULL), ERR_TIMEOUT);
-    answer_end(answer, second, ERR_CLOSED, &given);
-    assert_int_equal(dz_answer_wait(answer, NULL), ERR_CLOSED);
+    uint64_t first = future_begin(future, NULL), second = future_begin(future, NULL);
+    future_end(future, first, ERR_NOPROC, &given);
+    assert_int_equal(dz_future_wait_for(future, 0, NULL), ERR_TIMEOUT);
+    future_end(future, second, ERR_CLOSED, &given);
+    assert_int_equal(dz_future_wait(future, NULL), ERR_CLOSED);
 }
 
 /* The teardown checks that nothing has leaked. */
@@ -115,19 +115,19 @@ static void deleted_answer_object_is_freed_after_its_last_pending_request(void *
 {
     dz_reader given = value_of(&term);
     (void)state;
-    uint64_t first = answer_begin(answer, NULL), second = answer_begin(answer, NULL);
-    dz_answer_delete(answer);
-    answer_end(answer, second, OK, &given);
-    answer_end(answer, first, OK, &given);
-    answer = NULL;
+    uint64_t first = future_begin(future, NULL), second = future_begin(future, NULL);
+    dz_future_free(future);
+    future_end(future, second, OK, &given);
+    future_end(future, first, OK, &given);
+    future = NULL;
 }
 
 static void creation_fails_when_out_of_memory_and_deleting_null_is_safe(void **state)
 {
     (void)state;
     fault_alloc_fail_at(1);
-    assert_null(dz_answer_new());
-    dz_answer_delete(NULL);
+    assert_null(dz_future_new());
+    dz_future_free(NULL);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

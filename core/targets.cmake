@@ -63,7 +63,7 @@ dz_whole(dozor)
 target_link_libraries(dozor PRIVATE -Wl,--push-state,--no-as-needed dozor-lua -Wl,--pop-state)
 target_link_options(dozor PRIVATE ${all_of_lua} -Wl,-Bsymbolic -Wl,--version-script=${version_script} -Wl,-z,nodelete)
 set_target_properties(dozor PROPERTIES LINK_DEPENDS ${version_script} INSTALL_RPATH $ORIGIN BUILD_WITH_INSTALL_RPATH ON)
-set_target_properties(dozor dozor-lua PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION 1
+set_target_properties(dozor dozor-lua PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION 2
   LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
 
 # Plug-ins and modules find the C API and Lua's in the program itself. Any other export would replace a function of theirs.

@@ -8,11 +8,25 @@
 #include "base/err.h"
 
 /* Programs allocate these structs, and the library cannot detect their size. Changing one of them breaks
- * every compiled program, and so requires a new DZ_ABI and a new SONAME. dz_host_options, dz_call_options,
- * dz_metric_options and dz_native_behavior have a `size` field, so new members may be appended to them. */
-static_assert(sizeof(dz_spawn_options) == 56 && sizeof(dz_reader) == 40 && sizeof(dz_process) == 16 &&
-                  sizeof(dz_from) == 24,
+ * every compiled program, and so requires a new DZ_ABI and a new SONAME. */
+static_assert(sizeof(dz_reader) == 64 && sizeof(dz_process) == 16 && sizeof(dz_from) == 24,
               "the size of a struct in the binary interface has changed");
+
+#define MAX_STRUCT_BYTES 4096u /* a larger `size` is taken to be uninitialised */
+
+bool api_copy_struct(void *out, size_t out_size, const void *given)
+{
+    if (!given)
+        return true;
+    size_t size = *(const size_t *)given;
+    if (size == 0 || size % sizeof size || size > MAX_STRUCT_BYTES)
+        return false;
+    for (size_t i = out_size; i < size; i++)
+        if (((const uint8_t *)given)[i])
+            return false;
+    memcpy(out, given, size < out_size ? size : out_size);
+    return true;
+}
 
 int api_register(struct dz_host *host, struct smap *map, const char *name, void *entry, size_t size)
 {

@@ -50,6 +50,16 @@ static inline bool api_is_name(const char *name)
     return name && *name && strlen(name) <= NAME_BYTES_MAX;
 }
 
+/* Copies a program's struct that begins with `size` over the defaults in `out`. `given` may be NULL, or come
+ * from an older or a newer dozor.h. Returns false if `size` is invalid, or a field beyond `out_size` is set.
+ *
+ * Append only 8-byte fields to these structs. A smaller field could lie in the padding of an older struct, or
+ * add padding of its own, and programs need not zero their padding. */
+bool api_copy_struct(void *out, size_t out_size, const void *given);
+/* The message for a struct that api_copy_struct has refused. */
+#define API_SIZE_RULE(type)                                                                                  \
+    "`size` must be sizeof(" #type "), and fields that dozor " DZ_VERSION " lacks must be zero"
+
 /* Adds `entry` to one of the host's maps under `name`, and takes ownership of the entry. Entries are compared
  * by their first `size` bytes. Registering an equal entry again succeeds, but registering a different entry
  * under the same name returns ERR_EXIST. */

@@ -108,10 +108,10 @@ static void build_names(struct build *b, const char *key, const char *const *nam
 static int encode_history(struct dz_host *host, const char *name, const dz_native_behavior *callbacks,
                           struct buf *out)
 {
-    if (!callbacks->history.keep_ms && !callbacks->history.except && !callbacks->history.redact)
+    if (!callbacks->history_keep_ms && !callbacks->history_except && !callbacks->history_redact)
         return OK;
-    if (!callbacks->save || !callbacks->history.keep_ms) {
-        log_error(&host->core.log, "invalid history: a history needs `save` and `history.keep_ms`",
+    if (!callbacks->save || !callbacks->history_keep_ms) {
+        log_error(&host->core.log, "invalid history: a history needs `save` and `history_keep_ms`",
                   "behavior", name, NULL);
         return ERR_ARGUMENT;
     }
@@ -119,9 +119,9 @@ static int encode_history(struct dz_host *host, const char *name, const dz_nativ
     build_init(&b, out);
     build_map(&b, 3);
     build_key(&b, "keep_ms");
-    build_number(&b, (double)callbacks->history.keep_ms);
-    build_names(&b, "except", callbacks->history.except);
-    build_names(&b, "redact", callbacks->history.redact);
+    build_number(&b, (double)callbacks->history_keep_ms);
+    build_names(&b, "except", callbacks->history_except);
+    build_names(&b, "redact", callbacks->history_redact);
     return build_done(&b);
 }
 
@@ -130,11 +130,12 @@ static int encode_history(struct dz_host *host, const char *name, const dz_nativ
 
 static int check_backoff(struct dz_host *host, const char *name, const dz_native_behavior *callbacks)
 {
-    uint64_t first_ms = callbacks->backoff.first_ms;
-    uint64_t max_ms = callbacks->backoff.max_ms ? callbacks->backoff.max_ms : MAX_BACKOFF_MS;
+    uint64_t first_ms = callbacks->backoff_first_ms;
+    uint64_t max_ms = callbacks->backoff_max_ms ? callbacks->backoff_max_ms : MAX_BACKOFF_MS;
     if (first_ms <= max_ms && max_ms <= MAX_BACKOFF_MS)
         return OK;
-    log_error(&host->core.log, "invalid backoff: first_ms may be at most max_ms, and both at most 30 days",
+    log_error(&host->core.log,
+              "invalid backoff: backoff_first_ms may be at most backoff_max_ms, and both at most 30 days",
               "behavior", name, NULL);
     return ERR_ARGUMENT;
 }
@@ -149,8 +150,8 @@ static int add_behavior(struct dz_host *host, const char *name, const dz_native_
         return ERR_NOMEM;
     b->callbacks = *callbacks;
     b->callbacks.indexes = NULL;
-    b->callbacks.history.except = NULL;
-    b->callbacks.history.redact = NULL;
+    b->callbacks.history_except = NULL;
+    b->callbacks.history_redact = NULL;
     b->host = host;
     memcpy(b->name, name, name_size);
     if (lists->len) {
@@ -164,13 +165,11 @@ static int add_behavior(struct dz_host *host, const char *name, const dz_native_
     return api_register(host, &host->behaviors, name, b, offsetof(struct c_behavior, indexes));
 }
 
-/* Copies the struct, which is shorter if the program was built with an older dozor.h. Returns what is wrong
- * with it, or NULL. */
+/* Copies the program's struct. Returns what is wrong with it, or NULL. */
 static const char *copy_callbacks(dz_native_behavior *copy, const dz_native_behavior *given)
 {
-    if (given->size < offsetof(dz_native_behavior, call) || given->size > sizeof *given)
-        return "invalid behaviour: `size` must be sizeof(dz_native_behavior), from this or an older dozor.h";
-    memcpy(copy, given, given->size);
+    if (!api_copy_struct(copy, sizeof *copy, given))
+        return "invalid behaviour: " API_SIZE_RULE(dz_native_behavior);
     if (!copy->init)
         return "invalid behaviour: `init` is required";
     if (!copy->save != !copy->load)

@@ -148,18 +148,6 @@ static int find_or_start(struct dz_host *host, struct pid *pid)
 
 /* --- messages --- */
 
-/* A program built with an older dozor.h passes a shorter struct. The missing fields are set to zero. */
-static int copy_options(dz_call_options *out, const dz_call_options *options)
-{
-    memset(out, 0, sizeof *out);
-    if (!options)
-        return OK;
-    if (options->size < sizeof options->size || options->size > sizeof *out)
-        return ERR_ARGUMENT;
-    memcpy(out, options, options->size);
-    return OK;
-}
-
 static void write_request(struct dz_host *host, dz_builder *b, const struct gateway_request *request,
                           const dz_call_options *options)
 {
@@ -201,11 +189,14 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
 int gateway_message(struct dz_host *host, const struct gateway_request *request, struct msg **out)
 {
     struct dz_builder b;
-    dz_call_options options;
+    dz_call_options options = {.size = 0};
     struct pid pid;
     *out = NULL;
-    if (copy_options(&options, request->options) ||
-        (request->operation <= GATEWAY_CALL && !is_address(request->to)) ||
+    if (!api_copy_struct(&options, sizeof options, request->options)) {
+        log_error(&host->core.log, "cannot call an address: " API_SIZE_RULE(dz_call_options), NULL);
+        return ERR_ARGUMENT;
+    }
+    if ((request->operation <= GATEWAY_CALL && !is_address(request->to)) ||
         (request->operation > GATEWAY_START_SHARED && !api_is_name(request->to)))
         return ERR_ARGUMENT;
     int err = host_is_running(&host->core) ? find_or_start(host, &pid) : ERR_CLOSED;

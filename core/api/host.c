@@ -114,20 +114,13 @@ static int read_settings(struct host_settings *s, const dz_host_options *o, stru
     return err ? err : check_behaviors(o, error);
 }
 
-/* A program built with an older dozor.h passes a shorter struct. The missing fields get their defaults. */
 static int copy_options(dz_host_options *out, const dz_host_options *options, struct field_error *error)
 {
     dz_host_options_init(out);
-    if (!options)
+    if (api_copy_struct(out, sizeof *out, options))
         return OK;
-    if (options->size == 0 || options->size > sizeof *out) {
-        (void)wrong(error, "size",
-                    "the options must be initialised by dz_host_options_init, and dozor.h must not be newer "
-                    "than this library (" DZ_VERSION ")");
-        return ERR_ARGUMENT;
-    }
-    memcpy(out, options, options->size);
-    return OK;
+    (void)wrong(error, "size", "call dz_host_options_init; " API_SIZE_RULE(dz_host_options));
+    return ERR_ARGUMENT;
 }
 
 int dz_host_options_check(const dz_host_options *options, char *why, size_t size)

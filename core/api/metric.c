@@ -78,8 +78,6 @@ static const char *read_definition(struct dz_metric *m, const char *name, const 
 {
     if (!api_is_name(name) || !is_identifier(name) || strncmp(name, "dozor_", 6) == 0)
         return "the name must be 1 to 255 letters, digits and _, without the prefix dozor_";
-    if (!options || options->size != sizeof *options)
-        return "size must be sizeof(dz_metric_options)";
     if (options->type < DZ_METRIC_COUNTER || options->type > DZ_METRIC_HISTOGRAM)
         return "type must be DZ_METRIC_COUNTER, DZ_METRIC_GAUGE or DZ_METRIC_HISTOGRAM";
     if (options->max_series > MAX_SERIES)
@@ -189,12 +187,14 @@ static int define(struct dz_metric *m, const char *given, const dz_metric_option
 int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_options *options, dz_metric **out)
 {
     struct dz_metric m = {.host = host};
+    dz_metric_options o = {.size = 0};
     if (out)
         *out = NULL;
     if (!host || !name || !out)
         return ERR_ARGUMENT;
-    const char *problem = read_definition(&m, name, options);
-    int err = problem ? ERR_ARGUMENT : define(&m, name, options, out);
+    const char *problem = api_copy_struct(&o, sizeof o, options) ? read_definition(&m, name, &o)
+                                                                 : API_SIZE_RULE(dz_metric_options);
+    int err = problem ? ERR_ARGUMENT : define(&m, name, &o, out);
     if (err == ERR_EXIST)
         problem = "the name is in use by a metric with another type, other labels or other buckets";
     if (err)

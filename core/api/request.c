@@ -335,33 +335,35 @@ static struct str text_of(const char *s)
 int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
                   const dz_spawn_options *options, dz_done done, void *ctx)
 {
-    static const dz_spawn_options none = {0};
-    const dz_spawn_options *o = options ? options : &none;
+    dz_spawn_options o = {.size = 0};
     dz_reader reader = dz_builder_read(args);
     int err = api_request_check(host, args, done, ctx);
-    if (!err &&
-        (!api_is_name(behavior) || (o->name && !api_is_name(o->name)) ||
-         (o->global && !api_is_name(o->global)) || (args && dz_reader_type(&reader) != DZ_TYPE_ARRAY)))
+    if (!err && !api_copy_struct(&o, sizeof o, options)) {
+        log_error(&host->core.log, "cannot spawn a process: " API_SIZE_RULE(dz_spawn_options), NULL);
         err = ERR_ARGUMENT;
-    if (!err && o->node && node_id_parse(o->node, strlen(o->node), NULL, NULL, NULL, NULL))
+    }
+    if (!err && (!api_is_name(behavior) || (o.name && !api_is_name(o.name)) ||
+                 (o.global && !api_is_name(o.global)) || (args && dz_reader_type(&reader) != DZ_TYPE_ARRAY)))
+        err = ERR_ARGUMENT;
+    if (!err && o.node && node_id_parse(o.node, strlen(o.node), NULL, NULL, NULL, NULL))
         err = ERR_NODEID;
     if (err)
         return api_request_refuse(done, ctx, err);
     struct spawn s = {
         .what = SPAWN_BEHAVIOR,
-        .flags = o->own_worker ? SPAWN_OWN_WORKER : 0,
+        .flags = o.own_worker ? SPAWN_OWN_WORKER : 0,
         .name = text_of(behavior),
         .args = args ? args->buf.data : NULL,
         .args_len = args ? args->buf.len : 0,
-        .local_name = text_of(o->name),
-        .global_name = text_of(o->global),
-        .max_messages = o->mailbox_limit,
-        .max_bytes = o->mailbox_limit_bytes,
-        .timeout_ms = o->timeout_ms ? o->timeout_ms
-                      : o->node     ? SPAWN_REMOTE_MS
-                                    : SPAWN_LOCAL_MS,
+        .local_name = text_of(o.name),
+        .global_name = text_of(o.global),
+        .max_messages = o.mailbox_limit,
+        .max_bytes = o.mailbox_limit_bytes,
+        .timeout_ms = o.timeout_ms ? o.timeout_ms
+                      : o.node     ? SPAWN_REMOTE_MS
+                                   : SPAWN_LOCAL_MS,
     };
-    return api_request_spawn(host, &s, o->node, done, ctx);
+    return api_request_spawn(host, &s, o.node, done, ctx);
 }
 
 /* --- monitors --- */

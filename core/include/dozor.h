@@ -30,6 +30,10 @@
  *           does block, a warning is logged, and only that handler's events are delayed.
  * Values    are read with a dz_reader and written with a dz_builder. The types are the same as in Lua
  *           messages: nil, booleans, numbers, byte strings, process ids, and arrays and maps of these.
+ * Structs   that begin with `size` may get more fields in later releases. Set `size` to the struct's sizeof,
+ *           and zero the fields that you do not need (but see dz_host_options_init). A newer library gives
+ *           the fields that your program lacks their defaults. An older library accepts the fields that it
+ *           lacks if they are zero, and otherwise fails with bad_argument.
  * Times     are in milliseconds. DZ_FOREVER means no limit. */
 #ifndef DOZOR_H
 #define DOZOR_H
@@ -200,16 +204,14 @@ typedef struct dz_host_options {
  * function is for bindings from other languages; C and C++ programs call dz_host_options_init. */
 DZ_API void dz_host_options_init_sized(dz_host_options *options, size_t size);
 
-/* Sets every field to its default. New fields are always added at the end of the struct, so a program keeps
- * working with a newer library. Fields that did not exist when the program was compiled take their default
- * values. */
+/* Sets `size`, and sets every other field to its default. */
 static inline void dz_host_options_init(dz_host_options *options)
 {
     dz_host_options_init_sized(options, sizeof *options);
 }
 
-/* Validates options as dz_host_new does. Returns 0, bad_argument (`size` is not set, or comes from a dozor.h
- * that is newer than the library) or invalid_config. On failure, `why` receives a message that names the
+/* Validates options as dz_host_new does. Returns 0, bad_argument (`size` is not set, or a field is set that
+ * is newer than the library) or invalid_config. On failure, `why` receives a message that names the
  * field and its valid values, truncated to `size` bytes. On success, `why` is set to "". `why` may be NULL if
  * `size` is 0. */
 DZ_API int dz_host_options_check(const dz_host_options *options, char *why, size_t size);
@@ -348,6 +350,7 @@ typedef struct dz_reader {
     const dz_host *host;                    /* resolves process ids; NULL if the reader came from a builder */
     struct dz_conversion **conversions;     /* private */
     const struct dz_conversion *conversion; /* private */
+    void *reserved[3];                      /* for later releases */
 } dz_reader;
 
 /* Returns the type of the next value, or DZ_TYPE_NONE at the end. */
@@ -466,8 +469,11 @@ DZ_API int dz_future_wait_for(dz_future *future, uint64_t timeout_ms, dz_reader 
 /* Frees a dz_future, which may be NULL. Do not free a dz_future while a thread is waiting on it. */
 DZ_API void dz_future_free(dz_future *future);
 
-/* The options of dz_host_spawn. Zero the struct, then set the fields you need. */
+/* The options of dz_host_spawn. The struct is copied. Example:
+ *
+ *     dz_spawn_options options = {.size = sizeof options, .name = "counter"}; */
 typedef struct dz_spawn_options {
+    size_t size;        /* sizeof(dz_spawn_options) */
     const char *name;   /* a local name to register, or NULL */
     const char *global; /* a cluster-wide name to register, or NULL */
     const char *node;   /* a node id, or NULL for this node */
@@ -830,30 +836,27 @@ typedef struct dz_native_behavior {
     /* The indexes for dz_host_query, like `indexes` in a Lua behaviour: NULL, or up to 16 strings followed by
      * NULL. Each string names 1 to 3 keys of the map that `save` builds, such as "site, address.city". */
     const char *const *indexes;
-    /* The child's history, like `history` in a Lua behaviour; see docs/history.md. It needs `save`. */
-    struct {
-        /* If not 0, each turn that changes something gets a row, which is kept for this many milliseconds.
-         * UINT64_MAX keeps it for ever. */
-        uint64_t keep_ms;
-        /* The operations that get no row, and the keys to leave out of the rows. Each is NULL, or strings
-         * followed by NULL. */
-        const char *const *except;
-        const char *const *redact;
-    } history;
+    /* The child's history, like `history` in a Lua behaviour; see docs/history.md. It needs `save`. If
+     * this is not 0, each turn that changes something gets a row, which is kept for this many milliseconds.
+     * DZ_FOREVER keeps it for ever. */
+    uint64_t history_keep_ms;
+    /* The operations that get no row, and the keys to leave out of the rows. Each is NULL, or strings
+     * followed by NULL. */
+    const char *const *history_except;
+    const char *const *history_redact;
     /* The delays before a failed durable message or alarm is tried again, like `backoff` in a Lua behaviour;
-     * see docs/messages.md. Each is at most 30 days, and 0 selects the default: 1 s and 1 h. `max_ms`, if it
-     * is set, must be at least `first_ms`. */
-    struct {
-        uint64_t first_ms, max_ms;
-    } backoff;
+     * see docs/messages.md. Each is at most 30 days, and 0 selects the default: 1 s and 1 h. The maximum, if it
+     * is set, must be at least the first delay. */
+    uint64_t backoff_first_ms;
+    uint64_t backoff_max_ms;
 } dz_native_behavior;
 
 /* Registers a behaviour. Child specs and spawn requests, including those from other nodes, can then refer to
  * the behaviour by name, just like a Lua behaviour. `behavior` and its lists are copied. A behaviour may be
  * registered before or after dz_host_start, but must be registered before its first use. Repeating an
  * identical registration is not an error. Errors: exists (another C behaviour has the name), bad_argument
- * (also if `size` or `version` is invalid, if only one of `save` and `load` is set, or for invalid `indexes`
- * or `backoff`, which are logged), out_of_memory. */
+ * (also if `size` or `version` is invalid, if only one of `save` and `load` is set, or for invalid indexes,
+ * history or backoff, which are logged), out_of_memory. */
 DZ_API int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior);
 
 DZ_API dz_host *dz_context_host(dz_context *context);
@@ -957,7 +960,7 @@ DZ_API int dz_context_enqueue(dz_context *context, const char *address, const dz
 /* These functions describe the durable message that `cast` is handling. They return NULL and 0 for an
  * ordinary cast, and in other callbacks. The id is unique and never changes, so it can be an idempotency key
  * for another service. The string is valid until the callback returns. The first attempt is 1. If the
- * callback fails, the message is tried again, after the behaviour's `backoff`. Any other result, including
+ * callback fails, the message is tried again, after the behaviour's backoff. Any other result, including
  * DZ_UNHANDLED, consumes the message. `enqueued_at` is when the message was saved, in milliseconds since 1970
  * by the database's clock. */
 DZ_API const char *dz_context_delivery_id(dz_context *context);
@@ -1041,7 +1044,7 @@ DZ_API int dozor_plugin(dz_host *host);
 /* The version of the binary interface that this header describes. This number is embedded in any code that is
  * compiled with the header. A plug-in with a different number is rejected with version_mismatch instead of
  * crashing the program. */
-#define DZ_ABI 2
+#define DZ_ABI 3
 #if defined(__GNUC__)
 extern DZ_API const unsigned dozor_plugin_abi __attribute__((weak));
 const unsigned dozor_plugin_abi = DZ_ABI;

@@ -93,7 +93,7 @@ static void join(dz_host *host, int number, const dz_host *seed, dz_future *futu
 
 static dz_process spawn_census(dz_host *host, const char *global)
 {
-    dz_spawn_options options = {.global = global};
+    dz_spawn_options options = {.size = sizeof options, .global = global};
     dz_future *future = dz_future_new();
     dz_reader value;
     dz_process pid;

@@ -247,7 +247,7 @@ static void hosts_with_the_same_names_do_not_see_each_other(void **state)
 {
     (void)state;
     dz_host *hosts[2] = {new_host(), new_host()};
-    dz_spawn_options options = {.name = "only"};
+    dz_spawn_options options = {.size = sizeof options, .name = "only"};
     dz_process pids[2];
     for (int h = 0; h < 2; h++) {
         dz_future *future = dz_future_new();

@@ -206,7 +206,7 @@ static inline int hosted_wait(struct hosted *f, int asked, dz_reader *value)
 static inline int hosted_spawn(struct hosted *f, const char *behavior, const char *args, const char *name,
                                dz_process *out)
 {
-    dz_spawn_options options = {.name = name};
+    dz_spawn_options options = {.size = sizeof options, .name = name};
     dz_reader value;
     int err = hosted_wait(
         f, dz_host_spawn(f->host, behavior, hosted_value(f, args), &options, dz_future_done, f->future),
@@ -219,7 +219,7 @@ static inline int hosted_spawn(struct hosted *f, const char *behavior, const cha
 /* Starts a `recorder` process whose mailbox is too small for any message. */
 static inline dz_process hosted_full_recorder(struct hosted *f)
 {
-    dz_spawn_options options = {.mailbox_limit_bytes = 1};
+    dz_spawn_options options = {.size = sizeof options, .mailbox_limit_bytes = 1};
     dz_reader value;
     dz_process recorder;
     hosted_value(f, "{}");

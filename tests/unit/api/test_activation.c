@@ -337,10 +337,10 @@ static void a_history_omits_the_listed_operations_and_fields(void **state)
     const char *except[] = {"n", NULL}, *redact[] = {"card", NULL};
     dz_native_behavior b = ledger;
     dz_process supervisor;
-    b.history.except = except;
-    b.history.redact = redact;
+    b.history_except = except;
+    b.history_redact = redact;
     assert_int_equal(dz_host_register_behavior(f->host, "audited", &b), ERR_ARGUMENT);
-    b.history.keep_ms = UINT64_MAX;
+    b.history_keep_ms = UINT64_MAX;
     assert_int_equal(dz_host_register_behavior(f->host, "audited", &b), 0);
     redact[0] = "other";
     assert_int_equal(dz_host_register_behavior(f->host, "audited", &b), ERR_EXIST);

@@ -203,7 +203,9 @@ static void empty_and_overlong_names_are_rejected(void **state)
         assert_int_equal(dz_host_run_script(f->host, i == 2 ? NULL : name, 0, NULL), ERR_ARGUMENT);
         if (!name)
             continue;
-        dz_spawn_options local = {.name = name}, global = {.global = name}, node = {.node = name};
+        dz_spawn_options local = {.size = sizeof local, .name = name},
+                         global = {.size = sizeof global, .global = name},
+                         node = {.size = sizeof node, .node = name};
         assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, &local, on_done, NULL), ERR_ARGUMENT);
         assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, &global, on_done, NULL), ERR_ARGUMENT);
         assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, &node, on_done, NULL), ERR_NODEID);

@@ -327,11 +327,13 @@ static void failing_init_fails_the_spawn_without_calling_free(void **state)
     dz_process p;
     dz_reader value;
     hosted_value(f, "{ \"fail\" }");
-    assert_int_equal(hosted_wait(f,
-                                 dz_host_spawn(f->host, "all", f->b, &(dz_spawn_options){.name = "all"},
-                                               dz_future_done, f->future),
-                                 &value),
-                     ERR_INITFAILED);
+    assert_int_equal(
+        hosted_wait(f,
+                    dz_host_spawn(f->host, "all", f->b,
+                                  &(dz_spawn_options){.size = sizeof(dz_spawn_options), .name = "all"},
+                                  dz_future_done, f->future),
+                    &value),
+        ERR_INITFAILED);
     expect_text(hosted_text(f, &value, NULL), "as you wish");
     heard(f, "init {\"fail\"};");
     assert_int_equal(frees, 0);
@@ -344,11 +346,13 @@ static void duplicate_name_fails_the_spawn_before_init(void **state)
     dz_process p = start_all(f), owner;
     dz_reader value, at;
     hosted_value(f, "{}");
-    assert_int_equal(hosted_wait(f,
-                                 dz_host_spawn(f->host, "all", f->b, &(dz_spawn_options){.name = "all"},
-                                               dz_future_done, f->future),
-                                 &value),
-                     ERR_NAMETAKEN);
+    assert_int_equal(
+        hosted_wait(f,
+                    dz_host_spawn(f->host, "all", f->b,
+                                  &(dz_spawn_options){.size = sizeof(dz_spawn_options), .name = "all"},
+                                  dz_future_done, f->future),
+                    &value),
+        ERR_NAMETAKEN);
     assert_true(dz_reader_find(&value, "name", &at) && dz_reader_is(&at, "all"));
     assert_true(dz_reader_find(&value, "owner", &at) && dz_reader_process(&at, &owner));
     assert_true(dz_process_equal(owner, p));
@@ -359,7 +363,7 @@ static void duplicate_name_fails_the_spawn_before_init(void **state)
 static void global_name_is_unique_and_registered_before_init(void **state)
 {
     struct hosted *f = *state;
-    dz_spawn_options options = {.global = "one"};
+    dz_spawn_options options = {.size = sizeof options, .global = "one"};
     dz_reader value;
     dz_process p;
     hosted_value(f, "{}");

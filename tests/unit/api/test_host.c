@@ -102,8 +102,10 @@ static void option_defaults_are_written_only_up_to_the_callers_struct_size(void 
     assert_int_equal(s.options.max_turn_ms, 10000);
     assert_int_equal(make(&s.options), 0);
     dz_host_options_init_sized(&s.options, sizeof s);
+    assert_int_equal(dz_host_options_check(&s.options, why, sizeof why), 0);
+    s.newer[0] = 1;
     assert_int_equal(dz_host_options_check(&s.options, why, sizeof why), ERR_ARGUMENT);
-    assert_non_null(strstr(why, "must not be newer than this library"));
+    assert_non_null(strstr(why, "lacks must be zero"));
 }
 
 static void behavior_directories_are_copied_and_searched(void **state)

@@ -172,7 +172,7 @@ static int post_setup(void **state)
     ledger_setup(state);
     struct hosted *f = *state;
     assert_int_equal(dz_host_register_behavior(f->host, "post", &post), 0);
-    post.backoff.first_ms = PATIENT_MS;
+    post.backoff_first_ms = PATIENT_MS;
     assert_int_equal(dz_host_register_behavior(f->host, "patient", &post), 0);
     post.size = offsetof(dz_native_behavior, save);
     assert_int_equal(dz_host_register_behavior(f->host, "volatile", &post), 0);
@@ -241,8 +241,10 @@ static void an_invalid_backoff_is_refused(void **state)
     struct hosted *f = *state;
     const uint64_t invalid[][2] = {{2, 1}, {UINT64_MAX, 0}, {0, UINT64_MAX}};
     for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++) {
-        dz_native_behavior b = {
-            .size = sizeof b, .init = post_init, .backoff = {invalid[i][0], invalid[i][1]}};
+        dz_native_behavior b = {.size = sizeof b,
+                                .init = post_init,
+                                .backoff_first_ms = invalid[i][0],
+                                .backoff_max_ms = invalid[i][1]};
         assert_int_equal(dz_host_register_behavior(f->host, "wrong", &b), ERR_ARGUMENT);
     }
 }

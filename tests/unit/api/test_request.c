@@ -65,7 +65,7 @@ static void process_that_starts_after_the_spawn_timeout_is_stopped(void **state)
 {
     static const dz_native_behavior gated = {.size = sizeof gated, .init = gated_init};
     struct hosted *f = *state;
-    dz_spawn_options options = {.name = "late", .timeout_ms = 20};
+    dz_spawn_options options = {.size = sizeof options, .name = "late", .timeout_ms = 20};
     sem_init(&gate, 0, 0);
     assert_int_equal(dz_host_register_behavior(f->host, "gated", &gated), 0);
     int err =
@@ -184,9 +184,10 @@ static void duplicate_name_or_failing_init_fails_the_spawn(void **state)
     assert_int_equal(spawn(f, "number_server", "k", &p), 0);
     assert_string_equal(dz_error_name(spawn(f, "number_server", "k", &other)), "name_taken");
     assert_int_equal(dz_host_spawn(f->host, "", NULL, NULL, NULL, NULL), ERR_ARGUMENT);
-    assert_int_equal(
-        dz_host_spawn(f->host, "number_server", NULL, &(dz_spawn_options){.name = ""}, NULL, NULL),
-        ERR_ARGUMENT);
+    assert_int_equal(dz_host_spawn(f->host, "number_server", NULL,
+                                   &(dz_spawn_options){.size = sizeof(dz_spawn_options), .name = ""}, NULL,
+                                   NULL),
+                     ERR_ARGUMENT);
     hosted_value(f, "{ \"x\" }");
     assert_int_equal(dz_host_spawn(f->host, "number_server", f->b, NULL, dz_future_done, f->future), 0);
     assert_string_equal(dz_error_name(dz_future_wait(f->future, NULL)), "init_failed");

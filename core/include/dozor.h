@@ -580,7 +580,7 @@ DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_bui
                                 uint64_t timeout_ms, const dz_call_options *options, dz_done done, void *ctx);
 
 /* Sends a *durable message*, as dozor.enqueue does. A committed message changes its receiver's saved state
- * exactly once. The receiver is an entity, or any other durable behaviour that runs as a unit (see below).
+ * exactly once. The receiver is an entity, or any other durable behaviour that is a shared child (see below).
  * The reply is nil, and is sent when the message is committed. Messages sent with this function have no
  * order. In a durable behaviour, use dz_context_enqueue instead.
  *
@@ -790,13 +790,14 @@ typedef struct dz_from {
  * held back until the new state is committed. This applies to replies, sends, casts and calls. If the
  * callback fails, those messages are discarded along with the state change.
  *
- * A *unit* is a child that a shared supervisor places on a node independently of its siblings. A process that
- * is durable or is a unit is called an *owner*. An owner runs only while its node holds a valid lease in the
- * store. Owners can use alarms and a fencing token. A unit that has been idle for its supervisor's
- * idle_timeout_ms goes to sleep, which means that its process ends with the reason "idle". The next message
- * or alarm starts the unit again. The values that an owner sends, receives and saves are converted to Lua
- * values in transit. The same conversion applies to all messages sent to addresses. As a result, nil in a map
- * or at the end of an array is omitted. See also dz_reader_map. */
+ * A *shared child* is a child that a shared supervisor places on a node independently of its siblings. One
+ * that has been idle for its supervisor's idle_timeout_ms goes to sleep, which means that its process ends
+ * with the reason "idle". The next message or alarm starts the child again.
+ *
+ * Durable processes and shared children run only while their node holds a valid lease in the store. They can
+ * use alarms and a fencing token. The values that they send, receive and save are converted to Lua values in
+ * transit, as are all messages sent to addresses. As a result, nil in a map or at the end of an array is
+ * omitted. See also dz_reader_map. */
 typedef struct dz_native_behavior {
     size_t size; /* sizeof(dz_native_behavior) */
     /* Creates the process's state in *state. Free the state in `terminate` or `free_state`. `args` is an
@@ -919,7 +920,7 @@ DZ_API bool dz_context_cancel_timer(dz_context *context, uint64_t timer);
  * date, so make the descriptor non-blocking and expect EAGAIN.
  *
  * The descriptor remains yours. Cancel its watch before you close it, unless the process is ending, which
- * cancels all its watches. A unit does not go to sleep while it has a watch. Only one process at a time may
+ * cancels all its watches. A shared child does not go to sleep while it has a watch. Only one process at a time may
  * watch a descriptor. Errors: bad_argument (`fd` is not open, `events` is invalid, or the behaviour has no
  * `info`), socket_busy (another process of this worker is watching `fd`), io, out_of_memory,
  * not_in_simulation. */
@@ -966,16 +967,16 @@ DZ_API int dz_context_enqueue(dz_context *context, const char *address, const dz
 DZ_API const char *dz_context_delivery_id(dz_context *context);
 DZ_API uint64_t dz_context_delivery_attempt(dz_context *context);
 DZ_API uint64_t dz_context_delivery_enqueued_at(dz_context *context);
-/* Deletes this child's saved state, alarms and always-on mark when the callback's turn is committed, as
+/* Deletes this child's saved state, alarms and always-on setting when the callback's turn is committed, as
  * dozor.forget does. The reply and the enqueued messages still go out, and the process then ends with the
  * reason "idle". Errors: bad_argument (not in the `call`, `cast` or `info` callback of a durable behaviour),
- * out_of_memory. The callback fails after it returns if the process is not a unit. */
+ * out_of_memory. The callback fails after it returns if the process is not a shared child. */
 DZ_API int dz_context_forget(dz_context *context);
 /* These functions set an alarm that fires after a delay or at a Unix time in ms, as dozor.set_alarm does. The
  * new alarm replaces any alarm with the same name. The alarm is saved together with the current callback's
  * state changes, and survives crashes, moves to another node and sleep. When the alarm fires, `info` receives
  * { type = "alarm", name = ... }. The alarm stays set until `info` has handled the alarm successfully.
- * Errors: bad_argument (the process is neither durable nor a unit of a shared supervisor, the behaviour has
+ * Errors: bad_argument (the process is neither durable nor a shared child, the behaviour has
  * no `info`, the name is not 1 to 255 bytes long, or the time is 2^50 or more), out_of_memory. The callback
  * fails after it returns if nothing would start the child for its alarm, if `unix_ms` can only be in
  * seconds, or if `delay_ms` can only be a Unix time; see docs/state.md. */
@@ -986,7 +987,7 @@ DZ_API int dz_context_set_alarm_at(dz_context *context, const char *name, uint64
 DZ_API int dz_context_cancel_alarm(dz_context *context, const char *name);
 /* Returns a fencing token: a number that increases each time the child gets a new process. External systems
  * can use the token to reject writes from a process that has been replaced. Returns 0 if the process has no
- * supervisor, or is neither durable nor a unit of a shared supervisor. A durable process that is not a unit
+ * supervisor, or is neither durable nor a shared child. A durable process that is not a shared child
  * claims its stored record only after `init`. For such a process, the token first becomes available in
  * `load` or while the first message is being handled. */
 DZ_API uint64_t dz_context_fencing_token(dz_context *context);

@@ -99,7 +99,7 @@ void cluster_announce_failure(struct cluster *c)
     frame_broadcast(&f, &c->routes, 0);
 }
 
-uint32_t cluster_guests(struct cluster *c, struct pid **pids)
+uint32_t cluster_remote_children(struct cluster *c, struct pid **pids)
 {
     return placement_of_others(&c->placement, pids);
 }

@@ -62,7 +62,7 @@ void cluster_set_draining(struct cluster *c, struct thread *t, bool on);
 void cluster_begin_leaving(struct cluster *c);
 /* *pids receives an array of the local processes whose supervisors run on other nodes. Returns the length of
  * the array, which the caller must free. */
-uint32_t cluster_guests(struct cluster *c, struct pid **pids);
+uint32_t cluster_remote_children(struct cluster *c, struct pid **pids);
 /* Tells the other nodes that this host is exiting with an error, so that they count its departure as a loss. */
 void cluster_announce_failure(struct cluster *c);
 /* Leaves the cluster. When this function returns, local processes see every other node as lost. `stopped`

@@ -307,8 +307,8 @@ static void reply_to_probe(struct start_server *s, struct caller caller, const s
     refuse(s, caller, ERR_NOBEHAVIOR, message);
 }
 
-/* Refuses a guest because this node has no valid lease (proc/lease.h). The supervisor tries another node. */
-static void decline_guest(struct start_server *s, struct caller caller)
+/* Refuses a remote child because this node has no valid lease (proc/lease.h). The supervisor tries another node. */
+static void decline_remote_child(struct start_server *s, struct caller caller)
 {
     struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};
     char message[NODE_ID_MAX + 32];
@@ -339,8 +339,8 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
     if (!err && !s->ports.takes(s->ports.ctx, &spawn))
         err = ERR_NONODE;
-    if (!err && (spawn.flags & SPAWN_GUEST) && !lease_is_valid(s->rt)) {
-        decline_guest(s, caller);
+    if (!err && (spawn.flags & SPAWN_REMOTE_CHILD) && !lease_is_valid(s->rt)) {
+        decline_remote_child(s, caller);
         msg_free(m);
         return 0;
     }

@@ -384,7 +384,7 @@ static void drain_children(struct host_cluster *c, struct thread *t)
     struct drain *d = zalloc_must(1, sizeof *d);
     uint32_t threads = atomic_load_explicit(&c->sched->count, memory_order_acquire);
     cluster_begin_leaving(c->cluster);
-    d->count = cluster_guests(c->cluster, &d->children);
+    d->count = cluster_remote_children(c->cluster, &d->children);
     d->cluster = c;
     atomic_init(&d->users, 2 + threads);
     atomic_init(&d->left, 1 + threads);

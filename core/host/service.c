@@ -219,10 +219,10 @@ static int supervisors(struct service_parts *host, struct service_request *q)
     return pids ? OK : ERR_NOMEM;
 }
 
-static int guests(struct service_parts *host, struct service_request *q)
+static int remote_children(struct service_parts *host, struct service_request *q)
 {
     struct pid *pids;
-    uint32_t count = cluster_guests(host->cluster->cluster, &pids);
+    uint32_t count = cluster_remote_children(host->cluster->cluster, &pids);
     build_array(&q->reply, count);
     for (uint32_t i = 0; i < count; i++)
         build_pid_of(&q->reply, &q->t->rt->nodes, pids[i]);
@@ -409,7 +409,7 @@ static void dispatch(struct service_parts *host, struct thread *t, const struct 
         [REQ_DRAIN] = drain,
         [REQ_RUNNING] = running,
         [REQ_DUMP] = dump,
-        [REQ_GUESTS] = guests,
+        [REQ_REMOTE_CHILDREN] = remote_children,
     };
     bool known = m->code < sizeof handlers / sizeof handlers[0] && handlers[m->code];
     struct service_request q = {

@@ -6,7 +6,7 @@
  *
  * Three kinds of process are guarded (ROLE_GUARDED): durable processes, units, and processes supervised by a
  * unit. A unit is a child of a shared supervisor, or that supervisor's whole tree. A descendant that runs on
- * another node than its unit is a guest there, and depends on the lease of the node that it runs on.
+ * another node than its unit is a remote child, and depends on the lease of the node that it runs on.
  * lease_allows is called just before a guarded process starts or resumes running, when its message or reply
  * has already arrived. So if a node freezes and another node takes the process over, the old copy never
  * handles a message sent after the takeover. A paused process can still be stopped, and its `terminate`

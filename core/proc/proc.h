@@ -59,11 +59,11 @@ enum proc_flag {
 #define PROC_MAX_ATTEMPT 0x7fffu
 
 enum proc_role {
-    ROLE_GUARDED = 1, /* runs only while the host's lease is valid (lease.h) */
-    ROLE_PAUSED = 2,  /* the process is READY, but is listed in thread.paused instead of the run queue */
-    ROLE_GUEST = 4,   /* guarded, and part of a unit that another node holds (lease.h) */
-    ROLE_LEAVING = 8, /* `handover` is set (handover.h) */
-    ROLE_HELPER = 16, /* makes one of the calls of a callback's `call_all` (vm/hooks/activity.h) */
+    ROLE_GUARDED = 1,      /* runs only while the host's lease is valid (lease.h) */
+    ROLE_PAUSED = 2,       /* the process is READY, but is listed in thread.paused instead of the run queue */
+    ROLE_REMOTE_CHILD = 4, /* guarded, and part of a unit that another node holds (lease.h) */
+    ROLE_LEAVING = 8,      /* `handover` is set (handover.h) */
+    ROLE_HELPER = 16,      /* makes one of the calls of a callback's `call_all` (vm/hooks/activity.h) */
     ROLE_FINDABLE =
         32, /* is stalled in `init`, and has a name for the deadlock detector (vm/hooks/activity.h) */
     /* When a caller stops waiting for its reply, the process gets the INFO { type = "abandoned", from = }. */

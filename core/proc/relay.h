@@ -13,7 +13,7 @@
 static inline void relay_begin(struct proc *p)
 {
     p->wait->relays = true;
-    p->role &= (uint8_t) ~(ROLE_GUARDED | ROLE_GUEST);
+    p->role &= (uint8_t) ~(ROLE_GUARDED | ROLE_REMOTE_CHILD);
 }
 
 static inline bool relay_is_active(const struct proc *p)

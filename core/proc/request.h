@@ -50,8 +50,8 @@ enum request {
     REQ_DUMP,
     /* { path=, token= } -> nil, after the older instances of the children at or below the path have exited */
     REQ_SUPERSEDE,
-    REQ_CLUSTER_DIAL, /* { id, incarnation } -> nil */
-    REQ_GUESTS,       /* nil -> list of pids of the children here whose supervisors are on other nodes */
+    REQ_CLUSTER_DIAL,    /* { id, incarnation } -> nil */
+    REQ_REMOTE_CHILDREN, /* nil -> list of pids of the children here whose supervisors are on other nodes */
 
     /* Requests to rt->events. */
     /* Publishes an event. Sent as a NOTICE, or as a request whose reply is nil. data: a map with `type` and

@@ -36,7 +36,7 @@ enum spawn_flag {
     /* The child, or a supervisor above it, was added at run time, and nothing will start it again after the
      * loss of that supervisor. For a root supervisor: a child has started it. */
     SPAWN_DYNAMIC = 2048,
-    SPAWN_GUEST = 4096, /* used with SPAWN_GUARDED: sets ROLE_GUEST */
+    SPAWN_REMOTE_CHILD = 4096, /* used with SPAWN_GUARDED: sets ROLE_REMOTE_CHILD */
     SPAWN_SERVICE = 8192,
     SPAWN_ESSENTIAL = 16384,
 };
@@ -114,7 +114,7 @@ static inline void spawn_set_role(const struct rt *rt, struct proc *p, const str
 {
     if (!(spawn->code & SPAWN_GUARDED))
         return;
-    p->role = ROLE_GUARDED | (spawn->code & SPAWN_GUEST ? ROLE_GUEST : 0);
+    p->role = ROLE_GUARDED | (spawn->code & SPAWN_REMOTE_CHILD ? ROLE_REMOTE_CHILD : 0);
     p->lease_generation = lease_generation(rt);
 }
 /* Copies a path as users see it: without the "#..." that tells the unnamed roots of different hosts apart.

@@ -238,7 +238,7 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     s->starter = m->from;
     s->coordinator = spawn->coordinator;
     s->guarded = spawn->flags & SPAWN_GUARDED;
-    s->is_guest = spawn->flags & SPAWN_GUEST;
+    s->is_remote_child = spawn->flags & SPAWN_REMOTE_CHILD;
     s->is_dynamic = spawn->flags & SPAWN_DYNAMIC;
     map_init(&s->choices);
     s->tick_ms = s->armed_ms = TIME_INFINITY;

@@ -522,7 +522,7 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
         handle_parent_exit(t, s, m);
         break;
     case MSG_NODE_LOST:
-        starts_await_guests(t, s, (uint32_t)m->ref);
+        starts_await_remote_children(t, s, (uint32_t)m->ref);
         sup_node_lost(s->sup, now, (uint32_t)m->ref);
         break;
     case MSG_NOTICE:

@@ -162,8 +162,8 @@ static uint32_t flags_of(const struct supervisor *s, const struct sup_start *sta
     uint32_t flags = sup_is_local_supervisor(s->sup) ? SPAWN_UNIT | SPAWN_GUARDED : 0u;
     const struct rt *rt = s->driver->rt;
     bool is_local = nodes_is_self(&rt->nodes, start->node);
-    if (s->is_guest || (s->guarded && !is_local && lease_is_needed(rt)))
-        flags |= SPAWN_GUARDED | SPAWN_GUEST;
+    if (s->is_remote_child || (s->guarded && !is_local && lease_is_needed(rt)))
+        flags |= SPAWN_GUARDED | SPAWN_REMOTE_CHILD;
     else if (s->guarded && is_local)
         flags |= SPAWN_GUARDED;
     if (start->fresh)
@@ -503,11 +503,11 @@ static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid
     msg_free(m);
 }
 
-void starts_await_guests(struct thread *t, struct supervisor *s, uint32_t node)
+void starts_await_remote_children(struct thread *t, struct supervisor *s, uint32_t node)
 {
     static const char name[] = "$coordinator";
-    bool has_guests = s->guarded && lease_is_needed(t->rt);
-    struct pid coordinator = has_guests ? rt_whereis_local(t->rt, name, sizeof name - 1) : PID_NONE;
+    bool has_remote_children = s->guarded && lease_is_needed(t->rt);
+    struct pid coordinator = has_remote_children ? rt_whereis_local(t->rt, name, sizeof name - 1) : PID_NONE;
     if (!pid_is_none(coordinator) && sup_hold_starts(s->sup, node))
         await_lost_leases(t, s, coordinator);
 }
@@ -551,7 +551,7 @@ static void start_failed(struct thread *t, struct supervisor *s, const struct su
     /* The child may have started although no reply has arrived. */
     bool is_unanswered = failure.code == ERR_NOCONNECTION || failure.code == ERR_TIMEOUT;
     if (is_unanswered && !nodes_is_self(&s->driver->rt->nodes, c->target.node))
-        starts_await_guests(t, s, c->target.node);
+        starts_await_remote_children(t, s, c->target.node);
     sup_start_failed(s->sup, supervisor_now(s), m->ref, &failure);
 }
 

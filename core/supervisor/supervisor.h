@@ -36,7 +36,7 @@ struct supervisor {
     /* True if the supervisor is a failover unit (supervisor/machine/units.h), or a descendant of one. The children of such a
      * supervisor are paused while their node's lease is invalid (proc/lease.h). */
     bool guarded;
-    bool is_guest;   /* the supervisor was started with SPAWN_GUEST */
+    bool is_remote_child; /* the supervisor was started with SPAWN_REMOTE_CHILD */
     bool is_dynamic; /* the supervisor was started with SPAWN_DYNAMIC */
     bool ready;
     bool gave_up;        /* the supervisor exceeded its restart intensity */

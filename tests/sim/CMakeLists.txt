@@ -72,7 +72,7 @@ if(TARGET dozor-bin)
   dz_sim_test(lua_workflows_upgrade LABELS release_only WORKING_DIRECTORY ${lua}
     COMMAND dozor-bin sim --runs ${few} --jobs 1 ${upgrade} ${workflows})
   # Trees that span nodes, under one-way partitions, in which a start may succeed although its reply never arrives.
-  dz_sim_test(lua_swarm_guests LABELS release_only ENVIRONMENT SWARM=spread_tree
+  dz_sim_test(lua_swarm_remote_children LABELS release_only ENVIRONMENT SWARM=spread_tree
     COMMAND dozor-bin sim --first 261 --runs ${swarm_seeds} --jobs 1 --faults tangle --nodes 3
     --time-ms 12000 --calm-ms 40000 ${lua}/swarm.lua)
   dz_sim_test(lua_swarm_replay COMMAND dozor-bin sim --seed 100 --replay --nodes 4 ${swarm})

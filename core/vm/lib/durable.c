@@ -157,27 +157,27 @@ static int current_generation(lua_State *L)
     return 1;
 }
 
-static void end_if_guest(void *ctx, struct thread *t, struct proc *p)
+static void end_if_remote_child(void *ctx, struct thread *t, struct proc *p)
 {
     (void)ctx;
-    if ((p->role & ROLE_GUEST) && lease_is_lost(t->rt, p))
+    if ((p->role & ROLE_REMOTE_CHILD) && lease_is_lost(t->rt, p))
         process_end_orphan(t, p, t->rt->reasons[REASON_FENCED], 0);
 }
 
-static void end_guests(struct thread *t, void *arg)
+static void end_remote_children(struct thread *t, void *arg)
 {
     (void)arg;
-    sched_each_process(worker_of_thread(t), end_if_guest, NULL);
+    sched_each_process(worker_of_thread(t), end_if_remote_child, NULL);
 }
 
-/* fence(): called when the lease is lost. Processes that depend on the lease never run again. Guests exit
+/* fence(): called when the lease is lost. Processes that depend on the lease never run again. Remote children exit
  * automatically, and the caller must stop the other processes. */
 static int fence(lua_State *L)
 {
     struct thread *t = vm_thread(L);
     lease_fence(t);
     for (uint32_t i = THREAD_WORKER; i < rt_thread_count(t->rt); i++)
-        thread_post_must(t, i, end_guests, NULL);
+        thread_post_must(t, i, end_remote_children, NULL);
     return 0;
 }
 

@@ -207,7 +207,7 @@ static int spawn(lua_State *L)
     bool remote = lua_type(L, ARG_NODE) == LUA_TSTRING;
     /* A process that a start function spawns may become the child, so it inherits the lease dependency. */
     if (!remote && vm->running->phase == PHASE_START && (vm->current->role & ROLE_GUARDED))
-        s.flags |= SPAWN_GUARDED | (vm->current->role & ROLE_GUEST ? SPAWN_GUEST : 0);
+        s.flags |= SPAWN_GUARDED | (vm->current->role & ROLE_REMOTE_CHILD ? SPAWN_REMOTE_CHILD : 0);
     if (!remote && vm->running->phase == PHASE_START && vm->current->path)
         s.made_for = (struct str){vm->current->path, strlen(vm->current->path)};
     if (remote) {

@@ -879,8 +879,8 @@ function core.lease_generation() end
 ---@param generation integer
 function core.guard(generation) end
 
----Declares the current lease lost, so that the processes that it guards never handle a message again. Guests
----exit by themselves; the caller must stop the other processes.
+---Declares the current lease lost, so that the processes that it guards never handle a message again. Remote
+---children exit by themselves; the caller must stop the other processes.
 function core.fence() end
 
 ---True if this process has no unread message, no link, and no unanswered call but the running one.

@@ -381,10 +381,10 @@ local function announce_stopping()
   peers.announce()
 end
 
---- Prepares the handover of the *guests*: this node's children of other nodes' supervisors. They stop when
---- this node leaves the cluster.
-local function prepare_guests(deadline)
-  tasks.each(core_request.call(core.system(), core_request.GUESTS), function(pid)
+--- Prepares the handover of the remote children: this node's children of other nodes' supervisors. They stop
+--- when this node leaves the cluster.
+local function prepare_remote_children(deadline)
+  tasks.each(core_request.call(core.system(), core_request.REMOTE_CHILDREN), function(pid)
     local _, is_ready = handover.prepare(pid, deadline, true)
     if not is_ready then handover.report_interruption { process = pid } end
   end)
@@ -410,10 +410,10 @@ local function evacuate(deadline)
   end
 end
 
---- The last shutdown step. The guests exit after it, so if any guest is durable, the lease is left for the
---- lease agent to end.
+--- The last shutdown step. The remote children exit after it, so if any remote child is durable, the lease is
+--- left for the lease agent to end.
 local function end_lease(deadline)
-  prepare_guests(deadline)
+  prepare_remote_children(deadline)
   waiting.flush()
   me.is_leaving = true
   peers.announce()

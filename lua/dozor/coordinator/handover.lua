@@ -63,11 +63,11 @@ end
 --- Prepares a process, or a supervisor's whole tree. Waits until it is ready, or until the deadline.
 ---@param pid dozor.Pid
 ---@param deadline number on the clock of `core.now`
----@param with_guests? boolean all processes that other nodes supervise are leaving this node too
+---@param with_remote_children? boolean all processes that other nodes supervise are leaving this node too
 ---@return dozor.coordinator.Handover
 ---@return boolean is_ready
-function M.prepare(pid, deadline, with_guests)
-  local handover = { deadline = deadline, root = with_guests or pid, pids = {} }
+function M.prepare(pid, deadline, with_remote_children)
+  local handover = { deadline = deadline, root = with_remote_children or pid, pids = {} }
   local mode, hold_ms = "serve", FIRST_HOLD_MS
   local busy = find_busy(handover, pid, mode, SERVE_MS)
   while busy and time_left(handover) > 0 do

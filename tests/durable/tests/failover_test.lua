@@ -484,7 +484,7 @@ test("a child of a moving tree can reach an earlier sibling from terminate, in o
 end)
 
 for _, is_spread in ipairs { false, true } do
-  test("siblings that keep calling each other move at once, " .. (is_spread and "as guests" or "as a tree"), function()
+  test("siblings that keep calling each other move at once, " .. (is_spread and "as remote children" or "as a tree"), function()
     local b = test.start_node()
     tree_on(b, not is_spread and "local_first" or nil)
     coordinator.call("unit", { "restart", { name = "rooms", id = false, to = is_spread and dozor.node() or b } })
@@ -500,7 +500,7 @@ for _, is_spread in ipairs { false, true } do
     dozor.sleep(250)
     shut_down(b)
     test.eventually(function() return where_now ~= b end)
-    local lease_ms = is_spread and 3000 or 0 -- durable guests are replaced only after their node's lease has ended
+    local lease_ms = is_spread and 3000 or 0 -- durable remote children are replaced only after their node's lease has ended
     test.equal(slowest < lease_ms + 1000, true)
   end)
 end

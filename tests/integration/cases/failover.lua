@@ -213,7 +213,7 @@ end
 
 --- When a node leaves, a child that does not stop is killed after 5 s, regardless of its shutdown_timeout_ms. Only then does the child
 --- start on another node.
-local function a_guest_that_does_not_end(w)
+local function a_remote_child_that_does_not_end(w)
   local a, b = w:cluster { "a", "b" }
   local function stubborn(id)
     return specs.probe(id, { shutdown_timeout_ms = "infinity", args = { id, { end_ms = 600000, end_on = b.id } } })
@@ -242,7 +242,7 @@ return {
   { name = "a child replies to its current call before its node leaves", fn = call_in_progress_is_answered },
   { name = "a node leaves gracefully on SIGTERM", fn = function(w) leaves_in_order(w, "signal") end },
   { name = "a node leaves gracefully on cluster.stop", fn = function(w) leaves_in_order(w, "stop") end },
-  { name = "a child that does not stop is killed before its node leaves", fn = a_guest_that_does_not_end },
+  { name = "a child that does not stop is killed before its node leaves", fn = a_remote_child_that_does_not_end },
   { name = "only the children of a killed node are restarted", fn = lost_with_its_children },
   { name = "temporary children are dropped with their node", fn = temporary_ones_are_dropped },
   { name = "children terminate with noconnection when their supervisor's node is killed", fn = own_node_is_killed },

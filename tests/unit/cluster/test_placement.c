@@ -153,7 +153,7 @@ static void orphan_is_always_superseded_and_never_announced(void **state)
     placement_fini(&t.p);
 }
 
-static void guests_are_children_of_remote_supervisors_and_their_descendants(void **state)
+static void remote_children_are_children_of_remote_supervisors_and_their_descendants(void **state)
 {
     struct copies t;
     (void)state;
@@ -167,11 +167,11 @@ static void guests_are_children_of_remote_supervisors_and_their_descendants(void
     t.dead[6] = true;
     add_by(&t, "z/c", "3.1", 7, 1);
     add(&t, "z/c", "3.1", 8); /* the same start, handed on to another process */
-    struct pid *guests;
-    uint32_t count = placement_of_others(&t.p, &guests);
+    struct pid *children;
+    uint32_t count = placement_of_others(&t.p, &children);
     for (uint32_t i = 0; i < count; i++)
-        see(&t, guests[i]);
-    mem_free(guests);
+        see(&t, children[i]);
+    mem_free(children);
     assert_string_equal(t.seen, "1 2 8 7 ");
     placement_fini(&t.p);
 }
@@ -393,7 +393,7 @@ int main(void)
         cmocka_unit_test(newer_epoch_supersedes_the_path_and_its_descendants),
         cmocka_unit_test(placement_older_than_a_live_copy_or_ancestor_is_refused),
         cmocka_unit_test(orphan_is_always_superseded_and_never_announced),
-        cmocka_unit_test(guests_are_children_of_remote_supervisors_and_their_descendants),
+        cmocka_unit_test(remote_children_are_children_of_remote_supervisors_and_their_descendants),
         cmocka_unit_test(dead_entries_are_removed),
         cmocka_unit_test(malformed_keys_are_refused),
         cmocka_unit_test(next_root_number_exceeds_every_known_one),

@@ -31,9 +31,9 @@ static void end_slowly(dz_context *context, void *state, dz_reader *reason)
 
 static struct hosted *node(const char *name, const char *more)
 {
-    static const dz_native_behavior guest = {.size = sizeof guest, .init = begin, .terminate = end_slowly};
+    static const dz_native_behavior remote = {.size = sizeof remote, .init = begin, .terminate = end_slowly};
     void *state;
-    hosted_setup_with(&state, "guest", &guest);
+    hosted_setup_with(&state, "remote", &remote);
     assert_int_equal(dz_host_start(((struct hosted *)state)->host), 0);
     assert_int_equal(hosted_join(state, name, more, NULL), 0);
     return state;
@@ -69,7 +69,7 @@ static void replacement_starts_after_the_draining_copy_exits(void **state)
         hosted_supervise(
             p->f,
             "{ node_selector = \"round_robin\", children = { "
-            "{ id = \"here\", behavior = \"recorder\" }, { id = \"there\", behavior = \"guest\" } } }",
+            "{ id = \"here\", behavior = \"recorder\" }, { id = \"there\", behavior = \"remote\" } } }",
             &sup),
         0);
     assert_int_equal(

@@ -10,9 +10,9 @@
 enum whose {
     WHOSE_NONE,
     WHOSE_SENDER,
-    WHOSE_SENDER_BIRTH,
+    WHOSE_SENDER_FIRST_NAME,
     WHOSE_RECEIVER,
-    WHOSE_RECEIVER_BIRTH,
+    WHOSE_RECEIVER_FIRST_NAME,
     WHOSE_TEXT, /* a u16 length, then the pid as a string */
     WHOSE_NAME, /* a u8 length, then a name registered on the receiving node */
 };
@@ -51,9 +51,9 @@ static uint32_t called_now(const struct envelope_ends *ends, uint32_t host)
 static enum whose whose_is(const struct envelope_ends *ends, uint32_t node)
 {
     if (node == 0)
-        return WHOSE_SENDER_BIRTH;
+        return WHOSE_SENDER_FIRST_NAME;
     if (node == ends->peer)
-        return WHOSE_RECEIVER_BIRTH;
+        return WHOSE_RECEIVER_FIRST_NAME;
     if (node == called_now(ends, 0))
         return WHOSE_SENDER;
     return node == called_now(ends, ends->peer) ? WHOSE_RECEIVER : WHOSE_TEXT;
@@ -137,11 +137,11 @@ static int get_pid(struct wire *w, const struct envelope_ends *ends, uint8_t who
         return get_text_pid(w, ends, pid);
     pid->slot = wire_u32(w);
     pid->gen = wire_u32(w);
-    if (whose > WHOSE_RECEIVER_BIRTH || w->bad || pid->slot == 0)
+    if (whose > WHOSE_RECEIVER_FIRST_NAME || w->bad || pid->slot == 0)
         return ERR_FORMAT;
     if (whose == WHOSE_SENDER)
         pid->node = called_now(ends, ends->peer);
-    else if (whose == WHOSE_SENDER_BIRTH)
+    else if (whose == WHOSE_SENDER_FIRST_NAME)
         pid->node = ends->peer;
     else if (whose == WHOSE_RECEIVER)
         pid->node = called_now(ends, 0);

@@ -28,28 +28,29 @@ static void build_nodes(const struct exchange *x, struct build *b)
 }
 
 /* Identifies one incarnation of a node. */
-struct life {
+struct node_incarnation {
     const char *id;
     size_t len;
     uint64_t incarnation;
 };
 
 /* Reads the header of an array of `count` elements, then the node id and incarnation that begin the array. */
-static int read_life(struct read *r, uint32_t count, struct life *life)
+static int read_incarnation(struct read *r, uint32_t count, struct node_incarnation *subject)
 {
     int err = frame_read_array(r, count);
-    err = err ? err : frame_read_text(r, NODE_ID_MAX - 1, &life->id, &life->len);
-    return err ? err : read_uint(r, &life->incarnation);
+    err = err ? err : frame_read_text(r, NODE_ID_MAX - 1, &subject->id, &subject->len);
+    return err ? err : read_uint(r, &subject->incarnation);
 }
 
 static int read_nodes(const struct exchange *x, struct read *r)
 {
     uint32_t count;
-    struct life life;
+    struct node_incarnation subject;
     int err = read_array(r, &count);
     for (uint32_t i = 0; !err && i < count; i++) {
-        err = read_life(r, 2, &life);
-        err = err ? err : membership_learnt(x->membership, life.id, life.len, life.incarnation, now_ms(x));
+        err = read_incarnation(r, 2, &subject);
+        err = err ? err
+                  : membership_learnt(x->membership, subject.id, subject.len, subject.incarnation, now_ms(x));
     }
     return err;
 }
@@ -68,9 +69,9 @@ int exchange_learn_names(const struct exchange *x, struct node *n, const struct 
         size_t len;
         err = frame_read_text(&r, NODE_ID_MAX - 1, &id, &len);
         err = err ? err : node_id_parse(id, len, NULL, NULL, NULL, NULL);
-        err = err ? err : nodes_learn(nodes, n->birth, id, len, &n->index);
+        err = err ? err : nodes_learn(nodes, n->host_id, id, len, &n->index);
     }
-    return err ? err : nodes_learn(nodes, n->birth, n->id, strlen(n->id), &n->index);
+    return err ? err : nodes_learn(nodes, n->host_id, n->id, strlen(n->id), &n->index);
 }
 
 /* --- statistics --- */
@@ -232,13 +233,13 @@ void exchange_send_verdict(const struct exchange *x, const char *id, uint64_t in
 int exchange_receive_verdict(const struct exchange *x, const uint8_t *data, size_t len)
 {
     struct read r;
-    struct life life;
+    struct node_incarnation subject;
     uint64_t returns;
     read_init(&r, data, len);
-    int err = read_life(&r, 3, &life);
+    int err = read_incarnation(&r, 3, &subject);
     err = err ? err : read_uint(&r, &returns);
     if (!err)
-        membership_verdict(x->membership, life.id, life.len, life.incarnation, returns, now_ms(x));
+        membership_verdict(x->membership, subject.id, subject.len, subject.incarnation, returns, now_ms(x));
     return err;
 }
 
@@ -272,16 +273,17 @@ void exchange_probe(const struct exchange *x, uint64_t peer, const struct node *
 
 static int reply_to_probe(const struct exchange *x, uint64_t peer, struct read *r)
 {
-    struct life life;
+    struct node_incarnation subject;
     uint64_t age_ms;
     struct frame_out f;
-    int err = read_life(r, 2, &life);
-    if (err || membership_probed(x->membership, life.id, life.len, life.incarnation, now_ms(x), &age_ms))
+    int err = read_incarnation(r, 2, &subject);
+    if (err ||
+        membership_probed(x->membership, subject.id, subject.len, subject.incarnation, now_ms(x), &age_ms))
         return err;
     frame_begin(&f, CLUSTER_REACHED);
     build_array(&f.build, 3);
-    build_string(&f.build, life.id, life.len);
-    build_uint(&f.build, life.incarnation);
+    build_string(&f.build, subject.id, subject.len);
+    build_uint(&f.build, subject.incarnation);
     build_uint(&f.build, age_ms);
     frame_send_urgent(&f, x->routes, peer);
     return 0;
@@ -289,12 +291,12 @@ static int reply_to_probe(const struct exchange *x, uint64_t peer, struct read *
 
 static int read_reached(const struct exchange *x, struct read *r)
 {
-    struct life life;
+    struct node_incarnation subject;
     uint64_t age_ms;
-    int err = read_life(r, 3, &life);
+    int err = read_incarnation(r, 3, &subject);
     err = err ? err : read_uint(r, &age_ms);
     if (!err)
-        membership_reached(x->membership, life.id, life.len, life.incarnation, age_ms, now_ms(x));
+        membership_reached(x->membership, subject.id, subject.len, subject.incarnation, age_ms, now_ms(x));
     return err;
 }
 

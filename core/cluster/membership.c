@@ -296,21 +296,21 @@ enum refusal membership_admit(const struct membership *m, const struct peer_info
         return REFUSAL_SELF;
     if (!n)
         return REFUSAL_NONE;
-    bool other_life = n->incarnation && n->birth != info->birth;
+    bool is_other_host = n->incarnation && n->host_id != info->host_id;
     bool newer = info->incarnation > n->incarnation;
     *known = n->incarnation;
-    if (n->peer && other_life && (!newer || !is_in_doubt(n)))
+    if (n->peer && is_other_host && (!newer || !is_in_doubt(n)))
         return REFUSAL_TAKEN;
-    if (info->incarnation < n->incarnation || (other_life && !newer))
+    if (info->incarnation < n->incarnation || (is_other_host && !newer))
         return REFUSAL_STALE;
     bool quiet = n->incarnation == info->incarnation && !n->peer && now_ms < n->quiet_ms;
     return quiet ? REFUSAL_DENIED : REFUSAL_NONE;
 }
 
-static void new_life(struct node *n, const struct peer_info *info)
+static void new_incarnation(struct node *n, const struct peer_info *info)
 {
     n->incarnation = info->incarnation;
-    n->birth = info->birth;
+    n->host_id = info->host_id;
     n->flaps = 0;
     n->quiet_ms = 0;
     n->stats.returns = 0;
@@ -326,10 +326,10 @@ struct node *membership_session(struct membership *m, uint64_t peer, const struc
         return NULL;
     /* End any previous session with this node, or with the same host under a former id. */
     for (uint32_t i = 0; i < m->count; i++)
-        if (m->nodes[i]->peer && (m->nodes[i] == n || m->nodes[i]->birth == info->birth))
+        if (m->nodes[i]->peer && (m->nodes[i] == n || m->nodes[i]->host_id == info->host_id))
             lose(m, m->nodes[i], "replaced", true, false, now_ms);
-    if (n->incarnation != info->incarnation || n->birth != info->birth)
-        new_life(n, info);
+    if (n->incarnation != info->incarnation || n->host_id != info->host_id)
+        new_incarnation(n, info);
     n->peer = peer;
     n->has_failed = false;
     n->dial_ms = 0;
@@ -418,7 +418,8 @@ void membership_stats(struct membership *m, uint64_t peer, const struct node_sta
     n->placed_since = 0;
 }
 
-static struct node *find_life(const struct membership *m, const char *id, size_t len, uint64_t incarnation)
+static struct node *find_incarnation(const struct membership *m, const char *id, size_t len,
+                                     uint64_t incarnation)
 {
     struct node *n = membership_find(m, id, len);
     return n && n->peer && n->incarnation == incarnation ? n : NULL;
@@ -427,7 +428,7 @@ static struct node *find_life(const struct membership *m, const char *id, size_t
 int membership_probed(const struct membership *m, const char *id, size_t len, uint64_t incarnation,
                       uint64_t now_ms, uint64_t *age_ms)
 {
-    const struct node *n = find_life(m, id, len, incarnation);
+    const struct node *n = find_incarnation(m, id, len, incarnation);
     if (!n || n->detector.refused)
         return ERR_NONODE;
     *age_ms = now_ms > n->detector.adjusted_ms ? now_ms - n->detector.adjusted_ms : 0;
@@ -445,7 +446,7 @@ static void set_unreachable(struct membership *m, struct node *n, bool unreachab
 void membership_reached(struct membership *m, const char *id, size_t len, uint64_t incarnation,
                         uint64_t age_ms, uint64_t now_ms)
 {
-    struct node *n = find_life(m, id, len, incarnation);
+    struct node *n = find_incarnation(m, id, len, incarnation);
     if (!n || age_ms >= now_ms)
         return;
     detector_reached(&n->detector, now_ms - age_ms);
@@ -456,7 +457,7 @@ void membership_reached(struct membership *m, const char *id, size_t len, uint64
 void membership_verdict(struct membership *m, const char *id, size_t len, uint64_t incarnation,
                         uint64_t returns, uint64_t now_ms)
 {
-    struct node *n = find_life(m, id, len, incarnation);
+    struct node *n = find_incarnation(m, id, len, incarnation);
     if (n && returns >= n->stats.returns && is_in_doubt(n))
         lose_and_redial(m, n, "reported", true, now_ms);
 }

@@ -156,7 +156,7 @@ static int new_transport(struct host_cluster *c, const struct cluster_settings *
         .tls_key = s->tls_key,
         .tls_ca = s->tls_ca,
         .insecure = s->insecure,
-        .birth = nodes_get(&c->rt->nodes, 0)->life,
+        .host_id = nodes_get(&c->rt->nodes, 0)->host_id,
         .redial_base_ms = (uint32_t)s->reconnect_base_delay_ms,
         .redial_max_ms = (uint32_t)s->reconnect_max_delay_ms,
         .why = c->why,

@@ -25,7 +25,7 @@ struct transport_uv_config {
     const char *tls_key;
     const char *tls_ca;
     bool insecure; /* allows unencrypted connections to other machines */
-    uint64_t birth;
+    uint64_t host_id;
     /* In each of the following fields, 0 selects the default shown. */
     uint32_t redial_base_ms;       /* 1,000 */
     uint32_t redial_max_ms;        /* 30,000 */

@@ -196,7 +196,7 @@ static int seal_hello(struct conn *conn, enum frame_type type)
                           .id = hub->self.id,
                           .id_len = strlen(hub->self.id),
                           .incarnation = hub->self.incarnation,
-                          .birth = hub->self.birth,
+                          .host_id = hub->self.host_id,
                           .dial = conn->dial,
                           .attributes = attributes.data,
                           .attributes_len = attributes.len,
@@ -240,7 +240,7 @@ static struct peer_info info_of(const struct conn *conn, const struct hello *hel
 {
     return (struct peer_info){.id = conn->link->peer.id,
                               .incarnation = hello->incarnation,
-                              .birth = hello->birth,
+                              .host_id = hello->host_id,
                               .secured = conn->channel.context != NULL,
                               .attributes = hello->attributes,
                               .attributes_len = hello->attributes_len,
@@ -262,15 +262,15 @@ static enum refusal judge(struct conn *conn, const struct hello *hello, uint64_t
         hub->config.events->admit ? hub->config.events->admit(hub->config.ctx, &info, known) : REFUSAL_NONE;
     if (why)
         return why;
-    why = hello_check_life(hello, link->peer.incarnation, link->peer.birth);
+    why = hello_check_incarnation(hello, link->peer.incarnation, link->peer.host_id);
     if (why)
         *known = link->peer.incarnation;
     return why;
 }
 
-static bool same_life(const struct link *link, const struct hello *hello)
+static bool same_incarnation(const struct link *link, const struct hello *hello)
 {
-    return link->peer.incarnation == hello->incarnation && link->peer.birth == hello->birth;
+    return link->peer.incarnation == hello->incarnation && link->peer.host_id == hello->host_id;
 }
 
 /* Completes the handshake, and attaches the connection to the session. */
@@ -279,7 +279,7 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
     uint64_t over = 0;
-    enum peer_closed why = same_life(link, hello) ? PEER_RESET : PEER_REPLACED;
+    enum peer_closed why = same_incarnation(link, hello) ? PEER_RESET : PEER_REPLACED;
     if (link->conn)
         conn_close(link->conn);
     if (resumed) {
@@ -291,7 +291,7 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
                   hub->config.env->simulated);
     }
     link->peer.incarnation = hello->incarnation;
-    link->peer.birth = hello->birth;
+    link->peer.host_id = hello->host_id;
     link->tentative = 0;
     link->dialling = link->accepting = NULL;
     link->wanted = link->lost = false;
@@ -360,7 +360,7 @@ static bool crosses_well(struct conn *conn, const struct hello *hello)
                                 .we_are_lower = strcmp(conn->hub->self.id, link->peer.id) < 0};
     if (link->parting)
         return false;
-    bool newer = link->peer.incarnation && !same_life(link, hello);
+    bool newer = link->peer.incarnation && !same_incarnation(link, hello);
     if (!newer && !crossing_accepts(&crossing, hello->accepted_dial))
         return false;
     if (link->dialling)

@@ -36,7 +36,7 @@ static void append_body(struct buf *out, int *err, const struct hello *h)
     wire_keep(err, buf_append_u16(out, h->version));
     append_short(out, err, h->id, h->id_len);
     wire_keep(err, buf_append_u64(out, h->incarnation));
-    wire_keep(err, buf_append_u64(out, h->birth));
+    wire_keep(err, buf_append_u64(out, h->host_id));
     append_short(out, err, h->to, h->to_len);
     wire_keep(err, buf_append_u64(out, h->to_incarnation));
     wire_keep(err, buf_append_u64(out, h->dial));
@@ -103,7 +103,7 @@ int hello_decode(const uint8_t *data, size_t len, struct hello *out)
         return ERR_VERSION;
     out->id = get_id(&w, &out->id_len);
     out->incarnation = wire_u64(&w);
-    out->birth = wire_u64(&w);
+    out->host_id = wire_u64(&w);
     out->to = get_id(&w, &out->to_len);
     out->to_incarnation = wire_u64(&w);
     out->dial = wire_u64(&w);
@@ -123,7 +123,7 @@ static bool same(const char *s, size_t len, const char *zero_terminated)
 
 enum refusal hello_check_receiver(const struct hello *hello, const struct node_identity *self)
 {
-    if (hello->birth == self->birth)
+    if (hello->host_id == self->host_id)
         return REFUSAL_SELF;
     if (!same(hello->to, hello->to_len, self->id))
         return REFUSAL_WRONG_RECEIVER;
@@ -132,11 +132,12 @@ enum refusal hello_check_receiver(const struct hello *hello, const struct node_i
     return REFUSAL_NONE;
 }
 
-enum refusal hello_check_life(const struct hello *hello, uint64_t known_incarnation, uint64_t known_birth)
+enum refusal hello_check_incarnation(const struct hello *hello, uint64_t known_incarnation,
+                                     uint64_t known_host_id)
 {
     if (known_incarnation == 0 || hello->incarnation > known_incarnation)
         return REFUSAL_NONE;
-    if (hello->incarnation == known_incarnation && hello->birth == known_birth)
+    if (hello->incarnation == known_incarnation && hello->host_id == known_host_id)
         return REFUSAL_NONE;
     return REFUSAL_STALE;
 }

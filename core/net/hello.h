@@ -30,7 +30,7 @@
 struct node_identity {
     char id[NET_MAX_NODE_ID + 1];
     uint64_t incarnation;
-    uint64_t birth;
+    uint64_t host_id;
 };
 
 struct hello {
@@ -38,7 +38,7 @@ struct hello {
     const char *id; /* the sender's node id; neither this nor `to` is zero-terminated */
     size_t id_len;
     uint64_t incarnation;
-    uint64_t birth;
+    uint64_t host_id;
     const char *to; /* the intended receiver */
     size_t to_len;
     uint64_t to_incarnation; /* 0 if unknown */
@@ -69,7 +69,8 @@ enum refusal hello_check_receiver(const struct hello *hello, const struct node_i
 
 /* Checks that the sender's incarnation in a hello is at least as new as the known incarnation. Pass 0 if no
  * incarnation is known. Returns REFUSAL_NONE or STALE. */
-enum refusal hello_check_life(const struct hello *hello, uint64_t known_incarnation, uint64_t known_birth);
+enum refusal hello_check_incarnation(const struct hello *hello, uint64_t known_incarnation,
+                                     uint64_t known_host_id);
 
 /* The connections that already exist between this node and the sender of an incoming HELLO. */
 struct crossing {

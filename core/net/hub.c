@@ -24,7 +24,7 @@ int hub_init(struct hub *hub, const struct transport_ops *ops, const struct tran
     *hub = (struct hub){.base = {.ops = ops}, .config = *config, .port = port, .tls = tls};
     set_defaults(&hub->config);
     ASSERT(hub->config.max_peers < 1u << HUB_SLOT_BITS);
-    hub->self.birth = config->birth;
+    hub->self.host_id = config->host_id;
     list_init(&hub->conns);
     heap_init(&hub->deadlines);
     smap_init(&hub->by_id);

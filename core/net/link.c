@@ -442,7 +442,7 @@ bool link_can_resume(struct link *l, const struct hello *hello)
 {
     pthread_mutex_lock(&l->queue);
     bool can = l->open && !l->parting && hello->session == l->session.id &&
-               hello->incarnation == l->peer.incarnation && hello->birth == l->peer.birth &&
+               hello->incarnation == l->peer.incarnation && hello->host_id == l->peer.host_id &&
                session_can_resume(&l->session, hello->received);
     pthread_mutex_unlock(&l->queue);
     return can;

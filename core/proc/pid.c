@@ -21,13 +21,13 @@ const char *nodes_self_id(const struct nodes *n)
 
 /* --- changes to the table, made under the lock --- */
 
-static void entry_init(struct node_entry *e, const char *id, size_t len, uint64_t life)
+static void entry_init(struct node_entry *e, const char *id, size_t len, uint64_t host_id)
 {
     int written =
-        snprintf(e->prefix, sizeof e->prefix, "<%.*s/%llu.", (int)len, id, (unsigned long long)life);
+        snprintf(e->prefix, sizeof e->prefix, "<%.*s/%llu.", (int)len, id, (unsigned long long)host_id);
     ASSERT(written > 0 && (size_t)written < sizeof e->prefix);
     e->prefix_len = (uint32_t)written;
-    e->life = life;
+    e->host_id = host_id;
     memcpy(e->text, id, len);
     atomic_init(&e->id, e->text);
     list_init(&e->ended);
@@ -53,7 +53,7 @@ static int take_cell(struct nodes *n, struct node_cell **cell)
 }
 
 /* Adds a name to `host`. If `host` is NULL, the new entry is the first name of a new host. */
-static int add_name(struct nodes *n, struct node_entry *host, uint64_t life, const char *id, size_t len,
+static int add_name(struct nodes *n, struct node_entry *host, uint64_t host_id, const char *id, size_t len,
                     struct node_entry **out)
 {
     struct node_cell *cell;
@@ -63,7 +63,7 @@ static int add_name(struct nodes *n, struct node_entry *host, uint64_t life, con
     struct node_entry *e = mem_zalloc(1, sizeof *e);
     if (!e)
         return ERR_NOMEM;
-    entry_init(e, id, len, life);
+    entry_init(e, id, len, host_id);
     if (smap_put(&n->by_prefix, e->prefix + 1, e->prefix_len - 2, e)) {
         mem_free(e);
         return ERR_NOMEM;
@@ -84,7 +84,7 @@ static int add_name(struct nodes *n, struct node_entry *host, uint64_t life, con
 
 static void remove_host(struct nodes *n, struct node_entry *host)
 {
-    map_remove(&n->by_life, host->life);
+    map_remove(&n->by_host_id, host->host_id);
     for (struct node_entry *e = host; e; e = e->next) {
         smap_remove(&n->by_prefix, e->prefix + 1, e->prefix_len - 2);
         atomic_store_explicit(&nodes_cell(n, e->number)->entry, NULL, memory_order_relaxed);
@@ -101,13 +101,13 @@ static void free_host(struct node_entry *host)
     }
 }
 
-static int obtain_host(struct nodes *n, uint64_t life, struct node_entry **out)
+static int obtain_host(struct nodes *n, uint64_t host_id, struct node_entry **out)
 {
-    *out = map_get(&n->by_life, life);
+    *out = map_get(&n->by_host_id, host_id);
     if (*out)
         return 0;
-    int err = add_name(n, NULL, life, LOCAL_NODE_ID, strlen(LOCAL_NODE_ID), out);
-    if (!err && map_put(&n->by_life, life, *out)) {
+    int err = add_name(n, NULL, host_id, LOCAL_NODE_ID, strlen(LOCAL_NODE_ID), out);
+    if (!err && map_put(&n->by_host_id, host_id, *out)) {
         remove_host(n, *out);
         free_host(*out); /* no other thread has seen the entry's number yet */
         err = ERR_NOMEM;
@@ -115,23 +115,23 @@ static int obtain_host(struct nodes *n, uint64_t life, struct node_entry **out)
     return err;
 }
 
-static struct node_entry *find_name(const struct nodes *n, uint64_t life, const char *id, size_t len)
+static struct node_entry *find_name(const struct nodes *n, uint64_t host_id, const char *id, size_t len)
 {
     char key[NODE_ID_MAX + 24];
-    int key_len = snprintf(key, sizeof key, "%.*s/%llu", (int)len, id, (unsigned long long)life);
+    int key_len = snprintf(key, sizeof key, "%.*s/%llu", (int)len, id, (unsigned long long)host_id);
     ASSERT(key_len > 0 && (size_t)key_len < sizeof key);
     return smap_get(&n->by_prefix, key, (size_t)key_len);
 }
 
-static int set_current_name(struct nodes *n, uint64_t life, const char *id, size_t len,
+static int set_current_name(struct nodes *n, uint64_t host_id, const char *id, size_t len,
                             struct node_entry **host)
 {
     struct node_entry *name = NULL;
-    int err = obtain_host(n, life, host);
+    int err = obtain_host(n, host_id, host);
     if (err)
         return err;
-    name = find_name(n, life, id, len);
-    err = name ? 0 : add_name(n, *host, life, id, len, &name);
+    name = find_name(n, host_id, id, len);
+    err = name ? 0 : add_name(n, *host, host_id, id, len, &name);
     if (err)
         return err;
     atomic_store_explicit(&(*host)->named, name->number, memory_order_relaxed);
@@ -139,13 +139,13 @@ static int set_current_name(struct nodes *n, uint64_t life, const char *id, size
     return 0;
 }
 
-int nodes_learn(struct nodes *n, uint64_t life, const char *id, size_t len, uint32_t *host)
+int nodes_learn(struct nodes *n, uint64_t host_id, const char *id, size_t len, uint32_t *host)
 {
     struct node_entry *e;
     if (len >= NODE_ID_MAX)
         return ERR_NODEID;
     pthread_mutex_lock(&n->lock);
-    int err = set_current_name(n, life, id, len, &e);
+    int err = set_current_name(n, host_id, id, len, &e);
     if (!err) {
         list_remove(&e->ended);
         *host = e->number;
@@ -190,7 +190,7 @@ int nodes_name_self(struct nodes *n, const char *id)
 {
     uint32_t host;
     struct node_entry *self = nodes_get(n, 0);
-    int err = nodes_learn(n, self->life, id, strlen(id), &host);
+    int err = nodes_learn(n, self->host_id, id, strlen(id), &host);
     /* release: pairs with the acquire in spawn_send, so a thread that uses this number in a pid sees the
      * name. */
     if (!err)
@@ -211,10 +211,10 @@ uint32_t nodes_find(const struct nodes *n, const char *id, size_t len)
 {
     pthread_mutex_t *lock = &((struct nodes *)(uintptr_t)n)->lock;
     uint32_t it = 0, found = NODE_UNKNOWN;
-    uint64_t life;
+    uint64_t host_id;
     void *value;
     pthread_mutex_lock(lock);
-    while (map_next(&n->by_life, &it, &life, &value)) {
+    while (map_next(&n->by_host_id, &it, &host_id, &value)) {
         const struct node_entry *host = value;
         if (strlen(host->id) == len && memcmp(host->id, id, len) == 0)
             found = host->number;
@@ -240,20 +240,20 @@ void nodes_build_former(const struct nodes *n, struct build *b)
         build_cstring(b, former[--count]->text);
 }
 
-int nodes_init(struct nodes *n, uint64_t life)
+int nodes_init(struct nodes *n, uint64_t host_id)
 {
     static const char unknown[] = "unknown@0.0.0.0:0";
     struct node_entry *self;
     memset(n, 0, sizeof *n);
     pthread_mutex_init(&n->lock, NULL);
     smap_init(&n->by_prefix);
-    map_init(&n->by_life);
+    map_init(&n->by_host_id);
     list_init(&n->ended);
     list_init(&n->removed);
     n->unknown.number = n->unknown.host = NODE_UNKNOWN;
     atomic_init(&n->unknown.named, NODE_UNKNOWN);
     entry_init(&n->unknown, unknown, strlen(unknown), 0);
-    int err = obtain_host(n, life, &self);
+    int err = obtain_host(n, host_id, &self);
     if (err)
         nodes_fini(n);
     else
@@ -265,17 +265,17 @@ int nodes_init(struct nodes *n, uint64_t life)
 void nodes_fini(struct nodes *n)
 {
     uint32_t it = 0;
-    uint64_t life;
+    uint64_t host_id;
     void *host;
     struct list *old;
-    while (map_next(&n->by_life, &it, &life, &host))
+    while (map_next(&n->by_host_id, &it, &host_id, &host))
         free_host(host);
     while (n->removed.next && (old = list_pop_front(&n->removed)) != NULL)
         free_host(container_of(old, struct node_entry, ended));
     for (uint32_t c = 0; c < NODES_MAX / NODES_CHUNK; c++)
         mem_free(atomic_load_explicit(&n->chunks[c], memory_order_relaxed));
     smap_fini(&n->by_prefix);
-    map_fini(&n->by_life);
+    map_fini(&n->by_host_id);
     pthread_mutex_destroy(&n->lock);
     memset(n, 0, sizeof *n);
 }
@@ -413,7 +413,7 @@ static uint64_t parse_number(const char **s)
 }
 
 /* Parses the node of a pid or ref. On entry *s points just after "<" or "<ref "; on return it points to the
- * slot number. The life alone identifies the host, because the name may be one that the host never announced
+ * slot number. The host id alone identifies the host, because the name may be one that the host never announced
  * to this node. */
 static uint32_t parse_node(const struct nodes *n, const char **s, const char *end)
 {
@@ -427,11 +427,11 @@ static uint32_t parse_node(const struct nodes *n, const char **s, const char *en
     }
     const char *slash = memchr(from, '/', len), *at = slash + 1;
     ASSERT(slash);
-    uint64_t life = parse_number(&at);
+    uint64_t host_id = parse_number(&at);
     *s = at + 1;
     pthread_mutex_lock(&((struct nodes *)(uintptr_t)n)->lock);
     e = smap_get(&n->by_prefix, from, (size_t)(at - from));
-    e = e ? e : map_get(&n->by_life, life);
+    e = e ? e : map_get(&n->by_host_id, host_id);
     uint32_t node = e ? e->number : NODE_UNKNOWN;
     pthread_mutex_unlock(&((struct nodes *)(uintptr_t)n)->lock);
     return node;

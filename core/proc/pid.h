@@ -3,7 +3,7 @@
  * Threads: any; reads take no lock, while nodes_learn and nodes_end take the table's lock.
  * Fails:   ERR_FORMAT (malformed text), ERR_TOOLARGE (more than NODES_MAX names at once).
  *
- * Each run of a host is identified by a random number, its `life`. A pid contains that number, which alone
+ * Each run of a host is identified by a random number, its host id. A pid contains that number, which alone
  * determines where the process runs. In a pid's string form, the number is preceded by the name that the host
  * had when the process was created. That name is "local@127.0.0.1:0" if the host had no node id yet. A pid
  * therefore stays valid and compares equal on every node, even if the host's node id changes.
@@ -58,11 +58,11 @@ static inline bool pid_eq(struct pid a, struct pid b)
 struct node_entry {
     /* "name@host:port", NUL-terminated. In a host's first entry, this is the host's current name. */
     const char *_Atomic id;
-    uint64_t life; /* the random number that identifies this run of the host */
+    uint64_t host_id; /* the random number that identifies this run of the host */
     uint32_t number;
     uint32_t host; /* the number of the host's first name ("local@127.0.0.1:0"); identifies the host */
     uint32_t prefix_len;
-    char prefix[NODE_ID_MAX + 24]; /* "<name@host:port/LIFE." */
+    char prefix[NODE_ID_MAX + 24]; /* "<name@host:port/HOST_ID." */
     char text[NODE_ID_MAX];        /* the name itself */
     struct node_entry *next;       /* the host's next name */
     /* Used only in the entry of a host's first name: */
@@ -82,8 +82,8 @@ struct node_cell {
 
 struct nodes {
     pthread_mutex_t lock;
-    struct smap by_prefix; /* "name@host:port/LIFE" -> struct node_entry */
-    struct map by_life;    /* life -> the entry of the host's first name */
+    struct smap by_prefix; /* "name@host:port/HOST_ID" -> struct node_entry */
+    struct map by_host_id; /* host id -> the entry of the host's first name */
     /* The entries, indexed by number modulo NODES_MAX. Numbers only increase, so a number is never reused. */
     _Atomic(struct node_cell *) chunks[NODES_MAX / NODES_CHUNK];
     uint32_t count;
@@ -94,12 +94,12 @@ struct nodes {
     struct node_entry unknown; /* returned for NODE_UNKNOWN and for numbers whose records have been removed */
 };
 
-/* `life` is the random number that identifies this run of the host. Returns 0 or ERR_NOMEM. */
-int nodes_init(struct nodes *n, uint64_t life);
+/* `host_id` is the random number that identifies this run of the host. Returns 0 or ERR_NOMEM. */
+int nodes_init(struct nodes *n, uint64_t host_id);
 void nodes_fini(struct nodes *n);
-/* Records the current name of the host identified by `life`. `id` must be a well-formed node id; *host
+/* Records the current name of the host identified by `host_id`. `id` must be a well-formed node id; *host
  * receives the number that represents the host. Errors: ERR_NODEID, ERR_TOOLARGE, ERR_NOMEM. */
-int nodes_learn(struct nodes *n, uint64_t life, const char *id, size_t len, uint32_t *host);
+int nodes_learn(struct nodes *n, uint64_t host_id, const char *id, size_t len, uint32_t *host);
 /* Records that the host has departed. The first call to nodes_end after NODES_KEEP_MS removes the host's
  * records, unless nodes_learn has been called for the host again. */
 void nodes_end(struct nodes *n, uint32_t host, uint64_t now_ms);

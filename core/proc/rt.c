@@ -43,7 +43,7 @@ int rt_init(struct rt *rt, const struct env *env, const struct log *log)
     table_init(&rt->table);
     names_init(&rt->names);
     addresses_init(&rt->addresses, &rt->nodes, &rt->table);
-    /* The life has 53 bits, so that a Lua or JSON number can represent it exactly. */
+    /* The host id has 53 bits, so that a Lua or JSON number can represent it exactly. */
     int err = nodes_init(&rt->nodes, env_random(env) >> 11);
     if (!err)
         err = make_reasons(rt);

@@ -199,13 +199,14 @@ static int set_path(struct supervisor *s, const struct spawn *spawn, const char 
 {
     if (spawn->path.s)
         return buf_append(&s->path, spawn->path.s, spawn->path.len);
-    /* A root's path is its name. An unnamed root uses its id plus the host's life, so that the path is never
+    /* A root's path is its name. An unnamed root uses its id plus the host id, so that the path is never
      * reused. */
     if (name)
         return starts_escape(&s->path, name, strlen(name));
     int err = starts_escape(&s->path, s->id, strlen(s->id));
     return err ? err
-               : buf_printf(&s->path, "#%llu", (unsigned long long)nodes_get(&s->driver->rt->nodes, 0)->life);
+               : buf_printf(&s->path, "#%llu",
+                            (unsigned long long)nodes_get(&s->driver->rt->nodes, 0)->host_id);
 }
 
 static int set_epoch(struct supervisor *s, const struct spawn *spawn)

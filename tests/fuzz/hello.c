@@ -19,7 +19,7 @@ static void parse_id(const uint8_t *data, size_t len)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    static const struct node_identity self = {.id = "b@127.0.0.1:2", .incarnation = 3, .birth = 4};
+    static const struct node_identity self = {.id = "b@127.0.0.1:2", .incarnation = 3, .host_id = 4};
     struct hello hello;
     struct buf out;
     parse_id(data, len);
@@ -28,7 +28,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (err)
         return 0;
     (void)hello_check_receiver(&hello, &self);
-    (void)hello_check_life(&hello, self.incarnation, self.birth);
+    (void)hello_check_incarnation(&hello, self.incarnation, self.host_id);
     buf_init(&out);
     FUZZ_CHECK(hello_encode(&out, FRAME_HELLO, &hello) == 0);
     FUZZ_CHECK(out.len == len + FRAME_PREFIX + 1 && memcmp(out.data + FRAME_PREFIX + 1, data, len) == 0);

@@ -196,7 +196,7 @@ static void bench_open(struct bench *b, bool secured)
                             .wake_in = port_wake_in,
                             .link = {.try_write = port_try_write, .attention = port_attention},
                             .ctx = b};
-    struct transport_uv_config config = {.env = &b->env, .events = &b->events, .ctx = b, .birth = 2};
+    struct transport_uv_config config = {.env = &b->env, .events = &b->events, .ctx = b, .host_id = 2};
     if (secured)
         FUZZ_CHECK(tls_context_new_secret(&tls, secret, sizeof secret - 1) == 0);
     FUZZ_CHECK(hub_init(&b->hub, &hub_operations, &config, tls, &b->port) == 0);
@@ -252,7 +252,7 @@ static struct fake *established(struct bench *b)
                           .id = PEER,
                           .id_len = strlen(PEER),
                           .incarnation = 1,
-                          .birth = 1,
+                          .host_id = 1,
                           .to = SELF,
                           .to_len = strlen(SELF),
                           .dial = 1};

@@ -185,7 +185,7 @@ static void append_hello(struct buf *out, enum frame_type type)
                           .id = "a@127.0.0.1:1",
                           .id_len = 13,
                           .incarnation = 5,
-                          .birth = 6,
+                          .host_id = 6,
                           .to = "b@127.0.0.1:2",
                           .to_len = 13,
                           .dial = 1,

@@ -75,7 +75,7 @@ static void note(struct sim_check *c, const struct sim_kid_record *kid, const ch
 }
 
 /* A host never runs two copies of a child. Long after the last fault, copies on different hosts must have different epochs. */
-static void check_birth(struct sim_check *c, struct sim_kid_record *kid)
+static void check_host_id(struct sim_check *c, struct sim_kid_record *kid)
 {
     list_each(&kid->path->live, it)
     {
@@ -122,7 +122,7 @@ struct sim_kid_record *sim_check_born(struct sim_check *c, struct sim_life *life
     snprintf(kid->behavior, sizeof kid->behavior, "%.*s", (int)spawn->name.len, spawn->name.s);
     c->starts++;
     if (!life->ending)
-        check_birth(c, kid);
+        check_host_id(c, kid);
     check_root(c, kid);
     struct sim_kid_record *before = kid->path->last;
     if (before && before->life_number == kid->life_number && pid_eq(before->parent, kid->parent))

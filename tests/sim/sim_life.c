@@ -60,7 +60,7 @@ static void join(struct sim_life *l)
                                           .log = &l->log,
                                           .events = cluster_events(),
                                           .ctx = l->cluster,
-                                          .birth = nodes_get(&l->rt.nodes, 0)->life};
+                                          .host_id = nodes_get(&l->rt.nodes, 0)->host_id};
     l->station = sim_station_new(l->sim->net, l->index, &l->own.clock, &carrier);
     int err = sim_station_start(l->station, l->id, incarnation);
     ASSERT(!err);

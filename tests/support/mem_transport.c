@@ -267,11 +267,11 @@ void mem_net_fini(struct mem_net *net)
 }
 
 struct transport *mem_net_start(struct mem_net *net, int index, const char *id, uint64_t incarnation,
-                                uint64_t birth, const struct transport_events *events, void *ctx)
+                                uint64_t host_id, const struct transport_events *events, void *ctx)
 {
     struct mem_host *h = &net->hosts[index];
     *h = (struct mem_host){
-        .base = {.ops = &ops}, .net = net, .index = index, .incarnation = incarnation, .birth = birth};
+        .base = {.ops = &ops}, .net = net, .index = index, .incarnation = incarnation, .host_id = host_id};
     snprintf(h->id, sizeof h->id, "%s", id);
     h->events = events;
     h->ctx = ctx;
@@ -341,7 +341,7 @@ static void introduce(struct mem_host *h, struct mem_host *other, const struct g
     struct peer_info info = {
         .id = other->id,
         .incarnation = other->incarnation,
-        .birth = other->birth,
+        .host_id = other->host_id,
         .attributes = g->attributes.data,
         .attributes_len = g->attributes.len,
     };
@@ -352,7 +352,7 @@ static void introduce(struct mem_host *h, struct mem_host *other, const struct g
 static bool admits(struct mem_host *h, struct mem_host *other)
 {
     uint64_t known = 0;
-    struct peer_info info = {.id = other->id, .incarnation = other->incarnation, .birth = other->birth};
+    struct peer_info info = {.id = other->id, .incarnation = other->incarnation, .host_id = other->host_id};
     enum refusal why = h->events->admit(h->ctx, &info, &known);
     if (why == REFUSAL_NONE)
         return true;
@@ -375,18 +375,18 @@ static bool establish(struct mem_net *net, struct mem_host *h, struct mem_host *
         for (int side = 0; side < 2; side++) {
             uint64_t dead = p->peer[side];
             p->peer[side] = 0;
-            bool same_life = ends[!side]->incarnation == p->life[!side];
+            bool same_incarnation = ends[!side]->incarnation == p->incarnations[!side];
             if (dead)
                 ends[side]->events->peer_closed(ends[side]->ctx, dead,
-                                                same_life ? PEER_RESET : PEER_REPLACED);
+                                                same_incarnation ? PEER_RESET : PEER_REPLACED);
         }
         clear_queues(p);
         if (!admits(other, h) || !admits(h, other))
             return false;
         p->peer[0] = net->next_peer++;
         p->peer[1] = net->next_peer++;
-        p->life[mine] = h->incarnation;
-        p->life[!mine] = other->incarnation;
+        p->incarnations[mine] = h->incarnation;
+        p->incarnations[!mine] = other->incarnation;
     }
     p->connected = true;
     p->heard_ns[0] = p->heard_ns[1] = net->now_ns;

@@ -23,7 +23,7 @@ struct mem_host {
     int index;
     char id[64];
     uint64_t incarnation;
-    uint64_t birth;
+    uint64_t host_id;
     bool alive; /* the host is listening, and its events are delivered */
     bool used;
     const struct transport_events *events;
@@ -38,7 +38,7 @@ struct mem_host {
 struct mem_pair {
     uint64_t peer[2]; /* each side's number for the session; 0: none */
     bool connected;
-    uint64_t life[2]; /* the incarnations of the two hosts in this session */
+    uint64_t incarnations[2]; /* the incarnations of the two hosts in this session */
     bool refused_told[2];
     struct list queue[2]; /* messages in transit to each side */
     uint64_t heard_ns[2];
@@ -64,7 +64,7 @@ void mem_net_init(struct mem_net *net);
 void mem_net_fini(struct mem_net *net);
 /* Makes a host start listening. mem_net_step delivers its events. */
 struct transport *mem_net_start(struct mem_net *net, int index, const char *id, uint64_t incarnation,
-                                uint64_t birth, const struct transport_events *events, void *ctx);
+                                uint64_t host_id, const struct transport_events *events, void *ctx);
 /* Kills the host like kill -9: its sessions are lost, its connections close, and it stops listening. */
 void mem_net_kill(struct mem_net *net, int index);
 void mem_net_cut(struct mem_net *net, int a, int b, bool cut);

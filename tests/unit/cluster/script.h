@@ -68,8 +68,8 @@ static inline void end(struct script *s)
 static inline void session(struct script *s, const char *id, uint64_t peer, uint64_t incarnation,
                            uint64_t now)
 {
-    uint64_t other = 1000u * (uint64_t)(id[0] - 'b'); /* gives each node distinct `life` numbers */
-    struct peer_info info = {.id = id, .incarnation = incarnation, .birth = incarnation + other};
+    uint64_t other = 1000u * (uint64_t)(id[0] - 'b'); /* gives each node distinct host ids */
+    struct peer_info info = {.id = id, .incarnation = incarnation, .host_id = incarnation + other};
     assert_non_null(membership_session(&s->m, peer, &info, now));
 }
 

@@ -80,7 +80,7 @@ static void node_with_a_stale_incarnation_takes_a_later_one_even_after_joining(v
     struct membership *m = &w.hosts[2].cluster->membership;
     struct node *remembered = membership_find(m, "b@127.0.0.1:4001", 16);
     remembered->incarnation = first + 1000;
-    remembered->birth = 77;
+    remembered->host_id = 77;
     world_run(&w, 1000);
     assert_int_equal(w.hosts[1].cluster->incarnation, first + 1001);
     host_expect(&w, 0, "down b replaced;A down noconnection;up b joined;up c joined;");
@@ -503,7 +503,7 @@ static void no_events_are_emitted_after_stop(void **state)
 {
     (void)state;
     struct world w;
-    struct peer_info info = {.id = "b@127.0.0.1:4001", .incarnation = 5, .birth = 5};
+    struct peer_info info = {.id = "b@127.0.0.1:4001", .incarnation = 5, .host_id = 5};
     uint64_t known = 7;
     world_init(&w, 1);
     const struct transport_events *events = cluster_events();

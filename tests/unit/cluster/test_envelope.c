@@ -21,10 +21,10 @@ static uint32_t named(const struct nodes *n, uint32_t host)
     return atomic_load(&nodes_get(n, host)->named);
 }
 
-static void introduce(struct nodes *n, struct envelope_ends *ends, const char *id, uint64_t birth)
+static void introduce(struct nodes *n, struct envelope_ends *ends, const char *id, uint64_t host_id)
 {
     ends->nodes = n;
-    assert_int_equal(nodes_learn(n, birth, id, strlen(id), &ends->peer), 0);
+    assert_int_equal(nodes_learn(n, host_id, id, strlen(id), &ends->peer), 0);
 }
 
 static void begin(struct pair *p)

@@ -27,9 +27,9 @@ static void start_last(struct world *w)
                                        "cache",
         .attributes_len = 12,
     };
-    uint64_t birth = nodes_get(&h->runtime.rt.nodes, 0)->life;
+    uint64_t host_id = nodes_get(&h->runtime.rt.nodes, 0)->host_id;
     struct transport *t =
-        mem_net_start(h->net, h->index, h->id, config.incarnation, birth, cluster_events(), h->cluster);
+        mem_net_start(h->net, h->index, h->id, config.incarnation, host_id, cluster_events(), h->cluster);
     int err = cluster_start(h->cluster, t, &config, world_done, h);
     if (err == ERR_NOMEM)
         err = cluster_start(h->cluster, t, &config, world_done, h);

@@ -123,7 +123,7 @@ static void older_or_conflicting_incarnation_is_stale(void **state)
 {
     struct script s;
     uint64_t known = 0;
-    struct peer_info info = {.id = "b@h:2", .incarnation = 6, .birth = 6};
+    struct peer_info info = {.id = "b@h:2", .incarnation = 6, .host_id = 6};
     (void)state;
     begin(&s);
     up(&s, "b@h:2", 1, 7, 0);
@@ -132,7 +132,7 @@ static void older_or_conflicting_incarnation_is_stale(void **state)
     assert_int_equal(known, 7);
     info.incarnation = 7;
     assert_int_equal(membership_admit(&s.m, &info, &known, 1), REFUSAL_STALE);
-    info.birth = 7;
+    info.host_id = 7;
     assert_int_equal(membership_admit(&s.m, &info, &known, 1), REFUSAL_NONE);
     info.id = "a@h:1";
     assert_int_equal(membership_admit(&s.m, &info, &known, 1), REFUSAL_SELF);
@@ -143,8 +143,8 @@ static void live_node_keeps_its_id_against_a_duplicate(void **state)
 {
     struct script s;
     uint64_t known = 0;
-    struct peer_info later = {.id = "b@h:2", .incarnation = 8, .birth = 8};
-    struct peer_info thawed = {.id = "b@h:2", .incarnation = 6, .birth = 6};
+    struct peer_info later = {.id = "b@h:2", .incarnation = 8, .host_id = 8};
+    struct peer_info thawed = {.id = "b@h:2", .incarnation = 6, .host_id = 6};
     (void)state;
     begin(&s);
     up(&s, "b@h:2", 1, 7, 0);
@@ -220,7 +220,7 @@ static void flapping_incarnation_is_temporarily_refused(void **state)
 {
     struct script s;
     uint64_t known;
-    struct peer_info info = {.id = "b@h:2", .incarnation = 7, .birth = 7};
+    struct peer_info info = {.id = "b@h:2", .incarnation = 7, .host_id = 7};
     (void)state;
     begin(&s);
     for (uint64_t i = 1; i <= MEMBERSHIP_FLAPS; i++) {
@@ -231,7 +231,7 @@ static void flapping_incarnation_is_temporarily_refused(void **state)
     }
     assert_int_equal(membership_admit(&s.m, &info, &known, 100), REFUSAL_DENIED);
     assert_int_equal(membership_admit(&s.m, &info, &known, 100 + MEMBERSHIP_QUIET_MS), REFUSAL_NONE);
-    info.incarnation = info.birth = 8;
+    info.incarnation = info.host_id = 8;
     assert_int_equal(membership_admit(&s.m, &info, &known, 100), REFUSAL_NONE);
     end(&s);
 }

@@ -152,7 +152,7 @@ static void message_for_an_older_incarnation_is_bounced(void **state)
     host_fini(&w.hosts[1]);
     world_run(&w, 0);
     host_init(&w, 1);
-    world_rebirth(&w.hosts[1].runtime, 77);
+    world_set_host_id(&w.hosts[1].runtime, 77);
     w.hosts[1].runtime.now_ns = now + 100 * STEPPED_MS;
     w.hosts[0].runtime.now_ns = now + 100 * STEPPED_MS;
     host_start(&w.hosts[1], seeds, 1);

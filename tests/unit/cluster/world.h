@@ -103,15 +103,15 @@ static inline bool world_hash(void *ctx, const char *name, size_t len, uint8_t h
 
 /* --- setup --- */
 
-/* Gives the host a new `life` number, which must be unique among the hosts. */
-static inline void world_rebirth(struct stepped_runtime *runtime, uint64_t life)
+/* Gives the host a new host id, which must be unique among the hosts. */
+static inline void world_set_host_id(struct stepped_runtime *runtime, uint64_t host_id)
 {
     struct ports ports = runtime->rt.ports;
     rt_fini(&runtime->rt);
-    runtime->seed = life + 1;
+    runtime->seed = host_id + 1;
     assert_int_equal(rt_init(&runtime->rt, &runtime->env, NULL), 0);
     nodes_fini(&runtime->rt.nodes);
-    assert_int_equal(nodes_init(&runtime->rt.nodes, 1000 + life), 0);
+    assert_int_equal(nodes_init(&runtime->rt.nodes, 1000 + host_id), 0);
     runtime->rt.ports = ports;
 }
 
@@ -126,7 +126,7 @@ static inline void host_init(struct world *w, int index)
         .node_down = world_down,
     };
     stepped_init(&h->runtime);
-    world_rebirth(&h->runtime, (uint64_t)index);
+    world_set_host_id(&h->runtime, (uint64_t)index);
     h->net = &w->net;
     h->index = index;
     h->done = h->stopped = 0;
@@ -188,9 +188,9 @@ static inline void host_start(struct host *h, const char *const *seeds, size_t s
         .seeds = seeds,
         .seed_count = seed_count,
     };
-    uint64_t birth = nodes_get(&h->runtime.rt.nodes, 0)->life;
+    uint64_t host_id = nodes_get(&h->runtime.rt.nodes, 0)->host_id;
     struct transport *t =
-        mem_net_start(h->net, h->index, h->id, incarnation, birth, cluster_events(), h->cluster);
+        mem_net_start(h->net, h->index, h->id, incarnation, host_id, cluster_events(), h->cluster);
     assert_int_equal(cluster_start(h->cluster, t, &config, world_done, h), 0);
 }
 

@@ -41,7 +41,7 @@ static struct transport_uv_config usual(void)
                                         .log = &silent,
                                         .events = &events,
                                         .listen_host = "127.0.0.1",
-                                        .birth = 1,
+                                        .host_id = 1,
                                         .why = why,
                                         .why_size = sizeof why};
 }

@@ -252,8 +252,11 @@ static inline void side_open(struct net *n, int number, const char *secret)
                             .wake_in = fake_wake_in,
                             .link = {.try_write = fake_try_write, .attention = fake_attention},
                             .ctx = s};
-    struct transport_uv_config config = {
-        .env = &n->env, .events = &n->events, .ctx = s, .birth = (uint64_t)number + 1, .redial_base_ms = 100};
+    struct transport_uv_config config = {.env = &n->env,
+                                         .events = &n->events,
+                                         .ctx = s,
+                                         .host_id = (uint64_t)number + 1,
+                                         .redial_base_ms = 100};
     if (secret)
         assert_int_equal(tls_context_new_secret(&tls, secret, strlen(secret)), 0);
     assert_int_equal(hub_init(&s->hub, &hub_operations, &config, tls, &s->port), 0);

@@ -209,7 +209,7 @@ static inline struct transport_uv_config node_config(struct world *w, struct nod
                                         .events = &node_events,
                                         .ctx = n,
                                         .listen_host = "127.0.0.1",
-                                        .birth = env_random(&w->env),
+                                        .host_id = env_random(&w->env),
                                         .redial_base_ms = 20,
                                         .redial_max_ms = 100};
 }

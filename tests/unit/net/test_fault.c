@@ -154,7 +154,7 @@ static int greet(void)
                           .id = "a@127.0.0.1:4000",
                           .id_len = 16,
                           .incarnation = 5,
-                          .birth = 6,
+                          .host_id = 6,
                           .to = "b@127.0.0.1:4001",
                           .to_len = 16};
     struct hello seen;

@@ -15,7 +15,7 @@ static struct hello hello_of(const char *id, const char *to)
                           .id = id,
                           .id_len = strlen(id),
                           .incarnation = 5,
-                          .birth = 6,
+                          .host_id = 6,
                           .to = to,
                           .to_len = strlen(to),
                           .to_incarnation = 7,
@@ -53,7 +53,7 @@ static void hello_round_trips(void **state)
     assert_int_equal(got.to_len, h.to_len);
     assert_memory_equal(got.to, h.to, h.to_len);
     assert_int_equal(got.incarnation, 5);
-    assert_int_equal(got.birth, 6);
+    assert_int_equal(got.host_id, 6);
     assert_int_equal(got.to_incarnation, 7);
     assert_int_equal(got.dial, 8);
     assert_int_equal(got.accepted_dial, 9);
@@ -132,29 +132,29 @@ static void a_node_id_is_a_name_a_host_and_a_port(void **state)
 static void hello_must_be_addressed_to_this_node_by_another_node(void **state)
 {
     (void)state;
-    struct node_identity self = {.id = "b@host:2", .incarnation = 1, .birth = 77};
+    struct node_identity self = {.id = "b@host:2", .incarnation = 1, .host_id = 77};
     struct hello h = hello_of("a@host:1", "b@host:2");
     assert_int_equal(hello_check_receiver(&h, &self), REFUSAL_NONE);
     h = hello_of("a@host:1", "b@host:22");
     assert_int_equal(hello_check_receiver(&h, &self), REFUSAL_WRONG_RECEIVER);
     h = hello_of("b@host:2", "b@host:2");
     assert_int_equal(hello_check_receiver(&h, &self), REFUSAL_TAKEN);
-    h.birth = 77;
+    h.host_id = 77;
     assert_int_equal(hello_check_receiver(&h, &self), REFUSAL_SELF);
     h = hello_of("a@host:1", "c@host:1");
-    h.birth = 77; /* our own dial to an address that turned out to be ours */
+    h.host_id = 77; /* our own dial to an address that turned out to be ours */
     assert_int_equal(hello_check_receiver(&h, &self), REFUSAL_SELF);
 }
 
 static void only_the_known_or_a_newer_incarnation_is_admitted(void **state)
 {
     (void)state;
-    struct hello h = hello_of("a@host:1", "b@host:2"); /* incarnation 5, birth 6 */
-    assert_int_equal(hello_check_life(&h, 0, 0), REFUSAL_NONE);
-    assert_int_equal(hello_check_life(&h, 5, 6), REFUSAL_NONE);
-    assert_int_equal(hello_check_life(&h, 4, 1), REFUSAL_NONE);
-    assert_int_equal(hello_check_life(&h, 5, 7), REFUSAL_STALE);
-    assert_int_equal(hello_check_life(&h, 6, 6), REFUSAL_STALE);
+    struct hello h = hello_of("a@host:1", "b@host:2"); /* incarnation 5, host_id 6 */
+    assert_int_equal(hello_check_incarnation(&h, 0, 0), REFUSAL_NONE);
+    assert_int_equal(hello_check_incarnation(&h, 5, 6), REFUSAL_NONE);
+    assert_int_equal(hello_check_incarnation(&h, 4, 1), REFUSAL_NONE);
+    assert_int_equal(hello_check_incarnation(&h, 5, 7), REFUSAL_STALE);
+    assert_int_equal(hello_check_incarnation(&h, 6, 6), REFUSAL_STALE);
 }
 
 static void both_ends_keep_the_same_of_two_simultaneous_connections(void **state)

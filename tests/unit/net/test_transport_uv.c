@@ -64,7 +64,7 @@ static void certificates_replace_a_secret_and_host_names_are_resolved(void **sta
     config.listen_host = "127.1"; /* a form that only the resolver accepts */
     node_open_with(&w, &a, "a", &config, 1);
     config.ctx = &b;
-    config.birth++;
+    config.host_id++;
     node_open_with(&w, &b, "b", &config, 1);
     assert_int_equal(node_dial_at(&a, b.id, "127.1", b.port), 0);
     wait_until(&w, a.ups == 1 && b.ups == 1);
@@ -86,7 +86,7 @@ static void nodes_with_files(struct world *w, struct node *a, struct node *b,
     config.tls_ca = files->ca;
     node_open_with(w, a, "a", &config, 1);
     config.ctx = b;
-    config.birth++;
+    config.host_id++;
     node_open_with(w, b, "b", &config, 1);
 }
 
@@ -600,7 +600,7 @@ static void only_a_newer_incarnation_replaces_the_current_one(void **state)
     new.base = transport_uv_base(new.t);
     assert_int_equal(node_dial(&new, &a), 0);
     wait_until(&w, new.failures == 1);
-    assert_int_equal(new.failure, REFUSAL_STALE); /* the known incarnation, but another life */
+    assert_int_equal(new.failure, REFUSAL_STALE); /* the known incarnation, but another host id */
     assert_int_equal(new.known_incarnation, 1);
     assert_int_equal(a.closes[PEER_REPLACED], 0);
     assert_int_equal(new.base->ops->set_incarnation(new.base, new.known_incarnation + 1), 0);

@@ -8,24 +8,24 @@
 #include "base/err.h"
 
 #define A    "alpha@10.0.0.1:4000"
-#define LIFE 12345u
+#define HOST_ID 12345u
 
 static void init(struct nodes *n)
 {
-    assert_int_equal(nodes_init(n, LIFE), 0);
+    assert_int_equal(nodes_init(n, HOST_ID), 0);
 }
 
-static uint32_t learn(struct nodes *n, const char *id, uint64_t life)
+static uint32_t learn(struct nodes *n, const char *id, uint64_t host_id)
 {
     uint32_t host;
-    assert_int_equal(nodes_learn(n, life, id, strlen(id), &host), 0);
+    assert_int_equal(nodes_learn(n, host_id, id, strlen(id), &host), 0);
     return host;
 }
 
 /* Returns the node number that this host's pids currently contain. */
-static uint32_t named(struct nodes *n, const char *id, uint64_t life)
+static uint32_t named(struct nodes *n, const char *id, uint64_t host_id)
 {
-    return atomic_load(&nodes_get(n, learn(n, id, life))->named);
+    return atomic_load(&nodes_get(n, learn(n, id, host_id))->named);
 }
 
 static struct pid parse(struct nodes *n, const char *text)
@@ -42,7 +42,7 @@ static void new_host_has_an_identity(void **state)
     init(&n);
     assert_string_equal(nodes_self_id(&n), LOCAL_NODE_ID);
     assert_true(nodes_is_self(&n, 0));
-    assert_int_equal(nodes_get(&n, 0)->life, LIFE);
+    assert_int_equal(nodes_get(&n, 0)->host_id, HOST_ID);
     nodes_fini(&n);
 }
 
@@ -71,7 +71,7 @@ static void a_thousand_hosts_keep_their_indexes(void **state)
     for (int i = 0; i < 1000; i++)
         host[i] = learn(&n, A, (uint64_t)i + 1);
     for (int i = 0; i < 1000; i++) {
-        assert_int_equal(nodes_get(&n, host[i])->life, i + 1);
+        assert_int_equal(nodes_get(&n, host[i])->host_id, i + 1);
         assert_int_equal(learn(&n, A, (uint64_t)i + 1), host[i]);
     }
     nodes_fini(&n);
@@ -277,8 +277,8 @@ static void new_hosts_reuse_the_slots_of_departed_hosts(void **state)
     (void)state;
     struct nodes n;
     init(&n);
-    for (uint64_t life = 1; life <= NODES_MAX; life++) /* each host has two names */
-        nodes_end(&n, learn(&n, A, LIFE + life), life * NODES_KEEP_MS / 1000);
+    for (uint64_t host_id = 1; host_id <= NODES_MAX; host_id++) /* each host has two names */
+        nodes_end(&n, learn(&n, A, HOST_ID + host_id), host_id * NODES_KEEP_MS / 1000);
     assert_true(n.count < 10000);
     nodes_fini(&n);
 }
@@ -289,8 +289,8 @@ static void hosts_beyond_the_table_capacity_are_refused(void **state)
     struct nodes n;
     uint32_t host;
     init(&n);
-    for (uint64_t life = 1; life < NODES_MAX / 2; life++)
-        learn(&n, A, LIFE + life);
+    for (uint64_t host_id = 1; host_id < NODES_MAX / 2; host_id++)
+        learn(&n, A, HOST_ID + host_id);
     assert_int_equal(nodes_learn(&n, 1, A, strlen(A), &host), ERR_TOOLARGE);
     assert_int_equal(nodes_learn(&n, 2, A, strlen(A), &host), ERR_TOOLARGE);
     nodes_fini(&n);

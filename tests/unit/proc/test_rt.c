@@ -77,7 +77,7 @@ static void all_common_exit_reasons_are_preallocated(void **state)
     stepped_fini(&runtime);
 }
 
-static void two_hosts_get_different_birth_numbers(void **state)
+static void two_hosts_get_different_host_ids(void **state)
 {
     (void)state;
     struct env env;
@@ -85,7 +85,7 @@ static void two_hosts_get_different_birth_numbers(void **state)
     env_system(&env);
     assert_int_equal(rt_init(&a, &env, NULL), 0);
     assert_int_equal(rt_init(&b, &env, NULL), 0);
-    uint64_t one = nodes_get(&a.nodes, 0)->life, other = nodes_get(&b.nodes, 0)->life;
+    uint64_t one = nodes_get(&a.nodes, 0)->host_id, other = nodes_get(&b.nodes, 0)->host_id;
     assert_true(one != other);
     assert_true(one < 1ull << 53 && other < 1ull << 53);
     rt_fini(&a);
@@ -99,7 +99,7 @@ int main(void)
         cmocka_unit_test(task_can_carry_an_inline_argument),
         cmocka_unit_test(refs_are_unique),
         cmocka_unit_test(all_common_exit_reasons_are_preallocated),
-        cmocka_unit_test(two_hosts_get_different_birth_numbers),
+        cmocka_unit_test(two_hosts_get_different_host_ids),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -99,7 +99,7 @@ static void open_host(struct net *n, int i)
     h->env = (struct env){.now_ns = host_now, .wall_ms = host_now, .random = host_random, .ctx = h};
     snprintf(h->id, sizeof h->id, "%c@127.0.0.1:%d", 'a' + i, 4000 + i);
     struct transport_uv_config config = {
-        .env = &h->env, .events = &events, .ctx = h, .birth = (uint64_t)i + 1, .redial_base_ms = 100};
+        .env = &h->env, .events = &events, .ctx = h, .host_id = (uint64_t)i + 1, .redial_base_ms = 100};
     h->station = sim_station_new(n->net, i, &h->clock, &config);
     assert_int_equal(sim_station_start(h->station, h->id, 1), 0);
 }
@@ -263,7 +263,7 @@ static void address_has_one_listener_and_close_is_reported(void **state)
     struct host again;
     memset(&again, 0, sizeof again);
     struct transport_uv_config config = {
-        .env = &n.hosts[0].env, .events = &events, .ctx = &again, .birth = 9, .redial_base_ms = 100};
+        .env = &n.hosts[0].env, .events = &events, .ctx = &again, .host_id = 9, .redial_base_ms = 100};
     struct sim_station *s = sim_station_new(n.net, 2, &n.hosts[0].clock, &config);
     assert_int_equal(sim_station_start(s, "c@127.0.0.1:4000", 1), ERR_ADDRINUSE);
     sim_station_close(s, on_station_closed, &again);

@@ -174,7 +174,7 @@ static void machine_spawn(void *ctx, struct thread *t, struct slot *slot, struct
     vm_spawn(t, slot, msg);
 }
 
-/* Gives the node id `id` to the other host, whose `life` is 5. */
+/* Gives the node id `id` to the other host, whose host id is 5. */
 static void machine_meet(struct machine *m, const char *id)
 {
     uint32_t host;

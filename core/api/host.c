@@ -153,22 +153,12 @@ static void worker_lost(struct thread *t)
 static const struct host_extension extension = {
     .spawn = spawn, .worker_lost = worker_lost, .worker_ends = behavior_worker_ends};
 
-static void free_all(struct smap *registered)
-{
-    uint32_t it = 0;
-    const char *name;
-    void *value;
-    while (smap_next(registered, &it, &name, &value))
-        mem_free(value);
-    smap_fini(registered);
-}
-
 static void delete (struct dz_host *host)
 {
-    free_all(&host->behaviors);
-    free_all(&host->modules);
-    free_all(&host->metrics);
-    free_all(&host->supervisors);
+    smap_fini_with(&host->behaviors, mem_free);
+    smap_fini_with(&host->modules, mem_free);
+    smap_fini_with(&host->metrics, mem_free);
+    smap_fini_with(&host->supervisors, mem_free);
     map_fini(&host->supervisor_numbers);
     pthread_mutex_destroy(&host->gateway_lock);
     pthread_mutex_destroy(&host->controlling);

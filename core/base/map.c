@@ -196,6 +196,14 @@ void map_fini(struct map *m)
     map_init(m);
 }
 
+void map_fini_with(struct map *m, void (*free_value)(void *value))
+{
+    for (uint32_t i = 0; i < m->used; i++)
+        if (m->entries[i].value)
+            free_value(m->entries[i].value);
+    map_fini(m);
+}
+
 static struct map_entry *map_find(const struct map *m, uint64_t key)
 {
     if (m->count == 0)
@@ -292,6 +300,14 @@ void smap_fini(struct smap *m)
     mem_free(m->entries);
     mem_free(m->index);
     smap_init(m);
+}
+
+void smap_fini_with(struct smap *m, void (*free_value)(void *value))
+{
+    for (uint32_t i = 0; i < m->used; i++)
+        if (m->entries[i].value)
+            free_value(m->entries[i].value);
+    smap_fini(m);
 }
 
 static struct smap_entry *smap_find(const struct smap *m, const char *key, size_t len, uint32_t hash)

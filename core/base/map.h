@@ -45,6 +45,8 @@ struct map_entry {
 
 void map_init(struct map *m);
 void map_fini(struct map *m);
+/* Like map_fini, but first passes each value to `free_value`. */
+void map_fini_with(struct map *m, void (*free_value)(void *value));
 void *map_get(const struct map *m, uint64_t key);
 /* Inserts or replaces an entry. `value` must not be NULL. */
 int map_put(struct map *m, uint64_t key, void *value);
@@ -72,6 +74,7 @@ uint32_t smap_hash_key(const uint64_t seed[2], const char *key, size_t len);
 
 void smap_init(struct smap *m);
 void smap_fini(struct smap *m);
+void smap_fini_with(struct smap *m, void (*free_value)(void *value));
 void *smap_get(const struct smap *m, const char *key, size_t len);
 int smap_put(struct smap *m, const char *key, size_t len, void *value);
 void *smap_remove(struct smap *m, const char *key, size_t len);

@@ -29,12 +29,7 @@ void remote_starts_init(struct remote_starts *r, struct rt *rt, struct thread *s
 
 void remote_starts_fini(struct remote_starts *r)
 {
-    uint32_t it = 0;
-    uint64_t key;
-    void *value;
-    while (map_next(&r->pending, &it, &key, &value))
-        mem_free(value);
-    map_fini(&r->pending);
+    map_fini_with(&r->pending, mem_free);
     pthread_mutex_destroy(&r->lock);
 }
 

@@ -46,12 +46,7 @@ struct ranking {
 
 static void ranking_delete(struct ranking *r)
 {
-    uint32_t it = 0;
-    const char *name;
-    void *sum;
-    while (smap_next(&r->sums, &it, &name, &sum))
-        mem_free(sum);
-    smap_fini(&r->sums);
+    smap_fini_with(&r->sums, mem_free);
     weighing_fini(&r->weighing);
     mem_free(r->list);
     buf_fini(&r->marks);

@@ -22,12 +22,7 @@ int names_init(struct names *n)
 
 void names_fini(struct names *n)
 {
-    uint32_t it = 0;
-    void *value;
-    const char *key;
-    while (smap_next(&n->by_name, &it, &key, &value))
-        mem_free(value);
-    smap_fini(&n->by_name);
+    smap_fini_with(&n->by_name, mem_free);
     pid_map_fini(&n->by_pid);
     pthread_mutex_destroy(&n->lock);
 }

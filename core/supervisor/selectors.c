@@ -30,12 +30,7 @@ void selectors_init(struct selectors *s)
 
 void selectors_fini(struct selectors *s)
 {
-    uint32_t it = 0;
-    const char *key;
-    void *value;
-    while (smap_next(&s->by_name, &it, &key, &value))
-        mem_free(value);
-    smap_fini(&s->by_name);
+    smap_fini_with(&s->by_name, mem_free);
     pthread_mutex_destroy(&s->lock);
 }
 

@@ -55,21 +55,16 @@ static void free_children(struct list *list)
 void sup_delete(struct sup *s)
 {
     struct list *node;
-    uint32_t it = 0;
-    uint64_t key;
-    void *value;
     while ((node = list_pop_front(&s->queue)) != NULL)
         sup_entry_delete(list_entry(node, struct sup_entry, node));
     /* The heap must be finalized first, because its nodes are embedded in the children. */
     heap_fini(&s->timers);
     free_children(&s->children);
     free_children(&s->removed);
-    while (map_next(&s->nodes, &it, &key, &value))
-        mem_free(value);
     smap_fini(&s->by_id);
     pid_map_fini(&s->by_pid);
     map_fini(&s->by_token);
-    map_fini(&s->nodes);
+    map_fini_with(&s->nodes, mem_free);
     intensity_fini(&s->intensity);
     sup_declines_clear(&s->target_declines);
     sup_blob_clear(&s->exit_reason);

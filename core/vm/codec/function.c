@@ -275,10 +275,5 @@ void function_named(lua_State *L, int idx)
 
 void function_free_all(struct vm *vm)
 {
-    uint32_t it = 0;
-    uint64_t slot;
-    void *value;
-    while (map_next(&vm->holds, &it, &slot, &value))
-        mem_free(value);
-    map_fini(&vm->holds);
+    map_fini_with(&vm->holds, mem_free);
 }

@@ -134,12 +134,8 @@ static void emit_event(struct cluster *c, const char *type, const struct members
     build_kstring(&b, "reason", action->reason);
     int err = build_done(&b);
     ASSERT(!err);
-    struct msg *m = msg_new_must(MSG_NOTICE, NULL, buf.len);
-    memcpy(m->bytes, buf.data, buf.len);
+    proc_send_notice(c->system, PID_NONE, c->rt->events, REQ_EVENT, &buf);
     buf_fini(&buf);
-    m->code = REQ_EVENT;
-    m->to = c->rt->events;
-    proc_send_must(c->system, m);
 }
 
 /* --- membership actions --- */

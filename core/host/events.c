@@ -480,14 +480,3 @@ void events_stop(struct thread *t)
     struct blob *reason = t->rt->reasons[REASON_SHUTDOWN];
     proc_send_signal(t, MSG_STOP, PID_NONE, t->rt->events, 0, reason);
 }
-
-void events_emit(struct thread *t, const uint8_t *data, size_t len)
-{
-    struct msg *m = msg_new_copy(MSG_NOTICE, data, len);
-    if (!m)
-        return;
-    m->to = t->rt->events;
-    m->code = REQ_EVENT;
-    proc_send(t, &m);
-    msg_free(m);
-}

@@ -24,8 +24,5 @@
 int events_start(struct thread *t);
 /* Stops the hub after all earlier events have been delivered. May be called from any thread. */
 void events_stop(struct thread *t);
-/* Sends an event to the hub: a map with `type` and other fields. The event is lost if memory runs out. May be
- * called from any thread. */
-void events_emit(struct thread *t, const uint8_t *data, size_t len);
 
 #endif

@@ -143,7 +143,7 @@ static void emit_overflow(struct host *host, struct thread *t, struct pid pid)
     build_kint(&b, "bytes", slot ? (int64_t)table_bytes(slot) : 0);
     build_kint(&b, "dropped", slot ? atomic_load_explicit(&slot->dropped, memory_order_relaxed) : 0);
     if (build_done(&b) == OK)
-        events_emit(t, buf.data, buf.len);
+        proc_send_event(t, &buf, EVENT_PUBLISH_AND_STORE);
     buf_fini(&buf);
 }
 
@@ -175,7 +175,7 @@ static void overloaded(void *ctx, struct thread *t, const struct proc *p)
     build_pid_of(&b, &host->rt.nodes, p->pid);
     build_kstring(&b, "process_name", p->path);
     if (build_done(&b) == OK)
-        events_emit(t, buf.data, buf.len);
+        proc_send_event(t, &buf, EVENT_PUBLISH_AND_STORE);
     buf_fini(&buf);
 }
 

@@ -205,11 +205,8 @@ static void drain_servers(struct host_shutdown *s, struct thread *t)
 
 static void cut_off_server(void *ctx, struct thread *t, struct pid listener)
 {
-    struct msg *m = msg_new_must(MSG_NOTICE, NULL, 0);
     (void)ctx;
-    m->to = listener;
-    m->code = REQ_CUT_OFF;
-    proc_send_must(t, m);
+    proc_send_notice(t, PID_NONE, listener, REQ_CUT_OFF, NULL);
 }
 
 static void cut_off_servers(struct host_shutdown *s, struct thread *t)

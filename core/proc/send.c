@@ -137,6 +137,29 @@ void proc_send_signal(struct thread *t, enum msg_kind kind, struct pid from, str
     proc_send_must(t, m);
 }
 
+void proc_send_notice(struct thread *t, struct pid from, struct pid to, uint16_t code, const struct buf *data)
+{
+    size_t len = data ? data->len : 0;
+    struct msg *m = msg_new_must(MSG_NOTICE, NULL, len);
+    if (len)
+        memcpy(m->bytes, data->data, len);
+    m->from = from;
+    m->to = to;
+    m->code = code;
+    proc_send_must(t, m);
+}
+
+void proc_send_event(struct thread *t, const struct buf *event, enum event_use use)
+{
+    struct msg *m = pid_is_none(t->rt->events) ? NULL : msg_new_copy(MSG_NOTICE, event->data, event->len);
+    if (!m)
+        return;
+    m->to = t->rt->events;
+    m->code = REQ_EVENT;
+    m->ref = use;
+    proc_send_must(t, m);
+}
+
 /* A stop code is half of the timeout: in milliseconds, or in seconds if this bit is set. 0 means no limit. */
 #define IN_SECONDS 0x8000u
 

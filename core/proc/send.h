@@ -10,6 +10,7 @@
 #define PROC_SEND_H
 
 #include "proc/proc.h"
+#include "proc/request.h"
 
 /* Sends a message whose `to`, `from`, `kind`, `ref`, `code` and `data` are set. On success, sets *take to
  * NULL. */
@@ -29,6 +30,12 @@ int proc_send_patiently(struct thread *t, struct msg **take);
 /* Sends a signal, and never fails. `from` is the sender, or PID_NONE for the core itself. */
 void proc_send_signal(struct thread *t, enum msg_kind kind, struct pid from, struct pid to, uint64_t ref,
                       struct blob *payload);
+/* Sends a NOTICE with this code and a copy of `data`, which may be NULL. Aborts when out of memory. */
+void proc_send_notice(struct thread *t, struct pid from, struct pid to, uint16_t code,
+                      const struct buf *data);
+/* Sends a map with `type` and other fields to the event hub, if there is one. The event is lost if memory
+ * runs out. */
+void proc_send_event(struct thread *t, const struct buf *event, enum event_use use);
 /* Sends a STOP that expects no reply. The process has `timeout_ms` to exit; TIME_FOREVER means no limit. */
 void proc_send_stop(struct thread *t, struct pid from, struct pid to, struct blob *reason,
                     uint64_t timeout_ms);

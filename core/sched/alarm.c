@@ -41,18 +41,6 @@ static void build_head(struct build *b, struct thread *t, uint32_t fields, const
     build_pid_of(b, &t->rt->nodes, pid);
 }
 
-static void emit(struct thread *t, const struct build *b)
-{
-    if (build_done(b) || pid_is_none(t->rt->events))
-        return;
-    struct msg *m = msg_new_copy(MSG_NOTICE, b->buf->data, b->buf->len);
-    if (!m)
-        return;
-    m->to = t->rt->events;
-    m->code = REQ_EVENT;
-    proc_send_must(t, m);
-}
-
 static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
                              const char *traceback)
 {
@@ -65,7 +53,8 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     build_head(&b, t, 5, "long_turn", worker, pid, name);
     build_kint(&b, "turn_ms", (int64_t)age_ms);
     build_kstring(&b, "traceback", traceback);
-    emit(t, &b);
+    if (build_done(&b) == 0)
+        proc_send_event(t, &buf, EVENT_PUBLISH_AND_STORE);
     buf_fini(&buf);
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
@@ -128,7 +117,8 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     build_head(&b, t, 5, "worker_stuck", worker, pid, name);
     build_kraw(&b, "reason", why->data, why->len);
     build_kint(&b, "processes", count);
-    emit(t, &b);
+    if (build_done(&b) == 0)
+        proc_send_event(t, &buf, EVENT_PUBLISH_AND_STORE);
     buf_fini(&buf);
     format(t, pid, text);
     snprintf(processes, sizeof processes, "%u", count);

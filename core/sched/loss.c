@@ -69,13 +69,10 @@ static void notify_supervisor(struct loss *l, struct thread *t, struct batch *b)
     build_array(&build, 2);
     build_raw(&build, l->reason->data, l->reason->len);
     build_string(&build, (const char *)b->pids.data, b->pids.len);
-    struct msg *m = build_done(&build) ? NULL : msg_new_copy(MSG_NOTICE, buf.data, buf.len);
+    int err = build_done(&build);
+    ASSERT(!err); /* without this message, the supervisor would consider its children alive */
+    proc_send_notice(t, b->running, b->parent, REQ_WORKER_LOST, &buf);
     buf_fini(&buf);
-    ASSERT(m); /* without this message, the supervisor would consider its children alive */
-    m->code = REQ_WORKER_LOST;
-    m->from = b->running;
-    m->to = b->parent;
-    proc_send_must(t, m);
 }
 
 static void notify_supervisors(struct loss *l, struct thread *t)

@@ -259,13 +259,8 @@ static void drain(struct thread *t, struct listener *l)
     l->draining = true;
     refuse_new_handshakes(l->fd);
     timer_start_must(t, &l->handshakes, env_now_ns(t->rt->env) + HANDSHAKE_MS * 1000000u);
-    for (uint32_t it = 0; next_connection(l, &it, &pid);) {
-        struct msg *m = msg_new_must(MSG_NOTICE, NULL, 0);
-        m->from = l->proc.pid;
-        m->to = pid;
-        m->code = REQ_DRAIN_SERVER;
-        proc_send_must(t, m);
-    }
+    for (uint32_t it = 0; next_connection(l, &it, &pid);)
+        proc_send_notice(t, l->proc.pid, pid, REQ_DRAIN_SERVER, NULL);
 }
 
 static void cut_off(struct thread *t, struct listener *l)

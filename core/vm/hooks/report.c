@@ -171,14 +171,9 @@ static size_t drop_empty(struct log_field *fields, size_t count)
 /* Adds the event that `b` has built to the event history, and frees its buffer. */
 static void keep_event(struct vm *vm, const struct build *b)
 {
-    struct msg *m = build_done(b) ? NULL : msg_new_copy(MSG_NOTICE, b->buf->data, b->buf->len);
+    if (build_done(b) == 0)
+        proc_send_event(vm->thread, b->buf, EVENT_KEEP);
     buf_fini(b->buf);
-    if (!m)
-        return;
-    m->code = REQ_EVENT;
-    m->ref = EVENT_KEEP;
-    m->to = vm->shared->rt->events;
-    proc_send_must(vm->thread, m);
 }
 
 /* Writes the field `saved_value` of a durable process's activation (durable/activation.lua): the record's value

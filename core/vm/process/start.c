@@ -539,12 +539,10 @@ static void notify_parent(struct vm *vm, const struct spawn *s)
     buf_init(&buf);
     build_init(&b, &buf);
     build_string(&b, s->child_id.s, s->child_id.len);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_NOTICE, buf.data, buf.len);
+    int err = build_done(&b);
+    ASSERT(!err); /* the message is small: a child id has at most 255 bytes */
+    proc_send_notice(vm->thread, PID_NONE, s->parent, REQ_STARTS_TREE, &buf);
     buf_fini(&buf);
-    ASSERT(m); /* the message is small: a child id has at most 255 bytes */
-    m->code = REQ_STARTS_TREE;
-    m->to = s->parent;
-    proc_send_must(vm->thread, m);
 }
 
 /* start_other(thread [, spec]) -> the new pid. Forwards this process's spawn to a worker (0: the current

@@ -19,7 +19,7 @@ static void ask_hub(struct hosted *f, dz_process who, uint16_t code, const char 
 static void emit(struct hosted *f, const char *text)
 {
     struct buf term = literal(text);
-    events_emit(&f->thread, term.data, term.len);
+    proc_send_event(&f->thread, &term, EVENT_PUBLISH_AND_STORE);
     buf_fini(&term);
 }
 

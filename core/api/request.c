@@ -327,11 +327,6 @@ int api_request_spawn(dz_host *host, const struct spawn *s, const char *node, dz
     return err;
 }
 
-static struct str text_of(const char *s)
-{
-    return (struct str){s, s ? strlen(s) : 0};
-}
-
 int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
                   const dz_spawn_options *options, dz_done done, void *ctx)
 {
@@ -352,11 +347,11 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
     struct spawn s = {
         .what = SPAWN_BEHAVIOR,
         .flags = o.own_worker ? SPAWN_OWN_WORKER : 0,
-        .name = text_of(behavior),
+        .name = str_of(behavior),
         .args = args ? args->buf.data : NULL,
         .args_len = args ? args->buf.len : 0,
-        .local_name = text_of(o.name),
-        .global_name = text_of(o.global),
+        .local_name = str_of(o.name),
+        .global_name = str_of(o.global),
         .max_messages = o.mailbox_limit,
         .max_bytes = o.mailbox_limit_bytes,
         .timeout_ms = o.timeout_ms ? o.timeout_ms

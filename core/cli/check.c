@@ -55,7 +55,7 @@ static bool accept_spec(const struct place *p, enum sup_role role, const uint8_t
 {
     struct sup_spec *spec;
     struct field_error error;
-    if (sup_spec_read_as(&spec, role, p->selectors, data, len, &error) != OK)
+    if (sup_spec_read(&spec, role, p->selectors, data, len, &error) != OK)
         return false;
     sup_spec_delete(spec);
     return true;
@@ -174,7 +174,7 @@ static int check_shared_spec(struct place *p, const struct up_settings *up, cons
     if (check_spec(p, ROLE_TREE, data, len))
         return EXIT_FAILED;
     if (strcmp(up->host.store, "memory") == 0 ||
-        sup_spec_read_as(&spec, ROLE_UNITS, p->selectors, data, len, &error) == OK) {
+        sup_spec_read(&spec, ROLE_UNITS, p->selectors, data, len, &error) == OK) {
         sup_spec_delete(spec);
         return 0;
     }

@@ -6,6 +6,8 @@
 #ifndef PROC_SPAWN_H
 #define PROC_SPAWN_H
 
+#include <string.h>
+
 #include "proc/lease.h"
 #include "proc/message.h"
 #include "proc/proc.h"
@@ -52,6 +54,11 @@ struct str {
     const char *s; /* NULL: absent */
     size_t len;
 };
+
+static inline struct str str_of(const char *s)
+{
+    return (struct str){s, s ? strlen(s) : 0};
+}
 
 struct spawn {
     enum spawn_what what;

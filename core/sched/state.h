@@ -174,10 +174,9 @@ struct sched_hooks {
 
 struct sched_options {
     uint32_t workers; /* 0: one per core */
-    uint32_t spin_us; /* 0: never spin; usually SPIN_DEFAULT_US */
+    uint32_t spin_us; /* 0: never spin */
     bool threads;     /* false: no threads are started, and the owner calls sched_step */
 };
-#define SPIN_DEFAULT_US 20u
 
 struct sched {
     struct rt *rt;

@@ -28,8 +28,3 @@ void sim_disk_cut_power(struct sim_disk *d, struct sim_rand *rand)
     d->lost += d->bytes.len - kept;
     d->bytes.len = d->flushed = kept;
 }
-
-void sim_disk_fini(struct sim_disk *d)
-{
-    buf_fini(&d->bytes);
-}

@@ -27,6 +27,5 @@ bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, bool broken, size
 /* Makes all earlier writes survive a power cut. */
 void sim_disk_flush(struct sim_disk *d);
 void sim_disk_cut_power(struct sim_disk *d, struct sim_rand *rand);
-void sim_disk_fini(struct sim_disk *d);
 
 #endif

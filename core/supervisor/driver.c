@@ -329,7 +329,7 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
         refuse_level(t, slot, m, &spawn.path);
         return;
     }
-    err = sup_spec_read_as(&spec, role_of(&spawn), &d->selectors.names, spawn.spec, spawn.spec_len, &error);
+    err = sup_spec_read(&spec, role_of(&spawn), &d->selectors.names, spawn.spec, spawn.spec_len, &error);
     if (err) {
         refuse_spec(t, slot, m, &error);
         return;

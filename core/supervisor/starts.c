@@ -44,11 +44,6 @@ static int put_function(struct buf *buf, const struct sup_function *f)
     return build_done(&b);
 }
 
-static struct str str_of(const char *s)
-{
-    return (struct str){s, s ? strlen(s) : 0};
-}
-
 /* Sets the fields of `spawn` that come from the child's spec. A function or table is encoded into
  * `function`. */
 static int describe_child(const struct child_spec *c, struct spawn *spawn, struct buf *function)

@@ -31,14 +31,14 @@ static void read_supervisor(const uint8_t *data, size_t len)
     struct sup_spec *spec = NULL, *again = NULL;
     struct field_error error;
     unsigned errors = 0;
-    int err = sup_spec_read(&spec, data, len, &error);
+    int err = sup_spec_read(&spec, ROLE_PLAIN, NULL, data, len, &error);
     FUZZ_CHECK((sup_spec_check_as(ROLE_PLAIN, NULL, data, len, count_error, &errors) == 0) == (err == 0));
     FUZZ_CHECK((errors == 0) == (err == 0));
     if (err) {
         look_at_error(&error);
         return;
     }
-    FUZZ_CHECK(sup_spec_read(&again, spec->source, spec->source_len, &error) == 0);
+    FUZZ_CHECK(sup_spec_read(&again, ROLE_PLAIN, NULL, spec->source, spec->source_len, &error) == 0);
     FUZZ_CHECK(again->child_count == spec->child_count && again->strategy == spec->strategy);
     sup_spec_delete(again);
     sup_spec_delete(spec);
@@ -62,7 +62,7 @@ static void read_child(const uint8_t *data, size_t len)
     struct field_error error;
     struct buf buf;
     build_parent(&buf);
-    FUZZ_CHECK(sup_spec_read(&parent, buf.data, buf.len, &error) == 0);
+    FUZZ_CHECK(sup_spec_read(&parent, ROLE_PLAIN, NULL, buf.data, buf.len, &error) == 0);
     if (child_spec_read(&child, parent, data, len, &error) == 0)
         child_spec_delete(child);
     else

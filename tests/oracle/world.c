@@ -219,7 +219,7 @@ static void start_supervisor(struct world *w, struct actor *a, const struct sup_
 {
     struct field_error error;
     struct sup_spec *spec = NULL;
-    int err = sup_spec_read(&spec, of->source, of->source_len, &error);
+    int err = sup_spec_read(&spec, ROLE_PLAIN, NULL, of->source, of->source_len, &error);
     ASSERT(err == OK);
     note(w, "start %s sup", a->path);
     make_machine(w, a, &spec);
@@ -673,7 +673,7 @@ static void boot(struct world *w)
     struct actor *root = get(w, "r");
     buf_init(&buf);
     world_term_supervisor(w->script, "r", &buf);
-    int err = sup_spec_read(&spec, buf.data, buf.len, &error);
+    int err = sup_spec_read(&spec, ROLE_PLAIN, NULL, buf.data, buf.len, &error);
     buf_fini(&buf);
     note(w, "start r sup");
     if (err != OK) {

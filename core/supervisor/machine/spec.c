@@ -749,8 +749,8 @@ static int wrap_tree(struct fields *x, struct sup_spec *tree, struct sup_spec **
     return OK;
 }
 
-int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const struct selector_names *selectors,
-                     const uint8_t *data, size_t len, struct field_error *error)
+int sup_spec_read(struct sup_spec **out, enum sup_role role, const struct selector_names *selectors,
+                  const uint8_t *data, size_t len, struct field_error *error)
 {
     struct spec_reader reader;
     struct read r;
@@ -765,11 +765,6 @@ int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const struct sel
     spec->selectors = selectors;
     *out = spec;
     return OK;
-}
-
-int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error)
-{
-    return sup_spec_read_as(out, ROLE_PLAIN, NULL, data, len, error);
 }
 
 int sup_spec_check_as(enum sup_role role, const struct selector_names *selectors, const uint8_t *data,

@@ -115,10 +115,9 @@ struct sup_spec {
     const struct selector_names *selectors;
 };
 
-int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error);
-/* Like sup_spec_read, for any role. `selectors` must outlive the spec; NULL means that none is registered. */
-int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const struct selector_names *selectors,
-                     const uint8_t *data, size_t len, struct field_error *error);
+/* Reads a spec for this role. `selectors` must outlive the spec; NULL means that none is registered. */
+int sup_spec_read(struct sup_spec **out, enum sup_role role, const struct selector_names *selectors,
+                  const uint8_t *data, size_t len, struct field_error *error);
 static inline bool sup_spec_is_local_supervisor(const struct sup_spec *spec)
 {
     return spec->role == ROLE_UNITS || spec->role == ROLE_TREE_UNIT;

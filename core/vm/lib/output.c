@@ -14,11 +14,6 @@
 
 enum { UNKNOWN, A_READER, A_FILE };
 
-static uint64_t key_of(struct pid pid)
-{
-    return (uint64_t)pid.slot << 32 | pid.gen;
-}
-
 static bool is_alive(struct rt *rt, uint64_t key)
 {
     return table_find(&rt->table, (struct pid){.slot = (uint32_t)(key >> 32), .gen = (uint32_t)key});
@@ -84,7 +79,7 @@ static int print(lua_State *L)
     const char *text = luaL_checklstring(L, 1, &len);
     size_t at = (size_t)luaL_checkinteger(L, 2);
     bool can_wait = lua_toboolean(L, 3);
-    uint64_t me = key_of(self ? self->pid : PID_NONE);
+    uint64_t me = table_key(self ? self->pid : PID_NONE);
     int patience = atomic_load_explicit(&p->failing, memory_order_relaxed) ? 0 : CANNOT_WAIT_MS;
     ssize_t n = 0;
     while (at < len) {

@@ -57,7 +57,7 @@ static inline void world_init(struct world *world, uint32_t workers, bool thread
         world->hooks.thread_start = world_thread_start;
     world->hooks.thread_stop = world_thread_stop;
     world->hooks.ctx = world;
-    struct sched_options options = {.workers = workers, .spin_us = SPIN_DEFAULT_US, .threads = threads};
+    struct sched_options options = {.workers = workers, .spin_us = 20, .threads = threads};
     assert_int_equal(sched_init(&world->sched, &world->rt, &options, &world->hooks), 0);
     thread_init(&world->foreign, &world->rt, THREAD_FOREIGN);
     world->rt.ports.ctx = world;

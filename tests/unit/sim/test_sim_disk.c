@@ -26,7 +26,7 @@ static void power_cut_keeps_a_prefix_with_all_flushed_bytes(void **state)
         size_t len = d.bytes.len;
         sim_disk_cut_power(&d, &rand); /* the data is on the disk by now */
         assert_int_equal(d.bytes.len, len);
-        sim_disk_fini(&d);
+        buf_fini(&d.bytes);
     }
     assert_true(lost > 5 && torn > 50 && lost + torn < 195);
 }
@@ -42,7 +42,7 @@ static void write_before_the_end_truncates_the_file(void **state)
     assert_int_equal(d.bytes.len, 5);
     assert_memory_equal(d.bytes.data, "one 2", 5);
     assert_int_equal(d.flushed, 4);
-    sim_disk_fini(&d);
+    buf_fini(&d.bytes);
 }
 
 static void broken_disk_fails_every_write_but_may_store_some(void **state)
@@ -55,7 +55,7 @@ static void broken_disk_fails_every_write_but_may_store_some(void **state)
     assert_in_range(d.bytes.len, 5, 60);
     assert_true(sim_disk_write(&d, &rand, false, 0, "x", 1));
     assert_int_equal(d.bytes.len, 1);
-    sim_disk_fini(&d);
+    buf_fini(&d.bytes);
 }
 
 int main(void)

@@ -14,7 +14,7 @@ static inline struct sup_spec *read_spec(const char *text)
     struct buf term = literal(text);
     struct sup_spec *spec = NULL;
     struct field_error error;
-    if (sup_spec_read(&spec, term.data, term.len, &error) != 0)
+    if (sup_spec_read(&spec, ROLE_PLAIN, NULL, term.data, term.len, &error) != 0)
         fail_msg("%s", error.message);
     buf_fini(&term);
     return spec;
@@ -25,7 +25,7 @@ static inline void expect_error(const char *text, int code, const char *field, c
     struct buf term = literal(text);
     struct sup_spec *spec = NULL;
     struct field_error error;
-    int err = sup_spec_read(&spec, term.data, term.len, &error);
+    int err = sup_spec_read(&spec, ROLE_PLAIN, NULL, term.data, term.len, &error);
     buf_fini(&term);
     assert_int_equal(err, code);
     assert_int_equal(error.code, code);

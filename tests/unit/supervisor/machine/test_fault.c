@@ -24,7 +24,7 @@ static void spec_parsing_fails_without_leaks_when_out_of_memory(void **state)
         struct sup_spec *spec = NULL;
         struct field_error error;
         fault_alloc_fail_at(n++);
-        err = sup_spec_read(&spec, term.data, term.len, &error);
+        err = sup_spec_read(&spec, ROLE_PLAIN, NULL, term.data, term.len, &error);
         if (err != OK) {
             assert_int_equal(err, ERR_NOMEM);
             assert_int_equal(error.code, ERR_NOMEM);

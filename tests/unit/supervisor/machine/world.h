@@ -413,7 +413,7 @@ static inline struct world *world_new_as(enum sup_role role, const char *spec_te
     struct sup_spec *spec = NULL;
     struct field_error error;
     assert_non_null(w);
-    if (sup_spec_read_as(&spec, role, NULL, term.data, term.len, &error) != 0)
+    if (sup_spec_read(&spec, role, NULL, term.data, term.len, &error) != 0)
         fail_msg("%s", error.message);
     buf_fini(&term);
     w->now = 1000;

@@ -12,7 +12,7 @@ groups:
         expr: |
           (
             histogram_quantile(0.99, sum by (job, supervisor, le) (rate(dozor_operation_duration_seconds_bucket[5m])))
-            + histogram_quantile(0.99, sum by (job, supervisor, le) (rate(dozor_operation_wait_seconds_bucket[5m])))
+            + histogram_quantile(0.99, sum by (job, supervisor, le) (rate(dozor_operation_wait_duration_seconds_bucket[5m])))
           )
           and supervisor:dozor_operations:rate5m >= 1
 
@@ -66,7 +66,7 @@ groups:
 
       - alert: DozorRequestsFailing
         expr: |
-          (sum by (job, route) (rate(dozor_http_errors_total{route!="(none)"}[5m])) > 0.02)
+          (sum by (job, route) (rate(dozor_http_requests_total{status="5xx", route!="(none)"}[5m])) > 0.02)
           > 0.05 * sum by (job, route) (rate(dozor_http_requests_total[5m]))
         for: 5m
         labels:

@@ -39,7 +39,7 @@ local waits, queue_length, refusals
 
 local function define_metrics()
   local labels, max_series = { "pool" }, pool_names.MAX_POOLS
-  waits = metrics.define("histogram", "dozor_pool_wait_seconds", {
+  waits = metrics.define("histogram", "dozor_pool_wait_duration_seconds", {
     help = "Time in a pool's queue, of the calls that have found no free member.",
     labels = labels,
     max_series = max_series,

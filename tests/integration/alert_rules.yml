@@ -16,8 +16,8 @@ tests:
       - { series: 'dozor_problems{job="shop", instance="a", code="no_node_ready", severity="down"}', values: 0x9 1 0x29 }
       - { series: 'dozor_problems{job="shop", instance="a", code="alarms_failing", severity="degraded"}', values: 0x9 1 2 1 0x27 }
       - { series: 'dozor_problems{job="shop", instance="a", code="workflows_failed", severity="info"}', values: 1x40 }
-      - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /"}', values: 0+600x24 20400+6000x15 }
-      - { series: 'dozor_http_errors_total{job="shop", instance="a", route="GET /"}', values: 0+3x40 }
+      - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /", status="2xx"}', values: 0+600x24 20400+6000x15 }
+      - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /", status="5xx"}', values: 0+3x40 }
       - { series: 'process_cpu_seconds_total{job="shop", instance="a"}', values: 0+6x24 204+60x15 }
       - { series: 'dozor_http_client_duration_seconds_count{job="shop", host="slow"}', values: 0+60x40 }
       - { series: 'dozor_http_client_duration_seconds_bucket{job="shop", host="slow", le="1"}', values: 0x40 }
@@ -101,8 +101,8 @@ tests:
       - { series: 'dozor_operation_duration_seconds_bucket{job="shop", supervisor="events", le="0.05"}', values: 0+1000x25 25990+990x14 }
       - { series: 'dozor_operation_duration_seconds_bucket{job="shop", supervisor="events", le="0.1"}', values: 0+1000x40 }
       - { series: 'dozor_operation_duration_seconds_bucket{job="shop", supervisor="events", le="+Inf"}', values: 0+1000x40 }
-      - { series: 'dozor_operation_wait_seconds_bucket{job="shop", supervisor="events", le="0.001"}', values: 0+1000x40 }
-      - { series: 'dozor_operation_wait_seconds_bucket{job="shop", supervisor="events", le="+Inf"}', values: 0+1000x40 }
+      - { series: 'dozor_operation_wait_duration_seconds_bucket{job="shop", supervisor="events", le="0.001"}', values: 0+1000x40 }
+      - { series: 'dozor_operation_wait_duration_seconds_bucket{job="shop", supervisor="events", le="+Inf"}', values: 0+1000x40 }
     promql_expr_test:
       - { eval_time: 25m, expr: *firing, exp_samples: [] }
       - { eval_time: 40m, expr: *firing, exp_samples: [{ labels: '{alertname="DozorOperationsSlow"}', value: 1 }] }
@@ -121,7 +121,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'dozor_build_info{job="shop", instance="a"}', values: 1x40 }
-      - { series: 'dozor_http_requests_total{job="shop", instance="a"}', values: 0+600x40 }
+      - { series: 'dozor_http_requests_total{job="shop", instance="a", status="2xx"}', values: 0+600x40 }
       - { series: 'process_cpu_seconds_total{job="shop", instance="a"}', values: 0+6x25 190+40x14 }
     promql_expr_test:
       - { eval_time: 25m, expr: *firing, exp_samples: [] }
@@ -132,8 +132,8 @@ tests:
     input_series:
       - { series: 'dozor_problems{job="shop", instance="a", code="calls_crashing", severity="degraded"}', values: 0x11 1x8 0x9 }
       - { series: 'dozor_problems{job="shop", instance="a", code="supervisor_failed", severity="degraded"}', values: 0x11 1x8 0x9 }
-      - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /"}', values: 0+60x30 }
-      - { series: 'dozor_http_errors_total{job="shop", instance="a", route="GET /"}', values: 0x11 30+30x8 270x9 }
+      - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /", status="2xx"}', values: 0+60x30 }
+      - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /", status="5xx"}', values: 0x11 30+30x8 270x9 }
     promql_expr_test:
       - eval_time: 19m
         expr: *firing

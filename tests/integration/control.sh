@@ -171,7 +171,7 @@ end
 LUA
   start saver "$dozor" run --store "shared:$work/metered" --metrics "127.0.0.1:$port" "$work/saver.lua"
   has() { fetch "$port" /metrics && grep -q "^dozor_store_$1{.*} $2" "$work/fetched.log"; }
-  wait_until 30 has latency_seconds_count '[1-9][0-9]' 2>/dev/null || fail "no latency"
+  wait_until 30 has batch_duration_seconds_count '[1-9][0-9]' 2>/dev/null || fail "no latency"
   wait_until 30 has lease_valid 1 && wait_until 30 has lease_left_seconds "[12]" || fail "no lease"
   read -r -a agents < <(cat "/proc/$started"/task/*/children)
   children+=("${agents[@]}")

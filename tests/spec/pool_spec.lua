@@ -58,7 +58,7 @@ describe("a pool's metrics", function()
     finish(next_with "began")
     next_with "began"
     contains(page(), 'dozor_pool_queued_calls{pool="measured"} 1\n')
-    contains(page(), 'dozor_pool_wait_seconds_count{pool="measured"} 1\n')
+    contains(page(), 'dozor_pool_wait_duration_seconds_count{pool="measured"} 1\n')
     dozor.kill(pid)
     wait_until(function() return page():find 'dozor_pool_queued_calls{pool="measured"} 0\n' end)
   end)

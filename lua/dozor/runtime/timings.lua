@@ -18,21 +18,24 @@ M.BUCKETS = BUCKETS
 
 ---@alias dozor.runtime.TimedKind "operation"|"step"|"http_client"
 
---- The second label of each metric, and its families: the end of a name, and the help.
+--- Each metric's prefix, its second label, and the help of its families. `failures` also has a suffix.
 ---@type table<dozor.runtime.TimedKind, table>
 local METRICS = {
   operation = {
+    prefix = "dozor_operation",
     label = "operation",
     duration = "Time in the handler of an entity, a workflow or another durable or shared child.",
     wait = "Time from when a message to an address was sent, or an alarm was due, until its handler began.",
     failures = { "crashes", "Handlers that crashed or were killed. A rejection does not count." },
   },
   step = {
+    prefix = "dozor_workflow_step",
     label = "step",
     duration = "Duration of one attempt of a workflow's step.",
     failures = { "failures", "Attempts of steps that failed or timed out." },
   },
   http_client = {
+    prefix = "dozor_http_client",
     label = "host",
     duration = "Duration of dozor.http.request, including its redirects.",
     failures = { "failures", "Outgoing HTTP requests without a response, or with a status of 500 or more." },
@@ -61,7 +64,7 @@ function M.metric(kind)
   local about = { type = "timings", kind = kind, labels = { "supervisor", METRICS[kind].label } }
   about.families = METRICS[kind]
   about.buckets = BUCKETS
-  local handle = core.metric_define("dozor_" .. kind, core.json_encode(about), CELLS, MAX_SERIES)
+  local handle = core.metric_define(METRICS[kind].prefix, core.json_encode(about), CELLS, MAX_SERIES)
   if handle then core.metric_series(handle, "other\0other") end -- for the work that finds no room
   handles[kind] = handle
   return handle

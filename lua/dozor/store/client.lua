@@ -297,7 +297,7 @@ local reported = 0 -- this worker's share of the backlog
 
 local function define_metrics()
   local define = require("dozor.runtime.metrics").define
-  latency = define("histogram", "dozor_store_latency_seconds", {
+  latency = define("histogram", "dozor_store_batch_duration_seconds", {
     help = "Time from the first operation of a batch until the store replies.",
     buckets = LATENCY_BUCKETS,
   })

@@ -92,22 +92,19 @@ local function add_histogram(samples, metric, series, at)
   samples[#samples + 1] = sample_of(metric, series, series.cells[at], "_sum")
 end
 
+--- A route that has been used always has a series for 5xx, so that `rate` sees its first errors.
 local function request_families(add, metric)
-  local requests, errors, durations = {}, {}, {}
+  local requests, durations = {}, {}
   for _, series in ipairs(metric.series) do
     local before = #requests
     for class = 1, CLASSES do
-      if series.cells[class] > 0 then
+      if series.cells[class] > 0 or (class == CLASSES and #requests > before) then
         requests[#requests + 1] = sample_of(metric, series, series.cells[class], nil, "status", class .. "xx")
       end
     end
-    if #requests > before then
-      errors[#errors + 1] = sample_of(metric, series, series.cells[CLASSES])
-      add_histogram(durations, metric, series, CLASSES + 1)
-    end
+    if #requests > before then add_histogram(durations, metric, series, CLASSES + 1) end
   end
   add("dozor_http_requests", "counter", "HTTP responses by status class.", requests)
-  add("dozor_http_errors", "counter", "HTTP responses with a status of 500 or more.", errors)
   add(
     "dozor_http_request_duration_seconds",
     "histogram",
@@ -128,7 +125,7 @@ local function timing_families(add, metric)
     end
   end
   add(metric.name .. "_duration_seconds", "histogram", help.duration, durations)
-  if help.wait then add(metric.name .. "_wait_seconds", "histogram", help.wait, waits) end
+  if help.wait then add(metric.name .. "_wait_duration_seconds", "histogram", help.wait, waits) end
   add(metric.name .. "_" .. help.failures[1], "counter", help.failures[2], failures)
 end
 
@@ -294,7 +291,7 @@ local function count_open_files(uv, max_fds)
 end
 
 --- These have the names that Prometheus' client libraries use. A program's own metric takes precedence.
-local function process_families(add, recorded, max_fds)
+local function process_families(add, recorded, host)
   local uv, is_taken = require "dozor.uv", {}
   for _, metric in ipairs(recorded) do
     is_taken[metric.name] = true
@@ -312,8 +309,14 @@ local function process_families(add, recorded, max_fds)
     "User and system CPU time, without the store's agents.",
     seconds
   )
-  add_value("process_open_fds", "gauge", "Number of open file descriptors.", count_open_files(uv, max_fds))
-  add_value("process_max_fds", "gauge", "The limit on open file descriptors.", max_fds)
+  add_value(
+    "process_open_fds",
+    "gauge",
+    "Number of open file descriptors.",
+    count_open_files(uv, host.max_fds)
+  )
+  add_value("process_max_fds", "gauge", "The limit on open file descriptors.", host.max_fds)
+  add_value("process_resident_memory_bytes", "gauge", "Resident memory of the OS process.", host.memory_bytes)
 end
 
 --- Returns this node's metrics as text.
@@ -343,7 +346,6 @@ function M.text(node_id, plain)
   )
   add("dozor_uptime_seconds", "gauge", "Time since the host started.", { { host.uptime_ms / 1000 } })
   add("dozor_processes", "gauge", "Number of processes on this node.", { { host.processes } })
-  add("dozor_memory_bytes", "gauge", "Resident memory of the OS process.", { { host.memory_bytes } })
   add("dozor_lua_memory_bytes", "gauge", "Memory used by Lua.", { { lua_bytes } })
   add(
     "dozor_workers_lost",
@@ -378,7 +380,7 @@ function M.text(node_id, plain)
   failing_families(add, facts.alarms, facts.shared.failing or {})
   queue_families(add, facts.queue)
   behavior_families(add)
-  if not core.simulated then process_families(add, recorded, host.max_fds) end
+  if not core.simulated then process_families(add, recorded, host) end
   recorded_families(add, recorded)
   out[#out + 1] = "# EOF\n"
   return table.concat(out)

@@ -120,7 +120,7 @@ local counters
 local function count(turn, name, outcome)
   counters = counters
     or {
-      workflows = metrics.define("counter", "dozor_workflows_total", {
+      workflows = metrics.define("counter", "dozor_workflow_runs_total", {
         help = "Workflows that have ended.",
         labels = { "supervisor", "outcome" },
       }),

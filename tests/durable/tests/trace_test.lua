@@ -208,7 +208,7 @@ test("operations are timed by supervisor and name, with their waits, crashes and
   assert(found.sleep.p50_ms > 2.5 and found.sleep.p50_ms <= 5 and found.sleep.p99_ms >= 800)
   assert(found.sleep.wait_p99_ms > 250 and found.sleep.wait_p99_ms <= 500)
   test.equal(sample("dozor_operation_duration_seconds_bucket", 'supervisor="timed",operation="sleep",le="0.5"'), 21)
-  test.equal(sample("dozor_operation_wait_seconds_bucket", 'supervisor="timed",operation="sleep",le="0.25"'), 21)
+  test.equal(sample("dozor_operation_wait_duration_seconds_bucket", 'supervisor="timed",operation="sleep",le="0.25"'), 21)
   test.equal(sample("dozor_operation_crashes_total", 'supervisor="timed",operation="crash"'), 1)
   dozor.sleep(120000)
   dozor.ref("timed", "fast1"):sleep(3)

@@ -307,7 +307,8 @@ static void reply_to_probe(struct start_server *s, struct caller caller, const s
     refuse(s, caller, ERR_NOBEHAVIOR, message);
 }
 
-/* Refuses a remote child because this node has no valid lease (proc/lease.h). The supervisor tries another node. */
+/* Refuses a remote child because this node has no valid lease (proc/lease.h). The supervisor tries another
+ * node. */
 static void decline_remote_child(struct start_server *s, struct caller caller)
 {
     struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};

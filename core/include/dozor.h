@@ -618,10 +618,10 @@ DZ_API int dz_host_count(dz_host *host, const char *supervisor, const dz_builder
  * supervisor with dz_host_stop_process. */
 DZ_API int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
-/* Runs a shared supervisor, as dozor.supervisor.start_shared does. All nodes that make this request with the same
- * name share one supervisor. `spec` is a map with a `name`, or the name of a spec file. A second call with
- * the same name has no effect. The reply is the supervisor's name. The reply is sent when every child in the
- * spec either is running on some node or has failed once. It is sent regardless 10 s after any wait for
+/* Runs a shared supervisor, as dozor.supervisor.start_shared does. All nodes that make this request with the
+ * same name share one supervisor. `spec` is a map with a `name`, or the name of a spec file. A second call
+ * with the same name has no effect. The reply is the supervisor's name. The reply is sent when every child in
+ * the spec either is running on some node or has failed once. It is sent regardless 10 s after any wait for
  * the expected nodes has ended. The request fails with invalid_spec or name_taken. */
 DZ_API int dz_host_start_shared_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
@@ -846,8 +846,8 @@ typedef struct dz_native_behavior {
     const char *const *history_except;
     const char *const *history_redact;
     /* The delays before a failed durable message or alarm is tried again, like `backoff` in a Lua behaviour;
-     * see docs/messages.md. Each is at most 30 days, and 0 selects the default: 1 s and 1 h. The maximum, if it
-     * is set, must be at least the first delay. */
+     * see docs/messages.md. Each is at most 30 days, and 0 selects the default: 1 s and 1 h. The maximum, if
+     * it is set, must be at least the first delay. */
     uint64_t backoff_first_ms;
     uint64_t backoff_max_ms;
 } dz_native_behavior;
@@ -920,9 +920,9 @@ DZ_API bool dz_context_cancel_timer(dz_context *context, uint64_t timer);
  * date, so make the descriptor non-blocking and expect EAGAIN.
  *
  * The descriptor remains yours. Cancel its watch before you close it, unless the process is ending, which
- * cancels all its watches. A shared child does not go to sleep while it has a watch. Only one process at a time may
- * watch a descriptor. Errors: bad_argument (`fd` is not open, `events` is invalid, or the behaviour has no
- * `info`), socket_busy (another process of this worker is watching `fd`), io, out_of_memory,
+ * cancels all its watches. A shared child does not go to sleep while it has a watch. Only one process at a
+ * time may watch a descriptor. Errors: bad_argument (`fd` is not open, `events` is invalid, or the behaviour
+ * has no `info`), socket_busy (another process of this worker is watching `fd`), io, out_of_memory,
  * not_in_simulation. */
 DZ_API int dz_context_watch_fd(dz_context *context, int fd, unsigned events);
 

@@ -413,8 +413,8 @@ static uint64_t parse_number(const char **s)
 }
 
 /* Parses the node of a pid or ref. On entry *s points just after "<" or "<ref "; on return it points to the
- * slot number. The host id alone identifies the host, because the name may be one that the host never announced
- * to this node. */
+ * slot number. The host id alone identifies the host, because the name may be one that the host never
+ * announced to this node. */
 static uint32_t parse_node(const struct nodes *n, const char **s, const char *end)
 {
     uint32_t self = atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_acquire);

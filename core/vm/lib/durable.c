@@ -170,8 +170,8 @@ static void end_remote_children(struct thread *t, void *arg)
     sched_each_process(worker_of_thread(t), end_if_remote_child, NULL);
 }
 
-/* fence(): called when the lease is lost. Processes that depend on the lease never run again. Remote children exit
- * automatically, and the caller must stop the other processes. */
+/* fence(): called when the lease is lost. Processes that depend on the lease never run again. Remote children
+ * exit automatically, and the caller must stop the other processes. */
 static int fence(lua_State *L)
 {
     struct thread *t = vm_thread(L);

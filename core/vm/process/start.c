@@ -220,7 +220,8 @@ static int push_first(lua_State *L, struct vm *vm, struct co *co, const struct s
     return n + 1;
 }
 
-/* True if the node must first acquire a lease. A remote child depends on the lease of the node that it runs on. */
+/* True if the node must first acquire a lease. A remote child depends on the lease of the node that it runs
+ * on. */
 static bool needs_lease(const struct vm *vm, const struct spawn *s)
 {
     return (s->flags & SPAWN_REMOTE_CHILD) && !lease_is_needed(vm->shared->rt);

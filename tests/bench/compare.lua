@@ -42,7 +42,7 @@ local function choose_rows(options)
   for word in (options.only or ""):gmatch "[^,]+" do
     local is_known = false
     for _, row in ipairs(rows.all) do
-      if row.id == word or row.id:sub(1, 1) == word then wanted[row], is_known = true, true end
+      if row.id == word or row.id:match "^%w+" == word then wanted[row], is_known = true, true end
     end
     if not is_known then fail("there is no row " .. word .. "; tests/bench/rows.lua lists them") end
   end

@@ -78,7 +78,7 @@ end
 --- Formats one row for the terminal.
 function M.line(row, results, other_build)
   local ours, theirs, ratio = evaluate(row, results, other_build)
-  local line = ("%-4s %-56s %s"):format(row.id, row.name, with_range(ours, row.unit))
+  local line = ("%-22s %-56s %s"):format(row.id, row.name, with_range(ours, row.unit))
   if not theirs then return line end
   line = ("%s; %s %s; %s"):format(line, other_build or row.rival, with_range(theirs, row.unit), times(ratio))
   return other_build and line .. change(row, results, other_build) or line
@@ -97,7 +97,7 @@ local function side_by_side_table(section, results)
   local body = {}
   for _, row in ipairs(section) do
     local ours, theirs, ratio = evaluate(row, results)
-    if row.rival == section.rivals[1] then body[#body + 1] = { row.id, row.name, amount(ours, row.unit) } end
+    if row.rival == section.rivals[1] then body[#body + 1] = { "`" .. row.id .. "`", row.name, amount(ours, row.unit) } end
     local cell = amount(theirs, row.unit) .. (ratio and " (" .. ratio_cell(ratio) .. ")" or "")
     table.insert(body[#body], cell .. pool_of(theirs))
   end
@@ -108,7 +108,7 @@ end
 local function columns_table(section, results)
   local body = {}
   for i, row in ipairs(section) do
-    if (i - 1) % #section.columns == 0 then body[#body + 1] = { row.id, row.title } end
+    if (i - 1) % #section.columns == 0 then body[#body + 1] = { "`" .. row.id .. "`", row.title } end
     table.insert(body[#body], amount(evaluate(row, results), row.unit))
   end
   return markdown({ "row", "operation", unpack(section.columns) }, body)
@@ -121,7 +121,7 @@ local function section_table(section, results)
   for _, row in ipairs(section) do is_mixed = is_mixed or row.rival ~= rival end
   for i, row in ipairs(section) do
     local ours, theirs, ratio = evaluate(row, results)
-    body[i] = { row.id, row.name, with_range(ours, row.unit) }
+    body[i] = { "`" .. row.id .. "`", row.name, with_range(ours, row.unit) }
     if rival then
       body[i][4] = (is_mixed and row.rival .. ": " or "") .. with_range(theirs, row.unit)
       body[i][5] = ratio_cell(ratio)
@@ -161,10 +161,10 @@ end
 local function capacity(results)
   local body = {}
   for _, entry in ipairs {
-    { "S", "write_per_s", "changes of many children, with automatic request ids (S1)" },
-    { "S", "once_per_s", "changes with request ids (S5)" },
-    { "S", "hot_per_s", "changes of one child (S3)" },
-    { "A2", "wakes_per_s", "children woken from sleep (A2)" },
+    { "service", "write_per_s", "changes of many children, with automatic request ids (`service-write`)" },
+    { "service", "once_per_s", "changes with request ids (`service-write-id`)" },
+    { "service", "hot_per_s", "changes of one child (`service-hot`)" },
+    { "entity-wake", "wakes_per_s", "children woken from sleep (`entity-wake`)" },
   } do
     body[#body + 1] = { entry[3], amount(evaluate({ trial = entry[1], figure = entry[2] }, results), "/s") }
   end
@@ -184,7 +184,10 @@ local function fill(path, blocks)
   shell.write(ROOT .. path, text)
 end
 
-local README_ROWS = { S1 = true, S9 = true, P2 = true, P8 = true, P10 = true, P13 = true }
+local README_ROWS = {
+  ["service-write"] = true, ["service-write-latency"] = true, ["call-map"] = true,
+  ["process-memory"] = true, ["restart-rate"] = true, ["remote-latency"] = true,
+}
 
 --- Regenerates the tables and the chart from results.json.
 function M.render()

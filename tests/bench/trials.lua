@@ -207,7 +207,7 @@ function M.program(name, options)
       return shell.figures {
         "erl", "-noshell", "-pa", beams(), "-start_epmd", "false", "-epmd_module", "bench_epmd", "-bench_dir", work,
         "-bench_flush", flush, "-kernel", "inet_dist_use_interface", "{127,0,0,1}", "logger_level", "none",
-        "-run", "bench", "main", name:upper(), scale,
+        "-run", "bench", "main", name, scale,
       }
     end
     local store, script = work .. "/store", ("%s/programs/%s.lua"):format(here, name)

@@ -1,5 +1,5 @@
 %% bench.erl - the Erlang twins of tests/bench/programs/*.lua: the same work, one measure a run.
-%% erl -noshell -pa DIR -run bench main P1 SCALE   prints one line for each figure: "RESULT name value".
+%% erl -noshell -pa DIR -run bench main call-integer SCALE   prints one line for each figure: "RESULT name value".
 -module(bench).
 -behaviour(gen_server).
 -export([main/1]).
@@ -83,20 +83,20 @@ casts(Pid, N) ->
 
 %% --- measures ---
 
-run("P1", S) ->
+run("call-integer", S) ->
     N = S(1000000),
     Pid = start(echo),
     calls(Pid, 1, N div 10),
     result("calls_per_s", N / timed(fun() -> calls(Pid, 1, N) end));
-run("P2", S) ->
+run("call-map", S) ->
     N = S(400000),
     Pid = start(echo),
     Msg = #{id => 1, name => <<"worker">>, kind => <<"job">>, priority => 5, retries => 0, delay => 1.5,
             owner => <<"alice">>, done => false, total => 100, list => lists:seq(1, 10)},
     calls(Pid, Msg, N div 10),
     result("calls_per_s", N / timed(fun() -> calls(Pid, Msg, N) end));
-run("P3", S) ->
-    %% Left alone, the VM would keep both processes on one scheduler, as in P1. An undocumented option binds them.
+run("call-threads", S) ->
+    %% Left alone, the VM would keep both processes on one scheduler, as in call-integer. An undocumented option binds them.
     N = S(100000),
     Server = bound(1, echo),
     Main = self(),
@@ -106,7 +106,7 @@ run("P3", S) ->
         Main ! {took, T}
     end, [{scheduler, min(2, erlang:system_info(schedulers_online))}]),
     receive {took, T} -> result("calls_per_s", N / T) end;
-run("P4", S) ->
+run("cast-single", S) ->
     N = S(2000000),
     Pid = start(inbox),
     T = timed(fun() ->
@@ -114,7 +114,7 @@ run("P4", S) ->
         N = gen_server:call(Pid, get, infinity)
     end),
     result("casts_per_s", N / T);
-run("P5", S) ->
+run("cast-fan-in", S) ->
     N = S(125000),
     Pid = start(inbox),
     Main = self(),
@@ -127,7 +127,7 @@ run("P5", S) ->
     end),
     result("casts_per_s", 16 * N / T),
     result("peak_mib", (status_kb("VmHWM") - Base) / 1024);
-run("P6", S) ->
+run("process-ring", S) ->
     Hops = S(1000000),
     [First | Rest] = [spawn(?MODULE, ring_node, [self()]) || _ <- lists:seq(1, 1000)],
     link_ring(First, [First | Rest]),
@@ -137,34 +137,35 @@ run("P6", S) ->
     lists:foreach(fun({A, B}) -> gen_server:cast(A, {next, B}) end, lists:zip(Pids, PR ++ [PF])),
     T2 = timed(fun() -> gen_server:cast(PF, {hop, Hops, self()}), receive done -> ok end end),
     result("behavior_hops_per_s", Hops / T2);
-run("P7", S) ->
+run("process-start", S) ->
     N = S(100000),
     result("starts_per_s", N / timed(fun() -> repeat(N, fun() -> start(count) end) end)),
     result("cycles_per_s", N / timed(fun() -> repeat(N, fun() -> gen_server:stop(start(count)) end) end));
-run("P8", S) ->
+run("process-memory", S) ->
     N = S(100000),
     result("hibernated_bytes", bytes_each(N, fun() -> start({hibernate, #{n => erlang:unique_integer()}}) end)),
     result("bytes_per_process", bytes_each(N, fun() -> start(#{n => erlang:unique_integer()}) end));
-run("P10", S) ->
+run("restart-rate", S) ->
     Samples = restarts(S(50000)),
     result("restarts_per_s", length(Samples) / lists:sum(Samples));
-run("P11", S) ->
+run("restart-latency", S) ->
     Sorted = lists:sort(restarts(S(10000))),
     result("p50_us", lists:nth(ceil(length(Sorted) / 2), Sorted) * 1.0e6),
     result("p99_us", lists:nth(ceil(length(Sorted) * 0.99), Sorted) * 1.0e6);
-run("P12", S) ->
+run("supervisor-children", S) ->
     Sup = start_supervisor(simple_one_for_one),
     Start = fun() -> {ok, Pid} = supervisor:start_child(Sup, []), put(last, Pid) end,
     result("start_ms", 1000 * timed(fun() -> repeat(S(100000), Start) end)),
     register(watcher, self()),
     result("restart_us", lists:nth(11, lists:sort(kill_each(get(last), 21))) * 1.0e6),
     result("stop_ms", 1000 * timed(fun() -> gen_server:stop(Sup) end));
-run([$D, _] = Id, S) -> bench_durable:run(Id, S);
-run([$P, $1, Digit] = Id, S) when Digit >= $3, Digit =< $8 -> bench_dist:run(Id, S);
-run("P19", _S) ->
+run("durable-" ++ _ = Id, S) -> bench_durable:run(Id, S);
+run("remote-" ++ _ = Id, S) -> bench_dist:run(Id, S);
+run(Id, S) when Id =:= "node-kill"; Id =:= "node-mass-restart" -> bench_dist:run(Id, S);
+run("node-start", _S) ->
     start_supervisor(one_for_one),
     result("rss_mib", status_kb("VmRSS") / 1024);
-run("P20", S) ->
+run("process-cores", S) ->
     N = S(30000000),
     Main = self(),
     Work = fun() -> spin(N, 0), Main ! done end,

@@ -1,5 +1,6 @@
-%% bench_dist.erl - the twins of P13 to P16 and P18: nodes as OS processes on the loopback, over the distribution protocol (no TLS).
-%% The failover that dozor's supervisors do is written by hand here: who holds the children watches their node and starts them anew.
+%% bench_dist.erl - the twins of remote-*, node-kill and node-mass-restart: nodes as OS processes on the loopback, over the
+%% distribution protocol (no TLS). The failover that dozor's supervisors do is written by hand here: who holds the children
+%% watches their node and starts them anew.
 -module(bench_dist).
 -export([run/2, peer/1, agent/0]).
 
@@ -102,7 +103,7 @@ fail_over(T, Lost, Nodes) ->
 
 %% --- measures ---
 
-run("P13", S) ->
+run("remote-latency", S) ->
     N = S(10000),
     begin_cluster(),
     {Far, _} = start_peer("far"),
@@ -110,7 +111,7 @@ run("P13", S) ->
     [gen_server:call(Pid, 1) || _ <- lists:seq(1, N div 10 + 1)],
     Samples = [timed(fun() -> gen_server:call(Pid, I) end) * 1.0e6 || I <- lists:seq(1, N)],
     result("p50_us", median(Samples));
-run("P14", S) ->
+run("remote-calls", S) ->
     N = S(1000),
     begin_cluster(),
     {Far, _} = start_peer("far"),
@@ -118,14 +119,14 @@ run("P14", S) ->
     per_second(Pid, 1, N div 10 + 1),
     result("integers_per_s", per_second(Pid, 1, N)),
     result("kilobytes_per_s", per_second(Pid, binary:copy(<<"x">>, 1024), N));
-run("P15", S) ->
+run("remote-casts", S) ->
     N = S(300000),
     begin_cluster(),
     {Far, _} = start_peer("far"),
     casts_per_second(Far, one, N div 10 + 1),
     result("small_per_s", casts_per_second(Far, one, N)),
     result("kilobytes_per_s", casts_per_second(Far, binary:copy(<<"x">>, 1024), N div 2));
-run("P16", S) ->
+run("node-kill", S) ->
     begin_cluster(),
     {Stays, _} = start_peer("stays"),
     Samples = [begin
@@ -139,7 +140,7 @@ run("P16", S) ->
         (now_s() - T0) * 1.0e3
     end || R <- lists:seq(1, S(3))],
     result("all_running_ms", median(Samples));
-run("P18", S) ->
+run("node-mass-restart", S) ->
     N = 3 * S(10000),
     begin_cluster(),
     {Stays, _} = start_peer("stays"),

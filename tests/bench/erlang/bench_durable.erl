@@ -1,4 +1,4 @@
-%% bench_durable.erl - D1 and D2: servers that write each change in a Mnesia transaction (disc_copies).
+%% bench_durable.erl - durable-latency and durable-throughput: servers that write each change in a Mnesia transaction (disc_copies).
 %% When mnesia:transaction returns, the commit is still in a buffer of the VM, and kill -9 loses it. With -bench_flush true, the
 %% server also syncs the log before it replies.
 -module(bench_durable).
@@ -39,14 +39,14 @@ save({ok, [["true"]]}) ->
 save(_) ->
     fun(Key, Kwh) -> {atomic, ok} = mnesia:transaction(fun() -> mnesia:write({meter, Key, Kwh}) end) end.
 
-measure("D1", Save, S) ->
+measure("durable-latency", Save, S) ->
     [Meter] = meters(Save, 1),
     N = S(2000),
     [gen_server:call(Meter, 1) || _ <- lists:seq(1, N div 10)],
     Took = lists:sort([call(Meter) || _ <- lists:seq(1, N)]),
     result("p50_us", lists:nth(max(1, N div 2), Took)),
     result("p99_us", lists:nth(max(1, N * 99 div 100), Took));
-measure("D2", Save, S) ->
+measure("durable-throughput", Save, S) ->
     Meters = meters(Save, 1000),
     Each = S(30),
     change_all(Meters, 1),

@@ -1,5 +1,5 @@
--- backlog.lua: the common part of B1 to B3. A backlog appears in one transaction, and each item adds one cent to an account.
--- While the node works it off, another account of the same supervisor gets a payment every 10 ms.
+-- backlog.lua: the common part of the backlog-* rows. A backlog appears in one transaction, and each item adds one cent to an
+-- account. While the node works it off, another account of the same supervisor gets a payment every 10 ms.
 local dozor = require "dozor"
 local bench = require "bench"
 local database = require "database"

@@ -1,4 +1,5 @@
--- saved_state.lua: the setup for D1 and D2. It starts meters with a durable total, as children of a named supervisor.
+-- durable.lua: the setup for durable-latency and durable-throughput. It starts meters with a durable total, as children of a
+-- named supervisor.
 local dozor = require "dozor"
 
 dozor.behaviors.register("meter", {

@@ -1,4 +1,4 @@
--- T1 to T5: the CPU time of an operation on an account. The third argument names an entry of TRIALS.
+-- cpu-*: the CPU time of an operation on an account. The third argument names an entry of TRIALS.
 -- There are 64 callers, spread over the workers as the connections of a server would be.
 local dozor = require "dozor"
 local bench = require "bench"

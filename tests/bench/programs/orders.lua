@@ -1,5 +1,5 @@
--- orders.lua: the common part of Q1 and Q2. There are 1,000,000 sleeping orders of 100 customers. Each customer's newest 50 orders
--- are read once, and so is a page that comes after nine tenths of the customer's orders.
+-- orders.lua: the common part of query-postgres and query-sqlite. There are 1,000,000 sleeping orders of 100 customers. Each
+-- customer's newest 50 orders are read once, and so is a page that comes after nine tenths of the customer's orders.
 local dozor = require "dozor"
 local bench = require "bench"
 

@@ -1,5 +1,6 @@
--- restarts.lua: the loop of P10 and P11, which kills a child and waits until its replacement reports that it runs. As in the Erlang
--- version, the supervisor is replaced after 50 restarts, because OTP scans its list of recent restarts at each restart.
+-- restarts.lua: the loop of restart-rate and restart-latency, which kills a child and waits until its replacement reports that it
+-- runs. As in the Erlang version, the supervisor is replaced after 50 restarts, because OTP scans its list of recent restarts at
+-- each restart.
 local dozor = require "dozor"
 local now = require("bench").now
 

@@ -1,4 +1,4 @@
---- server.lua lines|http - the server for the benchmarks N1 to N4.
+--- server.lua lines|http - the server for the server-* rows.
 local dozor = require "dozor"
 
 local options = { port = 0, max_connections = 20000 }

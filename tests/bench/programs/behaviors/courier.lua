@@ -1,4 +1,5 @@
--- A6: a call enqueues a message with the time, and the message's handler reports how long it took. All nodes share the clock.
+-- enqueue-latency: a call enqueues a message with the time, and the message's handler reports how long it took. All nodes share
+-- the clock.
 local dozor = require "dozor"
 
 local M = { durable = { "count" } }

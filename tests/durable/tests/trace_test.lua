@@ -255,6 +255,8 @@ test("a step that times out is measured, and so is the request that it was waiti
   })
   dozor.ref("payments", "p1"):start()
   test.raises("timeout", dozor.call, dozor.address("payments", "p1"), "result")
+  test.equal(sample("dozor_workflow_step_failures_total", 'supervisor="payments",step="charge"'), 1)
+  test.equal(sample("dozor_workflow_runs_total", 'supervisor="payments",outcome="failed"'), 1)
   local found = recent "payments"
   for _, name in ipairs { "charge", "pay.test" } do
     test.equal({ found[name].count, found[name].failures, found[name].slowest[1].child }, { 1, 1, "payments/p1" })

@@ -1,6 +1,7 @@
 #include "base/decimal.h"
 
 #include <locale.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -19,12 +20,19 @@ static void leave_c_locale(locale_t previous)
     freelocale(uselocale(previous));
 }
 
-int decimal_format(char *out, size_t size, int digits, double value)
+size_t decimal_format(char out[DECIMAL_SIZE], double value)
 {
+    if (isnan(value))
+        return (size_t)snprintf(out, DECIMAL_SIZE, "nan");
+    if (value >= -0x1p63 && value < 0x1p63 && value == trunc(value))
+        return (size_t)snprintf(out, DECIMAL_SIZE, "%.0f", value);
     locale_t previous = enter_c_locale();
-    int len = snprintf(out, size, "%.*g", digits, value);
+    int len, digits = 15;
+    do
+        len = snprintf(out, DECIMAL_SIZE, "%.*g", digits++, value);
+    while (strtod(out, NULL) != value);
     leave_c_locale(previous);
-    return len;
+    return (size_t)len;
 }
 
 double decimal_parse(const char *text)

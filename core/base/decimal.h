@@ -5,8 +5,11 @@
 
 #include <stddef.h>
 
-/* Like snprintf with "%.*g". */
-int decimal_format(char *out, size_t size, int digits, double value);
+#define DECIMAL_SIZE 32 /* enough for any number and its NUL */
+
+/* Writes a number so that it can be read back exactly, and returns its length. An integer that fits in an
+ * int64_t has all its digits, and any other number has as few as possible. Also writes nan, inf and -inf. */
+size_t decimal_format(char out[DECIMAL_SIZE], double value);
 /* Like strtod. */
 double decimal_parse(const char *text);
 

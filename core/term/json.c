@@ -511,18 +511,10 @@ static int write_int(struct buf *out, int64_t v)
 
 int json_write_number(struct buf *out, double v)
 {
-    char text[40];
-    int len = 0;
+    char text[DECIMAL_SIZE];
     if (!isfinite(v))
         return buf_append(out, "null", 4);
-    if (v >= -0x1p63 && v < 0x1p63 && v == (double)(int64_t)v && v != 0)
-        return write_int(out, (int64_t)v);
-    for (int digits = 15; digits <= 17; digits++) {
-        len = decimal_format(text, sizeof text, digits, v);
-        if (digits == 17 || decimal_parse(text) == v)
-            break;
-    }
-    return buf_append(out, text, (size_t)len);
+    return buf_append(out, text, decimal_format(text, v));
 }
 
 static int write_next(struct buf *out, struct read *r);

@@ -309,11 +309,8 @@ static void put_quoted(struct out *o, const char *s, size_t len)
 
 static void put_number(struct out *o, double v)
 {
-    char text[40];
-    if (isnan(v))
-        put_text(o, "nan");
-    else
-        put(o, text, (size_t)decimal_format(text, sizeof text, 14, v));
+    char text[DECIMAL_SIZE];
+    put(o, text, decimal_format(text, v));
 }
 
 static void put_scalar(struct out *o, const struct value *v)

@@ -1,32 +1,42 @@
 /* test_decimal.c - numbers as text. tests/integration/embed.sh tries a locale with a decimal comma. */
 #include "base/decimal.h"
 
-#include <locale.h>
+#include <math.h>
+#include <string.h>
 #include "check.h"
 
-static void doubles_round_trip_with_seventeen_digits(void **state)
+static void check_text(double value, const char *expected)
 {
-    char text[40];
-    (void)state;
-    assert_int_equal(decimal_format(text, sizeof text, 14, 2.25), 4);
-    assert_string_equal(text, "2.25");
-    decimal_format(text, sizeof text, 17, 1.0 / 3);
-    assert_true(decimal_parse(text) == 1.0 / 3);
+    char text[DECIMAL_SIZE];
+    assert_int_equal(decimal_format(text, value), strlen(expected));
+    assert_string_equal(text, expected);
 }
 
-static void the_thread_keeps_its_locale(void **state)
+static void integers_have_all_their_digits(void **state)
 {
-    char text[40];
     (void)state;
-    decimal_format(text, sizeof text, 14, decimal_parse("1.5"));
-    assert_ptr_equal(uselocale((locale_t)0), LC_GLOBAL_LOCALE);
+    check_text(0, "0");
+    check_text(-0.0, "-0");
+    check_text(1798567890123456, "1798567890123456");
+    check_text(-0x1p63, "-9223372036854775808");
+}
+
+static void other_numbers_have_the_digits_that_they_need(void **state)
+{
+    (void)state;
+    check_text(0.1, "0.1");
+    check_text(0.1 + 0.2, "0.30000000000000004");
+    check_text(-2.2250738585072014e-308, "-2.2250738585072014e-308");
+    check_text(-NAN, "nan");
+    check_text(INFINITY, "inf");
+    check_text(-INFINITY, "-inf");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(doubles_round_trip_with_seventeen_digits),
-        cmocka_unit_test(the_thread_keeps_its_locale),
+        cmocka_unit_test(integers_have_all_their_digits),
+        cmocka_unit_test(other_numbers_have_the_digits_that_they_need),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

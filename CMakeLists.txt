@@ -36,6 +36,7 @@ pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl)
 include(deps/lua.cmake)
 pkg_check_modules(LIBCURL REQUIRED libcurl>=7.68)
 include(deps/llhttp.cmake)
+include(deps/yyjson.cmake)
 
 add_compile_definitions(_GNU_SOURCE)
 add_compile_options(-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes

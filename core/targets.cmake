@@ -11,7 +11,7 @@ function(dz_whole target)
   target_include_directories(${target} PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core/include>
     $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   target_include_directories(${target} PRIVATE ${PROJECT_SOURCE_DIR}/core)
-  target_link_libraries(${target} PRIVATE lua llhttp PkgConfig::LIBUV PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m rt)
+  target_link_libraries(${target} PRIVATE lua llhttp yyjson PkgConfig::LIBUV PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m rt)
 endfunction()
 
 # A program may have a Lua of its own, so the libraries export LuaJIT's API with a prefix: lua_gettop as dozor_lua_gettop.
@@ -40,15 +40,16 @@ dz_write_lua_api(lua_api.h "" "FORWARD(NAME)")
 add_library(dozor_core STATIC ${objects})
 dz_whole(dozor_core)
 set_target_properties(dozor_core PROPERTIES OUTPUT_NAME dozor ARCHIVE_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
-# One object with LuaJIT, luv, lua-cjson and llhttp inside, as the shared library has them. Only the public names stay
+# One object with LuaJIT, luv, lua-cjson, llhttp and yyjson inside, as the shared library has them. Only the public names stay
 # global, so that a program's own names never clash with the others.
 add_custom_command(TARGET dozor_core POST_BUILD VERBATIM
   COMMAND ${CMAKE_LINKER} -r -o dozor_core.o --whole-archive $<TARGET_FILE:dozor_core> ${lua_archives} $<TARGET_FILE:lua_stderr> ${LUAJIT_LIBRARY} ${LLHTTP_ARCHIVE}
+    $<TARGET_FILE:yyjson>
   COMMAND ${CMAKE_OBJCOPY} --redefine-syms=${exports}/renames dozor_core.o
   COMMAND ${CMAKE_OBJCOPY} --wildcard --keep-global-symbol=dz_* --keep-global-symbol=dozor_lua* dozor_core.o
   COMMAND ${CMAKE_COMMAND} -E rm $<TARGET_FILE:dozor_core>
   COMMAND ${CMAKE_AR} rcs $<TARGET_FILE:dozor_core> dozor_core.o)
-add_dependencies(dozor_core lua_archives lua_stderr)
+add_dependencies(dozor_core lua_archives lua_stderr yyjson)
 
 # All of Lua's API, for modules written in C.
 set(all_of_lua -Wl,--whole-archive ${LUAJIT_LIBRARY} -Wl,--no-whole-archive -Wl,@${exports}/aliases)

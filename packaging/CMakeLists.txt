@@ -15,7 +15,7 @@ install(FILES ${PROJECT_SOURCE_DIR}/docs/runbooks.md DESTINATION ${CMAKE_INSTALL
 # The file `copyright`: dozor's licence, then those of the libraries that are linked into it.
 find_file(LUV_LICENSE lua-luv-dev/copyright PATHS /usr/share/doc NO_DEFAULT_PATH)
 file(READ ${PROJECT_SOURCE_DIR}/LICENSE copyright)
-foreach(entry LuaJIT:LUAJIT_LICENSE luv:LUV_LICENSE lua-cjson:CJSON_LICENSE llhttp:LLHTTP_LICENSE)
+foreach(entry LuaJIT:LUAJIT_LICENSE luv:LUV_LICENSE lua-cjson:CJSON_LICENSE llhttp:LLHTTP_LICENSE yyjson:YYJSON_LICENSE)
   string(REPLACE ":" ";" entry ${entry})
   list(POP_FRONT entry library variable)
   if(EXISTS "${${variable}}")

@@ -69,7 +69,7 @@ rejects() {
 
 step "the contents"
 quietly "$source_dir/packaging/archive/check" "$archive"
-for library in LuaJIT luv lua-cjson llhttp curl postgresql openssl libuv lua-compat53 sqlite3 zlib libgcc tzdata; do
+for library in LuaJIT luv lua-cjson llhttp yyjson curl postgresql openssl libuv lua-compat53 sqlite3 zlib libgcc tzdata; do
   grep -A 12 -E "^===== .* contains ${library}[-0-9]*," "$unpacked/share/doc/dozor/copyright" | sed -n '2,/^===== /p' |
     grep -v '^===== ' | grep . >/dev/null || fail "the licence of $library is missing"
 done

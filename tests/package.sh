@@ -22,7 +22,7 @@ step "the package"
 cp "$work"/package/*.deb "$root/tmp/dozor.deb"
 quietly lintian --fail-on error "$root/tmp/dozor.deb"
 install_inside /tmp/dozor.deb systemd-sysv dbus man-db
-for library in LuaJIT luv lua-cjson llhttp; do
+for library in LuaJIT luv lua-cjson llhttp yyjson; do
   grep -q "dozor contains $library," "$root/usr/share/doc/dozor/copyright" || fail "the licence of $library is missing"
 done
 

@@ -1,4 +1,4 @@
-/* decimal.h - formats and parses floating-point numbers with a decimal point, regardless of the locale.
+/* decimal.h - formats numbers without losing digits, and with a decimal point in every locale.
  * Threads: any. */
 #ifndef BASE_DECIMAL_H
 #define BASE_DECIMAL_H
@@ -10,7 +10,7 @@
 /* Writes a number so that it can be read back exactly, and returns its length. An integer that fits in an
  * int64_t has all its digits, and any other number has as few as possible. Also writes nan, inf and -inf. */
 size_t decimal_format(char out[DECIMAL_SIZE], double value);
-/* Like strtod. */
-double decimal_parse(const char *text);
+/* Like decimal_format, but writes a finite number beyond 2^53 with an exponent. */
+size_t decimal_format_exponent(char out[DECIMAL_SIZE], double value);
 
 #endif

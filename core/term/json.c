@@ -3,8 +3,8 @@
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+#include <yyjson.h>
 #include "base/alloc.h"
 #include "base/ascii.h"
 #include "base/decimal.h"
@@ -12,428 +12,186 @@
 #include "base/utf8.h"
 #include "term/read.h"
 
-#define NUMBER_TEXT  64  /* longer numbers are copied to the heap */
-#define EXACT_DIGITS 15u /* an integer with this many digits is always below 2^53 */
-#define SPARSE_SAFE  16  /* a list with holes is written as an array up to this length */
-#define SPARSE_RATIO 2   /* a longer list is an array only if at least half of it is filled */
-#define REPLACEMENT  0xfffdu
-#define SHORT_TEXT   31u                  /* maximum length of a string with a one-byte header */
+#define MAX_EXACT    (INT64_C(1) << 53) /* a double represents every integer up to this one */
+#define SPARSE_SAFE  16                 /* a list with holes is written as an array up to this length */
+#define SPARSE_RATIO 2                  /* a longer list is an array only if at least half of it is filled */
+#define ESCAPE_LEN   6                  /* the length of \uXXXX */
 #define MAX_LEVELS   (TERM_MAX_DEPTH - 4) /* leaves room to nest the value in a message */
 
-/* --- reading --- */
+/* --- reading: a copy of the text is prepared, parsed by yyjson, and converted --- */
 
 struct reader {
-    const char *begin;
-    const char *at;
-    const char *end;
     struct build *out;
-    struct buf text; /* scratch space for decoding a string that has escapes */
-    const char *why;
-    int err;
-    int depth;
     int max_depth;
     bool omits_nulls; /* an object's null field becomes nil */
-    bool marks_lists; /* see TERM_MARKED_LIST */
+    bool is_saved;    /* see json_read_saved */
+    const char *why;
+    size_t at;
 };
 
-static void parse_value(struct reader *r);
+enum surrogate { NO_SURROGATE, HIGH_SURROGATE, LOW_SURROGATE };
 
-static void fail(struct reader *r, int err, const char *why)
+static enum surrogate surrogate_at(const char *s)
 {
-    if (r->err)
-        return;
-    r->err = err;
-    r->why = why;
+    if (ascii_casecmp(s, "\\ud", 3) != 0 || strspn(s + 2, "0123456789abcdefABCDEF") < 4 || s[3] < '8')
+        return NO_SURROGATE;
+    return ascii_lower(s[3]) < 'c' ? HIGH_SURROGATE : LOW_SURROGATE;
 }
 
-static char peek(const struct reader *r)
+/* Replaces each lone surrogate in a string with U+FFFD. yyjson refuses them, but JavaScript writes one for an
+ * emoji that was cut in half. Returns the position after the string. */
+static char *prepare_string(char *at)
 {
-    return r->at < r->end ? *r->at : '\0';
-}
-
-static void skip_space(struct reader *r)
-{
-    while (!r->err && r->at < r->end && (*r->at == ' ' || *r->at == '\n' || *r->at == '\r' || *r->at == '\t'))
-        r->at++;
-}
-
-static bool skip_word(struct reader *r, const char *word)
-{
-    size_t len = strlen(word);
-    bool here = (size_t)(r->end - r->at) >= len && memcmp(r->at, word, len) == 0;
-    r->at += here ? len : 0;
-    return here;
-}
-
-static inline bool skip_char(struct reader *r, char c)
-{
-    bool here = r->at < r->end && *r->at == c;
-    r->at += here;
-    return here;
-}
-
-static bool skip_digits(struct reader *r)
-{
-    const char *from = r->at;
-    while (ascii_is_digit(peek(r)))
-        r->at++;
-    if (r->at == from)
-        fail(r, ERR_FORMAT, "expected a digit");
-    return r->at > from;
-}
-
-/* Fast path for a short number without an exponent. The digits and the power of ten are both exact doubles,
- * so their quotient equals the result of strtod. */
-static bool parse_decimal(const char *from, size_t len, double *out)
-{
-    static const double tens[] = {1,   1e1, 1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
-                                  1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15};
-    bool negative = *from == '-';
-    uint64_t digits = 0;
-    size_t decimals = 0;
-    if (len > EXACT_DIGITS)
-        return false;
-    for (size_t i = negative; i < len; i++) {
-        if (from[i] == '.')
-            decimals = len - i - 1;
-        else if (ascii_is_digit(from[i]))
-            digits = digits * 10 + (uint64_t)(from[i] - '0');
-        else
-            return false;
-    }
-    *out = (double)digits / tens[decimals];
-    if (negative)
-        *out = -*out;
-    return true;
-}
-
-static void parse_double(struct reader *r, const char *from, size_t len)
-{
-    char small[NUMBER_TEXT + 1];
-    double fast;
-    if (parse_decimal(from, len, &fast)) {
-        build_number(r->out, fast);
-        return;
-    }
-    char *text = len <= NUMBER_TEXT ? small : mem_alloc(len + 1);
-    if (!text) {
-        fail(r, ERR_NOMEM, "out of memory");
-        return;
-    }
-    memcpy(text, from, len);
-    text[len] = '\0';
-    build_number(r->out, decimal_parse(text));
-    if (text != small)
-        mem_free(text);
-}
-
-static void parse_number(struct reader *r)
-{
-    const char *from = r->at;
-    bool negative = skip_char(r, '-');
-    const char *digits = r->at;
-    if (!skip_digits(r))
-        return;
-    size_t count = (size_t)(r->at - digits);
-    if (*digits == '0' && count > 1) {
-        r->at = digits + 1;
-        fail(r, ERR_FORMAT, "a number must not have a leading zero");
-        return;
-    }
-    bool whole = true;
-    if (skip_char(r, '.')) {
-        whole = false;
-        skip_digits(r);
-    }
-    if (peek(r) == 'e' || peek(r) == 'E') {
-        whole = false;
-        r->at++;
-        if (!skip_char(r, '+'))
-            (void)skip_char(r, '-');
-        skip_digits(r);
-    }
-    size_t len = (size_t)(r->at - from);
-    if (r->err)
-        return;
-    if (whole && count <= EXACT_DIGITS && !(negative && *digits == '0')) {
-        int64_t v = 0;
-        for (const char *p = digits; p < digits + count; p++)
-            v = v * 10 + (*p - '0');
-        build_int(r->out, negative ? -v : v);
-    } else {
-        parse_double(r, from, len);
+    for (;; at += 2) {
+        at += strcspn(at, "\"\\");
+        if (*at != '\\' || !at[1])
+            return *at ? at + 1 : at;
+        enum surrogate first = surrogate_at(at);
+        if (first == HIGH_SURROGATE && surrogate_at(at + ESCAPE_LEN) == LOW_SURROGATE)
+            at += ESCAPE_LEN;
+        else if (first != NO_SURROGATE)
+            memcpy(at + 2, "fffd", 4);
     }
 }
 
-static unsigned read_hex(struct reader *r)
+/* Prepares the strings, and checks the depth, which yyjson does not limit. Stops at the first NUL, as yyjson
+ * does. */
+static int prepare(struct reader *r, char *text)
 {
-    unsigned v = 0;
-    for (int i = 0; i < 4; i++, r->at++) {
-        char c = (char)(peek(r) | 32);
-        if (!ascii_is_digit(peek(r)) && (c < 'a' || c > 'f')) {
-            fail(r, ERR_FORMAT, "expected a hexadecimal digit");
-            return 0;
+    int depth = 0;
+    for (char *at = text; *at;) {
+        char c = *at++;
+        if (c == '"') {
+            at = prepare_string(at);
+        } else if (c == ']' || c == '}') {
+            depth--;
+        } else if ((c == '[' || c == '{') && ++depth > r->max_depth) {
+            r->why = "nested more than 60 levels deep";
+            r->at = (size_t)(at - 1 - text);
+            return ERR_TOODEEP;
         }
-        v = v << 4 | (unsigned)(ascii_is_digit(peek(r)) ? c - '0' : c - 'a' + 10);
     }
-    return v;
+    return OK;
 }
 
-static void put_utf8(struct buf *out, unsigned c)
+/* Converts a number that yyjson has left as text: an integer beyond 64 bits, or one such as 1e999. */
+static void convert_raw_number(const struct reader *r, const char *text, size_t len)
 {
-    char text[4];
-    int more = c < 0x80 ? 0 : c < 0x800 ? 1 : c < 0x10000 ? 2 : 3;
-    static const unsigned heads[] = {0, 0xc0, 0xe0, 0xf0};
-    text[0] = (char)(heads[more] | c >> 6 * more);
-    for (int i = 1; i <= more; i++)
-        text[i] = (char)(0x80 | (c >> 6 * (more - i) & 0x3f));
-    (void)buf_append(out, text, (size_t)more + 1); /* read_escaped has reserved the room */
-}
-
-/* Reads the digits of a \u escape. An unpaired surrogate is replaced with U+FFFD. */
-static void read_character(struct reader *r)
-{
-    unsigned c = read_hex(r);
-    if (c >= 0xd800 && c <= 0xdbff && r->end - r->at >= 6 && r->at[0] == '\\' && r->at[1] == 'u') {
-        const char *second = r->at;
-        r->at += 2;
-        unsigned low = read_hex(r);
-        if (low >= 0xdc00 && low <= 0xdfff)
-            c = 0x10000 + ((c - 0xd800) << 10) + (low - 0xdc00);
-        else
-            r->at = second;
-    }
-    put_utf8(&r->text, c >= 0xd800 && c <= 0xdfff ? REPLACEMENT : c);
-}
-
-static void read_escape(struct reader *r)
-{
-    static const char from[] = "\"\\/bfnrt", to[] = "\"\\/\b\f\n\r\t";
-    char c = peek(r);
-    const char *known = c ? strchr(from, c) : NULL;
-    if (c != 'u' && !known) {
-        fail(r, ERR_FORMAT, "invalid escape sequence");
+    yyjson_val number = {0};
+    if (!r->is_saved && strspn(text, "-0123456789") == len) {
+        build_string(r->out, text, len);
         return;
     }
-    r->at++;
-    if (known)
-        (void)buf_append(&r->text, &to[known - from], 1);
+    yyjson_read_number(text, &number, YYJSON_READ_ALLOW_INF_AND_NAN, NULL, NULL);
+    build_number(r->out, yyjson_get_num(&number));
+}
+
+static void convert_integer(const struct reader *r, yyjson_val *integer)
+{
+    char text[DECIMAL_SIZE];
+    bool is_negative = yyjson_is_sint(integer); /* also true for -0 */
+    uint64_t magnitude = is_negative ? -yyjson_get_uint(integer) : yyjson_get_uint(integer);
+    if (magnitude <= MAX_EXACT || r->is_saved) {
+        build_number(r->out, is_negative ? -(double)magnitude : (double)magnitude);
+        return;
+    }
+    int len = snprintf(text, sizeof text, "%s%" PRIu64, is_negative ? "-" : "", magnitude);
+    build_string(r->out, text, (size_t)len);
+}
+
+static void convert(const struct reader *r, yyjson_val *value);
+
+static void convert_list(const struct reader *r, yyjson_val *list)
+{
+    uint32_t count = (uint32_t)yyjson_arr_size(list);
+    const uint8_t marked[] = {TERM_MARKED_LIST, count >> 24, count >> 16, count >> 8, count};
+    if (count > 0 && !r->is_saved)
+        build_raw(r->out, marked, sizeof marked);
     else
-        read_character(r);
+        build_array(r->out, count);
+    yyjson_arr_iter items = yyjson_arr_iter_with(list);
+    for (yyjson_val *item; (item = yyjson_arr_iter_next(&items));)
+        convert(r, item);
 }
 
-/* True for a byte that appears unescaped in a JSON string. */
-static inline bool is_plain(char c)
+static void convert_object(const struct reader *r, yyjson_val *object)
 {
-    return (unsigned char)c >= 0x20 && c != '"' && c != '\\';
-}
-
-static const char *plain_end(const struct reader *r)
-{
-    const char *p = r->at;
-    while (p < r->end && is_plain(*p))
-        p++;
-    return p;
-}
-
-/* Reads a string with escapes, after its opening quote. Decoded text is never longer than its source. */
-static void read_escaped(struct reader *r, const char *from)
-{
-    buf_clear(&r->text);
-    if (buf_reserve(&r->text, (size_t)(r->end - from))) {
-        fail(r, ERR_NOMEM, "out of memory");
-        return;
-    }
-    r->at = from;
-    while (!r->err && peek(r) != '"') {
-        const char *plain = r->at;
-        r->at = plain_end(r);
-        (void)buf_append(&r->text, plain, (size_t)(r->at - plain));
-        if (skip_char(r, '\\'))
-            read_escape(r);
-        else if (peek(r) != '"')
-            fail(r, ERR_FORMAT, "unterminated string or unescaped control character");
-    }
-    r->at += !r->err;
-    build_string(r->out, (const char *)r->text.data, r->text.len);
-}
-
-/* Fast path for a short string without escapes, which is copied while it is scanned. Returns false for any
- * other string. */
-static bool parse_short_text(struct reader *r, const char *from)
-{
-    struct buf *b = r->out->buf;
-    size_t left = (size_t)(r->end - from), len = 0;
-    if (r->out->err || (b->cap - b->len <= SHORT_TEXT && buf_reserve(b, SHORT_TEXT + 1)))
-        return false;
-    uint8_t *head = b->data + b->len;
-    for (; len < left && len < SHORT_TEXT && is_plain(from[len]); len++)
-        head[1 + len] = (uint8_t)from[len];
-    if (len == left || from[len] != '"')
-        return false;
-    *head = (uint8_t)(0xa0 | len);
-    b->len += 1 + len;
-    r->at = from + len + 1;
-    return true;
-}
-
-static void parse_text(struct reader *r)
-{
-    const char *from = ++r->at;
-    if (parse_short_text(r, from))
-        return;
-    r->at = plain_end(r);
-    if (peek(r) == '"')
-        build_string(r->out, from, (size_t)(r->at++ - from));
-    else
-        read_escaped(r, from);
-}
-
-/* Writes the header of a list or map once its count is known. One byte was reserved at offset `head`; if the
- * header needs more, the elements are moved up. */
-static void close_head(struct reader *r, size_t head, bool map, uint32_t count)
-{
-    struct buf *b = r->out->buf;
-    uint8_t small = map ? 0x80 : 0x90, wide = map ? 0xde : 0xdc;
-    bool is_marked = !map && r->marks_lists;
-    if (r->err || r->out->err)
-        return;
-    if (count <= 15 && !is_marked) {
-        b->data[head] = (uint8_t)(small | count);
-        return;
-    }
-    size_t more = count <= UINT16_MAX && !is_marked ? 2 : 4;
-    r->out->err = buf_reserve(b, more);
-    if (r->out->err)
-        return;
-    memmove(b->data + head + 1 + more, b->data + head + 1, b->len - head - 1);
-    b->data[head] = more == 2 ? wide : wide + 1;
-    for (size_t i = 0; i < more; i++)
-        b->data[head + 1 + i] = (uint8_t)(count >> 8 * (more - 1 - i));
-    b->len += more;
-}
-
-/* Called after an element. Returns true if a comma follows, and false at the end of the list or object. */
-static bool goes_on(struct reader *r, char end)
-{
-    skip_space(r);
-    if (r->err || r->out->err)
-        return false;
-    if (skip_char(r, ','))
-        return true;
-    if (peek(r) == end)
-        r->at++;
-    else
-        fail(r, ERR_FORMAT, end == ']' ? "expected ',' or ']'" : "expected ',' or '}'");
-    return false;
-}
-
-static void parse_key(struct reader *r)
-{
-    skip_space(r);
-    if (peek(r) != '"') {
-        fail(r, ERR_FORMAT, "expected a quoted key");
-        return;
-    }
-    parse_text(r);
-    skip_space(r);
-    if (!r->err && !skip_char(r, ':'))
-        fail(r, ERR_FORMAT, "expected ':'");
-}
-
-static void parse_field(struct reader *r)
-{
-    parse_key(r);
-    skip_space(r);
-    if (r->err)
-        return;
-    if (r->omits_nulls && skip_word(r, "null"))
-        build_nil(r->out);
-    else
-        parse_value(r);
-}
-
-static void parse_elements(struct reader *r, bool map)
-{
-    size_t head = r->out->buf->len;
-    char end = map ? '}' : ']';
-    uint32_t count = 0;
-    r->at++;
-    skip_space(r);
-    if (peek(r) == end) {
-        r->at++;
-        if (map)
-            build_map(r->out, 0);
+    build_map(r->out, (uint32_t)yyjson_obj_size(object));
+    yyjson_obj_iter keys = yyjson_obj_iter_with(object);
+    for (yyjson_val *key; (key = yyjson_obj_iter_next(&keys));) {
+        yyjson_val *value = yyjson_obj_iter_get_val(key);
+        build_string(r->out, yyjson_get_str(key), yyjson_get_len(key));
+        if (r->omits_nulls && yyjson_is_null(value))
+            build_nil(r->out);
         else
-            build_raw(r->out, (const uint8_t *)TERM_EMPTY_LIST, sizeof TERM_EMPTY_LIST - 1);
-        return;
+            convert(r, value);
     }
-    build_nil(r->out);
-    do {
-        if (map)
-            parse_field(r);
-        else
-            parse_value(r);
-        count++;
-    } while (goes_on(r, end));
-    close_head(r, head, map, count);
 }
 
-static void parse_value(struct reader *r)
+static void convert(const struct reader *r, yyjson_val *value)
 {
-    skip_space(r);
-    char c = peek(r);
-    if (c == '{' || c == '[') {
-        if (++r->depth > r->max_depth)
-            fail(r, ERR_TOODEEP, "nested more than 60 levels deep");
-        else
-            parse_elements(r, c == '{');
-        r->depth--;
-    } else if (c == '"') {
-        parse_text(r);
-    } else if (c == '-' || ascii_is_digit(c)) {
-        parse_number(r);
-    } else if (skip_word(r, "true")) {
-        build_bool(r->out, true);
-    } else if (skip_word(r, "false")) {
-        build_bool(r->out, false);
-    } else if (skip_word(r, "null")) {
+    if (yyjson_is_str(value))
+        build_string(r->out, yyjson_get_str(value), yyjson_get_len(value));
+    else if (yyjson_is_int(value))
+        convert_integer(r, value);
+    else if (yyjson_is_real(value))
+        build_number(r->out, yyjson_get_real(value));
+    else if (yyjson_is_raw(value))
+        convert_raw_number(r, yyjson_get_raw(value), yyjson_get_len(value));
+    else if (yyjson_is_obj(value))
+        convert_object(r, value);
+    else if (yyjson_is_arr(value))
+        convert_list(r, value);
+    else if (yyjson_is_bool(value))
+        build_bool(r->out, yyjson_get_bool(value));
+    else
         build_ext(r->out, EXT_NULL, NULL, 0);
-    } else {
-        fail(r, ERR_FORMAT, "expected a value");
-    }
 }
 
-/* The caller has set the reader's options. */
-static int parse(struct reader *r, struct build *out, const char *text, size_t len)
+static int parse_in_place(struct reader *r, char *text, size_t len)
 {
-    r->begin = text;
-    r->at = text;
-    r->end = text + len;
-    r->out = out;
-    buf_init(&r->text);
-    parse_value(r);
-    skip_space(r);
-    if (!r->err && r->at != r->end)
-        fail(r, ERR_FORMAT, "unexpected text after the value");
-    buf_fini(&r->text);
-    return r->err ? r->err : build_done(out);
+    yyjson_read_err error;
+    yyjson_read_flag flags = YYJSON_READ_INSITU | YYJSON_READ_BIGNUM_AS_RAW;
+    yyjson_doc *document = yyjson_read_opts(text, len, flags, NULL, &error);
+    if (!document && error.code == YYJSON_READ_ERROR_MEMORY_ALLOCATION)
+        return ERR_NOMEM;
+    if (!document) {
+        r->why = error.msg;
+        r->at = error.pos;
+        return ERR_FORMAT;
+    }
+    convert(r, yyjson_doc_get_root(document));
+    yyjson_doc_free(document);
+    return build_done(r->out);
+}
+
+static int parse(struct reader *r, const char *text, size_t len)
+{
+    char *copy = mem_alloc(len + YYJSON_PADDING_SIZE);
+    if (!copy)
+        return ERR_NOMEM;
+    memcpy(copy, text, len);
+    memset(copy + len, 0, YYJSON_PADDING_SIZE);
+    int err = prepare(r, copy);
+    err = err ? err : parse_in_place(r, copy, len);
+    mem_free(copy);
+    return err;
 }
 
 int json_read(struct build *out, const char *text, size_t len, enum json_nulls nulls, const char **why,
               size_t *at)
 {
-    struct reader r = {.max_depth = MAX_LEVELS, .omits_nulls = nulls == JSON_OMIT_NULLS, .marks_lists = true};
-    int err = parse(&r, out, text, len);
+    struct reader r = {.out = out, .max_depth = MAX_LEVELS, .omits_nulls = nulls == JSON_OMIT_NULLS};
+    int err = parse(&r, text, len);
     *why = r.why;
-    *at = (size_t)(r.at - r.begin);
+    *at = r.at;
     return err;
 }
 
-int json_read_nested(struct build *out, const char *text, size_t len, int max_depth)
+int json_read_saved(struct build *out, const char *text, size_t len, int max_depth)
 {
-    struct reader r = {.max_depth = max_depth};
-    return parse(&r, out, text, len);
+    struct reader r = {.out = out, .max_depth = max_depth, .is_saved = true};
+    return parse(&r, text, len);
 }
 
 /* --- writing --- */
@@ -468,7 +226,7 @@ static inline bool is_plain_ascii(char c)
 static size_t plain_utf8_len(const char *s, size_t len)
 {
     size_t at = 0;
-    while (at < len && is_plain(s[at])) {
+    while (at < len && ((uint8_t)s[at] >= 0x80 || is_plain_ascii(s[at]))) {
         size_t n = utf8_len((const uint8_t *)s + at, len - at);
         if (n == 0)
             break;
@@ -509,12 +267,12 @@ static int write_int(struct buf *out, int64_t v)
     return buf_append(out, at, (size_t)(text + sizeof text - at));
 }
 
-int json_write_number(struct buf *out, double v)
+static int write_float(struct buf *out, double v)
 {
     char text[DECIMAL_SIZE];
     if (!isfinite(v))
         return buf_append(out, "null", 4);
-    return buf_append(out, text, decimal_format(text, v));
+    return buf_append(out, text, decimal_format_exponent(text, v));
 }
 
 static int write_next(struct buf *out, struct read *r);
@@ -612,7 +370,7 @@ static int write_next(struct buf *out, struct read *r)
     case TERM_UINT:
         return buf_printf(out, "%" PRIu64, v.as.uinteger);
     case TERM_FLOAT:
-        return json_write_number(out, v.as.number);
+        return write_float(out, v.as.number);
     case TERM_STRING:
     case TERM_PID:
     case TERM_REF:

@@ -1,8 +1,9 @@
 /* json.h - converts between JSON text and encoded values.
  * Threads: any; everything here is pure.
  * Fails:   ERR_FORMAT, ERR_TOODEEP, ERR_NOMEM, ERR_TOOLARGE.
- * Values survive a round trip. Integers keep all their digits, and other numbers are written with enough
- * digits to be read back exactly. JSON null is preserved as EXT_NULL, and every list is marked as one (types.h). */
+ * Values survive a round trip. An integer beyond 2^53 is read as a string of its digits, so a double of that
+ * size is written with an exponent. JSON null is preserved as EXT_NULL, and every list is marked as one
+ * (types.h). While it runs, the parser needs a copy of the text, and 16 bytes for each key and value. */
 #ifndef TERM_JSON_H
 #define TERM_JSON_H
 
@@ -19,15 +20,13 @@ enum json_nulls {
  * error and *at is the byte offset of the error. */
 int json_read(struct build *out, const char *text, size_t len, enum json_nulls nulls, const char **why,
               size_t *at);
-/* Like json_read with JSON_KEEP_NULLS, but has another limit on the depth, and marks only empty lists. The
- * result may be too deep for term_check. */
-int json_read_nested(struct build *out, const char *text, size_t len, int max_depth);
+/* Like json_read with JSON_KEEP_NULLS, for a value that dozor has saved. Reads every number as a number,
+ * because jsonb writes 1e18 as digits, and marks only empty lists. The result may be too deep for term_check. */
+int json_read_saved(struct build *out, const char *text, size_t len, int max_depth);
 /* Appends the JSON text of a value that has passed term_check. Pids and 64-bit integers are written as
  * strings. NaN, infinities and holes in lists are written as null. Each byte that is not valid UTF-8 is
  * written as U+FFFD (RFC 8259, section 8.1). */
 int json_write(struct buf *out, const uint8_t *data, size_t len);
 int json_write_string(struct buf *out, const char *s, size_t len);
-/* Uses the lowest precision, from 15 to 17 digits, with which the number can be read back exactly. */
-int json_write_number(struct buf *out, double v);
 
 #endif

@@ -5,6 +5,7 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
+#include "base/decimal.h"
 #include "base/err.h"
 #include "base/utf8.h"
 #include "term/json.h"
@@ -92,11 +93,9 @@ int state_json_write_string(struct buf *out, const char *s, size_t len)
 
 static int write_number(struct buf *out, double v)
 {
-    if (v == 0)
-        return put(out, "0");
-    if (isfinite(v))
-        return json_write_number(out, v);
-    return buf_printf(out, "{\"$number\":\"%s\"}", isnan(v) ? "nan" : v > 0 ? "inf" : "-inf");
+    char text[DECIMAL_SIZE];
+    size_t len = decimal_format(text, v == 0 ? 0 : v); /* jsonb has no -0 */
+    return isfinite(v) ? buf_append(out, text, len) : buf_printf(out, "{\"$number\":\"%s\"}", text);
 }
 
 static int write_list(struct buf *out, struct read *r, uint32_t count)
@@ -342,7 +341,7 @@ int state_json_read(struct build *out, const char *text, size_t len)
     struct read r;
     buf_init(&wrapped);
     build_init(&b, &wrapped);
-    int err = json_read_nested(&b, text, len, MAX_LEVELS);
+    int err = json_read_saved(&b, text, len, MAX_LEVELS);
     if (!err) {
         read_init(&r, wrapped.data, wrapped.len);
         err = unwrap(out, &r);

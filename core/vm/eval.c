@@ -15,6 +15,7 @@
 #include "vm/codec/encode.h"
 #include "vm/lib/error.h"
 #include "vm/lib/record.h"
+#include "vm/state/lib.h"
 #include "vm/state/restrictions.h"
 #include "vm/vm.h"
 
@@ -251,6 +252,7 @@ static void offer_modules(lua_State *L)
     lua_newtable(L);
     lua_pushcfunction(L, lib_error_embedded);
     lua_setfield(L, -2, "embedded");
+    luaL_setfuncs(L, lib_encoding, 0);
     lib_record_open(L);
     lua_setfield(L, -2, "dozor.core");
     lua_pop(L, 1);

@@ -57,6 +57,8 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
     dozor_enqueue(supervisor => 'boxes', id => 'kept', message => '{\"a\": null}', keep_nulls => true)" >/dev/null
   becomes '[{"b": [null]}]' "SELECT state -> 'got' FROM dozor_state WHERE id = 'nulls'"
   becomes '[{"a": null}]' "SELECT state -> 'got' FROM dozor_state WHERE id = 'kept'"
+  ask "SELECT dozor_enqueue('boxes', 'large', '[1234567890123456789, 7]')" >/dev/null
+  becomes '[["1234567890123456789", 7]]' "SELECT state -> 'got' FROM dozor_state WHERE id = 'large'"
 
   refused() {
     run 1 psql "$POSTGRES" -c "SELECT dozor_enqueue($2)"

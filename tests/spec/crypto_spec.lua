@@ -1,5 +1,5 @@
 --- crypto_spec.lua - dozor.crypto, with the test vectors of RFC 6234, RFC 4231 and RFC 4648.
---- Covers: core/vm/lib/crypto.c
+--- Covers: core/vm/lib/crypto.c core/vm/lib/encoding.c
 
 local dozor = require "dozor"
 local crypto = dozor.crypto

@@ -41,7 +41,7 @@ local SHAPES = {
   { "as many huge numbers as fit into a record", nested("a", 1, list_of("1e308", 18 * 1000)) },
   { "spaces", text_of(" ", ".") },
   { "line breaks and control characters", text_of "\\n\\u0001\194\155\226\128\174" },
-  { "bytes that are not UTF-8", text_of "\128" },
+  { "bytes that are not UTF-8", text_of "~" }, -- see value_of in front.lua
 }
 
 -- ----------------------------------------------------------------------------------------------------------------- the node

@@ -249,7 +249,7 @@ describe("a schema", function()
       { { type = "integer" }, "1e308", "1e999", "must be an integer" },
       { { minLength = 2 }, '"ab"', '"č"', "must have at least 2 characters" },
       { { maxLength = 1 }, '"😀"', '"ab"', "must have at most 1 character" },
-      { { maxLength = 1 }, '""', '"a\128\128"', "must be valid UTF-8" },
+      { { maxLength = 1 }, '""', '"a\128\128"', "has invalid JSON at line 1, column 3: invalid UTF-8 encoding in string" },
       { { minItems = 1 }, "[0]", "[]", "must have at least 1 item" },
       { { maxItems = 2 }, "[null,null]", "[null,null,null]", "must have at most 2 items" },
       { { enum = { "1", false, dozor.json.null } }, "false", "1", 'must be one of ["1",false,null]' },

@@ -11,7 +11,11 @@ describe("a number", function()
       ["-7"] = -7,
       ["1766020516123456"] = 1766020516123456,
       ["9007199254740991"] = 2 ^ 53 - 1,
-      ["-9223372036854775808"] = -2 ^ 63,
+      ["9007199254740992"] = 2 ^ 53,
+      ["9.007199254740994e+15"] = 2 ^ 53 + 2,
+      ["1e+18"] = 1e18,
+      ["-9.223372036854775808e+18"] = -2 ^ 63,
+      ["1.5e+20"] = 1.5e20,
       ["1.1805916207174113e+21"] = 2 ^ 70,
       ["1e+300"] = 1e300,
       ["0.1"] = 0.1,
@@ -20,12 +24,20 @@ describe("a number", function()
       ["123456.789"] = 123456.789,
       ["0.3333333333333333"] = 1 / 3,
       ["0.30000000000000004"] = 0.1 + 0.2,
-      ["4.94065645841247e-324"] = 5e-324,
+      ["5e-324"] = 5e-324,
     } do
       equal(json.encode(value), text)
       equal(json.decode(text), value)
     end
     equal(json.encode(-1 / math.huge), "-0")
+  end)
+
+  it("is decoded as a string if it is an integer beyond 2^53", function()
+    for _, digits in ipairs { "9007199254740993", "1000000000000000000", "18446744073709551616", ("9"):rep(400) } do
+      equal(json.decode(digits), digits)
+      equal(json.decode(('{"ids":[-%s,%s ,1]}'):format(digits, digits)), { ids = { "-" .. digits, digits, 1 } })
+    end
+    equal(json.decode "[-9007199254740992,1E18,1000000000000000000.5,-1e999]", { -2 ^ 53, 1e18, 1e18, -math.huge })
   end)
 
   it("of any magnitude survives a round trip", function()
@@ -54,6 +66,13 @@ describe("a string", function()
   it("has its escapes decoded to UTF-8, and a lone surrogate to U+FFFD", function()
     equal(json.decode [["\u00e9\u20ac\ud83d\ude00\/"]], "\195\169\226\130\172\240\159\152\128/")
     equal(json.decode [["\ud800x"]], "\239\191\189x")
+    equal(json.decode [["\uDE00\uD83D\uD83D\uDE00\udbff\u0041\ud7ff"]], "\u{fffd}\u{fffd}\u{1f600}\u{fffd}A\u{d7ff}")
+    equal(json.decode [[{"\ud83d":"\\ud83d\\\ud83d"}]], { ["\u{fffd}"] = "\\ud83d\\\u{fffd}" })
+  end)
+
+  it("may contain brackets, which do not count as nesting", function()
+    local value = { "\\", '"' .. ("["):rep(100) }
+    equal(json.decode(json.encode(value)), value)
   end)
 end)
 
@@ -132,20 +151,24 @@ describe("an error", function()
 
   it("of decode gives the position", function()
     for text, message in pairs {
-      [""] = "line 1, column 1 (end of input): expected a value",
-      ['{"a":1\n "b":2}'] = "line 2, column 2: expected ',' or '}'",
-      ['{"a" 1}'] = "column 6: expected ':'",
-      ["[1,]"] = "column 4",
-      ["[01]"] = "column 3",
-      ["1 2"] = "unexpected text after the value",
-      ["tru"] = "a value",
-      ["NaN"] = "a value",
+      [""] = "line 1, column 1 (end of input): input length is 0",
+      ['{"a":1\n "b":2}'] = "line 2, column 2: unexpected character, expected a comma or a closing brace",
+      ['{"a" 1}'] = "column 6: unexpected character, expected a colon",
+      ["[1,]"] = "column 3: trailing comma",
+      ["[01]"] = "column 2: number with leading zero",
+      ["1 2"] = "unexpected content after document",
+      ["tru"] = "(end of input)",
+      ["NaN"] = "column 1: unexpected character",
       ['"a\nb"'] = "column 3",
-      ['"abc'] = "(end of input): unterminated string",
-      ["{a:1}"] = "a quoted key",
-      ['"\\x"'] = "invalid escape sequence",
-      ["[1.]"] = "a digit",
-      ["-"] = "a digit",
+      ['"abc'] = "(end of input): unexpected end of data",
+      ["{a:1}"] = "a string for object key",
+      ['"\\x"'] = "invalid escaped character",
+      ["[1.]"] = "no digit",
+      ["-"] = "(end of input)",
+      ['"a\255"'] = "column 3: invalid UTF-8",
+      ['"\\ud8zz"'] = "invalid escaped sequence",
+      ["1\0" .. ("["):rep(100)] = "column 2: unexpected content",
+      ['["]]",' .. ("["):rep(60) .. ("]"):rep(61)] = "column 66: nested more than 60 levels",
       [("["):rep(100000)] = "60 levels",
     } do
       contains(raises("bad_argument", json.decode, text).message, message)

@@ -68,6 +68,7 @@ describe("dozor.validate", function()
   it("refuses the values that JSON lacks, and survives cycles and metamethods", function()
     equal(verdict({ to = print, cents = 1 }, TRANSFER), "to must be a string, not a function")
     equal(verdict(ffi.new "void *", { type = "null" }), "the value must be null, not a cdata")
+    equal(verdict("a\128\128", { maxLength = 1 }), "the value must be valid UTF-8")
     equal(verdict(0 / 0, { type = "number" }), "the value is out of range")
     equal(verdict(0 / 0, { enum = { 1 } }), "the value must be one of [1]")
     local cycle = {}

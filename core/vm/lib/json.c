@@ -1,5 +1,4 @@
 /* json.c - `dozor.json`. Values are converted to and from JSON through their term encoding. */
-#include "base/decimal.h"
 #include "base/err.h"
 #include "base/utf8.h"
 #include "term/json.h"
@@ -113,17 +112,10 @@ static int count_characters(lua_State *L)
     return 1;
 }
 
-static int format_number(lua_State *L)
-{
-    char text[DECIMAL_SIZE];
-    lua_pushlstring(L, text, decimal_format(text, luaL_checknumber(L, 1)));
-    return 1;
-}
-
 const luaL_Reg lib_json[] = {{"json_encode", encode},
                              {"json_encode_lossy", encode_lossy},
                              {"json_decode", decode},
                              {"json_decode_omitting_nulls", decode_omitting_nulls},
                              {"utf8_length", count_characters},
-                             {"format_number", format_number},
+
                              {NULL, NULL}};

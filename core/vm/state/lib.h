@@ -16,10 +16,10 @@
 #include <lauxlib.h>
 
 extern const luaL_Reg lib_activity[], lib_address[], lib_behavior[], lib_cluster[], lib_crypto[],
-    lib_durable[], lib_error[], lib_events[], lib_group[], lib_http[], lib_io[], lib_json[], lib_link[],
-    lib_log[], lib_message[], lib_metrics[], lib_name[], lib_output[], lib_process[], lib_program[],
-    lib_release[], lib_sim[], lib_start[], lib_supervisor[], lib_timer[], lib_trace[], lib_uv[], lib_wait[],
-    lib_yield[], lib_coverage[], lib_profile[];
+    lib_encoding[], lib_durable[], lib_error[], lib_events[], lib_group[], lib_http[], lib_io[], lib_json[],
+    lib_link[], lib_log[], lib_message[], lib_metrics[], lib_name[], lib_output[], lib_process[],
+    lib_program[], lib_release[], lib_sim[], lib_start[], lib_supervisor[], lib_timer[], lib_trace[],
+    lib_uv[], lib_wait[], lib_yield[], lib_coverage[], lib_profile[];
 
 /* Defines a wrapper that runs the given function inside the core's section (sched/section.h). interrupt_wrap
  * does the same for all other functions, but uses an indirect call. The indirect call costs 2 % of the time

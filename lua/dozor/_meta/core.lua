@@ -979,11 +979,6 @@ function core.json_decode_omitting_nulls(text) end
 ---@return integer?
 function core.utf8_length(text) end
 
----Like `tostring`, which keeps only 14 digits, but exact; see core/base/decimal.h.
----@param number number
----@return string
-function core.format_number(number) end
-
 ---Returns JSON, a form, a URL or Lua source with `<redacted>` in place of each credential that has a name
 ---such as `password`.
 ---@param text string
@@ -1046,6 +1041,13 @@ function core.random_bytes(count) end
 ---@param b string
 ---@return boolean
 function core.secrets_equal(a, b) end
+
+-- -------------------------------------------------------------- numbers and bytes as text: lib/encoding.c --
+
+---Like `tostring`, which keeps only 14 digits, but exact; see core/base/decimal.h.
+---@param number number
+---@return string
+function core.format_number(number) end
 
 -- --------------------------------------------------------------------- output: lib/log.c and lib/output.c --
 

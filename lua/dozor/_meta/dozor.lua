@@ -1014,7 +1014,10 @@ function log.warn(text, fields) end
 function log.error(text, fields) end
 
 ---A round trip through `encode` and `decode` preserves nulls, empty lists and the full precision of numbers.
----NaN and infinity are encoded as null, and 64-bit cdata integers as strings.
+---NaN and infinity are encoded as null, and 64-bit cdata integers as strings. A Lua number cannot represent
+---every integer beyond 2^53, so `decode` returns such an integer as a string of its digits, and `encode`
+---writes such a number with an exponent. A number with a fraction or an exponent is always decoded as the
+---nearest Lua number. The same rules apply to the JSON of HTTP, `tcp_server`, `postgres` and `dozor_enqueue`.
 ---@class dozor.json
 ---@field null any JSON's null. Unlike nil, this value can be stored in a table, and is truthy
 ---@field empty_array table each access returns a new list, which is encoded as `[]` while it is empty
@@ -1028,7 +1031,8 @@ local json = {}
 function json.encode(value) end
 
 ---Decodes JSON. Decoded arrays are marked as lists, as if by `json.list`. Invalid JSON raises `bad_argument`,
----with the line and column. Strings keep their bytes, and are not checked for valid UTF-8.
+---with the line and column. So does text that is not valid UTF-8, or is nested more than 60 levels deep. An
+---escaped surrogate without its other half becomes U+FFFD.
 ---@param text string
 ---@return any
 function json.decode(text) end

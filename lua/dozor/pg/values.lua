@@ -38,34 +38,10 @@ local function closing_quote(text, at)
   return at
 end
 
-local LONG_DIGITS = ("%d"):rep(16) -- 2^53 has 16 digits
-
---- Turns the integers that a double would round into strings. The server has validated the JSON text.
-local function quote_big_integers(text)
-  if not text:find(LONG_DIGITS) then return text end
-  local parts, copied = {}, 0
-  local first = text:find '["%d-]'
-  while first do
-    local last
-    if text:sub(first, first) == '"' then
-      last = closing_quote(text, first)
-    else
-      local number = text:match("^[%d.eE+-]+", first)
-      last = first + #number - 1
-      if number:find "^%-?%d+$" and exact_number(number) == number then
-        parts[#parts + 1] = ('%s"%s"'):format(text:sub(copied + 1, first - 1), number)
-        copied = last
-      end
-    end
-    first = text:find('["%d-]', last + 1)
-  end
-  return table.concat(parts) .. text:sub(copied + 1)
-end
-
 --- Decodes a JSON value. The server allows deeper nesting than dozor.json does, so such a value stays a
 --- string.
 local function decode_json(text)
-  local ok, result = pcall(json.decode, quote_big_integers(text))
+  local ok, result = pcall(json.decode, text)
   if ok then return result end
   if type(result) ~= "table" or result.code ~= "bad_argument" then error(result, 0) end
   return text

@@ -27,6 +27,8 @@ static void other_numbers_have_the_digits_that_they_need(void **state)
     check_text(0.1, "0.1");
     check_text(0.1 + 0.2, "0.30000000000000004");
     check_text(-2.2250738585072014e-308, "-2.2250738585072014e-308");
+    check_text(0x1p63, "9.223372036854776e+18");
+    check_text(-1e300, "-1e+300");
     check_text(-NAN, "nan");
     check_text(INFINITY, "inf");
     check_text(-INFINITY, "-inf");

@@ -61,8 +61,20 @@ static void values_round_trip(void **state)
     check_round("1e3", "1000");
     check_round("-0", "-0");
     check_round("1e999", "null");
-    check_round("\"\xc5\xbd\xff\\n\xc5\"", "\"\xc5\xbd\xef\xbf\xbd\\n\xef\xbf\xbd\"");
+    check_round("9007199254740993", "\"9007199254740993\"");
     check_round("\"\\u00e4\\ud83d\\ude00\\ud83d\\/\"", "\"\xc3\xa4\xf0\x9f\x98\x80\xef\xbf\xbd/\"");
+}
+
+static void bytes_that_are_not_utf8_are_written_as_replacement_characters(void **state)
+{
+    (void)state;
+    static const char expected[] = "\"\xc5\xbd\xef\xbf\xbd\\n\xef\xbf\xbd\"";
+    struct buf out;
+    buf_init(&out);
+    assert_int_equal(json_write_string(&out, "\xc5\xbd\xff\n\xc5", 5), 0);
+    assert_int_equal(out.len, strlen(expected));
+    assert_memory_equal(out.data, expected, out.len);
+    buf_fini(&out);
 }
 
 static void invalid_json_is_rejected_with_its_position(void **state)
@@ -71,7 +83,7 @@ static void invalid_json_is_rejected_with_its_position(void **state)
     static const struct {
         const char *text;
         size_t at;
-    } wrong[] = {{"", 0},      {"{", 1},       {"[1,]", 3}, {"{\"a\" 1}", 5}, {"nul", 0}, {"01", 1},
+    } wrong[] = {{"", 0},      {"{", 1},       {"[1,]", 2}, {"{\"a\" 1}", 5}, {"nul", 3}, {"01", 0},
                  {"\"a", 2},   {"\"\\x\"", 2}, {"1 2", 2},  {"-", 1},         {"1.", 2},  {"1e+", 3},
                  {"{1:2}", 1}, {"\"\t\"", 1},  {"[1", 2},   {"\"\\u12", 5}};
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
@@ -121,6 +133,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(values_round_trip),
+        cmocka_unit_test(bytes_that_are_not_utf8_are_written_as_replacement_characters),
         cmocka_unit_test(invalid_json_is_rejected_with_its_position),
         cmocka_unit_test(nesting_has_a_limit),
         cmocka_unit_test(mutated_and_truncated_input_is_parsed_safely),

@@ -91,18 +91,10 @@ local function hex_of_byte(byte) return ("%02x"):format(byte:byte()) end
 ---@return string
 function M.hex(bytes) return (bytes:gsub(".", hex_of_byte)) end
 
---- Spells a finite number as core/term/json.c does, because PostgreSQL compares the exact decimals.
+--- Spells a finite number as core/term/state_json.c does, because PostgreSQL compares the exact decimals.
 ---@param number number
 ---@return string
-function M.number(number)
-  if number == 0 then return "0" end
-  if number % 1 == 0 and number >= -2 ^ 63 and number < 2 ^ 63 then return ("%.0f"):format(number) end
-  for digits = 15, 16 do
-    local text = ("%." .. digits .. "g"):format(number)
-    if tonumber(text) == number then return text end
-  end
-  return ("%.17g"):format(number)
-end
+function M.number(number) return number == 0 and "0" or core.format_number(number) end
 
 -- --------------------------------------------------------------------------------------------- conditions --
 

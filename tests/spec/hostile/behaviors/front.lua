@@ -2,6 +2,13 @@
 
 local dozor = require "dozor"
 
+--- JSON cannot carry bytes that are not UTF-8, but a form or a raw body can. A "~" in the text stands for one.
+local function value_of(request)
+  local value = request.json
+  if value.text and value.text:find "^~" then value.text = ("\128"):rep(#value.text) end
+  return value
+end
+
 local function box(request) return dozor.address("boxes", request.params.id) end
 
 local function call(address, msg, options) return { reply = dozor.call(address, msg, options or { retry = true }) } end
@@ -10,14 +17,14 @@ local function call(address, msg, options) return { reply = dozor.call(address, 
 local function try(fn, ...) return (pcall(fn, ...)) end
 
 local routes = dozor.http.routes {
-  ["POST /echo"] = { body = { type = "object" }, handler = function(request) return { request.json } end },
-  ["POST /crash"] = function(request) error { code = "refused", value = request.json, message = request.json.text } end,
+  ["POST /echo"] = { body = { type = "object" }, handler = function(request) return { value_of(request) } end },
+  ["POST /crash"] = function(request) error { code = "refused", value = value_of(request), message = value_of(request).text } end,
   ["POST /log"] = function(request)
-    dozor.log.warn(request.json.text or "a value", { value = request.json })
+    dozor.log.warn(value_of(request).text or "a value", { value = value_of(request) })
     return true
   end,
   ["POST /parse"] = function(request)
-    local text = request.json.text or request.body
+    local text = value_of(request).text or request.body
     return {
       try(dozor.address, "boxes", text),
       try(dozor.crypto.base64_decode, text),
@@ -29,18 +36,18 @@ local routes = dozor.http.routes {
   ["POST /fetch/:port"] = function(request)
     return { status = dozor.http.request({ url = "http://127.0.0.1:" .. request.params.port }).status }
   end,
-  ["PUT /boxes/:id"] = function(request) return call(box(request), { put = request.json }, { id = "put" }) end,
+  ["PUT /boxes/:id"] = function(request) return call(box(request), { put = value_of(request) }, { id = "put" }) end,
   ["GET /boxes/:id"] = function(request) return { dozor.call(box(request), "get", { retry = true }) ~= false } end,
   ["GET /boxes"] = function() return { #dozor.query("boxes", { where = { { "kind", "=", "box" } } }) } end,
-  ["POST /boxes/:id/crash"] = function(request) return { try(dozor.call, box(request), { crash = request.json }) } end,
+  ["POST /boxes/:id/crash"] = function(request) return { try(dozor.call, box(request), { crash = value_of(request) }) } end,
   ["POST /boxes/:id/alarm"] = function(request) return call(box(request), "alarm") end,
   ["POST /boxes/:id/messages"] = function(request)
-    dozor.enqueue(box(request), request.json)
+    dozor.enqueue(box(request), value_of(request))
     return true
   end,
-  ["PUT /claims/:id"] = function(request) return call(dozor.address("claims", request.params.id), { start = request.json }) end,
+  ["PUT /claims/:id"] = function(request) return call(dozor.address("claims", request.params.id), { start = value_of(request) }) end,
   ["POST /claims/:id"] = function(request)
-    return call(dozor.address("claims", request.params.id), { signal = "other", value = request.json })
+    return call(dozor.address("claims", request.params.id), { signal = "other", value = value_of(request) })
   end,
   ["GET /files/:language/*"] = dozor.http.files ".",
   ["GET /socket"] = function() return dozor.http.response { status = 101 } end,

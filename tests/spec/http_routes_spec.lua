@@ -32,6 +32,8 @@ end
 
 local function raising(err) return function() error(err) end end
 
+local TOO_LARGE = "; an integer outside the range from -9007199254740991 to 9007199254740991 would lose digits"
+
 describe("before", function()
   it("answers in place of the route, or passes data to it", function()
     local ran = 0
@@ -246,7 +248,10 @@ describe("a schema", function()
       { { exclusiveMinimum = 0 }, "0.1", "0", "must be greater than 0" },
       { { exclusiveMaximum = 5 }, "4", "5", "must be less than 5" },
       { { type = "number" }, "1e308", "1e999", "is out of range" },
-      { { type = "integer" }, "1e308", "1e999", "must be an integer" },
+      { { type = "integer" }, "1e15", "1e999", "must be an integer" },
+      { { type = "integer" }, "9007199254740991", "9007199254740993", "must be an integer" .. TOO_LARGE },
+      { { type = "integer" }, "-9007199254740991.0", "-9007199254740993.0", "must be an integer" .. TOO_LARGE },
+      { { type = "number" }, "1e18", "-1234567890123456789", "must be a number" .. TOO_LARGE },
       { { minLength = 2 }, '"ab"', '"č"', "must have at least 2 characters" },
       { { maxLength = 1 }, '"😀"', '"ab"', "must have at most 1 character" },
       { { maxLength = 1 }, '""', '"a\128\128"', "has invalid JSON at line 1, column 3: invalid UTF-8 encoding in string" },

@@ -744,6 +744,8 @@ function Flow.queue(supervisor, id) end
 
 ---A JSON Schema that uses only these keywords; any other keyword is an error. So is a keyword that does not
 ---apply to the schema's `type`. As a nested schema, `true` accepts any value, and `false` accepts none.
+---An `integer` must be less than 2^53 in magnitude, unless it is 64-bit cdata. Larger integers in JSON arrive
+---as strings of their digits, so give a 64-bit id the type `{ "integer", "string" }`.
 ---@class dozor.Schema
 ---@field type? dozor.JsonType|dozor.JsonType[] by default, a value may have any type
 ---@field description? string documents the value, and does not constrain it

@@ -13,6 +13,7 @@ local M = {}
 local error_meta = debug.getregistry()["dozor.error"]
 
 local MAX_DEPTH = 32 -- also stops a schema that contains itself
+local MAX_INTEGER = 2 ^ 53 - 1 -- a larger one may have been rounded (RFC 7493, section 2.2)
 local SHOWN_KEY_BYTES = 64
 local MAX_TYPO_CANDIDATES = 32 -- bounds the cost of a suggestion for a hostile object
 
@@ -191,7 +192,7 @@ local function size_problem(size, min, max, noun)
 end
 
 function PROBLEM_BY_TYPE.number(rule, value)
-  local text = core.json_encode
+  local text = core.format_number
   if not is_finite(tonumber(value)) then return "is out of range" end -- 1e999 is decoded as infinity
   local min, max = rule.minimum, rule.maximum
   if min and difference(value, min) < 0 then return "must be at least " .. text(min) end
@@ -293,14 +294,28 @@ local function type_problem(rule, value)
   return ("must be %s, not %s"):format(rule.type_text or "a JSON value", what)
 end
 
+--- The problem with a value whose type the rule does not list. A number may still be a valid `integer`.
+local function other_type_problem(rule, value, kind)
+  local types, is_too_large = rule.types, false
+  if kind == "number" and types.integer and tonumber(value) % 1 == 0 then
+    is_too_large = type(value) == "number" and math.abs(value) > MAX_INTEGER
+    if not is_too_large then return nil end
+  elseif kind == "string" and (types.integer or types.number) and value:find "^%-?%d+$" then
+    is_too_large = math.abs(tonumber(value) or math.huge) > MAX_INTEGER -- JSON decodes it as a string
+  end
+  if not is_too_large then return "must be " .. rule.type_text end
+  local text = "must be %s; an integer outside the range from -%d to %d would lose digits"
+  return text:format(rule.type_text, MAX_INTEGER, MAX_INTEGER)
+end
+
 function problem_of(rule, value, source)
   if rule == nil or rule == true then return nil end
   if rule == false then return "is not allowed" end
   local kind, types = type_of(rule, value, source), rule.types
   if not kind then return type_problem(rule, value) end
   if types and not types[kind] then
-    local is_integer = kind == "number" and tonumber(value) % 1 == 0
-    if not (is_integer and types.integer) then return "must be " .. rule.type_text end
+    local problem = other_type_problem(rule, value, kind)
+    if problem then return problem end
   end
   if rule.allowed and not is_allowed(rule.allowed, value) then
     return "must be one of " .. core.json_encode_lossy(rule.enum)

@@ -148,10 +148,10 @@ local function script_of(command, options)
   return command
 end
 
---- Like tostring, but does not round large integers.
+--- Like tostring, but does not round numbers. JSON would write a large integer with an exponent.
 local function text_of(value)
-  if type(value) == "number" and value % 1 == 0 then return ("%.0f"):format(value) end
-  return tostring(value)
+  if type(value) ~= "number" or value - value ~= 0 then return tostring(value) end
+  return value % 1 == 0 and ("%.0f"):format(value) or dozor.json.encode(value)
 end
 
 --- Returns an env(1) prefix for the command, if any variables have names that the shell would drop, such as

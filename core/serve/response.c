@@ -5,6 +5,7 @@
 #include <time.h>
 #include "base/ascii.h"
 #include "base/assert.h"
+#include "base/decimal.h"
 #include "base/err.h"
 #include "serve/parsed.h"
 #include "serve/http.h"
@@ -32,6 +33,18 @@ static bool is(const struct value *name, const char *other)
            ascii_casecmp(name->as.str.bytes, other, name->as.str.len) == 0;
 }
 
+static int write_header_number(struct buf *out, struct read *r)
+{
+    char text[DECIMAL_SIZE];
+    const uint8_t *at = r->at;
+    struct value v;
+    if (read_next(r, &v) || (v.type != TERM_FLOAT && v.type != TERM_INT && v.type != TERM_UINT))
+        return ERR_ARGUMENT;
+    if (v.type == TERM_FLOAT)
+        return buf_append(out, text, decimal_format(text, v.as.number));
+    return json_write(out, at, (size_t)(r->at - at));
+}
+
 /* Writes one header line. The value must be a string or a number. */
 static int write_header(struct buf *out, const struct value *name, struct read *r)
 {
@@ -40,10 +53,7 @@ static int write_header(struct buf *out, const struct value *name, struct read *
     int err = buf_append(out, name->as.str.bytes, name->as.str.len);
     err = err ? err : buf_append(out, ": ", 2);
     if (!err && read_string(r, &s, &len)) {
-        struct read before = *r;
-        double number;
-        err =
-            read_number(r, &number) ? ERR_ARGUMENT : json_write(out, before.at, (size_t)(r->at - before.at));
+        err = write_header_number(out, r);
     } else if (!err) {
         err = is_one_line(s, len) ? buf_append(out, s, len) : ERR_ARGUMENT;
     }

@@ -9,7 +9,8 @@ local M = {}
 local function shown(value)
   local kind = type(value)
   if kind == "string" and #value <= 64 then return ('"%s"'):format((value:gsub("%z", "\\0"))) end
-  if kind == "number" or kind == "boolean" then return tostring(value) end
+  if kind == "number" then return core.format_number(value) end
+  if kind == "boolean" then return tostring(value) end
   if kind == "nil" then return "no value" end
   return "a " .. kind
 end

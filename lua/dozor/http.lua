@@ -114,7 +114,7 @@ local function event_line(field, name, value)
   if type(value) ~= "number" and (type(value) ~= "string" or value:find "[%z\r\n]") then
     check.fail(field, "a number, or a string without line breaks", value)
   end
-  return ("%s: %s\n"):format(name, type(value) == "number" and core.json_encode(value) or value)
+  return ("%s: %s\n"):format(name, type(value) == "number" and core.format_number(value) or value)
 end
 
 ---@param event dozor.ServerSentEvent

@@ -20,10 +20,8 @@ local function shown(name, value)
     local text, count = excerpt.as_text(value):gsub("^(%-?%d+)U?LL$", "%1")
     return text, count > 0
   end
-  if kind == "number" and value - value ~= 0 then return tostring(value), false end
-  if kind == "number" or kind == "boolean" or value == core.json_null then
-    return core.json_encode(value), true
-  end
+  if kind == "number" then return core.format_number(value), value - value == 0 end -- JSON has no nan or inf
+  if kind == "boolean" or value == core.json_null then return core.json_encode(value), true end
   if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") then
     return excerpt.as_text(value), false
   end
@@ -33,6 +31,7 @@ end
 local function write_line(level, text, fields)
   if fields ~= nil and type(fields) ~= "table" then check.fail("fields", "a table", fields) end
   if not write(level) then return end
+  if type(text) == "number" then text = core.format_number(text) end
   if fields == nil then
     write(level, tostring(text))
     return

@@ -246,7 +246,7 @@ end
 local function lower_headers(headers)
   local lowered = {}
   for name, value in pairs(headers or {}) do
-    lowered[name:lower()] = type(value) == "number" and tostring(value) or value
+    lowered[name:lower()] = type(value) == "number" and core.format_number(value) or value
   end
   return lowered
 end

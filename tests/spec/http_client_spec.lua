@@ -68,9 +68,9 @@ describe("a request", function()
   it("sends its method, headers and body as they are", function()
     local url, body = url_of((mirror())), ("\0\255"):rep(600000)
     local sent =
-      request { method = "put", url = url, body = body, headers = { ["X-N"] = 7, empty = "" } }.body
+      request { method = "put", url = url, body = body, headers = { ["X-N"] = 1798567890123456, empty = "" } }.body
     contains(sent, "PUT / HTTP/1.1\r\n")
-    contains(sent, "\r\nx-n: 7\r\n")
+    contains(sent, "\r\nx-n: 1798567890123456\r\n")
     contains(sent, "\r\nempty:\r\n")
     truthy(sent:sub(-#body) == body, "the same body")
     equal(sent:lower():match "content%-type" or sent:lower():match "expect", nil)

@@ -48,6 +48,13 @@ describe("a number", function()
     end
   end)
 
+  it("keeps its digits in errors", function()
+    local id, digits = 1798567890123456, "1798567890123456"
+    contains(raises("bad_argument", json.decode, id).message, digits)
+    contains(raises("bad_argument", json.list, id).message, digits)
+    contains(raises("bad_argument", json.encode, { [id] = print }).message, digits)
+  end)
+
   it("that JSON cannot represent becomes null or a string", function()
     equal(json.encode { 0 / 0, math.huge }, "[null,null]")
     equal(json.encode { 5LL, 18446744073709551615ULL }, '["5","18446744073709551615"]')

@@ -217,6 +217,11 @@ describe("the service's metrics", function()
     contains(page(), "items\n" .. series .. 'items_count{name="%FF"} 2\nitems_sum{name="%FF"} 3\n#')
   end)
 
+  it("write numbers with exactly the digits that they need", function()
+    metrics.counter("exact", { labels = { "id" } }):inc(0.1, { id = 1798567890123456 })
+    contains(page(), 'exact_total{id="1798567890123456"} 0.1\n')
+  end)
+
   it("drop and count the values beyond max_series", function()
     local users = metrics.counter("users", { labels = { "id" }, max_series = 2 })
     for _, id in ipairs { 1, 2, 3, 4, 1 } do users:inc { id = id } end

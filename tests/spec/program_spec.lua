@@ -56,6 +56,8 @@ describe("program", function()
   it("gets long numbers and any variable, and can open /dev/stdout", function()
     local _, ref = start { command = { "printenv", "a.b", "missing" }, env = { ["a.b"] = 123456789012345 } }
     equal(down(ref).message, "printenv exited with code 1: 123456789012345")
+    _, ref = start { command = { "printenv", "A", "missing" }, env = { A = 0.1 + 0.2 } }
+    equal(down(ref).message, "printenv exited with code 1: 0.30000000000000004")
     dozor.stop((start { command = "echo ready >/dev/stdout && exec sleep 100", ready = { line = "^ready$" } }))
   end)
 

@@ -4,6 +4,7 @@
 #include <lj_tab.h>
 #include <string.h>
 
+#include "base/decimal.h"
 #include "base/err.h"
 #include "base/utf8.h"
 #include "term/term.h"
@@ -65,7 +66,9 @@ static void push_step(lua_State *L, tvalue key)
         else
             lua_pushfstring(L, is_identifier(s, len) ? ".%s" : "[\"%s\"]", s);
     } else if (type == LUA_TNUMBER) {
-        lua_pushfstring(L, "[%f]", lua_tonumber(L, -1));
+        char number[DECIMAL_SIZE];
+        decimal_format(number, lua_tonumber(L, -1));
+        lua_pushfstring(L, "[%s]", number);
     } else if (type == LUA_TBOOLEAN) {
         lua_pushfstring(L, "[%s]", lua_toboolean(L, -1) ? "true" : "false");
     } else {

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/decimal.h"
 #include "base/err.h"
 #include "vm/state/state.h"
 #include "vm/state/traceback.h"
@@ -69,13 +70,14 @@ int vm_raise(lua_State *L, int err, const char *format, ...)
 
 static void push_got(lua_State *L, int index)
 {
+    char number[DECIMAL_SIZE];
     int type = index ? lua_type(L, index) : LUA_TNONE;
     if (type == LUA_TNONE)
         lua_pushliteral(L, "no value");
     else if (type == LUA_TSTRING && lua_objlen(L, index) <= 64)
         lua_pushfstring(L, "\"%s\"", lua_tostring(L, index));
     else if (type == LUA_TNUMBER)
-        lua_pushfstring(L, "%f", lua_tonumber(L, index));
+        lua_pushlstring(L, number, decimal_format(number, lua_tonumber(L, index)));
     else if (type == LUA_TBOOLEAN)
         lua_pushstring(L, lua_toboolean(L, index) ? "true" : "false");
     else

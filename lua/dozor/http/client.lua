@@ -51,7 +51,7 @@ end
 local function is_https(origin) return origin:sub(1, 6) == "https:" end
 
 local function header_value(name, value)
-  if type(value) == "number" then return tostring(value) end
+  if type(value) == "number" then return core.format_number(value) end
   if type(value) ~= "string" or value:find "[%z\r\n]" then
     check.fail_secret(("headers['%s']"):format(name), "a number, or a string without line breaks", value)
   end
@@ -139,7 +139,11 @@ local function fail(request, code, message)
 end
 
 local function fail_timeout(request)
-  fail(request, "timeout", ("no complete response within %g ms"):format(request.timeout_ms))
+  fail(
+    request,
+    "timeout",
+    ("no complete response within %s ms"):format(core.format_number(request.timeout_ms))
+  )
 end
 
 -- ---------------------------------------------------------------------------------------------- responses --

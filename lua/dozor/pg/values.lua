@@ -1,6 +1,7 @@
 --- values.lua - converts between Lua values and PostgreSQL's text format. behaviors/postgres.lua documents
 --- the conversions.
 
+local core = require "dozor.core"
 local check = require "dozor.check"
 local json = require "dozor.json"
 
@@ -118,16 +119,10 @@ function M.bytes(bytes)
   return "\\x" .. bytes:gsub(".", TO_HEX)
 end
 
-local function number_text(value)
-  if value % 1 == 0 and math.abs(value) < 2 ^ 63 then return ("%.0f"):format(value) end
-  local short = ("%.15g"):format(value)
-  return tonumber(short) == value and short or ("%.17g"):format(value)
-end
-
 local function scalar_text(argument, value)
   local kind = type(value)
   if value == nil or kind == "userdata" and value == json.null then return nil end
-  if kind == "number" then return number_text(value) end
+  if kind == "number" then return core.format_number(value) end
   if kind == "boolean" then return tostring(value) end
   if kind == "table" then return json.encode(value) end
   if kind == "cdata" then return (tostring(value):gsub("U?LL$", "")) end

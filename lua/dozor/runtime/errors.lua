@@ -145,7 +145,7 @@ function M.reason(err, traceback, brief)
     local has_no_text = reason.message == nil and type(reason.code) ~= "string"
     if has_no_text and not brief then reason.message = core.redact(source_of(err, 2)) end
   elseif type(err) == "string" or type(err) == "number" then
-    reason.message = tostring(err)
+    reason.message = type(err) == "number" and core.format_number(err) or err
   else
     reason.message = "(error object is a " .. type(err) .. " value)"
   end

@@ -23,7 +23,8 @@ local function label_value(metric, labels, name)
   local value = labels[name]
   local kind = type(value)
   if kind == "string" then return value end
-  if kind == "number" or kind == "boolean" then return tostring(value) end
+  if kind == "number" then return core.format_number(value) end
+  if kind == "boolean" then return tostring(value) end
   check.fail(("the label %s of %s"):format(name, metric.name), "a string, a number or a boolean", value)
 end
 

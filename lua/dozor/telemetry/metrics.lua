@@ -62,7 +62,7 @@ local function write_family(out, family, node_id, plain)
     sums[series] = (sums[series] or 0) + sample[1]
   end
   for _, series in ipairs(order) do
-    out[#out + 1] = ("%s %.17g\n"):format(series, sums[series])
+    out[#out + 1] = ("%s %s\n"):format(series, core.format_number(sums[series]))
   end
 end
 
@@ -84,7 +84,7 @@ end
 local function add_histogram(samples, metric, series, at)
   local count = 0
   for i = 1, #metric.buckets + 1 do
-    local bound = metric.buckets[i] and core.json_encode(metric.buckets[i]) or "+Inf"
+    local bound = metric.buckets[i] and core.format_number(metric.buckets[i]) or "+Inf"
     count = count + series.cells[at + i]
     samples[#samples + 1] = sample_of(metric, series, count, "_bucket", "le", bound)
   end

@@ -66,7 +66,7 @@ describe("an encoding", function()
 
   it("decodes only what its encoder could have written", function()
     for name, texts in pairs {
-      hex = { "6", "6g", "66 6f", "0x66", "0" },
+      hex = { "6", "6g", "66 6f", "0x66", "0", "66\0", "66:6f" },
       base64 = { "Zg", "Zg=", "Zg===", "Z===", "====", "Zh==", "Zm9=", "Zg==Zg==", "Zg=a", "Zm9v\n", "Zm 9", "-_8A" },
       base64url = { "Zg==", "Zh", "Zm9", "A", "Zm9vA", "+/8A", "Zm9v\n", "Zm\0v" },
     } do

@@ -1,4 +1,8 @@
 /* encoding.c - numbers and bytes as text. These functions need no host, so the store's agent has them too. */
+#include <openssl/err.h>
+#include <openssl/evp.h>
+
+#include "base/ascii.h"
 #include "base/decimal.h"
 #include "vm/state/lib.h"
 
@@ -10,4 +14,58 @@ static int format_number(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_encoding[] = {{"format_number", format_number}, {NULL, NULL}};
+/* base64_encode(data) -> text. LuaJIT limits a userdata to less than 2 GiB, so the lengths fit in an int. */
+static int base64_encode(lua_State *L)
+{
+    size_t len;
+    const unsigned char *data = (const unsigned char *)luaL_checklstring(L, 1, &len);
+    unsigned char *text = lua_newuserdata(L, (len + 2) / 3 * 4 + 1);
+    lua_pushlstring(L, (const char *)text, (size_t)EVP_EncodeBlock(text, data, (int)len));
+    return 1;
+}
+
+/* base64_decode(text) -> data or nothing */
+static int base64_decode(lua_State *L)
+{
+    size_t len;
+    const unsigned char *text = (const unsigned char *)luaL_checklstring(L, 1, &len);
+    unsigned char *data = lua_newuserdata(L, len);
+    int count = EVP_DecodeBlock(data, text, (int)len);
+    if (count < 0)
+        return 0;
+    if (count > 0) /* OpenSSL decodes the padding as zeros */
+        count -= (text[len - 1] == '=') + (text[len - 2] == '=');
+    lua_pushlstring(L, (const char *)data, (size_t)count);
+    return 1;
+}
+
+/* hex_encode(data) -> text in lower case */
+static int hex_encode(lua_State *L)
+{
+    size_t len;
+    const unsigned char *data = (const unsigned char *)luaL_checklstring(L, 1, &len);
+    char *text = lua_newuserdata(L, 2 * len + 1);
+    OPENSSL_buf2hexstr_ex(text, 2 * len + 1, NULL, data, len, '\0');
+    for (size_t i = 0; i < 2 * len; i++)
+        text[i] = (char)ascii_lower(text[i]);
+    lua_pushlstring(L, text, 2 * len);
+    return 1;
+}
+
+/* hex_decode(text) -> data or nothing */
+static int hex_decode(lua_State *L)
+{
+    size_t len;
+    const char *text = luaL_checklstring(L, 1, &len);
+    unsigned char *data = lua_newuserdata(L, len / 2);
+    if (!OPENSSL_hexstr2buf_ex(data, len / 2, &len, text, '\0')) {
+        ERR_clear_error(); /* otherwise this thread's next TLS call would report it */
+        return 0;
+    }
+    lua_pushlstring(L, (const char *)data, len);
+    return 1;
+}
+
+const luaL_Reg lib_encoding[] = {{"format_number", format_number}, {"base64_encode", base64_encode},
+                                 {"base64_decode", base64_decode}, {"hex_encode", hex_encode},
+                                 {"hex_decode", hex_decode},       {NULL, NULL}};

@@ -1049,6 +1049,24 @@ function core.secrets_equal(a, b) end
 ---@return string
 function core.format_number(number) end
 
+---@param data string
+---@return string text with padding
+function core.base64_encode(data) end
+
+---Accepts some invalid text, which `dozor.crypto` refuses.
+---@param text string
+---@return string?
+function core.base64_decode(text) end
+
+---@param data string
+---@return string text in lower case
+function core.hex_encode(data) end
+
+---Stops at a NUL. Returns nothing for other invalid text.
+---@param text string
+---@return string?
+function core.hex_decode(text) end
+
 -- --------------------------------------------------------------------- output: lib/log.c and lib/output.c --
 
 ---Writes a line to the host's log, with at most 32 fields. Without `text`, it only tests the level.

@@ -1,5 +1,6 @@
 --- command.lua - `dozor dashboard`: serves the dashboard until the command is interrupted.
 
+local crypto = require "dozor.crypto"
 local dashboard = require "dozor.dashboard.server"
 local listener = require "dozor.listener"
 local process = require "dozor.process"
@@ -10,11 +11,7 @@ local M = {}
 
 local KEY_BYTES = 16
 
-local function new_key()
-  return (
-    require("dozor.uv").random(KEY_BYTES):gsub(".", function(byte) return ("%02x"):format(byte:byte()) end)
-  )
-end
+local function new_key() return crypto.hex_encode(crypto.random_bytes(KEY_BYTES)) end
 
 --- Stops the server when this process exits. A link would not, because this process exits normally.
 local function stop_on_exit(server)

@@ -14,13 +14,6 @@ local MAX_DIMENSIONS = 6 -- PostgreSQL's limit
 ---@field element? dozor.pg.Type for an array
 ---@field delimiter? string for an array
 
-local TO_HEX, FROM_HEX = {}, {}
-for byte = 0, 255 do
-  local char, hex = string.char(byte), ("%02x"):format(byte)
-  TO_HEX[char] = hex
-  FROM_HEX[hex] = char
-end
-
 -- ------------------------------------------------------------------------------------------------ results --
 
 --- Converts the text to a number if a double can represent all of its digits. Otherwise returns the text.
@@ -57,7 +50,7 @@ M.TEXT = {}
 ---@type table<integer, dozor.pg.Type>
 M.TYPES = {
   [16] = { decode = function(text) return text == "t" end },
-  [17] = { decode = function(text) return (text:sub(3):gsub("..", FROM_HEX)) end },
+  [17] = { decode = function(text) return core.hex_decode(text:sub(3)) or text end },
   [20] = EXACT,
   [21] = NUMBER,
   [23] = NUMBER,
@@ -116,7 +109,7 @@ end
 ---@return string
 function M.bytes(bytes)
   if type(bytes) ~= "string" then check.fail("bytes", "a string", bytes) end
-  return "\\x" .. bytes:gsub(".", TO_HEX)
+  return "\\x" .. core.hex_encode(bytes)
 end
 
 local function scalar_text(argument, value)

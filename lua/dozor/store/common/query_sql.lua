@@ -85,11 +85,7 @@ function M.listing(rows)
   return result
 end
 
-local function hex_of_byte(byte) return ("%02x"):format(byte:byte()) end
-
----@param bytes string
----@return string
-function M.hex(bytes) return (bytes:gsub(".", hex_of_byte)) end
+M.hex = core.hex_encode
 
 --- Spells a finite number as core/term/state_json.c does, because PostgreSQL compares the exact decimals.
 ---@param number number

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "cluster/state.h"
 #include "proc/system_process.h"
 #include "proc/request.h"
@@ -808,9 +809,7 @@ static void count_placed(void *cluster, uint32_t node)
  * the node id then breaks the tie. */
 static uint32_t remainder_of(const char *node_id)
 {
-    uint32_t h = 2166136261u;
-    for (const char *s = node_id; *s; s++)
-        h = (h ^ (uint8_t)*s) * 16777619u;
+    uint32_t h = hash_fnv32(node_id, strlen(node_id));
     return (h ^ h >> 16) % PLACEMENT_NODES;
 }
 

@@ -5,6 +5,7 @@
 #include <time.h>
 #include "base/alloc.h"
 #include "base/ascii.h"
+#include "base/hash.h"
 #include "base/utf8.h"
 #include "proc/send.h"
 
@@ -115,11 +116,8 @@ static uint64_t next_id(struct thread *t, unsigned generator)
     uint64_t *state = &t->id_generators[generator];
     if (*state == 0)
         *state = env_random(t->rt->env);
-    *state += 0x9e3779b97f4a7c15u;
-    uint64_t z = (*state ^ *state >> 30) * 0xbf58476d1ce4e5b9u;
-    z = (z ^ z >> 27) * 0x94d049bb133111ebu;
-    z ^= z >> 31;
-    return z ? z : 1;
+    uint64_t id = hash_random(state);
+    return id ? id : 1;
 }
 
 static uint8_t sample(const struct tracer *tracer, uint64_t random)

@@ -8,16 +8,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/hash.h"
+
 struct sim_rand {
     uint64_t state;
 };
 
 static inline uint64_t sim_rand_next(struct sim_rand *r)
 {
-    uint64_t z = r->state += 0x9e3779b97f4a7c15u;
-    z = (z ^ z >> 30) * 0xbf58476d1ce4e5b9u;
-    z = (z ^ z >> 27) * 0x94d049bb133111ebu;
-    return z ^ z >> 31;
+    return hash_random(&r->state);
 }
 
 /* Returns a number from 0 to n-1. */

@@ -2,10 +2,13 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
 
 void sim_trace_init(struct sim_trace *t, bool print, const uint64_t *now_ns)
 {
-    *t = (struct sim_trace){.print = print, .hash = 0xcbf29ce484222325u, .now_ns = now_ns};
+    *t = (struct sim_trace){.print = print, .now_ns = now_ns};
 }
 
 void sim_trace_note(struct sim_trace *t, const char *format, ...)
@@ -18,9 +21,7 @@ void sim_trace_note(struct sim_trace *t, const char *format, ...)
     vsnprintf(line, sizeof line, format, ap);
     va_end(ap);
     t->lines++;
-    sim_trace_step(t, *t->now_ns);
-    for (const char *c = line; *c; c++)
-        t->hash = (t->hash ^ (uint8_t)*c) * 0x100000001b3u;
+    sim_trace_step(t, *t->now_ns ^ hash_fnv64(line, strlen(line)));
     if (t->print)
         printf("%10.3f  %s\n", (double)*t->now_ns / 1e6, line);
 }

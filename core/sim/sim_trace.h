@@ -7,6 +7,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/hash.h"
+
 struct sim_trace {
     bool print;
     bool silent; /* trace notes are neither printed nor hashed */
@@ -29,8 +31,7 @@ static inline bool sim_trace_records_notes(const struct sim_trace *t)
 static inline void sim_trace_step(struct sim_trace *t, uint64_t what)
 {
     t->steps++;
-    t->hash = (t->hash ^ what) * 0x100000001b3u;
-    t->hash ^= t->hash >> 29;
+    t->hash = hash_mix(t->hash + t->steps) ^ what;
 }
 
 #endif

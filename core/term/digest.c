@@ -3,28 +3,12 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/hash.h"
 #include "term/read.h"
-
-/* The finalizer of SplitMix64. */
-static uint64_t mix(uint64_t x)
-{
-    x = (x ^ x >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
-    x = (x ^ x >> 27) * UINT64_C(0x94d049bb133111eb);
-    return x ^ x >> 31;
-}
 
 static uint64_t combine(uint64_t first, uint64_t second)
 {
-    return mix(mix(first + 1) ^ second);
-}
-
-/* FNV-1a. */
-static uint64_t digest_bytes(const char *bytes, size_t len)
-{
-    uint64_t hash = UINT64_C(0xcbf29ce484222325);
-    for (size_t i = 0; i < len; i++)
-        hash = (hash ^ (uint8_t)bytes[i]) * UINT64_C(0x100000001b3);
-    return hash;
+    return hash_mix(hash_mix(first + 1) ^ second);
 }
 
 static uint64_t digest_next(struct read *r);
@@ -57,7 +41,7 @@ static uint64_t digest_next(struct read *r)
     case TERM_PID:
     case TERM_REF:
     case TERM_FUNCTION:
-        return combine(v.type, digest_bytes(v.as.str.bytes, v.as.str.len));
+        return combine(v.type, hash_fnv64(v.as.str.bytes, v.as.str.len));
     default: /* a number of any type */
         memcpy(&bits, &v.as, sizeof bits);
         return combine(v.type, bits);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/assert.h"
+#include "base/hash.h"
 
 #define DEPTH_MAX   2u
 #define STEPS_MIN   4u
@@ -19,13 +20,9 @@ struct generator {
     unsigned next_dynamic;
 };
 
-/* splitmix64 */
 static uint64_t next(struct generator *g)
 {
-    uint64_t z = g->random += UINT64_C(0x9E3779B97F4A7C15);
-    z = (z ^ (z >> 30)) * UINT64_C(0xBF58476D1CE4E5B9);
-    z = (z ^ (z >> 27)) * UINT64_C(0x94D049BB133111EB);
-    return z ^ (z >> 31);
+    return hash_random(&g->random);
 }
 
 static unsigned below(struct generator *g, unsigned n)

@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/loss.h"
 #include "supervisor/machine/place.h"
@@ -373,7 +374,7 @@ void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const
         return;
     struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
     if (e != NULL && node != NULL)
-        e->to = selector_hash(node, node_len);
+        e->to = hash_fnv64(node, node_len);
     pump(s);
 }
 

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "term/build.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/report.h"
@@ -15,7 +16,7 @@
 
 static uint64_t hash_id(const char *id)
 {
-    return selector_hash(id, strlen(id));
+    return hash_fnv64(id, strlen(id));
 }
 
 static void select_node(struct sup *s, struct sup_child *c)

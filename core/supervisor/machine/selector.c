@@ -4,6 +4,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/hash.h"
 
 #define NOBODY SIZE_MAX
 
@@ -17,8 +18,7 @@ static bool has_declined(const struct selector_query *q, const struct candidate 
 
 static bool lacks_state(const struct selector_query *q, const struct candidate *c)
 {
-    return q->pinned_to != 0 &&
-           q->pinned_to != (c->local ? SELECTOR_HERE : selector_hash(c->id, strlen(c->id)));
+    return q->pinned_to != 0 && q->pinned_to != (c->local ? SELECTOR_HERE : hash_fnv64(c->id, strlen(c->id)));
 }
 
 bool selector_fits(const struct selector_query *q, size_t i)
@@ -140,33 +140,18 @@ bool selector_is_builtin(const char *name, size_t len)
     return false;
 }
 
-uint64_t selector_hash(const char *id, size_t len)
-{
-    uint64_t h = UINT64_C(0xcbf29ce484222325);
-    for (size_t i = 0; i < len; i++)
-        h = (h ^ (uint8_t)id[i]) * UINT64_C(0x100000001b3);
-    return h;
-}
-
-/* The finalizer of splitmix64. FNV-1a alone spreads similar ids poorly. */
-static uint64_t mix(uint64_t z)
-{
-    z = (z ^ (z >> 30)) * UINT64_C(0xBF58476D1CE4E5B9);
-    z = (z ^ (z >> 27)) * UINT64_C(0x94D049BB133111EB);
-    return z ^ (z >> 31);
-}
-
+/* Mixes both hashes, because FNV-1a alone spreads similar ids poorly. */
 uint64_t selector_score(uint64_t key_hash, uint64_t node_hash)
 {
-    return mix(key_hash ^ mix(node_hash));
+    return hash_mix(key_hash ^ hash_mix(node_hash));
 }
 
 static size_t highest_score(const struct selector_query *q)
 {
     size_t best = NOBODY;
-    uint64_t best_score = 0, key = selector_hash(q->child_id, strlen(q->child_id));
+    uint64_t best_score = 0, key = hash_fnv64(q->child_id, strlen(q->child_id));
     for (size_t i = 0; i < q->count; i++) {
-        uint64_t score = selector_score(key, selector_hash(q->nodes[i].id, strlen(q->nodes[i].id)));
+        uint64_t score = selector_score(key, hash_fnv64(q->nodes[i].id, strlen(q->nodes[i].id)));
         if (selector_fits(q, i) && (best == NOBODY || score > best_score)) {
             best = i;
             best_score = score;

@@ -73,15 +73,13 @@ struct selector_query {
     const char *child_id;            /* for SELECT_HASH */
     uint32_t excluded;               /* index of a node that must not be chosen, or SUP_NO_NODE */
     const struct node_set *declined; /* nodes that cannot run this child; may be NULL */
-    /* selector_hash of the only node that has the child's saved state, or 0 if not pinned. */
+    /* hash_fnv64 of the only node that has the child's saved state, or 0 if not pinned. */
     uint64_t pinned_to;
     bool local_only; /* the spec contains functions, so only this host can run the child */
 };
 
-/* Returns the FNV-1a hash of an id. */
-uint64_t selector_hash(const char *id, size_t len);
 /* Rendezvous hashing (Thaler and Ravishankar, 1996): a key belongs to the node with the highest score. Both
- * arguments come from selector_hash. All nodes of a cluster must compute the same scores. */
+ * arguments come from hash_fnv64. All nodes of a cluster must compute the same scores. */
 uint64_t selector_score(uint64_t key_hash, uint64_t node_hash);
 /* True if nodes[i] is eligible to run the child. */
 bool selector_fits(const struct selector_query *query, size_t i);

@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "proc/message.h"
 
 void sup_blob_clear(struct sup_blob *b)
@@ -79,13 +80,9 @@ void sup_declines_clear(struct declines *d)
     sup_blob_clear(&d->detail);
 }
 
-/* The SplitMix64 generator. */
 uint64_t sup_random(struct sup *s)
 {
-    uint64_t z = s->random += UINT64_C(0x9E3779B97F4A7C15);
-    z = (z ^ (z >> 30)) * UINT64_C(0xBF58476D1CE4E5B9);
-    z = (z ^ (z >> 27)) * UINT64_C(0x94D049BB133111EB);
-    return z ^ (z >> 31);
+    return hash_random(&s->random);
 }
 
 void sup_op_begin(struct sup *s, enum sup_op_kind kind)

@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/err.h"
+#include "base/hash.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/place.h"
 #include "supervisor/machine/report.h"
@@ -52,7 +53,7 @@ static struct start_result chosen(struct sup *s, const struct candidate *node)
 {
     struct sup_child *c = s->op.child;
     struct sup_target *target = &s->op.target;
-    target->found = selector_hash(node->id, strlen(node->id));
+    target->found = hash_fnv64(node->id, strlen(node->id));
     target->node = node->node;
     if (!child_has_process(c) || c->spec->what == NULL || target->found == c->at.node_hash)
         return (struct start_result){c, OUTCOME_UP, NULL};

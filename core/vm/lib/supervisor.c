@@ -2,6 +2,7 @@
  * except that its functions are encoded as references. */
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "supervisor/machine/selector.h"
 #include "supervisor/selectors.h"
 #include "vm/codec/encode.h"
@@ -51,7 +52,7 @@ static int rendezvous(lua_State *L)
 {
     size_t len;
     const char *text = luaL_checklstring(L, 1, &len);
-    uint64_t key = selector_hash(text, len), best_score = 0;
+    uint64_t key = hash_fnv64(text, len), best_score = 0;
     luaL_checktype(L, 2, LUA_TTABLE);
     lua_settop(L, 2);
     lua_pushnil(L);
@@ -60,7 +61,7 @@ static int rendezvous(lua_State *L)
         if (lua_type(L, -1) != LUA_TSTRING)
             return vm_raise_argument(L, "nodes", "a list of node ids", 2);
         text = lua_tolstring(L, -1, &len);
-        uint64_t score = selector_score(key, selector_hash(text, len));
+        uint64_t score = selector_score(key, hash_fnv64(text, len));
         if (i == 1 || score > best_score) {
             best_score = score;
             lua_replace(L, 3);

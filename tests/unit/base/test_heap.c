@@ -1,5 +1,6 @@
 #include "base/heap.h"
 
+#include "base/hash.h"
 #include "check.h"
 
 #define NODES 500
@@ -76,7 +77,7 @@ static void heap_matches_the_reference_model(void **state)
     uint64_t seed = 21;
     model_init(&m);
     for (int step = 0; step < STEPS; step++) {
-        random_step(&m, check_random(&seed), (step / 2000) % 2 == 0);
+        random_step(&m, hash_random(&seed), (step / 2000) % 2 == 0);
         if (step % 53 == 0) {
             assert_ptr_equal(heap_top(&m.heap), model_top(&m));
             check_places(&m);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "check.h"
 
 #define KEYS  300
@@ -104,7 +105,7 @@ static void map_matches_the_reference_model(void **state)
     struct map map;
     map_init(&map);
     for (int step = 0; step < STEPS; step++) {
-        uint64_t random = check_random(&seed);
+        uint64_t random = hash_random(&seed);
         uint32_t i = (uint32_t)(random >> 32) % KEYS;
         assert_ptr_equal(map_get(&map, number_key(i)), m.value[i]);
         if (is_put(random, step)) {
@@ -129,7 +130,7 @@ static void smap_matches_the_reference_model(void **state)
     struct smap map;
     smap_init(&map);
     for (int step = 0; step < STEPS; step++) {
-        uint64_t random = check_random(&seed);
+        uint64_t random = hash_random(&seed);
         uint32_t i = (uint32_t)(random >> 32) % KEYS;
         char key[96];
         size_t len = string_key(i, key, sizeof key);

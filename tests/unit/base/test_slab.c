@@ -1,6 +1,7 @@
 #include "base/slab.h"
 
 #include <string.h>
+#include "base/hash.h"
 #include "check.h"
 
 #define BLOCKS 3000
@@ -32,7 +33,7 @@ static void use_at_random(uint32_t size)
     slab_pool_init(&pool);
     slab_init(&s, size, &pool);
     for (int step = 0; step < STEPS; step++) {
-        uint32_t i = (uint32_t)(check_random(&seed) % BLOCKS);
+        uint32_t i = (uint32_t)(hash_random(&seed) % BLOCKS);
         uint8_t with = (uint8_t)(i * 7 + 1);
         if (blocks[i]) {
             assert_true(is_filled(blocks[i], size, with));

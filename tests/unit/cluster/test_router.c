@@ -1,4 +1,5 @@
 #include "world.h"
+#include "base/hash.h"
 
 static void a_call_to_another_node_is_answered(void **state)
 {
@@ -350,11 +351,11 @@ static void random_bytes_change_nothing(void **state)
     host_actor(&w, 0, 'A');
     for (int i = 0; i < 3000; i++) {
         uint8_t bytes[96];
-        size_t len = check_random(&seed) % sizeof bytes;
+        size_t len = hash_random(&seed) % sizeof bytes;
         for (size_t k = 0; k < len; k++)
-            bytes[k] = (uint8_t)check_random(&seed);
+            bytes[k] = (uint8_t)hash_random(&seed);
         if (len && i % 2)
-            bytes[0] = (uint8_t)(1 + check_random(&seed) % 10);
+            bytes[0] = (uint8_t)(1 + hash_random(&seed) % 10);
         if (mem_net_peer(&w.net, 0, 1))
             mem_net_inject(&w.net, 1, 0, bytes, len);
         w.hosts[0].runtime.len = w.hosts[1].runtime.len = 0;

@@ -11,6 +11,7 @@
 
 #include "actor.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "proc/links.h"
 #include "proc/delay.h"
 #include "proc/inbox.h"
@@ -208,7 +209,7 @@ static inline uint64_t stepped_wall(void *ctx)
 
 static inline uint64_t stepped_random(void *ctx)
 {
-    return check_random(&((struct stepped_runtime *)ctx)->seed);
+    return hash_random(&((struct stepped_runtime *)ctx)->seed);
 }
 
 /* --- setup, stepping and teardown --- */

@@ -1,5 +1,6 @@
 #include "proc/send.h"
 
+#include "base/hash.h"
 #include "stepped_runtime.h"
 
 static void same_thread_send_delivers_before_returning(void **state)
@@ -113,7 +114,7 @@ static void sending_to_random_pids_is_harmless(void **state)
     struct actor *a = stepped_actor(&runtime, 1, 'a');
     uint64_t seed = 7;
     for (int i = 0; i < 2000; i++) {
-        struct pid pid = {0, 1 + (uint32_t)check_random(&seed) % 3000, (uint32_t)check_random(&seed) % 4};
+        struct pid pid = {0, 1 + (uint32_t)hash_random(&seed) % 3000, (uint32_t)hash_random(&seed) % 4};
         if (!pid_eq(pid, a->proc.pid))
             actor_send(&runtime.threads[i % 3], (enum msg_kind)(MSG_SEND + i % 3), PID_NONE, pid, 0, i);
     }

@@ -1,5 +1,6 @@
 #include "proc/spawn.h"
 
+#include "base/hash.h"
 #include "stepped_runtime.h"
 
 static struct str str(const char *s)
@@ -160,9 +161,9 @@ static void random_bytes_are_refused(void **state)
     uint64_t seed = 3;
     stepped_init(&runtime);
     for (int i = 0; i < 20000; i++) {
-        struct msg *m = msg_new(MSG_SPAWN, check_random(&seed) % 64);
+        struct msg *m = msg_new(MSG_SPAWN, hash_random(&seed) % 64);
         for (uint32_t k = 0; k < m->len; k++)
-            m->bytes[k] = (uint8_t)check_random(&seed);
+            m->bytes[k] = (uint8_t)hash_random(&seed);
         assert_int_equal(spawn_unpack(&runtime.rt.nodes, m, &out), ERR_FORMAT);
         msg_free(m);
     }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 #include "base/err.h"
+#include "base/hash.h"
 #include "proc/send.h"
 #include "serve/http.h"
 #include "serve/websocket.h"
@@ -62,12 +63,12 @@ static void mutated_requests_are_parsed_safely(void **state)
         struct parsed frame = {0};
         struct buf term;
         struct build b;
-        size_t len = sizeof request - 1, first = check_random(&seed) % len;
+        size_t len = sizeof request - 1, first = hash_random(&seed) % len;
         uint8_t *text = test_malloc(len);
         memcpy(text, request, len);
-        text[check_random(&seed) % len] = text[check_random(&seed) % len];
+        text[hash_random(&seed) % len] = text[hash_random(&seed) % len];
         for (int n = 0; n < 2; n++)
-            text[check_random(&seed) % len] = (uint8_t)check_random(&seed);
+            text[hash_random(&seed) % len] = (uint8_t)hash_random(&seed);
         buf_init(&term);
         build_init(&b, &term);
         if ((first == 0 || !http_read(&h, o, false, text, first, &b, &frame, &upgrade)) &&

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "base/hash.h"
+
 /* --- many children --- */
 
 #define MANY 10000
@@ -100,7 +102,7 @@ static const char *const strategies[] = {"one_for_one", "one_for_all", "rest_for
 
 static uint32_t pick(uint64_t *seed, uint32_t n)
 {
-    return (uint32_t)(check_random(seed) % n);
+    return (uint32_t)(hash_random(seed) % n);
 }
 
 static void put_child(struct buf *out, uint64_t *seed, const char *id, uint32_t kinds)

@@ -20,15 +20,6 @@
 #define REF            "<ref a@127.0.0.1:4369/1700000000000.12.3.99>"
 #define FUNCTION_BYTES "\0\0\0\1\0\0\0\2\0\0\0\3f"
 
-/* splitmix64, which generates the same numbers on every machine. */
-static inline uint64_t sample_random(uint64_t *state)
-{
-    uint64_t z = (*state += 0x9e3779b97f4a7c15u);
-    z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9u;
-    z = (z ^ (z >> 27)) * 0x94d049bb133111ebu;
-    return z ^ (z >> 31);
-}
-
 /* Copies the data to a heap block of exactly `len` bytes, so that an out-of-bounds read is detected. */
 static inline uint8_t *sample_exact(const uint8_t *data, size_t len)
 {

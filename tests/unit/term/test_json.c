@@ -3,6 +3,7 @@
 
 #include <string.h>
 #include "base/err.h"
+#include "base/hash.h"
 #include "term/json.h"
 #include "term/read.h"
 
@@ -115,12 +116,12 @@ static void mutated_and_truncated_input_is_parsed_safely(void **state)
     static const char text[] = "{\"list\":[1,-2.5e3,null,true],\"s\":\"a\\u00e4\\n\",\"o\":{\"x\":[]}}";
     uint64_t seed = 7;
     for (int i = 0; i < 20000; i++) {
-        size_t len = check_random(&seed) % sizeof text, at;
+        size_t len = hash_random(&seed) % sizeof text, at;
         char *copy = test_malloc(len + !len);
         struct buf out;
         memcpy(copy, text, len);
         for (int n = 0; len && n < 2; n++)
-            copy[check_random(&seed) % len] = text[check_random(&seed) % (sizeof text - 1)];
+            copy[hash_random(&seed) % len] = text[hash_random(&seed) % (sizeof text - 1)];
         buf_init(&out);
         (void)convert(copy, len, &out, &at);
         assert_true(at <= len);

@@ -1,6 +1,7 @@
 #include "term/read.h"
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "sample.h"
 
 /* Reads back the single value in the buffer, and empties the buffer. */
@@ -48,7 +49,7 @@ static void random_numbers_round_trip_exactly(void **state)
     buf_init(&buf);
     build_init(&b, &buf);
     for (int i = 0; i < 20000; i++) {
-        uint64_t bits = sample_random(&seed);
+        uint64_t bits = hash_random(&seed);
         double d, got;
         memcpy(&d, &bits, sizeof d);
         if (i % 2)
@@ -177,9 +178,9 @@ static void garbage_is_never_read_beyond_its_end(void **state)
     uint64_t seed = 32;
     for (int i = 0; i < 20000; i++) {
         uint8_t bytes[48];
-        size_t len = sample_random(&seed) % sizeof bytes;
+        size_t len = hash_random(&seed) % sizeof bytes;
         for (size_t k = 0; k < len; k++) {
-            uint64_t random = sample_random(&seed);
+            uint64_t random = hash_random(&seed);
             bytes[k] = (uint8_t)(random % 3 ? 0x80 + random / 3 % 0x60 : random >> 8);
         }
         uint8_t *garbage = sample_exact(bytes, len);

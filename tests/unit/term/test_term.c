@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "sample.h"
 #include "term/read.h"
 
@@ -141,10 +142,10 @@ static void corrupted_values_are_never_read_out_of_bounds(void **state)
     for (int i = 0; i < 20000; i++) {
         uint8_t *bytes = sample_exact(buf.data, buf.len);
         for (int k = 0; k <= i % 3; k++) {
-            uint64_t random = sample_random(&seed);
+            uint64_t random = hash_random(&seed);
             bytes[random % buf.len] = (uint8_t)(random >> 32);
         }
-        size_t len = i % 5 ? buf.len : sample_random(&seed) % buf.len;
+        size_t len = i % 5 ? buf.len : hash_random(&seed) % buf.len;
         bool good = term_check(bytes, len, TERM_ALLOW_FUNCTIONS) == 0;
         size_t written = term_print(bytes, len, out, sizeof out);
         assert_true(written < sizeof out && out[written] == '\0');

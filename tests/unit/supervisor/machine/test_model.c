@@ -7,6 +7,7 @@
  *   - after EXIT no process is alive, and the only further actions are replies;
  *   - the supervisor exits exactly when it exceeds its restart intensity. */
 #include "world.h"
+#include "base/hash.h"
 
 #define STEPS        400
 #define REQUESTS_MAX (STEPS + 8)
@@ -25,11 +26,7 @@ struct model {
 
 static uint64_t roll(struct model *m, uint64_t sides)
 {
-    m->random += UINT64_C(0x9E3779B97F4A7C15);
-    uint64_t z = m->random;
-    z = (z ^ (z >> 30)) * UINT64_C(0xBF58476D1CE4E5B9);
-    z = (z ^ (z >> 27)) * UINT64_C(0x94D049BB133111EB);
-    return (z ^ (z >> 31)) % sides;
+    return hash_random(&m->random) % sides;
 }
 
 static int find_running(struct model *m, const char *id)

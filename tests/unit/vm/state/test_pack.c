@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "../../base/check.h"
+#include "base/hash.h"
 #include "vm/state/pack.h"
 
 #define BLOCKS       400
@@ -70,8 +71,8 @@ static void blocks_keep_their_bytes_when_they_grow_and_shrink(void **state)
     set_up_packed(&r);
     size_t before = packed(&r);
     for (int step = 0; step < STEPS; step++) {
-        size_t i = check_random(&seed) % BLOCKS;
-        size_t size = check_random(&seed) % 4 ? check_random(&seed) % (3 * PACK_MAX) : 0;
+        size_t i = hash_random(&seed) % BLOCKS;
+        size_t size = hash_random(&seed) % 4 ? hash_random(&seed) % (3 * PACK_MAX) : 0;
         size_t kept = size < sizes[i] ? size : sizes[i];
         uint8_t with = (uint8_t)(i + 1);
         uint8_t *q = pack_alloc(&r.pack, blocks[i], sizes[i], size);

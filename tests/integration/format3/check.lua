@@ -13,7 +13,7 @@ local function state(id) return dozor.call(address(id), "state") end
 
 equal(store.call("read", "boxes/damaged").value, "damaged")
 equal(store.call("read", "boxes/later").alarm_at, 2 ^ 42)
-equal(store.call("read", "boxes/stopped").mark, "stopped")
+equal(store.call("read", "boxes/stopped").desired_state, "stopped")
 
 local failing = {}
 for _, row in ipairs(store.call "list_failing") do failing[row.key] = row.count end

@@ -302,14 +302,10 @@ static int check_main(int argc, char **argv)
     int code = cli_parse(&cli_check, argc, argv, NULL, NULL, &first);
     if (code)
         return code < 0 ? 0 : code;
-    if (first == argc)
-        return cli_fail(EXIT_USAGE, "missing file; usage: dozor %s", cli_check.usage);
     for (int i = first; i < argc; i++)
         code |= check_file(argv[i]);
     return code;
 }
-
-static const struct cli_option check_options[] = {{NULL, NULL, NULL, NULL}};
 
 const struct cli_command cli_check = {
     .name = "check",
@@ -318,6 +314,6 @@ const struct cli_command cli_check = {
     .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. A file that\n"
             "returns any other value is loaded as a module. A script is compiled but not run.\n"
             "The plug-ins of a config are loaded.",
-    .options = check_options,
+    .missing = "missing file",
     .main = check_main,
 };

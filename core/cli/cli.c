@@ -66,7 +66,7 @@ void cli_help(const struct cli_command *command)
 {
     char name[32];
     printf("usage: dozor %s\n\n%s\n\n", command->usage, command->help);
-    for (const struct cli_option *o = command->options; o->name; o++)
+    for (const struct cli_option *o = command->options; o && o->name; o++)
         if (o->help)
             print_option(o->name, o->value, o->help);
     for (size_t i = 0; command->host_options && i < HOST_FIELDS; i++)
@@ -74,10 +74,25 @@ void cli_help(const struct cli_command *command)
     print_option("--help", NULL, "show this help");
 }
 
-static const struct cli_option *find_option(const struct cli_command *command, const char *name, size_t len)
+/* True if `word` is the option `name`, as in "--name" or "--name=value". */
+static bool is_named(const char *word, const char *name)
 {
-    for (const struct cli_option *o = command->options; o->name; o++)
-        if (strlen(o->name) == len && memcmp(o->name, name, len) == 0)
+    size_t len = strcspn(word, "=");
+    return strlen(name) == len && memcmp(name, word, len) == 0;
+}
+
+static const char *find_name(const char *const *names, const char *word)
+{
+    for (; names && *names; names++)
+        if (is_named(word, *names))
+            return *names;
+    return NULL;
+}
+
+static const struct cli_option *find_option(const struct cli_command *command, const char *word)
+{
+    for (const struct cli_option *o = command->options; o && o->name; o++)
+        if (is_named(word, o->name))
             return o;
     return NULL;
 }
@@ -90,18 +105,9 @@ void cli_warn_old_names(const char *where, uint32_t old_names)
                  renamed_pop_warning(&old_names, text));
 }
 
-static bool is_host_option(const struct cli_command *command, const char *name, size_t len)
-{
-    char known[32];
-    for (size_t i = 0; command->host_options && i < HOST_FIELDS; i++)
-        if (strlen(cli_option_name(&host_fields[i], known)) == len && memcmp(known, name, len) == 0)
-            return true;
-    return false;
-}
-
 /* The options that a command's help lists. */
 struct listed {
-    const char *names[MAX_NAMES + 1]; /* with room for --help */
+    const char *names[MAX_NAMES + 1]; /* ends with NULL, which leaves room for --help */
     size_t count;
     bool is_given[MAX_NAMES]; /* the option is on the command line */
     char of_host[HOST_FIELDS][32];
@@ -116,20 +122,17 @@ static void add_name(struct listed *listed, const char *name)
 static void list_options(struct listed *listed, const struct cli_command *command)
 {
     memset(listed, 0, sizeof *listed);
-    for (const struct cli_option *o = command->options; o->name; o++)
+    for (const struct cli_option *o = command->options; o && o->name; o++)
         if (o->help)
             add_name(listed, o->name);
     for (size_t i = 0; command->host_options && i < HOST_FIELDS; i++)
         add_name(listed, cli_option_name(&host_fields[i], listed->of_host[i]));
 }
 
-/* `word` is "--name" or "--name=value". */
 static void mark_given(struct listed *listed, const char *word)
 {
-    size_t len = strcspn(word, "=");
     for (size_t i = 0; i < listed->count; i++)
-        if (strlen(listed->names[i]) == len && memcmp(listed->names[i], word, len) == 0)
-            listed->is_given[i] = true;
+        listed->is_given[i] |= is_named(word, listed->names[i]);
 }
 
 static int unknown_option(const struct cli_command *command, const char *name, size_t len)
@@ -169,25 +172,27 @@ static int parse_option(const struct cli_option *o, void *ctx, const char *sourc
 }
 
 /* Parses one option and its value, given either as --name=value or as --name value. */
-static int parse_one(const struct cli_command *command, int argc, char **argv, void *ctx,
-                     struct cli_host *host, int *i)
+static int parse_one(const struct cli_command *command, struct listed *listed, int argc, char **argv,
+                     void *ctx, struct cli_host *host, int *i)
 {
     const char *word = argv[*i];
     const char *equals = strchr(word, '=');
-    size_t len = equals ? (size_t)(equals - word) : strlen(word);
-    const struct cli_option *o = find_option(command, word, len);
-    bool of_host = is_host_option(command, word, len);
-    char name[48];
-    if (!o && !of_host)
-        return unknown_option(command, word, len);
-    snprintf(name, sizeof name, "%.*s", (int)len, word);
+    if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0) {
+        cli_help(command);
+        return -1;
+    }
+    const struct cli_option *o = find_option(command, word); /* NULL for a host option */
+    const char *name = o ? o->name : find_name(listed->names, word);
+    if (!name)
+        return unknown_option(command, word, strcspn(word, "="));
+    mark_given(listed, word);
     if (o && !o->value)
         return equals ? cli_fail(EXIT_USAGE, "%s does not take a value", name)
                       : parse_option(o, ctx, o->name, NULL);
     const char *value = equals ? equals + 1 : *i + 1 < argc ? argv[++*i] : NULL;
     if (!value)
         return cli_fail(EXIT_USAGE, "%s requires a value", name);
-    return of_host ? parse_host_option(host, name, name, value) : parse_option(o, ctx, o->name, value);
+    return o ? parse_option(o, ctx, name, value) : parse_host_option(host, name, name, value);
 }
 
 /* --- options in the environment --- */
@@ -199,14 +204,6 @@ const char *cli_variable(const char *option, char name[static CLI_VARIABLE_MAX])
         *c = *c == '-' ? '_' : *c >= 'a' && *c <= 'z' ? (char)(*c - 'a' + 'A') : *c;
     const char *value = getenv(name);
     return value && *value ? value : NULL;
-}
-
-static bool is_path_list(const struct cli_command *command, const char *option)
-{
-    for (const char *const *name = command->path_lists; name && *name; name++)
-        if (strcmp(*name, option) == 0)
-            return true;
-    return false;
 }
 
 /* Empty elements are skipped, so that "$DOZOR_PLUGIN:new.so" is valid even if the variable was unset. */
@@ -238,12 +235,12 @@ static int parse_variable(const struct cli_command *command, const char *option,
     const char *value = cli_variable(option, variable);
     if (!value)
         return 0;
-    const struct cli_option *o = find_option(command, option, strlen(option));
+    const struct cli_option *o = find_option(command, option);
     if (!o)
         return parse_host_option(host, option, variable, value);
     if (!o->value)
         return parse_flag(o, ctx, variable, value);
-    if (is_path_list(command, option))
+    if (find_name(command->path_lists, option))
         return parse_path_list(o, ctx, variable, value);
     return parse_option(o, ctx, variable, value);
 }
@@ -305,33 +302,63 @@ void cli_warn_misspelt_variables(const struct cli_command *command)
 
 /* --- commands --- */
 
+/* "-" and negative numbers are positional arguments. */
+static bool is_option(const char *word)
+{
+    return word[0] == '-' && word[1] && !isdigit((unsigned char)word[1]);
+}
+
+static int check_script_argument(const struct cli_command *command, const char *word)
+{
+    const char *name = find_name(command->refused_after_script, word);
+    if (!name)
+        return 0;
+    return cli_fail(EXIT_USAGE, "%s must come before the script; to pass it to the script, write -- %s", name,
+                    name);
+}
+
+/* Moves argv[from] to the lower index `to`. The other words keep their order. */
+static void move_word(char **argv, int from, int to)
+{
+    char *word = argv[from];
+    memmove(argv + to + 1, argv + to, (size_t)(from - to) * sizeof *argv);
+    argv[to] = word;
+}
+
+static int check_count(const struct cli_command *command, int count, char **arguments)
+{
+    if (command->missing && count == 0)
+        return cli_fail(EXIT_USAGE, "%s; usage: dozor %s", command->missing, command->usage);
+    if (command->most && count > command->most)
+        return cli_fail(EXIT_USAGE, "unexpected argument '%s'; usage: dozor %s", arguments[command->most],
+                        command->usage);
+    return 0;
+}
+
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,
               int *first)
 {
     struct listed listed;
-    int i = 0;
+    int code = 0;
     list_options(&listed, command);
-    for (; i < argc && argv[i][0] == '-' && argv[i][1]; i++) {
+    *first = 0;
+    for (int i = 0; i < argc && !code; i++) {
         if (strcmp(argv[i], "--") == 0) {
-            i++;
+            move_word(argv, i, (*first)++);
             break;
         }
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
-            cli_help(command);
-            return -1;
+        if (command->refused_after_script && i > *first) {
+            code = check_script_argument(command, argv[i]);
+        } else if (is_option(argv[i])) {
+            int from = i;
+            code = parse_one(command, &listed, argc, argv, ctx, host, &i);
+            for (; from <= i; from++) /* the option, and its value if that is a separate word */
+                move_word(argv, from, (*first)++);
         }
-        mark_given(&listed, argv[i]);
-        int code = parse_one(command, argc, argv, ctx, host, &i);
-        if (code)
-            return code;
     }
-    for (size_t n = 0; command->reads_variables && n < listed.count; n++) {
-        int code = listed.is_given[n] ? 0 : parse_variable(command, listed.names[n], ctx, host);
-        if (code)
-            return code;
-    }
-    *first = i;
-    return 0;
+    for (size_t n = 0; command->reads_variables && n < listed.count && !code; n++)
+        code = listed.is_given[n] ? 0 : parse_variable(command, listed.names[n], ctx, host);
+    return code ? code : check_count(command, argc - *first, argv + *first);
 }
 
 /* Reports an unusable plug-in before any node starts. A node with `restart` would fail again and again. */

@@ -29,12 +29,17 @@ struct cli_command {
     const char *usage;
     const char *summary; /* shown in the list of all commands */
     const char *help;
-    const struct cli_option *options; /* ends with a NULL name */
+    const struct cli_option *options; /* ends with a NULL name; may be NULL */
+    const char *missing; /* the error if there is no positional argument; NULL if none is required */
+    int most;            /* the maximum number of positional arguments; 0: no limit */
     bool host_options;                /* the command also accepts the host options */
     /* Each option that the help lists can also come from a variable: --log-level from DOZOR_LOG_LEVEL. */
     bool reads_variables;
     /* The options whose variable is a list of paths, separated by colons. Ends with NULL; may be NULL. */
     const char *const *path_lists;
+    /* If not NULL, the first positional argument is a script, and the words after it are its arguments, even
+     * if they look like options. These options are refused there, unless they follow "--". Ends with NULL. */
+    const char *const *refused_after_script;
     int (*main)(int argc, char **argv);
 };
 
@@ -56,7 +61,8 @@ struct cli_host {
 const char *cli_option_name(const struct field *f, char out[static 32]);
 /* Parses an option's value as a whole number from `least` to `most`. Fails with ERR_CONFIG, and sets `why`. */
 int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why);
-/* Parses options up to the first argument that is not an option, and sets *first to that argument's index.
+/* Parses the options, which may appear anywhere before "--". Like getopt, reorders argv into an equivalent
+ * command line that ends with the positional arguments, and sets *first to the index of the first one.
  * If the command reads variables, they supply the options that were not given.
  * Returns 0 on success, -1 if help was requested, or an exit code. */
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,

@@ -53,7 +53,7 @@ static int help(void)
         printf("  dozor %-38s %s\n", commands[i]->usage, commands[i]->summary);
     fflush(stdout);
     int code = run_lua(2, words);
-    puts("  dozor COMMAND --help                         show a command's options\n"
+    puts("  dozor help COMMAND                           show a command's options\n"
          "  dozor --version");
     return code;
 }
@@ -66,7 +66,10 @@ static int run(int argc, char **argv)
         return run_lua(argc, argv);
     }
     const char *word = argc < 2 ? "" : argv[1];
-    if (argc < 2 || strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0) {
+    bool wants_help = strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0;
+    if (wants_help && argc > 2 && argv[2][0] != '-')
+        return run(3, (char *[]){argv[0], argv[2], (char[]){"--help"}});
+    if (argc < 2 || wants_help) {
         int code = help();
         return argc < 2 ? EXIT_USAGE : code;
     }

@@ -76,18 +76,11 @@ static int openapi_main(int argc, char **argv)
     int code = cli_parse(&cli_openapi, argc, argv, NULL, NULL, &first);
     if (code)
         return code < 0 ? 0 : code;
-    if (first == argc)
-        return cli_fail(EXIT_USAGE, "missing behaviour; usage: dozor %s", cli_openapi.usage);
-    if (argc - first > 2)
-        return cli_fail(EXIT_USAGE, "unexpected argument '%s'; usage: dozor %s", argv[first + 2],
-                        cli_openapi.usage);
     const char *script = argc - first == 2 ? argv[first + 1] : NULL;
     if (script && access(script, R_OK))
         return cli_fail(EXIT_FAILED, "%s: %s", script, strerror(errno));
     _exit(print_document(argv[first], script ? script : "main.lua")); /* a simulated host is never freed */
 }
-
-static const struct cli_option openapi_options[] = {{NULL, NULL, NULL, NULL}};
 
 const struct cli_command cli_openapi = {
     .name = "openapi",
@@ -98,6 +91,7 @@ const struct cli_command cli_openapi = {
         "(default: main.lua). If the behaviour or an exposed supervisor has no file in behaviors/, the "
         "script\n"
         "runs to define it, in a simulated host without ports or a database.",
-    .options = openapi_options,
+    .missing = "missing behaviour",
+    .most = 2,
     .main = openapi_main,
 };

@@ -627,16 +627,19 @@ const struct cli_command cli_run = {
     .name = "run",
     .usage = "run [OPTION...] SCRIPT.lua [ARG...]",
     .summary = "run a script on a single node",
-    .help = "Runs a script as the `main` process of a single node. After the script returns, dozor keeps "
-            "running\n"
-            "as long as the node is in a cluster or any supervisor or other process is running. Options go "
-            "before\n"
-            "the script name; arguments after the script name are passed to the script as `...` and `arg`.\n"
-            "An option that is not given is read from its environment variable, such as DOZOR_LOG_LEVEL for\n"
-            "--log-level. A flag's variable is true or false. Separate several paths with colons.",
+    .help =
+        "Runs a script as the `main` process of a single node. After the script returns, dozor keeps "
+        "running\n"
+        "as long as the node is in a cluster or any supervisor or other process is running. Options go "
+        "before\n"
+        "the script name; arguments after the script name are passed to the script as `...` and `arg`.\n"
+        "--store, --node and --seeds are refused there, unless they follow `--`, which is not passed on.\n"
+        "An option that is not given is read from its environment variable, such as DOZOR_LOG_LEVEL for\n"
+        "--log-level. A flag's variable is true or false. Separate several paths with colons.",
     .options = run_options,
     .host_options = true,
     .reads_variables = true,
     .path_lists = (const char *const[]){"--behaviors", "--plugin", NULL},
+    .refused_after_script = (const char *const[]){"--store", "--node", "--seeds", NULL},
     .main = run_main,
 };

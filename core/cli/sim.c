@@ -390,10 +390,6 @@ static int sim_main(int argc, char **argv)
     sim.run.calm_ms = SIM_CALM_MS;
     sim.run.kinds = SIM_ALL_FAULTS;
     int code = cli_parse(&cli_sim, argc, argv, &sim, NULL, &first);
-    if (!code && first == argc)
-        code = cli_fail(EXIT_USAGE, "missing config or script; usage: dozor %s", cli_sim.usage);
-    if (!code && first + 1 < argc)
-        code = cli_fail(EXIT_USAGE, "unexpected argument %s; expected only one file", argv[first + 1]);
     if (!code)
         code = begin(&sim, argv[first]);
     if (sim.run.old_code) {
@@ -417,5 +413,7 @@ const struct cli_command cli_sim = {
         "must pass. Running a failed seed again reproduces the failure.\n"
         "CONFIG.lua is the same cluster config that `dozor up` takes. With --nodes N, it can be any script.",
     .options = sim_options,
+    .missing = "missing config or script",
+    .most = 1,
     .main = sim_main,
 };

@@ -24,17 +24,11 @@ static int up_main(int argc, char **argv)
     memset(&host, 0, sizeof host);
     host_settings_init(&host.settings);
     int code = cli_parse(&cli_up, argc, argv, NULL, &host, &first);
-    if (!code && first == argc)
-        code = cli_fail(EXIT_USAGE, "missing config file; usage: dozor %s", cli_up.usage);
-    if (!code && first + 1 < argc)
-        code = cli_fail(EXIT_USAGE, "unexpected argument %s; expected only one config file", argv[first + 1]);
     if (!code)
         code = launch(argv[first], &host);
     string_list_fini(&host.given);
     return code < 0 ? 0 : code;
 }
-
-static const struct cli_option up_options[] = {{NULL, NULL, NULL, NULL}};
 
 const struct cli_command cli_up = {
     .name = "up",
@@ -45,7 +39,8 @@ const struct cli_command cli_up = {
             "Ctrl-C stops the nodes gracefully. The cluster also stops when the config's first node exits "
             "and is\n"
             "not restarted, and the command then has that node's exit code.",
-    .options = up_options,
+    .missing = "missing config file",
+    .most = 1,
     .host_options = true,
     .main = up_main,
 };

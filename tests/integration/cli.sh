@@ -10,6 +10,35 @@ a_script_that_returns_ends_the_program_with_0() {
   expect out "true	one"
 }
 
+store_and_cluster_options_after_the_script_need_a_double_dash() {
+  local option
+  write echo.lua <<<'print("<" .. table.concat(arg, " ") .. ">")'
+  for option in --store --node --seeds --store=postgresql://ann:s3cret@127.0.0.1:1; do
+    run 2 "$dozor" run "$work/echo.lua" 80 "$option" value -- more
+    expect err "${option%=*} must come before the script"
+    ! says err s3cret || fail "the error has the password"
+  done
+  run 0 "$dozor" run "$work/echo.lua" --help --nodes 3 -- --store x -- y
+  expect out "<--help --nodes 3 --store x -- y>"
+  run 0 "$dozor" run -- "$work/echo.lua" --node -- y
+  expect out "<--node -- y>"
+}
+
+every_command_has_help_and_takes_options_after_an_argument() {
+  local command
+  run 0 "$dozor" help help
+  expect out "dozor help COMMAND"
+  for command in $("$dozor" help | sed -n 's/^  dozor \([a-z]\+\).*/\1/p' | grep -vx help); do
+    run 0 "$dozor" help "$command"
+    expect out "usage: dozor $command"
+    [ "$command" != run ] || continue
+    run 0 "$dozor" "$command" word -5 --help
+    expect out "usage: dozor $command"
+  done
+  run 2 "$dozor" help rnu
+  expect err "did you mean run?"
+}
+
 script_error_is_reported_with_its_traceback() {
   write error.lua <<<'local function f() error("boom") end f()'
   run 1 "$dozor" run "$work/error.lua"
@@ -376,6 +405,8 @@ run_tests \
   supervisor_keeps_the_program_running_until_sigterm_stops_it_gracefully \
   second_signal_exits_immediately \
   duplicate_signal_counts_as_one_request \
+  store_and_cluster_options_after_the_script_need_a_double_dash \
+  every_command_has_help_and_takes_options_after_an_argument \
   a_port_in_use_is_named \
   program_exits_with_1_when_its_last_supervisor_gives_up \
   non_loopback_address_requires_a_secret \

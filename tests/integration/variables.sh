@@ -40,7 +40,7 @@ command_line_takes_precedence_and_an_empty_variable_is_unset() {
   run 0 env DOZOR_LOG_LEVEL=invalid "$dozor" run --node="b@127.0.0.1:$port" --log-level warn node.lua
   expect out "node b@127.0.0.1:$port"
   is_silent
-  run 0 "$dozor" run node.lua --node # an argument of the script
+  run 0 "$dozor" run node.lua -- --node # an argument of the script
   expect out "node a@127.0.0.1:$port"
 }
 

@@ -67,7 +67,7 @@ local function unknown_option(command, word)
 end
 
 --- Parses a command line into options and positional arguments. Options may appear anywhere before "--".
---- Returns nil if help was requested.
+--- Returns nil if help was requested. The syntax and the errors are those of cli_parse in core/cli/cli.c.
 ---@param command dozor.control.Command
 ---@param typed string[]
 ---@return table<string, any>? options
@@ -87,7 +87,7 @@ local function parse(command, typed)
       name = name or word
       local option = find(command.options, name)
       if not option then return unknown_option(command, name) end
-      if value and not option.value then refuse("%s takes no value", name) end
+      if value and not option.value then refuse("%s does not take a value", name) end
       if option.value and not value then
         value = typed[at] or refuse("%s requires a value", name)
         at = at + 1

@@ -84,15 +84,16 @@ static void refuses(int code, const char *said)
     assert_string_equal(captured.out, "");
 }
 
-static void options_end_at_the_first_positional_argument(void **state)
+static void options_are_moved_before_the_positional_arguments(void **state)
 {
-    char value[] = "x", equals[] = "--name=y", dash[] = "-";
+    char value[] = "x", equals[] = "--name=y", dash[] = "-", dashes[] = "--", negative[] = "-5";
     (void)state;
-    assert_int_equal(PARSE(name, value, fast, equals, file, fast), 0);
-    assert_string_equal(taken.words, "name=x;fast=;name=y;");
-    assert_int_equal(first, 4);
-    assert_int_equal(PARSE(dash, fast), 0);
-    assert_int_equal(first, 0);
+    char *words[] = {fast, file, name, value, dash, negative, equals, dashes, fast};
+    char *reordered[] = {fast, name, value, equals, dashes, file, dash, negative, fast};
+    assert_int_equal(parse(9, words), 0);
+    assert_string_equal(taken.words, "fast=;name=x;name=y;");
+    assert_int_equal(first, 5);
+    assert_memory_equal(words, reordered, sizeof words);
 }
 
 static void double_dash_ends_the_options_and_is_consumed(void **state)
@@ -107,7 +108,7 @@ static void double_dash_ends_the_options_and_is_consumed(void **state)
 static void empty_command_line_has_no_options(void **state)
 {
     (void)state;
-    assert_int_equal(parse(0, NULL), 0);
+    assert_int_equal(parse(0, (char *[]){NULL}), 0);
     assert_int_equal(first, 0);
 }
 
@@ -212,7 +213,7 @@ static void failure_prints_one_line_to_stderr_after_earlier_output(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(options_end_at_the_first_positional_argument),
+        TEST(options_are_moved_before_the_positional_arguments),
         TEST(double_dash_ends_the_options_and_is_consumed),
         TEST(empty_command_line_has_no_options),
         TEST(a_value_may_contain_an_equals_sign_and_be_empty),

@@ -13,7 +13,7 @@ static void usage_errors_are_reported(void **state)
     expect_run(c, "", EXIT_USAGE);
     expect_text(c->captured.err, "missing config or script");
     expect_run(c, "a.lua b.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "unexpected argument b.lua; expected only one file");
+    expect_text(c->captured.err, "unexpected argument 'b.lua'; usage: dozor sim");
     expect_run(c, "--replay a.lua", EXIT_USAGE);
     expect_text(c->captured.err, "--replay requires --seed");
     expect_run(c, "--trace a.lua", EXIT_USAGE);

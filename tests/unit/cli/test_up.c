@@ -13,7 +13,7 @@ static void usage_errors_are_reported(void **state)
     expect_run(c, "", EXIT_USAGE);
     expect_text(c->captured.err, "missing config");
     expect_run(c, "a.lua b.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "unexpected argument b.lua; expected only one config file");
+    expect_text(c->captured.err, "unexpected argument 'b.lua'; usage: dozor up");
     expect_run(c, "--node a@127.0.0.1:1 a.lua", EXIT_USAGE);
     expect_text(c->captured.err, "unknown option --node");
     expect_run(c, "--help", 0);

@@ -2,6 +2,8 @@
  * Threads: the main thread.
  * Fails:   problems are reported on stderr, and the exit code is 1. */
 #include <errno.h>
+#include <fnmatch.h>
+#include <fts.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -92,15 +94,20 @@ static void print_config_error(void *ctx, const struct field_error *error)
     cli_fail(EXIT_FAILED, "%s: %s: %s", (const char *)ctx, err_name(error->code), error->message);
 }
 
+static bool is_folder(const char *path)
+{
+    struct stat st;
+    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
 /* Checks that a file or directory of the config is readable. `at` is NULL if the field is not set. */
 static int check_there(const char *path, const char *field, const char *at, bool is_dir)
 {
-    struct stat st;
     if (!at)
         return 0;
     if (access(at, R_OK))
         return cli_fail(EXIT_FAILED, "%s: %s: %s: %s", path, field, at, strerror(errno));
-    if (is_dir && (stat(at, &st) || !S_ISDIR(st.st_mode)))
+    if (is_dir && !is_folder(at))
         return cli_fail(EXIT_FAILED, "%s: %s: %s is not a directory", path, field, at);
     return 0;
 }
@@ -296,6 +303,33 @@ static int check_file(const char *path)
     return code;
 }
 
+static int by_name(const FTSENT **a, const FTSENT **b)
+{
+    return strcmp((*a)->fts_name, (*b)->fts_name);
+}
+
+/* Checks the .lua files in a directory and below it, apart from hidden ones and those of LuaRocks. */
+static int check_folder(char *dir)
+{
+    int code = 0, count = 0;
+    FTS *tree = fts_open((char *[]){dir, NULL}, FTS_LOGICAL | FTS_NOCHDIR, by_name);
+    if (!tree)
+        return cli_fail(EXIT_FAILED, "%s: %s", dir, strerror(errno));
+    for (FTSENT *entry; (entry = fts_read(tree)) != NULL;) {
+        const char *name = entry->fts_name;
+        if (entry->fts_level > 0 && (*name == '.' || strcmp(name, "lua_modules") == 0)) {
+            fts_set(tree, entry, FTS_SKIP);
+        } else if (entry->fts_errno) {
+            code = cli_fail(EXIT_FAILED, "%s: %s", entry->fts_path, strerror(entry->fts_errno));
+        } else if (!S_ISDIR(entry->fts_statp->st_mode) && fnmatch("*.lua", name, 0) == 0) {
+            code |= check_file(entry->fts_path);
+            count++;
+        }
+    }
+    fts_close(tree);
+    return code || count ? code : cli_fail(EXIT_FAILED, "%s: no .lua files found", dir);
+}
+
 static int check_main(int argc, char **argv)
 {
     int first = 0;
@@ -303,17 +337,18 @@ static int check_main(int argc, char **argv)
     if (code)
         return code < 0 ? 0 : code;
     for (int i = first; i < argc; i++)
-        code |= check_file(argv[i]);
+        code |= is_folder(argv[i]) ? check_folder(argv[i]) : check_file(argv[i]);
     return code;
 }
 
 const struct cli_command cli_check = {
     .name = "check",
-    .usage = "check FILE.lua...",
+    .usage = "check FILE.lua|DIR...",
     .summary = "check files for errors without running them",
     .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. A file that\n"
             "returns any other value is loaded as a module. A script is compiled but not run.\n"
-            "The plug-ins of a config are loaded.",
+            "The plug-ins of a config are loaded. For a directory, every .lua file in it and below it is\n"
+            "checked, except in hidden directories and in lua_modules.",
     .missing = "missing file",
     .main = check_main,
 };

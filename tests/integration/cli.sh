@@ -281,6 +281,20 @@ non_loopback_address_requires_a_secret() {
   expect err "at least 32"
 }
 
+check_takes_a_folder() {
+  local name
+  for name in .hidden/a.lua lua_modules/a.lua notes/a.txt; do write "app/$name" <<<'not Lua'; done
+  write app/main.lua <<<'os.exit(3)'
+  ln -s . "$work/app/loop"
+  run 0 "$dozor" check "$work/app"
+  write app/behaviors/room/init.lua <<<'return { init = 1 }'
+  run 1 "$dozor" check "$work/app/"
+  expect err "app/behaviors/room/init.lua"
+  expect out "app/main.lua: ok (script"
+  run 1 "$dozor" check "$work/app/notes"
+  expect err "no .lua files found"
+}
+
 check_reports_the_errors_in_a_file() {
   write good.lua <<<'local dozor = require "dozor" return { init = function() return {} end }'
   write client.lua <<<'return { init = require("dozor").behaviors.get("postgres").query }'
@@ -414,4 +428,5 @@ run_tests \
   nodes_with_different_secrets_log_the_failure_and_keep_running \
   unusable_certificates_are_reported \
   signal_ends_a_spinning_script_even_without_a_turn_limit \
+  check_takes_a_folder \
   check_reports_the_errors_in_a_file

@@ -202,7 +202,7 @@ static void usage_errors_are_distinguished_from_help(void **state)
     expect_run(c, "--hlep", EXIT_USAGE);
     expect_text(c->captured.err, "did you mean --help?");
     expect_run(c, "--help", 0);
-    expect_text(c->captured.out, "usage: dozor check FILE.lua...");
+    expect_text(c->captured.out, "usage: dozor check FILE.lua|DIR...");
 }
 
 static void modules_beside_the_file_are_found(void **state)

@@ -47,7 +47,8 @@ equal(document.openapi, "3.1.0")
 equal(names, { "/api/accounts/{id}/add", "/api/accounts/{id}/get", "/api/banks/a%2Fb/get", "/files/{rest}", "/items/{id}" })
 local add, item = paths["/api/accounts/{id}/add"].post, paths["/items/{id}"]
 equal(json.encode(add.requestBody.content["application/json"].schema.required), "[]")
-equal(paths["/api/accounts/{id}/get"].post.requestBody, nil)
+equal(paths["/api/accounts/{id}/get"].post.requestBody,
+  { required = true, content = { ["application/json"] = { schema = { type = "object", additionalProperties = false } } } })
 equal({ add.responses["404"].description, add.responses["409"].description }, { "not_found", "any other refusal by the operation" })
 equal({ add.parameters[1].name, add.responses["401"].description }, { "Idempotency-Key", "unauthenticated" })
 equal(item.parameters, { { name = "id", ["in"] = "path", required = true, schema = { type = "string" } } })

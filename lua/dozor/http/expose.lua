@@ -140,8 +140,9 @@ end
 --- The same response for an operation that is not exposed as for one that does not exist.
 local function fail_not_found() error { code = "not_found", message = "there is no such operation" } end
 
-local function refuse_body(_, request)
-  if request.body ~= "" then return http_errors.invalid_input "this operation takes no request body" end
+local function refuse_argument(_, request)
+  if request.body == "" or request.body:find "^%s*{%s*}%s*$" then return nil end
+  return http_errors.invalid_input "this operation takes no argument; send {} or no request body"
 end
 
 local checkers = setmetatable({}, { __mode = "k" }) -- by entry of a behaviour's `operations`
@@ -154,7 +155,7 @@ local function checker_of(supervisor, behavior, name)
   if behavior and not operation then fail_not_found() end
   local problem = problem_of(behavior, name)
   if problem then error(cannot_expose(supervisor, name, problem), 0) end
-  checkers[operation] = refuse_body
+  checkers[operation] = refuse_argument
   if operation.accepts ~= nil then
     checkers[operation] = schema.json_checker(operation.accepts, "accepts", "the request body")
   end
@@ -241,6 +242,7 @@ function M.server(exposed, statuses)
     if argument == core.json_null then argument = nil end
     local invalid = checker_of(supervisor, behavior, name)(argument, request)
     if invalid then error(invalid) end
+    if behavior.operations[name].accepts == nil then argument = nil end
     local ok, result = pcall(call, behavior, request, argument)
     if ok then return 200, result end
     local has_failed = behavior[behaviors.WORKFLOW] and name == "result" and result.is_reply

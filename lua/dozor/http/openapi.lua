@@ -12,6 +12,10 @@ local METHODS = util.set_of { "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST
 local WORKFLOW_CODES = { "already_finished", "not_cancellable", "not_started", "too_many_signals" }
 local STRING = { type = "string" }
 
+--- The body of an exposed operation without an argument. Generated clients send the required content type
+--- only with a body.
+local EMPTY_OBJECT = { type = "object", additionalProperties = false }
+
 local ERROR = {
   type = "object",
   required = { "code" },
@@ -79,12 +83,8 @@ local function exposed_operation(target, statuses)
   end
   local responses = error_responses(causes)
   responses["200"] = { description = "the operation's reply", content = json_content {} }
-  local operation =
-    { parameters = { IDEMPOTENCY_KEY }, requestBody = request_body(accepts), responses = responses }
-  if accepts == nil then
-    operation.description = "Takes no body, but requires the header Content-Type: application/json."
-  end
-  return operation
+  local body = request_body(accepts == nil and EMPTY_OBJECT or accepts)
+  return { parameters = { IDEMPOTENCY_KEY }, requestBody = body, responses = responses }
 end
 
 local function percent_encoded(text)

@@ -29,6 +29,12 @@ test("the body is the argument, and every reply is JSON", function()
   test.equal(post("accounts/a/echo", '"response"').status, 200)
 end)
 
+test("an operation without an argument treats {} like no body", function()
+  for _, body in ipairs { "{}", "", " {\n}\n" } do
+    test.equal(post("accounts/a/open", body, { ["idempotency-key"] = "same" }).status, 200)
+  end
+end)
+
 test("a client without a name learns nothing", function()
   for _, user in ipairs { false, "" } do
     for _, path in ipairs { "accounts/a/add", "accounts/a/wipe", "nothing/a/get" } do
@@ -60,7 +66,8 @@ test("a bad request gets a 400 that names the field, and leaves no record", func
   for _, case in ipairs {
     { "accounts/a/add", '{"cents":"5"}', "cents" }, { "accounts/a/add", '{"cnets":5}', "cnets" },
     { "accounts/a/add", '{"cents":null}', "cents" }, { "accounts/a/add", '{"cents":5,"balance":9}', "balance" },
-    { "accounts/a/add", "" }, { "accounts/a/add", "{" }, { "accounts/a/note", "{}" }, { "accounts/a/open", "{}" },
+    { "accounts/a/add", "" }, { "accounts/a/add", "{" }, { "accounts/a/note", "{}" }, { "accounts/a/open", "[]" },
+    { "accounts/a/open", '{"a":1}' },
     { "accounts/a/open", "null" }, { "accounts/a%00/open", "", "id" }, { "accounts/" .. ("a"):rep(256) .. "/open", "", "id" },
     { "jobs/a/start", '{"fails":1}', "fails" }, { "jobs/a/start", '{"workflow":{"status":"done"}}', "workflow" },
   } do

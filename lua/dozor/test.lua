@@ -329,8 +329,7 @@ local function write_request(line, options)
   end
   headers.host = headers.host or "127.0.0.1"
   headers["content-length"] = body ~= "" and #body or nil
-  local lines =
-    { line:gsub("[\128-\255]", function(c) return ("%%%02X"):format(c:byte()) end) .. " HTTP/1.1" }
+  local lines = { util.percent_encode(line, "[\128-\255]") .. " HTTP/1.1" }
   for _, name in ipairs(util.sorted_keys(headers)) do
     lines[#lines + 1] = name .. ": " .. headers[name]
   end

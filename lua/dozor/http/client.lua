@@ -231,13 +231,11 @@ local function transfer(request, deadline)
   return status, head, body, location
 end
 
-local function percent_encoded(char) return ("%%%02X"):format(char:byte()) end
-
 --- Encodes spaces and non-ASCII bytes after the host, as browsers do. libcurl encodes only relative URLs.
 local function encoded_location(location)
   local before, rest = location:match "^([^/]*//[^/?#]*)(.*)$"
   if not before then return location end
-  return before .. rest:gsub("[ \128-\255]", percent_encoded)
+  return before .. util.percent_encode(rest, "[ \128-\255]")
 end
 
 local function drop_credentials(request)

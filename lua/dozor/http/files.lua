@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local io = require "dozor.runtime.io"
 local process = require "dozor.process"
+local util = require "dozor.runtime.util"
 local uv = require "dozor.uv"
 
 local M = {}
@@ -108,9 +109,7 @@ end
 
 --- Redirects a folder's path to the same path with a trailing slash, which relative links in index.html need.
 local function redirect(http, request)
-  local name = request.path
-    :gsub("^.*/", "")
-    :gsub("[^%w._~-]", function(c) return ("%%%02X"):format(c:byte()) end)
+  local name = util.percent_encode((request.path:gsub("^.*/", "")))
   return http.response { status = 301, headers = { location = "./" .. name .. "/" } }
 end
 

@@ -87,16 +87,12 @@ local function exposed_operation(target, statuses)
   return { parameters = { IDEMPOTENCY_KEY }, requestBody = body, responses = responses }
 end
 
-local function percent_encoded(text)
-  return (text:gsub("[^%w._~-]", function(char) return ("%%%02X"):format(char:byte()) end))
-end
-
 --- Returns the path template of a route, and its parameters. `values` replaces parameters with literal text.
 local function template_of(path, values)
   local parameters = {}
   local template = path:gsub("[^/]+", function(segment)
     local name = segment == "*" and "rest" or segment:match "^:(.+)"
-    if not name or values[name] then return percent_encoded(name and values[name] or segment) end
+    if not name or values[name] then return util.percent_encode(name and values[name] or segment) end
     parameters[#parameters + 1] = { name = name, ["in"] = "path", required = true, schema = STRING }
     return "{" .. name .. "}"
   end)

@@ -90,15 +90,21 @@ local SEQUENCES = {
   "^\244[\128-\143][\128-\191][\128-\191]",
 }
 
-local function percent_encode(byte) return ("%%%02X"):format(byte:byte()) end
+local function escape_of(char) return ("%%%02X"):format(char:byte()) end
 
---- Takes a byte that is not ASCII text, with the continuation bytes after it.
+--- Percent-encodes the bytes that match `class`.
+---@param text string
+---@param class? string a pattern for one byte; default: all but the unreserved characters of RFC 3986
+---@return string
+function M.percent_encode(text, class) return (text:gsub(class or "[^%w._~-]", escape_of)) end
+
+--- Keeps the UTF-8 character at the start of `bytes`, if it is valid, and percent-encodes the rest.
 local function repair_sequence(bytes)
   local valid = ""
   for _, pattern in ipairs(SEQUENCES) do
     valid = bytes:match(pattern) or valid
   end
-  return valid .. bytes:sub(#valid + 1):gsub(".", percent_encode)
+  return valid .. M.percent_encode(bytes:sub(#valid + 1))
 end
 
 --- Percent-encodes NUL and every byte that is not part of a valid UTF-8 character.

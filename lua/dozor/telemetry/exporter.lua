@@ -41,17 +41,13 @@ local function duration_ms(default, value, name)
   return default
 end
 
-local function unescape(text)
-  return (text:gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end))
-end
-
 --- Parses "key=value,key=value". The text is never logged, because it may contain a credential.
 local function pairs_of(list, name)
   local found = {}
   for item in (list or ""):gmatch "[^,]+" do
     local key, value = item:match "^%s*([^=%s]+)%s*=%s*(.-)%s*$"
     if key then
-      found[unescape(key)] = unescape(value)
+      found[util.percent_decode(key)] = util.percent_decode(value)
     else
       log.warn(("%s must be a list such as key=value,key=value; ignoring one of its items"):format(name))
     end

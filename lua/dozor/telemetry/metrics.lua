@@ -18,28 +18,9 @@ local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "
 
 -- --------------------------------------------------------------------------------------------- the format --
 
---- Given a UTF-8 lead byte, returns the number of continuation bytes and the valid range of the first one.
-local function utf8_tail(first)
-  if first >= 0xc2 and first <= 0xdf then return 1, 0x80, 0xbf end
-  if first == 0xe0 then return 2, 0xa0, 0xbf end
-  if first == 0xed then return 2, 0x80, 0x9f end
-  if first >= 0xe1 and first <= 0xef then return 2, 0x80, 0xbf end
-  if first == 0xf0 then return 3, 0x90, 0xbf end
-  if first == 0xf4 then return 3, 0x80, 0x8f end
-  if first >= 0xf1 and first <= 0xf3 then return 3, 0x80, 0xbf end
-end
-
-local function byte_in_hex(byte) return ("%%%02X"):format(byte:byte()) end
-
-local function as_utf8(bytes)
-  local count, low, high = utf8_tail(bytes:byte())
-  if count == #bytes - 1 and bytes:byte(2) >= low and bytes:byte(2) <= high then return bytes end
-  return (bytes:gsub(".", byte_in_hex))
-end
-
 --- Escapes a label value. Values may come from clients, and invalid UTF-8 makes Prometheus reject the page.
 local function escape(value)
-  local valid = tostring(value):gsub("[\128-\255][\128-\191]*", as_utf8)
+  local valid = util.to_utf8(tostring(value))
   return (valid:gsub("\\", "\\\\"):gsub('"', '\\"'):gsub("\n", "\\n"))
 end
 

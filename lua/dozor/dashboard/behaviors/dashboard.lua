@@ -17,6 +17,7 @@ local dashboard = require "dozor.dashboard.server"
 local json_line = require("dozor.control.text").json
 local metrics = assert(dozor.behaviors.get "dozor/metrics")
 local redactor = require "dozor.dashboard.redactor"
+local util = require "dozor.runtime.util"
 
 local M = { version = 1 }
 
@@ -46,8 +47,6 @@ local response = dozor.http.response
 
 -- ------------------------------------------------------------------------------------------------- access --
 
-local function char_of(hex) return string.char(tonumber(hex, 16)) end
-
 --- Compares keys with `+` and space treated as equal, because URL decoding turns `+` into a space.
 local function is_key(given, key) return given ~= nil and given:gsub("%+", " ") == key:gsub("%+", " ") end
 
@@ -56,7 +55,7 @@ local function has_key(request, key)
   local bearer = (request.headers.authorization or ""):match "^[Bb]earer +(.+)$"
   return is_key(request.query.key, key)
     or is_key(bearer, key)
-    or is_key(bearer and (bearer:gsub("%%(%x%x)", char_of)), key)
+    or is_key(bearer and util.percent_decode(bearer), key)
 end
 
 --- Returns the access that the request's key grants, or nil. If both keys are equal, access is read-only.

@@ -9,11 +9,16 @@ static unsigned least_of(unsigned a, unsigned b, unsigned c)
     return m < c ? m : c;
 }
 
-/* Returns the optimal string alignment distance: Levenshtein's, except that swapping two adjacent letters is
- * one edit. Neither word may be longer than NEAR_MAX. */
-static unsigned distance(const char *a, size_t a_len, const char *b, size_t b_len)
+/* The optimal string alignment distance. */
+size_t near_distance(const char *a, size_t a_len, const char *b, size_t b_len)
 {
     unsigned d[NEAR_MAX + 1][NEAR_MAX + 1];
+    while (a_len > 0 && b_len > 0 && *a == *b)
+        a++, a_len--, b++, b_len--;
+    while (a_len > 0 && b_len > 0 && a[a_len - 1] == b[b_len - 1])
+        a_len--, b_len--;
+    if (a_len > NEAR_MAX || b_len > NEAR_MAX)
+        return a_len > b_len ? a_len : b_len;
     for (unsigned j = 0; j <= b_len; j++)
         d[0][j] = j;
     for (unsigned i = 1; i <= a_len; i++) {
@@ -35,7 +40,8 @@ const char *near_name(const char *word, size_t len, const char *const *names, si
         return NULL;
     for (size_t i = 0; i < count; i++) {
         size_t name_len = strlen(names[i]);
-        unsigned d = name_len > NEAR_MAX ? NEAR_MAX + 1 : distance(word, len, names[i], name_len);
+        unsigned d =
+            name_len > NEAR_MAX ? NEAR_MAX + 1 : (unsigned)near_distance(word, len, names[i], name_len);
         if (d > NEAR_MAX || d > most || (best && d == most))
             continue;
         best = names[i];

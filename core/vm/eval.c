@@ -250,9 +250,8 @@ static void offer_modules(lua_State *L)
     vm_add_searcher(L);
     lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");
     lua_newtable(L);
-    lua_pushcfunction(L, lib_error_embedded);
-    lua_setfield(L, -2, "embedded");
     luaL_setfuncs(L, lib_encoding, 0);
+    luaL_register(L, NULL, lib_error_hostless);
     lib_record_open(L);
     lua_setfield(L, -2, "dozor.core");
     lua_pop(L, 1);

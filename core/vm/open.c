@@ -2,6 +2,7 @@
 
 #include "vm/hooks/interrupt.h"
 #include "vm/state/lib.h"
+#include "vm/lib/error.h"
 #include "vm/lib/record.h"
 #include "vm/process/wait.h"
 
@@ -23,6 +24,7 @@ void vm_open_core(lua_State *L)
     lua_newtable(L);
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
         luaL_register(L, NULL, lists[i]);
+    luaL_register(L, NULL, lib_error_hostless);
     interrupt_wrap(L);
     luaL_register(L, NULL, lib_message_inside);
     luaL_register(L, NULL, lib_wait_inside);

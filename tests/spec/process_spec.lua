@@ -130,10 +130,12 @@ describe("spawn", function()
     contains(err.message, "timeout_ms")
   end)
 
-  it("a key with swapped letters is nearer than another key with as many edits", function()
+  it("two swapped letters are one edit, also in a long key", function()
     for _, known in ipairs { { "sleep", "step" }, { "step", "sleep" } } do
-      equal({ dozor.check.nearest("setp", known) }, { "step", 2 })
+      equal({ dozor.check.nearest("setp", known) }, { "step", 1 })
     end
+    local long = ("x"):rep(100)
+    equal({ dozor.check.nearest(long .. "setp" .. long, { "step", long .. "step" .. long }) }, { long .. "step" .. long, 1 })
   end)
 
   it("an unknown behaviour is behavior_not_found", function()

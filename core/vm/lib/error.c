@@ -1,7 +1,8 @@
-/* error.c - Lua functions that create errors in the core's format, and that read embedded files. */
+/* error.c - Lua functions that create the core's errors, find misspellings, and read embedded files. */
 #include "vm/lib/error.h"
 
 #include "base/err.h"
+#include "base/near.h"
 #include "vm/state/embed.h"
 #include "vm/state/error.h"
 #include "vm/state/lib.h"
@@ -41,7 +42,17 @@ static int raise(lua_State *L)
     return lua_error(L);
 }
 
-int lib_error_embedded(lua_State *L)
+/* edit_distance(a, b) -> the number of edits between two words */
+static int edit_distance(lua_State *L)
+{
+    size_t a_len, b_len;
+    const char *a = luaL_checklstring(L, 1, &a_len), *b = luaL_checklstring(L, 2, &b_len);
+    lua_pushnumber(L, (double)near_distance(a, a_len, b, b_len));
+    return 1;
+}
+
+/* embedded(name) -> the contents of an embedded file, or nothing */
+static int embedded(lua_State *L)
 {
     const struct embedded *e = embedded_find(embedded_sources, luaL_checkstring(L, 1));
     if (!e)
@@ -50,5 +61,6 @@ int lib_error_embedded(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_error[] = {
-    {"embedded", lib_error_embedded}, {"make_error", make_error}, {"raise", raise}, {NULL, NULL}};
+const luaL_Reg lib_error[] = {{"make_error", make_error}, {"raise", raise}, {NULL, NULL}};
+const luaL_Reg lib_error_hostless[] = {
+    {"edit_distance", edit_distance}, {"embedded", embedded}, {NULL, NULL}};

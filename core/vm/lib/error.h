@@ -1,10 +1,9 @@
-/* error.h - provides access to the embedded files, even in a Lua state that has no host. */
+/* error.h - the functions of error.c that also work in a Lua state that has no host. */
 #ifndef VM_LIB_ERROR_H
 #define VM_LIB_ERROR_H
 
-#include <lua.h>
+#include <lauxlib.h>
 
-/* embedded(name) -> the contents of an embedded file, or nothing. */
-int lib_error_embedded(lua_State *L);
+extern const luaL_Reg lib_error_hostless[];
 
 #endif

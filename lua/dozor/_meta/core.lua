@@ -1084,6 +1084,12 @@ function core.log(level, text, names, values, is_json) end
 ---@return string
 function core.printable(text, is_json) end
 
+---Returns the number of edits between two words; see core/base/near.h.
+---@param a string
+---@param b string
+---@return integer
+function core.edit_distance(a, b) end
+
 ---Writes as much of a line to stdout as the reader accepts. Other processes cannot print until the line is
 ---complete.
 ---@param text string

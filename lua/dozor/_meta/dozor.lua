@@ -1213,7 +1213,7 @@ function dozor.check.options(argument, value, known) end
 ---@param word string
 ---@param known string[]
 ---@return string nearest
----@return integer distance the Levenshtein distance
+---@return integer distance the number of edits; swapping two adjacent letters is one edit
 function dozor.check.nearest(word, known) end
 
 ---The socket listener that `tcp_server` and `http_server` are built on. Use the listener to write a server

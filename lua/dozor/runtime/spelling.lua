@@ -1,28 +1,11 @@
 --- spelling.lua - every decision about "did you mean". `suggestion` is generous, because it only adds to an
 --- error that is certain. `meant` is strict, because its result is the reason for an error or a warning.
 
+local core = require "dozor.core"
+
 local M = {}
 
 local MAX_WORD_BYTES = 64 -- bounds the cost for a hostile word
-
---- The Levenshtein distance between two words.
-local function distance(a, b)
-  local row = {}
-  for j = 0, #b do
-    row[j] = j
-  end
-  for i = 1, #a do
-    local corner = row[0]
-    row[0] = i
-    for j = 1, #b do
-      local cost = a:byte(i) == b:byte(j) and 0 or 1
-      local best = math.min(row[j] + 1, row[j - 1] + 1, corner + cost)
-      corner = row[j]
-      row[j] = best
-    end
-  end
-  return row[#b]
-end
 
 local function sorted_letters(name)
   local letters = { name:byte(1, -1) }
@@ -34,16 +17,16 @@ local function is_anagram(a, b)
   return #a == #b and #a <= MAX_WORD_BYTES and sorted_letters(a) == sorted_letters(b)
 end
 
---- Returns the known word that is closest to `word`, and the Levenshtein distance between them. In a tie, a
---- word with the same letters wins, because swapping two letters is one mistake, but two edits.
+--- Returns the known word that is closest to `word`, and the edit distance between them. In a tie, the
+--- first word wins.
 ---@param word string
 ---@param known string[]
 ---@return string nearest, integer distance
 function M.nearest(word, known)
   local best, least = known[1], math.huge
   for _, name in ipairs(known) do
-    local d = distance(word, name)
-    if d < least or d == least and is_anagram(word, name) then
+    local d = core.edit_distance(word, name)
+    if d < least then
       best, least = name, d
     end
   end

@@ -98,14 +98,6 @@ local function wait(self, events, deadline)
   return wait_until(self, events, deadline)
 end
 
-local function split(list)
-  local items = {}
-  for item in (list .. ","):gmatch "([^,]*)," do
-    items[#items + 1] = item
-  end
-  return items
-end
-
 --- Connects to one address. Returns nil on success, or else the reason for the failure.
 local function try_address(self, target, deadline)
   local names, texts = {}, {}
@@ -131,12 +123,11 @@ end
 --- timeout.
 local function connect(self, deadline)
   local settings, why = self.settings, nil
-  local hosts, ports, given = split(settings.host), split(settings.port), split(settings.hostaddr)
-  local count = math.max(#hosts, #given)
+  local servers = libpq.servers(settings)
   local connect_timeout_ms = 1000 * (tonumber(settings.connect_timeout) or 0)
-  for i = 1, count do
-    local host, addresses = hosts[i] or "", { given[i] or "" }
-    local share_ms = math.max(0, deadline - core.now()) / (count - i + 1)
+  for i, server in ipairs(servers) do
+    local host, addresses = server.host, { server.hostaddr }
+    local share_ms = math.max(0, deadline - core.now()) / (#servers - i + 1)
     if connect_timeout_ms > 0 then share_ms = math.min(share_ms, connect_timeout_ms) end
     local ends = core.now() + share_ms
     if addresses[1] == "" and host:find "^[^/@]" then -- not a Unix socket
@@ -145,7 +136,7 @@ local function connect(self, deadline)
       if not found then why = ("cannot resolve '%s': %s"):format(host, reason) end
     end
     for _, address in ipairs(addresses) do
-      why = try_address(self, { host = host, hostaddr = address, port = ports[i] or ports[1] }, ends)
+      why = try_address(self, { host = host, hostaddr = address, port = server.port }, ends)
       if not why then return end
     end
   end
@@ -483,22 +474,12 @@ function Connection:query(sql, parameters, timeout_ms)
   return outcome.rows, outcome.count or #outcome.rows, outcome.command
 end
 
---- Parses a URL into connection settings, and fills in the defaults that `connect` needs. libpq's error
---- message is cut off at its first quotation, which may contain the password.
+--- Parses a URL into connection settings, and fills in the defaults that `connect` needs.
 local function parse(url)
-  local message = ffi.new "char *[1]"
-  local options = ffi.cast("PQconninfoOption *", lib.PQconninfoParse(url, message))
-  if options == nil then
-    local why = one_line(text_of(message[0]) or "out of memory"):gsub('".*', "...")
-    lib.PQfreemem(message[0])
-    error(failure("bad_argument", 'url must look like "postgresql://user@host/database": ' .. why), 0)
+  local settings, problem = libpq.parse(url)
+  if not settings then
+    error(failure("bad_argument", 'url must look like "postgresql://user@host/database", but ' .. problem), 0)
   end
-  local settings, i = {}, 0
-  while options[i].keyword ~= nil do
-    settings[text_of(options[i].keyword)] = text_of(options[i].val)
-    i = i + 1
-  end
-  lib.PQconninfoFree(options)
   for name, value in pairs(DEFAULTS) do
     settings[name] = settings[name] or value
   end

@@ -394,9 +394,10 @@ describe("a bad server gives an error and leaks no descriptor", function()
   end)
 
   it("a URL that is not valid fails the start, and is not quoted", function()
-    local text =
-      tostring(raises("init_failed", dozor.spawn, "postgres", { { url = "postgres//u:secret@h" } }))
-    contains(text, "url must look like")
-    equal(text:find "secret", nil)
+    for _, url in ipairs { "postgres//u:secret@h", "postgres://u:a@secret@h", "postgres://u:secret/db" } do
+      local text = tostring(raises("init_failed", dozor.spawn, "postgres", { { url = url } }))
+      contains(text, "url must look like")
+      equal(text:find "secret", nil)
+    end
   end)
 end)

@@ -38,7 +38,6 @@ int PQgetisnull(const PGresult *, int, int);
 void PQclear(PGresult *);
 char *PQcmdStatus(PGresult *);
 char *PQcmdTuples(PGresult *);
-void PQfreemem(void *);
 typedef struct { char *keyword, *envvar, *compiled, *val, *label, *dispchar; int dispsize; } PQconninfoOption;
 PQconninfoOption *PQconninfo(PGconn *);
 PQconninfoOption *PQconninfoParse(const char *, char **);
@@ -72,6 +71,11 @@ local M = {
 
 local RTLD_LAZY = 1
 
+local INVALID_URL = "is not valid and is not shown because it may contain a password. "
+  .. "Percent-encode any %, @, / or space in the user name and password, "
+  .. "or move the password to PGPASSWORD or ~/.pgpass. Also check that an @ precedes the host, "
+  .. "that each port is a number, and the names of the URL's query parameters"
+
 local library
 
 --- Returns the library, and loads it on the first call.
@@ -97,6 +101,57 @@ function M.strings(list)
     array[i - 1] = text
   end
   return array
+end
+
+--- Converts an array of PQconninfoOption to a table of the options that are set, and frees the array.
+---@return table<string, string>
+function M.take_settings(options)
+  local settings, i = {}, 0
+  while options ~= nil and options[i].keyword ~= nil do
+    if options[i].val ~= nil then settings[ffi.string(options[i].keyword)] = ffi.string(options[i].val) end
+    i = i + 1
+  end
+  library.PQconninfoFree(options)
+  return settings
+end
+
+--- Returns the servers that the settings list, as tables of `host`, `hostaddr` and `port`.
+---@param settings table<string, string>
+---@return table<string, string>[]
+function M.servers(settings)
+  local lists, count = {}, 0
+  for _, name in ipairs { "host", "hostaddr", "port" } do
+    if settings[name] then
+      lists[name] = {}
+      for item in (settings[name] .. ","):gmatch "([^,]*)," do
+        table.insert(lists[name], item)
+      end
+      count = math.max(count, #lists[name])
+    end
+  end
+  local servers = {}
+  for i = 1, count do
+    servers[i] = {}
+    for name, list in pairs(lists) do
+      servers[i][name] = list[i] or name == "port" and list[1] or "" -- one port may stand for all hosts
+    end
+  end
+  return servers
+end
+
+--- Parses a URL or a keyword/value string. Call `load` first. Also refuses a URL in which libpq would take a
+--- part of the password for the host, the port or the database, and later quote it in an error. That happens
+--- if the password has an @ or a /, or if the @ is missing.
+---@param url string
+---@return table<string, string>? settings
+---@return string? problem the end of a sentence about the URL
+function M.parse(url)
+  local options = library.PQconninfoParse(url, nil)
+  local settings = options ~= nil and M.take_settings(options)
+  local before_query = url:match "^%a+://([^?]*)" or ""
+  local has_numeric_ports = settings and not (settings.port or ""):find "[^%d%s,]"
+  if settings and has_numeric_ports and not before_query:find "[@/].*@" then return settings end
+  return nil, INVALID_URL
 end
 
 return M

@@ -156,59 +156,19 @@ end
 local function next_result(self) return (lib.PQgetResult(self.connection)) end
 jit.off(next_result)
 
-local SERVER_OPTIONS = { host = true, hostaddr = true, port = true }
-
 --- libpq would ignore an empty option.
 local function explicit_port(port) return port == "" and "5432" or port end
 
---- Returns the servers in libpq's options, as tables of `host`, `hostaddr` and `port`. Frees the options.
-local function take_servers(options)
-  local lists, count = {}, 0
-  for i = 0, math.huge do
-    if options == nil or options[i].keyword == nil then break end
-    local name = ffi.string(options[i].keyword)
-    if SERVER_OPTIONS[name] and options[i].val ~= nil then
-      lists[name] = {}
-      for item in (ffi.string(options[i].val) .. ","):gmatch "([^,]*)," do
-        table.insert(lists[name], item)
-      end
-      count = math.max(count, #lists[name])
-    end
-  end
-  lib.PQconninfoFree(options)
-  local servers = {}
-  for i = 1, count do
-    local server = {}
-    for name, list in pairs(lists) do
-      server[name] = list[i] or list[1] -- one port may stand for all hosts
-    end
+local function servers_of(settings)
+  local servers = libpq.servers(settings)
+  for _, server in ipairs(servers) do
     server.port = explicit_port(server.port)
-    servers[i] = server
   end
   return servers
 end
 
-local function has_numeric_ports(servers)
-  for _, server in ipairs(servers) do
-    if server.port and not server.port:find "^%s*%d+%s*$" then return false end
-  end
-  return true
-end
-
---- Rejects a malformed URL before libpq can leak its password in an error message. libpq quotes the parts of
---- a URL that it cannot parse, and mistakes parts of a password with an @ or a / for the host, the port or
---- the database. If the @ is missing, it takes the password for the port.
-local function check_url(url)
-  local options = lib.PQconninfoParse(url, nil)
-  local is_valid = options ~= nil and has_numeric_ports(take_servers(options))
-  local before_query = url:match "://([^?]*)"
-  if is_valid and not before_query:find "[@/].*@" then return end
-  local text = "the URL in `store` is not valid and is not shown because it may contain a password. "
-    .. "Percent-encode any %, @, / or space in the user name and password, "
-    .. "or move the password to PGPASSWORD or ~/.pgpass. Also check that an @ precedes the host, "
-    .. "that each port is a number, and the names of the URL's query parameters"
-  error(failure(text, true), 0)
-end
+--- Returns the servers that the connection was opened with, which may come from PGHOST.
+local function used_servers(self) return servers_of(libpq.take_settings(lib.PQconninfo(self.connection))) end
 
 --- Creates a session that is not connected yet.
 ---@param url string
@@ -218,8 +178,9 @@ function M.new(url, sizes_sql)
   if not loaded then error({ message = err, fatal = true }, 0) end
   lib = loaded
   notice_receiver = notice_receiver or ffi.cast("PQnoticeReceiver", on_notice)
-  check_url(url)
-  return setmetatable({ url = url, sizes_sql = sizes_sql }, M)
+  local settings, problem = libpq.parse(url)
+  if not settings then error(failure("the URL in `store` " .. problem, true), 0) end
+  return setmetatable({ url = url, url_settings = settings, sizes_sql = sizes_sql }, M)
 end
 
 function M:close()
@@ -244,14 +205,14 @@ end
 --- Returns all servers of the connection string. Each is a table of connection options.
 ---@return table<string, string>[]
 function M:servers()
-  local listed = take_servers(lib.PQconninfoParse(self.url, nil))
-  return listed[2] and listed or take_servers(lib.PQconninfo(self.connection)) -- which includes PGHOST
+  local listed = servers_of(self.url_settings)
+  return listed[2] and listed or used_servers(self)
 end
 
 --- Returns the servers that are listed after the connected one, which libpq has not tried.
 ---@return table<string, string>[]
 function M:later_servers()
-  local listed, connected, servers = take_servers(lib.PQconninfo(self.connection)), self:server(), {}
+  local listed, connected, servers = used_servers(self), self:server(), {}
   for i = #listed, 2, -1 do
     if is_same_server(listed[i], connected) then break end
     table.insert(servers, 1, listed[i])
@@ -264,7 +225,7 @@ end
 ---@return table<string, string>?
 function M:servers_except(excluded)
   local options = {}
-  for _, server in ipairs(take_servers(lib.PQconninfoParse(self.url, nil))) do
+  for _, server in ipairs(servers_of(self.url_settings)) do
     for name, value in pairs(is_same_server(server, excluded) and {} or server) do
       options[name] = options[name] and options[name] .. "," .. value or value
     end

@@ -2,15 +2,16 @@
 --- `bad_argument` at the caller's line, as the core does.
 
 local core = require "dozor.core"
+local printer = require "dozor.runtime.printer"
 local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
 local function shown(value)
   local kind = type(value)
-  if kind == "string" and #value <= 64 then return ('"%s"'):format((value:gsub("%z", "\\0"))) end
-  if kind == "number" then return core.format_number(value) end
-  if kind == "boolean" then return tostring(value) end
+  if kind == "number" or kind == "boolean" or kind == "string" and #value <= 64 then
+    return printer.show(value)
+  end
   if kind == "nil" then return "no value" end
   return "a " .. kind
 end

@@ -9,13 +9,13 @@ local http_client = require "dozor.http.client"
 local http_json = require "dozor.runtime.http_json"
 local json = require "dozor.json"
 local ports = require "dozor.runtime.ports"
+local printer = require "dozor.runtime.printer"
 local process = require "dozor.process"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
 local EVENTUALLY_MS = 60000
-local SHOWN_LEVELS = 6
 
 -- ----------------------------------------------------------------------------------------------- failures --
 
@@ -37,53 +37,17 @@ local function fail(message)
   error(err, 0)
 end
 
-local function by_type_and_text(a, b)
-  if type(a) == type(b) then
-    if type(a) == "number" then return a < b end
-    return tostring(a) < tostring(b)
-  end
-  return type(a) < type(b)
-end
-
-local function sorted_keys(value)
-  local keys = {}
-  for key in pairs(value) do
-    keys[#keys + 1] = key
-  end
-  table.sort(keys, by_type_and_text)
-  return keys
-end
-
---- Formats a value as Lua source.
-local function show(value, level)
-  if type(value) == "string" then return (("%q"):format(value):gsub("\\\n", "\\n")) end
-  if type(value) ~= "table" then return tostring(value) end
-  if level > SHOWN_LEVELS then return "{ ... }" end
-  local parts = {}
-  for _, key in ipairs(sorted_keys(value)) do
-    local shown = show(value[key], level + 1)
-    if key == #parts + 1 then
-      parts[#parts + 1] = shown
-    elseif type(key) == "string" and key:find "^[%a_][%w_]*$" then
-      parts[#parts + 1] = key .. " = " .. shown
-    else
-      parts[#parts + 1] = ("[%s] = %s"):format(show(key, level + 1), shown)
-    end
-  end
-  return #parts == 0 and "{}" or "{ " .. table.concat(parts, ", ") .. " }"
-end
-
 --- Returns the path of the first difference between two values, such as ".items[2]"; nil if they are equal.
 --- NaN is considered equal to NaN.
 local function difference(a, b, path)
   if a == b or (a ~= a and b ~= b) then return nil end
   if type(a) ~= "table" or type(b) ~= "table" then return path end
-  local keys = sorted_keys(a)
+  local keys = printer.keys(a)
   for key in pairs(b) do
     if a[key] == nil then keys[#keys + 1] = key end
   end
   for _, key in ipairs(keys) do
-    local step = type(key) == "string" and "." .. key or ("[%s]"):format(tostring(key))
+    local step = type(key) == "string" and "." .. key or ("[%s]"):format(printer.show(key))
     local found = difference(a[key], b[key], path .. step)
     if found then return found end
   end
@@ -98,7 +62,7 @@ function M.equal(got, expected)
   local at = difference(got, expected, "")
   if not at then return end
   local where = at == "" and "" or "\nfirst difference at " .. at
-  fail(("expected  %s\ngot       %s%s"):format(show(expected, 1), show(got, 1), where))
+  fail(("expected  %s\ngot       %s%s"):format(printer.show(expected), printer.show(got), where))
 end
 
 --- Fails the test unless `fn(...)` raises an error whose text contains `expected`. Returns the error.
@@ -109,9 +73,9 @@ function M.raises(expected, fn, ...)
   check.text("expected", expected)
   check.func("fn", fn)
   local ok, err = pcall(fn, ...)
-  if ok then fail(("expected  an error with %s\ngot       none"):format(show(expected, 1))) end
+  if ok then fail(("expected  an error with %s\ngot       none"):format(printer.show(expected))) end
   if not tostring(err):find(expected, 1, true) then
-    fail(("expected  an error with %s\ngot       %s"):format(show(expected, 1), tostring(err)))
+    fail(("expected  an error with %s\ngot       %s"):format(printer.show(expected), tostring(err)))
   end
   return err
 end

@@ -26,7 +26,9 @@ describe("a raised value", function()
 
   it("that is a table without a code gets the code `error` and a message", function()
     equal(reason_for({ a = 1 }).message, "{ a = 1 }")
-    equal(reason_for({ "x", code = 404, deep = { { 1 } } }).message, '{ "x", code = 404, deep = { {...} } }')
+    equal(reason_for({ "x", code = 404, deep = { { 1 } } }).message, '{ "x", code = 404, deep = { { ... } } }')
+    equal(reason_for({ 0.1 + 0.2, [2 ^ 53] = 1 }).message, "{ 0.30000000000000004, [9007199254740992] = 1 }")
+    equal(reason_for(2 ^ 53).message, "9007199254740992")
     local reason = reason_for { "list" }
     equal({ reason.code, reason[1] }, { "error", "list" })
     reason = reason_for(setmetatable({ x = 1 }, { __index = { code = "inherited" } }))

@@ -12,7 +12,7 @@ endfunction()
 
 # The Lua API.
 foreach(spec cron lease lifecycle losses corners behaviors modules meta groups cli metrics tcp_server http_server program
-    spec_errors tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_local)
+    printer spec_errors tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_local)
   dz_spec(${spec})
 endforeach()
 foreach(spec values process links supervisor events)

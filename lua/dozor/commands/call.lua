@@ -7,7 +7,7 @@ local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local serve = require "dozor.control.serve"
-local show = require("dozor.control.literal").show
+local show = require("dozor.runtime.printer").show
 local text = require "dozor.control.text"
 local timings = require "dozor.runtime.timings"
 

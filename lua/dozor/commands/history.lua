@@ -3,7 +3,7 @@
 local nodes = require "dozor.control.nodes"
 local records = require "dozor.inspect.records"
 local serve = require "dozor.control.serve"
-local show = require("dozor.control.literal").show
+local show = require("dozor.runtime.printer").show
 local since = require "dozor.control.since"
 local state = require "dozor.commands.state"
 local text = require "dozor.control.text"

@@ -8,7 +8,7 @@ local json = require "dozor.json"
 local message_body = require "dozor.store.common.message_body"
 local messages = require "dozor.inspect.messages"
 local serve = require "dozor.control.serve"
-local show = require("dozor.control.literal").show
+local show = require("dozor.runtime.printer").show
 local store = require "dozor.store.client"
 local text = require "dozor.control.text"
 

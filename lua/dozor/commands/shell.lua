@@ -13,7 +13,7 @@ local M = {}
 
 --- Writes the results of a pcall on one line, as Lua source. On failure, writes the error and returns false.
 local function show_all(write, ok, ...)
-  local show, parts = require("dozor.control.literal").show, {}
+  local show, parts = require("dozor.runtime.printer").show, {}
   if not ok then
     write(serve.error_text((...)) .. "\n")
     return false

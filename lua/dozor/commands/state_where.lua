@@ -5,7 +5,7 @@ local json = require "dozor.json"
 local paths = require "dozor.runtime.path"
 local query = require "dozor.query"
 local serve = require "dozor.control.serve"
-local show = require("dozor.control.literal").show
+local show = require("dozor.runtime.printer").show
 local store = require "dozor.store.client"
 local text = require "dozor.control.text"
 

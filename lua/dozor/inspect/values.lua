@@ -2,7 +2,7 @@
 --- cannot be recognised in the resulting text, so the copy that cuts the value also omits its credentials.
 
 local redaction = require "dozor.runtime.redaction"
-local show = require("dozor.control.literal").show
+local show = require("dozor.runtime.printer").show
 
 local M = {}
 

@@ -2,6 +2,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local printer = require "dozor.runtime.printer"
 local util = require "dozor.runtime.util"
 
 local meta = debug.getregistry()["dozor.error"]
@@ -95,39 +96,6 @@ local function own_text(err)
   if ok and type(text) == "string" then return text end
 end
 
-local SHOWN_FIELDS, SHOWN_BYTES = 8, 60
-
---- Formats a value as abbreviated Lua source, such as `{ a = 1 }`, without calling any metamethod.
-local function source_of(value, depth)
-  local kind = type(value)
-  if kind == "string" then
-    local quoted = ("%q"):format(value:sub(1, SHOWN_BYTES)):gsub("\n", "n")
-    return #value > SHOWN_BYTES and quoted .. "..." or quoted
-  end
-  if kind == "number" or kind == "boolean" then return tostring(value) end
-  if kind ~= "table" then return "<" .. kind .. ">" end
-  if next(value) == nil then return "{}" end
-  if rawget(value, "method") and rawget(value, "headers") then return "<an HTTP request>" end
-  if depth == 0 then return "{...}" end
-  local items, fields, more = {}, {}, false
-  for key, field in next, value do
-    more = #items + #fields == SHOWN_FIELDS
-    if more then break end
-    if key == #items + 1 then
-      items[key] = source_of(field, depth - 1)
-    else
-      local is_name = type(key) == "string" and #key <= SHOWN_BYTES and key:find "^[%a_][%w_]*$"
-      local name = is_name and key or ("[%s]"):format(source_of(key, 0))
-      fields[#fields + 1] = name .. " = " .. source_of(field, depth - 1)
-    end
-  end
-  table.sort(fields)
-  for _, field in ipairs(fields) do
-    items[#items + 1] = field
-  end
-  return "{ " .. table.concat(items, ", ") .. (more and ", ... }" or " }")
-end
-
 --- Converts a raised error to an exit reason. A table's fields are copied, and any other value becomes the
 --- `message`. If a table has neither a message nor a string code, its contents become the message.
 ---@param err any
@@ -143,9 +111,9 @@ function M.reason(err, traceback, brief)
     end
     if reason.message == nil then reason.message = own_text(err) end
     local has_no_text = reason.message == nil and type(reason.code) ~= "string"
-    if has_no_text and not brief then reason.message = core.redact(source_of(err, 2)) end
+    if has_no_text and not brief then reason.message = core.redact(printer.brief(err)) end
   elseif type(err) == "string" or type(err) == "number" then
-    reason.message = type(err) == "number" and core.format_number(err) or err
+    reason.message = type(err) == "string" and err or printer.show(err)
   else
     reason.message = "(error object is a " .. type(err) .. " value)"
   end

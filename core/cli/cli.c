@@ -165,7 +165,14 @@ static int parse_option(const struct cli_option *o, void *ctx, const char *sourc
 {
     struct buf why;
     buf_init(&why);
-    int err = o->take(ctx, value, &why);
+    void *member = (char *)ctx + o->offset;
+    int err = OK;
+    if (o->take)
+        err = o->take(ctx, value, &why);
+    else if (o->value)
+        err = cli_parse_number(member, value, o->least, o->most, &why);
+    else
+        *(bool *)member = true;
     int code = err ? cli_fail(EXIT_USAGE, "%s: %.*s", source, (int)why.len, (const char *)why.data) : 0;
     buf_fini(&why);
     return code;

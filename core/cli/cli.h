@@ -22,6 +22,10 @@ struct cli_option {
     const char *value; /* name of the value in the help; NULL if the option takes no value */
     const char *help;  /* NULL: the option is not listed in the help */
     int (*take)(void *ctx, const char *value, struct buf *why);
+    /* Without `take`, the option sets the member of `ctx` at this offset: a bool if the option takes no value,
+     * and otherwise a uint64_t from `least` to `most`. */
+    size_t offset;
+    uint64_t least, most;
 };
 
 struct cli_command {
@@ -32,7 +36,7 @@ struct cli_command {
     const struct cli_option *options; /* ends with a NULL name; may be NULL */
     const char *missing; /* the error if there is no positional argument; NULL if none is required */
     int most;            /* the maximum number of positional arguments; 0: no limit */
-    bool host_options;                /* the command also accepts the host options */
+    bool host_options;   /* the command also accepts the host options */
     /* Each option that the help lists can also come from a variable: --log-level from DOZOR_LOG_LEVEL. */
     bool reads_variables;
     /* The options whose variable is a list of paths, separated by colons. Ends with NULL; may be NULL. */

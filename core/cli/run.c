@@ -169,21 +169,6 @@ static int parse_plugin(void *ctx, const char *value, struct buf *why)
     return string_list_push(&run->plugins, value, strlen(value));
 }
 
-static int parse_keep(void *ctx, const char *value, struct buf *why)
-{
-    struct run *run = ctx;
-    (void)value;
-    (void)why;
-    run->keep = true;
-    return OK;
-}
-
-static int parse_shutdown_delay(void *ctx, const char *value, struct buf *why)
-{
-    struct run *run = ctx;
-    return cli_parse_number(&run->shutdown_delay_ms, value, 0, SHUTDOWN_DELAY_MAX_MS, why);
-}
-
 static int parse_boot_fd(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
@@ -201,15 +186,6 @@ static int parse_boot_config(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
-static int parse_watch(void *ctx, const char *value, struct buf *why)
-{
-    struct run *run = ctx;
-    (void)value;
-    (void)why;
-    run->watch = true;
-    return OK;
-}
-
 static int parse_watcher_fd(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
@@ -219,23 +195,29 @@ static int parse_watcher_fd(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option run_options[] = {
-    {"--node", "NAME@HOST:PORT", "join a cluster with this node id before running the script", parse_node},
-    {"--listen", "HOST:PORT", "listen on this address instead of the one in the node id", parse_listen},
-    {"--seeds", "ID,ID", "nodes to contact when joining the cluster", parse_seeds},
+    {"--node", "NAME@HOST:PORT", "join a cluster with this node id before running the script",
+     .take = parse_node},
+    {"--listen", "HOST:PORT", "listen on this address instead of the one in the node id",
+     .take = parse_listen},
+    {"--seeds", "ID,ID", "nodes to contact when joining the cluster", .take = parse_seeds},
     {"--secret-file", "FILE",
-     "read the cluster secret from this file (at least 32 bytes, except on loopback)", parse_secret_file},
-    {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
-    {"--plugin", "FILE.so", "load a plug-in with C behaviours and selectors (may be repeated)", parse_plugin},
+     "read the cluster secret from this file (at least 32 bytes, except on loopback)",
+     .take = parse_secret_file},
+    {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)",
+     .take = parse_behaviors},
+    {"--plugin", "FILE.so", "load a plug-in with C behaviours and selectors (may be repeated)",
+     .take = parse_plugin},
     {"--keep", NULL, "keep running after the last supervisor gives up, instead of exiting with code 1",
-     parse_keep},
-    {"--watch", NULL, "restart when a .lua file under the script's directory changes", parse_watch},
+     .offset = offsetof(struct run, keep)},
+    {"--watch", NULL, "restart when a .lua file under the script's directory changes",
+     .offset = offsetof(struct run, watch)},
     {"--shutdown-delay-ms", "N",
      "after a signal, fail /readyz but keep serving this long before the shutdown (default 0)",
-     parse_shutdown_delay},
-    {"--boot-fd", "N", NULL, parse_boot_fd},            /* used by `dozor up`; see boot.h */
-    {"--boot-config", "FILE", NULL, parse_boot_config}, /* used by `dozor up` */
-    {"--watcher-fd", "N", NULL, parse_watcher_fd},      /* used by lua/dozor/cli/watch.lua */
-    {NULL, NULL, NULL, NULL},
+     .offset = offsetof(struct run, shutdown_delay_ms), .most = SHUTDOWN_DELAY_MAX_MS},
+    {"--boot-fd", "N", NULL, .take = parse_boot_fd},            /* used by `dozor up`; see boot.h */
+    {"--boot-config", "FILE", NULL, .take = parse_boot_config}, /* used by `dozor up` */
+    {"--watcher-fd", "N", NULL, .take = parse_watcher_fd},      /* used by lua/dozor/cli/watch.lua */
+    {0},
 };
 
 /* --- the host --- */

@@ -18,6 +18,7 @@
 #include "term/build.h"
 
 #define JOBS_MAX   64u
+#define DAY_MS     (24u * 3600u * 1000u)
 #define PATH_BYTES 4096
 #define HASH_FD    3 /* the descriptor to which a run's process writes its trace hash */
 
@@ -46,36 +47,6 @@ static int parse_seed(void *ctx, const char *value, struct buf *why)
     struct sim *sim = ctx;
     sim->single = true;
     return cli_parse_number(&sim->first, value, 0, UINT64_MAX, why);
-}
-
-static int parse_runs(void *ctx, const char *value, struct buf *why)
-{
-    return cli_parse_number(&((struct sim *)ctx)->runs, value, 1, UINT32_MAX, why);
-}
-
-static int parse_first(void *ctx, const char *value, struct buf *why)
-{
-    return cli_parse_number(&((struct sim *)ctx)->first, value, 0, UINT64_MAX, why);
-}
-
-static int parse_time(void *ctx, const char *value, struct buf *why)
-{
-    return cli_parse_number(&((struct sim *)ctx)->run.storm_ms, value, 1, 24u * 3600u * 1000u, why);
-}
-
-static int parse_calm(void *ctx, const char *value, struct buf *why)
-{
-    return cli_parse_number(&((struct sim *)ctx)->run.calm_ms, value, 1, 24u * 3600u * 1000u, why);
-}
-
-static int parse_nodes(void *ctx, const char *value, struct buf *why)
-{
-    return cli_parse_number(&((struct sim *)ctx)->nodes, value, 1, SIM_HOSTS_MAX, why);
-}
-
-static int parse_jobs(void *ctx, const char *value, struct buf *why)
-{
-    return cli_parse_number(&((struct sim *)ctx)->jobs, value, 1, JOBS_MAX, why);
 }
 
 static bool find_fault(const char *word, size_t len, unsigned *kind)
@@ -131,41 +102,6 @@ static int parse_upgrade(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
-static int parse_trace(void *ctx, const char *value, struct buf *why)
-{
-    (void)value, (void)why;
-    ((struct sim *)ctx)->run.trace = true;
-    return OK;
-}
-
-static int parse_replay(void *ctx, const char *value, struct buf *why)
-{
-    (void)value, (void)why;
-    ((struct sim *)ctx)->replay = true;
-    return OK;
-}
-
-static int parse_stop(void *ctx, const char *value, struct buf *why)
-{
-    (void)value, (void)why;
-    ((struct sim *)ctx)->stop = true;
-    return OK;
-}
-
-static int parse_swarm(void *ctx, const char *value, struct buf *why)
-{
-    (void)value, (void)why;
-    ((struct sim *)ctx)->run.swarm = true;
-    return OK;
-}
-
-static int parse_no_rollback(void *ctx, const char *value, struct buf *why)
-{
-    (void)value, (void)why;
-    ((struct sim *)ctx)->run.skips_rollback = true;
-    return OK;
-}
-
 static int parse_one(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
@@ -174,31 +110,38 @@ static int parse_one(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option sim_options[] = {
-    {"--runs", "N", "number of runs, each with a different seed (default 100)", parse_runs},
-    {"--first", "S", "seed of the first run (default 1)", parse_first},
-    {"--seed", "S", "run only this seed", parse_seed},
-    {"--stop", NULL, "stop after the first failed run", parse_stop},
-    {"--trace", NULL, "print a trace of the run's events", parse_trace},
-    {"--replay", NULL, "run the seed twice and check that both runs are identical", parse_replay},
-    {"--time-ms", "MS", "simulated time during which faults are injected (default 30000)", parse_time},
+    {"--runs", "N", "number of runs, each with a different seed (default 100)",
+     .offset = offsetof(struct sim, runs), .least = 1, .most = UINT32_MAX},
+    {"--first", "S", "seed of the first run (default 1)", .offset = offsetof(struct sim, first),
+     .most = UINT64_MAX},
+    {"--seed", "S", "run only this seed", .take = parse_seed},
+    {"--stop", NULL, "stop after the first failed run", .offset = offsetof(struct sim, stop)},
+    {"--trace", NULL, "print a trace of the run's events", .offset = offsetof(struct sim, run.trace)},
+    {"--replay", NULL, "run the seed twice and check that both runs are identical",
+     .offset = offsetof(struct sim, replay)},
+    {"--time-ms", "MS", "simulated time during which faults are injected (default 30000)",
+     .offset = offsetof(struct sim, run.storm_ms), .least = 1, .most = DAY_MS},
     {"--calm-ms", "MS", "simulated time allowed for recovery before the checks run (default 60000)",
-     parse_calm},
+     .offset = offsetof(struct sim, run.calm_ms), .least = 1, .most = DAY_MS},
     {"--faults", "KIND,...",
      "faults to inject: cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift, "
      "hang or none (default: all)",
-     parse_faults},
+     .take = parse_faults},
     {"--swarm", NULL, "let each seed choose its own subset of the faults, and its store_connections",
-     parse_swarm},
+     .offset = offsetof(struct sim, run.swarm)},
     {"--upgrade", "OLD_DIR",
      "start with the code in OLD_DIR, upgrade each node to the current directory's code, and roll back",
-     parse_upgrade},
+     .take = parse_upgrade},
     {"--no-rollback", NULL, "with --upgrade, stay on the new code, for example because it raises a version",
-     parse_no_rollback},
-    {"--nodes", "N", "treat the file as a script and run it on this many nodes", parse_nodes},
-    {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
-    {"--jobs", "N", "number of parallel runs (default: one per core)", parse_jobs},
-    {"--one", "S", NULL, parse_one}, /* used by sim.lua for each run's process */
-    {NULL, NULL, NULL, NULL},
+     .offset = offsetof(struct sim, run.skips_rollback)},
+    {"--nodes", "N", "treat the file as a script and run it on this many nodes",
+     .offset = offsetof(struct sim, nodes), .least = 1, .most = SIM_HOSTS_MAX},
+    {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)",
+     .take = parse_behaviors},
+    {"--jobs", "N", "number of parallel runs (default: one per core)", .offset = offsetof(struct sim, jobs),
+     .least = 1, .most = JOBS_MAX},
+    {"--one", "S", NULL, .take = parse_one}, /* used by sim.lua for each run's process */
+    {0},
 };
 
 /* --- the cluster --- */

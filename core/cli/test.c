@@ -47,13 +47,6 @@ static int parse_filter(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
-static int parse_real_time(void *ctx, const char *value, struct buf *why)
-{
-    (void)value, (void)why;
-    ((struct tests *)ctx)->real_time = true;
-    return OK;
-}
-
 static int parse_coverage(void *ctx, const char *value, struct buf *why)
 {
     struct tests *t = ctx;
@@ -63,10 +56,11 @@ static int parse_coverage(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option test_options[] = {
-    {"--coverage", NULL, "write the lines that the tests have run to lcov.info", parse_coverage},
-    {"--filter", "TEXT", "run only the tests whose name contains this text", parse_filter},
-    {"--real-time", NULL, "use the real clock (for tests that use dozor.uv)", parse_real_time},
-    {NULL, NULL, NULL, NULL},
+    {"--coverage", NULL, "write the lines that the tests have run to lcov.info", .take = parse_coverage},
+    {"--filter", "TEXT", "run only the tests whose name contains this text", .take = parse_filter},
+    {"--real-time", NULL, "use the real clock (for tests that use dozor.uv)",
+     .offset = offsetof(struct tests, real_time)},
+    {0},
 };
 
 /* --- files --- */

@@ -30,10 +30,10 @@ static int take_fast(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option options[] = {
-    {"--name", "NAME", "a name", take_name},
-    {"--fast", NULL, "in a hurry", take_fast},
-    {"--secret-door", "N", NULL, take_name},
-    {NULL, NULL, NULL, NULL},
+    {"--name", "NAME", "a name", .take = take_name},
+    {"--fast", NULL, "in a hurry", .take = take_fast},
+    {"--secret-door", "N", NULL, .take = take_name},
+    {0},
 };
 static const struct cli_command command = {
     .name = "test",

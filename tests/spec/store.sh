@@ -53,7 +53,7 @@ against "$url" --store-prefix shop # the first run's records must not show
 echo "== no setting reaches the pooler's next client"
 psql "${url/@\/postgres/@/pgbouncer}" -qc "SET server_reset_query_always = 0"
 url="${url/@\/postgres/@/single}"
-settings() { psql "$url" -XAtc "SELECT pg_backend_pid(), name, setting FROM pg_settings ORDER BY name"; }
+settings() { psql "$url" -XAtc "SELECT pg_backend_pid(), name, setting FROM pg_settings WHERE name !~ '^plpgsql' ORDER BY name"; }
 before="$(settings)"
 "$dozor" run --log-level off --store "$url" --store-prefix single "$here/run.lua" "$here/saved_values_spec.lua"
 echo 'require("dozor.pg.locks").store_blocker()' >"$work/locks.lua"

@@ -112,10 +112,7 @@ static int count_characters(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_json[] = {{"json_encode", encode},
-                             {"json_encode_lossy", encode_lossy},
-                             {"json_decode", decode},
-                             {"json_decode_omitting_nulls", decode_omitting_nulls},
-                             {"utf8_length", count_characters},
-
-                             {NULL, NULL}};
+const luaL_Reg lib_json[] = {
+    {"json_encode", encode},           {"json_encode_lossy", encode_lossy},
+    {"json_decode", decode},           {"json_decode_omitting_nulls", decode_omitting_nulls},
+    {"utf8_length", count_characters}, {NULL, NULL}};

@@ -7,9 +7,9 @@ local find = require "dozor.inspect.find"
 local json = require "dozor.json"
 local message_body = require "dozor.store.common.message_body"
 local messages = require "dozor.inspect.messages"
+local records = require "dozor.inspect.records"
 local serve = require "dozor.control.serve"
 local show = require("dozor.runtime.printer").show
-local store = require "dozor.store.client"
 local text = require "dozor.control.text"
 
 local M = {}
@@ -148,11 +148,7 @@ function M.queue(client)
     local problem = count < syntax.least and "missing argument" or "too many arguments"
     serve.refuse("%s; usage: dozor queue %s %s", problem, name, syntax.usage)
   end
-  local store_error = store.current_error()
-  if store_error then
-    local form = "the store of %s is not responding: %s"
-    error(form:format(text.short(core.node()), text.line(store_error)), 0)
-  end
+  records.must_be_available()
   return actions[name](client, path and path:gsub("%f[/]/+$", ""), id)
 end
 

@@ -2,6 +2,7 @@
 --- through the node that runs the command. Otherwise each node has a private store, and all are queried.
 
 local core = require "dozor.core"
+local records = require "dozor.inspect.records"
 local store = require "dozor.store.client"
 local find = require "dozor.inspect.find"
 local coordinator = require "dozor.routing.coordinator"
@@ -330,13 +331,7 @@ function M.state(client)
   if client.words[1] ~= "ls" and not client.words[2] then
     serve.refuse("missing path; usage: dozor state %s PATH", client.words[1])
   end
-  local store_error = action ~= actions.show and store.current_error()
-  if store_error then
-    error(
-      ("the store of %s is not responding: %s"):format(text.short(core.node()), text.line(store_error)),
-      0
-    )
-  end
+  if action ~= actions.show then records.must_be_available() end
   return action(client, client.words[2], client.words[3])
 end
 

@@ -7,6 +7,7 @@ local client = require "dozor.store.client"
 local nodes = require "dozor.control.nodes"
 local operations = require "dozor.store.common.operations"
 local paths = require "dozor.runtime.path"
+local records = require "dozor.inspect.records"
 local shared_view = require "dozor.inspect.shared_view"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.inspect.workflow_records"
@@ -37,12 +38,6 @@ local WORKFLOW_ALARM = require("dozor.workflow.driver").ALARM
 ---@field overdue dozor.inspect.Overdue[] oldest first
 ---@field is_partial boolean the counts in `overdue` are lower bounds
 ---@field is_shared boolean
-
-local function inspect(...)
-  local rows, err = client.inspect(...)
-  if err then error(err, 0) end
-  return rows
-end
 
 --- Returns the merged replies to the query `root_states`, for the roots of these rows. A node that does not
 --- reply in time may run any supervisor, so `is_complete` is then false.
@@ -124,8 +119,8 @@ end
 --- Returns the totals of this node's store, which must be open. Raises if it is unavailable.
 ---@return dozor.inspect.AlarmTotals
 function M.totals()
-  local failing = inspect "list_failing"
-  local overdue = inspect("list_overdue", math.floor(core.wall_ms()) - OVERDUE_MS)
+  local failing = records.inspect "list_failing"
+  local overdue = records.inspect("list_overdue", math.floor(core.wall_ms()) - OVERDUE_MS)
   local states = root_states(util.append(util.append({}, failing), overdue))
   local totals = { failing = failing[1] and failing[1].total or 0, examples = {} }
   for _, row in ipairs(failing) do

@@ -3,6 +3,7 @@
 
 local client = require "dozor.store.client"
 local operations = require "dozor.store.common.operations"
+local records = require "dozor.inspect.records"
 local root_of = require("dozor.runtime.path").root_of
 local workflow_records = require "dozor.inspect.workflow_records"
 
@@ -42,8 +43,7 @@ end
 function M.totals()
   local groups, flag, after = {}, "", ""
   while true do
-    local rows, err = client.inspect("list_flagged", flag, after)
-    if err then error(err, 0) end
+    local rows = records.inspect("list_flagged", flag, after)
     if not rows[1] then return { groups = groups, is_shared = client.shared() } end
     table.insert(groups, first_group(rows))
     flag, after = rows[1].flag, root_of(rows[1].key) .. "0" -- "0" is the byte after "/"

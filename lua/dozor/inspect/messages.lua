@@ -6,11 +6,13 @@ local client = require "dozor.store.client"
 local nodes = require "dozor.control.nodes"
 local operations = require "dozor.store.common.operations"
 local parking = require "dozor.durable.parking"
+local records = require "dozor.inspect.records"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 
-local M = { LAST_SEQ = 2 ^ 53 - 1 }
+local M = {}
 
+local LAST_SEQ = 2 ^ 53 - 1
 local LISTED = 100 -- the maximum number of messages in a listing
 local BRIEF_PAGES, BRIEF_MS = 2, 800
 
@@ -37,12 +39,6 @@ local BRIEF_PAGES, BRIEF_MS = 2, 800
 ---@field old_snapshot? dozor.store.OldSnapshot
 ---@field is_partial boolean the counts and the age are lower bounds
 ---@field is_shared boolean
-
-local function inspect(...)
-  local result, err = client.inspect(...)
-  if err then error(err, 0) end
-  return result
-end
 
 ---@param row dozor.store.ListedMessage
 ---@return dozor.inspect.Message
@@ -80,7 +76,7 @@ local function each(path, is_parked, max_pages, visit)
   local after, before = range_of(path)
   local after_seq = 0
   for _ = 1, max_pages do
-    local rows = inspect("list_messages", core.wall_ms(), is_parked, after, after_seq, before)
+    local rows = records.inspect("list_messages", core.wall_ms(), is_parked, after, after_seq, before)
     for _, row in ipairs(rows) do
       if visit(describe(row, is_parked)) then return false end
     end
@@ -95,7 +91,7 @@ end
 --- a large backlog cannot hide them.
 local function each_example(path, visit)
   local first, before = range_of(path)
-  for _, row in ipairs(inspect("queue_totals", core.wall_ms()).examples) do
+  for _, row in ipairs(records.inspect("queue_totals", core.wall_ms()).examples) do
     if row.key >= first and row.key < before then visit(describe(row, true)) end
   end
 end
@@ -139,7 +135,7 @@ end
 --- Returns the number of a child's messages.
 ---@param path string
 ---@return integer
-function M.count(path) return client.may_exist() and inspect("count_messages", path) or 0 end
+function M.count(path) return client.may_exist() and records.inspect("count_messages", path) or 0 end
 
 --- Returns a child's message with this id, or nil.
 ---@param path string
@@ -162,7 +158,7 @@ end
 ---@return string? bytes
 ---@return boolean? is_json
 function M.body(message)
-  local row = inspect("find_message", message.receiver, message.seq)
+  local row = records.inspect("find_message", message.receiver, message.seq)
   if row and row.id == message.id then return row.body, row.is_json end
 end
 
@@ -177,12 +173,12 @@ function M.parked_receivers(path)
       at = at + 1
     end
     if not rows[at] and client.may_exist() then
-      rows = inspect("list_messages", core.wall_ms(), true, after, after_seq, before)
+      rows = records.inspect("list_messages", core.wall_ms(), true, after, after_seq, before)
       at = 1
     end
     if not rows[at] then return nil end
     after = rows[at].key
-    after_seq = M.LAST_SEQ
+    after_seq = LAST_SEQ
     return after
   end
 end
@@ -190,7 +186,7 @@ end
 --- Returns the totals of this node's store, which must be open. Raises if it is unavailable.
 ---@return dozor.inspect.QueueTotals
 function M.totals()
-  local totals = inspect("queue_totals", core.wall_ms())
+  local totals = records.inspect("queue_totals", core.wall_ms())
   totals.old_snapshot = client.old_snapshot()
   totals.is_partial = totals.count >= operations.MAX_COUNTED
   totals.is_shared = client.shared()

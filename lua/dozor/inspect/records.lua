@@ -7,6 +7,7 @@ local saved_state = require "dozor.store.saved_state"
 local history_pages = require "dozor.store.common.history_pages"
 local operations = require "dozor.store.common.operations"
 local redaction = require "dozor.runtime.redaction"
+local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -43,6 +44,16 @@ local function must(result, err)
 end
 
 local function try(...) return must(client.try(...)) end
+
+--- Like `client.inspect`, but raises if the store is unavailable.
+function M.inspect(...) return must(client.inspect(...)) end
+
+--- Raises if this node's store is known to be unavailable.
+function M.must_be_available()
+  local err = client.current_error()
+  if not err then return end
+  error(("the store of %s is not responding: %s"):format(text.short(core.node()), text.line(err)), 0)
+end
 
 local function is_empty(row) return not (row.value or row.desired_state or row.alarm_at) end
 
@@ -95,7 +106,7 @@ function M.lease_of(path) return try("look_up", path).lease or nil end
 
 --- Returns one page of the rows with keys between `after` and `before`, and whether more may follow.
 function M.rows(after, before)
-  local rows = must(client.inspect("list", after, before))
+  local rows = M.inspect("list", after, before)
   return rows, #rows == operations.PAGE or rows.is_truncated == true
 end
 
@@ -138,10 +149,7 @@ end
 ---@param args { path: string, since: number?, after: integer?, descending: boolean?, limit: integer? }
 ---@return { rows: dozor.HistoryRow[], after: integer? }
 function M.history_page(args)
-  local function read(...)
-    local page, err = client.inspect("read_history", args.path, ...)
-    return page or error(err, 0)
-  end
+  local function read(...) return M.inspect("read_history", args.path, ...) end
   local rows, after = history_pages.read(read, util.merge({ limit = HISTORY_ROWS }, args))
   for i, row in ipairs(rows) do
     rows[i] = without_secrets(row)

@@ -3,7 +3,6 @@
 --- because they may be confidential.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
 local history = require "dozor.durable.history"
 local json = require "dozor.json"
 local key_of = require("dozor.workflow.steps").key_of
@@ -12,6 +11,7 @@ local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.control.nodes"
 local operations = require "dozor.store.common.operations"
 local paths = require "dozor.runtime.path"
+local records = require "dozor.inspect.records"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.inspect.workflow_records"
@@ -63,8 +63,7 @@ local function read_rows(path, run)
   local extent = "complete"
   while #reversed < run.rows and extent == "complete" do
     local limit = math.min(run.rows - #reversed, operations.PAGE)
-    local page, err = client.inspect("read_history", path, run.first_seq + run.rows - #reversed, limit, true)
-    if err then error(err, 0) end
+    local page = records.inspect("read_history", path, run.first_seq + run.rows - #reversed, limit, true)
     for _, saved in ipairs(page.rows) do
       if saved.seq >= run.first_seq then table.insert(reversed, history.decode(saved.body)) end
     end

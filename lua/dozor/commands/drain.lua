@@ -151,10 +151,8 @@ function M.drain(client)
   client.out("%s  no longer accepting new children\n", node.name)
   if pid then drain_units(client, pid, node, totals) end
   local replies, silent = nodes.query("supervisors_of", node.id)
-  for _, reply in ipairs(replies) do
-    for _, sup in ipairs(reply.value) do
-      drain_children(client, sup, node, totals)
-    end
+  for _, sup in ipairs(nodes.concat_replies(replies)) do
+    drain_children(client, sup, node, totals)
   end
   for _, path in ipairs(nodes.query_one("roots_reaching_out", nil, node.id)) do
     totals.left = totals.left + 1

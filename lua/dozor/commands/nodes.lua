@@ -42,10 +42,8 @@ local function collect()
     if node.status == "up" then node.status = "silent" end
     node.detail = one.why
   end
-  for _, reply in ipairs(replies) do
-    for _, lost in ipairs(reply.value.lost) do
-      if not by_id[lost.node] then record(lost.node, "down").detail = loss_text(lost) end
-    end
+  for _, lost in ipairs(nodes.concat_replies(replies, "lost")) do
+    if not by_id[lost.node] then record(lost.node, "down").detail = loss_text(lost) end
   end
   return json.list(util.sorted_values(by_id, "id"))
 end

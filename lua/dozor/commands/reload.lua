@@ -4,7 +4,6 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local cluster = require "dozor.cluster"
 local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
@@ -155,8 +154,8 @@ end
 local function is_node_lost(reason, before)
   if NODE_FAILURES[type(reason) == "table" and reason.code or reason] then return true end
   local missing = util.merge({}, before)
-  for _, node in ipairs(cluster.nodes()) do
-    if node.status ~= "suspect" then missing[node.id] = nil end
+  for _, id in ipairs(nodes.responding()) do
+    missing[id] = nil
   end
   return next(missing) ~= nil
 end

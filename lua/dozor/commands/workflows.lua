@@ -181,11 +181,7 @@ end
 
 local function overview(client)
   local supervisors, silent = workflow_records.supervisors_everywhere()
-  local summaries = json.list {}
-  for i, result in ipairs(nodes.at_once(util.sorted_keys(supervisors), M.summarize, "infinity")) do
-    if not result.ok then error(result.value, 0) end
-    summaries[i] = result.value
-  end
+  local summaries = json.list(nodes.run_all(util.sorted_keys(supervisors), M.summarize))
   nodes.print_silent(client.err, silent)
   if client.options.json then return client.json { supervisors = summaries } end
   print_summaries(client.out, summaries)

@@ -69,11 +69,25 @@ function M.at_once(items, work, timeout_ms)
   return results
 end
 
---- Like `at_once` without a timeout, but raises the first error.
+--- Like `at_once` without a timeout, but returns only the values, and raises the first error.
+---@return any[]
 function M.run_all(items, work)
-  for _, result in ipairs(M.at_once(items, work, "infinity")) do
+  local values = {}
+  for i, result in ipairs(M.at_once(items, work, "infinity")) do
     if not result.ok then error(result.value, 0) end
+    values[i] = result.value
   end
+  return values
+end
+
+--- Like `at_once`, but returns only the values. Errors, timeouts and `false` have no entry.
+---@return table<integer, any>
+function M.try_all(items, work, timeout_ms)
+  local values = {}
+  for i, result in pairs(M.at_once(items, work, timeout_ms)) do
+    values[i] = result.ok and result.value or nil
+  end
+  return values
 end
 
 --- Returns work(item), or nil if that raises or times out. The second result is true after a timeout.
@@ -81,6 +95,16 @@ function M.try(work, item, timeout_ms)
   local result = M.at_once({ item }, work, timeout_ms)[1]
   if not result then return nil, true end
   if result.ok then return result.value end
+end
+
+--- Returns the ids of the cluster's nodes that are not suspect.
+---@return string[]
+function M.responding()
+  local ids = {}
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.status ~= "suspect" then ids[#ids + 1] = node.id end
+  end
+  return ids
 end
 
 local function is_selected(node, only)
@@ -167,10 +191,9 @@ function M.new_runner(node)
   local pid = start_runner(node, M.LIMIT_MS)
   local function query(name, args, timeout_ms)
     local function call(request) return call_or_kill(pid, request, timeout_ms) end
-    local result = M.at_once({ { query = name, args = args, again = true } }, call, "infinity")[1]
-    if not result.ok then error(result.value, 0) end
-    if result.value.error then error(result.value.error, 0) end
-    return result.value.value
+    local reply = M.run_all({ { query = name, args = args, again = true } }, call)[1]
+    if reply.error then error(reply.error, 0) end
+    return reply.value
   end
   return { query = query, close = function() process.kill(pid) end }
 end

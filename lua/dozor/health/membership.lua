@@ -17,16 +17,8 @@ local function check_lost(add, lost, expected)
   add("node_lost", name, what, next_command, lost.at)
 end
 
-local function count_members()
-  local count = 0
-  for _, node in ipairs(require("dozor.cluster").nodes()) do
-    if node.status ~= "suspect" then count = count + 1 end
-  end
-  return count
-end
-
 local function check_count(add, expected)
-  local count = count_members()
+  local count = #nodes.responding()
   if count >= expected then return end
   add("nodes_missing", "cluster", ("has %d of the %d expected nodes"):format(count, expected), "dozor nodes")
 end
@@ -85,7 +77,7 @@ end
 ---@return dozor.inspect.Loss[]
 function M.losses(replies)
   local expected, list = expected_nodes(replies), {}
-  if expected > 0 and count_members() >= expected then return list end
+  if expected > 0 and #nodes.responding() >= expected then return list end
   for _, lost in ipairs(merge_losses(replies)) do
     if not lost.is_replaced then list[#list + 1] = lost end
   end
@@ -154,7 +146,7 @@ function M.check(add, replies, silent, unresponsive)
   for _, reply in ipairs(replies) do
     absent[reply.node] = nil
   end
-  if count_members() < expected then return absent, math.max(expected, #replies) end
+  if #nodes.responding() < expected then return absent, math.max(expected, #replies) end
   return absent, #replies + #util.sorted_keys(absent)
 end
 

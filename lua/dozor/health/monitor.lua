@@ -4,7 +4,6 @@
 
 local core = require "dozor.core"
 local checks = require "dozor.health.checks"
-local cluster = require "dozor.cluster"
 local messages = require "dozor.inspect.messages"
 local node_checks = require "dozor.health.node"
 local nodes = require "dozor.control.nodes"
@@ -52,8 +51,8 @@ end
 
 local function first_node()
   local first = core.node()
-  for _, node in ipairs(cluster.nodes()) do
-    if node.id < first and node.status ~= "suspect" then first = node.id end
+  for _, id in ipairs(nodes.responding()) do
+    if id < first then first = id end
   end
   return first
 end

@@ -27,13 +27,7 @@ local WAITS = {
   store = "waiting for the store",
 }
 
-local function query_all(pids, query)
-  local values = {}
-  for i, result in pairs(nodes.at_once(pids, query, QUERY_MS)) do
-    values[i] = result.ok and result.value or nil
-  end
-  return values
-end
+local function query_all(pids, query) return nodes.try_all(pids, query, QUERY_MS) end
 
 local function activity_of(pid) return deadlock.activity(pid, nil, QUERY_MS) end
 

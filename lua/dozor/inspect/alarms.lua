@@ -57,13 +57,10 @@ local function root_states(rows)
   for _, node in ipairs(client.shared() and require("dozor.cluster").nodes() or {}) do
     if node.id ~= core.node() then ids[#ids + 1] = node.id end
   end
-  local results = nodes.at_once(
-    ids,
-    function(id) return nodes.query_one("root_states", roots, id) end,
-    NODES_MS
-  )
+  local function states_of(id) return nodes.query_one("root_states", roots, id) end
+  local replies = nodes.try_all(ids, states_of, NODES_MS)
   for i = 1, #ids do
-    local states = results[i] and results[i].ok and results[i].value
+    local states = replies[i]
     if not states then all.is_complete = false end
     util.merge(all.running, states and states.running or {})
     util.merge(all.stopped, states and states.stopped or {})

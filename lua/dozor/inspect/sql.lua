@@ -60,7 +60,7 @@ end
 function M.slow_pools(only)
   if not core.whereis_dest(statements.LIST) then return {} end
   local ok, running = pcall(process.call, statements.LIST, "list", REPLY_MS)
-  local by_pool, groups, pools = {}, {}, {}
+  local by_pool, groups = {}, {}
   for _, statement in ipairs(ok and running or {}) do
     local key = statement.pool or statement.url
     if not by_pool[key] and #groups < POOLS and (not only or statement.pool == only) then
@@ -69,11 +69,7 @@ function M.slow_pools(only)
     end
     if by_pool[key] then table.insert(by_pool[key], statement) end
   end
-  for _, result in ipairs(nodes.at_once(groups, describe_pool, "infinity")) do
-    if not result.ok then error(result.value, 0) end
-    pools[#pools + 1] = result.value
-  end
-  return pools
+  return nodes.run_all(groups, describe_pool)
 end
 
 --- Returns the session that has locked this node's store, if the store has recently had to wait.

@@ -127,9 +127,7 @@ function handle.read(args)
       load_code(record.behavior)
     end
   end
-  for _, result in ipairs(nodes.at_once(page, read_rows, "infinity")) do
-    if not result.ok then error(result.value, 0) end
-  end
+  nodes.run_all(page, read_rows)
   return reply
 end
 

@@ -150,9 +150,9 @@ end
 local function add_children(view, path, workflow)
   local awaited, lost, troubled, others = lost_children.awaited(workflow), {}, {}, {}
   local lists = { lost = lost, stopped = troubled, stuck = troubled, paused = troubled }
-  local results = nodes.at_once(awaited, function(child) return child_status(path, child) end, HISTORY_MS)
+  local statuses = nodes.try_all(awaited, function(child) return child_status(path, child) end, HISTORY_MS)
   for i, child in ipairs(awaited) do
-    local status = results[i] and results[i].ok and results[i].value or "unknown"
+    local status = statuses[i] or "unknown"
     table.insert(lists[status] or others, { path = child, status = status })
   end
   view.child_count = #awaited

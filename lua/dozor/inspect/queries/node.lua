@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local common = require "dozor.inspect.queries.common"
 local coordinator = require "dozor.routing.coordinator"
 local losses = require "dozor.inspect.losses"
+local nodes = require "dozor.control.nodes"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
@@ -53,13 +54,8 @@ end
 ---@param expected integer the option `expect_nodes`, or 0
 ---@return integer
 function M.missing_nodes(expected)
-  local count = expected
-  if expected > 0 then
-    for _, node in ipairs(require("dozor.cluster").nodes()) do
-      if node.status ~= "suspect" then count = count - 1 end
-    end
-    return math.max(count, 0)
-  end
+  if expected > 0 then return math.max(expected - #nodes.responding(), 0) end
+  local count = 0
   for _, loss in ipairs(M.lost_nodes()) do
     if not loss.is_replaced then count = count + 1 end
   end

@@ -17,26 +17,26 @@ local BUSY_MS = 400 -- the time over which processes are sampled
 local LONG_TURN = "in a long turn"
 local NAME_MS = 300 -- the timeout for looking up the paths of processes in their supervisors
 
---- Sends a PROCESSES request to all threads in parallel. Returns the threads and the results of at_once.
+--- Sends a PROCESSES request to all threads in parallel. Returns the threads and their replies.
 local function scan_threads(by, limit, marks)
   local threads = request.call(core.system(), request.STATS_HOST).workers
   local function scan(thread)
     local args = { thread = thread.index, by = by, limit = limit, marks = marks and marks[thread.index] }
     return request.call(core.system(), request.PROCESSES, args, common.QUERY_MS / 2)
   end
-  return threads, nodes.at_once(threads, scan, common.QUERY_MS / 2 + 50)
+  return threads, nodes.try_all(threads, scan, common.QUERY_MS / 2 + 50)
 end
 
 --- Collects the top processes of each thread. A thread that is stuck in a turn is counted in `silent`.
 local function rank(args, marks)
-  local threads, results = scan_threads(args.by, args.limit, marks)
+  local threads, replies = scan_threads(args.by, args.limit, marks)
   local found = { count = 0, list = {}, silent = 0, marks = {} }
   for i, thread in ipairs(threads) do
-    local result = results[i]
-    if result and result.ok then
-      found.count = found.count + result.value.count
-      found.marks[thread.index] = result.value.marks
-      for _, entry in ipairs(result.value.list) do
+    local reply = replies[i]
+    if reply then
+      found.count = found.count + reply.count
+      found.marks[thread.index] = reply.marks
+      for _, entry in ipairs(reply.list) do
         entry.info.score = entry.score
         found.list[#found.list + 1] = entry.info
       end
@@ -50,10 +50,10 @@ end
 --- Returns the totals of processes, waiting messages and memory for each behaviour.
 ---@return table<string, { processes: integer, messages: integer, bytes: integer }>
 function M.behaviors()
-  local _, results = scan_threads("behavior", 1)
+  local _, replies = scan_threads("behavior", 1)
   local sums = {}
-  for _, result in pairs(results) do
-    for name, found in pairs(result.ok and result.value or {}) do
+  for _, reply in pairs(replies) do
+    for name, found in pairs(reply) do
       sums[name] = util.add_counts(sums[name] or { processes = 0, messages = 0, bytes = 0 }, found)
     end
   end
@@ -80,10 +80,9 @@ local function busiest()
   local found = { count = #process.processes(), list = {}, silent = 0 }
   local pids = util.sorted_keys(seen)
   -- A process that is stuck in a turn does not reply to process.info.
-  local infos = nodes.at_once(pids, process.info, BUSY_MS)
+  local infos = nodes.try_all(pids, process.info, BUSY_MS)
   for i, pid in ipairs(pids) do
-    local result = infos[i] or {}
-    local info = result.ok and result.value or { status = LONG_TURN }
+    local info = infos[i] or { status = LONG_TURN }
     info.pid = pid
     info.score = math.floor(seen[pid] * 100 / samples + 0.5)
     found.list[#found.list + 1] = info

@@ -12,6 +12,7 @@ local serve = require "dozor.control.serve"
 local shared_view = require "dozor.inspect.shared_view"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -40,16 +41,8 @@ end
 ---@param field string
 ---@return dozor.coordinator.Move[][]
 local function group(moves, field)
-  local groups, by_key = {}, {}
-  for _, move in ipairs(moves) do
-    local key = ("%s %s %s"):format(move.supervisor, move.kind, move[field])
-    if not by_key[key] then
-      by_key[key] = {}
-      groups[#groups + 1] = by_key[key]
-    end
-    table.insert(by_key[key], move)
-  end
-  return groups
+  local function key_of(move) return ("%s %s %s"):format(move.supervisor, move.kind, move[field]) end
+  return util.group_by(moves, key_of)
 end
 
 local function subject_of(moves)

@@ -10,6 +10,7 @@ local request = require "dozor.runtime.request"
 local since = require "dozor.control.since"
 local text = require "dozor.control.text"
 local timeline = require "dozor.control.timeline"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -24,14 +25,10 @@ local function merge(replies, since_ms)
   for _, reply in ipairs(replies) do
     for i, line in ipairs(reply.value.lines) do
       local at = reply.value.times[i]
-      if at >= since_ms then all[#all + 1] = { at = at, number = #all, node = reply.node, line = line } end
+      if at >= since_ms then all[#all + 1] = { at = at, node = reply.node, line = line } end
     end
   end
-  table.sort(all, function(a, b)
-    if a.at ~= b.at then return a.at < b.at end
-    return a.number < b.number
-  end)
-  return all
+  return util.stable_sort(all, function(entry) return entry.at end)
 end
 
 local HEAD = { time = true, level = true, text = true }
@@ -127,18 +124,10 @@ function M.collect(replies)
   for _, reply in ipairs(replies) do
     for _, event in ipairs(reply.value) do
       event.node = reply.node
-      event.number = #events
       events[#events + 1] = event
     end
   end
-  table.sort(events, function(a, b)
-    if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
-    return a.number < b.number
-  end)
-  for _, event in ipairs(events) do
-    event.number = nil
-  end
-  return events
+  return util.stable_sort(events, function(event) return event.timestamp end)
 end
 
 local function show_events(client, events)

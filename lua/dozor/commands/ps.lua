@@ -20,7 +20,7 @@ local function options_of(client, count)
     serve.refuse("--by: expected mailbox, cpu, handled, memory or restarts, got '%s'", by)
   end
   local limit = tonumber(count or 20)
-  if not limit or limit < 1 or limit % 1 ~= 0 or limit > 1000 then
+  if not util.is_integer(limit, 1, 1000) then
     serve.refuse("COUNT: expected an integer from 1 to 1000, got '%s'", count)
   end
   return { by = by, limit = limit }

@@ -62,13 +62,12 @@ end
 
 ---@return dozor.commands.WorkflowCause[] the most frequent first
 local function causes_of(problem, list)
-  local by_text, causes, most_failures = {}, {}, {}
+  local by_text, most_failures = {}, {}
   for _, record in ipairs(list) do
     local workflow, words = record.workflow, workflow_records.cause_of(record.workflow)
     if not by_text[words] then
       by_text[words] = { problem = problem, text = words, count = 0, example = record.path }
       by_text[words].can_retry = problem == "stuck" or not machine.retry_error(workflow)
-      table.insert(causes, by_text[words])
     end
     local cause = by_text[words]
     cause.count = cause.count + 1
@@ -81,8 +80,7 @@ local function causes_of(problem, list)
       cause.example = record.path
     end
   end
-  table.sort(causes, function(a, b) return a.count > b.count or a.count == b.count and a.text < b.text end)
-  causes = util.first(causes, CAUSES)
+  local causes = util.first(util.ranked(by_text, "count", "text"), CAUSES)
   for _, cause in ipairs(problem == "stuck" and causes or {}) do
     cause.since = failing_since(cause.example)
   end

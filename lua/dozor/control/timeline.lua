@@ -2,6 +2,7 @@
 
 local core = require "dozor.core"
 local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -138,15 +139,8 @@ local MANY = {
 }
 
 local function count_children(events, first, count)
-  local seen, children = {}, 0
-  for i = first, first + count - 1 do
-    local id = events[i].child_id
-    if id and not seen[id] then
-      seen[id] = true
-      children = children + 1
-    end
-  end
-  return children
+  local run = table.move(events, first, first + count - 1, 1, {})
+  return #util.group_by(run, function(event) return event.child_id end)
 end
 
 --- Converts sorted events to rows { time, node, subject, description }, merging consecutive similar events.

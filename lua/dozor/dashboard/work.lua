@@ -103,7 +103,7 @@ end
 ---@param params { of: string? }
 function M.timings(params)
   local merged = timings.merge(nodes.concat_replies((nodes.query("timings", params.of or "", nil, true))))
-  local result, all, is_listed = { slowest = {} }, {}, {}
+  local result, all = { slowest = {} }, {}
   for _, timing in ipairs(merged) do
     result[timing.kind] = result[timing.kind] or {}
     if #result[timing.kind] < TIMINGS then table.insert(result[timing.kind], figures_of(timing)) end
@@ -112,11 +112,9 @@ function M.timings(params)
     end
   end
   table.sort(all, function(a, b) return a.duration_ms > b.duration_ms end)
-  for _, slow in ipairs(all) do
-    if slow.child and not is_listed[slow.child] and #result.slowest < SLOWEST then
-      is_listed[slow.child] = true
-      table.insert(result.slowest, slow)
-    end
+  local groups = util.group_by(all, function(slow) return slow.child end)
+  for i, group in ipairs(util.first(groups, SLOWEST)) do
+    result.slowest[i] = group[1]
   end
   return result
 end

@@ -2,6 +2,7 @@
 --- the problems that these checks find. CONTRIBUTING.md has the checklist for a new one.
 
 local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -122,11 +123,7 @@ end
 --- Sorts problems by their checks, and otherwise keeps their order.
 ---@param problems dozor.health.Problem[]
 function M.sort(problems)
-  local place = {}
-  for i, problem in ipairs(problems) do
-    place[problem] = M.BY_CODE[problem.code].rank * #problems + i
-  end
-  table.sort(problems, function(a, b) return place[a] < place[b] end)
+  util.stable_sort(problems, function(problem) return M.BY_CODE[problem.code].rank end)
 end
 
 return M

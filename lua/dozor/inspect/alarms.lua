@@ -98,19 +98,14 @@ local function add_examples(examples, row)
 end
 
 local function group_overdue(rows, states)
-  local groups, by_root = {}, {}
-  for _, row in ipairs(rows) do
-    local root = paths.root_of(row.key)
-    if not is_stopped(states, row.key) then
-      if not by_root[root] then
-        by_root[root] = { path = row.key, at = row.at, count = 0 }
-        by_root[root].is_orphaned = states.is_complete and not states.running[root]
-        groups[#groups + 1] = by_root[root]
-      end
-      by_root[root].count = by_root[root].count + 1
-    end
+  local function active_root(row) return not is_stopped(states, row.key) and paths.root_of(row.key) end
+  local list = {}
+  for i, group in ipairs(util.group_by(rows, active_root)) do
+    local oldest = group[1]
+    list[i] = { path = oldest.key, at = oldest.at, count = #group }
+    list[i].is_orphaned = states.is_complete and not states.running[paths.root_of(oldest.key)]
   end
-  return groups
+  return list
 end
 
 --- Returns the totals of this node's store, which must be open. Raises if it is unavailable.

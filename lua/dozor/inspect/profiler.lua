@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local process = require "dozor.process"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -13,14 +14,7 @@ local SOURCES = 50 -- how many of the hottest lines get their text
 --- Returns the entries, the most expensive first.
 ---@param entries table<any, { name: string, ms: number }>
 ---@return table[]
-function M.ranked(entries)
-  local list = {}
-  for _, entry in pairs(entries) do
-    list[#list + 1] = entry
-  end
-  table.sort(list, function(a, b) return a.ms > b.ms or a.ms == b.ms and a.name < b.name end)
-  return list
-end
+function M.ranked(entries) return util.ranked(entries, "ms", "name") end
 
 local function new_tally() return { count = 0, entries = {} } end
 

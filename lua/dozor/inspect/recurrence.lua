@@ -17,14 +17,7 @@ local MAX_SERIES = 100
 ---@field path string likewise; may be empty
 ---@field worked_at number of the last crash in an operation that has followed successful ones, or 0
 
-local function most_frequent(by_subject)
-  local list = util.sorted_values(by_subject, "subject")
-  table.sort(
-    list,
-    function(a, b) return a.count > b.count or a.count == b.count and a.subject < b.subject end
-  )
-  return util.first(list, MAX_SERIES)
-end
+local function most_frequent(map) return util.first(util.ranked(map, "count", "subject"), MAX_SERIES) end
 
 --- Groups a node's events.
 ---@param events table[] oldest first

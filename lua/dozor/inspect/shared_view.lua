@@ -261,7 +261,7 @@ end
 ---@param replies { node: string, value: { shared: table } }[]
 ---@return dozor.inspect.Shared[] list sorted by name
 function M.merge(replies)
-  local by_name, list = {}, {}
+  local by_name = {}
   for _, reply in ipairs(replies) do
     for name, registration in pairs(reply.value.shared.registrations) do
       local all = by_name[name]
@@ -270,7 +270,6 @@ function M.merge(replies)
         util.merge(all, { missing = 0, unlisted = 0, unclaimed = 0, sleeping = 0, stopped = 0 })
         all.stopped_ids = {}
         by_name[name] = all
-        list[#list + 1] = all
       end
       all.nodes[#all.nodes + 1] = reply.node
       all.missing = all.missing + registration.starting
@@ -282,14 +281,13 @@ function M.merge(replies)
       util.merge(all, registration.resting or {})
     end
   end
-  for _, all in ipairs(list) do
+  for _, all in pairs(by_name) do
     all.missing = all.missing + all.unclaimed
     all.unlisted = all.unlisted + all.unclaimed
     all.unclaimed = nil
     table.sort(all.nodes)
   end
-  table.sort(list, function(a, b) return a.name < b.name end)
-  return list
+  return util.sorted_values(by_name, "name")
 end
 
 --- Lists the supervisors of all nodes, with one entry for each shared supervisor. Such an entry has

@@ -36,15 +36,12 @@ local function describe_pool(running)
     sessions[#sessions + 1] = statement.session
   end
   local stats = first.pool and nodes.try(pool.stats, first.pool, REPLY_MS)
-  local blockers, by_text, list = locks.blockers(first.url, sessions), {}, {}
-  for _, statement in ipairs(running) do
-    if not by_text[statement.text] then
-      by_text[statement.text] = { text = statement.text, count = 0, since = statement.since }
-      list[#list + 1] = by_text[statement.text]
+  local blockers, list = locks.blockers(first.url, sessions), {}
+  for i, group in ipairs(util.group_by(running, function(statement) return statement.text end)) do
+    list[i] = { text = group[1].text, count = #group, since = group[1].since }
+    for _, statement in ipairs(group) do
+      list[i].blocker = list[i].blocker or blockers[statement.session]
     end
-    local group = by_text[statement.text]
-    group.count = group.count + 1
-    group.blocker = group.blocker or blockers[statement.session]
   end
   table.sort(list, function(a, b)
     if (a.blocker == nil) ~= (b.blocker == nil) then return a.blocker ~= nil end
@@ -60,16 +57,10 @@ end
 function M.slow_pools(only)
   if not core.whereis_dest(statements.LIST) then return {} end
   local ok, running = pcall(process.call, statements.LIST, "list", REPLY_MS)
-  local by_pool, groups = {}, {}
-  for _, statement in ipairs(ok and running or {}) do
-    local key = statement.pool or statement.url
-    if not by_pool[key] and #groups < POOLS and (not only or statement.pool == only) then
-      by_pool[key] = {}
-      groups[#groups + 1] = by_pool[key]
-    end
-    if by_pool[key] then table.insert(by_pool[key], statement) end
-  end
-  return nodes.run_all(groups, describe_pool)
+  local groups = util.group_by(ok and running or {}, function(statement)
+    if not only or statement.pool == only then return statement.pool or statement.url end
+  end)
+  return nodes.run_all(util.first(groups, POOLS), describe_pool)
 end
 
 --- Returns the session that has locked this node's store, if the store has recently had to wait.

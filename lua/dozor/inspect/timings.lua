@@ -150,19 +150,12 @@ end
 --- Names the children that have the most of a series' slowest work. One child that dominates is the cause.
 ---@param timing dozor.inspect.Timing
 local function print_slowest(out, timing)
-  local counts, firsts = {}, {}
   local slowest = util.first(timing.slowest, 8)
-  for _, work in ipairs(slowest) do
-    if work.child and not counts[work.child] then table.insert(firsts, work) end
-    if work.child then counts[work.child] = (counts[work.child] or 0) + 1 end
-  end
-  table.sort(firsts, function(a, b)
-    if counts[a.child] ~= counts[b.child] then return counts[a.child] > counts[b.child] end
-    return a.duration_ms > b.duration_ms
-  end)
-  if firsts[1] then out("  the %d slowest of %s:\n", #slowest, title_of(timing)) end
-  for _, work in ipairs(util.first(firsts, SHOWN_CHILDREN)) do
-    out("    %d by %s, up to %s\n", counts[work.child], text.name(work.child), work_text(work))
+  local groups = util.group_by(slowest, function(work) return work.child end)
+  util.stable_sort(groups, function(group) return -#group end)
+  if groups[1] then out("  the %d slowest of %s:\n", #slowest, title_of(timing)) end
+  for _, group in ipairs(util.first(groups, SHOWN_CHILDREN)) do
+    out("    %d by %s, up to %s\n", #group, text.name(group[1].child), work_text(group[1]))
   end
 end
 

@@ -79,6 +79,50 @@ function M.sorted_values(map, field, accepts)
   return list
 end
 
+--- Returns the values of a table as a list, sorted by `field`, highest first, and then by `tie_field`.
+---@return any[]
+function M.ranked(map, field, tie_field)
+  local list = {}
+  for _, value in pairs(map) do
+    list[#list + 1] = value
+  end
+  table.sort(list, function(a, b)
+    if a[field] ~= b[field] then return a[field] > b[field] end
+    return a[tie_field] < b[tie_field]
+  end)
+  return list
+end
+
+--- Sorts a list of distinct tables by `key_of(item)`, and returns it. Items with equal keys keep their order.
+function M.stable_sort(list, key_of)
+  local position = {}
+  for i, item in ipairs(list) do
+    position[item] = i
+  end
+  table.sort(list, function(a, b)
+    if key_of(a) ~= key_of(b) then return key_of(a) < key_of(b) end
+    return position[a] < position[b]
+  end)
+  return list
+end
+
+--- Splits a list into lists of the items that have the same key, in the order of their first items.
+---@param key_of fun(item: any): any returns nil or false to omit the item
+---@return any[][]
+function M.group_by(list, key_of)
+  local groups, by_key = {}, {}
+  for _, item in ipairs(list) do
+    local key = key_of(item)
+    if by_key[key] then
+      table.insert(by_key[key], item)
+    elseif key then
+      by_key[key] = { item }
+      table.insert(groups, by_key[key])
+    end
+  end
+  return groups
+end
+
 --- The valid UTF-8 sequences of more than one byte (RFC 3629, section 4).
 local SEQUENCES = {
   "^[\194-\223][\128-\191]",

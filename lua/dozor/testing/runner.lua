@@ -216,16 +216,7 @@ local function describe(err)
 end
 
 --- Returns the set of processes and supervisors that exist before a test. The clean-up skips them.
-local function list_existing()
-  local known = {}
-  for _, pid in ipairs(process.processes()) do
-    known[pid] = true
-  end
-  for _, sup in ipairs(supervisor.list()) do
-    known[sup] = true
-  end
-  return known
-end
+local function list_existing() return util.set_of(util.append(process.processes(), supervisor.list())) end
 
 local function clean_up(known)
   for number = 2, 8 do
@@ -357,8 +348,8 @@ local function print_failure(problem, logged)
   end
   if #lines == 0 then return end
   print(indented "logged during the test:")
-  for i = math.max(1, #lines - LOG_LINES + 1), #lines do
-    print(indented("  " .. lines[i]))
+  for _, line in ipairs(util.last(lines, LOG_LINES)) do
+    print(indented("  " .. line))
   end
 end
 

@@ -21,16 +21,9 @@ end
 --- Ranks the children by their restarts in the last hour. Only retained events are counted.
 ---@param args { limit: integer }
 function M.restarts(args)
-  local by_path, list = {}, {}
-  for _, event in ipairs(common.history({ "child_restarted" }, core.wall_ms() - 3600000)) do
-    local entry = by_path[event.path]
-    if not entry then
-      entry = { path = event.path, score = 0 }
-      by_path[event.path] = entry
-      list[#list + 1] = entry
-    end
-    entry.score = entry.score + 1
-    entry.reason = event.reason
+  local events, list = common.history({ "child_restarted" }, core.wall_ms() - 3600000), {}
+  for i, group in ipairs(util.group_by(events, function(event) return event.path end)) do
+    list[i] = { path = group[1].path, score = #group, reason = group[#group].reason }
   end
   list = util.top(list, "score", args.limit)
   return { count = #list, list = list, silent = 0 }

@@ -112,10 +112,10 @@ end
 --- command and survives the drained node.
 local function drain_children(client, sup, node, totals)
   local began, ids, moves = core.now(), {}, {}
+  local print_progress = serve.progress_printer(client, PROGRESS_MS)
   pcall(find.each_child, sup.pid, function(child) -- the supervisor may have moved with its parent
     if child.node_id == node.id and child.pid then ids[#ids + 1] = child.id end
   end)
-  local reported_at = began
   for i, id in ipairs(ids) do
     local path = child_path(sup.path, id)
     local kind, cause = move_child(sup, id, path)
@@ -126,10 +126,7 @@ local function drain_children(client, sup, node, totals)
       break
     end
     moves[i] = { kind = kind, supervisor = sup.path, path = path, from = node.id, cause = cause }
-    if core.now() - reported_at > PROGRESS_MS then
-      reported_at = core.now()
-      client.out("  %s  %s of %s\n", sup.path, text.number(i), text.number(#ids))
-    end
+    print_progress("  %s  %s of %s\n", sup.path, text.number(i), text.number(#ids))
   end
   print_drained(client, moves, began, totals)
 end

@@ -161,7 +161,8 @@ local function is_node_lost(reason, before)
 end
 
 local function restart_all(client, name, children, before)
-  local watched, count, reported_at = {}, 0, core.now()
+  local watched, count = {}, 0
+  local print_progress = serve.progress_printer(client, PROGRESS_MS)
   local function stop_at(path, why, done)
     local is_lost = is_node_lost(why, before)
     local what = is_lost and "failed while a node was unavailable" or "crashed"
@@ -193,10 +194,7 @@ local function restart_all(client, name, children, before)
     end
     local path, why = crashed(watched, i == 1 and FIRST_MS or 0)
     if path then return stop_at(path, why, i) end
-    if core.now() - reported_at > PROGRESS_MS then
-      reported_at = core.now()
-      client.out("  %s of %s\n", text.number(i), text.number(#children))
-    end
+    print_progress("  %s of %s\n", text.number(i), text.number(#children))
   end
   local path, why = crashed(watched, LAST_MS)
   if path then return stop_at(path, why, #children) end

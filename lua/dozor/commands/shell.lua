@@ -115,12 +115,7 @@ end
 local function start(me)
   local worker = spawn.hidden("@evaluate", { me }, { own_worker = true })
   if not worker then error("the shell's process did not start in time", 0) end
-  spawn.hidden(function()
-    process.monitor(me)
-    local function is_down(message) return type(message) == "table" and message.type == "down" end
-    process.receive("infinity", is_down)
-    process.kill(worker)
-  end)
+  serve.on_exit(process.kill, worker)
   return worker
 end
 

@@ -108,7 +108,7 @@ local function upgrade_batch(run, batch)
 end
 
 local function upgrade_all(client, run, each_page)
-  local reported_at = core.now()
+  local print_progress = serve.progress_printer(client, PROGRESS_MS)
   each_page(function(list)
     local due = {}
     for _, record in ipairs(list) do
@@ -116,9 +116,8 @@ local function upgrade_all(client, run, each_page)
     end
     for from = 1, #due, AT_ONCE do
       upgrade_batch(run, table.move(due, from, math.min(from + AT_ONCE - 1, #due), 1, {}))
-      if core.now() - reported_at >= PROGRESS_MS and not client.options.json then
-        client.out("%s upgraded so far\n", text.plural(run.upgraded, "record"))
-        reported_at = core.now()
+      if not client.options.json then
+        print_progress("%s upgraded so far\n", text.plural(run.upgraded, "record"))
       end
     end
   end)

@@ -43,7 +43,7 @@ local ACTIONS = {
 ---@field supervisor string its path
 ---@field rate number workflows per second
 ---@field next_at number the earliest time of the next call, on the clock of `core.now`
----@field reported_at number
+---@field print_progress fun(template: string, ...: any)
 ---@field lost_calls integer in a row
 ---@field result dozor.commands.BulkResult
 
@@ -154,12 +154,6 @@ local function call_batch(run, batch)
   end
 end
 
-local function report_progress(run)
-  if run.client.options.json or core.now() - run.reported_at < PROGRESS_MS then return end
-  run.reported_at = core.now()
-  run.client.out("  %s %s so far\n", text.number(run.result.changed), ACTIONS[run.action].done)
-end
-
 --- Applies the action to a list of workflows, at no more than `run.rate` per second, even after a delay.
 ---@param run dozor.commands.BulkRun
 ---@param list string[] paths
@@ -175,7 +169,9 @@ local function apply(run, list)
     if run.next_at > core.now() then process.sleep(math.max(run.next_at - core.now(), 0)) end
     run.next_at = core.now() + #batch * 1000 / run.rate
     call_batch(run, batch)
-    report_progress(run)
+    if not run.client.options.json then
+      run.print_progress("  %s %s so far\n", text.number(result.changed), ACTIONS[run.action].done)
+    end
   end
 end
 
@@ -241,7 +237,7 @@ function M.run(client)
   local run = { client = client, action = action, supervisor = supervisor, result = result, lost_calls = 0 }
   run.rate = rate_of(options.rate)
   run.next_at = core.now()
-  run.reported_at = core.now()
+  run.print_progress = serve.progress_printer(client, PROGRESS_MS)
   if not options["dry-run"] then
     local filters = not path and table.concat(filter_words(options), " ") or nil
     client.audit("workflows " .. action, path or supervisor, filters)

@@ -94,7 +94,7 @@ local function check_page(ask, job, result, supervisor, paths)
 end
 
 local function check_all(client, ask, job, result)
-  local reported_at = core.now()
+  local print_progress = serve.progress_printer(client, PROGRESS_MS)
   ask("begin", { directory = job.directory, keeps_modules = job.is_reload }, REPLAY_MS)
   for _, supervisor in ipairs(job.supervisors) do
     local args = { supervisor = supervisor, behavior = job.behavior }
@@ -104,9 +104,8 @@ local function check_all(client, ask, job, result)
       util.merge(result.files, page.files)
       check_page(ask, job, result, supervisor, page.paths)
       args.after = page.after
-      if core.now() - reported_at >= PROGRESS_MS and not client.options.json then
-        client.out("  %s checked so far\n", text.plural(result.checked, "workflow"))
-        reported_at = core.now()
+      if not client.options.json then
+        print_progress("  %s checked so far\n", text.plural(result.checked, "workflow"))
       end
     until not args.after
   end

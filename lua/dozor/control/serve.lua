@@ -3,11 +3,13 @@
 
 local core = require "dozor.core"
 local frames = require "dozor.control.frames"
+local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local format = require("dozor.control.text").format
 local json_line = require("dozor.control.text").json
 local mark_lines = require("dozor.control.text").lines
 local printable = require("dozor.control.text").printable
+local spawn = require "dozor.runtime.spawn"
 
 local REQUEST_MS, WRITE_MS = 10000, 5000
 local FRAME_BYTES, CHUNK_BYTES = 65536, 32768
@@ -19,7 +21,7 @@ local M = {}
 -- --------------------------------------------------------------------------------------------- connection --
 
 local function connect(fd)
-  local uv, await = require "dozor.uv", require("dozor.process").await
+  local uv, await = require "dozor.uv", process.await
   local pipe, text, waiting = uv.new_pipe(false), "", nil
   local connection = {}
   pipe:open(fd)
@@ -191,6 +193,30 @@ end
 ---@return any ... it never returns, so `return refuse(...)` may end any function
 function M.refuse(template, ...)
   error({ code = "bad_argument", message = format(template, ...), is_usage = true }, 0)
+end
+
+--- Returns a function like `client.out` that prints at most once per interval, and not during the first.
+---@param client dozor.control.Client
+---@param interval_ms number
+function M.progress_printer(client, interval_ms)
+  local printed_at = core.now()
+  return function(...)
+    if core.now() - printed_at < interval_ms then return end
+    printed_at = core.now()
+    client.out(...)
+  end
+end
+
+--- Calls `clean_up(pid)` in a helper when the command's process exits. A link would ignore a normal exit.
+---@param clean_up fun(pid: dozor.Pid)
+---@param pid dozor.Pid
+function M.on_exit(clean_up, pid)
+  local command = process.self()
+  spawn.hidden(function()
+    process.monitor(command)
+    process.receive("infinity", function(msg) return type(msg) == "table" and msg.type == "down" end)
+    clean_up(pid)
+  end)
 end
 
 ---@param fd integer

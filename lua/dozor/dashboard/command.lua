@@ -5,23 +5,12 @@ local dashboard = require "dozor.dashboard.server"
 local listener = require "dozor.listener"
 local process = require "dozor.process"
 local serve = require "dozor.control.serve"
-local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
 local KEY_BYTES = 16
 
 local function new_key() return crypto.hex_encode(crypto.random_bytes(KEY_BYTES)) end
-
---- Stops the server when this process exits. A link would not, because this process exits normally.
-local function stop_on_exit(server)
-  local me = process.self()
-  spawn.hidden(function()
-    process.monitor(me)
-    process.receive "infinity"
-    listener.stop(server)
-  end)
-end
 
 ---@param client dozor.control.Client
 function M.dashboard(client)
@@ -31,7 +20,7 @@ function M.dashboard(client)
   end
   local options = { key = new_key(), read_key = new_key(), server = process.self() }
   local address, server = dashboard.listen("127.0.0.1:" .. port, "dashboard", { options })
-  stop_on_exit(server)
+  serve.on_exit(listener.stop, server)
   client.audit("dashboard", address)
   local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
   local form = "http://%s/?key=%s\n%s\nRead-only: http://%s/?key=%s\n"

@@ -3,7 +3,6 @@
 local core = require "dozor.core"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.inspect.find"
-local contains_any = require("dozor.inspect.queries.log").contains_any
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
@@ -105,13 +104,8 @@ function M.logs(client)
       after[reply.value.host] = reply.value.total
     end
     process.sleep(FOLLOW_MS)
-    replies = nodes.query("log", { words = {}, after = after }, client.options.node, true)
-    lines = merge(replies, since_ms)
-    local wanted = {}
-    for _, entry in ipairs(lines) do
-      if contains_any(entry.line, words) then wanted[#wanted + 1] = entry end
-    end
-    show_lines(client, wanted, several)
+    replies = nodes.query("log", { words = words, after = after }, client.options.node, true)
+    show_lines(client, merge(replies, since_ms), several)
   end
   return 0
 end
@@ -136,7 +130,11 @@ local function show_events(client, events)
       client.json(event)
     end
   else
-    client.out(text.columns(timeline.rows(timeline.without_duplicates(events))))
+    local rows = {}
+    for i, row in ipairs(timeline.rows(events)) do
+      rows[i] = { text.clock(row.since), row.node, row.subject, row.text }
+    end
+    client.out(text.columns(rows))
   end
 end
 

@@ -143,12 +143,12 @@ local function count_children(events, first, count)
   return #util.group_by(run, function(event) return event.child_id end)
 end
 
---- Converts sorted events to rows { time, node, subject, description }, merging consecutive similar events.
---- Each row also has the fields `type`, `count`, `at` (the time of its last event) and, if it describes a
---- single event of a child, `path`.
+--- Converts sorted events to rows, dropping redundant events and merging consecutive similar ones. `since`
+--- and `at` are the times of a row's first and last event. Only a single event of a child has a `path`.
 ---@param events table[] each has the `node` that recorded it
 ---@return table[]
 function M.rows(events)
+  events = M.without_duplicates(events)
   local rows, i = {}, 1
   while i <= #events do
     local first, count = events[i], 1
@@ -165,10 +165,10 @@ function M.rows(events)
     local is_one_child = count == 1 and first.child_id
     if subject then
       rows[#rows + 1] = {
-        text.clock(first.timestamp),
-        text.short(first.node or ""),
-        subject,
-        what,
+        since = first.timestamp,
+        node = text.short(first.node or ""),
+        subject = subject,
+        text = what,
         type = first.type,
         count = count,
         at = events[i + count - 1].timestamp,

@@ -129,24 +129,6 @@ local function count_of(value, default, most)
   return math.max(1, math.min(most, math.floor(tonumber(value) or default)))
 end
 
---- Converts events to the rows that the page shows.
----@param events table[] oldest first; each has the `node` that recorded it
-function M.rows(events)
-  local rows = {}
-  for i, row in ipairs(timeline.rows(timeline.without_duplicates(events))) do
-    rows[i] = {
-      at = row.at,
-      node = row[2],
-      subject = row[3],
-      text = row[4],
-      type = row.type,
-      count = row.count,
-      path = row.path,
-    }
-  end
-  return rows
-end
-
 --- Each query gets the URL's parameters, and { server, is_read_only }. behaviors/dashboard.lua lists those
 --- that the read-only key may run.
 local queries = {}
@@ -193,7 +175,7 @@ end
 function queries.events()
   local since = core.wall_ms() - DAY_MS
   local events = logs.collect((nodes.query("history", { since = since })))
-  return { rows = util.last(M.rows(events), ROWS), since = since }
+  return { rows = util.last(timeline.rows(events), ROWS), since = since }
 end
 
 --- Returns the probe results of all nodes as one list. The nodes keep probing until the server's process

@@ -17,6 +17,7 @@ local dashboard = require "dozor.dashboard.server"
 local json_line = require("dozor.control.text").json
 local metrics = assert(dozor.behaviors.get "dozor/metrics")
 local redactor = require "dozor.dashboard.redactor"
+local timeline = require "dozor.control.timeline"
 local util = require "dozor.runtime.util"
 
 local M = { version = 1 }
@@ -92,7 +93,7 @@ function M.handle_info(message, state)
   local batch = state.batch
   if message ~= "flush" or not batch then return end
   state.batch = nil
-  local news = { rows = dashboard.rows(batch.events), starts = batch.starts, sleeps = batch.sleeps }
+  local news = { rows = timeline.rows(batch.events), starts = batch.starts, sleeps = batch.sleeps }
   if news.rows[1] then redactor.refresh() end
   -- json_line replaces invalid UTF-8, which would make the browser close the WebSocket.
   dozor.cast(state.connection, json_line(redactor.clean(news)))

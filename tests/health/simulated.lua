@@ -13,7 +13,7 @@ function world.get(path) return test.request("dashboard", "GET " .. path, { args
 
 --- Runs the node's side of a command. Returns its exit code and its output.
 function world.command(command, ...)
-  local client, output = { command = command, words = {}, options = {}, silent = {}, audit = function() end }, {}
+  local client, output = { command = command, words = {}, options = {}, audit = function() end }, {}
   for _, word in ipairs { ... } do
     if word:find "^%-%-" then client.options[word:sub(3)] = true else table.insert(client.words, word) end
   end
@@ -32,5 +32,5 @@ local row = rows.by_name[os.getenv "ROW"]
 test(row.name, function()
   test.expect_crash "out of order"
   local ok, err = pcall(views.play, world, row)
-  if not ok then error(("%s\n%s"):format(serve.error_text(err), select(2, world.command "status")), 0) end
+  if not ok then error(("%s\n%s"):format(text.reason(err), select(2, world.command "status")), 0) end
 end)

@@ -81,7 +81,7 @@ describe("dashboard", function()
   it("shows the text of an error that is a table", function()
     local _, silent = require("dozor.control.nodes").on_each(nil, 5000, function() error { message = { status = 503 } } end)
     equal(silent[1].why, 'replied with an error: {"status":503}')
-    equal(require("dozor.control.serve").error_text { code = "closed" }, "closed")
+    equal(require("dozor.control.text").reason { code = "closed" }, "closed")
   end)
 
   it("reads a child's history again only after a new event", function()

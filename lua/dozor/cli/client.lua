@@ -117,9 +117,6 @@ local function pack(request)
       words[#words + 1] = "--" .. name .. (item == true and "" or "=" .. item)
     end
   end
-  for _, text in ipairs(request.silent or {}) do
-    words[#words + 1] = "--silent=" .. text
-  end
   words[#words + 1] = "--"
   append(words, request.words)
   return table.concat(words, "\0") .. "\0"
@@ -208,7 +205,7 @@ end
 --- Sends the request to one node of each cluster. Returns the worst exit code.
 local function send_to_all(request, nodes)
   local worst
-  request.silent = silent_among(nodes)
+  request.options.silent = silent_among(nodes)
   for _, node in ipairs(clusters(nodes)) do
     worst = math.max(worst or 0, send(request, node))
   end

@@ -141,9 +141,8 @@ end
 --- Returns the paths of a directory's entries, or an empty list if the directory cannot be read.
 function M.paths_in(folder)
   local found, names = uv.fs_scandir(folder), {}
-  while found do
-    local name = uv.fs_scandir_next(found)
-    if not name then break end
+  if not found then return names end
+  for name in uv.fs_scandir_next, found do
     names[#names + 1] = folder .. "/" .. name
   end
   return names

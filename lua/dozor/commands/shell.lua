@@ -15,7 +15,7 @@ local M = {}
 local function show_all(write, ok, ...)
   local show, parts = require("dozor.runtime.printer").show, {}
   if not ok then
-    write(serve.error_text((...)) .. "\n")
+    write(text.reason((...)) .. "\n")
     return false
   end
   for i = 1, select("#", ...) do

@@ -58,7 +58,7 @@ function M.status(client)
   for _, reply in ipairs(replies) do
     reply.value.expect_nodes = expected or reply.value.expect_nodes
   end
-  local report = reports.build(replies, silent, client.silent)
+  local report = reports.build(replies, silent, client.options.silent)
   if client.options.json then
     client.json(report)
   else

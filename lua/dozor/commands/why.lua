@@ -10,6 +10,7 @@ local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local root_label = require("dozor.runtime.path").root_label
 local serve = require "dozor.control.serve"
+local shared_supervisor = require "dozor.routing.shared_supervisor"
 local shared_view = require "dozor.inspect.shared_view"
 local sql = require "dozor.inspect.sql"
 local store = require "dozor.store.client"
@@ -278,7 +279,7 @@ local function print_supervisor(out, target)
     places[i] = text.short(process.node_of(sup))
   end
   table.sort(places)
-  local stats = shared_view.merge_stats(all)
+  local stats = shared_supervisor.merge_stats(all)
   local form = "%s  supervisor on %s, %s; %s\n"
   if target.local_supervisors then form = "%s  supervisor shared by %s; %s; %s\n" end
   out(form, target.path, table.concat(places, ", "), states_of(stats, target.shared), limit_of(stats))

@@ -9,12 +9,14 @@ local format = require("dozor.control.text").format
 local json_line = require("dozor.control.text").json
 local mark_lines = require("dozor.control.text").lines
 local printable = require("dozor.control.text").printable
+local reason_text = require("dozor.control.text").reason
 local spawn = require "dozor.runtime.spawn"
 
 local REQUEST_MS, WRITE_MS = 10000, 5000
 local FRAME_BYTES, CHUNK_BYTES = 65536, 32768
 local INPUT_BYTES = 2000
 local CLEAR = "\27[H\27[2J"
+local REPEATS = { where = true, silent = true } -- cli/client.lua adds --silent to `status`
 
 local M = {}
 
@@ -78,7 +80,6 @@ end
 ---@field command string
 ---@field words string[] the positional arguments
 ---@field options table<string, any> an option's value, a list if it repeats, or true for a flag
----@field silent string[] the unresponsive nodes on the client's machine, each as "NAME PROCESS STATE"
 ---@field out fun(template: string, ...: any) prints to standard output; see text.format
 ---@field err fun(template: string, ...: any) prints to standard error
 ---@field screen fun(text: string) replaces the contents of the terminal
@@ -91,7 +92,7 @@ end
 
 --- Parses a request such as "status\0--json\0--\0...".
 local function parse(bytes)
-  local client, is_after_options = { words = {}, options = {}, silent = {} }, false
+  local client, is_after_options = { words = {}, options = {} }, false
   for word in (bytes:sub(1, -2) .. "\0"):gmatch "(%Z*)%z" do
     if not client.command then
       client.command = word
@@ -101,11 +102,9 @@ local function parse(bytes)
       is_after_options = true
     else
       local name, value = word:match "^%-%-([%w-]+)=(.*)$"
-      if name == "silent" then
-        client.silent[#client.silent + 1] = value
-      elseif name == "where" then
-        client.options.where = client.options.where or {}
-        table.insert(client.options.where, value)
+      if REPEATS[name] then
+        client.options[name] = client.options[name] or {}
+        table.insert(client.options[name], value)
       else
         client.options[name or word:sub(3)] = value or true
       end
@@ -147,13 +146,11 @@ function M.audit(user, command, target, input)
   request.call(core.events(), request.EVENT, event)
 end
 
-M.error_text = require("dozor.control.text").reason
-
 --- Converts the result of pcall(M.run) to an exit code, and prints the error if there is one.
 local function exit_code(client, ok, result)
   if ok then return result end
   local is_usage = type(result) == "table" and result.is_usage -- `refuse` has formatted its message
-  client.err("dozor: %s\n", is_usage and mark_lines(result.message) or M.error_text(result))
+  client.err("dozor: %s\n", is_usage and mark_lines(result.message) or reason_text(result))
   if client.command == "status" then return 3 end
   return is_usage and 2 or 1
 end

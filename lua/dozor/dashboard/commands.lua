@@ -13,12 +13,12 @@ local M = {}
 ---@return dozor.dashboard.Output
 local function run(command, words, options, audit)
   local values, output = {}, {}
-  local client = { command = command, words = words, options = options or {}, silent = {}, audit = audit }
+  local client = { command = command, words = words, options = options or {}, audit = audit }
   function client.json(value) values[#values + 1] = value end
   function client.out(...) output[#output + 1] = text.format(...) end
   client.err = client.out
   local ok, result = pcall(serve.run, client)
-  if not ok then client.out(serve.error_text(result) .. "\n") end
+  if not ok then client.out(text.reason(result) .. "\n") end
   return { values = values, text = table.concat(output), ok = ok and result == 0 }
 end
 

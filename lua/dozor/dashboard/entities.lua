@@ -41,7 +41,7 @@ end
 local function or_text(query)
   return function(params)
     local ok, result = pcall(query, params)
-    return ok and result or { text = text.line(serve.error_text(result), TEXT_BYTES) }
+    return ok and result or { text = text.line(text.reason(result), TEXT_BYTES) }
   end
 end
 

@@ -5,7 +5,7 @@ local health_work = require "dozor.health.work"
 local messages = require "dozor.inspect.messages"
 local nodes = require "dozor.control.nodes"
 local root_of = require("dozor.runtime.path").root_of
-local serve = require "dozor.control.serve"
+local text = require "dozor.control.text"
 local timings = require "dozor.inspect.timings"
 local util = require "dozor.runtime.util"
 local workflows = require "dozor.commands.workflows"
@@ -123,7 +123,7 @@ end
 ---@param params { of: string? }
 function M.workflows(params)
   local ok, result = pcall(workflows.summarize, params.of or "")
-  return ok and result or { text = serve.error_text(result) }
+  return ok and result or { text = text.reason(result) }
 end
 
 return M

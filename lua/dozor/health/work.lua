@@ -2,10 +2,10 @@
 
 local core = require "dozor.core"
 local command = require("dozor.health.checks").command
+local locks = require "dozor.pg.locks"
 local messages = require "dozor.inspect.messages"
 local nodes = require "dozor.control.nodes"
 local parking = require "dozor.durable.parking"
-local sql = require "dozor.inspect.sql"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 
@@ -23,7 +23,7 @@ local function check_store_lock(add, replies)
   for _, reply in ipairs(replies) do
     local blocker = reply.value.store_blocker
     if blocker then
-      local what = ("%s by %s"):format(blocker.lock, text.line(sql.blocker_text(blocker), 160))
+      local what = ("%s by %s"):format(blocker.lock, text.line(locks.describe(blocker), 160))
       local since = blocker.age_ms and core.wall_ms() - blocker.age_ms
       return add("store_locked", "store", what, "dozor logs store", since)
     end

@@ -104,12 +104,11 @@ local PAGE = 1000
 --- Calls visit(child) for each child in order. Stops and returns true as soon as `visit` returns true.
 ---@param sup dozor.Pid
 ---@param visit fun(child: dozor.ChildRecord): boolean?
----@param status? string visit only the children with this status
 ---@return boolean
-function M.each_child(sup, visit, status)
+function M.each_child(sup, visit)
   local after = 0
   repeat
-    local children = supervisor.children(sup, { after = after, limit = PAGE, status = status })
+    local children = supervisor.children(sup, { after = after, limit = PAGE })
     for _, child in ipairs(children) do
       if visit(child) then return true end
     end

@@ -22,9 +22,9 @@ local LARGE_BYTES, LARGE_KEPT_MS = 256 * 1024, 30000 -- a count that reads more 
 
 -- ---------------------------------------------------------------------------------------------- this node --
 
-local function query_coordinator(operation)
+local function query_coordinator(operation, timeout_ms)
   if not coordinator.runs() then return end
-  local ok, status = pcall(coordinator.call, operation, nil, COORDINATOR_MS)
+  local ok, status = pcall(coordinator.call, operation, nil, timeout_ms or COORDINATOR_MS)
   return ok and status or nil
 end
 
@@ -99,8 +99,7 @@ end
 ---@return dozor.coordinator.Failure[]?
 local function read_failing()
   if not coordinator.runs() then return {} end
-  local ok, failing = pcall(coordinator.call, "failing", nil, STORE_MS)
-  return ok and failing or nil
+  return query_coordinator("failing", STORE_MS)
 end
 
 --- Returns this node's lease, its registration of each supervisor, and the starts that keep failing on it.
@@ -375,7 +374,5 @@ function M.stop_child(target)
   if unit and not unit.id then return shared_supervisor.change_child(unit, false, "stop") end
   supervisor.stop_child(supervisor_of(target), target.child.id)
 end
-
-M.merge_stats = shared_supervisor.merge_stats
 
 return M

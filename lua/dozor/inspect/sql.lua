@@ -82,8 +82,6 @@ function M.statement_text(statement, most)
   return ("%s been %s for %s%s: %s"):format(subject, doing, bound, took, text.line(statement.text, most))
 end
 
-M.blocker_text = locks.describe
-
 ---@param slow dozor.inspect.SlowPool
 function M.print(out, slow)
   for _, statement in ipairs(slow.statements) do

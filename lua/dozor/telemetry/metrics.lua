@@ -26,8 +26,10 @@ end
 
 --- Writes a family { name, type, help, samples }, where a sample is { value, label, label value, ... } with
 --- an optional `suffix`. Samples with equal escaped labels are summed, because a series may appear only once.
+--- A number in place of `samples` is a single sample without labels.
 local function write_family(out, family, node_id, plain)
   local name, kind, help, samples = unpack(family)
+  if type(samples) == "number" then samples = { { samples } } end
   local sample_name = kind == "counter" and name .. "_total" or name
   if plain then name = sample_name end
   help = plain and escape(help):gsub('\\"', '"') or escape(help)
@@ -86,12 +88,8 @@ local function request_families(add, metric)
     if #requests > before then add_histogram(durations, metric, series, CLASSES + 1) end
   end
   add("dozor_http_requests", "counter", "HTTP responses by status class.", requests)
-  add(
-    "dozor_http_request_duration_seconds",
-    "histogram",
-    "Time from receiving a complete request to sending its response.",
-    durations
-  )
+  local help = "Time from receiving a complete request to sending its response."
+  add("dozor_http_request_duration_seconds", "histogram", help, durations)
 end
 
 local function timing_families(add, metric)
@@ -198,7 +196,7 @@ local function problem_families(add, problems, facts)
   for _, root in ipairs(facts.missed_roots) do
     failed = failed + (root.by_hand and 0 or 1)
   end
-  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up or were killed.", { { failed } })
+  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up or were killed.", failed)
 end
 
 local function failing_families(add, totals, starts)
@@ -210,18 +208,18 @@ local function failing_families(add, totals, starts)
   if not totals then return end
   local overdue_ms = totals.overdue[1] and core.wall_ms() - totals.overdue[1].at or 0
   help = "Time since the oldest overdue alarm was due; 0 unless an alarm is 10 s late."
-  add("dozor_alarm_overdue_seconds", "gauge", help, { { overdue_ms / 1000 } })
+  add("dozor_alarm_overdue_seconds", "gauge", help, overdue_ms / 1000)
 end
 
 local function queue_families(add, totals)
   if not totals then return end
   local help = "Durable messages that have not been handled; 100000 means at least that many."
-  add("dozor_queue_messages", "gauge", help, { { totals.count } })
+  add("dozor_queue_messages", "gauge", help, totals.count)
   help = "Durable messages that are failing; 100000 means at least that many."
-  add("dozor_queue_failing_messages", "gauge", help, { { totals.failing } })
+  add("dozor_queue_failing_messages", "gauge", help, totals.failing)
   local age_ms = totals.oldest and math.max(totals.oldest.age_ms, 0) or 0
   help = "Age of the oldest of the counted durable messages."
-  add("dozor_queue_oldest_age_seconds", "gauge", help, { { age_ms / 1000 } })
+  add("dozor_queue_oldest_age_seconds", "gauge", help, age_ms / 1000)
 end
 
 local function server_families(add, servers)
@@ -244,18 +242,10 @@ local function behavior_families(add)
     return list
   end
   add("dozor_behavior_processes", "gauge", "Number of processes by behaviour.", samples "processes")
-  add(
-    "dozor_behavior_messages",
-    "gauge",
-    "Messages waiting in process mailboxes, by behaviour.",
-    samples "messages"
-  )
-  add(
-    "dozor_behavior_memory_bytes",
-    "gauge",
-    "Process memory outside the Lua heap, including messages, by behaviour.",
-    samples "bytes"
-  )
+  local help = "Messages waiting in process mailboxes, by behaviour."
+  add("dozor_behavior_messages", "gauge", help, samples "messages")
+  help = "Process memory outside the Lua heap, including messages, by behaviour."
+  add("dozor_behavior_memory_bytes", "gauge", help, samples "bytes")
 end
 
 --- Returns nil without /proc. Since Linux 6.2, the directory's size is the count, which saves reading it.
@@ -278,24 +268,14 @@ local function process_families(add, recorded, host)
     is_taken[metric.name] = true
   end
   local function add_value(name, kind, help, value)
-    if value and not (is_taken[name] or is_taken[name .. "_total"]) then
-      add(name, kind, help, { { value } })
-    end
+    if value and not (is_taken[name] or is_taken[name .. "_total"]) then add(name, kind, help, value) end
   end
   local usage = assert(uv.getrusage())
   local seconds = usage.utime.sec + usage.stime.sec + (usage.utime.usec + usage.stime.usec) / 1e6
-  add_value(
-    "process_cpu_seconds",
-    "counter",
-    "User and system CPU time, without the store's agents.",
-    seconds
-  )
-  add_value(
-    "process_open_fds",
-    "gauge",
-    "Number of open file descriptors.",
-    count_open_files(uv, host.max_fds)
-  )
+  local help = "User and system CPU time, without the store's agents."
+  add_value("process_cpu_seconds", "counter", help, seconds)
+  help = "Number of open file descriptors."
+  add_value("process_open_fds", "gauge", help, count_open_files(uv, host.max_fds))
   add_value("process_max_fds", "gauge", "The limit on open file descriptors.", host.max_fds)
   add_value("process_resident_memory_bytes", "gauge", "Resident memory of the OS process.", host.memory_bytes)
 end
@@ -319,43 +299,25 @@ function M.text(node_id, plain)
   end
   local report, facts = monitor.report(host)
   local function add(...) write_family(out, { ... }, node_id, plain) end
-  add(
-    "dozor_build_info",
-    "gauge",
-    "Always 1; the label is dozor's version.",
-    { { 1, "version", host.version } }
-  )
-  add("dozor_uptime_seconds", "gauge", "Time since the host started.", { { host.uptime_ms / 1000 } })
-  add("dozor_processes", "gauge", "Number of processes on this node.", { { host.processes } })
-  add("dozor_lua_memory_bytes", "gauge", "Memory used by Lua.", { { lua_bytes } })
-  add(
-    "dozor_workers_lost",
-    "counter",
-    "Worker threads abandoned because they were stuck.",
-    { { host.workers_lost } }
-  )
+  local help = "Always 1; the label is dozor's version."
+  add("dozor_build_info", "gauge", help, { { 1, "version", host.version } })
+  add("dozor_uptime_seconds", "gauge", "Time since the host started.", host.uptime_ms / 1000)
+  add("dozor_processes", "gauge", "Number of processes on this node.", host.processes)
+  add("dozor_lua_memory_bytes", "gauge", "Memory used by Lua.", lua_bytes)
+  add("dozor_workers_lost", "counter", "Worker threads abandoned because they were stuck.", host.workers_lost)
   add("dozor_nodes", "gauge", "Number of cluster nodes by status, as seen from this node.", states)
-  local help = "Nodes that are lost, or with expect_nodes, the number that the cluster lacks."
-  add("dozor_missing_nodes", "gauge", help, { { queries.missing_nodes(host.expect_nodes) } })
-  add(
-    "dozor_fullest_mailbox_messages",
-    "gauge",
-    "Messages waiting in the fullest mailbox.",
-    { { facts.backlogs[1] and facts.backlogs[1].mailbox or 0 } }
-  )
-  add(
-    "dozor_messages_received",
-    "counter",
-    "Messages received from other nodes.",
-    { { host.cluster.messages_in } }
-  )
-  add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
+  help = "Nodes that are lost, or with expect_nodes, the number that the cluster lacks."
+  add("dozor_missing_nodes", "gauge", help, queries.missing_nodes(host.expect_nodes))
+  help = "Messages waiting in the fullest mailbox."
+  add("dozor_fullest_mailbox_messages", "gauge", help, facts.backlogs[1] and facts.backlogs[1].mailbox or 0)
+  add("dozor_messages_received", "counter", "Messages received from other nodes.", host.cluster.messages_in)
+  add("dozor_messages_sent", "counter", "Messages sent to other nodes.", host.cluster.messages_out)
   local recorded = queries.metrics()
   supervisor_families(add, recorded)
   server_families(add, host.servers)
   if store.is_open() then
     help = "1 if this node can save state, otherwise 0."
-    add("dozor_store_available", "gauge", help, { { facts.store_error and 0 or 1 } })
+    add("dozor_store_available", "gauge", help, facts.store_error and 0 or 1)
   end
   problem_families(add, report.problems, facts)
   failing_families(add, facts.alarms, facts.shared.failing or {})

@@ -32,7 +32,7 @@ local NOT_REPLAYED = {
   jobs = true,
 }
 
---- The runs write to the same stdout, so each line is flushed at once.
+--- Prints a line and flushes it, because the runs write to the same stdout.
 local function print_line(text, ...)
   io.stdout:write(text:format(...), "\n")
   io.stdout:flush()

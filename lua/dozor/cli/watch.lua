@@ -17,7 +17,7 @@ local function report(text, ...) io.stderr:write("dozor: " .. text:format(...) .
 
 -- -------------------------------------------------------------------------------------------------- files --
 
---- Hidden files include the lock files and backups of editors.
+--- Whether a directory entry is ignored. Hidden files are, because editors use them for locks and backups.
 local function is_skipped(name) return SKIPPED[name] or name:find "^%." end
 
 --- The state of a directory tree at one time.
@@ -138,7 +138,7 @@ function start()
   end
 end
 
---- The new host starts only after the old one has exited, and has released its ports and its store.
+--- Restarts the host. The new one starts only after the old one has exited and released its ports and store.
 local function restart(path)
   if after_exit == "quit" then return end
   report("%s has changed; restarting", (path:gsub("^%./", "")))

@@ -228,8 +228,8 @@ local function print_rebalanced(client, all, verb, totals)
   end
 end
 
---- The nodes take turns, and each skips the units that earlier nodes have just moved to it. No unit therefore
---- moves twice, even if its selector picks another node each time.
+--- Rebalances one node after another. Each skips the units that earlier nodes have just moved to it, so no
+--- unit moves twice, even if its selector picks another node each time.
 ---@param client dozor.control.Client
 function M.rebalance(client)
   local name, dry_run = client.words[1], client.options["dry-run"]

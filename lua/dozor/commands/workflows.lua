@@ -29,8 +29,7 @@ local PROBLEMS = { "stuck", "failed" }
 ---@field supervisor string
 ---@field counts table<string, integer> by status, and `stuck`, which is a part of the unfinished ones
 ---@field lower_bounds string[] the counts that the store has not completed in time
----@field causes dozor.commands.WorkflowCause[] of the first SAMPLE stuck and the first SAMPLE failed
----   workflows
+---@field causes dozor.commands.WorkflowCause[] from up to SAMPLE stuck and SAMPLE failed workflows
 
 ---@class dozor.commands.WorkflowCause
 ---@field problem "stuck"|"failed"

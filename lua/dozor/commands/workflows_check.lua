@@ -69,7 +69,7 @@ local function add_finding(result, supervisor, path, bug)
   table.insert(result.findings, finding)
 end
 
---- The bug of a `run` that has taken the replayer's process with it.
+--- Describes a `run` that has timed out or has ended the replayer's process.
 local function bug_of_lost_replay(err)
   if type(err) == "table" and err.code == "timeout" then
     return { code = "timeout", message = "run has waited or computed for 5 s outside a step" }

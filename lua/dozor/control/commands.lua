@@ -45,7 +45,7 @@ local function add_folder(words, options)
   if folder then options.folder = ("%d:%d"):format(folder.dev, folder.ino) end
 end
 
---- The node has another working directory than the client.
+--- Makes the DIR of `workflows check` absolute, because the node has its own working directory.
 local function resolve_directory(words)
   if words[1] ~= "check" or not words[2] then return end
   local uv = require "luv"

@@ -37,7 +37,7 @@ local function with_short_strings(value)
   return copy
 end
 
---- The page shows an error's text in place of the result.
+--- Wraps a query so that it returns the text of an error, which the page shows in place of the result.
 local function or_text(query)
   return function(params)
     local ok, result = pcall(query, params)
@@ -55,7 +55,7 @@ local function saved_of(found)
   return reply and reply.value and util.merge(reply.value, { node = node })
 end
 
---- The alarms are sent with the saved state.
+--- Truncates the lists in a result of `dozor why`, and drops the alarms, which come with the saved state.
 local function shorten_lists(found)
   local workflow = found.workflow
   if found.placement then found.placement.alarms = nil end

@@ -12,7 +12,7 @@ local M = {}
 --- keeps a field such as `name` even if `history.redact` lists it.
 local IS_USER_DATA = util.set_of { "reason", "cause", "error", "last_exit", "last_failure", "args" }
 
---- A name stays after its node has left, because the data does.
+--- The names in `history.redact` on any node. They are never removed, because data outlives its node.
 local is_listed, packed_names = {}, ""
 
 --- Asks the nodes for the names in `history.redact`, because this node may lack some behaviours.

@@ -68,7 +68,7 @@ local function root_states(rows)
   return all
 end
 
---- The store omits the stopped units. Other children have no desired state, so only their supervisors know.
+--- Whether the child or one of its supervisors is stopped. The store's listings omit only stopped units.
 local function is_stopped(states, path)
   for slash in (path .. "/"):gmatch "()/" do
     if states.stopped[path:sub(1, slash - 1)] then return true end

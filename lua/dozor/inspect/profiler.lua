@@ -35,7 +35,7 @@ local function add(tally, key, ms, limit)
   return entry
 end
 
---- The time in dozor's own functions counts for the user's line that has called them.
+--- Returns the innermost frame of the user's code, which is charged for the time in dozor's own functions.
 local function blamed_line(stack)
   for _, frame in ipairs(stack) do
     if not frame:find "^%[dozor%]" then return frame end

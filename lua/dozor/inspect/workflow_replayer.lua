@@ -95,7 +95,7 @@ end
 
 function handle.finish() check = nil end ---@diagnostic disable-line: cast-local-type
 
---- Rows that are missing may belong to a run that has ended since its record was read.
+--- Sets `record.rows`. If rows are missing, checks whether the run has ended since its record was read.
 local function read_rows(record)
   local run = record.workflow.dozor_run
   record.rows = journals.read_rows(record.path, run, {})

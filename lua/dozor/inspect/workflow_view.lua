@@ -146,7 +146,7 @@ local function child_status(parent, child)
   return workflow_records.is_stuck(workflow) and "stuck" or workflow.status
 end
 
---- The children that need an operator come first.
+--- Adds the awaited children to the view, beginning with those that need an operator.
 local function add_children(view, path, workflow)
   local awaited, lost, troubled, others = lost_children.awaited(workflow), {}, {}, {}
   local lists = { lost = lost, stopped = troubled, stuck = troubled, paused = troubled }

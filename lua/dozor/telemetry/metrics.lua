@@ -75,7 +75,7 @@ local function add_histogram(samples, metric, series, at)
   samples[#samples + 1] = sample_of(metric, series, series.cells[at], "_sum")
 end
 
---- A route that has been used always has a series for 5xx, so that `rate` sees its first errors.
+--- Adds the HTTP metrics. A used route always has a series for 5xx, so that `rate` sees its first errors.
 local function request_families(add, metric)
   local requests, durations = {}, {}
   for _, series in ipairs(metric.series) do
@@ -149,7 +149,7 @@ local function by_supervisor()
   return roots
 end
 
---- The host counts restarts by root (core/supervisor/info.c). A running root without any has a series too.
+--- Adds the restarts and moves of each root (core/supervisor/info.c), or zeros for a running root with none.
 local function restart_families(add, running, recorded)
   local restarts, moves = {}, {}
   local function count(name, restart_count, move_count)
@@ -248,7 +248,7 @@ local function behavior_families(add)
   add("dozor_behavior_memory_bytes", "gauge", help, samples "bytes")
 end
 
---- Returns nil without /proc. Since Linux 6.2, the directory's size is the count, which saves reading it.
+--- Counts the open descriptors, or returns nil without /proc. Since Linux 6.2, that is the directory's size.
 local function count_open_files(uv, max_fds)
   local directory = uv.fs_stat "/proc/self/fd"
   if directory and directory.size > 0 then return directory.size end
@@ -261,7 +261,7 @@ local function count_open_files(uv, max_fds)
   return count
 end
 
---- These have the names that Prometheus' client libraries use. A program's own metric takes precedence.
+--- Adds the OS process's metrics under Prometheus' standard names, unless the program has used those names.
 local function process_families(add, recorded, host)
   local uv, is_taken = require "dozor.uv", {}
   for _, metric in ipairs(recorded) do

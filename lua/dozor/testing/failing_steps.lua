@@ -20,7 +20,7 @@ local function workflow_of(record)
   return type(workflow) == "table" and workflow.dozor_run and workflow or nil
 end
 
---- A bug in `run` has been counted when it was raised, and a kill is not a crash.
+--- Whether a step is failing. Ignores a kill, and a bug in `run`, which was counted when it was raised.
 local function is_failing(workflow)
   return workflow.failures and not workflow.dozor_run.bug and workflow.error.code ~= "interrupted"
 end

@@ -386,6 +386,8 @@ records_in_the_private_store_of_another_node_are_listed_and_changed() {
   run 0 "$dozor" state mv meters/c-1 meters/old
   run 0 "$dozor" state show meters/old
   expect out "meter, version 1: { kwh = 42 }"
+  run 2 "$dozor" state forget meters/old meters/other
+  expect err "unexpected argument"
   run 0 "$dozor" state forget meters/old
   run 0 "$dozor" state ls
   expect out "no saved state"

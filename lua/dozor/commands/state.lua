@@ -331,6 +331,9 @@ function M.state(client)
   if client.words[1] ~= "ls" and not client.words[2] then
     serve.refuse("missing path; usage: dozor state %s PATH", client.words[1])
   end
+  if client.words[3] and action ~= actions.mv and action ~= actions.adopt then
+    serve.refuse("unexpected argument '%s'; usage: dozor state %s PATH", client.words[3], client.words[1])
+  end
   if action ~= actions.show then records.must_be_available() end
   return action(client, client.words[2], client.words[3])
 end

@@ -401,7 +401,7 @@ does not respond, it is sent SIGQUIT and writes the dump to its own standard err
     summary = "inspect and manage saved state",
     help = [[
 Inspects and manages the state saved in the shared store or, if there is none, in each node's own store.
-  state ls [PATH]        lists saved states with their size, mark (always on or stopped) and next alarm
+  state ls [PATH]        lists saved states with their size, desired state and next alarm
   state ls SUPERVISOR --where CONDITION
                          lists the states that match every condition: a field, one of = < <= > >=, and
                          a value. 17 is a number, true is a boolean, and held and "17" are strings

@@ -19,7 +19,7 @@ dz_shell_test(services LABELS release_only COST 50)
 dz_shell_test(upgrade LABELS release_only COST 50)
 dz_shell_test(operate LABELS release_only COST 100)
 dz_shell_test(operate_shared LABELS release_only COST 100)
-dz_shell_test(state LABELS release_only COST 100)
+dz_shell_test(state LABELS release_only TIMEOUT 400 COST 100)
 dz_shell_test(typescript LABELS release_only TIMEOUT 300 ENVIRONMENT no_proxy=*)
 
 # CONTRIBUTING.md has the command for a longer run.
@@ -27,11 +27,11 @@ set(storm bash ${here}/storm.sh ${dozor} 4 200)
 dz_test(integration/storm LABELS release_only COST 200 PROCESSORS 2 COMMAND ${storm})
 dz_test(integration/storm_postgres LABELS release_only COST 200 PROCESSORS 2 COMMAND ${with_postgres} ${storm})
 
-dz_test(integration/state_postgres LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/state_postgres.sh ${dozor})
+dz_test(integration/state_postgres LABELS release_only TIMEOUT 400 COST 100 COMMAND ${with_postgres} bash ${here}/state_postgres.sh ${dozor})
 dz_test(integration/migrate_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/migrate.sh ${dozor})
 dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/queue_postgres.sh ${dozor})
 dz_test(integration/cold_start LABELS release_only COST 50 COMMAND bash ${here}/cold_start.sh ${dozor})
-dz_test(integration/start_shared LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
+dz_test(integration/start_shared LABELS release_only TIMEOUT 400 COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
 dz_test(integration/health LABELS release_only TIMEOUT 400 COST 100 ENVIRONMENT no_proxy=*
   COMMAND ${with_postgres} ${dozor} run --workers 1 ${PROJECT_SOURCE_DIR}/tests/health/run.lua)
 

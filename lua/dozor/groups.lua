@@ -18,10 +18,7 @@ local NAME = "dozor.groups"
 --- The process is essential, because a restart would silently empty every group.
 local function start_service(node)
   local opts = { name = NAME, node = node, rank = "essential", own_worker = not core.simulated }
-  local ok, result = pcall(spawn.hidden, "dozor/groups", {}, opts)
-  if ok then return end
-  local err = result --[[@as dozor.Error]]
-  if err.code ~= "name_taken" then error(err, 0) end
+  spawn.unless_running("dozor/groups", {}, opts)
 end
 
 --- Calls the groups process on the node of `pid`, and starts that process if it is not running.

@@ -93,8 +93,7 @@ end
 function M.start(is_permanent)
   if core.whereis_dest(NAME) then return end
   local options = { name = NAME, rank = "service", own_worker = true }
-  local ok, err = pcall(spawn.hidden, "@health", { is_permanent }, options) ---@type boolean, any
-  if not ok and err.code ~= "name_taken" then error(err, 0) end
+  spawn.unless_running("@health", { is_permanent }, options)
 end
 
 local function read_gathered()

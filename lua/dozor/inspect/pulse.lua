@@ -76,8 +76,7 @@ function M.keep(server)
   if not process.whereis(NAME) then
     -- A remote query runs on a temporary worker, which is released soon, so "@pulse" needs its own.
     local options = { name = NAME, rank = "service", own_worker = process.node_of(server) ~= core.node() }
-    local ok, err = pcall(spawn.hidden, "@pulse", { server }, options) ---@type boolean, any
-    if not ok and err.code ~= "name_taken" then error(err, 0) end
+    spawn.unless_running("@pulse", { server }, options)
   end
   return process.call(NAME, server)
 end

@@ -26,10 +26,7 @@ function M.pid(node)
   if pid then return pid end
   local options = { name = M.NAME, node = node, own_worker = not core.simulated, timeout_ms = "infinity" }
   options.rank = "essential"
-  local ok, result = pcall(spawn.hidden, "@coordinator", nil, options) ---@type boolean, any
-  if ok then return result end
-  if result.code == "name_taken" then return result.owner end
-  error(result, 0)
+  return spawn.unless_running("@coordinator", nil, options)
 end
 
 local function send_and_wait(message, timeout_ms)

@@ -61,4 +61,13 @@ function M.hidden(what, args, opts)
   return (M.start(what, args, opts, opts.timeout_ms or 5000, true))
 end
 
+--- Like `hidden`, but if `opts.name` is taken, returns the process that has the name.
+---@param opts dozor.runtime.SpawnOptions
+function M.unless_running(what, args, opts)
+  local ok, result = pcall(M.hidden, what, args, opts) ---@type boolean, any
+  if ok then return result end
+  if result.code == "name_taken" then return result.owner end
+  error(result, 0)
+end
+
 return M

@@ -97,12 +97,11 @@ local function send_and_wait(dest, message, timeout_ms)
   return result()
 end
 
---- Returns the process with this name, and spawns it if necessary.
+--- Returns the process with this name, and spawns it if necessary. Raises the error of its `init`.
 local function find_or_spawn(behavior, name, rank, own_worker, args)
   local opts = { name = name, rank = rank, own_worker = own_worker, timeout_ms = "infinity" }
-  local ok, found = pcall(spawn.hidden, behavior, args, opts) ---@type boolean, any
+  local ok, found = pcall(spawn.unless_running, behavior, args, opts) ---@type boolean, any
   if ok then return found end
-  if found.code == "name_taken" then return found.owner end
   error(found.reason or found, 0)
 end
 

@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local printer = require "dozor.runtime.printer"
 local spelling = require "dozor.runtime.spelling"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -74,13 +75,6 @@ end
 
 M.nearest = spelling.nearest
 
-local function contains(list, value)
-  for i = 1, #list do
-    if list[i] == value then return true end
-  end
-  return false
-end
-
 --- Raises the error for an unknown key, with the same suggestion and wording as core/term/fields.c.
 local function fail_unknown_key(argument, key, known)
   local near, meant = spelling.nearest(key, known), spelling.suggestion(key, known)
@@ -100,7 +94,7 @@ function M.options(argument, value, known)
   if value == nil then return {} end
   if type(value) ~= "table" then M.fail(argument, "a table", value) end
   for key in pairs(value) do
-    if not contains(known, key) then fail_unknown_key(argument, tostring(key), known) end
+    if not util.contains(known, key) then fail_unknown_key(argument, tostring(key), known) end
   end
   return value
 end

@@ -288,12 +288,7 @@ end
 
 local function no_route(allowed)
   if not allowed then return M.response { status = 404, body = "Not Found\n" } end
-  local list = {}
-  for method in pairs(allowed) do
-    list[#list + 1] = method
-  end
-  table.sort(list)
-  local headers = { allow = table.concat(list, ", ") }
+  local headers = { allow = table.concat(util.sorted_keys(allowed), ", ") }
   return M.response { status = 405, headers = headers, body = "Method Not Allowed" }
 end
 

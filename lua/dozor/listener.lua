@@ -25,9 +25,7 @@ local LIMITS = {
   write_timeout_ms = 30000,
 }
 local KNOWN = { "host", "port", "framing", "behavior", "args", "trust_trace_context" }
-for name in pairs(LIMITS) do
-  KNOWN[#KNOWN + 1] = name
-end
+util.append(KNOWN, util.sorted_keys(LIMITS))
 
 local MAXIMUMS = {
   max_message_bytes = 15 * 2 ^ 20, -- a message between processes may have 16 MiB
@@ -52,8 +50,7 @@ local function thread_of(behavior)
   if type(behavior) ~= "string" then check.fail("behavior", "a behaviour name", behavior) end
   local kind, thread = core.behavior_find(behavior)
   if kind == "table" then return thread end
-  local known = behaviors.has(behavior)
-  if not known then behaviors.not_found(behavior) end
+  if not behaviors.has(behavior) then behaviors.not_found(behavior) end
   local value = behaviors.get(behavior)
   if type(value) == "table" and not value.handle_call then
     check.fail("behavior", "a behaviour that defines handle_call", behavior)

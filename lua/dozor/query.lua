@@ -30,17 +30,8 @@ local VALUE = "a finite number, a boolean, or UTF-8 text of at most 512 bytes"
 
 -- ---------------------------------------------------------------------------------------------- arguments --
 
---- Returns the length of a list, or nil for any other value. A list with a hole is not a list, so a condition
---- that a nil has removed cannot go unnoticed.
-local function length_of(list, most)
-  if type(list) ~= "table" then return nil end
-  local count = 0
-  for key in pairs(list) do
-    count = count + 1
-    if not util.is_integer(key, 1, most) then return nil end
-  end
-  return count == table.maxn(list) and count or nil
-end
+--- True for a list of at most `most` items. Holes are refused, because a nil may have removed a condition.
+local function is_short_list(list, most) return util.is_list(list) and #list <= most end
 
 --- The error's `field` shows `http.routes` that the value may have come from a client.
 local function fail_value(argument, field, expected, value)
@@ -55,7 +46,7 @@ local function check_values(argument, field, operator, value)
     if not saved_state.is_comparable(value) then fail_value(argument, field, VALUE, value) end
     return { value }
   end
-  if not length_of(value, MAX_VALUES) then
+  if not is_short_list(value, MAX_VALUES) then
     fail_value(argument, field, "a list of at most 1000 values", value)
   end
   for i, item in ipairs(value) do
@@ -67,7 +58,7 @@ local function check_values(argument, field, operator, value)
 end
 
 local function check_where(argument, where)
-  if not length_of(where, MAX_CONDITIONS) then
+  if not is_short_list(where, MAX_CONDITIONS) then
     check.fail(argument, 'a list of at most 16 conditions, as in { { "status", "=", "open" } }', where)
   end
   local conditions = {}

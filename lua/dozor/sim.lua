@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -24,13 +25,7 @@ function M.seed() return core.sim_seed() end
 
 --- The kinds of faults that this run injects, as a set; empty outside of a simulator.
 ---@return table<string, true>
-function M.faults()
-  local faults = {}
-  for name in (core.sim_faults() or ""):gmatch "%S+" do
-    faults[name] = true
-  end
-  return faults
-end
+function M.faults() return util.set_of(util.words(core.sim_faults() or "")) end
 
 --- Adds a line to the trace of `dozor sim --trace`. Does nothing outside a simulation.
 ---@param text string
@@ -99,7 +94,7 @@ end
 ---@param options? { always: boolean } `always` runs the check in every phase
 function M.check(name, fn, options)
   if type(name) ~= "string" then check.fail("name", "a string", name) end
-  if type(fn) ~= "function" then check.fail("fn", "a function", fn) end
+  check.func("fn", fn)
   if options ~= nil and type(options) ~= "table" then check.fail("options", "a table", options) end
   for key in pairs(options or {}) do
     if not OPTIONS[key] then check.fail("options." .. tostring(key), "one of: always", key) end

@@ -412,7 +412,7 @@ function M.children(sup, opts)
     local limit = math.min(left, PAGE)
     local page =
       call_supervisor(sup, request.CHILDREN, { after = after, limit = limit, status = opts.status })
-    table.move(page, 1, #page, #all + 1, all)
+    util.append(all, page)
     after, left = after + limit, left - limit
   until #page < PAGE or left == 0
   return all

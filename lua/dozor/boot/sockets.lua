@@ -327,7 +327,7 @@ local function adapt_dns(dns)
     for i = 1, math.max(#addresses, 1) do
       local entries, why = getaddrinfo(addresses[i])
       if not entries then return nil, why end
-      table.move(entries, 1, #entries, #found + 1, found)
+      util.append(found, entries)
     end
     return found
   end

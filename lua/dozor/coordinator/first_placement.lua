@@ -44,7 +44,7 @@ end
 function M.obstacle(registration, id)
   local need = not id or registration.children[id].needs_nodes
   local nodes = need and missing(registration)
-  if not nodes or util.set_of(peers.nodes_with(registration.name, is_ready))[need] then return nil end
+  if not nodes or util.contains(peers.nodes_with(registration.name, is_ready), need) then return nil end
   return { code = "no_available_node", message = "the cluster is starting; waiting for " .. nodes }
 end
 

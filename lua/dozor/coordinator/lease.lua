@@ -95,14 +95,9 @@ function M.unreachable(state, is_connected)
   return ids
 end
 
-local function lists(row, id)
-  for _, listed in ipairs(row.unreachable) do
-    if listed == id then return true end
-  end
-  return false
+local function are_separated(a, b)
+  return a ~= b and (util.contains(a.unreachable, b.id) or util.contains(b.unreachable, a.id))
 end
-
-local function are_separated(a, b) return a ~= b and (lists(a, b.id) or lists(b, a.id)) end
 
 --- Returns the lease of a node to which this node must yield: a node that is separated from this one, and is
 --- separated from fewer nodes in total than this one is. The lower node id wins a tie.

@@ -82,7 +82,7 @@ local function copy(value, depth)
 end
 
 local function check_known(argument, name, known, noun)
-  if util.set_of(known)[name] then return end
+  if util.contains(known, name) then return end
   if type(name) ~= "string" then
     check.fail(argument, ("the name of one of the class's %ss"):format(noun), name)
   end

@@ -22,13 +22,7 @@ function M.check(argument, protocols)
 end
 
 --- Returns the set of the words in a header's value.
-local function words_of(value)
-  local words = {}
-  for word in value:gmatch "[^,%s]+" do
-    words[word] = true
-  end
-  return words
-end
+local function words_of(value) return util.set_of(util.words(value, "[^,%s]+")) end
 
 --- True if a request asks for a WebSocket (RFC 6455, section 4.2.1).
 ---@param request dozor.Request

@@ -5,6 +5,7 @@ local locks = require "dozor.pg.locks"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -64,13 +65,6 @@ end
 function M.handle_info(down, state) remove(state, down.pid) end
 
 --- Replies with the oldest statements, oldest first.
-function M.handle_call(_, state)
-  local list = {}
-  for _, statement in pairs(state.running) do
-    list[#list + 1] = statement
-  end
-  table.sort(list, function(a, b) return a.since < b.since end)
-  return table.move(list, 1, MAX_LISTED, 1, {})
-end
+function M.handle_call(_, state) return util.first(util.sorted_values(state.running, "since"), MAX_LISTED) end
 
 return M

@@ -89,7 +89,7 @@ end
 
 local function missing_for(need)
   local nodes = nodes_up()
-  if need ~= true and util.set_of(nodes)[need] then return nil end
+  if need ~= true and util.contains(nodes, need) then return nil end
   return M.missing(nodes)
 end
 

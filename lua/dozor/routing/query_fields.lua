@@ -77,7 +77,7 @@ end
 ---@param name any such as "workflow.status"
 function M.check_status_field(argument, name)
   local field = type(name) == "string" and name:match "^workflow%.([^.]*)"
-  if not field or util.set_of(STATUS_FIELDS)[field] then return end
+  if not field or util.contains(STATUS_FIELDS, field) then return end
   local advice = spelling.hint(field, STATUS_FIELDS)
   if advice == "" then advice = "; the fields are " .. table.concat(STATUS_FIELDS, ", ") end
   local text = ("%s: workflow has no field '%s'%s"):format(argument, field, advice)
@@ -92,7 +92,7 @@ function M.check_status_values(condition, name)
   if field[1] ~= "workflow" or field[2] ~= "status" or not IS_EXACT[condition.operator] then return end
   if not are_workflows(durable_behaviors(name) or {}) then return end
   for _, value in ipairs(condition.values) do
-    if type(value) == "string" and not util.set_of(M.STATUSES)[value] then
+    if type(value) == "string" and not util.contains(M.STATUSES, value) then
       local text = "'%s' is not a status of a workflow; the statuses are %s"
       errors.raise("bad_argument", text:format(value:sub(1, 64), table.concat(M.STATUSES, ", ")))
     end

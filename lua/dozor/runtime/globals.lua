@@ -1,6 +1,8 @@
 --- globals.lua - gives dozor's modules their own copies of the standard functions, so that a user's
 --- assignment to `type` or `string.format` cannot break them.
 
+local util = require "dozor.runtime.util"
+
 local M = {}
 
 --- The environment of every embedded module (core/vm/vm.c). Any name that it lacks is that of `_G`.
@@ -14,11 +16,7 @@ function M.capture()
     rawset(M.own, name, value)
   end
   for _, name in ipairs(LIBRARIES) do
-    local copy = {}
-    for key, value in pairs(_G[name]) do
-      copy[key] = value
-    end
-    M.own[name] = copy
+    M.own[name] = util.merge({}, _G[name])
   end
   -- A function that a user adds to `string` still becomes a method of strings.
   getmetatable("").__index = setmetatable(M.own.string, { __index = _G.string, __newindex = _G.string })

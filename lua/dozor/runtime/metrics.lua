@@ -203,28 +203,18 @@ end
 
 -- ------------------------------------------------------------------------------------------------ reading --
 
-local function split(key, count)
-  local values = {}
-  for value in (key .. "\0"):gmatch "(%Z*)%z" do
-    if #values < count then values[#values + 1] = value end
-  end
-  return values
-end
+local function split(key, count) return util.first(util.words(key .. "\0", "(%Z*)%z"), count) end
 
 --- The metrics of this host, sorted by name. Each series is { labels = { value, ... }, cells = { ... } }.
 ---@return table[] metrics each { name, type, help, labels, buckets, dropped, series }
 function M.read()
   local list = {}
   for name, found in pairs(core.metrics_read()) do
-    local metric, keys = core.json_decode(found.about), {}
+    local metric = core.json_decode(found.about)
     metric.name = name
     metric.dropped = found.dropped
     metric.series = {}
-    for key in pairs(found.series) do
-      keys[#keys + 1] = key
-    end
-    table.sort(keys)
-    for i, key in ipairs(keys) do
+    for i, key in ipairs(util.sorted_keys(found.series)) do
       metric.series[i] = { labels = split(key, #metric.labels), cells = found.series[key] }
     end
     list[#list + 1] = metric

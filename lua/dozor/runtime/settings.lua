@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -197,16 +198,12 @@ end
 ---@return string[]
 function M.changed_modules()
   M.catch_up()
-  local paths, seen_paths = {}, {}
+  local is_changed = {}
   for version in pairs(versions) do
     local path = version:match " (.*)"
-    if not seen_paths[path] and (version_of(path) or version) ~= version then
-      paths[#paths + 1] = path
-      seen_paths[path] = true
-    end
+    if (version_of(path) or version) ~= version then is_changed[path] = true end
   end
-  table.sort(paths)
-  return paths
+  return util.sorted_keys(is_changed)
 end
 
 local wait, load = loading.once {}

@@ -34,6 +34,25 @@ function M.set_of(list)
   return set
 end
 
+--- True if the list has this item.
+function M.contains(list, item)
+  for i = 1, #list do
+    if list[i] == item then return true end
+  end
+  return false
+end
+
+--- True if the value is a list without holes or other keys.
+function M.is_list(value)
+  if type(value) ~= "table" then return false end
+  local count = 0
+  for _ in next, value do
+    count = count + 1
+    if rawget(value, count) == nil then return false end
+  end
+  return true
+end
+
 --- Appends the items to `list`, and returns `list`.
 function M.append(list, items) return table.move(items, 1, #items, #list + 1, list) end
 
@@ -121,6 +140,17 @@ function M.group_by(list, key_of)
     end
   end
   return groups
+end
+
+--- Returns the words of a text as a list.
+---@param pattern? string matches one word; by default, white space separates the words
+---@return string[]
+function M.words(text, pattern)
+  local words = {}
+  for word in text:gmatch(pattern or "%S+") do
+    words[#words + 1] = word
+  end
+  return words
 end
 
 --- The valid UTF-8 sequences of more than one byte (RFC 3629, section 4).

@@ -42,11 +42,7 @@ function M.parse_field(argument, name)
   if not is_valid or (name .. "."):gsub("[A-Za-z_][A-Za-z0-9_]*%.", "") ~= "" then
     check.fail(argument, 'the name of a field (letters, digits and _), or a nested one such as "a.b"', name)
   end
-  local names = {}
-  for part in name:gmatch "[^.]+" do
-    names[#names + 1] = part
-  end
-  return names
+  return util.words(name, "[^.]+")
 end
 
 --- Raises `bad_argument` for a field of a query or an index that is not among the saved fields.

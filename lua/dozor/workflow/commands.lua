@@ -67,13 +67,7 @@ end
 
 local function check_list(argument, list)
   if type(list) ~= "table" then check.fail(argument, "a list", list) end
-  local count = 0
-  for _ in next, list do
-    count = count + 1
-  end
-  for i = 1, count do
-    if rawget(list, i) == nil then check.fail(argument, "a list without holes or other keys", list) end
-  end
+  if not util.is_list(list) then check.fail(argument, "a list without holes or other keys", list) end
 end
 
 --- A list may be larger than the largest value that can be packed.

@@ -3,6 +3,7 @@
 --- changed nothing.
 
 local steps = require "dozor.workflow.steps"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -418,12 +419,7 @@ function M.settle(decision)
     workflow.error = step.error
     workflow.failures = progress.failures
   end
-  if step and step.items then
-    workflow.items = { running = #step.tasks }
-    for name, count in pairs(step.items) do
-      workflow.items[name] = count
-    end
-  end
+  if step and step.items then workflow.items = util.merge({ running = #step.tasks }, step.items) end
   if run.is_paused then
     workflow.status = "paused"
   else

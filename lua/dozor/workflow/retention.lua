@@ -21,7 +21,7 @@ local PURGE_MARGIN_MS = 60000
 --- Removes the listed fields from the user's data in a row, and the value or the result of a listed signal
 --- or step. Returns nil if there is nothing to remove.
 local function redacted(row, names)
-  local copy, is_named = nil, util.set_of(names)[row.name]
+  local copy, is_named = nil, util.contains(names, row.name)
   for _, field in ipairs(DATA_FIELDS) do
     local value, has_changed = history.redacted(row[field], names)
     if is_named and (field == "value" or field == "result") then

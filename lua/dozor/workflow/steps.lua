@@ -4,6 +4,8 @@
 --- A sleep or a wait has a deadline. Any other step has *tasks*: one for `flow.step`, `flow.call` and
 --- `flow.child`, and one for each item of a list that has begun and has not ended.
 
+local util = require "dozor.runtime.util"
+
 local M = {}
 
 M.MAX_ROWS = 50000
@@ -353,13 +355,6 @@ end
 
 -- -------------------------------------------------------------------------------------------------- waits --
 
-local function has_name(names, name)
-  for _, other in ipairs(names) do
-    if other == name then return true end
-  end
-  return false
-end
-
 --- Whether the step is a wait for this signal, and the signal is in time.
 ---@param step? dozor.workflow.Step
 ---@param name string
@@ -367,7 +362,7 @@ end
 ---@return boolean
 function M.waits_for(step, name, sent_at)
   if not step or step.kind ~= "wait" then return false end
-  return has_name(step.names or { step.name }, name) and sent_at <= (step.deadline or math.huge)
+  return util.contains(step.names or { step.name }, name) and sent_at <= (step.deadline or math.huge)
 end
 
 local function first_signal(decision, step)
@@ -410,7 +405,7 @@ local function mismatch(text, ...) return { code = "history_mismatch", message =
 
 local function shares_name(step, command)
   for _, name in ipairs(command.names or { command.name }) do
-    if has_name(step.names or { step.name }, name) then return true end
+    if util.contains(step.names or { step.name }, name) then return true end
   end
   return false
 end

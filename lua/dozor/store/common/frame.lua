@@ -4,6 +4,7 @@
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -11,14 +12,9 @@ local length = ffi.new "uint32_t[1]"
 
 --- The common field names of saves, records and messages (operations.lua). Each is encoded as its index in
 --- this list, so that the receiver need not look the string up.
-local FIELDS = {}
-for name in
-  ([[key lease token version value alarms alarm_at failing_alarms requests sent handled at desired_state args
-  has_messages has_postponed ready retries seq id sender body is_json enqueued_at attempts cause retry_at
-  is_behind receipts has_requests]]):gmatch "%S+"
-do
-  FIELDS[#FIELDS + 1] = name
-end
+local FIELDS = util.words [[key lease token version value alarms alarm_at failing_alarms requests sent handled
+  at desired_state args has_messages has_postponed ready retries seq id sender body is_json enqueued_at
+  attempts cause retry_at is_behind receipts has_requests]]
 local OPTIONS = { dict = FIELDS } ---@type any the type checker knows `buffer.new` only with a size
 
 --- Returns a buffer in which to encode the values of a frame.

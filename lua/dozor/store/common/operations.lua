@@ -294,13 +294,7 @@ M.ROW_HEAD = "\148\0\0\0"
 M.LOCKED = "locked"
 M.ID_CONFLICT = "id_conflict"
 
-local function set_of_words(text)
-  local set = {}
-  for word in text:gmatch "%S+" do
-    set[word] = true
-  end
-  return set
-end
+local function set_of_words(text) return util.set_of(util.words(text)) end
 
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries

@@ -13,6 +13,7 @@ local frame = require "dozor.store.common.frame"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local operations = require "dozor.store.common.operations"
+local process = require "dozor.process"
 local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
@@ -91,6 +92,8 @@ M.GET_ERROR = "?"
 --- The error while "$store" waits for its agent's first reply. It handles no calls during that time.
 M.OPENING = "the store has not been opened yet"
 
+local function unavailable(cause) return { code = "store_unavailable", message = cause } end
+
 local function send_and_wait(dest, message, timeout_ms)
   local reply, has_reply = call(dest, message, timeout_ms)
   if has_reply then return reply end
@@ -156,8 +159,7 @@ function M.open()
     if ok then
       first_channel.dest = found
     elseif GONE[found.code] then
-      core.sleep(PAUSE_MS)
-      result()
+      process.sleep(PAUSE_MS)
     else
       error(found, 0)
     end
@@ -278,8 +280,7 @@ local function send_with_retry(channel, message)
     local ok, reply = pcall(send_batch, channel, message)
     if ok then return reply end
     if not GONE[reply.code] then error(reply, 0) end
-    core.sleep(PAUSE_MS)
-    result()
+    process.sleep(PAUSE_MS)
     channel.dest = nil
   end
 end
@@ -374,8 +375,7 @@ local function watch_batches()
       await_park(watcher.token, "infinity")
       result()
     end
-    core.sleep(WATCH_MS)
-    result()
+    process.sleep(WATCH_MS)
     for _, queue in ipairs(queues) do
       age_batches(queue)
     end
@@ -396,7 +396,7 @@ local function deliver(queue, batch)
   if not ok then
     batch.err = reply
   elseif reply.cause then
-    batch.err = { code = "store_unavailable", message = reply.cause }
+    batch.err = unavailable(reply.cause)
   else
     assert(#reply == batch.count, "the store's results do not belong to the operations of their batch")
     batch.results = reply
@@ -499,8 +499,7 @@ local function retry_while_locked(operation)
     M.look_for_lock()
     core.set_interruptible(true)
     describe_wait "store"
-    core.sleep(LOCKED_PAUSE_MS)
-    result()
+    process.sleep(LOCKED_PAUSE_MS)
     local batch, place = submit(channel_of(operation).blocking, operation)
     if batch.err then error(batch.err, 0) end
     core.excuse_delay()
@@ -538,8 +537,7 @@ local function run_until(operation, deadline)
   while queue.late > 0 and queue.waiting[2] do
     if core.now() >= deadline then return nil end
     describe_wait "store"
-    core.sleep(math.max(math.min(WATCH_MS, deadline - core.now()), 0))
-    result()
+    process.sleep(math.max(math.min(WATCH_MS, deadline - core.now()), 0))
   end
   local token = await_token()
   local batch, place = enqueue(queue, operation, self(), token)
@@ -585,7 +583,7 @@ function M.try(name, ...)
   if err and err.code ~= "store_unavailable" then error(err, 0) end
   if err then return nil, err end
   local value = batch.results[place]
-  if is_locked(name, value) then return nil, { code = "store_unavailable", message = LOCKED } end
+  if is_locked(name, value) then return nil, unavailable(LOCKED) end
   return value
 end
 
@@ -687,8 +685,6 @@ end
 
 -- ---------------------------------------------------------------------------- work that may take a while --
 
-local function unavailable(cause) return { code = "store_unavailable", message = cause } end
-
 --- Like `scan`, and calls `on_failure(cause)` after each attempt that fails on the connection for scans.
 ---@param operation any[]
 ---@param on_failure? fun(cause: string)
@@ -706,8 +702,7 @@ function M.scan_and_report(operation, on_failure)
       log.warn("a scan of the store keeps failing", { cause = reply.message })
     end
     timeout_ms = math.min(2 * timeout_ms, INSPECT_MS)
-    core.sleep(WATCH_MS)
-    result()
+    process.sleep(WATCH_MS)
   end
 end
 
@@ -722,8 +717,7 @@ function M.enqueue(operation, timeout_ms)
   local deadline, pause_ms = core.now() + timeout_ms, PAUSE_MS
   local value = run_until(operation, deadline)
   while value == operations.LOCKED do
-    core.sleep(math.max(math.min(pause_ms, deadline - core.now()), 0))
-    result()
+    process.sleep(math.max(math.min(pause_ms, deadline - core.now()), 0))
     pause_ms = math.min(2 * pause_ms, LONGEST_LOCKED_PAUSE_MS)
     local left_ms = math.min(deadline - core.now(), INSPECT_MS)
     if left_ms <= 0 then return nil end
@@ -779,8 +773,7 @@ function M.query(name, query)
     if found or reply.code == "timeout" then break end
     cause = reply.message
     if reply.fatal or reply.is_permanent then break end
-    core.sleep(math.min(WATCH_MS, left_ms))
-    result()
+    process.sleep(math.min(WATCH_MS, left_ms))
     left_ms = math.floor(deadline - core.now())
   until left_ms <= 0
   if cause then error(core.make_error("store_unavailable", cause), 0) end

@@ -332,34 +332,11 @@ end
 ---@return string id
 function M.names_of(key) return util.to_utf8(key:match "^(.*)/" or ""), util.to_utf8(path.last(key)) end
 
---- Returns the result of `find_request` for a row with this reply.
----@param reply string
----@param max_bytes? integer|false
-function M.limit_reply(reply, max_bytes)
-  if max_bytes and #reply > max_bytes then return "" end
-  return reply
-end
-
 --- Returns the change that retires a history.
 ---@param id string
 ---@return dozor.store.HistoryChange
 function M.retirement(id)
   return { id = id, is_retired = true, last_seq = 0, rows = {}, expiries = { [M.LAST_SEQ] = 0 }, bytes = 0 }
-end
-
---- Returns a collector for the result of `read_history`. `add` returns true if the page had no room left.
----@param limit integer
----@param max_bytes integer
----@return { result: table, add: fun(row: table, bytes: integer): boolean }
-function M.new_history_page(limit, max_bytes)
-  local result, total = { rows = {}, has_more = false }, 0
-  local function add(row, bytes)
-    total = total + bytes
-    result.has_more = #result.rows == limit or result.rows[1] ~= nil and total > max_bytes
-    if not result.has_more then table.insert(result.rows, row) end
-    return result.has_more
-  end
-  return { result = result, add = add }
 end
 
 --- Returns the key of an operation on one record.

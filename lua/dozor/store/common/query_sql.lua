@@ -255,17 +255,18 @@ function M.create_index(dialect, prefix, index)
   )
 end
 
---- Returns a collector for the rows of `select`. Its `add` returns true when the page is full.
----@param query dozor.store.Query
+--- Returns a collector for a page of rows, each of which has a `size`. Its `add` returns true when the page
+--- has no room for the row. The first row always fits.
+---@param convert fun(row: table): table
 ---@return { add: (fun(row: table): boolean), result: table }
-function M.new_page(query)
+function M.new_page(limit, max_bytes, convert)
   local result, bytes = { rows = {}, has_more = false }, 0
   local function add(row)
     bytes = bytes + row.size
-    result.has_more = #result.rows == query.limit or #result.rows > 0 and bytes > common.QUERY_BYTES
+    result.has_more = #result.rows == limit or #result.rows > 0 and bytes > max_bytes
     if result.has_more then return true end
     row.size = nil
-    table.insert(result.rows, M.with_value(row))
+    table.insert(result.rows, convert(row))
     return false
   end
   return { add = add, result = result }

@@ -512,7 +512,7 @@ end
 function GENERATED.query(self, query)
   local text = sql.QUERY_PAGE:format(common.QUERY_BYTES, query_sql.select(sql.DIALECT, self.prefix, query))
   return run_query(self, query, text, function(rows)
-    local page = query_sql.new_page(query)
+    local page = query_sql.new_page(query.limit, common.QUERY_BYTES, query_sql.with_value)
     for _, row in ipairs(rows) do
       if page.add(row) then break end
     end

@@ -352,7 +352,8 @@ end
 
 function operations.find_request(self, key, id, max_bytes)
   local row = query(self, "find_request", key, id)[1]
-  return row and common.limit_reply(row.reply, max_bytes) or false
+  if not row then return false end
+  return max_bytes and #row.reply > max_bytes and "" or row.reply
 end
 
 function operations.list_requests(self, key, after, limit)
@@ -403,12 +404,12 @@ end
 function operations.read_history(self, key, after_seq, limit, is_descending)
   local name = is_descending and "earlier_rows" or "later_rows"
   local statement = self.statements[name] or prepare(self, name)
-  local page = common.new_history_page(limit, common.READ_BYTES - self.read_bytes)
+  local page = query_sql.new_page(limit, common.READ_BYTES - self.read_bytes, query_sql.history_row)
   bind(statement, 1, key)
   bind(statement, 2, after_seq)
   each_row(self, statement, self.columns[name], function(row)
     self.read_bytes = self.read_bytes + row.size
-    return page.add(query_sql.history_row(row), row.size)
+    return page.add(row)
   end)
   return page.result
 end
@@ -441,7 +442,7 @@ function operations.purge_histories(self, now_ms, from)
 end
 
 function operations.query(self, request)
-  local page = query_sql.new_page(request)
+  local page = query_sql.new_page(request.limit, common.QUERY_BYTES, query_sql.with_value)
   each_row_of(self, query_sql.select(sql.DIALECT, self.prefix, request), page.add)
   return page.result
 end

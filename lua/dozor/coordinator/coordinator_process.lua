@@ -46,6 +46,14 @@ local function await_greeting()
   end
 end
 
+--- Wraps an operation, so that it first waits until this node has greeted its peers.
+local function after_greeting(operation)
+  return function(argument)
+    await_greeting()
+    return operation(argument)
+  end
+end
+
 -- ------------------------------------------------------------------------------------------------ routers --
 
 local routers = {} -- pids
@@ -65,6 +73,10 @@ local function notify_routers(message)
   end
 end
 
+local function call_routers(message)
+  tasks.each(routers, function(router) pcall(process.call, router, message, FLUSH_MS) end)
+end
+
 --- Waits until this node's routers have delivered their queued messages. If a lease is given, waits until
 --- every message that they sent to that lease's units has been handled or returned.
 function waiting.flush(lease)
@@ -72,14 +84,14 @@ function waiting.flush(lease)
   if holder then core.drop_routes_to(holder.node) end
   local gateway = not lease and core.gateway()
   if gateway then pcall(process.call, gateway, { "flush" }, FLUSH_MS) end
-  tasks.each(routers, function(router) pcall(process.call, router, { flush = lease or true }, FLUSH_MS) end)
+  call_routers { flush = lease or true }
 end
 
 --- Waits until this node's routers have stopped sending to `node`. The reply therefore reaches `node` after
 --- their last messages.
 function waiting.leaving(node)
   core.drop_routes_to(node)
-  tasks.each(routers, function(router) pcall(process.call, router, { leaving = node }, FLUSH_MS) end)
+  call_routers { leaving = node }
 end
 
 --- The start errors that a retry cannot fix. `noproc` means that the child is stopped.
@@ -228,19 +240,13 @@ end
 
 -- -------------------------------------------------------------------------------------------- supervisors --
 
-function waiting.start_shared(registration)
-  await_greeting()
-  return registrations.start_shared(registration)
-end
+waiting.start_shared = after_greeting(registrations.start_shared)
 
 function immediate.is_registered(name) return me.registrations[name] ~= nil end
 
 immediate.is_starting_shared = registrations.is_starting_shared
 
-function waiting.describe(name)
-  await_greeting()
-  return registrations.describe(name)
-end
+waiting.describe = after_greeting(registrations.describe)
 
 immediate.keep_ms = expiry.keep_ms
 immediate.note_reload = expiry.note_reload
@@ -285,20 +291,9 @@ function waiting.edit_messages(job)
   return delivery.edit(job)
 end
 
-function waiting.move_record(job)
-  await_greeting()
-  return record_edits.move(job)
-end
-
-function waiting.create_record(job)
-  await_greeting()
-  return record_edits.create(job)
-end
-
-function waiting.adopt(job)
-  await_greeting()
-  return record_edits.adopt(job)
-end
+waiting.move_record = after_greeting(record_edits.move)
+waiting.create_record = after_greeting(record_edits.create)
+waiting.adopt = after_greeting(record_edits.adopt)
 
 --- Raises if an invariant of this node's units or routes does not hold. Simulations call it.
 function waiting.check()
@@ -418,7 +413,7 @@ local function end_lease(deadline)
   me.is_leaving = true
   peers.announce()
   tasks.each(peers.list(), function(peer) peers.call(peer, "leaving", core.node()) end, nil, FLUSH_MS)
-  tasks.each(routers, function(router) pcall(process.call, router, { stop = true }, FLUSH_MS) end)
+  call_routers { stop = true }
   if not process_claims.are_in_use() then lease_driver.stop() end
 end
 

@@ -108,7 +108,9 @@ function ops.clear(state)
   return count
 end
 
-local function apply(op, state, msg)
+local function apply(state, msg)
+  local op = type(msg) == "table" and ops[msg.op]
+  if not op then return end
   local ok, result = pcall(op, state, msg)
   if not ok then return dozor.reject(result) end
   return result
@@ -146,14 +148,10 @@ function M.handle_call(msg, state)
       expired = state.expired,
     }
   end
-  local op = type(msg) == "table" and ops[msg.op]
-  if op then return apply(op, state, msg) end
+  return apply(state, msg)
 end
 
-function M.handle_cast(msg, state)
-  local op = type(msg) == "table" and ops[msg.op]
-  if op then apply(op, state, msg) end
-end
+function M.handle_cast(msg, state) apply(state, msg) end
 
 function M.handle_info(msg, state)
   if type(msg) ~= "table" or msg[true] ~= "sweep" then return end

@@ -60,9 +60,8 @@ end
 local function forget_node(state, node)
   for group, members in pairs(state.groups) do
     for pid, home in pairs(members) do
-      if home == node then members[pid] = nil end
+      if home == node then remove(state, group, pid) end
     end
-    if next(members) == nil then state.groups[group] = nil end
   end
 end
 
@@ -173,24 +172,19 @@ function M.init()
   return state
 end
 
-local function refuse(err)
-  return dozor.reject(type(err) == "table" and err or { code = "bad_argument", message = tostring(err) })
-end
-
-function M.handle_call(msg, state, from)
-  local op = type(msg) == "table" and ops[msg.op]
+--- Runs the handler that the message names, and rejects the message if the handler raises an error.
+local function dispatch(handlers, msg, state, from)
+  local op = type(msg) == "table" and handlers[msg.op]
   if not op then return end
   local ok, result = pcall(op, state, msg, from)
-  if not ok then return refuse(result) end
-  return result
+  if ok then return result end
+  if type(result) ~= "table" then result = { code = "bad_argument", message = tostring(result) } end
+  return dozor.reject(result)
 end
 
-function M.handle_cast(msg, state)
-  local op = type(msg) == "table" and casts[msg.op]
-  if not op then return end
-  local ok, err = pcall(op, state, msg)
-  if not ok then return refuse(err) end
-end
+function M.handle_call(msg, state, from) return dispatch(ops, msg, state, from) end
+
+function M.handle_cast(msg, state) dispatch(casts, msg, state) end
 
 function M.handle_info(msg, state)
   if type(msg) ~= "table" then return end

@@ -110,10 +110,7 @@ function M.set_ready(is_ready, reason)
   local stated = { is_ready = is_ready, reason = reason, has_been_ready = is_ready or before.has_been_ready }
   stated.since = before.is_ready == is_ready and before.since or core.wall_ms()
   settings.set("readiness", stated)
-  require("dozor.log").info(
-    is_ready and "the service is ready" or "the service is not ready",
-    { reason = reason }
-  )
+  log.info(is_ready and "the service is ready" or "the service is not ready", { reason = reason })
 end
 
 --- Calls `fn()` when the host shuts down, before the supervisors are stopped. Hooks run one at a time, in

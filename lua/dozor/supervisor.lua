@@ -51,10 +51,6 @@ end
 
 local GONE = { noproc = true, unhandled_call = true }
 
-local function send_request(sup, code, value, functions)
-  return request.call(sup, code, value, "infinity", functions)
-end
-
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or sup
   local hint = type(sup) == "string" and require("dozor.routing.shared_specs").hint(sup) or ""
@@ -81,7 +77,7 @@ end
 --- Sends a request to a supervisor, and waits for the reply without a timeout.
 local function call_supervisor(sup, code, value, functions)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
-  local ok, reply = pcall(send_request, sup, code, value, functions)
+  local ok, reply = pcall(request.call, sup, code, value, "infinity", functions)
   if ok then return reply end
   if type(reply) == "table" and GONE[reply.code] then not_found(sup) end
   raise(reply)
@@ -90,7 +86,7 @@ end
 --- True if the process is alive and is not a supervisor.
 local function is_other_process(dest)
   if type(dest) ~= "table" and core.whereis_dest(dest) == core.self() then return true end
-  local ok, reply = pcall(send_request, dest, request.IS_SUPERVISOR)
+  local ok, reply = pcall(request.call, dest, request.IS_SUPERVISOR)
   return not ok and type(reply) == "table" and reply.code == "unhandled_call"
 end
 
@@ -320,9 +316,7 @@ end
 ---@return boolean created
 function M.ensure_child(sup, id, child)
   check.text("id", id)
-  if #id > 255 or id:find "%z" then
-    check.fail("id", "a string of at most 255 bytes with no NUL bytes", id)
-  end
+  if not path.is_id(id) then check.fail("id", "a string of at most 255 bytes with no NUL bytes", id) end
   check_child(sup, child)
   local with = child and child_with_id(id, child)
   local shared, found = as_shared(sup)
@@ -439,7 +433,7 @@ end
 ---@return { specs: integer, active: integer, supervisors: integer, workers: integer }
 function M.count_children(sup)
   local shared, found = as_shared(sup)
-  if shared then return shared.count_children(found) or not_found(sup) end
+  if shared then return shared.count_children(found) end
   return call_supervisor(sup, request.COUNT_CHILDREN)
 end
 

@@ -39,8 +39,6 @@ local MESSAGES = {
   too_large = "the request is too large",
 }
 
-local error_meta = debug.getregistry()["dozor.error"]
-
 --- Validates `routes.errors`, and adds the defaults.
 ---@param given? table<string, integer|false>
 ---@return table<string, integer|false> statuses by error code
@@ -62,7 +60,7 @@ end
 ---@param field? string
 ---@return dozor.Error
 function M.invalid_input(message, field)
-  return setmetatable({ code = "invalid_input", message = message, field = field }, error_meta)
+  return setmetatable({ code = "invalid_input", message = message, field = field }, errors.META)
 end
 
 --- Returns the path of a string within the value that is not a valid id, and that `err` describes.
@@ -115,7 +113,7 @@ end
 ---@return table
 function M.with_traceback(err)
   local reason = errors.reason(err, debug.traceback(nil, 2), false)
-  return setmetatable(reason, type(err) == "table" and debug.getmetatable(err) or error_meta)
+  return setmetatable(reason, type(err) == "table" and debug.getmetatable(err) or errors.META)
 end
 
 local logged_at = {} -- by error code, on this worker

@@ -286,12 +286,10 @@ end
 
 local ID = "a string of 1 to 255 bytes with no NUL bytes"
 
-local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255 and not id:find "%z" end
-
 --- Runs an operation on a unit. The id is checked first, because it becomes part of a key, and an overlong
 --- key could make the database reject a whole batch.
 local function on_unit(operation, shared, id, request)
-  if id and not is_id(id) then check.fail("id", ID, id) end
+  if id and not path.is_id(id) then check.fail("id", ID, id) end
   request.name = shared.name
   request.id = id
   return coordinator.call("unit", { operation, request })
@@ -321,7 +319,7 @@ end
 ---@return dozor.Pid pid
 ---@return string id
 function M.start_child(shared, child)
-  if not shared.has_template and not is_id(child.id) then
+  if not shared.has_template and not path.is_id(child.id) then
     invalid("id", "a child spec must have an id: " .. ID)
   end
   local id = shared.has_template and ("child_%.0f"):format(core.random_id()) or child.id

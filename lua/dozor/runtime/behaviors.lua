@@ -204,6 +204,7 @@ local function compile(name, source, path, overrides)
   end
   local ok, value = xpcall(chunk, locate, name)
   if not ok then load_failed(name, path, value, location) end
+  if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
   if type(value) == "table" and value.jit == false then jit.off(chunk, true) end
   return value
 end
@@ -248,7 +249,6 @@ local function file_value(name, source, path)
   if value ~= nil then return value end
   settings.catch_up()
   value = load(name, function() return compile(name, source, path) end)
-  if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
   compiled[name] = value
   return value
 end
@@ -280,7 +280,6 @@ end
 ---@return table|function
 function M.compile(name, source, path, overrides)
   local value = compile(name, source, path, overrides)
-  if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
   check_definition(name, value)
   return value
 end

@@ -4,13 +4,12 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
 local paths = require "dozor.runtime.path"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
 local M = {}
-
-local error_meta = debug.getregistry()["dozor.error"]
 
 local MAX_DEPTH = 32 -- also stops a schema that contains itself
 local MAX_INTEGER = 2 ^ 53 - 1 -- a larger one may have been rounded (RFC 7493, section 2.2)
@@ -329,7 +328,7 @@ local function error_of(rule, value, source, subject)
   if not problem then return nil end
   local field = path and path:gsub("^%.", "")
   local message = ("%s %s"):format(field or subject, problem)
-  return setmetatable({ code = "invalid_input", message = message, field = field }, error_meta)
+  return setmetatable({ code = "invalid_input", message = message, field = field }, errors.META)
 end
 
 --- Returns a function that checks a value against the schema. It returns nil for a valid value, and

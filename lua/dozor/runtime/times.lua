@@ -1,4 +1,4 @@
---- times.lua - refuses a time that can only be in the wrong unit.
+--- times.lua - checks durations, and refuses a time that can only be in the wrong unit.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -14,6 +14,13 @@ local function is_in_seconds(at) return at >= 1e9 and at < 1e11 end
 function M.check_at(argument, at)
   if is_in_seconds(at) then
     check.fail(argument, "milliseconds since 1970, not seconds (multiply by 1000)", at)
+  end
+end
+
+--- Raises `bad_argument` unless the value is a finite duration in milliseconds.
+function M.check_duration(argument, ms)
+  if type(ms) ~= "number" or not (ms >= 0 and ms < 2 ^ 48) then
+    check.fail(argument, "milliseconds (a number >= 0)", ms)
   end
 end
 

@@ -79,16 +79,10 @@ local function digest_of(list, supervisor)
   return digest
 end
 
-local function check_duration(argument, ms)
-  if type(ms) ~= "number" or not (ms >= 0 and ms < 2 ^ 48) then
-    check.fail(argument, "milliseconds (a number >= 0)", ms)
-  end
-end
-
 --- A negative time counts as 0, because it is usually the time until a deadline that has passed.
 local function time_to_wait(argument, ms)
   local is_past = type(ms) == "number" and ms < 0
-  if not is_past then check_duration(argument, ms) end
+  if not is_past then times.check_duration(argument, ms) end
   times.check_delay(argument, ms)
   return math.max(ms, 0)
 end
@@ -103,7 +97,7 @@ end
 local check_option = { backoff = backoff.check }
 
 function check_option.timeout_ms(argument, ms)
-  check_duration(argument, ms)
+  times.check_duration(argument, ms)
   times.check_delay(argument, ms)
 end
 

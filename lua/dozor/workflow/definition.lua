@@ -8,6 +8,7 @@ local operations = require "dozor.durable.operations"
 local query_fields = require "dozor.routing.query_fields"
 local redaction = require "dozor.runtime.redaction"
 local schema = require "dozor.runtime.schema"
+local times = require "dozor.runtime.times"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
 
@@ -189,12 +190,6 @@ local function fail(argument, text, ...)
   errors.raise("bad_argument", argument .. ": " .. text:format(...), { argument = argument })
 end
 
-local function check_duration(argument, ms)
-  if ms ~= nil and not (type(ms) == "number" and ms >= 0 and ms < 2 ^ 48) then
-    check.fail(argument, "milliseconds (a number >= 0)", ms)
-  end
-end
-
 local function check_names(argument, map, expected)
   if type(map) ~= "table" then check.fail(argument, expected, map) end
   for name in pairs(map) do
@@ -243,7 +238,7 @@ end
 
 local function read_history(definition, history)
   history = check.options("definition.history", history, { "keep_ms", "redact" })
-  check_duration("definition.history.keep_ms", history.keep_ms)
+  if history.keep_ms ~= nil then times.check_duration("definition.history.keep_ms", history.keep_ms) end
   definition.keep_history_ms = history.keep_ms or KEEP_HISTORY_MS
   if history.redact == nil then return end
   local expected = "a list of field names"
@@ -283,7 +278,7 @@ function M.new(given)
   if type(given) ~= "table" then check.fail("definition", "a table with the function run", given) end
   check.options("definition", given, OPTIONS)
   check.func("definition.run", given.run)
-  check_duration("definition.keep_ms", given.keep_ms)
+  if given.keep_ms ~= nil then times.check_duration("definition.keep_ms", given.keep_ms) end
   backoff.check("definition.backoff", given.backoff)
   if given.cancellable ~= nil and type(given.cancellable) ~= "boolean" then
     check.fail("definition.cancellable", "true or false", given.cancellable)

@@ -11,6 +11,7 @@ local M = {}
 M.MAX_ROWS = 50000
 M.MAX_BYTES = 32 * 1024 * 1024
 
+local GIVEN_UP = "a workflow's step has failed, and will not be tried again"
 local IS_LIST = { map = true, children = true }
 local HAS_CHILDREN = { child = true, children = true }
 M.HAS_CHILDREN = HAS_CHILDREN
@@ -46,7 +47,7 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field generation? integer distinguishes a call's request id from those that it has used before
 
 ---@class dozor.workflow.Outcome how an attempt or a child has ended
----@field status "done"|"failed"|"cancelled"|"lost"
+---@field status "done"|"failed"|"cancelled"
 ---@field result? any
 ---@field error? table
 ---"final" becomes the step's error, and "bug" does not count as an attempt. A "postponed" call has met a
@@ -153,13 +154,7 @@ local function end_task(decision, task, row)
 end
 
 local function give_up(decision, task, err)
-  act(
-    decision,
-    "warn",
-    "a workflow's step has failed, and will not be tried again",
-    decision.run.step.name,
-    err
-  )
+  act(decision, "warn", GIVEN_UP, decision.run.step.name, err)
   end_task(decision, task, { status = "failed", error = err })
 end
 
@@ -209,7 +204,6 @@ function M.end_attempt(decision, task, command, outcome)
     return end_task(decision, task, { status = "done", result = outcome.result })
   end
   ---@cast err -?
-  if outcome.status == "lost" then return M.lose_attempt(decision, task, err) end
   if outcome.verdict == "final" then
     if step.kind == "call" then return end_task(decision, task, { status = "failed", error = err }) end
     return give_up(decision, task, err)
@@ -349,7 +343,7 @@ local function advance_tasks(decision, step, command)
   if step.is_cancelling then return complete(decision, { status = "cancelled" }) end
   if not is_over_limit(step, command) then return complete(decision, { status = "done" }) end
   local err = list_failed(decision, step)
-  act(decision, "warn", "a workflow's step has failed, and will not be tried again", step.name, err)
+  act(decision, "warn", GIVEN_UP, step.name, err)
   complete(decision, { status = "failed", error = err })
 end
 

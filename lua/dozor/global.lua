@@ -37,7 +37,7 @@ end
 
 --- Releases the name, whichever process owns it.
 ---@param name string
----@return boolean had_activation
+---@return boolean had_owner
 function M.unregister(name)
   core.check_name(name, "name")
   return call_host(request.GLOBAL_UNREGISTER, name)

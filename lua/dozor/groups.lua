@@ -15,7 +15,8 @@ local M = {}
 
 local NAME = "dozor.groups"
 
---- The process is essential, because a restart would silently empty every group.
+--- Starts a node's groups process. The process is essential, because a restart would silently empty every
+--- group.
 local function start_service(node)
   local opts = { name = NAME, node = node, rank = "essential", own_worker = not core.simulated }
   spawn.unless_running("dozor/groups", {}, opts)

@@ -179,7 +179,8 @@ function M.expose(operations)
   return { [KIND] = "exposed", exposed = require("dozor.http.expose").read(operations) }
 end
 
---- A reply is always sent as JSON, even if it is a string, nil, or looks like a response.
+--- Returns the route for `dozor.http.expose`. A reply is always sent as JSON, even if it is a string, nil, or
+--- looks like a response.
 local function exposed_route(pattern, exposed, settings)
   local expose = require "dozor.http.expose"
   expose.check_route(pattern, settings.before)
@@ -194,7 +195,8 @@ local function exposed_route(pattern, exposed, settings)
   return route
 end
 
---- A handler may replace a client's previous connection, so it must not run for a plain request.
+--- Refuses a request that is not a WebSocket upgrade. A handler may replace a client's previous connection,
+--- so it must not run for a plain request.
 local function admit_upgrade(request)
   if not protocols.is_upgrade(request) then return 426, "Upgrade Required\n" end
 end
@@ -308,7 +310,7 @@ local function decode_body(route, request)
   error(http_errors.invalid_input("the request body has " .. result.message))
 end
 
---- `before` runs first, so that the body of an unauthenticated request is never decoded.
+--- Runs a route. `before` runs first, so that the body of an unauthenticated request is never decoded.
 local function run(route, before, request, state, from)
   if before then
     local response = before(request, state, from)

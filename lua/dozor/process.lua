@@ -441,8 +441,8 @@ local function wait_for_stop(dest, reason, timeout_ms)
   return false
 end
 
---- A supervisor replies immediately, even while it is stopping its children. `stop` gives a supervisor no
---- default timeout, because each child has its own shutdown timeout.
+--- True if the process is a supervisor. A supervisor replies immediately, even while it is stopping its
+--- children. `stop` gives a supervisor no default timeout, because each child has its own shutdown timeout.
 local function is_supervisor(pid) return (pcall(request.call, pid, request.IS_SUPERVISOR, nil, 500)) end
 
 --- Stops a process gracefully: it handles the messages that were sent earlier, and then runs its `terminate`.

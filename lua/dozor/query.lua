@@ -33,7 +33,8 @@ local VALUE = "a finite number, a boolean, or UTF-8 text of at most 512 bytes"
 --- True for a list of at most `most` items. Holes are refused, because a nil may have removed a condition.
 local function is_short_list(list, most) return util.is_list(list) and #list <= most end
 
---- The error's `field` shows `http.routes` that the value may have come from a client.
+--- Raises `bad_argument` for a condition's value. The error's `field` shows `http.routes` that the value may
+--- have come from a client.
 local function fail_value(argument, field, expected, value)
   local _, err = pcall(check.fail, argument, expected, value) ---@type boolean, any
   err.message = ("%s (in the condition on %s)"):format(err.message, field)
@@ -135,14 +136,15 @@ local function is_known(name, query)
   return not page or page.rows[1] ~= nil
 end
 
---- A name that no node knows, and that has no records, is probably misspelt.
+--- Raises `supervisor_not_found` for an unknown name. A name that no node knows, and that has no records, is
+--- probably misspelt.
 local function check_known(name, query)
   if is_known(name, query) then return end
   local text = "no such supervisor: " .. name .. shared_specs.hint(name)
   errors.raise("supervisor_not_found", text, { supervisor = name })
 end
 
---- A field that is not saved is probably misspelt too.
+--- Runs a query, and checks its supervisor and fields. A field that is not saved is probably misspelt too.
 local function run_now(operation, name, query)
   for _, condition in ipairs(query.where) do
     query_fields.check_status_values(condition, name)

@@ -59,8 +59,9 @@ function M.remembered()
   return remembered
 end
 
---- A failed check ends the run before a failing step would be reported, and often shows only its symptom.
---- Earlier phases get no such cause, because a fault could end this node while it waits for the store.
+--- Fails the run, and names a failing step if the run has settled. A failed check ends the run before a
+--- failing step would be reported, and often shows only its symptom. Earlier phases get no such cause,
+--- because a fault could end this node while it waits for the store.
 local function fail(number, why)
   if core.sim_phase() ~= "settled" then return core.sim_failed(number, why) end
   process.spawn(function() -- the first report ends the run, so this one matters only if the store hangs

@@ -256,8 +256,8 @@ end
 
 --- Selects a node again, stops the child if it is running, and starts it on that node.
 ---
---- If no node is suitable, raises `no_available_node` and leaves the child as it is. The error has `pinned =
---- true` if the child may run only on its current node.
+--- If no node is suitable, raises `no_available_node` and leaves the child as it is. The error has
+--- `pinned = true` if the child may run only on its current node.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param node? string the node to start the child on, overriding its selector

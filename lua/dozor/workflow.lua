@@ -237,8 +237,8 @@ local function on_info(definition, message, state)
   end
 end
 
---- `terminate_child` removes the alarm, and a move leaves it for a second later. A changed `keep_ms` may need
---- an earlier one.
+--- Sets the alarm of a restored workflow if necessary. `terminate_child` removes the alarm, and a move leaves
+--- it for a second later. A changed `keep_ms` may need an earlier one.
 local function on_restored(definition, state)
   local workflow, activation, now = state.workflow, activations.current(), core.wall_ms()
   if not workflow then return end

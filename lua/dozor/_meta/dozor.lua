@@ -792,7 +792,7 @@ function global.register(name, pid) end
 
 ---Releases a cluster-wide name.
 ---@param name string
----@return boolean had_activation
+---@return boolean had_owner
 function global.unregister(name) end
 
 ---Returns the pid that has this cluster-wide name, or nil.

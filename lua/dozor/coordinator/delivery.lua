@@ -95,8 +95,9 @@ local function misdirected(cause) return { action = "postpone", cause = cause, i
 
 local has_warned = {} -- by hint, because there are only as many hints as supervisors
 
---- A supervisor may be started later, so only a name that is close to a known one deserves a warning. A node
---- that is starting may be about to run it, and postpones nothing.
+--- Returns the edit for a receiver whose supervisor no node runs. A supervisor may be started later, so only
+--- a name that is close to a known one deserves a warning. A node that is starting may be about to run it,
+--- and postpones nothing.
 local function without_supervisor(key)
   if coordinator.call "is_starting_shared" then return nil end
   local name = path.split(key)[1]

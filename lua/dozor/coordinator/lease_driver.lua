@@ -211,7 +211,7 @@ local function follow_timeline()
   return latest
 end
 
---- An outage has its own log line.
+--- Records whether the store refuses new connections, and logs that once. An outage has its own log line.
 local function note_login(cause)
   local is_logged = login_failure or outage
   if cause and not is_logged then
@@ -522,7 +522,7 @@ local function run()
   if client.lease("leave", id) then broadcast_end(id) end
 end
 
--- ------------------------------------------------------------------------------- for the rest of failover --
+-- ----------------------------------------------------------------------------- for the rest of the folder --
 
 --- Begins to hold a lease. Later calls have no effect. Does not wait.
 function M.start()

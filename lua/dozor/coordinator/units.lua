@@ -547,8 +547,9 @@ local function dynamic_start_value(unit, request)
   M.fail(request, "child_not_found", "is not a child of its supervisor")
 end
 
---- A wakeup or a scan may be older than the turn that has handled its work. A start would then have effects
---- of its own: `init` may set an alarm, and so bring back a child that has been forgotten.
+--- True if the request is only for work, and the record has none. A wakeup or a scan may be older than the
+--- turn that has handled its work. A start would then have effects of its own: `init` may set an alarm, and
+--- so bring back a child that has been forgotten.
 local function is_needless(request, record)
   if not request.only_for_work or record.desired_state or record.has_messages then return false end
   return (record.alarm_at or math.huge) > core.wall_ms()

@@ -101,8 +101,9 @@ local function read_names(argument, list, known, noun)
   return util.set_of(list)
 end
 
---- A method with the name of a callback would be an operation that nobody calls. `upgrade` and `terminate`
---- are plausible operations too, so they only get the warnings that this function returns.
+--- Refuses methods that are named like callbacks. A method with the name of a callback would be an operation
+--- that nobody calls. `upgrade` and `terminate` are plausible operations too, so they only get the warnings
+--- that this function returns.
 local function check_callback_names(methods, options)
   local warnings = {}
   for _, name in ipairs(CALLBACKS) do
@@ -259,8 +260,9 @@ local function finish(operation, name, ok, reply, ...)
   return reply
 end
 
---- A caller gets an error, which it may catch. Any other sender would never learn of its mistake. During a
---- rehearsed deployment, old code may get a durable message or an alarm that is meant for new code.
+--- Refuses an unknown operation, and reports it unless it was a call. A caller gets an error, which it may
+--- catch. Any other sender would never learn of its mistake. During a rehearsed deployment, old code may get
+--- a durable message or an alarm that is meant for new code.
 local function refuse_unknown(entity, message)
   local current = activations.current()
   local text = operations.describe_unknown(entity, current.class.name, message)

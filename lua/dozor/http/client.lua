@@ -321,7 +321,8 @@ end
 
 -- ------------------------------------------------------------------------------------ traces and timings --
 
---- A `public_only` request goes to a stranger, who must learn nothing about the trace.
+--- Adds the trace context. A `public_only` request goes to a stranger, who must learn nothing about the
+--- trace.
 local function add_trace_headers(request)
   local trace, headers = core.trace(), request.headers
   if not trace or request.public_only or headers.traceparent then return end

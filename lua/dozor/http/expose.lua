@@ -162,7 +162,8 @@ local function checker_of(supervisor, behavior, name)
   return checkers[operation]
 end
 
---- The name's length separates it from the key, and the hash bounds the size of the id.
+--- Returns the request id for the client's Idempotency-Key. The name's length separates it from the key, and
+--- the hash bounds the size of the id.
 local function request_id_of(request)
   local key = request.headers["idempotency-key"]
   if key == nil then return nil end
@@ -182,8 +183,8 @@ local function workflow_input(input)
   return input
 end
 
---- In the state, a result and an error's message and cause may contain what a step has learnt from other
---- systems.
+--- Reduces `state.workflow` to its progress and error code. In the state, a result and an error's message and
+--- cause may contain what a step has learnt from other systems.
 local function hide_workflow_details(state)
   local workflow = type(state) == "table" and state.workflow
   if not workflow then return end

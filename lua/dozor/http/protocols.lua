@@ -45,7 +45,8 @@ local function choose(protocols, request)
   error(http_errors.invalid_input(message))
 end
 
---- The response is copied, because a route may return the same table to every client.
+--- Adds the subprotocol to a 101 response. The response is copied, because a route may return the same table
+--- to every client.
 local function announce(protocol, response, ...)
   if type(response) == "table" and response[true] == "response" and response.status == 101 then
     local headers = { [HEADER] = protocol }

@@ -123,7 +123,7 @@ local function reply_to(request, state)
   if state.phase == "ended" then return { close = state.close or NO_CLOSE_FRAME } end
 end
 
---- A caller that has timed out must not take a message.
+--- Replies to the requests that need no longer wait. A caller that has timed out must not take a message.
 local function serve_waiting(state)
   local still_waiting = {}
   for _, waiter in ipairs(state.waiting) do

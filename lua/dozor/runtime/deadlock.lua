@@ -126,7 +126,7 @@ local function check_wait(waiter, other)
   return now.progress == "deferred" and "over" or "in_transit"
 end
 
---- A call to an address is refused in preference to a call to a pid.
+--- True if the call of `a` should be refused rather than that of `b`. Calls to addresses are refused first.
 local function is_better_victim(a, b)
   if is_addressed(a) ~= is_addressed(b) then return is_addressed(a) end
   return a.call < b.call
@@ -179,7 +179,7 @@ local function remove_edge(graph, from, to)
   end
 end
 
---- Through `call_all`, a process can be a member of several cycles.
+--- Breaks every cycle through the vertex. Through `call_all`, a process can be a member of several cycles.
 local function break_cycles(graph, vertex)
   for cycle in function() return find_cycle(graph, vertex) end do
     local i = resolve(cycle)

@@ -36,7 +36,8 @@ local function copy_text(redaction, text)
   return text:sub(1, room):gsub("[\192-\255][\128-\191]*$", "") .. "..."
 end
 
---- In a body that is neither JSON nor a form, names do not reveal the credentials.
+--- True if an HTTP message's body must be omitted. In a body that is neither JSON nor a form, names do not
+--- reveal the credentials.
 local function is_opaque_body(message)
   local headers = message.headers
   if type(message.body) ~= "string" or type(headers) ~= "table" then return false end

@@ -142,8 +142,8 @@ local function is_int64(value)
   return ffi.istype("int64_t", value) or ffi.istype("uint64_t", value)
 end
 
---- Lua has one empty table, so an unmarked one is a list wherever the rule expects a list. In decoded JSON
---- every list is marked, and such a table was `{}`.
+--- Returns "object", "array" or nil. Lua has one empty table, so an unmarked one is a list wherever the rule
+--- expects a list. In decoded JSON every list is marked, and such a table was `{}`.
 local function table_type(rule, value, source)
   local names, others = 0, 0
   for key in next, value do

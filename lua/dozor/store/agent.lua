@@ -271,7 +271,7 @@ local host = { read = read, write = write, wait_readable = poll, now_ms = posix.
 
 --- Replies to each operation with { result, took_ms = } or a failure, until the host closes the socket or
 --- dies. Only the pidfd proves that the host is dead: a host that has closed the socket may still be running
---- its owners.
+--- its activations.
 local function serve_singly(engine, lease)
   local socket = sockets[1]
   while true do

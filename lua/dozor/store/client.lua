@@ -630,8 +630,8 @@ function M.require_timeline(timeline)
   end
 end
 
---- Makes one attempt at an operation on another agent (auxiliary_agent.lua). Returns { result } or { message
---- = }. Raises `timeout` after `wait_ms`.
+--- Makes one attempt at an operation on another agent (auxiliary_agent.lua). Returns { result } or
+--- { message = }. Raises `timeout` after `wait_ms`.
 ---@param role dozor.store.Role
 local function run_aside(role, operation, timeout_ms, wait_ms)
   local name = "$store/" .. role
@@ -658,8 +658,8 @@ function M.probe_servers()
   return ok and reply[1] or { timeline = 0, login_error = tostring(reply.message) }
 end
 
---- If the store is not shared, no other node can expire the lease, so lease operations need no separate
---- agent.
+--- Sends a lease operation. If the store is not shared, no other node can expire the lease, so lease
+--- operations need no separate agent.
 local function run_lease_operation(operation)
   if core.simulated and core.store ~= "memory" then
     return require("dozor.store.simulated").lease(operation)

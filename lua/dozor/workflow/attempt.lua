@@ -32,7 +32,8 @@ local function report_bug(attempt, err)
   diagnostics.report(("the step '%s' has a bug: %s"):format(attempt.name, message))
 end
 
---- Another attempt would not make a result smaller, and would repeat its effect.
+--- Returns the outcome for a result, which is a final failure if it cannot be saved. Another attempt would
+--- not make a result smaller, and would repeat its effect.
 ---@return dozor.workflow.Outcome
 local function success(attempt, result)
   local bytes, packed = values.measure(result, "the step's result", values.LIMITS.step_result)

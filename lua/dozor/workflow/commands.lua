@@ -70,7 +70,7 @@ local function check_list(argument, list)
   if not util.is_list(list) then check.fail(argument, "a list without holes or other keys", list) end
 end
 
---- A list may be larger than the largest value that can be packed.
+--- Hashes a list item by item. A list may be larger than the largest value that can be packed.
 local function digest_of(list, supervisor)
   local digest = core.digest(supervisor)
   for _, item in ipairs(list) do

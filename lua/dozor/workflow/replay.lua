@@ -156,7 +156,8 @@ local function end_run(replay, command)
   coroutine.yield(command)
 end
 
---- The results of a list are in the history, and may not fit into the workflow's error.
+--- Ends the run as failed or cancelled. The results of a list are in the history, and may not fit into the
+--- workflow's error.
 local function end_with_error(replay, err, is_uncaught)
   local row = replay.failures[err]
   if row and row.items then

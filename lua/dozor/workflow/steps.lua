@@ -222,7 +222,8 @@ function M.end_attempt(decision, task, command, outcome)
   act(decision, "warn", "a workflow's step has failed, and will be tried again", step.name, err)
 end
 
---- A child that was cancelled by someone else has not been cancelled by its parent's step.
+--- Records a child's outcome. A child that was cancelled by someone else has not been cancelled by its
+--- parent's step.
 ---@param decision dozor.workflow.Decision
 ---@param task dozor.workflow.Task
 ---@param outcome dozor.workflow.Outcome

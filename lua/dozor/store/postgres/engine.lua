@@ -815,8 +815,8 @@ local function find_latest_server(self, store_id)
   end
 end
 
---- `pg_dump --table` omits functions, an earlier version may have created another one, and a schema can be
---- renamed.
+--- Recreates the SQL function `dozor_enqueue` unless it is current. `pg_dump --table` omits functions, an
+--- earlier version may have created another one, and a schema can be renamed.
 local function repair_function(self)
   local check = { expand(sql.HAS_ENQUEUE_FUNCTION, self.prefix), expand(sql.ENQUEUE_BODY, self.prefix) }
   if transact(self, { check })[1].is_current then return end

@@ -127,8 +127,8 @@ local function refuse_deleted(path)
   if not size_of(path) then fail(true, "%s: the file was deleted while in use", path) end
 end
 
---- SQLite would treat an empty file as a new database. A lock file that is not empty shows that the store has
---- been opened before.
+--- Raises if a store's file has been emptied. SQLite would treat an empty file as a new database. A lock file
+--- that is not empty shows that the store has been opened before.
 local function refuse_truncated(path)
   if size_of(path) ~= 0 or size_of(path .. ".lock") == 0 then return end
   local advice = "Restore a backup, or delete the file to start with no state"
@@ -144,7 +144,8 @@ local function refuse_foreign_log(store)
   fail(true, text, path, path:gsub("^.*/", ""), path)
 end
 
---- Writes to a file that was deleted or replaced would succeed, but be lost.
+--- Raises unless the path still names the opened file. Writes to a file that was deleted or replaced would
+--- succeed, but be lost.
 local function refuse_replaced(path, opened)
   refuse_deleted(path)
   local now = uv.fs_stat(path)
@@ -411,13 +412,13 @@ function M.restore(backup, path)
   if target and target.ino == source.ino and target.dev == source.dev then
     fail(true, "%s: this file is the store itself, not a backup", backup)
   end
-  local function give_to_activation(file) -- root may be restoring the store of a service account
+  local function give_to_owner(file) -- root may be restoring the store of a service account
     if uv.getuid() == 0 then must(file, uv.fs_lchown(file, owner.uid, owner.gid)) end
   end
   local lock_fd = lock(path .. ".lock", false)
-  give_to_activation(path .. ".lock")
+  give_to_owner(path .. ".lock")
   copy(M.open_backup(backup), path, function(partial)
-    give_to_activation(partial)
+    give_to_owner(partial)
     aside = target and set_aside(path)
     for _, suffix in ipairs { "-journal", unpack(SQLITE_SUFFIXES) } do
       os.remove(path .. suffix)

@@ -45,11 +45,7 @@ local TYPE_QUERY = [[SELECT typbasetype AS base, typelem AS element, typdelim::t
 
 local lib ---@type ffi.namespace*
 
-local function failure(code, message, fields)
-  fields = fields or {}
-  fields.code = code
-  return core.make_error(code, "PostgreSQL: " .. message, fields)
-end
+local function failure(code, text, fields) return core.make_error(code, "PostgreSQL: " .. text, fields) end
 
 local function text_of(pointer) return pointer ~= nil and ffi.string(pointer) or nil end
 

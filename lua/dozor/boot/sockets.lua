@@ -65,7 +65,7 @@ local function use(sock)
   if not state.waiter then return state end
   local message = "process %s is already waiting on this socket; give each process its own connection, "
     .. 'or share connections through the "pool" behaviour'
-  errors.raise("socket_busy", message:format(state.waiter.pid), { code = "socket_busy" })
+  errors.raise("socket_busy", message:format(state.waiter.pid))
 end
 
 --- Makes the running process the owner of a new socket, which is then closed when the process ends.

@@ -135,7 +135,7 @@ end
 
 --- Raises an error whose message names only the origin, because the path and query of a URL may be secret.
 local function fail(request, code, message)
-  errors.raise(code, ("%s %s: %s"):format(request.method, request.origin, message), { code = code })
+  errors.raise(code, ("%s %s: %s"):format(request.method, request.origin, message))
 end
 
 local function fail_timeout(request)

@@ -102,6 +102,7 @@ end
 ---@param timeout_ms? number default infinity
 ---@return boolean
 function M.each(list, fn, limit, timeout_ms)
+  list = table.move(list, 1, #list, 1, {}) -- the caller's list may change meanwhile
   local taken, left, done = 0, #list, {}
   local function work()
     while taken < #list do

@@ -114,3 +114,8 @@ test("a full node puts no child to sleep for one that it cannot start", function
   dozor.sleep(500)
   test.equal(S.count_children("nappers").active, 3)
 end)
+
+test("the coordinator's tasks finish although their list grows", function()
+  local list = { 1 }
+  test.equal(require("dozor.coordinator.tasks").each(list, function() list[2] = 2 end, nil, 500), true)
+end)

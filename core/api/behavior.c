@@ -253,15 +253,9 @@ static int enter_with(struct dz_context *context, enum callback which, dz_reader
 
 static void exit_with_error(struct thread *t, struct c_process *c, const char *message)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
-    build_map(&b, 2);
-    build_kstring(&b, "code", err_name(ERR_ERROR));
-    build_kstring(&b, "message", message);
-    struct blob *reason = build_done(&b) ? NULL : blob_new(buf.data, buf.len);
-    buf_fini(&buf);
+    struct build b = BUILD_EMPTY;
+    error_build(&b, ERR_ERROR, message);
+    struct blob *reason = blob_from_build(&b);
     process_begin_exit(t, &c->proc, reason ? reason : t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
     blob_unref(reason);
 }
@@ -308,16 +302,13 @@ static void refuse(struct thread *t, struct c_process *c, const uint8_t *error, 
 
 static void name_taken(struct thread *t, struct c_process *c, struct str name, struct pid owner)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     spawn_build_name_taken(&b, &t->rt->nodes, name, owner);
     if (build_done(&b))
         process_begin_exit(t, &c->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
     else
-        refuse(t, c, buf.data, buf.len);
-    buf_fini(&buf);
+        refuse(t, c, b.buf->data, b.buf->len);
+    build_fini(&b);
 }
 
 /* Requests the process's cluster-wide name. The process waits for the reply before it runs `init`. */
@@ -412,12 +403,9 @@ static void on_one_way(struct thread *t, struct c_process *c, enum callback whic
 /* Converts a DOWN or EXIT signal to a map, and passes the map to the `info` callback. */
 static void on_signal(struct thread *t, struct c_process *c, const struct msg *m)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     bool down = m->kind == MSG_DOWN;
     char text[TERM_MAX_ID];
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, down ? 4 : 3);
     build_kstring(&b, "type", down ? "down" : "exit");
     if (down) {
@@ -429,10 +417,10 @@ static void on_signal(struct thread *t, struct c_process *c, const struct msg *m
     build_pid_of(&b, &t->rt->nodes, m->from);
     build_kraw(&b, "reason", m->data, m->len);
     if (build_done(&b) == OK)
-        on_one_way(t, c, CALL_INFO, reader_of(c, buf.data, buf.len), false);
+        on_one_way(t, c, CALL_INFO, reader_of(c, b.buf->data, b.buf->len), false);
     else
         process_begin_exit(t, &c->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
-    buf_fini(&buf);
+    build_fini(&b);
 }
 
 static void on_message(struct thread *t, struct c_process *c, struct msg *m)

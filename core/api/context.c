@@ -269,16 +269,12 @@ struct pending_call {
 static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct pending_call *a = ctx;
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 3);
     build_kstring(&b, "type", "reply");
     build_kint(&b, "number", (int64_t)a->number);
     build_kraw(&b, err ? "error" : "value", data, len);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_INFO, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build(MSG_INFO, &b);
     if (m) {
         m->to = a->pid;
         proc_send_must(t, m);

@@ -90,15 +90,12 @@ static bool is_authorized(int fd)
 /* Spawns a `@control` process for the connection. On success, that process owns the descriptor. */
 static int hand_over(struct control *c, int fd)
 {
-    struct buf args;
-    struct build b;
-    buf_init(&args);
-    build_init(&b, &args);
+    struct build b = BUILD_EMPTY;
     build_array(&b, 1);
     build_int(&b, fd);
     int err = build_done(&b);
-    err = err ? err : host_spawn_apart(&c->host->core, &c->worker, "@control", RANK_HELPER, &args, NULL);
-    buf_fini(&args);
+    err = err ? err : host_spawn_apart(&c->host->core, &c->worker, "@control", RANK_HELPER, b.buf, NULL);
+    build_fini(&b);
     return err;
 }
 

@@ -227,10 +227,7 @@ static bool all_known(const char *const *types, size_t count)
 
 static struct msg *subscribe_message(const char *const *types, size_t count, bool cluster)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, count ? 3 : 2);
     build_kbool(&b, "cluster", cluster);
     build_kbool(&b, "counted", true);
@@ -240,9 +237,7 @@ static struct msg *subscribe_message(const char *const *types, size_t count, boo
     }
     for (size_t i = 0; i < count; i++)
         build_cstring(&b, types[i]);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_REQUEST, buf.data, buf.len);
-    buf_fini(&buf);
-    return m;
+    return msg_from_build(MSG_REQUEST, &b);
 }
 
 static int start(struct dz_subscription *s, struct msg **take)

@@ -41,15 +41,12 @@ static void finish(struct api_request *a, int err, const dz_reader *value)
 
 static void finish_without_supervisor(struct api_request *a)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     error_build(&b, ERR_NOSUPERVISOR, NULL);
-    size_t len = build_done(&b) ? 0 : buf.len;
-    dz_reader error = reader_over(buf.data, len, a->host, &a->conversions);
+    size_t len = build_done(&b) ? 0 : b.buf->len;
+    dz_reader error = reader_over(b.buf->data, len, a->host, &a->conversions);
     finish(a, ERR_NOSUPERVISOR, &error);
-    buf_fini(&buf);
+    build_fini(&b);
 }
 
 static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)

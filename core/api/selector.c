@@ -128,15 +128,10 @@ struct selection {
 /* Replies to the SPAWN with the node id, or with nil if `node` is NULL. */
 static void reply_to_spawn(struct thread *t, struct proc *p, const char *node)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_cstring(&b, node);
-    if (build_done(&b) || proc_send_reply(t, p->pid, spawn->from, spawn->ref, buf.data, buf.len))
-        proc_send_error(t, p->pid, spawn->from, spawn->ref, ERR_NOMEM, NULL);
-    buf_fini(&buf);
+    proc_send_built_reply(t, p->pid, spawn->from, spawn->ref, &b);
     msg_free(spawn);
 }
 

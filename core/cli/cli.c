@@ -401,14 +401,14 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
     return err ? EXIT_FAILED : check_plugins(path, &up->plugins);
 }
 
-int cli_run_lua(const char *module, const struct build *b, const struct buf *argument)
+int cli_run_lua(const char *module, const struct build *b)
 {
     struct buf message;
     int code = EXIT_FAILED, err = build_done(b);
     if (err)
         return cli_fail(EXIT_FAILED, "%s", err_text(err));
     buf_init(&message);
-    if (eval_main_with(module, argument, &code, &message))
+    if (eval_main_with(module, b->buf, &code, &message))
         code = cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data);
     buf_fini(&message);
     return code;

@@ -89,8 +89,8 @@ int cli_fail(int code, const char *format, ...) __attribute__((format(printf, 2,
  * `hint`. Returns 0 or EXIT_FAILED. */
 int cli_read_config(const char *path, const char *hint, struct up_settings *up, struct buf *value);
 /* Calls the `main` function of a module in lua/dozor/cli. The function receives the value that the builder
- * `b` has written to `argument`. Returns the module's exit code. */
-int cli_run_lua(const char *module, const struct build *b, const struct buf *argument);
+ * `b` has written. Returns the module's exit code. */
+int cli_run_lua(const char *module, const struct build *b);
 
 /* The line that `dozor --version` prints, with the commit and the version of LuaJIT (version.cmake). */
 extern const char cli_version[];

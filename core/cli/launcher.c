@@ -32,17 +32,15 @@ static uint64_t stop_ms(const struct host_settings *a, const struct host_setting
 int launcher_run(const char *program, const char *path, const struct cli_host *host)
 {
     struct up_settings up = {0};
-    struct buf config, plan;
-    struct build b;
+    struct buf config;
+    struct build b = BUILD_EMPTY;
     buf_init(&config);
-    buf_init(&plan);
     int code = cli_read_config(path, "", &up, &config);
     if (!code) {
         if (*host->settings.store) /* the command line takes precedence */
             memcpy(up.host.store, host->settings.store, sizeof up.host.store);
         if (isatty(STDERR_FILENO)) /* the nodes write to pipes, but their output ends up on a terminal */
             setenv("CLICOLOR_FORCE", "1", 0);
-        build_init(&b, &plan);
         build_map(&b, 6);
         build_kstring(&b, "program", program);
         build_kstring(&b, "path", path);
@@ -52,10 +50,10 @@ int launcher_run(const char *program, const char *path, const struct cli_host *h
         string_list_write(&b, &host->given);
         build_key(&b, "boots");
         int err = build_boots(&b, &up);
-        code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : cli_run_lua("dozor.cli.up", &b, &plan);
+        code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : cli_run_lua("dozor.cli.up", &b);
     }
     buf_fini(&config);
-    buf_fini(&plan);
+    build_fini(&b);
     up_settings_fini(&up);
     return code;
 }

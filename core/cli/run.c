@@ -516,19 +516,16 @@ static int run_script(struct run *run, const char *script, int argc, char **argv
 static int run_watcher(const char *script, int argc, char **argv)
 {
     char dir[4096];
-    struct buf plan;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     script_dir(script, dir, sizeof dir);
-    buf_init(&plan);
-    build_init(&b, &plan);
     build_map(&b, 2);
     build_kstring(&b, "directory", dir);
     build_key(&b, "args");
     build_array(&b, (uint32_t)argc);
     for (int i = 0; i < argc; i++)
         build_cstring(&b, argv[i]);
-    int code = cli_run_lua("dozor.cli.watch", &b, &plan);
-    buf_fini(&plan);
+    int code = cli_run_lua("dozor.cli.watch", &b);
+    build_fini(&b);
     return code;
 }
 

@@ -149,12 +149,9 @@ static const struct cli_option sim_options[] = {
 /* Builds a config that runs the script on each of `nodes` nodes. */
 static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
 {
-    struct buf value;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     struct field_error error = {.message = ""};
     char id[32];
-    buf_init(&value);
-    build_init(&b, &value);
     build_map(&b, 1);
     build_key(&b, "nodes");
     build_array(&b, (uint32_t)nodes);
@@ -165,8 +162,8 @@ static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
         build_kstring(&b, "script", path);
     }
     int err = build_done(&b);
-    err = err ? err : up_settings_read(up, value.data, value.len, &error);
-    buf_fini(&value);
+    err = err ? err : up_settings_read(up, b.buf->data, b.buf->len, &error);
+    build_fini(&b);
     return err ? cli_fail(EXIT_FAILED, "%s", error.message[0] ? error.message : err_text(err)) : 0;
 }
 
@@ -275,12 +272,9 @@ static int run_here(struct sim *sim)
 
 static int run_all(const struct sim *sim)
 {
-    struct buf plan;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     char first[24];
     snprintf(first, sizeof first, "%" PRIu64, sim->first);
-    buf_init(&plan);
-    build_init(&b, &plan);
     build_map(&b, 9);
     build_key(&b, "words");
     string_list_write(&b, &(struct string_list){sim->argv, (size_t)sim->argc});
@@ -292,8 +286,8 @@ static int run_all(const struct sim *sim)
     build_kbool(&b, "replay", sim->replay);
     build_kbool(&b, "trace", sim->run.trace);
     build_kbool(&b, "stop", sim->stop);
-    int code = cli_run_lua("dozor.cli.sim", &b, &plan);
-    buf_fini(&plan);
+    int code = cli_run_lua("dozor.cli.sim", &b);
+    build_fini(&b);
     return code;
 }
 

@@ -121,13 +121,10 @@ static bool takes_from_others(void *ctx, const struct spawn *s)
 /* Sends { type, node_id, incarnation, reason } to the event hub. */
 static void emit_event(struct cluster *c, const char *type, const struct membership_action *action)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (pid_is_none(c->rt->events))
         return;
-    buf_init(&buf);
-    buf_reserve_must(&buf, EVENT_ROOM);
-    build_init(&b, &buf);
+    buf_reserve_must(b.buf, EVENT_ROOM);
     build_map(&b, 4);
     build_kstring(&b, "type", type);
     build_kstring(&b, "node_id", action->node->id);
@@ -135,8 +132,8 @@ static void emit_event(struct cluster *c, const char *type, const struct members
     build_kstring(&b, "reason", action->reason);
     int err = build_done(&b);
     ASSERT(!err);
-    proc_send_notice(c->system, PID_NONE, c->rt->events, REQ_EVENT, &buf);
-    buf_fini(&buf);
+    proc_send_notice(c->system, PID_NONE, c->rt->events, REQ_EVENT, b.buf);
+    build_fini(&b);
 }
 
 /* --- membership actions --- */
@@ -167,15 +164,12 @@ static void changed(struct cluster *c, const struct membership_action *a)
 static void came_up(struct cluster *c, const struct membership_action *action)
 {
     struct node *n = action->node;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     log_info(c->rt->log, "node up", "peer_node", n->id, "reason", action->reason, NULL);
-    buf_init(&buf);
-    buf_reserve_must(&buf, NODE_ID_MAX + 8);
-    build_init(&b, &buf);
+    buf_reserve_must(b.buf, NODE_ID_MAX + 8);
     build_cstring(&b, n->id);
-    system_process_notify_all(c->system, REQ_NODE_UP, n->index, buf.data, buf.len);
-    buf_fini(&buf);
+    system_process_notify_all(c->system, REQ_NODE_UP, n->index, b.buf->data, b.buf->len);
+    build_fini(&b);
     emit_event(c, "node_up", action);
     if (c->callbacks.node_up)
         c->callbacks.node_up(c->callbacks.ctx, n->index, n->id, action->reason);

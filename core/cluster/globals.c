@@ -173,22 +173,15 @@ static struct pid owner_of(struct globals *g, const struct registration *c, bool
 /* Sends { type = "name_conflict", name, winner } to a local process that has lost its name. */
 static void notify_loser(struct globals *g, const struct registration *c)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    buf_reserve_must(&buf, LOSER_ROOM);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
+    buf_reserve_must(b.buf, LOSER_ROOM);
     build_map(&b, 3);
     build_kstring(&b, "type", "name_conflict");
     build_key(&b, "name");
     build_string(&b, c->name, c->name_len);
     build_key(&b, "winner");
     build_pid_of(&b, &g->rt->nodes, globals_whereis(g, c->name, c->name_len));
-    int err = build_done(&b);
-    ASSERT(!err);
-    struct msg *m = msg_new_must(MSG_INFO, NULL, buf.len);
-    memcpy(m->bytes, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build_must(MSG_INFO, &b);
     m->to = c->pid;
     proc_send_must(g->system, m);
 }
@@ -366,10 +359,7 @@ static void reply_error(struct globals *g, struct pid from, uint64_t ref, int er
 static void reply_taken(struct globals *g, const struct registration *c, struct pid from, uint64_t ref,
                         struct pid owner)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 4);
     build_kstring(&b, "code", err_name(ERR_NAMETAKEN));
     char text[NAME_BYTES_MAX + 40];
@@ -380,11 +370,7 @@ static void reply_taken(struct globals *g, const struct registration *c, struct 
     build_string(&b, c->name, c->name_len);
     build_key(&b, "owner");
     build_pid_of(&b, &g->rt->nodes, owner);
-    if (build_done(&b))
-        reply_error(g, from, ref, ERR_NAMETAKEN, NULL);
-    else
-        proc_send_failure(g->system, g->rt->system, from, ref, buf.data, buf.len);
-    buf_fini(&buf);
+    proc_send_built_error(g->system, g->rt->system, from, ref, ERR_NAMETAKEN, &b);
 }
 
 static void fail_taken(struct globals *g, struct name_request *a, struct pid owner)

@@ -127,19 +127,15 @@ void remote_start_cancel(struct remote_starts *r, struct msg *msg)
 static struct msg *with_node(const struct msg *m, const char *node_id)
 {
     struct read r, found;
-    struct build b;
-    struct buf buf;
+    struct build b = BUILD_EMPTY;
     uint32_t count;
     read_init(&r, m->data, m->len);
     if (read_map(&r, &count) || read_find(m->data, m->len, "node", &found))
         return NULL;
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, count + 1);
     build_raw(&b, r.at, (size_t)(r.end - r.at));
     build_kstring(&b, "node", node_id);
-    struct msg *named = build_done(&b) ? NULL : msg_new_copy(MSG_REPLY, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *named = msg_from_build(MSG_REPLY, &b);
     if (!named)
         return NULL;
     named->flags = m->flags & (uint8_t)~MSG_SMALL;
@@ -174,10 +170,7 @@ struct msg *remote_start_receive_reply(struct remote_starts *r, struct msg *msg)
 void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t ref, int err,
                        const char *message, const char *node_id)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     bool draining = err == ERR_NONODE;
     build_map(&b, draining ? 4 : 3);
     build_kstring(&b, "code", err_name(err));
@@ -188,8 +181,8 @@ void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t 
     if (build_done(&b))
         proc_send_error(t, by, to, ref, err, message);
     else
-        proc_send_failure(t, by, to, ref, buf.data, buf.len);
-    buf_fini(&buf);
+        proc_send_failure(t, by, to, ref, b.buf->data, b.buf->len);
+    build_fini(&b);
 }
 
 /* Fails every pending start on the node with `err`. If `node` is NODE_UNKNOWN, fails every start that is past

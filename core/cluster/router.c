@@ -49,24 +49,16 @@ static struct msg *with_brief_reason(enum msg_kind kind, const uint8_t *data, si
     char text[BRIEF_MAX / 2];
     const char *code = "error";
     size_t code_len = strlen(code), text_len = term_reason_text(data, len, text, sizeof text);
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (read_find_string(data, len, "code", &code, &code_len) && code_len > BRIEF_MAX / 4)
         code_len = BRIEF_MAX / 4;
-    buf_init(&buf);
-    buf_reserve_must(&buf, BRIEF_MAX);
-    build_init(&b, &buf);
+    buf_reserve_must(b.buf, BRIEF_MAX);
     build_map(&b, 2);
     build_key(&b, "code");
     build_string(&b, code, code_len);
     build_key(&b, "message");
     build_string(&b, text, text_len);
-    int err = build_done(&b);
-    ASSERT(!err);
-    struct msg *brief = msg_new_must(kind, NULL, buf.len);
-    memcpy(brief->bytes, buf.data, buf.len);
-    buf_fini(&buf);
-    return brief;
+    return msg_from_build_must(kind, &b);
 }
 
 static bool has_reason(const struct msg *m)

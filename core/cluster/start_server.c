@@ -313,11 +313,8 @@ static void decline_remote_child(struct start_server *s, struct caller caller)
 {
     struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};
     char message[NODE_ID_MAX + 32];
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     snprintf(message, sizeof message, "%s has no valid lease", nodes_self_id(&s->rt->nodes));
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, 3);
     build_kstring(&b, "code", err_name(ERR_NONODE));
     build_kstring(&b, "message", message);
@@ -325,8 +322,8 @@ static void decline_remote_child(struct start_server *s, struct caller caller)
     if (build_done(&b))
         refuse(s, caller, ERR_NONODE, message);
     else
-        proc_send_failure(s->system, by, caller.pid, caller.ref, buf.data, buf.len);
-    buf_fini(&buf);
+        proc_send_failure(s->system, by, caller.pid, caller.ref, b.buf->data, b.buf->len);
+    build_fini(&b);
 }
 
 /* Takes ownership of the message. If an error is returned, the session must end. */

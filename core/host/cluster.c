@@ -53,36 +53,20 @@ bool host_cluster_is_on(const struct host_cluster *c)
 static void reply_error(struct thread *t, const struct msg *m, int code, const char *field,
                         const char *message)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, field && *field ? 3 : 2);
     build_kstring(&b, "code", err_name(code));
     build_kstring(&b, "message", message);
     if (field && *field)
         build_kstring(&b, "field", field);
-    if (build_done(&b) == OK)
-        proc_send_failure(t, m->to, m->from, m->ref, buf.data, buf.len);
-    else
-        proc_send_error(t, m->to, m->from, m->ref, code, NULL);
-    buf_fini(&buf);
+    proc_send_built_error(t, m->to, m->from, m->ref, code, &b);
 }
 
 static void reply_node_id(struct host_cluster *c, struct thread *t)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_cstring(&b, c->node_id);
-    if (build_done(&b) == OK)
-        proc_send_reply(t, c->start_request->to, c->start_request->from, c->start_request->ref, buf.data,
-                        buf.len);
-    else
-        proc_send_error(t, c->start_request->to, c->start_request->from, c->start_request->ref, ERR_NOMEM,
-                        NULL);
-    buf_fini(&buf);
+    proc_send_built_reply(t, c->start_request->to, c->start_request->from, c->start_request->ref, &b);
     msg_free(c->start_request);
     c->start_request = NULL;
 }

@@ -98,8 +98,7 @@ static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum e
     struct event event = {m->data, m->len, rt_wall_ms(t->rt), use == EVENT_KEEP ? h->seq : ++h->seq};
     const char *type, *path;
     size_t type_len, path_len;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (!read_find_string(m->data, m->len, "type", &type, &type_len))
         return ERR_ARGUMENT;
     if (type_len == 18 && memcmp(type, "supervisor_started", 18) == 0 &&
@@ -109,13 +108,11 @@ static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum e
         history_add(&h->history, type, type_len, &event);
     if (use == EVENT_KEEP || list_empty(&h->subscribers))
         return OK;
-    buf_init(&buf);
-    build_init(&b, &buf);
     event_build(&b, &event);
     int err = build_done(&b);
     if (!err)
-        publish(t, h, buf.data, buf.len, false);
-    buf_fini(&buf);
+        publish(t, h, b.buf->data, b.buf->len, false);
+    build_fini(&b);
     return err;
 }
 
@@ -126,20 +123,17 @@ static void on_peer_event(struct thread *t, struct hub *h, const struct msg *m)
 {
     const struct node_entry *peer = nodes_get(&t->rt->nodes, m->from.node);
     struct read r;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     uint32_t count;
     read_init(&r, m->data, m->len);
     if (!peer || read_map(&r, &count))
         return;
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, count + 1);
     build_raw(&b, r.at, (size_t)(r.end - r.at));
     build_kstring(&b, "node", peer->id);
     if (build_done(&b) == OK)
-        publish(t, h, buf.data, buf.len, true);
-    buf_fini(&buf);
+        publish(t, h, b.buf->data, b.buf->len, true);
+    build_fini(&b);
 }
 
 /* Sends a request to a peer's hub, and returns whether it was sent. The reply is ignored. */
@@ -163,15 +157,12 @@ static bool send_to_peer(struct thread *t, struct hub *h, const struct peer *pee
  * next NODE_UP renews it. */
 static void send_subscription(struct thread *t, struct hub *h, struct peer *peer, uint16_t code)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 1);
     build_kbool(&b, "cluster", false);
-    if (build_done(&b) == OK && send_to_peer(t, h, peer, code, buf.data, buf.len))
+    if (build_done(&b) == OK && send_to_peer(t, h, peer, code, b.buf->data, b.buf->len))
         peer->subscribed = code == REQ_SUBSCRIBE;
-    buf_fini(&buf);
+    build_fini(&b);
 }
 
 /* Records the exit of a root supervisor. A named one may have run on other nodes before, and they would
@@ -366,11 +357,8 @@ static void build_ended_roots(struct hub *h, const struct msg *m, struct build *
 static void on_request(struct thread *t, struct hub *h, const struct msg *m)
 {
     struct pid self = h->process->proc.pid;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     int err = OK;
-    buf_init(&buf);
-    build_init(&b, &buf);
     if (m->code == REQ_SUBSCRIBE) {
         bool counted = is_counted(t, m);
         err = subscribe(t, h, m, counted);
@@ -393,12 +381,10 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
     } else {
         err = ERR_ARGUMENT;
     }
-    err = err ? err : build_done(&b);
-    if (err)
+    if (err) /* a request that fails has built nothing */
         proc_send_error(t, self, m->from, m->ref, err, NULL);
     else
-        proc_send_reply(t, self, m->from, m->ref, buf.data, buf.len);
-    buf_fini(&buf);
+        proc_send_built_reply(t, self, m->from, m->ref, &b);
 }
 
 static void on_down(struct thread *t, struct hub *h, const struct msg *m)

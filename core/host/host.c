@@ -86,19 +86,16 @@ void host_log_failure(struct host *host, const char *what, const char *traceback
 
 static void refuse_draining(struct thread *t, struct slot *slot, struct msg *msg)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 3);
     build_kstring(&b, "code", err_name(ERR_NONODE));
     build_kstring(&b, "message", "this node is draining and does not accept new supervisors or children");
     build_kstring(&b, "cause", SPAWN_DRAINING);
     if (build_done(&b) == OK)
-        process_refuse(t, slot, msg, buf.data, buf.len);
+        process_refuse(t, slot, msg, b.buf->data, b.buf->len);
     else
         process_refuse_with(t, slot, msg, ERR_NOMEM, NULL);
-    buf_fini(&buf);
+    build_fini(&b);
 }
 
 static void spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *msg)
@@ -130,11 +127,8 @@ static void thread_message(void *ctx, struct thread *t, struct msg *msg)
 
 static void emit_overflow(struct host *host, struct thread *t, struct pid pid)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     struct slot *slot = table_find(&host->rt.table, pid);
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, 5);
     build_kstring(&b, "type", "mailbox_overflow");
     build_key(&b, "pid");
@@ -142,9 +136,7 @@ static void emit_overflow(struct host *host, struct thread *t, struct pid pid)
     build_kint(&b, "messages", slot ? table_messages(slot) : 0);
     build_kint(&b, "bytes", slot ? (int64_t)table_bytes(slot) : 0);
     build_kint(&b, "dropped", slot ? atomic_load_explicit(&slot->dropped, memory_order_relaxed) : 0);
-    if (build_done(&b) == OK)
-        proc_send_event(t, &buf, EVENT_PUBLISH_AND_STORE);
-    buf_fini(&buf);
+    proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
 }
 
 /* relaxed: overflow_ns only limits the rate of the events. */
@@ -163,20 +155,15 @@ static void overflow(void *ctx, struct thread *t, struct pid pid)
 static void overloaded(void *ctx, struct thread *t, const struct proc *p)
 {
     struct host *host = ctx;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     log_warn(host->rt.log, "a child is overloaded, and refuses calls that it cannot answer in time",
              LOG_IF("child", p->path), NULL);
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, 3);
     build_kstring(&b, "type", "child_overloaded");
     build_key(&b, "pid");
     build_pid_of(&b, &host->rt.nodes, p->pid);
     build_kstring(&b, "process_name", p->path);
-    if (build_done(&b) == OK)
-        proc_send_event(t, &buf, EVENT_PUBLISH_AND_STORE);
-    buf_fini(&buf);
+    proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
 }
 
 static void release(void *ctx, struct thread *t, struct pid owner, const uint8_t *functions, size_t len)
@@ -776,19 +763,16 @@ int host_spawn_apart(struct host *host, int *worker, const char *name, enum rank
 /* Starts the process that serves the metrics and the dashboard (lua/dozor/dashboard/server.lua). */
 static int serve_pages(struct host *host, int *worker, struct pid *pid)
 {
-    struct buf args;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     const struct host_settings *s = &host->settings;
-    buf_init(&args);
-    build_init(&b, &args);
     build_array(&b, 4);
     build_cstring(&b, s->metrics);
     build_cstring(&b, s->dashboard);
     build_cstring(&b, host->dashboard_key ? host->dashboard_key : "");
     build_cstring(&b, host->dashboard_read_key ? host->dashboard_read_key : "");
     int err = build_done(&b);
-    err = err ? err : host_spawn_apart(host, worker, "@pages", RANK_SERVICE, &args, pid);
-    buf_fini(&args);
+    err = err ? err : host_spawn_apart(host, worker, "@pages", RANK_SERVICE, b.buf, pid);
+    build_fini(&b);
     return err;
 }
 

@@ -127,48 +127,42 @@ static void visit(void *ctx, struct thread *t, struct proc *p)
     r->list[at] = (struct ranked){score, p};
 }
 
-static int build_sums(const struct ranking *r, struct buf *out)
+static void build_sums(const struct ranking *r, struct build *b)
 {
-    struct build b;
     uint32_t it = 0;
     const char *name;
     void *value;
-    build_init(&b, out);
-    build_map(&b, r->sums.count);
+    build_map(b, r->sums.count);
     while (smap_next(&r->sums, &it, &name, &value)) {
         const struct sum *sum = value;
-        build_key(&b, name);
-        build_map(&b, 3);
-        build_kint(&b, "processes", sum->processes);
-        build_kint(&b, "messages", (int64_t)sum->messages);
-        build_kint(&b, "bytes", (int64_t)sum->bytes);
+        build_key(b, name);
+        build_map(b, 3);
+        build_kint(b, "processes", sum->processes);
+        build_kint(b, "messages", (int64_t)sum->messages);
+        build_kint(b, "bytes", (int64_t)sum->bytes);
     }
-    return build_done(&b);
 }
 
-static int build_reply(struct ranking *r, struct thread *t, struct buf *out)
+static void build_reply(struct ranking *r, struct thread *t, struct build *b)
 {
-    struct build b;
-    build_init(&b, out);
-    build_map(&b, 3);
-    build_kint(&b, "count", r->count);
-    build_key(&b, "marks");
-    build_string(&b, (const char *)r->marks.data, r->marks.len);
-    build_key(&b, "list");
-    build_array(&b, r->held);
+    build_map(b, 3);
+    build_kint(b, "count", r->count);
+    build_key(b, "marks");
+    build_string(b, (const char *)r->marks.data, r->marks.len);
+    build_key(b, "list");
+    build_array(b, r->held);
     for (uint32_t i = 0; i < r->held; i++) {
         struct buf info;
         buf_init(&info);
         int err = process_info(t, r->list[i].proc, &info);
-        build_map(&b, 2);
-        build_kint(&b, "score", (int64_t)r->list[i].score);
+        build_map(b, 2);
+        build_kint(b, "score", (int64_t)r->list[i].score);
         if (err)
-            b.err = b.err ? b.err : err;
+            b->err = b->err ? b->err : err;
         else
-            build_kraw(&b, "info", info.data, info.len);
+            build_kraw(b, "info", info.data, info.len);
         buf_fini(&info);
     }
-    return build_done(&b);
 }
 
 /* The request, followed by `marks_len` bytes. It is copied into the task, so that nothing leaks if the thread
@@ -206,15 +200,13 @@ static void rank(struct thread *t, void *arg)
         proc_send_error(t, job.service, job.caller, job.ref, ERR_NOMEM, NULL);
         return;
     }
-    struct buf out;
-    buf_init(&out);
+    struct build b = BUILD_EMPTY;
     sched_each_process(worker_of_thread(t), visit, r);
-    int err = r->by == BY_BEHAVIOR ? build_sums(r, &out) : build_reply(r, t, &out);
-    if (err)
-        proc_send_error(t, job.service, job.caller, job.ref, err, NULL);
+    if (r->by == BY_BEHAVIOR)
+        build_sums(r, &b);
     else
-        proc_send_reply(t, job.service, job.caller, job.ref, out.data, out.len);
-    buf_fini(&out);
+        build_reply(r, t, &b);
+    proc_send_built_reply(t, job.service, job.caller, job.ref, &b);
     ranking_delete(r);
 }
 

@@ -141,13 +141,10 @@ static void complete(struct thread *t, struct open_request *q, int err, const ui
 
 static void reply_error(struct thread *t, struct open_request *q, int err)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     error_build(&b, err, NULL);
-    complete(t, q, err, buf.data, build_done(&b) ? 0 : buf.len);
-    buf_fini(&buf);
+    complete(t, q, err, b.buf->data, build_done(&b) ? 0 : b.buf->len);
+    build_fini(&b);
 }
 
 int requests_send(struct requests *r, struct thread *t, struct msg **take, uint64_t timeout_ms,

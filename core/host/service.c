@@ -412,19 +412,17 @@ static void dispatch(struct service_parts *host, struct thread *t, const struct 
         [REQ_REMOTE_CHILDREN] = remote_children,
     };
     bool known = m->code < sizeof handlers / sizeof handlers[0] && handlers[m->code];
-    struct service_request q = {
-        .t = t, .from = m->from, .why = known ? NULL : "the host does not support this request"};
-    struct buf buf;
-    buf_init(&buf);
-    build_init(&q.reply, &buf);
+    struct service_request q = {.t = t,
+                                .from = m->from,
+                                .reply = BUILD_EMPTY,
+                                .why = known ? NULL : "the host does not support this request"};
     read_init(&q.value, m->data, m->len);
     int err = known ? handlers[m->code](host, &q) : ERR_ARGUMENT;
-    err = err ? err : build_done(&q.reply);
     if (err)
         proc_send_error(t, m->to, m->from, m->ref, err, q.why);
     else
-        proc_send_reply(t, m->to, m->from, m->ref, buf.data, buf.len);
-    buf_fini(&buf);
+        proc_send_built_reply(t, m->to, m->from, m->ref, &q.reply);
+    build_fini(&q.reply); /* a handler may fail after it has built a value */
 }
 
 /* Takes ownership of the message. */

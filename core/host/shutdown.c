@@ -141,16 +141,12 @@ static void on_hook_ended(void *ctx, struct thread *t, struct pid pid, const uin
 
 static void run_hook(struct host_shutdown *s, struct thread *t, struct pid pid)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, s->step == SHUTDOWN_HOOKS ? 1 : 2);
     build_kstring(&b, "type", "shutdown");
     if (s->step != SHUTDOWN_HOOKS)
         build_kint(&b, "time_left_ms", (int64_t)time_left_ms(s, t));
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_SEND, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build(MSG_SEND, &b);
     if (!m)
         return;
     m->to = pid;

@@ -26,13 +26,9 @@ void dependent_add(struct thread *t, struct proc *p, struct pid dependent, uint6
 void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct pid dependent,
                     uint64_t shutdown_ms)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_pid_of(&b, &t->rt->nodes, dependent);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_DEPENDENT, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build(MSG_DEPENDENT, &b);
     if (!m) {
         kill_dependent(t, by, dependent);
         return;

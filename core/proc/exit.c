@@ -55,10 +55,7 @@ static const char *interruption_of(const struct rt *rt, const struct proc *p, co
 /* Fails a request with {code=, message=, reason=<the exit reason>, interrupted=}. */
 static void fail_with_reason(struct thread *t, struct proc *p, struct msg *request, int err)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     const char *interruption = interruption_of(t->rt, p, request);
     build_map(&b, interruption ? 4 : 3);
     build_kstring(&b, "code", err_name(err));
@@ -66,11 +63,7 @@ static void fail_with_reason(struct thread *t, struct proc *p, struct msg *reque
     if (interruption)
         build_kstring(&b, "interrupted", interruption);
     build_kraw(&b, "reason", p->exit->data, p->exit->len);
-    if (build_done(&b) == 0)
-        proc_send_failure(t, p->pid, request->from, request->ref, buf.data, buf.len);
-    else
-        proc_send_error(t, p->pid, request->from, request->ref, err, NULL);
-    buf_fini(&buf);
+    proc_send_built_error(t, p->pid, request->from, request->ref, err, &b);
 }
 
 /* Returns an unhandled MSG_ADDRESSED message to its sender (see message.h). Takes ownership of the

@@ -177,13 +177,9 @@ int process_become_parent(struct thread *t, struct proc *p, struct pid other, en
                           uint32_t attempt, uint64_t shutdown_ms)
 {
     ASSERT(attempt > 0);
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_uint(&b, shutdown_ms);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_MONITOR, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build(MSG_MONITOR, &b);
     if (m)
         m->code = attempt < PROC_MAX_ATTEMPT ? (uint16_t)attempt : PROC_MAX_ATTEMPT;
     return add_and_signal(t, p, LINK_MONITORS, other, rt_next_ref(t->rt), dependent, m);

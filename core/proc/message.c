@@ -47,6 +47,22 @@ struct msg *msg_new_copy(enum msg_kind kind, const uint8_t *data, size_t len)
     return m;
 }
 
+struct msg *msg_from_build(enum msg_kind kind, struct build *take)
+{
+    struct msg *m = build_done(take) ? NULL : msg_new_copy(kind, take->buf->data, take->buf->len);
+    build_fini(take);
+    return m;
+}
+
+struct msg *msg_from_build_must(enum msg_kind kind, struct build *take)
+{
+    ASSERT(build_done(take) == OK);
+    struct msg *m = msg_new_must(kind, NULL, take->buf->len);
+    memcpy(m->bytes, take->buf->data, m->len);
+    build_fini(take);
+    return m;
+}
+
 struct msg *msg_new_within(enum msg_kind kind, struct buf *block, const uint8_t *data, size_t len)
 {
     size_t size;
@@ -107,18 +123,18 @@ void blob_unref(struct blob *b)
         mem_free(b);
 }
 
+struct blob *blob_from_build(struct build *take)
+{
+    struct blob *blob = build_done(take) ? NULL : blob_new(take->buf->data, take->buf->len);
+    build_fini(take);
+    return blob;
+}
+
 struct blob *blob_new_string(const char *s)
 {
-    struct buf buf;
-    struct build build;
-    struct blob *blob = NULL;
-    buf_init(&buf);
-    build_init(&build, &buf);
-    build_cstring(&build, s);
-    if (!build_done(&build))
-        blob = blob_new(buf.data, buf.len);
-    buf_fini(&buf);
-    return blob;
+    struct build b = BUILD_EMPTY;
+    build_cstring(&b, s);
+    return blob_from_build(&b);
 }
 
 bool reason_is(const uint8_t *reason, size_t len, const char *text)

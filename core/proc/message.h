@@ -197,6 +197,10 @@ struct msg *msg_new_within(enum msg_kind kind, struct buf *block, const uint8_t 
 struct msg *msg_new_blob(enum msg_kind kind, struct blob *blob);
 /* Creates a message that contains a copy of the bytes. */
 struct msg *msg_new_copy(enum msg_kind kind, const uint8_t *data, size_t len);
+/* Creates a message that contains the built value, and calls build_fini. Returns NULL if the builder has
+ * failed or memory runs out; the _must variant aborts instead. */
+struct msg *msg_from_build(enum msg_kind kind, struct build *take);
+struct msg *msg_from_build_must(enum msg_kind kind, struct build *take);
 /* Sets the payload of an empty message to a reference to the blob. Allocates nothing. */
 void msg_set_blob(struct msg *m, struct blob *blob);
 void msg_free(struct msg *m); /* accepts NULL */
@@ -220,6 +224,7 @@ static inline void msg_set_next(struct msg *m, struct msg *next)
 }
 
 struct blob *blob_new(const uint8_t *data, size_t len);
+struct blob *blob_from_build(struct build *take); /* like msg_from_build */
 struct blob *blob_ref(struct blob *b);
 void blob_unref(struct blob *b); /* accepts NULL */
 /* True if the exit reason, an encoded term, equals the string `text`. */

@@ -294,16 +294,12 @@ static void on_notice(struct thread *t, struct proc *p, struct msg *m)
 static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
 {
     char text[PID_TEXT_MAX];
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 2);
     build_kstring(&b, "type", "abandoned");
     build_key(&b, "from");
     build_ref(&b, text, ref_format(&t->rt->nodes, from, text));
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_INFO, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build(MSG_INFO, &b);
     if (!m) /* the notice is optional: without it, the process only does needless work */
         return;
     m->to = p->pid;

@@ -149,11 +149,13 @@ void proc_send_notice(struct thread *t, struct pid from, struct pid to, uint16_t
     proc_send_must(t, m);
 }
 
-void proc_send_event(struct thread *t, const struct buf *event, enum event_use use)
+void proc_send_event(struct thread *t, struct build *take, enum event_use use)
 {
-    struct msg *m = pid_is_none(t->rt->events) ? NULL : msg_new_copy(MSG_NOTICE, event->data, event->len);
-    if (!m)
+    struct msg *m = msg_from_build(MSG_NOTICE, take);
+    if (!m || pid_is_none(t->rt->events)) {
+        msg_free(m);
         return;
+    }
     m->to = t->rt->events;
     m->code = REQ_EVENT;
     m->ref = use;
@@ -243,15 +245,12 @@ void proc_send_small_reply(struct thread *t, struct pid by, struct pid to, uint6
 
 void proc_send_pid_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, struct pid value)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    buf_reserve_must(&buf, PID_ROOM);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
+    buf_reserve_must(b.buf, PID_ROOM);
     build_pid_of(&b, &t->rt->nodes, value);
     ASSERT(!build_done(&b));
-    proc_send_small_reply(t, by, to, ref, buf.data, buf.len);
-    buf_fini(&buf);
+    proc_send_small_reply(t, by, to, ref, b.buf->data, b.buf->len);
+    build_fini(&b);
 }
 
 void error_build(struct build *b, int err, const char *message)
@@ -263,18 +262,11 @@ void error_build(struct build *b, int err, const char *message)
 
 struct msg *proc_send_make_error(struct pid by, struct pid to, uint64_t ref, int err, const char *message)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    buf_reserve_must(&buf, ERROR_ROOM + (message ? strlen(message) : 0));
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
+    buf_reserve_must(b.buf, ERROR_ROOM + (message ? strlen(message) : 0));
     error_build(&b, err, message);
-    int unbuilt = build_done(&b);
-    ASSERT(!unbuilt);
-    struct msg *m = msg_new_must(MSG_REPLY, NULL, buf.len);
-    memcpy(m->bytes, buf.data, buf.len);
+    struct msg *m = msg_from_build_must(MSG_REPLY, &b);
     m->flags |= MSG_FAILED;
-    buf_fini(&buf);
     return address(m, by, to, ref);
 }
 
@@ -297,6 +289,25 @@ void proc_send_failure(struct thread *t, struct pid by, struct pid to, uint64_t 
     }
     m->flags |= MSG_FAILED;
     proc_send_must(t, m);
+}
+
+void proc_send_built_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, struct build *take)
+{
+    int err = build_done(take);
+    err = err ? err : proc_send_reply(t, by, to, ref, take->buf->data, take->buf->len);
+    if (err)
+        proc_send_error(t, by, to, ref, err, NULL);
+    build_fini(take);
+}
+
+void proc_send_built_error(struct thread *t, struct pid by, struct pid to, uint64_t ref, int err,
+                           struct build *take)
+{
+    if (build_done(take) == OK)
+        proc_send_failure(t, by, to, ref, take->buf->data, take->buf->len);
+    else
+        proc_send_error(t, by, to, ref, err, NULL);
+    build_fini(take);
 }
 
 void proc_send_to_activation(struct thread *t, struct pid to, enum activation_code code)

@@ -33,9 +33,9 @@ void proc_send_signal(struct thread *t, enum msg_kind kind, struct pid from, str
 /* Sends a NOTICE with this code and a copy of `data`, which may be NULL. Aborts when out of memory. */
 void proc_send_notice(struct thread *t, struct pid from, struct pid to, uint16_t code,
                       const struct buf *data);
-/* Sends a map with `type` and other fields to the event hub, if there is one. The event is lost if memory
- * runs out. */
-void proc_send_event(struct thread *t, const struct buf *event, enum event_use use);
+/* Sends a map with `type` and other fields to the event hub, if there is one, and calls build_fini. The event
+ * is lost if memory runs out. */
+void proc_send_event(struct thread *t, struct build *take, enum event_use use);
 /* Sends a STOP that expects no reply. The process has `timeout_ms` to exit; TIME_FOREVER means no limit. */
 void proc_send_stop(struct thread *t, struct pid from, struct pid to, struct blob *reason,
                     uint64_t timeout_ms);
@@ -61,6 +61,11 @@ void proc_send_error(struct thread *t, struct pid by, struct pid to, uint64_t re
 /* Replies with an already encoded error table. */
 void proc_send_failure(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *error,
                        size_t len);
+/* Replies with the built value, or with an error if it could not be built or copied. Calls build_fini. */
+void proc_send_built_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, struct build *take);
+/* Replies with the built error table, or with a plain `err` if it could not be built. Calls build_fini. */
+void proc_send_built_error(struct thread *t, struct pid by, struct pid to, uint64_t ref, int err,
+                           struct build *take);
 /* Builds the message that proc_send_error would send. Aborts when out of memory. */
 struct msg *proc_send_make_error(struct pid by, struct pid to, uint64_t ref, int err, const char *message);
 /* Encodes {code=, message=} as a term. A NULL message selects the code's default text. */

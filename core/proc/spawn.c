@@ -33,10 +33,7 @@ static void put_raw(struct build *b, const uint8_t *data, size_t len)
 
 struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_array(&b, FIELDS);
     build_uint(&b, s->what);
     build_uint(&b, s->flags);
@@ -58,10 +55,9 @@ struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
     build_uint(&b, s->shutdown_ms);
     build_uint(&b, s->attempt);
     put_str(&b, s->grant);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_SPAWN, buf.data, buf.len);
+    struct msg *m = msg_from_build(MSG_SPAWN, &b);
     if (m)
         m->code = (uint16_t)s->flags;
-    buf_fini(&buf);
     return m;
 }
 
@@ -287,17 +283,13 @@ void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct s
 
 int spawn_request_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 2);
     build_key(&b, "name");
     build_string(&b, name.s, name.len);
     build_key(&b, "pid");
     build_pid_of(&b, &t->rt->nodes, p->pid);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_REQUEST, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build(MSG_REQUEST, &b);
     if (!m)
         return ERR_NOMEM;
     m->code = REQ_GLOBAL_REGISTER;

@@ -44,18 +44,13 @@ static void build_head(struct build *b, struct thread *t, uint32_t fields, const
 static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
                              const char *traceback)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     char text[PID_TEXT_MAX], age[24], name[ALARM_NAME_MAX];
     const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_head(&b, t, 5, "long_turn", worker, pid, name);
     build_kint(&b, "turn_ms", (int64_t)age_ms);
     build_kstring(&b, "traceback", traceback);
-    if (build_done(&b) == 0)
-        proc_send_event(t, &buf, EVENT_PUBLISH_AND_STORE);
-    buf_fini(&buf);
+    proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
     log_warn(t->rt->log, "a process has been running for a long time without waiting", field, name, "process",
@@ -107,19 +102,14 @@ void alarm_prompt(struct thread *t, struct pid pid)
 
 void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum reason reason, uint32_t count)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     char text[PID_TEXT_MAX], processes[16], name[ALARM_NAME_MAX];
     const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
     const struct blob *why = t->rt->reasons[reason];
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_head(&b, t, 5, "worker_stuck", worker, pid, name);
     build_kraw(&b, "reason", why->data, why->len);
     build_kint(&b, "processes", count);
-    if (build_done(&b) == 0)
-        proc_send_event(t, &buf, EVENT_PUBLISH_AND_STORE);
-    buf_fini(&buf);
+    proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
     format(t, pid, text);
     snprintf(processes, sizeof processes, "%u", count);
     log_error(t->rt->log,

@@ -62,17 +62,14 @@ static void note_for_parent(struct loss *l, struct thread *t, struct proc *p)
 
 static void notify_supervisor(struct loss *l, struct thread *t, struct batch *b)
 {
-    struct buf buf;
-    struct build build;
-    buf_init(&buf);
-    build_init(&build, &buf);
+    struct build build = BUILD_EMPTY;
     build_array(&build, 2);
     build_raw(&build, l->reason->data, l->reason->len);
     build_string(&build, (const char *)b->pids.data, b->pids.len);
     int err = build_done(&build);
     ASSERT(!err); /* without this message, the supervisor would consider its children alive */
-    proc_send_notice(t, b->running, b->parent, REQ_WORKER_LOST, &buf);
-    buf_fini(&buf);
+    proc_send_notice(t, b->running, b->parent, REQ_WORKER_LOST, build.buf);
+    build_fini(&build);
 }
 
 static void notify_supervisors(struct loss *l, struct thread *t)

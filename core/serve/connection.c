@@ -633,14 +633,10 @@ static void send_later(struct connection *c, size_t sent)
 static void send_to_client(struct connection *c)
 {
     for (size_t at = 0; at < c->out.len && c->phase != PHASE_CUT; at += READ_BYTES) {
-        struct buf bytes;
-        struct build b;
-        buf_init(&bytes);
-        build_init(&b, &bytes);
+        struct build b = BUILD_EMPTY;
         build_string(&b, (const char *)c->out.data + at,
                      c->out.len - at < READ_BYTES ? c->out.len - at : READ_BYTES);
-        struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_SEND, bytes.data, bytes.len);
-        buf_fini(&bytes);
+        struct msg *m = msg_from_build(MSG_SEND, &b);
         if (m) {
             m->from = c->proc.pid;
             m->to = c->client;

@@ -319,19 +319,12 @@ static void forget_lost(struct listener *l, const struct msg *m)
 
 static void reply_stats(struct thread *t, const struct listener *l, const struct msg *m)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 3);
     build_kstring(&b, "address", l->options->address);
     build_kint(&b, "connections", l->connections.count);
     build_kint(&b, "accepted", (int64_t)l->accepted);
-    int err = build_done(&b);
-    err = err ? err : proc_send_reply(t, l->proc.pid, m->from, m->ref, buf.data, buf.len);
-    if (err)
-        proc_send_error(t, l->proc.pid, m->from, m->ref, err, NULL);
-    buf_fini(&buf);
+    proc_send_built_reply(t, l->proc.pid, m->from, m->ref, &b);
 }
 
 static void on_message(struct thread *t, struct listener *l, struct msg *m)

@@ -174,16 +174,13 @@ static int write_failure(const struct serve_options *o, const struct msg *reply,
     *last = *last || !(has_code(reply, ERR_FORMAT) || has_code(reply, ERR_TOODEEP));
     if (!is_reported)
         return 0;
-    struct buf text;
-    struct build b;
-    buf_init(&text);
-    build_init(&b, &text);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 1);
     build_key(&b, "error");
     build_string(&b, why, len);
     int err = build_done(&b);
-    err = err ? err : write_value(o, text.data, text.len, out);
-    buf_fini(&text);
+    err = err ? err : write_value(o, b.buf->data, b.buf->len, out);
+    build_fini(&b);
     return err;
 }
 

@@ -51,12 +51,9 @@ static void reply_failure(struct thread *t, struct supervisor *s, const struct c
                           const char *cause)
 {
     char message[STARTS_SELECTION_MAX + 2 * FIELD_MAX_NAME + 80];
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     snprintf(message, sizeof message, "%s%s%s (supervisor %s, child %s)", err_text(code), cause ? ": " : "",
              cause ? cause : "", s->id, c->child_id);
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, cause ? 5 : 4);
     build_kstring(&b, "code", err_name(code));
     build_kstring(&b, "message", message);
@@ -64,11 +61,7 @@ static void reply_failure(struct thread *t, struct supervisor *s, const struct c
     build_kstring(&b, "child_id", c->child_id);
     if (cause)
         build_kstring(&b, "cause", cause);
-    if (build_done(&b) == OK)
-        proc_send_failure(t, supervisor_pid(s), c->from, c->ref, buf.data, buf.len);
-    else
-        proc_send_error(t, supervisor_pid(s), c->from, c->ref, code, NULL);
-    buf_fini(&buf);
+    proc_send_built_error(t, supervisor_pid(s), c->from, c->ref, code, &b);
 }
 
 /* `verdict`, `at` and `cause` are the results of selector_choose. */
@@ -76,19 +69,14 @@ static void reply_verdict(struct thread *t, struct supervisor *s, const struct c
                           size_t at, const char *cause)
 {
     const struct place_ports *ports = &s->driver->ports;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (verdict != OK) {
         reply_failure(t, s, c, verdict, cause);
         return;
     }
     ports->count_placed(ports->ctx, c->nodes[at].node);
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_cstring(&b, c->nodes[at].id);
-    if (build_done(&b) || proc_send_reply(t, supervisor_pid(s), c->from, c->ref, buf.data, buf.len))
-        proc_send_error(t, supervisor_pid(s), c->from, c->ref, ERR_NOMEM, NULL);
-    buf_fini(&buf);
+    proc_send_built_reply(t, supervisor_pid(s), c->from, c->ref, &b);
 }
 
 static void reply_spec_error(struct thread *t, struct supervisor *s, const struct choice *c,

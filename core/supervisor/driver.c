@@ -67,14 +67,11 @@ static void fail_start(struct thread *t, struct supervisor *s, const struct buf 
 
 static void fail_name_taken(struct thread *t, struct supervisor *s, struct str name, struct pid owner)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     spawn_build_name_taken(&b, &t->rt->nodes, name, owner);
     int err = build_done(&b);
-    fail_start(t, s, err ? NULL : &buf, err);
-    buf_fini(&buf);
+    fail_start(t, s, err ? NULL : b.buf, err);
+    build_fini(&b);
 }
 
 /* Applies the spawn request and registers the supervisor's path and epoch. Returns false if the start has

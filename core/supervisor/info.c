@@ -340,19 +340,10 @@ static bool put_reply(struct build *b, const struct supervisor *s, const struct 
 
 bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     bool is_query = put_reply(&b, s, m);
-    if (is_query) {
-        int err = build_done(&b);
-        if (!err)
-            err = proc_send_reply(t, supervisor_pid(s), m->from, m->ref, buf.data, buf.len);
-        if (err)
-            proc_send_error(t, supervisor_pid(s), m->from, m->ref, err, NULL);
-    }
-    buf_fini(&buf);
+    if (is_query)
+        proc_send_built_reply(t, supervisor_pid(s), m->from, m->ref, &b);
     return is_query;
 }
 
@@ -495,10 +486,10 @@ static enum event_use use_of(const struct sup_event *e)
 }
 
 /* If memory runs out, the event is dropped rather than disturbing supervision. */
-static void notify_hub(struct thread *t, struct supervisor *s, uint16_t code, const struct buf *event,
+static void notify_hub(struct thread *t, struct supervisor *s, uint16_t code, struct build *take,
                        enum event_use use)
 {
-    struct msg *m = msg_new_copy(MSG_NOTICE, event->data, event->len);
+    struct msg *m = msg_from_build(MSG_NOTICE, take);
     if (!m)
         return;
     m->code = code;
@@ -510,32 +501,24 @@ static void notify_hub(struct thread *t, struct supervisor *s, uint16_t code, co
 
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     enum event_use use = use_of(event);
     /* A shared tree emits its own events, but only its local supervisor knows that it has moved. */
     bool is_duplicate = s->sup->spec->role == ROLE_TREE_UNIT && event->type != EVENT_CHILD_MIGRATED;
     if (pid_is_none(t->rt->events) || is_duplicate ||
         (use == EVENT_PUBLISH && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
         return;
-    buf_init(&buf);
-    (void)buf_reserve(&buf, EVENT_BYTES); /* build_done reports any failure */
-    build_init(&b, &buf);
+    (void)buf_reserve(b.buf, EVENT_BYTES); /* build_done reports any failure */
     put_event(&b, s, event);
-    if (build_done(&b) == OK)
-        notify_hub(t, s, REQ_EVENT, &buf, use);
-    buf_fini(&buf);
+    notify_hub(t, s, REQ_EVENT, &b, use);
 }
 
 void info_notify_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *u)
 {
     static const char *const names[] = {
         [UNIT_RUNNING] = "running", [UNIT_RESTARTING] = "restarting", [UNIT_ENDED] = "ended"};
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    buf_reserve_must(&buf, 2 * FIELD_MAX_NAME + PID_TEXT_MAX + 128 + u->len);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
+    buf_reserve_must(b.buf, 2 * FIELD_MAX_NAME + PID_TEXT_MAX + 128 + u->len);
     build_map(&b, u->status == UNIT_ENDED ? 5 : 6);
     build_kstring(&b, "type", "unit");
     build_kstring(&b, "name", s->id);
@@ -554,10 +537,7 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
     }
     if (u->status == UNIT_RESTARTING)
         build_kint(&b, "retry_in_ms", (int64_t)u->retry_in_ms);
-    ASSERT(build_done(&b) == OK);
-    struct msg *m = msg_new_must(MSG_INFO, NULL, buf.len);
-    memcpy(m->bytes, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build_must(MSG_INFO, &b);
     m->from = supervisor_pid(s);
     m->to = s->coordinator;
     proc_send_must(t, m);
@@ -568,14 +548,11 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     const struct sup_spec *spec = s->sup->spec;
     /* A spec with functions cannot be restarted, because the functions are released with the supervisor. */
     bool again = !spec->function_at && spec->source_len <= ENDED_SPEC_BYTES;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     bool is_root = pid_is_none(s->process->proc.parent) && !sup_is_local_supervisor(s->sup);
     /* A failed start is not reported here, because its caller receives the error. */
     if (pid_is_none(t->rt->events) || !is_root || e->start_failed)
         return;
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_array(&b, 2);
     build_map(&b, 7);
     build_kint(&b, "at", (int64_t)rt_wall_ms(t->rt));
@@ -589,9 +566,7 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
         build_raw(&b, spec->source, spec->source_len);
     else
         build_nil(&b);
-    if (build_done(&b) == OK)
-        notify_hub(t, s, REQ_ROOT_ENDED, &buf, EVENT_KEEP);
-    buf_fini(&buf);
+    notify_hub(t, s, REQ_ROOT_ENDED, &b, EVENT_KEEP);
 }
 
 /* --- metrics --- */

@@ -37,29 +37,23 @@ static int put_error_with_pid(struct build *b, const struct nodes *nodes, const 
 static void send_failure(struct thread *t, struct pid by, const struct sup_reply *r,
                          const struct pending_request *q)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     if (r->has_pid && put_error_with_pid(&b, &t->rt->nodes, r) == 0)
-        proc_send_failure(t, by, q->from, q->ref, buf.data, buf.len);
+        proc_send_failure(t, by, q->from, q->ref, b.buf->data, b.buf->len);
     else
         proc_send_failure(t, by, q->from, q->ref, r->error, r->error_len);
-    buf_fini(&buf);
+    build_fini(&b);
 }
 
 static void send_reply(struct thread *t, struct rt *rt, struct pid by, const struct sup_reply *r,
                        const struct pending_request *q)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (r->code) {
         send_failure(t, by, r, q);
         return;
     }
-    buf_init(&buf);
-    buf_reserve_must(&buf, REPLY_ROOM);
-    build_init(&b, &buf);
+    buf_reserve_must(b.buf, REPLY_ROOM);
     if (!r->has_pid) {
         build_nil(&b);
     } else if (q->code == REQ_RESTART_CHILD) {
@@ -70,8 +64,8 @@ static void send_reply(struct thread *t, struct rt *rt, struct pid by, const str
         build_cstring(&b, r->child_id);
     }
     ASSERT(!build_done(&b));
-    proc_send_small_reply(t, by, q->from, q->ref, buf.data, buf.len);
-    buf_fini(&buf);
+    proc_send_small_reply(t, by, q->from, q->ref, b.buf->data, b.buf->len);
+    build_fini(&b);
 }
 
 static void reply(struct thread *t, struct supervisor *s, struct pid by, const struct sup_reply *r)

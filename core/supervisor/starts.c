@@ -392,17 +392,14 @@ bool starts_read_selection(const struct msg *m, char text[STARTS_SELECTION_MAX])
 static void on_selected(struct supervisor *s, const struct msg *m)
 {
     char text[STARTS_SELECTION_MAX];
-    struct buf cause;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (starts_read_selection(m, text)) {
         sup_selected(s->sup, supervisor_now(s), m->ref, text, NULL, 0);
         return;
     }
-    buf_init(&cause);
-    build_init(&b, &cause);
     build_cstring(&b, text);
-    sup_selected(s->sup, supervisor_now(s), m->ref, NULL, cause.data, cause.len);
-    buf_fini(&cause);
+    sup_selected(s->sup, supervisor_now(s), m->ref, NULL, b.buf->data, b.buf->len);
+    build_fini(&b);
 }
 
 /* --- reading replies --- */
@@ -424,17 +421,14 @@ static int code_of(const struct msg *m)
 static void taken_by_child(struct supervisor *s, uint64_t token, struct pid pid)
 {
     char text[PID_TEXT_MAX], why[PID_TEXT_MAX + FIELD_MAX_NAME + 80];
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     pid_format(&s->driver->rt->nodes, pid, text);
     snprintf(why, sizeof why, "the start function returned %s, which is already the child \"%s\"", text,
              children_by_pid(s->sup, pid)->id);
-    buf_init(&buf);
-    build_init(&b, &buf);
     error_build(&b, ERR_ARGUMENT, why);
-    struct sup_failure failure = {.code = ERR_INITFAILED, .detail = buf.data, .detail_len = buf.len};
+    struct sup_failure failure = {.code = ERR_INITFAILED, .detail = b.buf->data, .detail_len = b.buf->len};
     sup_start_failed(s->sup, supervisor_now(s), token, &failure);
-    buf_fini(&buf);
+    build_fini(&b);
 }
 
 /* True for a child with a `start` function. The supervisor did not spawn that child, so it must monitor the

@@ -16,6 +16,11 @@ void build_init(struct build *b, struct buf *buf)
     b->err = 0;
 }
 
+void build_fini(struct build *b)
+{
+    buf_fini(b->buf);
+}
+
 int build_done(const struct build *b)
 {
     return b->err;

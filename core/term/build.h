@@ -1,5 +1,5 @@
 /* build.h - encodes one value into a buffer.
- * Owns:    nothing; the caller owns the buffer.
+ * Owns:    the buffer of BUILD_EMPTY, until build_fini; the caller owns one given to build_init.
  * Threads: one at a time.
  * Fails:   individual calls return no error. The first error is stored in `err` and later calls do nothing,
  *          so the caller checks once, with build_done.
@@ -19,6 +19,11 @@ struct build {
     int err;
 };
 
+/* Initialises a builder with its own buffer. The builder is valid until the end of the enclosing block. */
+#define BUILD_EMPTY ((struct build){.buf = &(struct buf){0}})
+/* Frees the bytes of the builder's buffer. */
+void build_fini(struct build *b);
+/* Initialises a builder that appends to `buf`. */
 void build_init(struct build *b, struct buf *buf);
 /* Returns the first error, or 0. */
 int build_done(const struct build *b);

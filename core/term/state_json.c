@@ -336,16 +336,13 @@ static int unwrap(struct build *out, struct read *r)
 
 int state_json_read(struct build *out, const char *text, size_t len)
 {
-    struct buf wrapped;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     struct read r;
-    buf_init(&wrapped);
-    build_init(&b, &wrapped);
     int err = json_read_saved(&b, text, len, MAX_LEVELS);
     if (!err) {
-        read_init(&r, wrapped.data, wrapped.len);
+        read_init(&r, b.buf->data, b.buf->len);
         err = unwrap(out, &r);
     }
-    buf_fini(&wrapped);
+    build_fini(&b);
     return err ? err : build_done(out);
 }

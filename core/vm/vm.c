@@ -447,13 +447,10 @@ struct msg *vm_main_message(struct rt *rt, const char *script, int argc, const c
 struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, size_t len, int argc,
                             const char *const *argv)
 {
-    struct buf args;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     struct spawn s = {
         .what = SPAWN_BEHAVIOR, .name = {"@main", 5}, .local_name = {"main", 4}, .timeout_ms = TIME_FOREVER};
     struct msg *m = NULL;
-    buf_init(&args);
-    build_init(&b, &args);
     build_array(&b, (uint32_t)argc + 1);
     if (code)
         build_array(&b, 2);
@@ -463,10 +460,10 @@ struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, s
     for (int i = 0; i < argc; i++)
         build_cstring(&b, argv[i]);
     if (!build_done(&b)) {
-        s.args = args.data;
-        s.args_len = args.len;
+        s.args = b.buf->data;
+        s.args_len = b.buf->len;
         m = spawn_pack(&rt->nodes, &s);
     }
-    buf_fini(&args);
+    build_fini(&b);
     return m;
 }

@@ -245,12 +245,9 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
                                         const uint8_t *term, size_t len)
 {
     char nodes[NODES_TEXT];
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     bool stays = code == ERR_SPEC;
     bool pinned = child_has_process(c) && place_pin_of(s, c, false) != PIN_NONE;
-    buf_init(&buf);
-    build_init(&b, &buf);
     selector_explain(q, nodes, sizeof nodes);
     build_map(&b, (stays ? 4 : 2) + pinned);
     build_kstring(&b, "nodes", nodes);
@@ -265,8 +262,8 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
     struct sup_failure *failure = report_own(s, zalloc_must(1, sizeof *failure));
     *failure = (struct sup_failure){.code = code, .own = true};
     if (build_done(&b) == OK)
-        failure->detail = report_own(s, buf_detach(&buf, &failure->detail_len));
-    buf_fini(&buf);
+        failure->detail = report_own(s, buf_detach(b.buf, &failure->detail_len));
+    build_fini(&b);
     return failure;
 }
 

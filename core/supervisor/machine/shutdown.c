@@ -259,10 +259,7 @@ void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_
 {
     report_logged_error(s, SUP_ERROR_GIVES_UP, c, cause);
     struct sup_blob reason = {NULL, 0};
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     build_map(&b, 5);
     build_kstring(&b, "code", err_name(ERR_MAXRESTARTS));
     build_kstring(&b, "supervisor_id", s->id);
@@ -276,10 +273,10 @@ void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_
         build_kint(&b, "within_ms", (int64_t)s->spec->within_ms);
     build_kraw(&b, "cause", cause->data, cause->len);
     if (build_done(&b) == OK)
-        reason.data = buf_detach(&buf, &reason.len);
+        reason.data = buf_detach(b.buf, &reason.len);
     else
         sup_reason_text(&reason, err_name(ERR_MAXRESTARTS));
-    buf_fini(&buf);
+    build_fini(&b);
     give_up(s, &reason);
     sup_blob_clear(&reason);
 }

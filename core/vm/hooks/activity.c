@@ -143,11 +143,8 @@ static void start_detector(struct vm *vm, const struct build *args)
 /* Starts the deadlock detector for the `count` coroutines in `stalled`, and empties that list. */
 static void examine(struct vm *vm, struct list *stalled, uint32_t count)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     struct list *node;
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_array(&b, 1);
     build_array(&b, count);
     while ((node = list_pop_front(stalled)) != NULL) {
@@ -156,7 +153,7 @@ static void examine(struct vm *vm, struct list *stalled, uint32_t count)
         build_pid_of(&b, &vm->shared->rt->nodes, p->pid);
     }
     start_detector(vm, &b);
-    buf_fini(&buf);
+    build_fini(&b);
 }
 
 void activity_examine(struct vm *vm, const struct proc *p)
@@ -328,19 +325,12 @@ static bool refuse_call(struct thread *t, struct proc *p, const struct msg *requ
 
 void activity_reply(struct thread *t, struct proc *p, struct msg *request)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
     if (request->code == REQ_ACTIVITY)
         build_activity(&b, t->rt, p, request);
     else
         build_bool(&b, refuse_call(t, p, request));
-    int err = build_done(&b);
-    err = err ? err : proc_send_reply(t, p->pid, request->from, request->ref, buf.data, buf.len);
-    if (err)
-        proc_send_error(t, p->pid, request->from, request->ref, err, NULL);
-    buf_fini(&buf);
+    proc_send_built_reply(t, p->pid, request->from, request->ref, &b);
     msg_free(request);
 }
 

@@ -134,12 +134,9 @@ static void send_sample(lua_State *L, struct vm *vm, unsigned periods)
     const struct co *co = vm->running;
     const char *child = child_of(vm, p);
     char message[MESSAGE_BYTES];
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (co && co->phase == PHASE_CALL)
         report_keep_request(L, vm, p, co->from, co->ref);
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, 6);
     build_kint(&b, "periods", periods);
     build_kstring(&b, "child", child);
@@ -152,8 +149,9 @@ static void send_sample(lua_State *L, struct vm *vm, unsigned periods)
     print_message(runs_users_code || (child && *child != '$') ? co : NULL, message, sizeof message);
     build_kstring(&b, "message", message);
     struct pid to = receiver_of(vm->shared);
-    struct msg *m = build_done(&b) || pid_is_none(to) ? NULL : msg_new_copy(MSG_SEND, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m =
+        build_done(&b) || pid_is_none(to) ? NULL : msg_new_copy(MSG_SEND, b.buf->data, b.buf->len);
+    build_fini(&b);
     if (!m)
         return;
     m->to = to;

@@ -168,14 +168,6 @@ static size_t drop_empty(struct log_field *fields, size_t count)
     return n;
 }
 
-/* Adds the event that `b` has built to the event history, and frees its buffer. */
-static void keep_event(struct vm *vm, const struct build *b)
-{
-    if (build_done(b) == 0)
-        proc_send_event(vm->thread, b->buf, EVENT_KEEP);
-    buf_fini(b->buf);
-}
-
 /* Writes the field `saved_value` of a durable process's activation (durable/activation.lua): the record's value
  * before the running turn. Writes false if the record has no value, and nil if that is not known. */
 static void build_saved_value(struct build *b, struct vm *vm, const struct proc *p)
@@ -218,12 +210,9 @@ static void store_turn(struct vm *vm, const struct proc *p, const struct co *co,
 {
     const struct msg *m = report_message_of(co);
     const struct handlers *h = p->kind_state;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (!p->path || pid_is_none(vm->shared->rt->events) || (co && co->phase == PHASE_TERMINATE))
         return;
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, 8);
     build_kstring(&b, "type", EVENT_CRASHED_TURN);
     build_kstring(&b, "path", p->path);
@@ -238,19 +227,16 @@ static void store_turn(struct vm *vm, const struct proc *p, const struct co *co,
         build_nil(&b);
     build_key(&b, "value");
     build_saved_value(&b, vm, p);
-    keep_event(vm, &b);
+    proc_send_event(vm->thread, &b, EVENT_KEEP);
 }
 
 /* Stores the crash report in the event history, where `dozor why` finds it. */
 static void store_event(struct vm *vm, const struct proc *p, const struct log_field *fields, size_t count)
 {
     struct rt *rt = vm->shared->rt;
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (pid_is_none(rt->events))
         return;
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, 3 + (uint32_t)count);
     build_kstring(&b, "type", "process_crashed");
     build_kint(&b, "handled", p->handled);
@@ -262,7 +248,7 @@ static void store_event(struct vm *vm, const struct proc *p, const struct log_fi
         else
             build_kstring(&b, fields[i].name, fields[i].is_json ? NULL : fields[i].value);
     }
-    keep_event(vm, &b);
+    proc_send_event(vm->thread, &b, EVENT_KEEP);
 }
 
 struct failure {

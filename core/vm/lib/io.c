@@ -75,20 +75,14 @@ static void clear_waiter(struct waiter *w)
 /* The message is exempt from the mailbox limit, because the process would otherwise wait forever. */
 static void send_ready(struct vm *vm, struct pid pid, int fd, uint32_t events)
 {
-    struct buf buf;
-    struct build b;
-    buf_init(&buf);
-    buf_reserve_must(&buf, READY_BYTES);
-    build_init(&b, &buf);
+    struct build b = BUILD_EMPTY;
+    buf_reserve_must(b.buf, READY_BYTES);
     build_map(&b, 4);
     build_kstring(&b, "type", "ready");
     build_kint(&b, "fd", fd);
     build_kbool(&b, "readable", events & EPOLLIN);
     build_kbool(&b, "writable", events & EPOLLOUT);
-    ASSERT(!build_done(&b));
-    struct msg *m = msg_new_must(MSG_INFO, NULL, buf.len);
-    memcpy(m->bytes, buf.data, buf.len);
-    buf_fini(&buf);
+    struct msg *m = msg_from_build_must(MSG_INFO, &b);
     m->to = pid;
     proc_send_must(vm->thread, m);
 }

@@ -398,21 +398,17 @@ static void fail_function(struct vm *vm, struct proc *p, struct pid pid, const c
 {
     struct rt *rt = vm->shared->rt;
     char text[PID_TEXT_MAX], message[PID_TEXT_MAX + 120] = "the start function must return a pid";
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (!pid_is_none(pid)) {
         pid_format(&rt->nodes, pid, text);
         snprintf(message, sizeof message, "the start function returned %s, %s", text, why);
     }
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, 3);
     build_kstring(&b, "code", err_name(ERR_ARGUMENT));
     build_kstring(&b, "message", message);
     build_key(&b, "process");
     build_pid_of(&b, &rt->nodes, pid);
-    struct blob *reason = build_done(&b) ? NULL : blob_new(buf.data, buf.len);
-    buf_fini(&buf);
+    struct blob *reason = blob_from_build(&b);
     process_begin_exit(vm->thread, p, reason ? reason : rt->reasons[REASON_OUT_OF_MEMORY], 0);
     blob_unref(reason);
 }
@@ -469,8 +465,7 @@ void start_function_returned(lua_State *L, struct vm *vm, struct co *co)
 static void reply_init_failed(struct vm *vm, struct proc *p, const struct msg *spawn,
                               const struct blob *reason)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     char text[1024];
     char message[1100];
     const char *at;
@@ -479,17 +474,11 @@ static void reply_init_failed(struct vm *vm, struct proc *p, const struct msg *s
     const char *how =
         read_find_string(reason->data, reason->len, "traceback", &at, &len) ? "raised an error" : "exited";
     snprintf(message, sizeof message, "init %s: %s", how, text);
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_map(&b, 3);
     build_kstring(&b, "code", err_name(ERR_INITFAILED));
     build_kstring(&b, "message", message);
     build_kraw(&b, "reason", reason->data, reason->len);
-    if (build_done(&b))
-        proc_send_error(vm->thread, p->pid, spawn->from, spawn->ref, ERR_INITFAILED, NULL);
-    else
-        proc_send_failure(vm->thread, p->pid, spawn->from, spawn->ref, buf.data, buf.len);
-    buf_fini(&buf);
+    proc_send_built_error(vm->thread, p->pid, spawn->from, spawn->ref, ERR_INITFAILED, &b);
 }
 
 void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob *reason)
@@ -533,17 +522,14 @@ static int start_args(lua_State *L)
 /* Notifies the parent that this child is a supervisor, which needs a supervisor's start timeout. */
 static void notify_parent(struct vm *vm, const struct spawn *s)
 {
-    struct buf buf;
-    struct build b;
+    struct build b = BUILD_EMPTY;
     if (pid_is_none(s->parent) || !s->child_id.s)
         return;
-    buf_init(&buf);
-    build_init(&b, &buf);
     build_string(&b, s->child_id.s, s->child_id.len);
     int err = build_done(&b);
     ASSERT(!err); /* the message is small: a child id has at most 255 bytes */
-    proc_send_notice(vm->thread, PID_NONE, s->parent, REQ_STARTS_TREE, &buf);
-    buf_fini(&buf);
+    proc_send_notice(vm->thread, PID_NONE, s->parent, REQ_STARTS_TREE, b.buf);
+    build_fini(&b);
 }
 
 /* start_other(thread [, spec]) -> the new pid. Forwards this process's spawn to a worker (0: the current

@@ -19,7 +19,9 @@ static void ask_hub(struct hosted *f, dz_process who, uint16_t code, const char 
 static void emit(struct hosted *f, const char *text)
 {
     struct buf term = literal(text);
-    proc_send_event(&f->thread, &term, EVENT_PUBLISH_AND_STORE);
+    struct build event = BUILD_EMPTY;
+    build_raw(&event, term.data, term.len);
+    proc_send_event(&f->thread, &event, EVENT_PUBLISH_AND_STORE);
     buf_fini(&term);
 }
 

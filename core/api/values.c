@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "term/read.h"
 #include "vm/eval.h"
@@ -187,7 +188,7 @@ bool dz_reader_is(const dz_reader *reader, const char *text)
     struct read r = cursor(reader);
     const char *s;
     size_t len;
-    return text && read_string(&r, &s, &len) == OK && len == strlen(text) && memcmp(s, text, len) == 0;
+    return text && read_string(&r, &s, &len) == OK && ascii_equals(s, len, text);
 }
 
 size_t dz_reader_print(const dz_reader *reader, char *out, size_t size)

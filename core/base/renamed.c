@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/ascii.h"
 #include "base/assert.h"
 
 static const struct renamed entries[] = {
@@ -15,7 +16,7 @@ _Static_assert(COUNT <= 32, "a set of entries is a uint32_t");
 const struct renamed *renamed_find(const char *name, size_t len)
 {
     for (size_t i = 0; i < COUNT; i++)
-        if (strlen(entries[i].old_name) == len && memcmp(entries[i].old_name, name, len) == 0)
+        if (ascii_equals(name, len, entries[i].old_name))
             return &entries[i];
     return NULL;
 }

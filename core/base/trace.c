@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 
 /* The offsets in "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01". */
@@ -104,20 +105,12 @@ static bool read_hex(const char *s, size_t digits, uint64_t *out)
 {
     *out = 0;
     for (size_t i = 0; i < digits; i++) {
-        if (s[i] >= '0' && s[i] <= '9')
-            *out = *out << 4 | (uint64_t)(s[i] - '0');
-        else if (s[i] >= 'a' && s[i] <= 'f')
-            *out = *out << 4 | (uint64_t)(s[i] - 'a' + 10);
-        else
+        int digit = ascii_hex_value(s[i]);
+        if (digit < 0)
             return false;
+        *out = *out << 4 | (uint64_t)digit;
     }
     return true;
-}
-
-static void write_hex(char *out, size_t digits, uint64_t value)
-{
-    for (; digits > 0; value >>= 4)
-        out[--digits] = "0123456789abcdef"[value & 15];
 }
 
 /* A later version may append fields (section 3.2.4). */
@@ -155,8 +148,8 @@ const char *trace_format_id(const struct trace *trace, char out[TRACE_ID_TEXT])
 {
     if (!trace)
         return NULL;
-    write_hex(out, 16, trace->id[0]);
-    write_hex(out + 16, 16, trace->id[1]);
+    ascii_write_hex(out, 16, trace->id[0]);
+    ascii_write_hex(out + 16, 16, trace->id[1]);
     out[TRACE_ID_TEXT - 1] = '\0';
     return out;
 }
@@ -166,9 +159,9 @@ size_t trace_format(const struct trace *trace, char out[TRACE_TEXT_MAX])
     memcpy(out, "00-", ID_AT);
     trace_format_id(trace, out + ID_AT);
     out[SPAN_AT - 1] = '-';
-    write_hex(out + SPAN_AT, 16, trace->span_id);
+    ascii_write_hex(out + SPAN_AT, 16, trace->span_id);
     out[FLAGS_AT - 1] = '-';
-    write_hex(out + FLAGS_AT, 2, trace->flags);
+    ascii_write_hex(out + FLAGS_AT, 2, trace->flags);
     if (trace->state_len == 0)
         return TRACEPARENT_LEN;
     out[TRACEPARENT_LEN] = ' ';

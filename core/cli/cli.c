@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "api/plugin.h"
 #include "base/err.h"
@@ -77,8 +78,7 @@ void cli_help(const struct cli_command *command)
 /* True if `word` is the option `name`, as in "--name" or "--name=value". */
 static bool is_named(const char *word, const char *name)
 {
-    size_t len = strcspn(word, "=");
-    return strlen(name) == len && memcmp(name, word, len) == 0;
+    return ascii_equals(word, strcspn(word, "="), name);
 }
 
 static const char *find_name(const char *const *names, const char *word)
@@ -302,7 +302,7 @@ void cli_warn_misspelt_variables(const struct cli_command *command)
         const char *near = near_name(upper, len, known, count, (unsigned)(len - PREFIX_LEN + 1) / 3);
         if (!near)
             near = related_unset_variable(upper, len, known, count);
-        if (near && (strlen(near) != len || memcmp(near, *entry, len) != 0))
+        if (near && !ascii_equals(*entry, len, near))
             cli_fail(0, "warning: unknown variable %.*s; did you mean %s?", (int)len, *entry, near);
     }
 }

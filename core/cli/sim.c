@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "cli/cli.h"
 #include "cli/sim_run.h"
@@ -53,7 +54,7 @@ static bool find_fault(const char *word, size_t len, unsigned *kind)
 {
     const char *name;
     for (*kind = 0; (name = sim_fault_name(*kind)) != NULL; ++*kind)
-        if (strlen(name) == len && memcmp(name, word, len) == 0)
+        if (ascii_equals(word, len, name))
             return true;
     return false;
 }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/hash.h"
@@ -767,7 +768,7 @@ int cluster_dial(struct cluster *c, const char *id, size_t len, uint64_t incarna
 void cluster_node(struct cluster *c, struct build *b, const char *id, size_t len)
 {
     const char *self = nodes_self_id(&c->rt->nodes);
-    if (strlen(self) == len && memcmp(self, id, len) == 0) {
+    if (ascii_equals(id, len, self)) {
         view_build_self(&c->view, b, count_refused(c));
         return;
     }

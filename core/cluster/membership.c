@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 
@@ -162,7 +163,7 @@ static int obtain(struct membership *m, const char *id, size_t len, uint64_t now
 
 static bool is_self(const struct membership *m, const char *id, size_t len)
 {
-    return strlen(m->self) == len && memcmp(m->self, id, len) == 0;
+    return ascii_equals(id, len, m->self);
 }
 
 static void sweep(struct membership *m)

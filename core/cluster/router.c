@@ -1,6 +1,7 @@
 #include "cluster/router.h"
 
 #include <string.h>
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/deadline.h"
@@ -166,7 +167,7 @@ int router_send(struct router *r, struct thread *from, struct msg **take)
 static bool is_own_id(const struct router *r, const char *id, size_t len)
 {
     const char *self = nodes_self_id(&r->rt->nodes);
-    return strlen(self) == len && memcmp(self, id, len) == 0;
+    return ascii_equals(id, len, self);
 }
 
 /* Sends a message to a name registered on this host. */

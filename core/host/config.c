@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "base/log.h"
 #include "proc/pid.h"
@@ -334,8 +335,8 @@ static bool is_127(const char *host, size_t len)
 
 bool config_is_loopback(const char *host, size_t len)
 {
-    return is_127(host, len) || (len == 3 && memcmp(host, "::1", 3) == 0) ||
-           (len == 5 && memcmp(host, "[::1]", 5) == 0) || (len == 9 && memcmp(host, "localhost", 9) == 0);
+    return is_127(host, len) || ascii_equals(host, len, "::1") || ascii_equals(host, len, "[::1]") ||
+           ascii_equals(host, len, "localhost");
 }
 
 static bool listens_on_loopback(const struct cluster_settings *s)

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "base/map.h"
 #include "host/ended_roots.h"
@@ -56,9 +57,9 @@ static bool matches(const void *subscriber, const char *type, size_t len)
 {
     const struct subscriber *s = subscriber;
     if (s->type_count == 0)
-        return len != strlen(EVENT_CRASHED_TURN) || memcmp(type, EVENT_CRASHED_TURN, len) != 0;
+        return !ascii_equals(type, len, EVENT_CRASHED_TURN);
     for (uint32_t i = 0; i < s->type_count; i++)
-        if (strlen(s->types[i]) == len && memcmp(s->types[i], type, len) == 0)
+        if (ascii_equals(type, len, s->types[i]))
             return true;
     return false;
 }
@@ -101,7 +102,7 @@ static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum e
     struct build b = BUILD_EMPTY;
     if (!read_find_string(m->data, m->len, "type", &type, &type_len))
         return ERR_ARGUMENT;
-    if (type_len == 18 && memcmp(type, "supervisor_started", 18) == 0 &&
+    if (ascii_equals(type, type_len, "supervisor_started") &&
         read_find_string(m->data, m->len, "path", &path, &path_len))
         ended_roots_remove(&h->ended_roots, path, path_len);
     if (use != EVENT_PUBLISH)

@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "proc/request.h"
 #include "term/read.h"
 
@@ -132,7 +133,7 @@ static void drop_undone(struct history_ring *r)
 
 bool event_is_view_of_a_node(const char *type, size_t len)
 {
-    return (len == 7 && memcmp(type, "node_up", 7) == 0) || (len == 9 && memcmp(type, "node_down", 9) == 0);
+    return ascii_equals(type, len, "node_up") || ascii_equals(type, len, "node_down");
 }
 
 static bool is_of_a_child(const char *type, size_t len)
@@ -152,13 +153,13 @@ static struct history_slot *slot_at(struct history *h, uint64_t ms)
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event)
 {
     struct history_ring *r = is_of_a_child(type, type_len) ? &h->children : &h->others;
-    if (type_len == strlen(EVENT_CRASHED_TURN) && memcmp(type, EVENT_CRASHED_TURN, type_len) == 0)
+    if (ascii_equals(type, type_len, EVENT_CRASHED_TURN))
         r = &h->turns;
     if (event_is_view_of_a_node(type, type_len))
         r = &h->nodes;
-    if (type_len == 15 && memcmp(type, "child_restarted", 15) == 0)
+    if (ascii_equals(type, type_len, "child_restarted"))
         slot_at(h, event->at_ms)->restarts++;
-    if (type_len == 14 && memcmp(type, "child_migrated", 14) == 0)
+    if (ascii_equals(type, type_len, "child_migrated"))
         slot_at(h, event->at_ms)->moves++;
     if (r == &h->nodes && r->count >= r->most)
         drop_undone(r);

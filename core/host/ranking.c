@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "proc/process.h"
 #include "proc/send.h"
@@ -216,7 +217,7 @@ static enum key key_named(const struct msg *m)
     const char *name;
     size_t len;
     for (unsigned i = 0; read_find_string(m->data, m->len, "by", &name, &len) && i < 4; i++)
-        if (strlen(names[i]) == len && memcmp(names[i], name, len) == 0)
+        if (ascii_equals(name, len, names[i]))
             return i;
     return BY_MAILBOX;
 }

@@ -1,4 +1,5 @@
 #include "host/service.h"
+#include "base/ascii.h"
 #include "host/ranking.h"
 
 #include <string.h>
@@ -236,8 +237,8 @@ static int add_hook(struct service_parts *host, struct service_request *q)
     const char *stage;
     size_t len;
     if (read_string(&q->value, &stage, &len) == OK) {
-        bool units = len == 5 && memcmp(stage, "units", len) == 0;
-        if (!units && !(len == 4 && memcmp(stage, "last", len) == 0)) {
+        bool units = ascii_equals(stage, len, "units");
+        if (!units && !ascii_equals(stage, len, "last")) {
             q->why = "the stage of a shutdown hook must be nil, \"units\" or \"last\"";
             return ERR_ARGUMENT;
         }

@@ -3,6 +3,7 @@
 #include "net/handshake.h"
 #include <stdio.h>
 #include <string.h>
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 
@@ -473,7 +474,7 @@ static void receive_hello_ack(struct conn *conn, const struct frame *frame)
         return;
     }
     enum refusal why = check_receiver(conn, &hello);
-    if (!why && (hello.id_len != strlen(link->peer.id) || memcmp(hello.id, link->peer.id, hello.id_len) != 0))
+    if (!why && !ascii_equals(hello.id, hello.id_len, link->peer.id))
         why = REFUSAL_WRONG_RECEIVER;
     if (!why)
         why = judge(conn, &hello, &known);

@@ -1,5 +1,6 @@
 #include "net/hello.h"
 #include <string.h>
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "net/frame.h"
@@ -116,18 +117,13 @@ int hello_decode(const uint8_t *data, size_t len, struct hello *out)
     return w.bad || w.left ? ERR_FORMAT : 0;
 }
 
-static bool same(const char *s, size_t len, const char *zero_terminated)
-{
-    return strlen(zero_terminated) == len && memcmp(s, zero_terminated, len) == 0;
-}
-
 enum refusal hello_check_receiver(const struct hello *hello, const struct node_identity *self)
 {
     if (hello->host_id == self->host_id)
         return REFUSAL_SELF;
-    if (!same(hello->to, hello->to_len, self->id))
+    if (!ascii_equals(hello->to, hello->to_len, self->id))
         return REFUSAL_WRONG_RECEIVER;
-    if (same(hello->id, hello->id_len, self->id))
+    if (ascii_equals(hello->id, hello->id_len, self->id))
         return REFUSAL_TAKEN;
     return REFUSAL_NONE;
 }

@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "term/build.h"
@@ -143,5 +144,5 @@ bool reason_is(const uint8_t *reason, size_t len, const char *text)
     const char *s;
     size_t n;
     read_init(&r, reason, len);
-    return read_string(&r, &s, &n) == OK && n == strlen(text) && memcmp(s, text, n) == 0;
+    return read_string(&r, &s, &n) == OK && ascii_equals(s, n, text);
 }

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/ascii.h"
 #include "base/assert.h"
+#include "base/decimal.h"
 #include "base/err.h"
 
 #define FORMER_MAX 64u
@@ -216,7 +217,7 @@ uint32_t nodes_find(const struct nodes *n, const char *id, size_t len)
     pthread_mutex_lock(lock);
     while (map_next(&n->by_host_id, &it, &host_id, &value)) {
         const struct node_entry *host = value;
-        if (strlen(host->id) == len && memcmp(host->id, id, len) == 0)
+        if (ascii_equals(id, len, host->id))
             found = host->number;
     }
     pthread_mutex_unlock(lock);
@@ -361,27 +362,14 @@ int node_id_parse(const char *id, size_t len, size_t *name_len, size_t *host_len
     return 0;
 }
 
-static char *put_number(char *out, uint64_t v)
-{
-    char digits[20];
-    int n = 0;
-    do {
-        digits[n++] = (char)('0' + v % 10);
-        v /= 10;
-    } while (v);
-    while (n)
-        *out++ = digits[--n];
-    return out;
-}
-
 static char *put_place(const struct nodes *n, struct pid pid, char *out, bool inner)
 {
     const struct node_entry *e = nodes_get(n, pid.node);
     size_t skip = inner ? 1 : 0;
     memcpy(out, e->prefix + skip, e->prefix_len - skip);
-    out = put_number(out + e->prefix_len - skip, pid.slot);
+    out = decimal_put(out + e->prefix_len - skip, pid.slot);
     *out++ = '.';
-    return put_number(out, pid.gen);
+    return decimal_put(out, pid.gen);
 }
 
 size_t pid_format(const struct nodes *n, struct pid pid, char *out)
@@ -397,7 +385,7 @@ size_t ref_format(const struct nodes *n, struct ref ref, char *out)
     memcpy(out, "<ref ", 5);
     char *end = put_place(n, ref.owner, out + 5, true);
     *end++ = '.';
-    end = put_number(end, ref.num);
+    end = decimal_put(end, ref.num);
     *end++ = '>';
     *end = 0;
     return (size_t)(end - out);

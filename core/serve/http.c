@@ -266,11 +266,6 @@ static void check_head(struct http *h, const struct serve_options *o)
 
 /* --- the message --- */
 
-static int hex(char c)
-{
-    return c >= '0' && c <= '9' ? c - '0' : (c | 32) >= 'a' && (c | 32) <= 'f' ? (c | 32) - 'a' + 10 : -1;
-}
-
 /* Builds a part of the target with its escapes (%20) resolved. Malformed escapes stay as they are. */
 static void build_decoded(struct build *b, const char *s, size_t len, bool plus_is_space)
 {
@@ -283,8 +278,8 @@ static void build_decoded(struct build *b, const char *s, size_t len, bool plus_
     int err = buf_reserve(&text, len);
     for (size_t i = 0; i < len && !err; i++) {
         char c = s[i];
-        if (c == '%' && len - i > 2 && hex(s[i + 1]) >= 0 && hex(s[i + 2]) >= 0) {
-            c = (char)(hex(s[i + 1]) << 4 | hex(s[i + 2]));
+        if (c == '%' && len - i > 2 && ascii_hex_byte(s + i + 1) >= 0) {
+            c = (char)ascii_hex_byte(s + i + 1);
             i += 2;
         } else if (c == '+' && plus_is_space) {
             c = ' ';

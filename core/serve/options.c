@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "term/read.h"
 
@@ -14,7 +15,7 @@ static int read_framing(const uint8_t *map, size_t len, enum framing *out)
     if (!read_find_string(map, len, "framing", &s, &n))
         return ERR_FORMAT;
     for (int i = 0; i < FRAMING_COUNT; i++) {
-        if (strlen(framings[i]) != n || memcmp(framings[i], s, n) != 0)
+        if (!ascii_equals(s, n, framings[i]))
             continue;
         *out = (enum framing)i;
         return 0;

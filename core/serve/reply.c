@@ -1,6 +1,7 @@
 #include "serve/reply.h"
 
 #include <string.h>
+#include "base/ascii.h"
 #include "term/json.h"
 
 #define MAX_FIELDS 8u /* a table with more fields is plain data, and is not searched for the tag */
@@ -10,8 +11,7 @@ static const char *const kinds[] = {
 
 static inline bool is_word(const struct value *v, const char *word)
 {
-    return v->type == TERM_STRING && v->as.str.len == strlen(word) &&
-           memcmp(v->as.str.bytes, word, strlen(word)) == 0;
+    return v->type == TERM_STRING && ascii_equals(v->as.str.bytes, v->as.str.len, word);
 }
 
 static enum reply_kind read_kind(struct read r)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "proc/delay.h"
 #include "proc/request.h"
@@ -161,7 +162,7 @@ static bool find_origin(const struct choice *c, const struct msg *m, size_t *at)
     if (!read_find_string(m->data, m->len, "origin", &id, &len))
         return false;
     for (*at = 0; *at < c->count; ++*at)
-        if (strlen(c->nodes[*at].id) == len && memcmp(c->nodes[*at].id, id, len) == 0)
+        if (ascii_equals(id, len, c->nodes[*at].id))
             return true;
     return false;
 }

@@ -2,7 +2,9 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/ascii.h"
 #include "base/assert.h"
+#include "base/decimal.h"
 #include "base/err.h"
 #include "base/metrics.h"
 #include "proc/request.h"
@@ -27,12 +29,8 @@ static const char *node_text(const struct supervisor *s, uint32_t node)
 
 static int put_decimal(struct buf *text, uint64_t v)
 {
-    char digits[20];
-    size_t n = sizeof digits;
-    do
-        digits[--n] = (char)('0' + v % 10);
-    while (v /= 10);
-    return buf_append(text, digits + n, sizeof digits - n);
+    char digits[DECIMAL_SIZE];
+    return buf_append(text, digits, (size_t)(decimal_put(digits, v) - digits));
 }
 
 /* Writes an epoch such as "3.1.7": the supervisor's numbers, then `last`. A nonzero `root` replaces the
@@ -132,8 +130,7 @@ static void put_child(struct build *b, const struct supervisor *s, const struct 
 static enum sup_status status_named(const char *name, size_t len)
 {
     unsigned i = 0;
-    while (i < CHILD_STATUSES &&
-           (strlen(child_status_name(i)) != len || memcmp(child_status_name(i), name, len) != 0))
+    while (i < CHILD_STATUSES && !ascii_equals(name, len, child_status_name(i)))
         i++;
     return i;
 }

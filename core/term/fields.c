@@ -5,7 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
+#include "base/decimal.h"
 #include "base/err.h"
 #include "base/near.h"
 #include "base/renamed.h"
@@ -80,14 +82,11 @@ size_t fields_enter(struct fields *x, const char *key)
 /* Avoids snprintf, which is slow, because this function runs for every child of every spec. */
 size_t fields_enter_index(struct fields *x, uint32_t index)
 {
-    char text[12];
-    size_t mark = strlen(x->path), at = sizeof text;
-    text[--at] = ']';
-    do
-        text[--at] = (char)('0' + index % 10);
-    while (index /= 10);
-    text[--at] = '[';
-    append(x, text + at, sizeof text - at);
+    char text[DECIMAL_SIZE] = "[";
+    size_t mark = strlen(x->path);
+    char *end = decimal_put(text + 1, index);
+    *end++ = ']';
+    append(x, text, (size_t)(end - text));
     return mark;
 }
 
@@ -152,7 +151,7 @@ bool fields_is(struct read *r, const char *word)
     struct read copy = *r;
     const char *s;
     size_t len;
-    if (read_string(&copy, &s, &len) != OK || len != strlen(word) || memcmp(s, word, len) != 0)
+    if (read_string(&copy, &s, &len) != OK || !ascii_equals(s, len, word))
         return false;
     *r = copy;
     return true;
@@ -371,7 +370,7 @@ static int unknown_key(struct fields *x, const struct field *list, size_t count,
 static const struct field *find(const struct field *list, size_t count, const char *key, size_t len)
 {
     for (size_t i = 0; i < count; i++)
-        if (strlen(list[i].name) == len && memcmp(list[i].name, key, len) == 0)
+        if (ascii_equals(key, len, list[i].name))
             return &list[i];
     return NULL;
 }

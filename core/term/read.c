@@ -5,6 +5,7 @@
 
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/err.h"
 
 void read_init(struct read *r, const uint8_t *data, size_t len)
@@ -436,5 +437,5 @@ bool read_field_is(const uint8_t *data, size_t len, const char *key, const char 
 {
     const char *s;
     size_t n;
-    return read_find_string(data, len, key, &s, &n) && n == strlen(word) && memcmp(s, word, n) == 0;
+    return read_find_string(data, len, key, &s, &n) && ascii_equals(s, n, word);
 }

@@ -26,19 +26,12 @@ static bool is_in(int c, const char *set)
     return c != 0 && strchr(set, c);
 }
 
-static int hex_byte(const char *s)
-{
-    static const char digits[] = "0123456789abcdef";
-    const char *high = memchr(digits, ascii_lower(s[0]), 16), *low = memchr(digits, ascii_lower(s[1]), 16);
-    return high && low ? (int)((high - digits) * 16 + (low - digits)) : -1;
-}
-
 /* Returns the character at *at in lower case, and moves past it. The escapes of URLs and JSON are decoded. */
 static int take(const char **at, const char *end)
 {
     const char *s = *at;
     size_t escape = *s == '%' ? 3 : end - s >= 4 && memcmp(s, "\\u00", 4) == 0 ? 6 : 0;
-    int c = escape && (size_t)(end - s) >= escape ? hex_byte(s + escape - 2) : -1;
+    int c = escape && (size_t)(end - s) >= escape ? ascii_hex_byte(s + escape - 2) : -1;
     *at += c < 0 ? 1 : escape;
     return ascii_lower(c < 0 ? *s : (char)c);
 }

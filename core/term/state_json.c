@@ -5,6 +5,7 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
+#include "base/ascii.h"
 #include "base/decimal.h"
 #include "base/err.h"
 #include "base/utf8.h"
@@ -32,8 +33,7 @@ static bool is_reserved(const struct value *key)
 
 static bool is_word(const struct value *v, const char *word)
 {
-    size_t len = strlen(word);
-    return v->type == TERM_STRING && v->as.str.len == len && memcmp(v->as.str.bytes, word, len) == 0;
+    return v->type == TERM_STRING && ascii_equals(v->as.str.bytes, v->as.str.len, word);
 }
 
 /* --- measuring --- */
@@ -79,14 +79,13 @@ static int put_separator(struct buf *out, bool *is_first)
 
 int state_json_write_string(struct buf *out, const char *s, size_t len)
 {
-    static const char digits[] = "0123456789abcdef";
     if (is_text(s, len))
         return json_write_string(out, s, len);
     int err = put(out, "{\"$bytes\":\"");
     err = err ? err : buf_reserve(out, 2 * len);
     for (size_t i = 0; i < len && !err; i++) {
-        out->data[out->len++] = (uint8_t)digits[(uint8_t)s[i] >> 4];
-        out->data[out->len++] = (uint8_t)digits[(uint8_t)s[i] & 15];
+        ascii_write_hex((char *)out->data + out->len, 2, (uint8_t)s[i]);
+        out->len += 2;
     }
     return err ? err : put(out, "\"}");
 }
@@ -195,13 +194,6 @@ static int unwrap_all(struct build *out, struct read *r, uint32_t count)
     return err;
 }
 
-static int hex_value(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 static int unwrap_bytes(struct build *out, const char *hex, size_t len)
 {
     build_string(out, hex, len / 2); /* makes room; the bytes are replaced below */
@@ -209,8 +201,8 @@ static int unwrap_bytes(struct build *out, const char *hex, size_t len)
         return out->err;
     uint8_t *bytes = out->buf->data + out->buf->len - len / 2;
     for (size_t i = 0; i < len / 2; i++) {
-        int high = hex_value(hex[2 * i]);
-        int low = hex_value(hex[2 * i + 1]);
+        int high = ascii_hex_value(hex[2 * i]);
+        int low = ascii_hex_value(hex[2 * i + 1]);
         if (high < 0 || low < 0)
             return ERR_FORMAT;
         bytes[i] = (uint8_t)(high << 4 | low);

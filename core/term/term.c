@@ -371,7 +371,7 @@ static bool is_identifier(const struct value *v)
         if (!ascii_is_letter(s[i]) && !ascii_is_digit(s[i]) && s[i] != '_')
             return false;
     for (size_t i = 0; i < sizeof keywords / sizeof keywords[0]; i++)
-        if (strlen(keywords[i]) == len && memcmp(keywords[i], s, len) == 0)
+        if (ascii_equals(s, len, keywords[i]))
             return false;
     return true;
 }
@@ -394,11 +394,6 @@ static int print_key(struct out *o, struct read *r, unsigned depth)
     }
     put(o, " = ", 3);
     return err;
-}
-
-static bool is_word(const char *s, size_t len, const char *word)
-{
-    return len == strlen(word) && memcmp(s, word, len) == 0;
 }
 
 static bool mentions(const char *s, size_t len, const char *word)
@@ -463,11 +458,11 @@ static int print_pair(struct out *o, struct read *r, struct read map, unsigned d
         put_text(o, SECRET_MARK);
         return read_skip(r, NULL, NULL);
     }
-    if (is_word(key, len, "body"))
+    if (ascii_equals(key, len, "body"))
         return print_body(o, r, map, depth);
-    if (is_word(key, len, "headers"))
+    if (ascii_equals(key, len, "headers"))
         o->redaction = REDACT_HEADERS;
-    if (is_word(key, len, "query"))
+    if (ascii_equals(key, len, "query"))
         o->redaction = REDACT_PARAMETERS;
     err = print_value(o, r, depth);
     o->redaction = outer;
@@ -553,7 +548,7 @@ size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap)
             read_find(data, len, "code", &r) && read_find_string(data, len, "message", &s, &slen);
         return has_message ? copy_text(s, slen, out, cap) : term_print_redacted(data, len, out, cap);
     }
-    if (slen == 5 && memcmp(s, "error", 5) == 0) {
+    if (ascii_equals(s, slen, "error")) {
         const char *message;
         size_t message_len;
         if (read_find_string(data, len, "message", &message, &message_len))
@@ -606,7 +601,7 @@ static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned d
         put_if_new(o, text, term_print_redacted(data, len, text, sizeof text));
         return;
     }
-    bool plain = code_len == 5 && memcmp(code, "error", 5) == 0;
+    bool plain = ascii_equals(code, code_len, "error");
     bool has_message = read_find_string(data, len, "message", &s, &n);
     const char *where;
     size_t where_len;

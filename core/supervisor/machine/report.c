@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/err.h"
@@ -358,7 +359,7 @@ static bool is_ours(const char *key, size_t len)
 {
     static const char *const ours[] = {"code", "message", "supervisor_id", "child_id"};
     for (size_t i = 0; i < 4; i++)
-        if (strlen(ours[i]) == len && memcmp(ours[i], key, len) == 0)
+        if (ascii_equals(key, len, ours[i]))
             return true;
     return false;
 }

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/hash.h"
@@ -135,7 +136,7 @@ const char *const selector_builtins[SELECTOR_BUILTINS] = {"local_first",  "local
 bool selector_is_builtin(const char *name, size_t len)
 {
     for (size_t i = 0; i < SELECTOR_BUILTINS; i++)
-        if (strlen(selector_builtins[i]) == len && memcmp(selector_builtins[i], name, len) == 0)
+        if (ascii_equals(name, len, selector_builtins[i]))
             return true;
     return false;
 }

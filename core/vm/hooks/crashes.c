@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/message.h"
@@ -54,7 +55,7 @@ static bool has_code(const struct blob *reason, const char *const *codes)
     if (!read_find_string(reason->data, reason->len, "code", &code, &len))
         return false;
     for (; *codes; codes++)
-        if (strlen(*codes) == len && memcmp(*codes, code, len) == 0)
+        if (ascii_equals(code, len, *codes))
             return true;
     return false;
 }

@@ -44,10 +44,9 @@ static int hex_encode(lua_State *L)
 {
     size_t len;
     const unsigned char *data = (const unsigned char *)luaL_checklstring(L, 1, &len);
-    char *text = lua_newuserdata(L, 2 * len + 1);
-    OPENSSL_buf2hexstr_ex(text, 2 * len + 1, NULL, data, len, '\0');
-    for (size_t i = 0; i < 2 * len; i++)
-        text[i] = (char)ascii_lower(text[i]);
+    char *text = lua_newuserdata(L, 2 * len);
+    for (size_t i = 0; i < len; i++)
+        ascii_write_hex(text + 2 * i, 2, data[i]);
     lua_pushlstring(L, text, 2 * len);
     return 1;
 }

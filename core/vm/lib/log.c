@@ -2,6 +2,7 @@
 #include <lauxlib.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/log.h"
 #include "base/utf8.h"
 #include "term/secret.h"
@@ -106,11 +107,12 @@ static int is_secret(lua_State *L)
     return 1;
 }
 
-static void add_escape(luaL_Buffer *b, const char *prefix, uint32_t value, int digits)
+static void add_escape(luaL_Buffer *b, const char *prefix, uint32_t value, size_t digits)
 {
+    char hex[8];
+    ascii_write_hex(hex, digits, value);
     luaL_addstring(b, prefix);
-    while (digits-- > 0)
-        luaL_addchar(b, "0123456789abcdef"[value >> 4 * digits & 15]);
+    luaL_addlstring(b, hex, digits);
 }
 
 /* printable(text, is_json) -> the text, with invalid UTF-8 and all control characters but tab and newline

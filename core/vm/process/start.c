@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/links.h"
@@ -97,7 +98,7 @@ static int resolve_named(lua_State *L, struct vm *vm, struct co *co, const struc
 {
     struct proc *p = co->proc;
     if (s->name.len > 0 && s->name.s[0] == '@') {
-        bool script = s->name.len == 5 && memcmp(s->name.s, "@main", 5) == 0;
+        bool script = ascii_equals(s->name.s, s->name.len, "@main");
         p->flags |= script ? PROC_PLAIN | PROC_SCRIPT : PROC_PLAIN;
         return 0;
     }

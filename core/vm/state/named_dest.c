@@ -2,12 +2,13 @@
 
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/err.h"
 
 bool named_dest_is_local(const struct named_dest *n, const struct rt *rt)
 {
     const char *self = nodes_self_id(&rt->nodes);
-    return strlen(self) == n->node_len && memcmp(self, n->node, n->node_len) == 0;
+    return ascii_equals(n->node, n->node_len, self);
 }
 
 struct pid named_dest_placeholder(const struct named_dest *n, const struct nodes *nodes)

@@ -413,8 +413,7 @@ static void on_signal(struct thread *t, struct c_process *c, const struct msg *m
         build_key(&b, "ref");
         build_ref(&b, text, n);
     }
-    build_key(&b, "pid");
-    build_pid_of(&b, &t->rt->nodes, m->from);
+    build_kpid(&b, "pid", &t->rt->nodes, m->from);
     build_kraw(&b, "reason", m->data, m->len);
     if (build_done(&b) == OK)
         on_one_way(t, c, CALL_INFO, reader_of(c, b.buf->data, b.buf->len), false);

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/ascii.h"
 #include "base/err.h"
+#include "term/fields.h"
 #include "term/read.h"
 #include "vm/eval.h"
 
@@ -186,9 +187,7 @@ bool dz_reader_find(const dz_reader *reader, const char *key, dz_reader *value)
 bool dz_reader_is(const dz_reader *reader, const char *text)
 {
     struct read r = cursor(reader);
-    const char *s;
-    size_t len;
-    return text && read_string(&r, &s, &len) == OK && ascii_equals(s, len, text);
+    return text && fields_is(&r, text);
 }
 
 size_t dz_reader_print(const dz_reader *reader, char *out, size_t size)

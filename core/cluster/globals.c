@@ -179,8 +179,7 @@ static void notify_loser(struct globals *g, const struct registration *c)
     build_kstring(&b, "type", "name_conflict");
     build_key(&b, "name");
     build_string(&b, c->name, c->name_len);
-    build_key(&b, "winner");
-    build_pid_of(&b, &g->rt->nodes, globals_whereis(g, c->name, c->name_len));
+    build_kpid(&b, "winner", &g->rt->nodes, globals_whereis(g, c->name, c->name_len));
     struct msg *m = msg_from_build_must(MSG_INFO, &b);
     m->to = c->pid;
     proc_send_must(g->system, m);
@@ -368,8 +367,7 @@ static void reply_taken(struct globals *g, const struct registration *c, struct 
     build_kstring(&b, "message", text);
     build_key(&b, "name");
     build_string(&b, c->name, c->name_len);
-    build_key(&b, "owner");
-    build_pid_of(&b, &g->rt->nodes, owner);
+    build_kpid(&b, "owner", &g->rt->nodes, owner);
     proc_send_built_error(g->system, g->rt->system, from, ref, ERR_NAMETAKEN, &b);
 }
 

@@ -44,27 +44,20 @@ void ended_roots_fini(struct ended_roots *t)
     smap_fini(&t->ends);
 }
 
-static bool has_flag(const uint8_t *map, size_t len, const char *key)
-{
-    struct read r;
-    bool value;
-    return read_find(map, len, key, &r) && read_bool(&r, &value) == 0 && value;
-}
-
 /* True if the health checks report the root: it gave up, was killed, or was stopped by an operator. */
 static bool is_missed(const struct ended_root *e)
 {
     struct read reason;
-    if (has_flag(e->bytes, e->record_len, "gave_up") ||
+    if (read_field_is_true(e->bytes, e->record_len, "gave_up") ||
         read_field_is(e->bytes, e->record_len, "reason", "killed"))
         return true;
     return read_find(e->bytes, e->record_len, "reason", &reason) &&
-           has_flag(reason.at, (size_t)(reason.end - reason.at), "by_hand");
+           read_field_is_true(reason.at, (size_t)(reason.end - reason.at), "by_hand");
 }
 
 static unsigned rank_of(const struct ended_root *e)
 {
-    return 2u * is_missed(e) + has_flag(e->bytes, e->record_len, "named");
+    return 2u * is_missed(e) + read_field_is_true(e->bytes, e->record_len, "named");
 }
 
 /* Returns NULL if out of memory, if the value is not [record, spec], or if the record has no path. */

@@ -174,12 +174,11 @@ static void on_root_ended(struct thread *t, struct hub *h, const struct msg *m)
     const uint8_t *record;
     size_t len;
     uint32_t count;
-    bool is_named;
     ended_roots_put(&h->ended_roots, m->data, m->len);
     read_init(&r, m->data, m->len);
-    if (read_array(&r, &count) || read_skip(&r, &record, &len) || !read_find(record, len, "named", &r))
+    if (read_array(&r, &count) || read_skip(&r, &record, &len))
         return;
-    if (read_bool(&r, &is_named) || !is_named || read_field_is(record, len, "reason", "superseded"))
+    if (!read_field_is_true(record, len, "named") || read_field_is(record, len, "reason", "superseded"))
         return;
     list_each(&h->peers, it)
     {
@@ -279,8 +278,7 @@ static int read_types(struct subscriber *s, struct read *r)
 static int read_subscription(struct subscriber *s, const struct msg *m)
 {
     struct read r;
-    if (read_find(m->data, m->len, "cluster", &r) && read_bool(&r, &s->cluster))
-        s->cluster = false;
+    s->cluster = read_field_is_true(m->data, m->len, "cluster");
     if (!read_find(m->data, m->len, "types", &r))
         return OK;
     struct value v;
@@ -318,10 +316,7 @@ static int subscribe(struct thread *t, struct hub *h, const struct msg *m, bool 
 /* True if the sender has already incremented rt.event_listeners for this subscription. */
 static bool is_counted(const struct thread *t, const struct msg *m)
 {
-    struct read r;
-    bool counted = false;
-    return nodes_is_self(&t->rt->nodes, m->from.node) && read_find(m->data, m->len, "counted", &r) &&
-           read_bool(&r, &counted) == OK && counted;
+    return nodes_is_self(&t->rt->nodes, m->from.node) && read_field_is_true(m->data, m->len, "counted");
 }
 
 static int build_history(struct hub *h, const struct msg *m, struct build *b)

@@ -131,8 +131,7 @@ static void emit_overflow(struct host *host, struct thread *t, struct pid pid)
     struct slot *slot = table_find(&host->rt.table, pid);
     build_map(&b, 5);
     build_kstring(&b, "type", "mailbox_overflow");
-    build_key(&b, "pid");
-    build_pid_of(&b, &host->rt.nodes, pid);
+    build_kpid(&b, "pid", &host->rt.nodes, pid);
     build_kint(&b, "messages", slot ? table_messages(slot) : 0);
     build_kint(&b, "bytes", slot ? (int64_t)table_bytes(slot) : 0);
     build_kint(&b, "dropped", slot ? atomic_load_explicit(&slot->dropped, memory_order_relaxed) : 0);
@@ -160,8 +159,7 @@ static void overloaded(void *ctx, struct thread *t, const struct proc *p)
              LOG_IF("child", p->path), NULL);
     build_map(&b, 3);
     build_kstring(&b, "type", "child_overloaded");
-    build_key(&b, "pid");
-    build_pid_of(&b, &host->rt.nodes, p->pid);
+    build_kpid(&b, "pid", &host->rt.nodes, p->pid);
     build_kstring(&b, "process_name", p->path);
     proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
 }

@@ -214,10 +214,8 @@ static void rank(struct thread *t, void *arg)
 static enum key key_named(const struct msg *m)
 {
     static const char *const names[] = {"mailbox", "memory", "handled", "behavior"};
-    const char *name;
-    size_t len;
-    for (unsigned i = 0; read_find_string(m->data, m->len, "by", &name, &len) && i < 4; i++)
-        if (ascii_equals(name, len, names[i]))
+    for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++)
+        if (read_field_is(m->data, m->len, "by", names[i]))
             return i;
     return BY_MAILBOX;
 }

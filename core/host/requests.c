@@ -226,13 +226,9 @@ static int code_of(const uint8_t *data, size_t len)
 {
     const char *code;
     size_t code_len;
-    char name[64] = "";
     if (!read_find_string(data, len, "code", &code, &code_len))
         return ERR_ERROR;
-    if (code_len < sizeof name)
-        memcpy(name, code, code_len);
-    int err = err_from_name(name);
-    return err ? err : ERR_APPLICATION;
+    return read_error_code(data, len, ERR_APPLICATION);
 }
 
 /* Takes ownership of the message. */

@@ -298,8 +298,7 @@ static void build_long_turn(struct worker *w, struct build *b)
     build_map(b, 3);
     build_kint(b, "ms", (int64_t)age_ms);
     build_kstring(b, "process_name", *name ? name : NULL);
-    build_key(b, "pid");
-    build_pid_of(b, &rt->nodes, pid);
+    build_kpid(b, "pid", &rt->nodes, pid);
 }
 
 static void build_worker_stats(struct service_parts *host, struct build *b)

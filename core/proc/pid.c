@@ -473,6 +473,12 @@ void build_pid_of(struct build *b, const struct nodes *n, struct pid pid)
     build_pid(b, text, len);
 }
 
+void build_kpid(struct build *b, const char *key, const struct nodes *n, struct pid pid)
+{
+    build_key(b, key);
+    build_pid_of(b, n, pid);
+}
+
 int read_pid_of(struct read *r, const struct nodes *n, struct pid *pid)
 {
     struct value v;

@@ -184,5 +184,7 @@ int ref_parse(const struct nodes *n, const char *s, size_t len, struct ref *ref)
 /* Encode a pid as a term, and decode it. */
 void build_pid_of(struct build *b, const struct nodes *n, struct pid pid); /* encodes PID_NONE as nil */
 int read_pid_of(struct read *r, const struct nodes *n, struct pid *pid);   /* decodes nil as PID_NONE */
+/* Writes a map entry whose value is a pid. */
+void build_kpid(struct build *b, const char *key, const struct nodes *n, struct pid pid);
 
 #endif

@@ -542,8 +542,7 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
     }
     build_kstring(&b, "behavior", behavior);
     build_name(&b, rt, p);
-    build_key(&b, "pid");
-    build_pid_of(&b, &rt->nodes, p->pid);
+    build_kpid(&b, "pid", &rt->nodes, p->pid);
     build_key(&b, "global"); /* only a flag; the registry has the name itself */
     build_bool(&b, system || (p->flags & PROC_GLOBAL));
     build_kstring(&b, "node_id", nodes_self_id(&rt->nodes));
@@ -556,8 +555,7 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
     build_others(&b, &rt->nodes, p, LINK_MUTUAL, p->links ? p->links->link_count : 0);
     build_key(&b, "monitors");
     build_others(&b, &rt->nodes, p, LINK_MONITORS, p->links ? p->links->monitor_count : 0);
-    build_key(&b, "supervisor");
-    build_pid_of(&b, &rt->nodes, p->parent);
+    build_kpid(&b, "supervisor", &rt->nodes, p->parent);
     build_kint(&b, "started_at", (int64_t)p->started_ms);
     return build_done(&b);
 }

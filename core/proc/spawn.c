@@ -277,8 +277,7 @@ void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct s
     build_kstring(b, "message", message);
     build_key(b, "name");
     build_string(b, name.s, name.len);
-    build_key(b, "owner");
-    build_pid_of(b, nodes, owner);
+    build_kpid(b, "owner", nodes, owner);
 }
 
 int spawn_request_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref)
@@ -287,8 +286,7 @@ int spawn_request_global(struct thread *t, struct proc *p, struct str name, uint
     build_map(&b, 2);
     build_key(&b, "name");
     build_string(&b, name.s, name.len);
-    build_key(&b, "pid");
-    build_pid_of(&b, &t->rt->nodes, p->pid);
+    build_kpid(&b, "pid", &t->rt->nodes, p->pid);
     struct msg *m = msg_from_build(MSG_REQUEST, &b);
     if (!m)
         return ERR_NOMEM;

@@ -37,8 +37,7 @@ static void build_head(struct build *b, struct thread *t, uint32_t fields, const
         build_kstring(b, "process_name", name);
     build_kstring(b, "type", type);
     build_kint(b, "worker", worker);
-    build_key(b, "pid");
-    build_pid_of(b, &t->rt->nodes, pid);
+    build_kpid(b, "pid", &t->rt->nodes, pid);
 }
 
 static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,

@@ -888,8 +888,7 @@ static int build_args(struct thread *t, const struct connection *c, const char *
     build_array(&b, count + 1);
     build_raw(&b, r.at, (size_t)(r.end - r.at));
     build_map(&b, 2);
-    build_key(&b, "pid");
-    build_pid_of(&b, &t->rt->nodes, c->proc.pid);
+    build_kpid(&b, "pid", &t->rt->nodes, c->proc.pid);
     build_kstring(&b, "peer", peer);
     return build_done(&b);
 }

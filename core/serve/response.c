@@ -367,12 +367,7 @@ static int write_plain(int status, const struct response_to *to, struct buf *out
 
 static int status_of_failure(const struct msg *reply)
 {
-    char code[32] = "";
-    const char *s;
-    size_t len;
-    if (read_find_string(reply->data, reply->len, "code", &s, &len) && len < sizeof code)
-        memcpy(code, s, len);
-    int err = err_from_name(code);
+    int err = read_error_code(reply->data, reply->len, ERR_ERROR);
     return err == ERR_UNHANDLED ? 404 : err == ERR_TOOLARGE ? 413 : err == ERR_OVERLOADED ? 503 : 500;
 }
 

@@ -111,8 +111,7 @@ static void put_child(struct build *b, const struct supervisor *s, const struct 
     struct read r;
     build_map(b, 8 + (history ? count_history(c) : 0));
     build_kstring(b, "id", c->id);
-    build_key(b, "pid");
-    build_pid_of(b, &s->driver->rt->nodes, child_pid(c));
+    build_kpid(b, "pid", &s->driver->rt->nodes, child_pid(c));
     build_kstring(b, "node_id", node_text(s, c->at.node));
     build_kstring(b, "status", child_status_name(c->status));
     build_kint(b, "restart_count", c->restart_count);
@@ -407,8 +406,7 @@ static void put_shown(struct build *b, const struct supervisor *s, const struct 
         put_supervisor_ref(b, s);
         return;
     case SHOW_OWN_PID:
-        build_key(b, "pid");
-        build_pid_of(b, &s->driver->rt->nodes, supervisor_pid(s));
+        build_kpid(b, "pid", &s->driver->rt->nodes, supervisor_pid(s));
         return;
     case SHOW_SUPERVISOR:
         build_kstring(b, "supervisor_id", s->id);
@@ -426,12 +424,10 @@ static void put_shown(struct build *b, const struct supervisor *s, const struct 
         build_kstring(b, "to_node", node_text(s, e->node));
         return;
     case SHOW_PID:
-        build_key(b, "pid");
-        build_pid_of(b, &s->driver->rt->nodes, e->pid);
+        build_kpid(b, "pid", &s->driver->rt->nodes, e->pid);
         return;
     case SHOW_ENDED:
-        build_key(b, "ended");
-        build_pid_of(b, &s->driver->rt->nodes, e->ended);
+        build_kpid(b, "ended", &s->driver->rt->nodes, e->ended);
         return;
     case SHOW_EPOCH:
         build_key(b, "epoch");
@@ -522,8 +518,7 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
     build_kstring(&b, "id", u->child_id);
     build_kstring(&b, "status", names[u->status]);
     if (u->status == UNIT_RUNNING) {
-        build_key(&b, "pid");
-        build_pid_of(&b, &t->rt->nodes, u->pid);
+        build_kpid(&b, "pid", &t->rt->nodes, u->pid);
         build_key(&b, "worker");
         if (u->worker == SUP_ANY_WORKER)
             build_nil(&b);

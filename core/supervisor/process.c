@@ -29,8 +29,7 @@ static int put_error_with_pid(struct build *b, const struct nodes *nodes, const 
         return err;
     build_map(b, count + 1);
     build_raw(b, fields.at, (size_t)(fields.end - fields.at));
-    build_key(b, "pid");
-    build_pid_of(b, nodes, r->pid);
+    build_kpid(b, "pid", nodes, r->pid);
     return build_done(b);
 }
 

@@ -404,19 +404,6 @@ static void on_selected(struct supervisor *s, const struct msg *m)
 
 /* --- reading replies --- */
 
-static int code_of(const struct msg *m)
-{
-    char name[64];
-    const char *s;
-    size_t len;
-    if (!read_find_string(m->data, m->len, "code", &s, &len) || len >= sizeof name)
-        return ERR_INITFAILED;
-    memcpy(name, s, len);
-    name[len] = 0;
-    int code = err_from_name(name);
-    return code ? code : ERR_INITFAILED;
-}
-
 /* Fails a start whose function returned a process that is already a child of this supervisor. */
 static void taken_by_child(struct supervisor *s, uint64_t token, struct pid pid)
 {
@@ -462,16 +449,13 @@ static bool ran_out_of_time(const struct sup_child *c, const struct msg *m)
 static bool is_declined(const uint8_t *error, size_t len)
 {
     struct read r;
-    bool declined = false;
-    while (error && !declined) {
-        if (strategy_reason_is_too_old(error, len))
+    while (error) {
+        if (strategy_reason_is_too_old(error, len) || read_field_is_true(error, len, "declined"))
             return true;
-        if (read_find(error, len, "declined", &r))
-            (void)read_bool(&r, &declined);
         error = read_find(error, len, "cause", &r) ? r.at : NULL;
         len = error ? (size_t)(r.end - r.at) : 0;
     }
-    return declined;
+    return false;
 }
 
 /* Calls the node's coordinator (lua/dozor/coordinator/coordinator_process.lua), which replies when every node
@@ -505,7 +489,8 @@ static void start_failed(struct thread *t, struct supervisor *s, const struct su
                          const struct msg *m)
 {
     bool timed_out = ran_out_of_time(c, m);
-    struct sup_failure failure = {.code = timed_out ? ERR_TIMEOUT : code_of(m)};
+    struct sup_failure failure = {.code = timed_out ? ERR_TIMEOUT
+                                                    : read_error_code(m->data, m->len, ERR_INITFAILED)};
     struct pid taken = taken_process(s, c, m);
     struct read reason;
     if (children_by_pid(s->sup, taken)) {
@@ -645,7 +630,9 @@ void starts_on_reply(struct thread *t, struct supervisor *s, const struct msg *m
         break;
     case WAITS_FOR_PROBE:
         sup_probed(s->sup, supervisor_now(s), m->ref,
-                   failed ? &(struct sup_failure){.code = code_of(m), .detail = m->data, .detail_len = m->len}
+                   failed ? &(struct sup_failure){.code = read_error_code(m->data, m->len, ERR_INITFAILED),
+                                                  .detail = m->data,
+                                                  .detail_len = m->len}
                           : NULL);
         break;
     case WAITS_FOR_START:

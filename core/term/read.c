@@ -433,6 +433,24 @@ bool read_find_int(const uint8_t *data, size_t len, const char *key, int64_t *v)
     return read_find(data, len, key, &value) && read_int(&value, v) == 0;
 }
 
+int read_error_code(const uint8_t *data, size_t len, int other)
+{
+    char name[64] = "";
+    const char *s;
+    size_t n;
+    if (read_find_string(data, len, "code", &s, &n) && n < sizeof name)
+        memcpy(name, s, n);
+    int err = err_from_name(name);
+    return err ? err : other;
+}
+
+bool read_field_is_true(const uint8_t *data, size_t len, const char *key)
+{
+    struct read r;
+    bool value;
+    return read_find(data, len, key, &r) && read_bool(&r, &value) == 0 && value;
+}
+
 bool read_field_is(const uint8_t *data, size_t len, const char *key, const char *word)
 {
     const char *s;

@@ -61,6 +61,10 @@ bool read_find(const uint8_t *data, size_t len, const char *key, struct read *va
 /* Finds a field and reads it as a string. */
 bool read_find_string(const uint8_t *data, size_t len, const char *key, const char **s, size_t *slen);
 bool read_find_int(const uint8_t *data, size_t len, const char *key, int64_t *v);
+/* Returns the number of an error table's `code`, or `other` if it has none or an application's own. */
+int read_error_code(const uint8_t *data, size_t len, int other);
+/* True if the field exists and is `true`. */
+bool read_field_is_true(const uint8_t *data, size_t len, const char *key);
 /* True if the field exists and is the string `word`. */
 bool read_field_is(const uint8_t *data, size_t len, const char *key, const char *word);
 

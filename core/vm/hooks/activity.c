@@ -280,8 +280,7 @@ static void build_activity(struct build *b, struct rt *rt, struct proc *p, const
     const char *callback = co && !(p->flags & PROC_PLAIN) ? activity_callback(co) : NULL;
     struct ref call;
     build_map(b, 11);
-    build_key(b, "pid");
-    build_pid_of(b, &rt->nodes, p->pid);
+    build_kpid(b, "pid", &rt->nodes, p->pid);
     build_kstring(b, "path", p->path);
     build_kstring(b, "callback", callback);
     build_key(b, "callback_ms");

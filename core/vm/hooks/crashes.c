@@ -50,12 +50,8 @@ void crashes_expect(struct crash_tally *c, const char *text)
 
 static bool has_code(const struct blob *reason, const char *const *codes)
 {
-    const char *code;
-    size_t len;
-    if (!read_find_string(reason->data, reason->len, "code", &code, &len))
-        return false;
     for (; *codes; codes++)
-        if (ascii_equals(code, len, *codes))
+        if (read_field_is(reason->data, reason->len, "code", *codes))
             return true;
     return false;
 }

@@ -141,8 +141,7 @@ static void send_sample(lua_State *L, struct vm *vm, unsigned periods)
     build_kint(&b, "periods", periods);
     build_kstring(&b, "child", child);
     build_kstring(&b, "behavior", h ? h->name : NULL);
-    build_key(&b, "pid");
-    build_pid_of(&b, &vm->shared->rt->nodes, p->pid);
+    build_kpid(&b, "pid", &vm->shared->rt->nodes, p->pid);
     build_key(&b, "stack");
     bool runs_users_code = build_stack(&b, L);
     /* dozor's own processes pass encoded records, in which no credential can be recognised. */

@@ -240,8 +240,7 @@ static void store_event(struct vm *vm, const struct proc *p, const struct log_fi
     build_map(&b, 3 + (uint32_t)count);
     build_kstring(&b, "type", "process_crashed");
     build_kint(&b, "handled", p->handled);
-    build_key(&b, "pid");
-    build_pid_of(&b, &rt->nodes, p->pid);
+    build_kpid(&b, "pid", &rt->nodes, p->pid);
     for (size_t i = 0; i < count; i++) {
         if (fields[i].is_json && *fields[i].value)
             build_kint(&b, fields[i].name, atoll(fields[i].value));

@@ -407,8 +407,7 @@ static void fail_function(struct vm *vm, struct proc *p, struct pid pid, const c
     build_map(&b, 3);
     build_kstring(&b, "code", err_name(ERR_ARGUMENT));
     build_kstring(&b, "message", message);
-    build_key(&b, "process");
-    build_pid_of(&b, &rt->nodes, pid);
+    build_kpid(&b, "process", &rt->nodes, pid);
     struct blob *reason = blob_from_build(&b);
     process_begin_exit(vm->thread, p, reason ? reason : rt->reasons[REASON_OUT_OF_MEMORY], 0);
     blob_unref(reason);

@@ -13,7 +13,6 @@
 #include "sched/sched.h"
 #include "term/read.h"
 #include "vm/codec/encode.h"
-#include "vm/lib/error.h"
 #include "vm/lib/record.h"
 #include "vm/state/lib.h"
 #include "vm/state/restrictions.h"

@@ -1,9 +1,8 @@
 #include "vm/open.h"
 
 #include "vm/hooks/interrupt.h"
-#include "vm/state/lib.h"
-#include "vm/lib/error.h"
 #include "vm/lib/record.h"
+#include "vm/state/lib.h"
 #include "vm/process/wait.h"
 
 static void set_token(lua_State *L, const char *name, void *token)

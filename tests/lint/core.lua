@@ -22,10 +22,6 @@ local boot = assert(read("core/vm/vm.c"):match "\n    vm_open_core%(L%);(.-)_LOA
 for name in boot:gmatch 'lua_setfield%(L, %-2, "([%w_]+)"%)' do
   real[name] = true
 end
--- Only Lua states without a host have these functions.
-for name in read("core/vm/lib/record.c"):gmatch '{"([%w_]+)", %1}' do
-  real[name] = true
-end
 
 local meta, declared = read "lua/dozor/_meta/core.lua", {}
 for _, pattern in ipairs { "\n%-%-%-@field ([%w_]+)", "\nfunction core%.([%w_]+)" } do

@@ -15,13 +15,6 @@ static struct behaviors *behaviors(lua_State *L)
     return vm_state(L)->shared->behaviors;
 }
 
-static const char *check_text(lua_State *L, int idx, const char *argument, size_t *len)
-{
-    if (lua_type(L, idx) != LUA_TSTRING)
-        vm_raise_argument(L, argument, "a string", idx);
-    return lua_tolstring(L, idx, len);
-}
-
 /* behavior_find(name) -> "file", source, path; or "table", thread, and whether the table belongs to this Lua
  * state; or nothing if the name is unknown */
 static int behavior_find(lua_State *L)
@@ -29,7 +22,7 @@ static int behavior_find(lua_State *L)
     size_t len;
     const struct behavior *b;
     const struct vm *vm = vm_state(L);
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     int err = behaviors_find(behaviors(L), name, len, &b);
     if (err == ERR_NOBEHAVIOR)
         return 0;
@@ -77,7 +70,7 @@ static int behavior_changed(lua_State *L)
     size_t len, source_len;
     uint8_t *source;
     const struct behavior *b;
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     int err = behaviors_read_again(behaviors(L), name, len, &source, &source_len);
     if (err)
         return vm_raise(L, err, "cannot read the file of behaviour %s", name);
@@ -98,7 +91,7 @@ static int behavior_hash(lua_State *L)
 {
     size_t len;
     uint8_t hash[BEHAVIOR_HASH];
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     if (!behaviors_is_loaded_file(behaviors(L), name, len) || !behaviors_hash(behaviors(L), name, len, hash))
         return 0;
     lua_pushlstring(L, (const char *)hash, sizeof hash);
@@ -108,7 +101,7 @@ static int behavior_hash(lua_State *L)
 static int behavior_replace(lua_State *L)
 {
     size_t len, source_len;
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     const char *source = luaL_checklstring(L, 2, &source_len);
     const char *setting = lua_pushfstring(L, "behavior:%s", name); /* see runtime/settings.lua */
     struct blob *value = encode_blob(L, 1, "name", 0);
@@ -122,7 +115,7 @@ static int behavior_replace(lua_State *L)
 static int behavior_forget(lua_State *L)
 {
     size_t len;
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     handlers_forget(vm_state(L), name, len);
     lua_pushvalue(L, 1);
     lua_pushfstring(L, "%c", HANDLERS_UNIT_SUFFIX);
@@ -136,7 +129,7 @@ static int behavior_forget(lua_State *L)
 static int set_everywhere(lua_State *L)
 {
     size_t len;
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     lua_settop(L, 2);
     struct blob *value = encode_blob(L, 2, "value", 0);
     int err = behaviors_set(behaviors(L), name, len, value);
@@ -181,7 +174,7 @@ static int push_outcome(lua_State *L, int err)
 static int behavior_register_file(lua_State *L)
 {
     size_t len;
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     return push_outcome(L, behaviors_register_file(behaviors(L), name, len, luaL_checkstring(L, 2)));
 }
 
@@ -190,7 +183,7 @@ static int behavior_register_table(lua_State *L)
 {
     size_t len;
     const struct vm *vm = vm_state(L);
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     return push_outcome(L,
                         behaviors_register_table(behaviors(L), name, len, vm->thread->index, vm->generation));
 }
@@ -200,7 +193,7 @@ static int c_behavior(lua_State *L)
 {
     size_t len;
     const struct vm_shared *shared = vm_shared_of(L);
-    const char *name = check_text(L, 1, "name", &len);
+    const char *name = vm_check_string(L, 1, "name", &len);
     lua_pushboolean(L, shared->c_behavior_exists && shared->c_behavior_exists(shared->ctx, name, len));
     return 1;
 }
@@ -229,7 +222,7 @@ static int load_native(lua_State *L)
     size_t len;
     const char *why = NULL;
     struct vm_shared *shared = vm_shared_of(L);
-    const char *path = check_text(L, 1, "path", &len);
+    const char *path = vm_check_string(L, 1, "path", &len);
     if (!shared->load_native)
         return vm_raise(L, ERR_CONFIG, "this host does not support native extensions");
     int err = shared->load_native(shared->ctx, path, &why);

@@ -12,21 +12,13 @@
 
 #define RANDOM_MAX 65536
 
-/* A string may be a secret, so it is never quoted: only values of other types are rejected. */
-static const unsigned char *check_bytes(lua_State *L, int index, const char *argument, size_t *len)
-{
-    if (lua_type(L, index) != LUA_TSTRING)
-        vm_raise_argument(L, argument, "a string", index);
-    return (const unsigned char *)lua_tolstring(L, index, len);
-}
-
 /* sha256(data) -> 32 bytes */
 static int sha256(lua_State *L)
 {
     unsigned char digest[EVP_MAX_MD_SIZE];
     unsigned digest_len;
     size_t len;
-    const unsigned char *data = check_bytes(L, 1, "data", &len);
+    const void *data = vm_check_string(L, 1, "data", &len);
     if (EVP_Digest(data, len, digest, &digest_len, EVP_sha256(), NULL) != 1)
         return vm_raise(L, ERR_IO, "OpenSSL cannot compute SHA-256");
     lua_pushlstring(L, (const char *)digest, digest_len);
@@ -39,8 +31,8 @@ static int hmac_sha256(lua_State *L)
     unsigned char digest[EVP_MAX_MD_SIZE];
     unsigned digest_len;
     size_t key_len, len;
-    const unsigned char *key = check_bytes(L, 1, "key", &key_len);
-    const unsigned char *data = check_bytes(L, 2, "data", &len);
+    const void *key = vm_check_string(L, 1, "key", &key_len);
+    const void *data = vm_check_string(L, 2, "data", &len);
     /* The length of a LuaJIT string always fits in an int. */
     if (!HMAC(EVP_sha256(), key, (int)key_len, data, len, digest, &digest_len))
         return vm_raise(L, ERR_IO, "OpenSSL cannot compute HMAC-SHA-256");
@@ -79,8 +71,8 @@ static int random_bytes(lua_State *L)
 static int secrets_equal(lua_State *L)
 {
     size_t a_len, b_len;
-    const unsigned char *a = check_bytes(L, 1, "a", &a_len);
-    const unsigned char *b = check_bytes(L, 2, "b", &b_len);
+    const void *a = vm_check_string(L, 1, "a", &a_len);
+    const void *b = vm_check_string(L, 2, "b", &b_len);
     lua_pushboolean(L, a_len == b_len && CRYPTO_memcmp(a, b, a_len) == 0);
     return 1;
 }

@@ -1,6 +1,4 @@
 /* error.c - Lua functions that create the core's errors, find misspellings, and read embedded files. */
-#include "vm/lib/error.h"
-
 #include "base/err.h"
 #include "base/near.h"
 #include "vm/state/embed.h"

@@ -85,8 +85,7 @@ static int encode_lossy(lua_State *L)
 
 static int decode(lua_State *L)
 {
-    if (lua_type(L, 1) != LUA_TSTRING)
-        return vm_raise_argument(L, "text", "a string", 1);
+    vm_check_string(L, 1, "text", NULL);
     return run(L, read_text, (struct conversion){.nulls = JSON_KEEP_NULLS});
 }
 

@@ -10,9 +10,7 @@
 
 static const char *check_name(lua_State *L, int idx, const char *argument, size_t *len)
 {
-    if (lua_type(L, idx) != LUA_TSTRING)
-        vm_raise_argument(L, argument, "a string", idx);
-    const char *name = lua_tolstring(L, idx, len);
+    const char *name = vm_check_string(L, idx, argument, len);
     if (*len == 0 || *len > NAME_BYTES_MAX || name[0] == '<')
         vm_raise_argument(L, argument, "a string of 1 to 255 bytes that does not start with \"<\"", idx);
     return name;

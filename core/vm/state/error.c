@@ -109,6 +109,13 @@ void vm_refuse_extra(lua_State *L, const char *signature, int count)
     }
 }
 
+const char *vm_check_string(lua_State *L, int index, const char *argument, size_t *len)
+{
+    if (lua_type(L, index) != LUA_TSTRING)
+        vm_raise_argument(L, argument, "a string", index);
+    return lua_tolstring(L, index, len);
+}
+
 struct proc *vm_self(lua_State *L)
 {
     struct proc *p = vm_state(L)->current;

@@ -17,6 +17,8 @@ int vm_raise(lua_State *L, int err, const char *format, ...) __attribute__((form
 /* Raises bad_argument {argument=, expected=, got=}. `index` is the stack index of the invalid value (0:
  * missing). */
 int vm_raise_argument(lua_State *L, const char *argument, const char *expected, int index);
+/* Returns the string at `index`, or raises bad_argument. No error quotes a string, so it may be a secret. */
+const char *vm_check_string(lua_State *L, int index, const char *argument, size_t *len);
 /* Completes the error table on top of the stack by setting the caller's line and the metatable. */
 void error_complete(lua_State *L);
 /* Pushes the "file:line" of the script code that called into dozor, or "" if there is none. */

@@ -30,7 +30,6 @@
 #include "vm/codec/ident.h"
 #include "vm/hooks/interrupt.h"
 #include "vm/state/lib.h"
-#include "vm/lib/error.h"
 #include "vm/process/lib_timer.h"
 #include "vm/lib/uv.h"
 #include "vm/process/lib_wait.h"

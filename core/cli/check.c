@@ -94,12 +94,6 @@ static void print_config_error(void *ctx, const struct field_error *error)
     cli_fail(EXIT_FAILED, "%s: %s: %s", (const char *)ctx, err_name(error->code), error->message);
 }
 
-static bool is_folder(const char *path)
-{
-    struct stat st;
-    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
-}
-
 /* Checks that a file or directory of the config is readable. `at` is NULL if the field is not set. */
 static int check_there(const char *path, const char *field, const char *at, bool is_dir)
 {
@@ -107,7 +101,7 @@ static int check_there(const char *path, const char *field, const char *at, bool
         return 0;
     if (access(at, R_OK))
         return cli_fail(EXIT_FAILED, "%s: %s: %s: %s", path, field, at, strerror(errno));
-    if (is_dir && !is_folder(at))
+    if (is_dir && !cli_is_directory(at))
         return cli_fail(EXIT_FAILED, "%s: %s: %s is not a directory", path, field, at);
     return 0;
 }
@@ -337,7 +331,7 @@ static int check_main(int argc, char **argv)
     if (code)
         return code < 0 ? 0 : code;
     for (int i = first; i < argc; i++)
-        code |= is_folder(argv[i]) ? check_folder(argv[i]) : check_file(argv[i]);
+        code |= cli_is_directory(argv[i]) ? check_folder(argv[i]) : check_file(argv[i]);
     return code;
 }
 

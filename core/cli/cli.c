@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -54,6 +55,29 @@ int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t 
     }
     *out = n;
     return OK;
+}
+
+bool cli_is_directory(const char *path)
+{
+    struct stat st;
+    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
+int cli_parse_directory(struct string_list *dirs, const char *value, struct buf *why)
+{
+    if (cli_is_directory(value))
+        return string_list_push(dirs, value, strlen(value));
+    buf_printf(why, "%s is not a directory", value);
+    return ERR_CONFIG;
+}
+
+void cli_directory_of(const char *path, char *out, size_t size)
+{
+    const char *slash = path ? strrchr(path, '/') : NULL;
+    if (slash)
+        snprintf(out, size, "%.*s", slash == path ? 1 : (int)(slash - path), path);
+    else
+        snprintf(out, size, ".");
 }
 
 static void print_option(const char *name, const char *value, const char *help)

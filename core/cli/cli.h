@@ -65,6 +65,11 @@ struct cli_host {
 const char *cli_option_name(const struct field *f, char out[static 32]);
 /* Parses an option's value as a whole number from `least` to `most`. Fails with ERR_CONFIG, and sets `why`. */
 int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why);
+/* Appends an option's value to `dirs`. Fails with ERR_CONFIG, and sets `why`, unless it is a directory. */
+int cli_parse_directory(struct string_list *dirs, const char *value, struct buf *why);
+bool cli_is_directory(const char *path);
+/* Writes the directory of a file's path. It is "." for a bare name or NULL. */
+void cli_directory_of(const char *path, char *out, size_t size);
 /* Parses the options, which may appear anywhere before "--". Like getopt, reorders argv into an equivalent
  * command line that ends with the positional arguments, and sets *first to the index of the first one.
  * If the command reads variables, they supply the options that were not given.

@@ -13,12 +13,11 @@
 
 static int check_id(struct fields *x, const struct read *r, void *target)
 {
-    size_t name_len, host_len;
     uint16_t port;
     const char *why = "";
     (void)r;
     const char *id = ((const struct up_node *)target)->id;
-    if (node_id_parse(id, strlen(id), &name_len, &host_len, &port, &why))
+    if (node_id_parse(id, strlen(id), NULL, NULL, &port, &why))
         return fields_fail(x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s", id, why);
     return port ? OK : fields_fail(x, ERR_NODEID, "'%.200s': the port must be from 1 to 65535", id);
 }

@@ -23,8 +23,7 @@ static const char describe[] = "require('dozor.cli.openapi').run(...)";
 static int run_host(const char *behavior, const char *script, const char *output)
 {
     char dir[PATH_BYTES], folder[PATH_BYTES + 16];
-    const char *slash = strrchr(script, '/');
-    snprintf(dir, sizeof dir, "%.*s", slash ? (int)(slash - script) : 1, slash ? script : ".");
+    cli_directory_of(script, dir, sizeof dir);
     snprintf(folder, sizeof folder, "%s/behaviors", dir);
     struct string_list args = {0}, behaviors = {0};
     struct up_settings up;

@@ -75,23 +75,13 @@ static int parse_node(void *ctx, const char *value, struct buf *why)
     return err;
 }
 
-static int check_address(const char *value, struct buf *why)
-{
-    const char *colon = strrchr(value, ':');
-    char *end = NULL;
-    long port = colon ? strtol(colon + 1, &end, 10) : -1;
-    if (colon && colon != value && end != colon + 1 && !*end && port >= 0 && port <= 65535)
-        return OK;
-    buf_printf(why, "expected HOST:PORT, got '%s'", value);
-    return ERR_CONFIG;
-}
-
 static int parse_listen(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
-    int err = check_address(value, why);
-    if (err)
-        return err;
+    if (!config_is_host_and_port(value)) {
+        buf_printf(why, "expected HOST:PORT, got '%s'", value);
+        return ERR_CONFIG;
+    }
     mem_free(run->cluster.listen);
     run->cluster.listen = mem_strndup(value, strlen(value));
     return run->cluster.listen ? OK : ERR_NOMEM;
@@ -101,10 +91,9 @@ static int parse_seeds(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
     while (*value) {
-        size_t name_len, host_len, len = strcspn(value, ",");
-        uint16_t port;
+        size_t len = strcspn(value, ",");
         const char *reason = "";
-        if (node_id_parse(value, len, &name_len, &host_len, &port, &reason)) {
+        if (node_id_parse(value, len, NULL, NULL, NULL, &reason)) {
             buf_printf(why, "'%.*s' is not a valid node id (name@host:port): %s", (int)len, value, reason);
             return ERR_NODEID;
         }
@@ -153,13 +142,7 @@ static int parse_secret_file(void *ctx, const char *value, struct buf *why)
 
 static int parse_behaviors(void *ctx, const char *value, struct buf *why)
 {
-    struct run *run = ctx;
-    struct stat st;
-    if (stat(value, &st) != 0 || !S_ISDIR(st.st_mode)) {
-        buf_printf(why, "%s is not a directory", value);
-        return ERR_CONFIG;
-    }
-    return string_list_push(&run->behaviors, value, strlen(value));
+    return cli_parse_directory(&((struct run *)ctx)->behaviors, value, why);
 }
 
 static int parse_plugin(void *ctx, const char *value, struct buf *why)
@@ -232,21 +215,12 @@ static int add_dir(struct run *run, const char *dir, const char *name)
     return behaviors_add_dir(&run->host->core.behaviors, path);
 }
 
-static void script_dir(const char *script, char *out, size_t size)
-{
-    const char *slash = script ? strrchr(script, '/') : NULL;
-    if (slash == script && slash)
-        snprintf(out, size, "/");
-    else
-        snprintf(out, size, "%.*s", slash ? (int)(slash - script) : 1, slash ? script : ".");
-}
-
 /* Sets where modules and behaviours are found. A node without a script uses its config's directory. Under a
  * config the working directory is searched last, so that it cannot hide one of the config's behaviours. */
 static int add_dirs(struct run *run, const char *script)
 {
     char dir[4096];
-    script_dir(script ? script : run->config_path, dir, sizeof dir);
+    cli_directory_of(script ? script : run->config_path, dir, sizeof dir);
     bool is_elsewhere = strcmp(dir, ".") != 0;
     int err = host_set_script_dir(&run->host->core, dir);
     err = err ? err : add_dir(run, dir, "behaviors");
@@ -517,7 +491,7 @@ static int run_watcher(const char *script, int argc, char **argv)
 {
     char dir[4096];
     struct build b = BUILD_EMPTY;
-    script_dir(script, dir, sizeof dir);
+    cli_directory_of(script, dir, sizeof dir);
     build_map(&b, 2);
     build_kstring(&b, "directory", dir);
     build_key(&b, "args");

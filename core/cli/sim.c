@@ -84,18 +84,12 @@ static int parse_faults(void *ctx, const char *value, struct buf *why)
 
 static int parse_behaviors(void *ctx, const char *value, struct buf *why)
 {
-    struct stat st;
-    if (stat(value, &st) != 0 || !S_ISDIR(st.st_mode)) {
-        buf_printf(why, "%s is not a directory", value);
-        return ERR_CONFIG;
-    }
-    return string_list_push(&((struct sim *)ctx)->behaviors, value, strlen(value));
+    return cli_parse_directory(&((struct sim *)ctx)->behaviors, value, why);
 }
 
 static int parse_upgrade(void *ctx, const char *value, struct buf *why)
 {
-    struct stat st;
-    if (stat(value, &st) != 0 || !S_ISDIR(st.st_mode)) {
+    if (!cli_is_directory(value)) {
         buf_printf(why, "%s is not a directory; expected a checkout of the old version", value);
         return ERR_CONFIG;
     }
@@ -189,9 +183,7 @@ static int read_nodes(const struct sim *sim, const char *path, struct up_setting
 static int read_cluster(struct sim *sim, const char *path)
 {
     char beside[PATH_BYTES + 16];
-    const char *slash = strrchr(path, '/');
-    snprintf(sim->dir, sizeof sim->dir, "%.*s", slash ? (int)(slash - path) + (slash == path) : 1,
-             slash ? path : ".");
+    cli_directory_of(path, sim->dir, sizeof sim->dir);
     int code = read_nodes(sim, path, &sim->up);
     if (code)
         return code;

@@ -89,8 +89,7 @@ static int add_file(struct tests *t, const char *path)
 {
     char dir[PATH_BYTES];
     char cwd[PATH_BYTES];
-    const char *slash = strrchr(path, '/');
-    snprintf(dir, sizeof dir, "%.*s", slash ? (int)(slash - path) : 1, slash ? path : ".");
+    cli_directory_of(path, dir, sizeof dir);
     if (strcmp(dir, "tests") == 0)
         strcpy(dir, ".");
     else if (strcmp(dir, "/tests") != 0 && ends_in_tests(dir))

@@ -234,15 +234,18 @@ uint32_t host_settings_store_connections(const struct host_settings *s, uint32_t
 
 /* --- cluster settings --- */
 
-static int check_listen(struct fields *x, const struct read *r, void *target)
+bool config_is_host_and_port(const char *text)
 {
-    const char *text = ((const struct cluster_settings *)target)->listen;
     const char *colon = strrchr(text, ':');
     char *end = NULL;
     long port = colon ? strtol(colon + 1, &end, 10) : -1;
-    if (!colon || colon == text || !end || *end || end == colon + 1 || port < 0 || port > 65535)
-        return fields_wrong(x, r, "HOST:PORT");
-    return OK;
+    return colon && colon != text && end != colon + 1 && !*end && port >= 0 && port <= 65535;
+}
+
+static int check_listen(struct fields *x, const struct read *r, void *target)
+{
+    const struct cluster_settings *s = target;
+    return config_is_host_and_port(s->listen) ? OK : fields_wrong(x, r, "HOST:PORT");
 }
 
 static int parse_id(struct fields *x, const char *id, size_t *name_len, size_t *host_len, uint16_t *port)

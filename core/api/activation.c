@@ -229,7 +229,6 @@ static int run_step(struct thread *t, struct instance *c, const struct vm_native
                          : write_results(call->value, activation, result == OK ? &out : NULL);
     builder_fini(&out);
     buf_fini(&activation->actions); /* it may have held megabytes of messages */
-    buf_init(&activation->actions);
     activation->action_count = 0;
     if (context.exit) {
         blob_unref(activation->exit);

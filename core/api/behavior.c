@@ -619,8 +619,7 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
 /* Creates a placeholder for a pending call: a copy of the message's header, without its data. */
 static struct msg *placeholder_for(const struct msg *m)
 {
-    struct msg *copy = msg_new((enum msg_kind)m->kind, 0);
-    ASSERT(copy); /* a small fixed-size allocation */
+    struct msg *copy = msg_new_must((enum msg_kind)m->kind, NULL, 0);
     copy->to = m->to;
     copy->from = m->from;
     copy->ref = m->ref;

@@ -511,8 +511,7 @@ int dz_context_reply_error(dz_context *context, dz_from from, const char *code, 
 
 /* --- durable messages --- */
 
-/* These repeat the limit of durable/outbox.lua, so that the call can fail instead of the whole
- * turn. */
+/* These repeat the limit of durable/outbox.lua, so that the call can fail instead of the whole turn. */
 #define TURN_MAX_BYTES         (16u << 20)
 #define MESSAGE_OVERHEAD_BYTES 64u
 

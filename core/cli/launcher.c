@@ -23,7 +23,7 @@ static int build_boots(struct build *b, const struct up_settings *up)
     return err;
 }
 
-/* The nodes use one of these two timeouts, so waiting for the longer one is always safe. */
+/* Returns how long to wait for a node to stop. The nodes use one of two timeouts, so the longer one counts. */
 static uint64_t stop_ms(const struct host_settings *a, const struct host_settings *b)
 {
     return (a->shutdown_timeout_ms > b->shutdown_timeout_ms ? a : b)->shutdown_timeout_ms + LAUNCHER_SLACK_MS;

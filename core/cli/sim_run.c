@@ -117,10 +117,8 @@ static uint32_t check(void *ctx, const char *name, size_t len)
 {
     struct sim_node *n = ctx;
     struct sim_run *run = n->run;
-    run->checked = mem_realloc(run->checked, (run->checked_count + 1) * sizeof *run->checked);
-    ASSERT(run->checked);
-    run->checked[run->checked_count] = (struct sim_checked){.node = n, .name = mem_strndup(name, len)};
-    ASSERT(run->checked[run->checked_count].name);
+    run->checked = realloc_must(run->checked, (run->checked_count + 1) * sizeof *run->checked);
+    run->checked[run->checked_count] = (struct sim_checked){.node = n, .name = strndup_must(name, len)};
     return run->checked_count++;
 }
 

@@ -409,6 +409,5 @@ void host_cluster_leave(struct host_cluster *c, struct thread *t, void (*done)(v
     l->cluster = c;
     l->done = done;
     l->ctx = ctx;
-    int err = thread_post(t, THREAD_SYSTEM, leave, l);
-    ASSERT(!err);
+    thread_post_must(t, THREAD_SYSTEM, leave, l);
 }

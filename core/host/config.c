@@ -324,7 +324,7 @@ void cluster_settings_fini(struct cluster_settings *s)
     memset(s, 0, sizeof *s);
 }
 
-/* The address is fully parsed, because a name such as "127.0.0.1.example" could resolve to anything. */
+/* True for an address in 127.0.0.0/8. A name such as "127.0.0.1.example" could resolve to anything. */
 static bool is_127(const char *host, size_t len)
 {
     struct in_addr address;

@@ -198,7 +198,8 @@ static const char *pin_name(const struct sup *sup, const struct sup_child *c)
     return names[c ? place_pin_of(sup, c, true) : PIN_NONE];
 }
 
-/* The status is not enough, because a child is briefly "stopped" while its supervisor starts or stops. */
+/* True if the supervisor will not start this child on its own. The status is not enough, because a child is
+ * briefly "stopped" while its supervisor starts or stops. */
 static bool stays_stopped(const struct sup *sup, const struct sup_child *c)
 {
     return sup->phase == PHASE_READY &&

@@ -278,8 +278,8 @@ void starts_probe(struct thread *t, struct supervisor *s, const struct sup_start
         fail_unsent(t, s, probe->token, err, NULL);
 }
 
-/* A local child supervisor gets a STOP instead, so that it gracefully stops the children it has already
- * started. */
+/* Cancels a start. A local child supervisor gets a STOP, so that it gracefully stops the children that it has
+ * already started. */
 void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_cancel *cancel)
 {
     const struct sup_child *c = cancel->child;

@@ -144,12 +144,9 @@ void build_uint(struct build *b, uint64_t v)
         build_int(b, (int64_t)v);
         return;
     }
-    uint8_t *p = room(b, 9);
-    if (!p)
-        return;
-    *p = 0xcf;
-    store64(p + 1, v);
-    b->buf->len += 9;
+    uint8_t form[9];
+    store_positive(form, v);
+    build_raw(b, form, sizeof form);
 }
 
 void build_number(struct build *b, double v)

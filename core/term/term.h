@@ -14,8 +14,8 @@
  * any other code reads it. */
 int term_check(const uint8_t *data, size_t len, unsigned flags);
 
-/* These functions check the syntax of a pid or ref. The name must match [A-Za-z][A-Za-z0-9_-]{0,63}. The host
- * must not contain '/', '>', '@' or control characters. The port must be in 0..65535. Numbers are decimal
+/* These functions check the syntax of a pid or ref. The name must match [A-Za-z0-9][A-Za-z0-9_-]{0,63}. The
+ * host must not contain '/', '>', '@' or control characters. The port must be in 0..65535. Numbers are decimal
  * without leading zeros. */
 bool term_is_pid(const char *s, size_t len);
 bool term_is_ref(const char *s, size_t len);

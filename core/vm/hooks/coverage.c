@@ -30,15 +30,14 @@ static struct map *lines_of(struct coverage *c, const char *path, size_t len)
     struct map *lines = smap_get(&c->files, path, len);
     if (lines)
         return lines;
-    lines = mem_alloc(sizeof *lines);
-    ASSERT(lines);
+    lines = alloc_must(sizeof *lines);
     map_init(lines);
     int err = smap_put(&c->files, path, len, lines);
     ASSERT(err == OK);
     return lines;
 }
 
-/* lua_getinfo would be much slower, and most lines are dozor's own. */
+/* Reads the file's name from the function's prototype, because lua_getinfo would be much slower. */
 void coverage_count(struct coverage *c, lua_State *L, int line)
 {
     const GCstr *source = proto_chunkname(funcproto(curr_func(L)));

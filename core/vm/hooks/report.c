@@ -294,10 +294,10 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
         {"trace_id", trace_id, false},
         {"traceback", traceback, false},
     };
-    if (f->title)
+    if (f->title) {
         store_event(vm, p, fields, sizeof fields / sizeof fields[0]);
-    if (f->title)
         store_turn(vm, p, f->co, text);
+    }
     size_t count = drop_empty(fields, sizeof fields / sizeof fields[0]);
     if (f->title)
         log_write(rt->log, LOG_ERROR, f->title, fields, count);

@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "base/ascii.h"
 #include "base/err.h"
 #include "term/fields.h"
 #include "term/read.h"

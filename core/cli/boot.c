@@ -1,7 +1,6 @@
 #include "cli/boot.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -1,7 +1,6 @@
 /* config_up.c - reads and validates the cluster config of `dozor up`.
  * Threads: any; pure.
  * Fails:   with an error that names the field. */
-#include <stdio.h>
 #include <string.h>
 
 #include "base/alloc.h"

@@ -2,13 +2,11 @@
 #include "cli/notify.h"
 
 #include <stddef.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
-#include "api/host.h"
 #include "api/values.h"
 #include "base/err.h"
 

@@ -11,7 +11,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/alloc.h"
 #include "base/ascii.h"
 #include "base/err.h"
 #include "cli/cli.h"

@@ -2,16 +2,13 @@
  * lua/dozor/testing/runner.lua.
  * Threads: the main thread.
  * Fails:   with exit code 2 after a usage error, and 1 if a test fails or there are no tests. */
-#include <errno.h>
 #include <glob.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "cli/cli.h"
-#include "api/host.h"
 #include "cli/sim_run.h"
 #include "vm/hooks/coverage.h"
 #include "vm/eval.h"

@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 #include <string.h>
-#include "base/assert.h"
 #include "base/err.h"
 #include "proc/send.h"
 

@@ -2,7 +2,6 @@
 
 #include <string.h>
 #include "base/alloc.h"
-#include "base/ascii.h"
 #include "base/err.h"
 #include "proc/process.h"
 #include "proc/send.h"

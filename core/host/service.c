@@ -20,7 +20,6 @@
 #include "sched/alarm.h"
 #include "sched/round.h"
 #include "proc/send.h"
-#include "sched/sched.h"
 #include "serve/listener.h"
 #include "supervisor/driver.h"
 #include "term/build.h"

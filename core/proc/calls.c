@@ -1,7 +1,6 @@
 #include "proc/calls.h"
 
 #include "base/alloc.h"
-#include "base/assert.h"
 
 #define GROWTH 4u
 

@@ -1,6 +1,5 @@
 #include "proc/dependent.h"
 
-#include <string.h>
 #include "base/assert.h"
 #include "proc/links.h"
 #include "proc/send.h"

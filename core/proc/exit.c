@@ -1,6 +1,5 @@
 #include "proc/exit.h"
 
-#include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"

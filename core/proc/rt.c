@@ -1,7 +1,6 @@
 #include "proc/rt.h"
 
 #include <string.h>
-#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
 

@@ -4,10 +4,8 @@
 #include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/buf.h"
 #include "base/err.h"
 #include "proc/links.h"
-#include "proc/process.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "term/build.h"

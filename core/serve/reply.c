@@ -1,6 +1,5 @@
 #include "serve/reply.h"
 
-#include <string.h>
 #include "base/ascii.h"
 #include "term/json.h"
 

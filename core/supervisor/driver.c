@@ -6,7 +6,6 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/links.h"
-#include "proc/request.h"
 #include "proc/send.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/choice.h"

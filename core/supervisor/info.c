@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/ascii.h"
-#include "base/assert.h"
 #include "base/decimal.h"
 #include "base/err.h"
 #include "base/metrics.h"

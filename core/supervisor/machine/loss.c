@@ -1,7 +1,5 @@
 #include "supervisor/machine/loss.h"
 
-#include <string.h>
-#include "base/assert.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/place.h"
 #include "supervisor/machine/report.h"

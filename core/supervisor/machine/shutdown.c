@@ -1,7 +1,5 @@
 #include "supervisor/machine/shutdown.h"
 
-#include <string.h>
-#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/err.h"

@@ -1,7 +1,6 @@
 #include "supervisor/machine/strategy.h"
 
 #include "base/assert.h"
-#include "base/err.h"
 #include "proc/message.h"
 #include "term/read.h"
 

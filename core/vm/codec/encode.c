@@ -7,7 +7,6 @@
 #include "base/decimal.h"
 #include "base/err.h"
 #include "base/utf8.h"
-#include "term/term.h"
 #include "vm/state/error.h"
 #include "vm/codec/function.h"
 #include "vm/codec/ident.h"

@@ -2,7 +2,6 @@
 
 #include <string.h>
 
-#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/message.h"

@@ -2,7 +2,6 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "proc/process.h"
 #include "vm/state/error.h"
 #include "vm/codec/ident.h"
 #include "vm/state/lib.h"

@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include "base/output.h"
-#include "proc/process.h"
 #include "vm/state/lib.h"
 #include "vm/state/state.h"
 

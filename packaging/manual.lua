@@ -39,7 +39,7 @@ dozor \- supervised Lua processes, on one machine or across a cluster
 Runs behaviours written in Lua as supervised processes. Those that crash are started again by the strategy of their
 supervisor; those of a node that is lost run again on the others.
 .SH COMMANDS]], version)
-local known = {}
+local known = { help = true } -- it has no help of its own
 for name in output "--help":gmatch "\n  dozor (%l[%l-]*)" do
   if not known[name] then write_command(name) end
   known[name] = true

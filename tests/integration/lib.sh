@@ -65,6 +65,7 @@ free_port() { "$free_ports_script" "${1:-1}"; }
 run_tests() {
   local test
   for test in "$@"; do
+    [[ $test == *"${ONLY:-}"* ]] || continue
     echo "$test"
     (trap end_children EXIT; "$test") || exit 1
     rm -f "$work"/dozor/*.sock # the nodes of a killed `dozor up` are still stopping, and the next test must not find them

@@ -44,7 +44,7 @@ local child_fields = {
   { "name", { "some_name" }, { 5, true, {}, "" } },
   { "global", { "some_global" }, { 5, {}, "" } },
   { "restart", { "permanent", "transient", "temporary" }, { "always", 5, true, {}, "" } },
-  { "node_selector", { "local_first", "local", "round_robin", "least_loaded", "random",
+  { "node_selector", { "local_first", "local", "round_robin", "least_loaded", "random", "hash",
     function(nodes) return nodes[1].id end, { node = "local@127.0.0.1:0" } },
     { "nearest", 5, true, {}, { node = 5 }, { selector = 5 }, { nod = "a@b:1" }, { node = "local@127.0.0.1:0", selector = "x" }, { node = "nonsense" } } },
   { "shutdown_timeout_ms", { 0, 1, 5000, "infinity", "brutal_kill", math.huge }, { -1, "soon", true, {}, NAN, "" } },
@@ -141,7 +141,7 @@ end)
 
 local sup_fields = {
   { "strategy", { "one_for_one", "one_for_all", "rest_for_one" }, { "one_for_some", 5, true, {}, "" } },
-  { "node_selector", { "local_first", "local", "round_robin", "least_loaded", "random" }, { "nearest", 5, true, {}, { node = 5 } } },
+  { "node_selector", { "local_first", "local", "round_robin", "least_loaded", "random", "hash" }, { "nearest", 5, true, {}, { node = 5 } } },
   { "children", { {} }, { 5, "x", true, { a = 1 } } },
   { "restart_intensity", { { max_restarts = 3, within_ms = 5000 }, { max_restarts = 0 }, { within_ms = 10 }, {} },
     { 5, "x", true, { max_restarts = -1 }, { max_restarts = "x" }, { within_ms = -1 }, { within_ms = "x" }, { max = 3 }, { max_restarts = 1.5 }, { within_ms = 0 } } },

@@ -515,3 +515,18 @@ test("random histories agree with a model in which every turn commits alone", fu
   end
   truthy(grouped > 100, "too few histories have used a group: " .. grouped)
 end)
+
+test("a refusal is not blamed for the change that a luv callback has made", function()
+  local child, me = start():block(), dozor.self()
+  child:call(turn(function(state)
+    dozor.uv.new_timer():start(0, 0, function()
+      state.n = 100
+      dozor.send(me, "changed")
+    end)
+    return true
+  end))
+  child:run()
+  truthy(dozor.receive(5000, function(message) return message == "changed" end))
+  raises("no", dozor.call, child.pid, turn(function() return dozor.reject "no" end))
+  equal(child:saved(), 100)
+end)

@@ -61,6 +61,7 @@ local PEEK_MS = 500
 ---@field grant? dozor.coordinator.Grant the record, from its claim until it is loaded
 ---@field peeked? { value: string, saved: dozor.store.Saved } a record that `init` has read and upgraded
 ---@field is_loaded boolean
+---@field has_run_callback? true a luv callback has run since the last turn began
 ---@field lease? integer
 ---@field token? integer
 ---@field keep_ids_ms? number nil for the default
@@ -263,6 +264,7 @@ local function init(class, is_unit, ...)
   elseif class.layout then -- it saves nothing, but its refusals are checked
     self.layout = class.layout
     record.note_restored(self, record.encode(self))
+    if self.has_new_alarms then record.note_alarms(self) end
   end
   starting[me] = nil
   return self
@@ -293,6 +295,14 @@ end
 
 -- ---------------------------------------------------------------------------------------------- callbacks --
 
+--- Loads the record, and commits what luv callbacks have changed, so that the next turn is not blamed for it.
+local function prepare_turn(self)
+  if not self.is_loaded then load(self) end
+  if not self.has_run_callback then return end
+  self.has_run_callback = nil
+  if self.layout and record.has_changed(self, record.encode(self)) then commit.run_internal_turn(self) end
+end
+
 --- Commits the turn of a call, given the handler's results. Returning nothing at all, as opposed to nil,
 --- means that the handler has not handled the call.
 local function finish_call(self, ...)
@@ -309,6 +319,7 @@ local function before_move(self, from)
   if self.class.layout then core.hold_outgoing() end
   if self.class.history then history_rows.begin(self, "before_move") end
   local result = self.class.behavior.before_move(self.state, from)
+  if self.turn and self.turn.refusal then return refusals.refuse_call(self, from) end
   return end_turn(self, result == NOREPLY and result or true)
 end
 
@@ -328,7 +339,7 @@ end
 --- Handles the messages that the core sends only to activations: a call with a request id, a request of the
 --- coordinator, or the code of a cast.
 local function on_activation_message(message, self, from)
-  if not self.is_loaded then load(self) end
+  prepare_turn(self)
   if from then
     if message.unused_since then
       work_scheduler.end_grace(self)
@@ -360,7 +371,7 @@ end
 local function wrap_call(handler)
   if not handler then return nil end
   return function(message, self, from)
-    if not self.is_loaded then load(self) end
+    prepare_turn(self)
     return finish_call(self, handler(message, self.state, from))
   end
 end
@@ -368,7 +379,7 @@ end
 local function wrap_one_way(handler, callback)
   if not handler then return nil end
   return function(message, self)
-    if not self.is_loaded then load(self) end
+    prepare_turn(self)
     take_results(self, callback, handler(message, self.state))
     if self.turn and self.turn.refusal then return (refusals.drop(self)) end
     end_turn(self, NOREPLY)
@@ -379,7 +390,7 @@ end
 local function with_history(wrapped, kind)
   if not wrapped then return nil end
   return function(message, self, from)
-    if not self.is_loaded then load(self) end
+    prepare_turn(self)
     history_rows.begin(self, kind, message, from and core.caller_of(from))
     return wrapped(message, self, from)
   end
@@ -512,6 +523,12 @@ end
 
 --- Notes that the running turn has replied to a deferred call. See request_ids.lua.
 function M.note_deferred_reply() turn.of(current "reply").has_replied = true end
+
+--- Notes that the calling process runs a luv callback.
+function M.note_callback()
+  local self = find_current()
+  if self then self.has_run_callback = true end
+end
 
 --- See runtime/gate.lua.
 function M.commit_finished_turns() commit.commit_finished_turns(current "call") end

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
+local ports = require "dozor.runtime.ports"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -82,7 +83,11 @@ local function notify_watcher(...)
 end
 
 --- The core runs each luv callback through this function, as the process that owns the callback.
-local function run(fn, ...) return notify_watcher(fn(...)) end
+local function run(fn, ...)
+  local activations = rawget(ports, "activation") -- nil until this worker runs one
+  if activations then activations.note_callback() end
+  return notify_watcher(fn(...))
+end
 
 --- The core calls this function instead of `run` if the callback's process has ended. If the callback reports
 --- the exit of a program, the program's handle is still open and must be closed here.

@@ -627,3 +627,17 @@ test("from and held of 0.3 still work, with a warning", function()
   test.equal({ S.child(sup, "a").is_stopped_manually, S.child(sup, "a").held, S.child(sup, "b").held }, { true, true })
   assert(logged():find "the field held has been renamed to is_stopped_manually")
 end)
+
+test("a refusal in before_move does not delay the move", function()
+  local a = run_in({}, function() end, { before_move = function() return dozor.reject "no" end })
+  a:run()
+  local began = dozor.now()
+  S.restart_child("things", "a")
+  assert(dozor.now() - began < 1000)
+end)
+
+test("an alarm from init does not count against the refusal of an entity without a supervisor", function()
+  local options = { init = function() dozor.set_alarm("refuse", HOUR) end }
+  dozor.behaviors.register("ringing", dozor.entity({ refuse = function() return dozor.reject "no" end }, options))
+  test.raises("no", dozor.call, dozor.spawn "ringing", "refuse")
+end)

@@ -38,8 +38,8 @@ local function write_line(level, text, fields)
   end
   local names, values, json, by_name = {}, {}, {}, {}
   for name, value in pairs(fields) do
-    names[#names + 1] = tostring(name)
-    by_name[tostring(name)] = value
+    names[#names + 1] = type(name) == "number" and core.format_number(name) or tostring(name)
+    by_name[names[#names]] = value
   end
   table.sort(names)
   for i, name in ipairs(names) do

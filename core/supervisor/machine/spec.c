@@ -444,7 +444,7 @@ static int read_per_child(struct fields *x, struct read *r, void *target)
     return err;
 }
 
-/* The fields of supervisor.start_shared are only checked here; lua/dozor/failover acts on them. */
+/* The fields of supervisor.start_shared are only checked here; lua/dozor/routing acts on them. */
 static int read_shared_field(struct fields *x, struct read *r, const struct sup_spec *s,
                              const struct field *f, void *value)
 {

@@ -95,7 +95,10 @@ local function fields_of(value)
   return { state = fields }
 end
 
-local function shortened(name) return (redaction.copy(nil, tostring(name), NAME_BYTES)) end
+local function shortened(name)
+  local text = type(name) == "number" and core.format_number(name) or tostring(name)
+  return (redaction.copy(nil, text, NAME_BYTES))
+end
 
 --- Adds the differences between two values of a record to a row. Returns whether there are any.
 local function add_changes(row, rules, before, after)

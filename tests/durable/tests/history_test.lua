@@ -273,3 +273,11 @@ test("a wrong option is refused by name", function()
   local volatile = { init = function() end, history = { keep_ms = 1 } }
   test.equal(test.raises("bad_argument", dozor.behaviors.register, "volatile", volatile).argument, "durable")
 end)
+
+test("a numeric key keeps all its digits in a row", function()
+  local function handle_call(key, state) return rawset(state, key, true) ~= nil end
+  dozor.behaviors.register("keyed", { durable = true, history = {}, init = function() return {} end, handle_call = handle_call })
+  dozor.supervisor.start_shared { name = "keyed", child_template = { behavior = "keyed" } }
+  dozor.call(dozor.address("keyed", "a"), 123456789012346)
+  test.equal(dozor.history("keyed", "a")[1].changes, { ["123456789012346"] = { new = true } })
+end)

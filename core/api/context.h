@@ -42,8 +42,8 @@ struct instance {
     struct dz_host *host;
     struct c_behavior *behavior;
     void *state;
-    struct map timers;   /* number -> struct later */
-    struct list watches; /* see vm/lib/io.h */
+    struct map timers;             /* number -> struct later */
+    struct list watches;           /* see vm/lib/io.h */
     struct activation *activation; /* NULL in a plain C process */
 };
 

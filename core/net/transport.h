@@ -41,7 +41,7 @@ struct peer_info {
     const char *id; /* "name@host:port", zero-terminated */
     uint64_t incarnation;
     uint64_t host_id; /* a random id for this run of the host */
-    bool secured;   /* the connection uses TLS */
+    bool secured;     /* the connection uses TLS */
     const uint8_t *attributes;
     size_t attributes_len;
     const uint8_t *known; /* extra data that the remote cluster layer put into the hello */

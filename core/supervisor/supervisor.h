@@ -37,7 +37,7 @@ struct supervisor {
      * supervisor are paused while their node's lease is invalid (proc/lease.h). */
     bool guarded;
     bool is_remote_child; /* the supervisor was started with SPAWN_REMOTE_CHILD */
-    bool is_dynamic; /* the supervisor was started with SPAWN_DYNAMIC */
+    bool is_dynamic;      /* the supervisor was started with SPAWN_DYNAMIC */
     bool ready;
     bool gave_up;        /* the supervisor exceeded its restart intensity */
     bool child_failed;   /* see struct sup_exit */

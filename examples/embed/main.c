@@ -87,10 +87,9 @@ static int add(dz_host *host, dz_builder *message, int64_t more, int64_t *sum)
     return call(host, "adder", message, sum);
 }
 
-static const char spec_text[] =
-    "{ strategy = 'one_for_one', children = {"
-    "    { id = 'lua', behavior = 'greeter', name = 'greeter' },"
-    "    { id = 'c', behavior = 'adder', name = 'adder', args = { 100 } } } }";
+static const char spec_text[] = "{ strategy = 'one_for_one', children = {"
+                                "    { id = 'lua', behavior = 'greeter', name = 'greeter' },"
+                                "    { id = 'c', behavior = 'adder', name = 'adder', args = { 100 } } } }";
 
 static dz_process start_supervisor(dz_host *host)
 {

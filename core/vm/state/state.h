@@ -289,9 +289,9 @@ struct vm {
     struct map tables;                          /* number of a function reference -> struct handlers */
     struct list unused; /* behaviour tables that no process is using, least recently used first */
     uint32_t unused_count;
-    struct list forgotten;       /* replaced behaviours that still have processes */
-    struct map timers;           /* number -> struct timer of lib_timer.c */
-    int64_t timer_credit;        /* the bytes of new timers until the next sweep (lib_timer.c) */
+    struct list forgotten;        /* replaced behaviours that still have processes */
+    struct map timers;            /* number -> struct timer of lib_timer.c */
+    int64_t timer_credit;         /* the bytes of new timers until the next sweep (lib_timer.c) */
     struct map activation_timers; /* slot and code -> struct activation_timer of lib_timer.c */
     struct map own_timer_counts; /* by table_key: how many of `timers` a guarded process has set for itself */
     struct map at_end;           /* slot -> hooks to run when that process exits (exit.c) */

@@ -281,7 +281,7 @@ end
 function M.compile(name, source, path, overrides)
   local value = compile(name, source, path, overrides)
   check_definition(name, value)
-  return value
+  return value --[[@as table|function]]
 end
 
 --- Returns how long a finished workflow is kept, which may be infinite, or nil for any other behaviour.

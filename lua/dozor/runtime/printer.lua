@@ -27,7 +27,7 @@ end
 
 local function key_text(key, is_brief)
   local text = scalar_text(key, is_brief)
-  return text:match '^"([%a_][%w_]*)"$' or "[" .. text .. "]"
+  return text:match '^"([%a_][%w_]*)"$' or ("[" .. text .. "]")
 end
 
 --- Returns the keys of a table in the order in which they are printed, and true if it has more than `most`.

@@ -7,7 +7,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#define A    "alpha@10.0.0.1:4000"
+#define A       "alpha@10.0.0.1:4000"
 #define HOST_ID 12345u
 
 static void init(struct nodes *n)

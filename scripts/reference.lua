@@ -1,4 +1,4 @@
---- reference.lua - writes docs/reference.md from the LuaLS annotations in lua/dozor/_meta, the comments at the
+--- reference.lua - writes docs/look-up/reference.md from the LuaLS annotations in lua/dozor/_meta, the comments at the
 --- top of behaviors/*.lua and the output of `dozor run --help`. The page's own text is in reference.md.in.
 --- It fails if the C code has an event type or a field that the annotations leave out.
 ---
@@ -8,7 +8,7 @@
 local dozor = require "dozor"
 
 local ROOT = arg[0]:gsub("[^/]*$", "") .. "../"
-local PAGE = "docs/reference.md"
+local PAGE = "docs/look-up/reference.md"
 
 --- The C files that contain field tables, and the classes that must document all of their fields.
 local FIELD_TABLES = {
@@ -195,7 +195,7 @@ end
 --- Adds an item's description, and its parameters, results, fields and values.
 local function add_body(out, item)
   local text = table.concat(item.text, "\n"):match "^%s*(.-)%s*$"
-  if item.is_experimental then out[#out + 1] = "**[Experimental](upgrading.md#stable-and-experimental).**" end
+  if item.is_experimental then out[#out + 1] = "**[Experimental](../operate/upgrading.md#stable-and-experimental).**" end
   if text ~= "" then out[#out + 1] = prose(text) end
   local rows = { param = {}, field = {}, value = {} }
   for _, tag in ipairs(item.tags) do
@@ -349,7 +349,7 @@ function SECTIONS.behaviors(out)
     local path = "behaviors/" .. name .. ".lua"
     local source = read(path)
     local comment = ("\n" .. source:match "^(.-)\n\n"):gsub("\n%-%-%- ", "\n    "):gsub("\n%-%-%-", "\n")
-    out[#out + 1] = ("### %s\n\n[%s](../%s)\n%s"):format(name, path, path, comment)
+    out[#out + 1] = ("### %s\n\n[%s](../../%s)\n%s"):format(name, path, path, comment)
     for _, item in ipairs(parse(source)) do
       if item.kind == "function" and #item.tags > 0 then add_function(out, name, item) end
     end

@@ -200,7 +200,8 @@ int main(void)
     int err = eval_function(run_script, &message);
     if (err)
         fprintf(stderr,
-                "error: dozor cannot use this LuaJIT; docs/deploying.md lists the tested versions\n%.*s\n",
+                "error: dozor cannot use this LuaJIT; docs/operate/deploying.md lists the tested "
+                "versions\n%.*s\n",
                 (int)message.len, message.len ? (const char *)message.data : "");
     buf_fini(&message);
     return err ? 1 : 0;

@@ -1,5 +1,5 @@
 --- workflow.lua - `dozor.workflow`: makes an entity from a function. This file handles the entity's messages.
---- docs/workflows.md describes it, and workflow/README.md its implementation.
+--- docs/keep-state/workflows.md describes it, and workflow/README.md its implementation.
 
 local core = require "dozor.core"
 local alarms = require "dozor.durable.alarms"

@@ -194,7 +194,7 @@ function M.render()
   local results = dozor.json.decode((assert(shell.read(RESULTS), RESULTS .. " does not exist")))
   local blocks = { setting = setting(results, sorted_keys(results.versions)), capacity = capacity(results) }
   for _, section in ipairs(rows.sections) do blocks[section.name] = section_table(section, results) end
-  fill("docs/performance.md", blocks)
+  fill("docs/look-up/performance.md", blocks)
   local best, body = highlights(results), {}
   for _, h in ipairs(best) do
     if README_ROWS[h.id] then body[#body + 1] = { h.name, h.ours, h.rival .. ": " .. h.theirs, h.label } end
@@ -202,7 +202,7 @@ function M.render()
   local short = markdown({ "", "dozor", "rival", "ratio" }, body)
   local versions = setting(results, { "Node.js + pg", "OTP", "PostgreSQL" })
   fill("README.md", { summary = short .. "\n\n" .. versions })
-  shell.write(ROOT .. "docs/performance.svg", chart.draw(best))
+  shell.write(ROOT .. "docs/look-up/performance.svg", chart.draw(best))
 end
 
 --- Encodes JSON with sorted keys and one list on each line, so that two results can be compared with diff.

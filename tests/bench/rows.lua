@@ -1,4 +1,4 @@
---- rows.lua - the rows of the benchmarks, by the section of docs/performance.md that shows them.
+--- rows.lua - the rows of the benchmarks, by the section of docs/look-up/performance.md that shows them.
 local trials = require "trials"
 
 ---@class bench.Row

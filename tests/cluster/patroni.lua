@@ -1,4 +1,4 @@
---- patroni.lua - three machines that each run etcd, Patroni and PostgreSQL, with the settings of docs/deploying.md.
+--- patroni.lua - three machines that each run etcd, Patroni and PostgreSQL, with the settings of docs/operate/deploying.md.
 
 local dozor = require "dozor"
 local database = require "database"

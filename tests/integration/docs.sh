@@ -80,7 +80,9 @@ take_line() {
 
 check_page() {
   local line kind="" file="" command="" expected=""
-  mkdir "$work/$(basename "$1" .md)" && cd "$work/$(basename "$1" .md)" || exit 1
+  local folder
+  folder="$(mktemp -d "$work/XXX")/$(basename "$1" .md)"
+  mkdir "$folder" && cd "$folder" || exit 1
   XDG_RUNTIME_DIR="$(mktemp -d "$work/XXX")" # hides other nodes, including those of the previous page that are still stopping
   export XDG_RUNTIME_DIR
   ! grep -q '^```c$' "$1" || install_library
@@ -103,7 +105,7 @@ mkdir "$work/bin"
 ln -s "$(realpath "$dozor")" "$work/bin/dozor"
 PATH="$work/bin:$PATH"
 pages=("${@:4}")
-[ $# -gt 3 ] || mapfile -t pages < <(grep -LF -e '$POSTGRES' -e 'luarocks --' "$docs/../README.md" "$docs"/*.md)
+[ $# -gt 3 ] || mapfile -t pages < <(grep -LF -e '$POSTGRES' -e 'luarocks --' "$docs/../README.md" "$docs"/*/*.md)
 for page in "${pages[@]}"; do
   echo "$(basename "$page")"
   (trap end_children EXIT; check_page "$(realpath "$page")") || exit 1

@@ -1,4 +1,4 @@
---- load_time.lua - a behaviour for loading.sh. At load time, it calls every function that docs/behaviours.md
+--- load_time.lua - a behaviour for loading.sh. At load time, it calls every function that docs/supervise/behaviours.md
 --- allows there.
 
 local dozor = require "dozor"

@@ -201,7 +201,7 @@ end
 if #changes > 0 then
   io.stderr:write(table.concat(changes, "\n"), "\n", ([[
 The stable names differ from %s. If that is intended, describe the change in CHANGELOG.md, and a removal also in
-docs/upgrading.md. Then rebuild, and run: build/release/dozor run tests/lint/public_names.lua . --write
+docs/operate/upgrading.md. Then rebuild, and run: build/release/dozor run tests/lint/public_names.lua . --write
 ]]):format(LIST))
   os.exit(1)
 end

@@ -116,7 +116,7 @@
 ---by default. For any other call it is the caller's pid.
 ---@field sender? string
 ---@field alarm? string the name of the alarm
----@field trace_id? string 32 hex digits, if the turn has belonged to a trace; see docs/tracing.md
+---@field trace_id? string 32 hex digits, if the turn has belonged to a trace; see docs/operate/tracing.md
 ---The saved fields that the turn has changed. A state that is not a table has the name "state".
 ---@field changes? table<string, dozor.HistoryChange>
 ---@field is_truncated? true the argument or a change has been truncated, or more than 100 fields have changed

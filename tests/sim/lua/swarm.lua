@@ -1,4 +1,4 @@
---- The promises under State and Failover in docs/guarantees.md, with a different mix of features and limits for each seed.
+--- The promises under State and Failover in docs/look-up/guarantees.md, with a different mix of features and limits for each seed.
 --- Run it with --swarm --nodes 3 --time-ms 20000 --calm-ms 40000. swarm/mix.lua chooses the features, and --trace prints them.
 --- A node has 1 + seed % 4 connections for records.
 --- The children and the clients check most promises while they run. This file checks the rest after the cluster has settled.

@@ -72,6 +72,24 @@ a_store_of_format_2_is_refused_with_the_way_to_convert_it() {
   expect err "to dozor 0.3 first"
 }
 
+a_node_that_is_too_old_for_its_store_changes_nothing() {
+  old_store newer
+  migrate 0
+  local before version
+  everything() { records; [ -z "${POSTGRES:-}" ] || ask "SELECT * FROM dozor_lease"; }
+  for version in 1.1 1.10 2.0; do
+    ask "UPDATE dozor_store SET oldest_version = '$version'"
+    before="$(everything)"
+    host 1
+    expect err "the store needs dozor $version or later, but this is dozor 1.0"
+    migrate 2
+    [ "$(everything)" = "$before" ] || fail "the store has changed"
+  done
+  ask "ALTER TABLE dozor_store DROP oldest_version"
+  host 1
+  expect err "development build"
+}
+
 a_workflow_that_has_not_changed_since_0_2_is_refused() {
   old_store unconverted
   local field
@@ -295,6 +313,7 @@ run_tests \
   a_host_refuses_format_3_and_names_the_command \
   a_store_of_format_2_is_refused_with_the_way_to_convert_it \
   a_workflow_that_has_not_changed_since_0_2_is_refused \
+  a_node_that_is_too_old_for_its_store_changes_nothing \
   migration_keeps_everything_and_a_second_run_changes_nothing \
   a_migrated_store_keeps_a_history_through_a_move_and_a_backup \
   tables_and_columns_of_a_later_version_are_tolerated_and_kept

@@ -31,7 +31,8 @@ function M.convert(run, apply_schema)
   run "ALTER TABLE dozor_record ADD COLUMN $FLAG_COLUMN"
   run "$DROP_CHANGED" -- what the schema cannot replace in place
   apply_schema()
-  run "UPDATE dozor_store SET format = $FORMAT"
+  run "ALTER TABLE dozor_store ADD COLUMN oldest_version TEXT"
+  run "UPDATE dozor_store SET format = $FORMAT, oldest_version = '$OLDEST_VERSION'"
   return run("SELECT count(*) AS count FROM dozor_record")[1].count
 end
 

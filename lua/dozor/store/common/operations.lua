@@ -257,6 +257,12 @@ local M = {}
 --- and columns that it does not know, so every statement must name its columns.
 M.FORMAT = 4
 
+--- This program's major and minor version. A store's `oldest_version` says which programs may use it.
+M.VERSION = "1.0"
+
+--- The `oldest_version` of a store that this program creates. It must admit the previous minor version.
+M.OLDEST_VERSION = "1.0"
+
 --- The format that `dozor state migrate` converts.
 M.PREVIOUS_FORMAT = 3
 
@@ -354,14 +360,27 @@ function M.only_reads(batch)
   return true
 end
 
---- Raises a fatal error unless the store has the format of this program.
+--- Orders versions such as "1.10". Any other text comes last.
+local function rank_of(version)
+  local major, minor = tostring(version):match "^(%d+)%.(%d+)$"
+  return major and major * 1e6 + minor or math.huge
+end
+
+--- Raises a fatal error unless this program may use the store.
 ---@param store string names the store in the message
----@param format integer|false
-function M.check_format(store, format)
-  if format == M.FORMAT then return end
+---@param row { format: integer|false|nil, oldest_version: string|false|nil } from `dozor_store`
+function M.check_format(store, row)
+  local format, oldest = row.format, row.oldest_version
+  if oldest and rank_of(oldest) > rank_of(M.VERSION) then
+    local text = "%s: the store needs dozor %s or later, but this is dozor %s; upgrade this node"
+    error({ message = text:format(store, oldest, M.VERSION), fatal = true }, 0)
+  end
+  if format == M.FORMAT and oldest then return end
   local text = "%s: the store has format %s, but this version of dozor supports only format %d"
   if format == M.PREVIOUS_FORMAT then
     text = text .. "; stop all nodes, and convert the store with `dozor state migrate`"
+  elseif format == M.FORMAT then
+    text = "%s: the store was written by a development build before 1.0, and cannot be converted"
   elseif format == 1 or format == 2 then
     text = text .. "; upgrade to dozor 0.3 first, and then run `dozor state migrate` of this version"
   end

@@ -34,7 +34,7 @@ local function in_transaction(settings, change, ...)
   return result
 end
 
-local function format_of(db) return (db.run(sql.STORE)[1] or {}).format end
+local function store_row(db) return db.run(sql.STORE)[1] or {} end
 
 --- Raises if a node renews its lease, and otherwise locks all tables.
 local function lock_unused_store(db)
@@ -50,8 +50,8 @@ local function lock_unused_store(db)
 end
 
 local function migrate(db)
-  local format = format_of(db)
-  if format ~= common.PREVIOUS_FORMAT then return common.check_format("PostgreSQL", format) end
+  local store = store_row(db)
+  if store.format ~= common.PREVIOUS_FORMAT then return common.check_format("PostgreSQL", store) end
   lock_unused_store(db)
   return migration.convert(db.run, db.create_tables)
 end
@@ -106,7 +106,9 @@ end
 local function copy_table(db, backup, name, on_progress)
   local total = backup:rows("SELECT count(*) AS count FROM dozor_" .. name)[1].count
   for _, column in ipairs(backup:rows(("SELECT name FROM pragma_table_info('dozor_%s')"):format(name))) do
-    assert(COLUMNS[name]:find("%f[%w_]" .. column.name .. ":"), "a restore must copy every column")
+    if not (" " .. COLUMNS[name]):find(" " .. column.name .. ":", 1, true) then
+      fail("the backup has the unknown column %s; restore it with the dozor that has written it", column.name)
+    end
   end
   local page, bytes, done = {}, 0, 0
   backup:each_row("SELECT * FROM dozor_" .. name, function(row)
@@ -129,7 +131,7 @@ end
 
 local function restore(db, backup, on_progress)
   if db.run("SELECT to_regclass('dozor_store') IS NULL AS is_new")[1].is_new then db.create_tables() end
-  common.check_format("PostgreSQL", format_of(db))
+  common.check_format("PostgreSQL", store_row(db))
   lock_unused_store(db)
   for _, name in ipairs(common.TABLES) do
     if db.run(("SELECT FROM dozor_%s LIMIT 1"):format(name))[1] then

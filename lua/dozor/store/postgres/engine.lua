@@ -848,7 +848,7 @@ local function connect(self)
     outcome = transact(self, read_store)
   end
   local store = rows_or_raise(outcome)[1] or {}
-  common.check_format("PostgreSQL", store.format)
+  common.check_format("PostgreSQL", store)
   common.check_id("PostgreSQL", store.id, self.id)
   learn_timeline(self)
   if self.timeline then find_latest_server(self, store.id) end

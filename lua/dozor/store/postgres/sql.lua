@@ -132,7 +132,8 @@ M.SCHEMA = {
       WHEN 'object' THEN state #- ARRAY['workflow', 'dozor' || '_run'] ELSE state END AS state, updated_at
     FROM dozor_record, (SELECT) read_only WHERE NOT is_blank AND header IS NOT NULL]],
   M.ENQUEUE_FUNCTION,
-  "CREATE TABLE IF NOT EXISTS dozor_store AS SELECT $FORMAT::bigint AS format, gen_random_uuid()::text AS id",
+  [[CREATE TABLE IF NOT EXISTS dozor_store AS SELECT $FORMAT::bigint AS format, gen_random_uuid()::text AS id,
+    text '$OLDEST_VERSION' AS oldest_version]],
   "ALTER TABLE dozor_store REPLICA IDENTITY FULL", -- or a FOR ALL TABLES publication would forbid updates
 }
 
@@ -142,7 +143,8 @@ M.SCHEMA_LOCK = [[SELECT pg_advisory_xact_lock(hashtext('dozor_store'))::text,
 
 M.ENCODING = "SELECT current_setting('server_encoding') AS name"
 
-M.STORE = "SELECT format, id FROM dozor_store"
+--- Also reads an older format, which has no `oldest_version`.
+M.STORE = "SELECT format, id, to_jsonb(s) ->> 'oldest_version' AS oldest_version FROM dozor_store s"
 
 --- The size class of each table and index. It changes whenever a size has doubled.
 M.SIZES = [[SELECT string_agg(floor(ln(pg_relation_size(oid) + 1) / ln(2))::text, ' ' ORDER BY oid) AS sizes

@@ -555,7 +555,7 @@ function M:set_up()
     exec(self, "PRAGMA main.synchronous = " .. (self.flush and "FULL" or "NORMAL"))
     exec(self, expand(self, sql.STORE_TABLE))
     local store = query(self, "store")[1] or {}
-    common.check_format(self.path, store.format)
+    common.check_format(self.path, store)
     common.check_id(self.path, store.id, self.id)
     self.id = store.id
     exec(self, expand(self, sql.TABLES .. sql.INDEXES))
@@ -645,8 +645,8 @@ function M:verify()
     local problem = verdict ~= "ok" and "is damaged: " .. verdict:gsub("%s+", " ") or "is not a dozor store"
     error({ message = self.path .. ": " .. problem, fatal = true }, 0)
   end
-  local format = (query(self, "store")[1] or {}).format
-  if format ~= common.PREVIOUS_FORMAT then common.check_format(self.path, format) end
+  local store = query(self, "store")[1] or {}
+  if store.format ~= common.PREVIOUS_FORMAT then common.check_format(self.path, store) end
 end
 
 --- Converts a store of the previous format in one transaction. Returns the number of records, or nil if the
@@ -656,9 +656,9 @@ function M:migrate()
   local function run(text) return self:rows(text) end
   local function apply_schema() exec(self, expand(self, sql.TABLES .. sql.INDEXES)) end
   exec(self, "PRAGMA main.synchronous = FULL; BEGIN IMMEDIATE")
-  local format = (query(self, "store")[1] or {}).format
-  local is_previous = format == common.PREVIOUS_FORMAT
-  if not is_previous then common.check_format(self.path, format) end
+  local store = query(self, "store")[1] or {}
+  local is_previous = store.format == common.PREVIOUS_FORMAT
+  if not is_previous then common.check_format(self.path, store) end
   local count = is_previous and migration.convert(run, apply_schema) or nil
   exec(self, "COMMIT")
   return count

@@ -8,7 +8,8 @@ local M = {}
 
 M.STORE_TABLE = [[
 CREATE TABLE IF NOT EXISTS dozor_store AS
-  SELECT $FORMAT AS format, lower(hex(randomblob(16))) AS id, 0 AS token, 0 AS seq]]
+  SELECT $FORMAT AS format, lower(hex(randomblob(16))) AS id, 0 AS token, 0 AS seq,
+    CAST('$OLDEST_VERSION' AS TEXT) AS oldest_version]]
 
 --- Records, messages and history rows have a rowid. Without one, SQLite reads all of each large row that a
 --- search passes. The column `mark` is the desired state.
@@ -106,7 +107,7 @@ M.STATEMENTS = {
   lock = "UPDATE dozor_store SET token = token WHERE 0",
   lock_leases = "UPDATE dozor_lease SET beat = beat WHERE 0",
   commit = "COMMIT",
-  store = "SELECT format, id FROM dozor_store",
+  store = "SELECT * FROM dozor_store", -- an older format has no `oldest_version`
   stamp = "SELECT user_version AS stamp FROM pragma_user_version",
   integrity = "SELECT quick_check AS verdict FROM pragma_quick_check LIMIT 1",
   store_tables = [[SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB '*_store'

@@ -979,7 +979,7 @@ DZ_API int dz_context_forget(dz_context *context);
  * Errors: bad_argument (the process is neither durable nor a shared child, the behaviour has
  * no `info`, the name is not 1 to 255 bytes long, or the time is 2^50 or more), out_of_memory. The callback
  * fails after it returns if nothing would start the child for its alarm, if `unix_ms` can only be in
- * seconds, or if `delay_ms` can only be a Unix time; see docs/keep-state/state.md. */
+ * seconds, or if `delay_ms` can only be a Unix time; see docs/look-up/saved-state.md. */
 DZ_API int dz_context_set_alarm(dz_context *context, const char *name, uint64_t delay_ms);
 DZ_API int dz_context_set_alarm_at(dz_context *context, const char *name, uint64_t unix_ms);
 /* Cancels an alarm. Cancelling an alarm that is not set is not an error. Errors: same as

@@ -140,7 +140,7 @@ two_nodes_build_an_index_once_without_blocking_saves() {
 
 an_invalid_index_is_rebuilt_and_a_role_without_the_right_logs_the_statement() {
   create_tables weak
-  ask "CREATE ROLE app LOGIN; $(grep '^ *GRANT ' "$root/docs/keep-state/state.md" | sed s/dozor_/weak_/g)"
+  ask "CREATE ROLE app LOGIN; $(grep '^ *GRANT ' "$root/docs/operate/store.md" | sed s/dozor_/weak_/g)"
   url="${POSTGRES/dozor@/app@}" start_host host weak --log-format json
   wait_until 20 says host "ask an administrator to run the statement" || fail "the statement is not logged"
   is_ready host
@@ -161,7 +161,7 @@ an_invalid_index_is_rebuilt_and_a_role_without_the_right_logs_the_statement() {
 # A lock on the table would block saves too, so a row security policy makes only the queries wait for one.
 a_blocked_query_times_out_and_delays_no_save() {
   create_tables slow
-  ask "CREATE ROLE reader LOGIN; $(grep '^ *GRANT ' "$root/docs/keep-state/state.md" | sed 's/dozor_/slow_/g; s/TO app/TO reader/')
+  ask "CREATE ROLE reader LOGIN; $(grep '^ *GRANT ' "$root/docs/operate/store.md" | sed 's/dozor_/slow_/g; s/TO app/TO reader/')
     ALTER TABLE slow_record ENABLE ROW LEVEL SECURITY;
     CREATE POLICY waits ON slow_record USING (CASE WHEN current_query() LIKE 'SELECT count(*) AS count FROM slow%'
       THEN pg_advisory_xact_lock_shared(1)::text = '' ELSE true END)"
@@ -313,7 +313,7 @@ LUA
   run 0 "$dozor" run "$work/postgres/low_watermarks.lua" "$POSTGRES" 9>&-
   becomes 0 "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
   becomes t "SELECT sum(idx_scan) > 100 AND sum(idx_tup_read) < 100000 FROM pg_stat_user_indexes WHERE relname = 'old_message'"
-  ask "CREATE ROLE watcher LOGIN; $(grep '^ *GRANT ' "$root/docs/keep-state/state.md" | sed 's/dozor_/old_/g; s/TO app/TO watcher/')"
+  ask "CREATE ROLE watcher LOGIN; $(grep '^ *GRANT ' "$root/docs/operate/store.md" | sed 's/dozor_/old_/g; s/TO app/TO watcher/')"
   url="${POSTGRES/dozor@/watcher@}" start_host host old 9>&-
   is_ready host
   ask "INSERT INTO old_record (key, token) SELECT int4send(n), 0 FROM generate_series(1, 10000) n;
@@ -362,7 +362,7 @@ LUA
 # A row security policy slows down the scan for retries, and counts the passes of two scans.
 an_expensive_scan_is_repeated_less_often() {
   create_tables costly
-  ask "CREATE ROLE scanner LOGIN; $(grep '^ *GRANT ' "$root/docs/keep-state/state.md" | sed 's/dozor_/costly_/g; s/TO app/TO scanner/')
+  ask "CREATE ROLE scanner LOGIN; $(grep '^ *GRANT ' "$root/docs/operate/store.md" | sed 's/dozor_/costly_/g; s/TO app/TO scanner/')
     CREATE SEQUENCE slow_passes; CREATE SEQUENCE passes; GRANT ALL ON slow_passes, passes TO scanner;
     CREATE FUNCTION note_pass() RETURNS boolean LANGUAGE sql AS \$\$ SELECT CASE
       WHEN current_query() LIKE 'SELECT retry_at AS at%' THEN nextval('slow_passes') || pg_sleep(0.3)::text = ''

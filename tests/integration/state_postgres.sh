@@ -465,7 +465,7 @@ tables_that_disappear_are_not_created_again() {
 
 documented_schema_works_for_a_role_that_cannot_create_tables() {
   ask "CREATE ROLE app LOGIN"
-  ask "$("$dozor" state schema) $(grep '^ *GRANT ' "$root/docs/keep-state/state.md")" || fail "the schema is not valid"
+  ask "$("$dozor" state schema) $(grep '^ *GRANT ' "$root/docs/operate/store.md")" || fail "the schema is not valid"
   run 0 "$dozor" run --store "${POSTGRES/dozor@/app@}" "$root/tests/spec/run.lua" "$root/tests/spec/store_spec.lua"
 }
 
@@ -685,7 +685,7 @@ a_server_that_hides_its_timeline_is_used_with_one_warning() {
 sequences_that_a_copy_has_left_behind_are_raised() {
   local enqueue='{ "enqueue", "s/a", "new", "", "id", 0 }'
   ask "$("$dozor" state schema --store-prefix copied) CREATE ROLE copier LOGIN;
-    $(grep '^ *GRANT ' "$root/docs/keep-state/state.md" | sed 's/dozor_/copied_/g; s/TO app/TO copier/')
+    $(grep '^ *GRANT ' "$root/docs/operate/store.md" | sed 's/dozor_/copied_/g; s/TO app/TO copier/')
     REVOKE ALL ON copied_message_seq_seq FROM copier;
     INSERT INTO copied_record (key, token) VALUES ('s/a', 7);
     INSERT INTO copied_message (seq, receiver, sender, id, body) OVERRIDING SYSTEM VALUE VALUES (5, 's/a', '', 'old', '')"

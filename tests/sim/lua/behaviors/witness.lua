@@ -47,7 +47,8 @@ function M.restored(state)
 end
 
 --- A node is *stranded* if it stops while another node is drained and the third is absent. Its children cannot move, so the
---- stop may interrupt a cast that has begun (docs/supervise/failover.md). The casts that have not begun must still be handled.
+--- stop may interrupt a cast that has begun (docs/look-up/shared-children.md). The casts that have not begun
+--- must still be handled.
 function M.terminate(reason, state)
   local is_stranded = remembered()["stranded " .. dozor.node()]
   if is_stranded and reason == "shutdown" and state.cast then remember("done " .. state.cast.stream, state.cast.number) end

@@ -5,7 +5,7 @@ local history = require "dozor.durable.history"
 
 local M = {}
 
---- A row of the history. docs/keep-state/workflows.md lists the fields of each type.
+--- A row of the history. docs/look-up/workflow-rules.md lists the fields of each type.
 ---@class dozor.workflow.Row
 ---@field type "start"|"signal"|"step"|"item"|"cancel"|"pause"|"resume"|"retry"|"end"
 ---@field [string] any

@@ -1,14 +1,15 @@
---- reference.lua - writes docs/look-up/reference.md from the LuaLS annotations in lua/dozor/_meta, the comments at the
---- top of behaviors/*.lua and the output of `dozor run --help`. The page's own text is in reference.md.in.
---- It fails if the C code has an event type or a field that the annotations leave out.
+--- reference.lua - writes docs/look-up/reference/ from the LuaLS annotations in lua/dozor/_meta, the comments
+--- at the top of behaviors/*.lua and the output of `dozor run --help`. Each module gets a page, and
+--- reference.md.in has the other pages. It fails if the C code has an event type or a field that the
+--- annotations leave out.
 ---
----     dozor run scripts/reference.lua            write the page
----     dozor run scripts/reference.lua --check    fail if the page is out of date
+---     dozor run scripts/reference.lua            write the pages, and delete any other page in their folder
+---     dozor run scripts/reference.lua --check    fail if a page is out of date
 
 local dozor = require "dozor"
 
 local ROOT = arg[0]:gsub("[^/]*$", "") .. "../"
-local PAGE = "docs/look-up/reference.md"
+local FOLDER = "docs/look-up/reference/"
 
 --- The C files that contain field tables, and the classes that must document all of their fields.
 local FIELD_TABLES = {
@@ -36,10 +37,11 @@ local function read(path)
   return text
 end
 
-local function lua_files(folder)
+--- Returns the sorted names, without the extension, of the files that have this extension.
+local function list_files(folder, extension)
   local names, scan = {}, assert(dozor.uv.fs_scandir(ROOT .. folder))
   for name in dozor.uv.fs_scandir_next, scan do
-    names[#names + 1] = name:match "^(.*)%.lua$"
+    names[#names + 1] = name:match("^(.*)%." .. extension .. "$")
   end
   table.sort(names)
   return names
@@ -80,8 +82,10 @@ local function add_line(item, line)
     item.last.text = item.last.text .. " " .. line:match "^ *(.*)"
   elseif item.kind == "class" or item.kind == "alias" then
     item.last, item.above = nil, (item.above and item.above .. " " or "") .. line:match "^ *(.*)"
+  elseif item.last then
+    fail("indent this line, or move it above the tags: %s", line)
   else
-    item.last, item.text[#item.text + 1] = nil, (line:gsub("^ ([^-])", "%1"))
+    item.text[#item.text + 1] = line:gsub("^ ", "")
   end
 end
 
@@ -114,7 +118,7 @@ end
 --- Classes with a name in lower case are modules. `types` has the other classes and the aliases. Both are lists
 --- that are also indexed by name.
 local modules, types = {}, {}
-for _, file in ipairs(lua_files "lua/dozor/_meta") do
+for _, file in ipairs(list_files("lua/dozor/_meta", "lua")) do
   local is_public = file ~= "core"
   local items = is_public and parse(read("lua/dozor/_meta/" .. file .. ".lua")) or {}
   for _, item in ipairs(items) do
@@ -162,6 +166,8 @@ end
 
 -- ---------------------------------------------------------------------------------------------- rendering --
 
+local EXPERIMENTAL = "**[Experimental](../../operate/upgrading.md#stable-and-experimental).**"
+
 local function anchor(heading) return "#" .. heading:lower():gsub("[^%w _-]", ""):gsub(" ", "-") end
 
 local function link(text, heading) return ("[`%s`](%s)"):format(text, anchor(heading or text)) end
@@ -171,8 +177,12 @@ local function prose(text)
   return (text:gsub("([^`]*)(`?[^`]*`?)", function(plain, code) return plain:gsub("<", "&lt;") .. code end))
 end
 
+--- The annotations use a generic only so that editors find a reference's class from its supervisor's name.
+local GENERICS = { ["`T`"] = "string", T = "dozor.EntityRef" }
+
 --- Formats a type as code, with a link for each of dozor's own types.
 local function type_text(text)
+  text = GENERICS[text] or text
   local linked = text:gsub("<", "&lt;"):gsub("%[%]", "&#91;]"):gsub("dozor%.([%w.]*%w)", function(short)
     local target = types[short] and short or "dozor." .. short
     return ("[%s](%s)"):format(target, anchor(target))
@@ -182,36 +192,47 @@ end
 
 local function add_table(out, head, rows)
   if #rows == 0 then return end
+  local is_last_used = false
+  for _, row in ipairs(rows) do
+    is_last_used = is_last_used or row[#head] ~= ""
+  end
+  if not is_last_used then head[#head] = nil end
   local lines = { "| " .. table.concat(head, " | ") .. " |", ("|---"):rep(#head) .. "|" }
   for _, row in ipairs(rows) do
     for i, cell in ipairs(row) do
       row[i] = cell:gsub("|", "\\|")
     end
-    lines[#lines + 1] = "| " .. table.concat(row, " | ") .. " |"
+    lines[#lines + 1] = "| " .. table.concat(row, " | ", 1, #head) .. " |"
   end
   out[#out + 1] = table.concat(lines, "\n")
+end
+
+--- A tag's description is either above it or on its line. If it has both, one belongs to the previous tag.
+local function description(tag, on_line)
+  if tag.above and on_line ~= "" then fail("'%s' has a second description: %s", tag.text, tag.above) end
+  return prose(tag.above or on_line)
 end
 
 --- Adds an item's description, and its parameters, results, fields and values.
 local function add_body(out, item)
   local text = table.concat(item.text, "\n"):match "^%s*(.-)%s*$"
-  if item.is_experimental then out[#out + 1] = "**[Experimental](../operate/upgrading.md#stable-and-experimental).**" end
+  if item.is_experimental then out[#out + 1] = EXPERIMENTAL end
   if text ~= "" then out[#out + 1] = prose(text) end
   local rows = { param = {}, field = {}, value = {} }
   for _, tag in ipairs(item.tags) do
     if tag.tag == "param" or tag.tag == "field" then
       local name, rest = tag.text:match "^(%S+) (.*)"
       local kind, meaning = split_type(rest)
-      meaning = tag.above and (tag.above .. " " .. meaning):match "^(.-) *$" or meaning
-      table.insert(rows[tag.tag], { "`" .. name .. "`", type_text(kind), prose(meaning) })
+      table.insert(rows[tag.tag], { "`" .. name .. "`", type_text(kind), description(tag, meaning) })
     elseif tag.tag == "return" then
       local kind, rest = split_type(tag.text)
       local name, meaning = rest:match "^(%S*) ?(.*)"
+      if name:find "," then fail("give each result its own @return: %s", tag.text) end
       local label = name == "" and "*returns*" or "*returns* `" .. name .. "`"
       table.insert(rows.param, { label, type_text(kind), prose(meaning) })
     elseif tag.tag == "value" then
       local value, meaning = split_type(tag.text)
-      table.insert(rows.value, { type_text(value), prose(tag.above or meaning) })
+      table.insert(rows.value, { type_text(value), description(tag, meaning) })
     elseif tag.tag == "overload" then
       local kind, meaning = split_type(tag.text)
       out[#out + 1] = ("`%s%s` %s"):format(item.name:match "%w+$", kind:sub(4), prose(meaning))
@@ -222,15 +243,14 @@ local function add_body(out, item)
   add_table(out, { "value", "meaning" }, rows.value)
 end
 
-local function add_function(out, prefix, fn)
+local function add_function(out, level, prefix, fn)
   local name = prefix .. fn.call .. fn.name
-  out[#out + 1] = ("#### %s\n\n`%s%s`"):format(name, name, fn.parameters)
+  out[#out + 1] = ("%s %s\n\n`%s%s`"):format(level, name, name, fn.parameters)
   add_body(out, fn)
-  fn.is_shown = true
 end
 
 local function add_type(out, item)
-  out[#out + 1] = "### " .. item.short
+  out[#out + 1] = "## " .. item.short
   if item.kind == "alias" and item.rest ~= "" then out[#out + 1] = type_text(item.rest) end
   local parent = item.kind == "class" and item.rest:match "^: (.+)"
   add_body(out, item)
@@ -240,84 +260,46 @@ local function add_type(out, item)
       .. "."
   end
   for _, fn in ipairs(item.functions) do
-    add_function(out, item.short, fn)
+    add_function(out, "###", item.short, fn)
   end
   item.is_shown = true
 end
 
---- Each `@@NAME ARGUMENT...` line of reference.md.in is replaced with the output of the function with that name.
+--- Each `@@NAME ARGUMENT...` in reference.md.in is replaced with the output of the function with that name.
 local SECTIONS = {}
 
-local template = read "scripts/reference.md.in"
-
 local MAX_ESSENTIALS = 50
+local essential_count = 0
 
---- Takes a name without "dozor.", such as "call" or "http.routes".
-local function find_function(name)
-  for _, module in ipairs(modules) do
-    for _, fn in ipairs(module.functions) do
-      if module.name .. "." .. fn.name == "dozor." .. name then return module, fn end
-    end
-  end
-  fail("there is no function dozor.%s", name)
-end
-
---- A table of the groups: each `@@group` line, with the heading above it.
-function SECTIONS.groups(out)
-  local rows, count = {}, 0
-  for heading, names in template:gmatch "\n### ([^\n]+)\n[^@]-\n@@group ([^\n]+)" do
-    local links = {}
-    for name in names:gmatch "%S+" do
-      links[#links + 1] = link(name, "dozor." .. name)
-    end
-    rows[#rows + 1] = { ("[%s](%s)"):format(heading, anchor(heading)), table.concat(links, ", ") }
-    count = count + #links
-  end
-  if count > MAX_ESSENTIALS then
-    fail("the groups have %d functions; the limit is %d", count, MAX_ESSENTIALS)
-  end
-  add_table(out, { "group", "functions" }, rows)
-end
-
-function SECTIONS.group(out, names)
+--- Takes names without "dozor.", such as "call" or "http.routes".
+function SECTIONS.essentials(out, names)
+  local links = {}
   for name in names:gmatch "%S+" do
-    local module, fn = find_function(name)
-    add_function(out, module.name, fn)
+    links[#links + 1] = link(name, "dozor." .. name)
   end
+  essential_count = essential_count + #links
+  if essential_count > MAX_ESSENTIALS then fail("more than %d functions are essential", MAX_ESSENTIALS) end
+  out[#out + 1] = table.concat(links, ", ")
 end
 
-function SECTIONS.index(out)
-  local rows = {}
+local function function_links(module)
+  local links = {}
+  for i, fn in ipairs(module.functions) do
+    local note = fn.is_experimental and not module.is_experimental and " (experimental)" or ""
+    links[i] = link(fn.name, module.name .. "." .. fn.name) .. note
+  end
+  table.sort(links)
+  return table.concat(links, ", ")
+end
+
+function SECTIONS.modules(out)
+  local lines = {}
+  table.sort(modules, function(a, b) return a.name < b.name end)
   for i, module in ipairs(modules) do
-    local links = {}
-    for j, fn in ipairs(module.functions) do
-      links[j] = link(fn.name, module.name .. "." .. fn.name)
-    end
-    rows[i] = { link(module.name), table.concat(links, ", ") }
+    local note = module.is_experimental and " (experimental)" or ""
+    lines[i] = ("- [%s](%s)%s: %s"):format(module.name, anchor(module.name), note, function_links(module))
   end
-  add_table(out, { "module", "functions" }, rows)
-end
-
---- Adds a module, without the functions that a group has shown.
-local function add_module(out, module)
-  out[#out + 1] = "### " .. module.name
-  add_body(out, module)
-  for _, fn in ipairs(module.functions) do
-    if not fn.is_shown then add_function(out, module.name, fn) end
-  end
-  module.is_shown = true
-end
-
-function SECTIONS.modules(out, names)
-  for name in names:gmatch "%S+" do
-    add_module(out, modules[name] or fail("there is no module %s", name))
-  end
-end
-
-function SECTIONS.other_modules(out)
-  for _, module in ipairs(modules) do
-    if not module.is_shown then add_module(out, module) end
-  end
+  out[#out + 1] = table.concat(lines, "\n")
 end
 
 function SECTIONS.types(out, names)
@@ -345,31 +327,85 @@ function SECTIONS.options(out)
 end
 
 function SECTIONS.behaviors(out)
-  for _, name in ipairs(lua_files "behaviors") do
+  for _, name in ipairs(list_files("behaviors", "lua")) do
     local path = "behaviors/" .. name .. ".lua"
     local source = read(path)
     local comment = ("\n" .. source:match "^(.-)\n\n"):gsub("\n%-%-%- ", "\n    "):gsub("\n%-%-%-", "\n")
-    out[#out + 1] = ("### %s\n\n[%s](../../%s)\n%s"):format(name, path, path, comment)
+    out[#out + 1] = ("## %s\n\n[%s](../../../%s)\n%s"):format(name, path, path, comment)
     for _, item in ipairs(parse(source)) do
-      if item.kind == "function" and #item.tags > 0 then add_function(out, name, item) end
+      if item.kind == "function" and #item.tags > 0 then add_function(out, "###", name, item) end
     end
   end
 end
 
-local page = template:gsub("\n@@([%l_]+) ?([^\n]*)", function(name, arguments)
+-- -------------------------------------------------------------------------------------------------- pages --
+
+local NOTICE = "<!-- Generated by scripts/reference.lua. Edit scripts/reference.md.in or lua/dozor/_meta. -->"
+
+--- `pages` has the text of each page by name, and `targets` has the link to each heading by anchor.
+local pages, targets = {}, {}
+
+local function add_page(name, text)
+  if pages[name] then fail("two pages have the name %s", name) end
+  pages[name] = text:gsub("\n", "\n\n" .. NOTICE .. "\n", 1):gsub("\n*$", "\n", 1)
+  for level, heading in ("\n" .. text):gmatch "\n(#+) ([^\n]+)" do
+    if targets[anchor(heading)] then fail("two headings have the anchor %s", anchor(heading)) end
+    targets[anchor(heading)] = name .. ".md" .. (level == "#" and "" or anchor(heading))
+  end
+end
+
+local function expand(name, arguments)
   local out = {}
   SECTIONS[name](out, arguments)
-  return "\n" .. table.concat(out, "\n\n")
-end)
+  return table.concat(out, "\n\n")
+end
 
-if arg[1] == "--check" then
-  if read(PAGE) ~= page then
-    fail("%s is out of date. To update it, run: build/release/dozor run scripts/reference.lua", PAGE)
+for name, text in read("scripts/reference.md.in"):gsub("@@page ", "\0"):gmatch "%z(%S+)\n(%Z*)" do
+  add_page(name, (text:gsub("@@([%l_]+) ?([^\n]*)", expand)))
+end
+
+for _, module in ipairs(modules) do
+  local out = { "# " .. module.name }
+  add_body(out, module)
+  out[#out + 1] = "Functions: " .. function_links(module)
+  for _, fn in ipairs(module.functions) do
+    add_function(out, "##", module.name, fn)
   end
-elseif arg[1] then
-  fail("unknown argument '%s'; the only option is --check", arg[1])
-else
-  local file = assert(io.open(ROOT .. PAGE, "w"))
-  assert(file:write(page))
-  assert(file:close())
+  add_page(module.name:match "[^.]+$", table.concat(out, "\n\n"))
+end
+
+-- A link that is only an anchor leads to whichever page has that heading.
+for name, text in pairs(pages) do
+  pages[name] = text:gsub(
+    "%]%((#.-)%)",
+    function(target)
+      return "]("
+        .. (targets[target] or fail("%s.md links to %s, which is not a heading", name, target))
+        .. ")"
+    end
+  )
+end
+
+if arg[1] and arg[1] ~= "--check" then fail("unknown argument '%s'; the only option is --check", arg[1]) end
+
+--- Writes a page, or deletes it if `text` is nil.
+local function update(name, text)
+  local path = FOLDER .. name .. ".md"
+  if read(path) == text then return end
+  if arg[1] == "--check" then
+    fail("%s is out of date. To update it, run: build/release/dozor run scripts/reference.lua", path)
+  elseif text then
+    local file = assert(io.open(ROOT .. path, "w"))
+    assert(file:write(text))
+    assert(file:close())
+  else
+    assert(os.remove(ROOT .. path))
+  end
+end
+
+for name, text in pairs(pages) do
+  update(name, text)
+end
+for _, name in ipairs(list_files(FOLDER, "md")) do
+  if not pages[name] then update(name, nil) end
 end

@@ -34,7 +34,7 @@ local function each_line(text, visit)
   end
 end
 
---- docs/look-up/reference.md is such a page, and contains the public annotations.
+--- The pages of docs/look-up/reference/ contain the public annotations, so those are checked too.
 local function check_page(path, text, problem)
   local is_code = false
   each_line(text, function(line, number)

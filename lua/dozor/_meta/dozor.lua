@@ -500,7 +500,8 @@ function dozor.on_event(handler, opts) end
 ---matches only the schema `true`. The parts of the value that the schema does not describe are not examined.
 ---@param value any
 ---@param schema dozor.Schema|boolean
----@return true? is_valid, dozor.Error? err
+---@return true? is_valid
+---@return dozor.Error? err
 function dozor.validate(value, schema) end
 
 ---Returns the schema of an object that has all of these fields, and no others. Raises `bad_argument` for an
@@ -542,6 +543,7 @@ function dozor.every_worker(what) end
 ---@param path string
 function dozor.load_native(path) end
 
+---Registers, finds and reloads behaviours by name.
 ---@class dozor.behaviors
 local behaviors = {}
 
@@ -578,6 +580,7 @@ function behaviors.reload(name) end
 ---@return string[]
 function behaviors.names() end
 
+---Starts and stops supervisors, and manages their children.
 ---@class dozor.supervisor
 local supervisor = {}
 
@@ -733,6 +736,7 @@ function supervisor.is_running(sup) end
 ---@return dozor.Pid[]
 function supervisor.list() end
 
+---Custom selectors, which choose the node on which a child starts.
 ---@class dozor.selectors
 local selectors = {}
 
@@ -745,6 +749,7 @@ local selectors = {}
 ---@param fn fun(nodes: dozor.NodeRecord[], child_id: string): string?
 function selectors.register(name, fn) end
 
+---Joins and leaves a cluster, and reports on its nodes.
 ---@class dozor.cluster
 local cluster = {}
 
@@ -940,6 +945,7 @@ function http.files(folder) end
 ---
 ---Raises `bad_argument`, or one of the errors below. The messages of these errors include the method and the
 ---host, but not the path.
+---
 --- - `timeout`: the response was not complete after `timeout_ms`;
 --- - `connect_failed`: the host name could not be resolved, `public_only` rejected the address, connecting
 ---   failed, or the connection ended without a complete and valid response;

@@ -47,7 +47,7 @@ local pg = {}
 ---not wait.
 ---@param url string a connection URI or a string of keywords and values, in libpq's format
 ---@param pool? dozor.Pid the pool that the connection belongs to, on the same node. Metrics, the log and
----`dozor why` show the connection's statements under that pool's name
+---  `dozor why` show the connection's statements under that pool's name
 ---@return dozor.pg.Connection
 function pg.new(url, pool) end
 

@@ -80,7 +80,8 @@ function test.request(behavior, request, options) end
 ---@param behavior string the name that the server's option `behavior` has
 ---@param request string GET and a path, as in "GET /live"
 ---@param options? dozor.TestSocketOptions
----@return dozor.TestSocket? socket, dozor.TestResponse response
+---@return dozor.TestSocket? socket
+---@return dozor.TestResponse response
 function test.websocket(behavior, request, options) end
 
 ---Handles every `dozor.http.request` on all nodes until the test ends. If `test.http` is called outside a

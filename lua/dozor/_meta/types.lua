@@ -909,8 +909,9 @@ function Flow.queue(supervisor, id) end
 ---A worker could not be interrupted, and its processes have been ended. Fields: `worker`, `pid`,
 ---`process_name`, `reason`, `processes`.
 ---| "worker_stuck"
----| "operator" An operator has run a `dozor` command that can change something. Fields: `user`, `command`,
+---An operator has run a `dozor` command that can change something. Fields: `user`, `command`,
 ---`target`, and `input` for `call` and `shell`.
+---| "operator"
 ---| "store_unavailable" A node cannot use its store. Fields: `node_id`, `cause`.
 
 ---@alias dozor.ErrorCode

@@ -19,16 +19,28 @@ local function write(format, ...)
   io.write(format:format(...), "\n")
 end
 
---- "usage: dozor x\n\ntext\n\n  --option VALUE   what it does\n"
-local function write_command(name)
-  local usage, text, options = output(name .. " --help"):match "^usage: ([^\n]*)\n\n(.-)\n\n(.*)$"
-  write(".SS %s\n.B %s\n.PP\n%s", name, plain(usage), plain(text))
-  for option, meaning in options:gmatch "  (%-[^\n]-)  +([^\n]*)\n" do
-    if option ~= "--help" then write(".TP\n.B %s\n%s", plain(option), plain(meaning)) end
+--- Converts a command's help. A line that is indented by two spaces is an option, a subcommand or an example.
+--- Its description follows after two or more spaces, and on the lines that are indented further.
+local function write_command(name, summary)
+  local usage, text = output(name .. " --help"):match "^usage: ([^\n]*)\n\n(.*)$"
+  write(".SS %s%s\n.B %s", name, summary:match " %(experimental%)$" or "", plain(usage))
+  local is_in_paragraph = false
+  for line in text:gsub("\n   +", "  "):gmatch "(.-)\n" do
+    local term, meaning = line:match "^  (.-)  +(.*)"
+    local is_prose = line:find "^%S" ~= nil
+    if is_prose then
+      write("%s%s", is_in_paragraph and "" or ".PP\n", plain(line))
+    elseif term then
+      if term ~= "--help" then write(".TP\n.B %s\n%s", plain(term), plain(meaning:gsub("  +", " "))) end
+    elseif line ~= "" then
+      write(".IP\n.EX\n%s\n.EE", plain(line:sub(3)))
+    end
+    is_in_paragraph = is_prose
   end
 end
 
 write([[.TH DOZOR 1 "" "dozor %s" "User Commands"
+.ad l
 .SH NAME
 dozor \- supervised Lua processes, on one machine or across a cluster
 .SH SYNOPSIS
@@ -40,8 +52,8 @@ Runs behaviours written in Lua as supervised processes. Those that crash are sta
 supervisor; those of a node that is lost run again on the others.
 .SH COMMANDS]], version)
 local known = { help = true } -- it has no help of its own
-for name in output "--help":gmatch "\n  dozor (%l[%l-]*)" do
-  if not known[name] then write_command(name) end
+for name, summary in output "--help":gmatch "\n  dozor (%l[%l-]*)([^\n]*)" do
+  if not known[name] then write_command(name, summary) end
   known[name] = true
 end
 write [[.SH FILES

@@ -2,6 +2,7 @@
 # cli.sh DOZOR - the command line, as a user meets it.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+manual="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../../packaging/manual.lua")"
 
 a_script_that_returns_ends_the_program_with_0() {
   write hello.lua <<<'print("hello", ...) print(arg[0] ~= nil, arg[1])'
@@ -37,6 +38,15 @@ every_command_has_help_and_takes_options_after_an_argument() {
   done
   run 2 "$dozor" help rnu
   expect err "did you mean run?"
+}
+
+manual_page_has_the_tables_and_paragraphs_of_the_help() {
+  run 0 "$dozor" run "$manual" "$dozor" 1.0
+  expect out ".B state show CHILD"
+  expect out ".B state adopt PATH BEHAVIOR"
+  expect out "Inside an id, write / as %2F"
+  expect out ".SS sim (experimental)"
+  ! grep '^ ' "$work/out.log" || fail "roff would wrap these indented lines as prose"
 }
 
 script_error_is_reported_with_its_traceback() {
@@ -428,5 +438,6 @@ run_tests \
   nodes_with_different_secrets_log_the_failure_and_keep_running \
   unusable_certificates_are_reported \
   signal_ends_a_spinning_script_even_without_a_turn_limit \
+  manual_page_has_the_tables_and_paragraphs_of_the_help \
   check_takes_a_folder \
   check_reports_the_errors_in_a_file

@@ -383,6 +383,16 @@ end
 
 row("rolling-restart", AT_ONCE_MS, restart_each, { follows_readyz = true, is_short = true })
 
+--- Upgrades dozor itself to the build of next.c, and rolls that back.
+row("rolling-upgrade", AT_ONCE_MS, function(w)
+  w.program = dozor.uv.exepath() .. "-next"
+  assert(dozor.uv.fs_stat(w.program), "build the target dozor-next first")
+  restart_each(w)
+  w.program = nil
+  restart_each(w)
+  assert(tonumber(w.db:sql "SELECT count(saved_by) FROM dozor_record") > 0, "the next version's column is empty")
+end, { follows_readyz = true, is_short = true })
+
 row("rolling-restart-two-at-once", AT_ONCE_MS, function(w)
   w:hit "ab"
   w.a:signal "sigterm"

@@ -2,3 +2,15 @@ dz_test(cluster/history TIMEOUT 60 COMMAND ${dozor} test ${CMAKE_CURRENT_LIST_DI
 if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
   dz_test(cluster/short TIMEOUT 300 COST 200 PROCESSORS 2 COMMAND ${CMAKE_CURRENT_LIST_DIR}/run --program ${dozor} --short)
 endif()
+
+# The program that pretends to be the next version; see next.c.
+get_target_property(net_sources dz_net SOURCES)
+list(TRANSFORM net_sources PREPEND ${PROJECT_SOURCE_DIR}/core/net/)
+get_target_property(next_sources dozor-bin SOURCES)
+list(REMOVE_ITEM next_sources $<TARGET_OBJECTS:dz_net>)
+add_executable(dozor-next ${CMAKE_CURRENT_LIST_DIR}/next.c ${next_sources} ${net_sources})
+dz_whole(dozor-next)
+target_include_directories(dozor-next PRIVATE $<TARGET_PROPERTY:dz_net,INCLUDE_DIRECTORIES>)
+target_compile_definitions(dozor-next PRIVATE NET_VERSION_NEWEST=8u)
+target_link_options(dozor-next PRIVATE -Wl,--wrap=luaL_loadbuffer)
+set_target_properties(dozor-next PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -63,7 +63,7 @@ function M:launch(names)
   for _, node in ipairs(self:named(names)) do
     local command = {
       "RELEASE=" .. self.release,
-      dozor.uv.exepath(),
+      self.program or dozor.uv.exepath(),
       "run",
       "--node",
       ("%s@%s:7000"):format(node.name, node.ip),

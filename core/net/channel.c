@@ -46,7 +46,7 @@ const char *channel_reason(const struct channel *c)
 /* The refusal is not encrypted, because the peer may not use TLS. */
 static int refuse_secret(struct channel *c)
 {
-    struct frame refuse = {.type = FRAME_REFUSE, .version = NET_VERSION, .reason = REFUSAL_SECRET};
+    struct frame refuse = {.type = FRAME_REFUSE, .version = NET_VERSION_OLDEST, .reason = REFUSAL_SECRET};
     int err = frame_encode(&c->out, &refuse);
     return err ? err : ERR_AUTH;
 }

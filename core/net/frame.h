@@ -4,7 +4,8 @@
  * Fails:   frame_encode returns ERR_NOMEM or ERR_TOOLARGE, and leaves the buffer unchanged.
  *
  *     HELLO, HELLO_ACK   the identity of the sender (hello.h)
- *     REFUSE             u16 version, u8 reason, u64 known incarnation, a string that explains the reason
+ *     REFUSE             u16 oldest version, u8 reason, u64 known incarnation, a string that explains the
+ *                        reason. REFUSAL_VERSION has the newest version (u16) in place of the string
  *     READY              u64 challenge: the dialler has accepted the session of the HELLO_ACK
  *     DATA               u64 number, u64 acknowledged, u64 key, u32 total, bytes: a whole message of
  *                        `total` bytes, or the next fragment of one

@@ -6,6 +6,7 @@
 #include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "net/wire.h"
 
 #define MAX_REPORTED 256u /* failures remembered to suppress repeated reports; a full table is cleared */
 
@@ -116,15 +117,18 @@ static int seal_frame(struct conn *conn, const struct frame *frame)
 
 static void queue_refusal(struct conn *conn, enum refusal why, uint64_t known_incarnation)
 {
+    static const uint8_t newest[] = {NET_VERSION_NEWEST >> 8, NET_VERSION_NEWEST & 0xff};
     /* Reasons above REFUSAL_LAST_SENT are not part of the wire protocol. */
     struct frame frame = {.type = FRAME_REFUSE,
-                          .version = NET_VERSION,
+                          .version = NET_VERSION_OLDEST,
                           .reason = (uint8_t)(why > REFUSAL_LAST_SENT ? REFUSAL_DENIED : why),
                           .known_incarnation = known_incarnation,
                           .data = (const uint8_t *)conn->detail,
                           .len = strlen(conn->detail)};
-    if (why == REFUSAL_VERSION)
-        frame.len = 0;              /* another protocol version may not expect the explanation */
+    if (why == REFUSAL_VERSION) {
+        frame.data = newest;
+        frame.len = sizeof(newest);
+    }
     (void)seal_frame(conn, &frame); /* if this fails, the peer simply sees the connection close */
 }
 
@@ -193,7 +197,7 @@ static int seal_hello(struct conn *conn, enum frame_type type)
     buf_init(&frame);
     if (hub->config.events->hello)
         err = hub->config.events->hello(hub->config.ctx, &attributes, &known);
-    struct hello hello = {.version = NET_VERSION,
+    struct hello hello = {.versions = NET_VERSIONS,
                           .id = hub->self.id,
                           .id_len = strlen(hub->self.id),
                           .incarnation = hub->self.incarnation,
@@ -242,6 +246,7 @@ static struct peer_info info_of(const struct conn *conn, const struct hello *hel
     return (struct peer_info){.id = conn->link->peer.id,
                               .incarnation = hello->incarnation,
                               .host_id = hello->host_id,
+                              .version = hello_common_version(NET_VERSIONS, hello->versions),
                               .secured = conn->channel.context != NULL,
                               .attributes = hello->attributes,
                               .attributes_len = hello->attributes_len,
@@ -340,10 +345,11 @@ static enum refusal why_unread(int err)
     return err == ERR_NOMEM ? REFUSAL_CLOSED : REFUSAL_GARBAGE;
 }
 
-static void describe_versions(struct conn *conn, unsigned theirs)
+static void describe_versions(struct conn *conn, struct version_range theirs)
 {
     snprintf(conn->detail, sizeof(conn->detail),
-             "the peer uses protocol version %u, but this node uses version %u", theirs, NET_VERSION);
+             "the peer supports protocol versions %d to %d, but this node supports %d to %d", theirs.oldest,
+             theirs.newest, NET_VERSIONS.oldest, NET_VERSIONS.newest);
 }
 
 /* Resolves simultaneous dials between two nodes. Returns true if the incoming connection is kept, in which
@@ -397,7 +403,7 @@ static int read_hello(struct conn *conn, const struct frame *frame, struct hello
     if (!err)
         err = hello_decode(conn->hello.data, conn->hello.len, hello);
     if (err == ERR_VERSION)
-        describe_versions(conn, hello->version);
+        describe_versions(conn, hello->versions);
     return err;
 }
 
@@ -516,13 +522,21 @@ static void receive_ready(struct conn *conn, const struct frame *frame)
     commit(conn, &hello, conn->resumes);
 }
 
+/* Returns the range in a REFUSAL_VERSION. A node older than protocol 7 sends a single version. */
+static struct version_range refuser_versions(const struct frame *frame)
+{
+    struct wire w = {.at = frame->data, .left = frame->len};
+    uint16_t newest = wire_u16(&w);
+    return (struct version_range){frame->version, w.bad ? frame->version : newest};
+}
+
 static void receive_refusal(struct conn *conn, const struct frame *frame)
 {
     enum refusal why = (enum refusal)frame->reason;
     if (why == REFUSAL_NONE || why > REFUSAL_LAST_SENT)
-        why = frame->version == NET_VERSION ? REFUSAL_DENIED : REFUSAL_VERSION;
+        why = REFUSAL_DENIED;
     if (why == REFUSAL_VERSION)
-        describe_versions(conn, frame->version);
+        describe_versions(conn, refuser_versions(frame));
     else
         snprintf(conn->detail, sizeof(conn->detail), "%.*s", (int)frame->len, (const char *)frame->data);
     handshake_fail(conn, why, false, frame->known_incarnation);

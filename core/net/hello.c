@@ -7,6 +7,11 @@
 #include "net/wire.h"
 #include "proc/pid.h"
 
+#define FIRST_RANGED_VERSION 7u /* the hello of an earlier protocol states a single version */
+
+_Static_assert(FIRST_RANGED_VERSION <= NET_VERSION_OLDEST && NET_VERSION_OLDEST <= NET_VERSION_NEWEST,
+               "invalid range of protocol versions");
+
 static const uint8_t magic[4] = {'D', 'Z', 'O', 'R'};
 
 int hello_parse_id(const char *id, char host[256], uint16_t *port)
@@ -24,6 +29,12 @@ int hello_parse_id(const char *id, char host[256], uint16_t *port)
     return 0;
 }
 
+uint16_t hello_common_version(struct version_range a, struct version_range b)
+{
+    uint16_t version = a.newest < b.newest ? a.newest : b.newest;
+    return version >= a.oldest && version >= b.oldest ? version : 0;
+}
+
 static void append_short(struct buf *out, int *err, const void *data, size_t len)
 {
     wire_keep(err, buf_append_u16(out, (uint16_t)len));
@@ -34,7 +45,8 @@ static void append_short(struct buf *out, int *err, const void *data, size_t len
 static void append_body(struct buf *out, int *err, const struct hello *h)
 {
     wire_keep(err, buf_append(out, magic, sizeof(magic)));
-    wire_keep(err, buf_append_u16(out, h->version));
+    wire_keep(err, buf_append_u16(out, h->versions.oldest));
+    wire_keep(err, buf_append_u16(out, h->versions.newest));
     append_short(out, err, h->id, h->id_len);
     wire_keep(err, buf_append_u64(out, h->incarnation));
     wire_keep(err, buf_append_u64(out, h->host_id));
@@ -97,10 +109,12 @@ int hello_decode(const uint8_t *data, size_t len, struct hello *out)
     const uint8_t *start = wire_bytes(&w, sizeof(magic));
     if (!start || memcmp(start, magic, sizeof(magic)) != 0)
         return ERR_FORMAT;
-    out->version = wire_u16(&w);
-    if (w.bad)
+    uint16_t oldest = wire_u16(&w);
+    uint16_t newest = oldest < FIRST_RANGED_VERSION ? oldest : wire_u16(&w);
+    out->versions = (struct version_range){oldest, newest};
+    if (w.bad || newest < oldest)
         return ERR_FORMAT;
-    if (out->version != NET_VERSION)
+    if (!hello_common_version(NET_VERSIONS, out->versions))
         return ERR_VERSION;
     out->id = get_id(&w, &out->id_len);
     out->incarnation = wire_u64(&w);
@@ -114,7 +128,7 @@ int hello_decode(const uint8_t *data, size_t len, struct hello *out)
     out->challenge = wire_u64(&w);
     out->attributes = get_short(&w, &out->attributes_len, NET_MAX_ATTRIBUTES);
     out->known = get_short(&w, &out->known_len, NET_MAX_KNOWN_PEERS);
-    return w.bad || w.left ? ERR_FORMAT : 0;
+    return w.bad ? ERR_FORMAT : 0;
 }
 
 enum refusal hello_check_receiver(const struct hello *hello, const struct node_identity *self)

@@ -10,6 +10,9 @@
  *
  * If the HELLO_ACK names the same session as the HELLO, that session is resumed.
  *
+ * Each hello states the oldest and newest protocol version of its sender, and both nodes use the highest
+ * common version. A later release may append fields to a hello, within FRAME_MAX_HELLO; they are ignored.
+ *
  * The challenge is a random number that prevents a recorded handshake from being replayed, even without TLS.
  *
  * Two nodes may dial each other simultaneously. Each node numbers its dials in increasing order. A node dials
@@ -24,8 +27,20 @@
 #include "base/buf.h"
 #include "net/transport.h"
 
-/* Increment this when the frames change, or the messages that lua/dozor exchanges between nodes. */
-#define NET_VERSION 7u
+/* The protocol versions that this build supports. Increment the newest when the frames change, or the
+ * messages that lua/dozor exchanges between nodes. Send a new form only if peer_info.version allows it,
+ * because a control frame with an unknown kind or field ends the session. Tests override both with -D. */
+#ifndef NET_VERSION_OLDEST
+#define NET_VERSION_OLDEST 7u
+#endif
+#ifndef NET_VERSION_NEWEST
+#define NET_VERSION_NEWEST 7u
+#endif
+#define NET_VERSIONS ((struct version_range){NET_VERSION_OLDEST, NET_VERSION_NEWEST})
+
+struct version_range {
+    uint16_t oldest, newest;
+};
 
 struct node_identity {
     char id[NET_MAX_NODE_ID + 1];
@@ -34,7 +49,7 @@ struct node_identity {
 };
 
 struct hello {
-    uint16_t version;
+    struct version_range versions;
     const char *id; /* the sender's node id; neither this nor `to` is zero-terminated */
     size_t id_len;
     uint64_t incarnation;
@@ -57,10 +72,13 @@ struct hello {
  * ERR_NODEID. */
 int hello_parse_id(const char *id, char host[256], uint16_t *port);
 
+/* Returns the highest version that is in both ranges, or 0 if there is none. */
+uint16_t hello_common_version(struct version_range a, struct version_range b);
+
 /* Appends a whole frame; `type` is FRAME_HELLO or FRAME_HELLO_ACK. Errors: ERR_NOMEM, ERR_TOOLARGE. */
 int hello_encode(struct buf *out, uint8_t type, const struct hello *hello);
 /* Decodes the body of a HELLO or HELLO_ACK frame. The pointers in *out point into `data`. Errors: ERR_FORMAT,
- * ERR_VERSION. On ERR_VERSION, only out->version is set. */
+ * ERR_VERSION (no version in common with this build; only out->versions is set). */
 int hello_decode(const uint8_t *data, size_t len, struct hello *out);
 
 /* Checks that a hello is addressed to this node and comes from a different node. Returns REFUSAL_NONE, SELF,

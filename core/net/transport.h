@@ -41,6 +41,7 @@ struct peer_info {
     const char *id; /* "name@host:port", zero-terminated */
     uint64_t incarnation;
     uint64_t host_id; /* a random id for this run of the host */
+    uint16_t version; /* the agreed protocol version, which is constant during a session */
     bool secured;     /* the connection uses TLS */
     const uint8_t *attributes;
     size_t attributes_len;
@@ -66,7 +67,7 @@ enum peer_closed {
 /* Why a dial or a handshake failed. The numeric values are part of the wire protocol. */
 enum refusal {
     REFUSAL_NONE = 0,
-    REFUSAL_VERSION = 1,        /* the peer speaks another protocol version */
+    REFUSAL_VERSION = 1,        /* the nodes have no protocol version in common */
     REFUSAL_SELF = 2,           /* the node dialled itself */
     REFUSAL_WRONG_RECEIVER = 3, /* a different node is listening at that address */
     REFUSAL_STALE = 4,  /* the sender's incarnation is outdated, or was already used by another OS process */

@@ -31,7 +31,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     (void)hello_check_incarnation(&hello, self.incarnation, self.host_id);
     buf_init(&out);
     FUZZ_CHECK(hello_encode(&out, FRAME_HELLO, &hello) == 0);
-    FUZZ_CHECK(out.len == len + FRAME_PREFIX + 1 && memcmp(out.data + FRAME_PREFIX + 1, data, len) == 0);
+    size_t body = out.len - FRAME_PREFIX - 1; /* without the fields of later releases */
+    FUZZ_CHECK(body <= len && memcmp(out.data + FRAME_PREFIX + 1, data, body) == 0);
     buf_fini(&out);
     return 0;
 }

@@ -248,7 +248,7 @@ static void feed(struct bench *b, struct fake *f, const uint8_t *data, size_t le
 static struct fake *established(struct bench *b)
 {
     struct fake *f = accepted(b);
-    struct hello hello = {.version = NET_VERSION,
+    struct hello hello = {.versions = NET_VERSIONS,
                           .id = PEER,
                           .id_len = strlen(PEER),
                           .incarnation = 1,

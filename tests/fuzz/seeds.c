@@ -181,7 +181,7 @@ static void append(struct buf *out, const struct frame *frame)
 static void append_hello(struct buf *out, enum frame_type type)
 {
     static const uint8_t attributes[] = {0x81, 0xa1, 'z', 0xa1, 'e'};
-    struct hello hello = {.version = NET_VERSION,
+    struct hello hello = {.versions = NET_VERSIONS,
                           .id = "a@127.0.0.1:1",
                           .id_len = 13,
                           .incarnation = 5,

@@ -52,6 +52,7 @@ struct side {
     enum refusal failure;
     char detail[NET_MAX_DETAIL];
     uint32_t sent;
+    uint16_t version;
 };
 
 struct net {
@@ -88,7 +89,7 @@ static inline uint64_t net_random(void *ctx)
 static inline void on_up(void *ctx, uint64_t peer, const struct peer_info *info, bool resumed)
 {
     struct side *s = ctx;
-    (void)info;
+    s->version = info->version;
     assert_true(resumed ? peer == s->peer : peer != s->peer);
     s->peer = peer;
     s->ups += !resumed;

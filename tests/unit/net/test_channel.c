@@ -51,7 +51,7 @@ static int carry(struct channel *from, struct channel *to, size_t step)
 static void seal_hello(struct channel *c)
 {
     struct hello hello = {
-        .version = NET_VERSION, .id = "a@h:1", .id_len = 5, .to = "b@h:2", .to_len = 5, .host_id = 1};
+        .versions = NET_VERSIONS, .id = "a@h:1", .id_len = 5, .to = "b@h:2", .to_len = 5, .host_id = 1};
     struct buf b;
     buf_init(&b);
     assert_int_equal(hello_encode(&b, FRAME_HELLO, &hello), 0);

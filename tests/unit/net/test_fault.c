@@ -150,7 +150,7 @@ static void fragment_can_be_retried_after_an_allocation_failure(void **state)
 
 static int greet(void)
 {
-    struct hello hello = {.version = NET_VERSION,
+    struct hello hello = {.versions = NET_VERSIONS,
                           .id = "a@127.0.0.1:4000",
                           .id_len = 16,
                           .incarnation = 5,

@@ -202,6 +202,55 @@ static void different_secrets_fail_on_both_sides(void **state)
     net_close(&n);
 }
 
+/* Dials from side 0, and replaces the range of versions in its HELLO. */
+static void dial_with_versions(struct net *n, uint8_t oldest, uint8_t newest)
+{
+    net_open(n, NULL);
+    assert_int_equal(dial(n, 0), 0);
+    for (int i = 0; i < 10 && !(n->count && n->conns[0]->out.len); i++)
+        (void)step(n);
+    uint8_t *body = n->conns[0]->out.data + FRAME_PREFIX + 1;
+    assert_memory_equal(body, "DZOR", 4);
+    body[5] = oldest;
+    body[7] = newest;
+    for (int i = 0; i < 30 && !n->side[0].failures && !n->side[1].ups; i++)
+        (void)step(n);
+}
+
+static void a_newer_peer_connects_with_the_common_version(void **state)
+{
+    (void)state;
+    struct net n;
+    dial_with_versions(&n, NET_VERSION_OLDEST, NET_VERSION_NEWEST + 1);
+    assert_int_equal(n.side[1].version, NET_VERSION_NEWEST);
+    net_close(&n);
+}
+
+static void assert_version_refusal(const struct side *s, int oldest, int newest)
+{
+    char expected[NET_MAX_DETAIL];
+    snprintf(expected, sizeof(expected),
+             "the peer supports protocol versions %d to %d, but this node supports %d to %d", oldest, newest,
+             NET_VERSIONS.oldest, NET_VERSIONS.newest);
+    assert_int_equal(s->failure, REFUSAL_VERSION);
+    assert_string_equal(s->detail, expected);
+    assert_int_equal(s->ups, 0);
+}
+
+static void a_version_refusal_names_both_ranges(void **state)
+{
+    (void)state;
+    struct net n;
+    dial_with_versions(&n, 100, 101);
+    assert_version_refusal(&n.side[0], NET_VERSION_OLDEST, NET_VERSION_NEWEST);
+    assert_version_refusal(&n.side[1], 100, 101);
+    assert_int_equal(n.side[1].hub.slots_used, 0);
+    net_close(&n);
+    dial_with_versions(&n, 6, 13); /* in protocol 6, the length of the node id follows the version */
+    assert_version_refusal(&n.side[1], 6, 6);
+    net_close(&n);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -214,6 +263,8 @@ int main(void)
         cmocka_unit_test(stopping_or_unnamed_node_refuses_connections),
         cmocka_unit_test(unexpected_or_own_node_id_is_refused),
         cmocka_unit_test(dial_failure_is_reported_when_its_reason_changes),
+        cmocka_unit_test(a_newer_peer_connects_with_the_common_version),
+        cmocka_unit_test(a_version_refusal_names_both_ranges),
         cmocka_unit_test(different_secrets_fail_on_both_sides),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

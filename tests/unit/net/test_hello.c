@@ -11,7 +11,7 @@
 
 static struct hello hello_of(const char *id, const char *to)
 {
-    return (struct hello){.version = NET_VERSION,
+    return (struct hello){.versions = NET_VERSIONS,
                           .id = id,
                           .id_len = strlen(id),
                           .incarnation = 5,
@@ -67,7 +67,7 @@ static void hello_round_trips(void **state)
     buf_fini(&b);
 }
 
-static void a_truncated_longer_or_foreign_hello_is_refused(void **state)
+static void a_truncated_or_foreign_hello_is_refused(void **state)
 {
     (void)state;
     struct hello h = hello_of("a@host:1", "b@host:2"), got;
@@ -75,18 +75,42 @@ static void a_truncated_longer_or_foreign_hello_is_refused(void **state)
     encode_body(&h, &b);
     for (size_t i = 0; i < b.len; i++)
         assert_int_equal(hello_decode(b.data, i, &got), ERR_FORMAT);
-    buf_append_u8(&b, 0);
+    b.data[5] = NET_VERSION_NEWEST + 1; /* the oldest version exceeds the newest */
     assert_int_equal(hello_decode(b.data, b.len, &got), ERR_FORMAT);
-    b.len--;
-    b.data[5]++;
+    b.data[7]++;
     assert_int_equal(hello_decode(b.data, b.len, &got), ERR_VERSION);
-    assert_int_equal(got.version, NET_VERSION + 1);
+    assert_int_equal(got.versions.oldest, NET_VERSION_NEWEST + 1);
     b.data[5]--;
     b.data[0] = 'X';
     assert_int_equal(hello_decode(b.data, b.len, &got), ERR_FORMAT);
     b.data[0] = 'D';
-    b.data[9] = '\0'; /* within the sender's id */
+    b.data[11] = '\0'; /* within the sender's id */
     assert_int_equal(hello_decode(b.data, b.len, &got), ERR_FORMAT);
+    buf_fini(&b);
+}
+
+static void the_highest_common_version_is_chosen(void **state)
+{
+    (void)state;
+    static const struct {
+        struct version_range a, b;
+        uint16_t common;
+    } cases[] = {{{7, 7}, {7, 8}, 7}, {{7, 9}, {8, 10}, 9}, {{7, 10}, {8, 9}, 9}, {{7, 8}, {9, 10}, 0}};
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_int_equal(hello_common_version(cases[i].a, cases[i].b), cases[i].common);
+        assert_int_equal(hello_common_version(cases[i].b, cases[i].a), cases[i].common);
+    }
+}
+
+static void appended_fields_are_ignored(void **state)
+{
+    (void)state;
+    struct hello h = hello_of("a@host:1", "b@host:2"), got;
+    struct buf b;
+    encode_body(&h, &b);
+    assert_int_equal(buf_append_u64(&b, 1), 0);
+    assert_int_equal(hello_decode(b.data, b.len, &got), 0);
+    assert_int_equal(got.known_len, 5);
     buf_fini(&b);
 }
 
@@ -194,7 +218,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hello_round_trips),
-        cmocka_unit_test(a_truncated_longer_or_foreign_hello_is_refused),
+        cmocka_unit_test(a_truncated_or_foreign_hello_is_refused),
+        cmocka_unit_test(the_highest_common_version_is_chosen),
+        cmocka_unit_test(appended_fields_are_ignored),
         cmocka_unit_test(attributes_and_known_peers_are_bounded),
         cmocka_unit_test(a_node_id_is_a_name_a_host_and_a_port),
         cmocka_unit_test(hello_must_be_addressed_to_this_node_by_another_node),

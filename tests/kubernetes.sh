@@ -73,7 +73,7 @@ start_control_plane() {
 # --- in place of the kubelet: each pod has a directory in pods/ ---
 
 spec() { jq -r "${@:3}" ".spec | $2" "pods/$1/pod.json"; } # spec POD FILTER [JQ_ARGUMENT...]
-secret_value() { api "api/v1/namespaces/default/secrets/$1" | jq -j --arg key "$2" '.data[$key] | @base64d'; }
+secret_value() { api "api/v1/namespaces/default/secrets/$1" | jq -j --arg key "$2" '.data[$key] // empty | @base64d'; }
 
 write_environment() { # write_environment POD
   local name kind first second
@@ -268,6 +268,18 @@ old="$(pod_names)"
 run 0 kubectl set image deployment/shop dozor=registry.example.com/shop:2
 kubectl rollout status deployment/shop --timeout 120s >rollout.log 2>&1 || fail "the update does not end"
 eventually 60 is_one_cluster || fail "the new pods do not form a cluster"
+
+echo "no request fails while the secret is changed, with the commands of the guide"
+first_secret="$(secret_value shop cluster-secret)"
+(
+  kubectl() {
+    timeout 120 kubectl "$@" || exit 1
+    [ "$2" != status ] || eventually 60 is_one_cluster || exit 1
+  }
+  eval "$(sed -n '/^## Changing the secret/,/^## /s/^    //p' "$here/../docs/operate/kubernetes.md")"
+) >rollout.log 2>&1 || fail "a rollout does not end"
+[ "$(secret_value shop cluster-secret)" != "$first_secret" ] || fail "the secret has not changed"
+! grep -s secret_mismatch shop-*.log || fail "a pod was refused"
 
 echo "the disruption budget allows one eviction at a time, and no request fails"
 mapfile -t new < <(pod_names)

@@ -118,9 +118,8 @@ static const char *check_secret(FILE *f, const char *secret, size_t len)
 }
 
 /* The secret is the file's contents without trailing newlines. */
-static int parse_secret_file(void *ctx, const char *value, struct buf *why)
+static int read_secret(char **out, const char *value, struct buf *why)
 {
-    struct run *run = ctx;
     char secret[SECRET_MAX + 1];
     FILE *f = fopen(value, "rb");
     size_t len = f ? fread(secret, 1, sizeof secret, f) : 0;
@@ -132,11 +131,21 @@ static int parse_secret_file(void *ctx, const char *value, struct buf *why)
     if (bad) {
         buf_printf(why, "%s: %s", value, bad);
     } else {
-        mem_free(run->cluster.secret);
-        run->cluster.secret = mem_strndup(secret, len);
+        mem_free(*out);
+        *out = mem_strndup(secret, len);
     }
     explicit_bzero(secret, sizeof secret);
-    return bad ? ERR_CONFIG : run->cluster.secret ? OK : ERR_NOMEM;
+    return bad ? ERR_CONFIG : *out ? OK : ERR_NOMEM;
+}
+
+static int parse_secret_file(void *ctx, const char *value, struct buf *why)
+{
+    return read_secret(&((struct run *)ctx)->cluster.secret, value, why);
+}
+
+static int parse_accepted_secret_file(void *ctx, const char *value, struct buf *why)
+{
+    return read_secret(&((struct run *)ctx)->cluster.accepted_secret, value, why);
 }
 
 static int parse_behaviors(void *ctx, const char *value, struct buf *why)
@@ -185,6 +194,9 @@ static const struct cli_option run_options[] = {
     {"--secret-file", "FILE",
      "read the cluster secret from this file (at least 32 bytes, except on loopback)",
      .take = parse_secret_file},
+    {"--accepted-secret-file", "FILE",
+     "also accept nodes that use this secret, while the secret is being changed",
+     .take = parse_accepted_secret_file},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)",
      .take = parse_behaviors},
     {"--plugin", "FILE.so", "load a plug-in with C behaviours and selectors (may be repeated)",
@@ -527,10 +539,11 @@ static void run_fini(struct run *run)
 /* Cluster options require --node. A script that joins by itself passes these settings to cluster.start. */
 static int check_joins(const struct run *run)
 {
-    const char *option = run->cluster.seeds.count ? "--seeds"
-                         : run->cluster.listen    ? "--listen"
-                         : run->cluster.secret    ? "--secret-file"
-                                                  : NULL;
+    const char *option = run->cluster.seeds.count       ? "--seeds"
+                         : run->cluster.listen          ? "--listen"
+                         : run->cluster.secret          ? "--secret-file"
+                         : run->cluster.accepted_secret ? "--accepted-secret-file"
+                                                        : NULL;
     if (!option || run->joins)
         return 0;
     char variable[CLI_VARIABLE_MAX];

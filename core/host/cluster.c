@@ -136,6 +136,7 @@ static int new_transport(struct host_cluster *c, const struct cluster_settings *
         .listen_port = port,
         .secret = s->secret,
         .secret_len = s->secret ? strlen(s->secret) : 0,
+        .accepted_secret = s->accepted_secret,
         .tls_cert = s->tls_cert,
         .tls_key = s->tls_key,
         .tls_ca = s->tls_ca,

@@ -292,6 +292,7 @@ static const struct field cluster_fields[] = {
     {"listen", FIELD_STRING, .at = CLUSTER(listen), .check = check_listen},
     {"seeds", FIELD_STRINGS, .at = CLUSTER(seeds), .check = check_seeds},
     {"secret", FIELD_STRING, .at = CLUSTER(secret)},
+    {"accepted_secret", FIELD_STRING, .at = CLUSTER(accepted_secret)},
     {"strict_versions", FIELD_BOOL, .at = CLUSTER(strict_versions)},
     {"insecure", FIELD_BOOL, .at = CLUSTER(insecure)},
     {"heartbeat_interval_ms", FIELD_COUNT, .at = CLUSTER(heartbeat_interval_ms), .least = 1, .most = HOUR_MS},
@@ -320,6 +321,8 @@ void cluster_settings_fini(struct cluster_settings *s)
 {
     if (s->secret)
         explicit_bzero(s->secret, strlen(s->secret));
+    if (s->accepted_secret)
+        explicit_bzero(s->accepted_secret, strlen(s->accepted_secret));
     fields_free(cluster_fields, CLUSTER_FIELDS, s);
     memset(s, 0, sizeof *s);
 }
@@ -363,6 +366,9 @@ static int check_secret(const struct cluster_settings *s, struct fields *x)
     if (s->tls_cert && s->secret)
         return fields_fail(x, ERR_CONFIG,
                            "secret and tls are mutually exclusive; choose one way for nodes to authenticate");
+    if (s->accepted_secret && !s->secret)
+        return fields_fail(x, ERR_CONFIG,
+                           "accepted_secret (--accepted-secret-file) requires secret (--secret-file)");
     if (s->tls_cert || s->insecure || listens_on_loopback(s))
         return OK;
     const char *where = s->listen ? s->listen : s->host;
@@ -375,6 +381,10 @@ static int check_secret(const struct cluster_settings *s, struct fields *x)
         return fields_fail(x, ERR_CONFIG,
                            "the secret is %zu bytes long; listening on '%s' requires at least %u bytes",
                            strlen(s->secret), where, SECRET_MIN);
+    if (s->accepted_secret && strlen(s->accepted_secret) < SECRET_MIN)
+        return fields_fail(x, ERR_CONFIG,
+                           "accepted_secret is %zu bytes long; listening on '%s' requires at least %u bytes",
+                           strlen(s->accepted_secret), where, SECRET_MIN);
     return OK;
 }
 

@@ -58,6 +58,7 @@ struct cluster_settings {
     char *listen;             /* "host:port", or NULL: host and port */
     struct string_list seeds; /* node ids */
     char *secret;
+    char *accepted_secret;
     bool strict_versions;
     bool insecure;
     uint64_t heartbeat_interval_ms;

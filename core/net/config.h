@@ -21,6 +21,7 @@ struct transport_uv_config {
     uint16_t listen_port;    /* 0 selects any free port */
     const char *secret;      /* may be NULL; if set, every connection uses TLS 1.3, even on loopback */
     size_t secret_len;
+    const char *accepted_secret; /* may be NULL; a second secret that diallers may use; zero-terminated */
     const char *tls_cert; /* file paths; set all three or none. Certificates are used instead of the secret */
     const char *tls_key;
     const char *tls_ca;

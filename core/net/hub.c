@@ -14,7 +14,7 @@ static void set_defaults(struct transport_uv_config *c)
     c->max_handshakes = c->max_handshakes ? c->max_handshakes : 64;
     c->max_peers = c->max_peers ? c->max_peers : 1024;
     c->session_limit = c->session_limit ? c->session_limit : NET_SESSION_LIMIT;
-    c->secret = c->tls_cert = c->tls_key = c->tls_ca = c->listen_host = NULL;
+    c->secret = c->accepted_secret = c->tls_cert = c->tls_key = c->tls_ca = c->listen_host = NULL;
     c->why = NULL;
 }
 

@@ -1,6 +1,7 @@
 /* Every public function leaves OpenSSL's per-thread error queue empty. */
 #include "net/tls.h"
 #include <openssl/err.h>
+#include <openssl/hmac.h>
 #include <openssl/kdf.h>
 #include <openssl/core_names.h>
 #include <openssl/ssl.h>
@@ -16,6 +17,8 @@
 #include "net/wire.h"
 
 #define KEY_BYTES          32
+#define HINT_BYTES         32
+#define HINT_EXTENSION     0xff44 /* from the range that TLS reserves for private use */
 #define HUNDRED_YEARS_SECS 3153600000L
 #define WARN_SECS          (TLS_WARN_DAYS * 86400L)
 
@@ -28,10 +31,16 @@ struct file {
 
 enum { CERT, KEY, CA, FILES };
 
+/* The keys that are derived from one secret. */
+struct secret_keys {
+    SSL_SESSION *psk; /* the pre-shared key as a resumable session; NULL if there is no such secret */
+    uint8_t hint_key[KEY_BYTES];
+};
+
 struct tls_context {
     SSL_CTX *ctx;
     BIO_METHOD *io;
-    SSL_SESSION *psk; /* the pre-shared key as a resumable session; NULL with certificates */
+    struct secret_keys own, accepted;
     struct file files[FILES];
     struct tls_certificate chain[TLS_MAX_CHAIN];
     uint32_t chain_len;
@@ -42,30 +51,30 @@ struct tls {
     SSL *ssl;
     struct wire in; /* the unread bytes from tls_input */
     struct buf *out;
-    bool must_use_psk;
+    const SSL_SESSION *psk; /* the key that the peer must have; NULL with certificates */
+    uint8_t hint[HINT_BYTES];
     char reason[160];
 };
 
 static const char identity[] = "dozor/1";
 static const char salt[] = "dozor cluster secret";
-static const char purpose[] = "tls 1.3 external psk";
 
-static int derive(const void *secret, size_t len, uint8_t key[KEY_BYTES])
+static int derive(const void *secret, size_t len, const char *purpose, uint8_t key[KEY_BYTES])
 {
     EVP_KDF *kdf = EVP_KDF_fetch(NULL, "HKDF", NULL);
     EVP_KDF_CTX *ctx = kdf ? EVP_KDF_CTX_new(kdf) : NULL;
     uint8_t *bytes = mem_alloc(len);
     int err = ERR_NOMEM;
     if (ctx && bytes) {
-        char digest[] = "SHA256", salt_bytes[sizeof(salt)], info[sizeof(purpose)];
+        char digest[] = "SHA256", salt_bytes[sizeof(salt)], info[32];
         memcpy(bytes, secret, len);
         memcpy(salt_bytes, salt, sizeof(salt));
-        memcpy(info, purpose, sizeof(purpose));
+        snprintf(info, sizeof(info), "%s", purpose);
         OSSL_PARAM params[] = {
             OSSL_PARAM_construct_utf8_string(OSSL_KDF_PARAM_DIGEST, digest, 0),
             OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, bytes, len),
             OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_SALT, salt_bytes, sizeof(salt) - 1),
-            OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, info, sizeof(purpose) - 1),
+            OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, info, strlen(info)),
             OSSL_PARAM_construct_end(),
         };
         err = EVP_KDF_derive(ctx, key, KEY_BYTES, params) > 0 ? 0 : ERR_CONFIG;
@@ -83,6 +92,55 @@ static struct tls_context *context_of(SSL *ssl)
     return SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
 }
 
+static struct tls *tls_of(SSL *ssl)
+{
+    return BIO_get_data(SSL_get_rbio(ssl));
+}
+
+/* Computes the hint, which tells an acceptor with two secrets which of them the dialler uses. The hint is an
+ * HMAC of the ClientHello's random bytes, so it is not a constant fingerprint of the secret. It only selects
+ * a key; TLS still verifies that the peer has that key. It is not part of the key's identity, because
+ * dozor 0.3 would then report a different secret instead of a different version. */
+static bool compute_hint(const struct secret_keys *keys, const uint8_t *random, size_t len,
+                         uint8_t hint[HINT_BYTES])
+{
+    return HMAC(EVP_sha256(), keys->hint_key, KEY_BYTES, random, len, hint, NULL) != NULL;
+}
+
+static int add_hint(SSL *ssl, unsigned type, unsigned message, const unsigned char **out, size_t *out_len,
+                    X509 *cert, size_t chain_index, int *alert, void *ctx)
+{
+    (void)type, (void)message, (void)cert, (void)chain_index, (void)ctx;
+    struct tls *t = tls_of(ssl);
+    uint8_t random[SSL3_RANDOM_SIZE];
+    size_t len = SSL_get_client_random(ssl, random, sizeof(random));
+    if (!compute_hint(&context_of(ssl)->own, random, len, t->hint)) {
+        *alert = SSL_AD_INTERNAL_ERROR;
+        return -1;
+    }
+    *out = t->hint;
+    *out_len = HINT_BYTES;
+    return 1;
+}
+
+/* Selects the accepted secret for this connection if the dialler's hint matches it. */
+static int read_hint(SSL *ssl, int *alert, void *ctx)
+{
+    (void)ctx;
+    const struct secret_keys *accepted = &context_of(ssl)->accepted;
+    const unsigned char *hint, *random;
+    uint8_t expected[HINT_BYTES];
+    size_t hint_len, len = SSL_client_hello_get0_random(ssl, &random);
+    if (!compute_hint(accepted, random, len, expected)) {
+        *alert = SSL_AD_INTERNAL_ERROR;
+        return SSL_CLIENT_HELLO_ERROR;
+    }
+    if (SSL_client_hello_get0_ext(ssl, HINT_EXTENSION, &hint, &hint_len) && hint_len == HINT_BYTES &&
+        CRYPTO_memcmp(hint, expected, HINT_BYTES) == 0)
+        tls_of(ssl)->psk = accepted->psk;
+    return SSL_CLIENT_HELLO_SUCCESS;
+}
+
 /* Offers the pre-shared key on the dialling side. After a HelloRetryRequest, `md` is the negotiated hash,
  * which must be SHA-256. */
 static int offer_psk(SSL *ssl, const EVP_MD *md, const unsigned char **id, size_t *id_len,
@@ -93,7 +151,7 @@ static int offer_psk(SSL *ssl, const EVP_MD *md, const unsigned char **id, size_
     *id_len = sizeof(identity) - 1;
     if (md && EVP_MD_get_type(md) != NID_sha256)
         return 0;
-    *session = SSL_SESSION_dup(context_of(ssl)->psk);
+    *session = SSL_SESSION_dup(tls_of(ssl)->psk);
     return *session != NULL;
 }
 
@@ -104,7 +162,7 @@ static int find_psk(SSL *ssl, const unsigned char *id, size_t id_len, SSL_SESSIO
     *session = NULL;
     if (id_len != sizeof(identity) - 1 || memcmp(id, identity, id_len) != 0)
         return 1;
-    *session = SSL_SESSION_dup(context_of(ssl)->psk);
+    *session = SSL_SESSION_dup(tls_of(ssl)->psk);
     return *session != NULL;
 }
 
@@ -187,35 +245,45 @@ static int context_new(struct tls_context **out)
 
 /* OpenSSL treats an external key as a resumed session, and sessions expire after five minutes by default. The
  * timeout is raised so that the key stays valid for the life of the process. */
-static int psk_session(struct tls_context *c, const uint8_t key[KEY_BYTES])
+static int psk_session(struct tls_context *c, const uint8_t key[KEY_BYTES], SSL_SESSION **psk)
 {
     static const unsigned char aes_128_gcm_sha256[] = {0x13, 0x01};
     SSL *ssl = SSL_new(c->ctx);
     const SSL_CIPHER *cipher = ssl ? SSL_CIPHER_find(ssl, aes_128_gcm_sha256) : NULL;
-    c->psk = SSL_SESSION_new();
-    bool ok = cipher && c->psk && SSL_SESSION_set1_master_key(c->psk, key, KEY_BYTES) == 1 &&
-              SSL_SESSION_set_cipher(c->psk, cipher) == 1 &&
-              SSL_SESSION_set_protocol_version(c->psk, TLS1_3_VERSION) == 1 &&
-              SSL_SESSION_set_timeout(c->psk, HUNDRED_YEARS_SECS) == 1 &&
-              SSL_SESSION_set1_id_context(c->psk, (const unsigned char *)identity, sizeof(identity) - 1) == 1;
+    *psk = SSL_SESSION_new();
+    bool ok = cipher && *psk && SSL_SESSION_set1_master_key(*psk, key, KEY_BYTES) == 1 &&
+              SSL_SESSION_set_cipher(*psk, cipher) == 1 &&
+              SSL_SESSION_set_protocol_version(*psk, TLS1_3_VERSION) == 1 &&
+              SSL_SESSION_set_timeout(*psk, HUNDRED_YEARS_SECS) == 1 &&
+              SSL_SESSION_set1_id_context(*psk, (const unsigned char *)identity, sizeof(identity) - 1) == 1;
     SSL_free(ssl);
     return ok ? 0 : ERR_NOMEM;
 }
 
-int tls_context_new_secret(struct tls_context **out, const void *secret, size_t len)
+static int derive_keys(struct tls_context *c, struct secret_keys *out, const void *secret, size_t len)
 {
     if (len == 0)
         return ERR_CONFIG;
-    struct tls_context *c = NULL;
     uint8_t key[KEY_BYTES];
-    int err = derive(secret, len, key);
-    if (!err)
-        err = context_new(&c);
+    int err = derive(secret, len, "tls 1.3 external psk", key);
+    err = err ? err : derive(secret, len, "psk selection", out->hint_key);
+    err = err ? err : psk_session(c, key, &out->psk);
+    OPENSSL_cleanse(key, sizeof(key));
+    ERR_clear_error();
+    return err;
+}
+
+int tls_context_new_secret(struct tls_context **out, const void *secret, size_t len)
+{
+    struct tls_context *c = NULL;
+    int err = context_new(&c);
     if (!err && !(c->ctx = protocol_new(c)))
         err = ERR_NOMEM;
+    if (!err && !SSL_CTX_add_custom_ext(c->ctx, HINT_EXTENSION, SSL_EXT_CLIENT_HELLO, add_hint, NULL, NULL,
+                                        NULL, NULL))
+        err = ERR_NOMEM;
     if (!err)
-        err = psk_session(c, key);
-    OPENSSL_cleanse(key, sizeof(key));
+        err = derive_keys(c, &c->own, secret, len);
     ERR_clear_error();
     if (err) {
         tls_context_delete(c);
@@ -225,6 +293,15 @@ int tls_context_new_secret(struct tls_context **out, const void *secret, size_t 
     SSL_CTX_set_psk_find_session_callback(c->ctx, find_psk);
     *out = c;
     return 0;
+}
+
+int tls_context_accept_secret(struct tls_context *c, const void *secret, size_t len)
+{
+    ASSERT(c->own.psk && !c->accepted.psk);
+    int err = derive_keys(c, &c->accepted, secret, len);
+    if (!err)
+        SSL_CTX_set_client_hello_cb(c->ctx, read_hint, NULL);
+    return err;
 }
 
 /* Prevents OpenSSL from prompting on the terminal for the passphrase of an encrypted key. */
@@ -405,7 +482,7 @@ uint32_t tls_context_chain(struct tls_context *c, const struct tls_certificate *
 
 bool tls_context_has_certificates(const struct tls_context *c)
 {
-    return c->psk == NULL;
+    return c->own.psk == NULL;
 }
 
 void tls_context_delete(struct tls_context *c)
@@ -414,9 +491,11 @@ void tls_context_delete(struct tls_context *c)
         return;
     for (int i = 0; i < FILES; i++)
         mem_free(c->files[i].path);
-    SSL_SESSION_free(c->psk);
+    SSL_SESSION_free(c->own.psk);
+    SSL_SESSION_free(c->accepted.psk);
     SSL_CTX_free(c->ctx);
     BIO_meth_free(c->io);
+    OPENSSL_cleanse(c, sizeof(*c));
     mem_free(c);
 }
 
@@ -426,7 +505,7 @@ int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wi
     if (!t)
         return ERR_NOMEM;
     t->out = wire;
-    t->must_use_psk = c->psk != NULL;
+    t->psk = c->own.psk;
     (void)refresh(c);
     t->ssl = SSL_new(c->ctx);
     BIO *io = BIO_new(c->io);
@@ -461,7 +540,7 @@ static void save_reason(struct tls *t)
     long judged = SSL_get_verify_result(t->ssl);
     unsigned long first = ERR_peek_error();
     const char *text = ERR_reason_error_string(first);
-    if (t->must_use_psk)
+    if (t->psk)
         snprintf(t->reason, sizeof(t->reason), "the peer has a different secret (%s)",
                  text ? text : "not authenticated");
     else if (judged != X509_V_OK)
@@ -530,7 +609,7 @@ int tls_handshake(struct tls *t)
     int result = SSL_do_handshake(t->ssl);
     if (result != 1)
         return failure(t, result);
-    if (t->must_use_psk && !SSL_session_reused(t->ssl))
+    if (t->psk && !SSL_session_reused(t->ssl))
         return ERR_AUTH;
     return 1;
 }

@@ -25,6 +25,9 @@ struct tls;
 
 /* Derives an external pre-shared key from the secret (HKDF with SHA-256). The secret itself is not stored. */
 int tls_context_new_secret(struct tls_context **out, const void *secret, size_t len);
+/* Also accepts diallers that use this second secret. This node still dials with the first. Call it at most
+ * once, on a context from tls_context_new_secret. */
+int tls_context_accept_secret(struct tls_context *c, const void *secret, size_t len);
 /* PEM files. */
 struct tls_files {
     const char *cert; /* the certificate and its chain */

@@ -738,6 +738,12 @@ static int make_tls(const struct transport_uv_config *config, struct tls_context
         err = tls_context_new_files(out, &files, config->log, why, sizeof(why));
     } else if (config->secret) {
         err = tls_context_new_secret(out, config->secret, config->secret_len);
+        if (!err && config->accepted_secret)
+            err = tls_context_accept_secret(*out, config->accepted_secret, strlen(config->accepted_secret));
+        if (err) {
+            tls_context_delete(*out);
+            *out = NULL;
+        }
     }
     if (err && config->why)
         snprintf(config->why, config->why_size, "%s", why);

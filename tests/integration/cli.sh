@@ -289,6 +289,12 @@ non_loopback_address_requires_a_secret() {
   printf 'short' >"$work/secret"
   run 1 "$dozor" run --node a@127.0.0.1:4369 --listen 0.0.0.0:0 --secret-file "$work/secret" "$work/node.lua"
   expect err "at least 32"
+  printf '%032d' 0 >"$work/long"
+  run 1 "$dozor" run --node a@127.0.0.1:4369 --listen 0.0.0.0:0 --secret-file "$work/long" \
+    --accepted-secret-file "$work/secret" "$work/node.lua"
+  expect err "accepted_secret is 5 bytes long"
+  run 1 env DOZOR_ACCEPTED_SECRET_FILE="$work/long" "$dozor" run --node a@127.0.0.1:0 "$work/node.lua"
+  expect err "requires secret"
 }
 
 check_takes_a_folder() {

@@ -564,6 +564,7 @@ function Flow.queue(supervisor, id) end
 ---@field listen? string the "host:port" to listen on, if different from the address that other nodes use
 ---@field seeds? string[] the ids of the nodes to contact first; they need not be up yet
 ---@field secret? string authenticates and encrypts connections; at least 32 bytes, except on loopback
+---@field accepted_secret? string a second secret that other nodes may use, while `secret` is being changed
 ---@field strict_versions? boolean refuses to run a behaviour whose file differs between the nodes
 ---@field heartbeat_interval_ms? number default 500
 ---@field suspect_after_ms? number a node that is silent for this long is marked as suspect; default 1500

@@ -102,6 +102,27 @@ local function a_wrong_secret(w)
   w:equal(d:run("return dozor.cluster.node(...).status", a.id), "refused")
 end
 
+--- Follows docs/operate/deploying.md: three rolling restarts, with a full mesh after each restart of a node.
+local function changing_the_secret(w)
+  local old, new = SECRET, OTHER
+  local nodes = { w:cluster({ "a", "b", "c" }, { secret = old, suspect_after_ms = 10000, down_after_ms = 20000 }) }
+  for _, round in ipairs { { secret = old, accepted = new }, { secret = new, accepted = old }, { secret = new } } do
+    for i, node in ipairs(nodes) do
+      node:terminate()
+      node.config.secret, node.config.accepted_secret = round.secret, round.accepted
+      node.config.seeds = { nodes[i % 3 + 1].id }
+      node:start()
+      w:meshed(nodes)
+    end
+  end
+  for _, node in ipairs(nodes) do w:equal(count_of(node:log_text(), "secret_mismatch"), 0, "refusals at " .. node.name) end
+  local late = w:node("late", { secret = old, seeds = { nodes[1].id, nodes[2].id, nodes[3].id } }):start()
+  for _, node in ipairs(nodes) do
+    w:wait_until(function() return node:log_text():find("secret_mismatch", 1, true) end, node.name .. " refuses the old secret")
+  end
+  w:equal(late:up(), { late.id })
+end
+
 local function misuse(w)
   local a = w:node "a"
   a:start()
@@ -189,6 +210,7 @@ return {
   { name = "nodes that start simultaneously form a mesh", fn = all_at_once },
   { name = "a seed is connected when it starts late and when it returns", fn = a_seed_that_comes_late },
   { name = "only a node with the correct secret can join", fn = a_wrong_secret },
+  { name = "three nodes change their secret with rolling restarts", fn = changing_the_secret },
   { name = "invalid calls fail with their error codes", fn = misuse },
   { name = "hostile bytes close only their own connection", fn = hostile_bytes },
   { name = "each loss is reported once when four of eight nodes are killed", fn = eight },

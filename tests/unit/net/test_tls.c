@@ -119,6 +119,27 @@ static void say(struct pair *p, int from, size_t len)
     free(data);
 }
 
+static void an_acceptor_with_two_secrets_accepts_only_those(void **state)
+{
+    (void)state;
+    static const char *const secrets[] = {"old", "new", "bad"};
+    struct tls_context *both, *single;
+    struct pair p;
+    assert_int_equal(tls_context_new_secret(&both, "old", 3), 0);
+    assert_int_equal(tls_context_accept_secret(both, "new", 3), 0);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(tls_context_new_secret(&single, secrets[i], 3), 0);
+        shake(&p, single, both);
+        assert_int_equal(p.results[SERVER], i < 2 ? 1 : ERR_AUTH);
+        pair_close(&p);
+        shake(&p, both, single); /* a dialler uses only its own secret */
+        assert_int_equal(p.results[CLIENT], i == 0 ? 1 : ERR_AUTH);
+        pair_close(&p);
+        tls_context_delete(single);
+    }
+    tls_context_delete(both);
+}
+
 static void matching_secrets_connect(void **state)
 {
     (void)state;
@@ -403,6 +424,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(matching_secrets_connect),
+        cmocka_unit_test(an_acceptor_with_two_secrets_accepts_only_those),
         cmocka_unit_test(secret_does_not_expire),
         cmocka_unit_test(different_secrets_fail_on_both_ends),
         cmocka_unit_test(certificates_from_the_same_ca_connect),

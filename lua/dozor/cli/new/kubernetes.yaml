@@ -84,8 +84,10 @@ spec:
         - name: secret
           secret:
             secretName: "@LABEL@"
+            optional: true # accepted-secret exists only while the secret is being changed
             items:
               - { key: cluster-secret, path: cluster-secret }
+              - { key: accepted-secret, path: accepted-secret }
 ---
 apiVersion: v1
 kind: Service

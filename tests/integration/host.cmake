@@ -46,7 +46,7 @@ endif()
 set(docs bash ${here}/docs.sh ${dozor} ${PROJECT_BINARY_DIR} ${embed_flags})
 dz_test(integration/embed COST 50 RESOURCE_LOCK install
   COMMAND bash ${here}/embed.sh ${PROJECT_BINARY_DIR} ${PROJECT_SOURCE_DIR} ${CMAKE_C_COMPILER} ${CMAKE_COMMAND} ${embed_flags})
-dz_test(integration/docs LABELS release_only COST 50 RESOURCE_LOCK install COMMAND ${docs})
+dz_test(integration/docs LABELS release_only TIMEOUT 400 COST 50 RESOURCE_LOCK install COMMAND ${docs})
 dz_test(integration/tutorial LABELS release_only RESOURCE_LOCK install
   COMMAND ${with_postgres} ${docs} ${PROJECT_SOURCE_DIR}/docs/start/tutorial-2.md)
 

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [sim, swarm, workflows, inject, sanitizers, bench, tsan, fuzz, tidy, cluster]
+        job: [sim, swarm, workflows, inject, sanitizers, bench, tsan, fuzz, tidy, cluster, soak]
         include:
           - job: fuzz
             packages: clang libclang-rt-dev
@@ -38,3 +38,8 @@ jobs:
         with:
           name: fuzz-crashes
           path: build/fuzz/tests/fuzz/crashes
+      - if: always() && matrix.job == 'soak'
+        uses: actions/upload-artifact@v4
+        with:
+          name: soak
+          path: build/soak

@@ -1,0 +1,165 @@
+--- main.lua - drives the soak test from outside the cluster. tests/soak/run starts it.
+---
+--- Clients send rounds of work (see service/behaviors/api.lua) to the nodes a and b, which are never restarted.
+--- The node c runs its share of the entities and workflows, and is stopped and killed in turn.
+
+local dozor = require "dozor"
+local Node = require "node"
+local growth = require "growth"
+local report = require "report"
+
+local minutes, out, service, port = tonumber(arg[1]), arg[2], arg[3], tonumber(arg[4])
+assert(minutes and minutes >= 1, "MINUTES must be a number, at least 1")
+
+local ROUNDS_PER_SECOND, CLIENTS, CRASH_EVERY = 8, 8, 25
+local DURATION_MS = minutes * 60000
+local SAMPLE_MS = math.min(10000, DURATION_MS / 120)
+-- A reload uses an agent that exits after an idle minute. A shorter interval keeps the number of agents constant.
+local DISTURB_MS = math.min(45000, DURATION_MS / 6)
+
+local nodes = {}
+for i, name in ipairs { "a", "b", "c" } do
+  nodes[i] = Node.new(name, port + 2 * (i - 1), service, out)
+end
+local a, b, c = unpack(nodes)
+c.is_restarted = true
+
+local rounds, crashes, reloads, restarts = 0, 0, 0, 0
+local began
+
+--- Returns false if the condition is not met within two minutes.
+local function wait_until(condition)
+  local deadline = dozor.now() + 120000
+  while not condition() do
+    if dozor.now() > deadline then return false end
+    dozor.sleep(200)
+  end
+  return true
+end
+
+local function write(path, text)
+  local file = assert(io.open(path, "w"))
+  assert(file:write(text))
+  assert(file:close())
+end
+
+local function start(node)
+  node:start(a.id)
+  local has_replied = wait_until(function() return node.exit_code or pcall(node.request, node, "/ready") end)
+  assert(has_replied and not node.exit_code, node.name .. " did not start")
+end
+
+local function stop(node, signal)
+  assert(not node.exit_code, node.name .. " has exited by itself")
+  assert(dozor.uv.kill(node.pid, signal))
+  assert(wait_until(function() return node.exit_code end), node.name .. " did not stop")
+  assert(signal == "sigkill" or node.exit_code == 0, node.name .. " has exited with " .. node.exit_code)
+end
+
+local function client(node, peer)
+  while dozor.now() - began < DURATION_MS do
+    local next_at = dozor.now() + 1000 * CLIENTS / ROUNDS_PER_SECOND
+    rounds = rounds + 1
+    local number = rounds
+    local reply = node:request("/round", { number = number, peer = peer.id, crash = number % CRASH_EVERY == 0 })
+    assert(reply.cents == number, "wrong result of order " .. number)
+    if reply.has_crashed then crashes = crashes + 1 end
+    dozor.sleep(math.max(0, next_at - dozor.now()))
+  end
+end
+
+local function reload()
+  reloads = reloads + 1
+  for _, name in ipairs { "account", "order", "ledger" } do
+    local path = ("%s/behaviors/%s.lua"):format(service, name)
+    local file = assert(io.open(path))
+    local source = file:read("*a"):gsub("RELEASE = %d+", "RELEASE = " .. reloads)
+    file:close()
+    write(path, source .. "\n")
+    assert(a:command("reload", name), "the reload of " .. name .. " has failed")
+  end
+end
+
+local function restart()
+  restarts = restarts + 1
+  stop(c, restarts % 2 == 0 and "sigterm" or "sigkill")
+  start(c)
+end
+
+local function sample()
+  for _, node in ipairs(nodes) do
+    local values = node:measure()
+    values.minute, values.rounds = (dozor.now() - began) / 60000, rounds
+    table.insert(node.samples, values)
+  end
+  write(out .. "/soak.csv", report.csv(nodes))
+  write(out .. "/soak.svg", report.svg(nodes, minutes))
+end
+
+local function run_load()
+  began = dozor.now()
+  local running = CLIENTS
+  for i = 1, CLIENTS do
+    dozor.spawn(function()
+      client(nodes[1 + i % 2], nodes[2 - i % 2])
+      running = running - 1
+    end, nil, { link = true })
+  end
+  while running > 0 do
+    dozor.sleep(SAMPLE_MS)
+    sample()
+    if dozor.now() - began >= (restarts + 0.5) * DISTURB_MS then
+      reload()
+      restart()
+      local last = a.samples[#a.samples]
+      print(("%5.1f min: %d rounds; a has %.1f MiB and %d traces"):format(last.minute, rounds, last.rss_mib, last.traces))
+    end
+  end
+end
+
+local has_failed = false
+
+local function check(is_ok, text, ...)
+  print((is_ok and "ok      " or "FAILED  ") .. text:format(...))
+  has_failed = has_failed or not is_ok
+end
+
+local function check_work()
+  local planned = minutes * 60 * ROUNDS_PER_SECOND
+  check(rounds >= planned / 2, "%d of %d planned rounds", rounds, planned)
+  check(crashes >= rounds / CRASH_EVERY / 2, "%d crashes of entities", crashes)
+  check(restarts >= 2, "%d restarts of c", restarts)
+  local totals
+  wait_until(function()
+    totals = a:request "/totals"
+    return totals.credits >= rounds
+  end)
+  local function total(key, expected) check(totals[key] == expected, "%s: %d, expected %d", key, totals[key], expected) end
+  total("accounts", rounds)
+  total("workflows", rounds)
+  total("credits", rounds)
+  total("cents", rounds * (rounds + 1) / 2)
+  total("release", reloads)
+end
+
+local function check_growth(node)
+  for _, measure in ipairs(growth.MEASURES) do
+    if measure.slack then
+      local is_level, middle, last = growth.check(node.samples, measure)
+      check(is_level, "%s of %s: %.1f in the middle third, %.1f in the last", measure.key, node.name, middle, last)
+    end
+  end
+end
+
+print("the samples, the plot and the logs are in " .. out)
+for _, node in ipairs(nodes) do
+  start(node)
+end
+run_load()
+check_work()
+check_growth(a)
+check_growth(b)
+for _, node in ipairs(nodes) do
+  stop(node, "sigterm")
+end
+dozor.shutdown(has_failed and 1 or 0)

@@ -1,0 +1,53 @@
+-- The HTTP interface through which the test drives and measures a node.
+local dozor = require "dozor"
+local processes = require "processes"
+
+local TIMEOUT_MS = 90000 -- longer than a failover
+local RETRY = { retry = true, timeout_ms = TIMEOUT_MS }
+
+--- Deposits one cent more than the round's number in a new account, and spends all but that cent on an order.
+local function round(request)
+  local number = request.json.number
+  local id = tostring(number)
+  processes(number, request.json.peer)
+  dozor.ref("accounts", id, { id = "deposit", timeout_ms = TIMEOUT_MS }):add(number + 1)
+  local has_crashed = false
+  if request.json.crash then
+    local _, err = pcall(dozor.call, dozor.address("accounts", id), "crash")
+    has_crashed = tostring(err):find "a planned crash" ~= nil
+  end
+  local order = dozor.ref("orders", id, RETRY)
+  order:start { cents = number }
+  return { cents = order:result(), has_crashed = has_crashed }
+end
+
+local function totals()
+  local ledger = dozor.ref("ledgers", "main", RETRY):read()
+  return {
+    accounts = dozor.count("accounts", { { "balance", "=", 1 } }),
+    workflows = dozor.count("orders", { { "workflow.status", "=", "done" } }),
+    credits = ledger.orders,
+    cents = ledger.cents,
+    release = ledger.release,
+  }
+end
+
+local function lua_states()
+  local sum = { traces = 0, heap_mib = 0, processes = #dozor.processes() }
+  for worker = 1, tonumber(arg[2]) do
+    local state = dozor.call("probe" .. worker, "measure")
+    sum.traces = sum.traces + state.traces
+    sum.heap_mib = sum.heap_mib + state.heap_mib
+  end
+  return sum
+end
+
+return {
+  init = function() return {} end,
+  handle_call = dozor.http.routes {
+    ["POST /round"] = round,
+    ["GET /totals"] = totals,
+    ["GET /lua"] = lua_states,
+    ["GET /ready"] = function() return { ready = true } end,
+  },
+}

@@ -23,10 +23,26 @@ static bool may_compile(void)
     return allowed;
 }
 
+/* Limits the compiled code of a state to 2,000 traces and 4 MiB. LuaJIT frees traces only by flushing them
+ * all, which it does at either limit. Rare paths keep becoming hot, so with the defaults of luajit2 (8,000
+ * traces and 40 MiB) a node would grow for hours. */
+static void limit_compiled_code(lua_State *L)
+{
+    lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");
+    lua_getfield(L, -1, "jit.opt");
+    lua_getfield(L, -1, "start");
+    lua_pushliteral(L, "maxtrace=2000");
+    lua_pushliteral(L, "maxmcode=4096");
+    lua_call(L, 2, 0);
+    lua_pop(L, 2);
+}
+
 bool vm_check_compiler(lua_State *L)
 {
-    if (may_compile())
+    if (may_compile()) {
+        limit_compiled_code(L);
         return true;
+    }
     luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
     lua_getglobal(L, "jit"); /* replace jit.on with jit.off, so that scripts cannot enable the compiler */
     if (lua_istable(L, -1)) {

@@ -7,7 +7,8 @@
 #include <lua.h>
 #include <stdbool.h>
 
-/* Returns false if the system forbids generating machine code; the state then always uses the interpreter. */
+/* Limits how much machine code the state keeps. Returns false if the system forbids generating any; the
+ * state then always uses the interpreter. */
 bool vm_check_compiler(lua_State *L);
 /* Disables C modules if they would bind to a different Lua library in the program. */
 void vm_check_modules(lua_State *L);

@@ -19,6 +19,23 @@ static void jit_is_on_where_executable_memory_is_allowed(void **state)
     machine_delete(m);
 }
 
+static void traces_are_flushed_at_their_limit(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, "local kept, highest, flushes = {}, 0, 0\n"
+                   "jit.attach(function(event, number)\n"
+                   "  if event == 'stop' then highest = math.max(highest, number) end\n"
+                   "  if event == 'flush' then flushes = flushes + 1 end\n"
+                   "end, 'trace')\n"
+                   "for i = 1, 3000 do\n"
+                   "  kept[i] = loadstring('local s = 0 for i = 1, 200 do s = s + i end')\n"
+                   "  kept[i]()\n"
+                   "end\n"
+                   "eq(highest <= 2000, true) eq(flushes > 0, true)");
+    machine_delete(m);
+}
+
 /* In a process of its own: there is no way back. */
 static void lua_is_interpreted_where_executable_memory_is_denied(void **state)
 {
@@ -41,6 +58,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(jit_is_on_where_executable_memory_is_allowed),
+        cmocka_unit_test(traces_are_flushed_at_their_limit),
         cmocka_unit_test(lua_is_interpreted_where_executable_memory_is_denied),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

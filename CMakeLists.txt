@@ -1,5 +1,10 @@
 cmake_minimum_required(VERSION 3.25)
-project(dozor VERSION 0.3.0 LANGUAGES C DESCRIPTION "A Lua-scriptable supervision host")
+
+# DOZOR_VERSION is the version in dozor.h. PROJECT_VERSION lacks its suffix, such as -rc.1.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS core/include/dozor.h)
+file(STRINGS core/include/dozor.h definition REGEX "^#define DZ_VERSION ")
+string(REGEX MATCH "([0-9.]+)[-a-z0-9.]*" DOZOR_VERSION "${definition}")
+project(dozor VERSION ${CMAKE_MATCH_1} LANGUAGES C DESCRIPTION "A Lua-scriptable supervision host")
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)

@@ -64,7 +64,7 @@ dz_whole(dozor)
 target_link_libraries(dozor PRIVATE -Wl,--push-state,--no-as-needed dozor-lua -Wl,--pop-state)
 target_link_options(dozor PRIVATE ${all_of_lua} -Wl,-Bsymbolic -Wl,--version-script=${version_script} -Wl,-z,nodelete)
 set_target_properties(dozor PROPERTIES LINK_DEPENDS ${version_script} INSTALL_RPATH $ORIGIN BUILD_WITH_INSTALL_RPATH ON)
-set_target_properties(dozor dozor-lua PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION 2
+set_target_properties(dozor dozor-lua PROPERTIES SOVERSION 2 VERSION 2.${PROJECT_VERSION_MINOR}.${PROJECT_VERSION_PATCH}
   LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
 
 # Plug-ins and modules find the C API and Lua's in the program itself. Any other export would replace a function of theirs.
@@ -95,6 +95,6 @@ string(REGEX REPLACE "/$" "" DOZOR_PC_PREFIX "${DOZOR_PC_PREFIX}")
 file(RELATIVE_PATH DOZOR_PC_INCLUDEDIR ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig ${CMAKE_INSTALL_FULL_INCLUDEDIR})
 configure_file(${CMAKE_CURRENT_LIST_DIR}/cli/package/dozor.pc.in ${CMAKE_CURRENT_BINARY_DIR}/dozor.pc @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/dozor.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
-write_basic_package_version_file(${CMAKE_CURRENT_BINARY_DIR}/dozor-config-version.cmake COMPATIBILITY SameMinorVersion)
+write_basic_package_version_file(${CMAKE_CURRENT_BINARY_DIR}/dozor-config-version.cmake COMPATIBILITY SameMajorVersion)
 install(FILES ${CMAKE_CURRENT_LIST_DIR}/cli/package/dozor-config.cmake
   ${CMAKE_CURRENT_BINARY_DIR}/dozor-config-version.cmake DESTINATION ${package})

@@ -4,7 +4,7 @@ install(CODE "execute_process(COMMAND find \"${CMAKE_CURRENT_BINARY_DIR}/dozor.1
     ! -writable -delete ERROR_QUIET)")
 # The manual page is generated from the program's own help when it is installed.
 install(CODE "execute_process(COMMAND ${CMAKE_CROSSCOMPILING_EMULATOR} \"$<TARGET_FILE:dozor-bin>\" run --log-level off
-    \"${CMAKE_CURRENT_SOURCE_DIR}/manual.lua\" \"$<TARGET_FILE:dozor-bin>\" ${PROJECT_VERSION} ${CMAKE_CROSSCOMPILING_EMULATOR}
+    \"${CMAKE_CURRENT_SOURCE_DIR}/manual.lua\" \"$<TARGET_FILE:dozor-bin>\" ${DOZOR_VERSION} ${CMAKE_CROSSCOMPILING_EMULATOR}
     COMMAND gzip -9n OUTPUT_FILE \"${CMAKE_CURRENT_BINARY_DIR}/dozor.1.gz\" COMMAND_ERROR_IS_FATAL ANY)")
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/dozor.1.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 install(FILES completion.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME dozor)
@@ -29,6 +29,7 @@ file(CONFIGURE OUTPUT copyright CONTENT "@copyright@" @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 
 set(DOZOR_MAINTAINER "The dozor authors <dozor@packages.invalid>" CACHE STRING "The Debian package's maintainer, as NAME <ADDRESS>")
+string(REPLACE "-" "~" CPACK_PACKAGE_VERSION ${DOZOR_VERSION}) # dpkg sorts 1.0.0~rc.1 before 1.0.0
 string(TIMESTAMP date "%a, %d %b %Y %H:%M:%S +0000" UTC)
 configure_file(changelog.in changelog @ONLY)
 execute_process(COMMAND gzip -9nf ${CMAKE_CURRENT_BINARY_DIR}/changelog COMMAND_ERROR_IS_FATAL ANY)

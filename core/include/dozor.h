@@ -55,10 +55,10 @@ extern "C" {
 #define DZ_WARNING(text)
 #endif
 
-#define DZ_VERSION "0.3.0"
+#define DZ_VERSION "1.0.0-rc.1"
 #define DZ_FOREVER UINT64_MAX
 
-/* Returns the version of the library in use, such as "0.3.0", as a static string. Thread-safe. */
+/* Returns the version of the library in use, such as "1.0.0", as a static string. Thread-safe. */
 DZ_API const char *dz_version(void);
 
 /* Error codes, as returned by functions and passed to dz_done. Each name is the upper-case form of the `code`
@@ -1062,7 +1062,7 @@ DZ_API int dz_host_load_plugin(dz_host *host, const char *path, char **why);
 
 /* ---------------------------------------------------------------------------------------- older names --- */
 
-/* These names of version 0.3 still compile, with a warning, and will be removed in a later release. */
+/* These names of version 0.3 still compile, with a warning, and will be removed in version 2.0. */
 
 #define DZ_RENAMED(name) DZ_WARNING(this has been renamed to name) name
 

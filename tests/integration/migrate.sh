@@ -75,13 +75,14 @@ a_store_of_format_2_is_refused_with_the_way_to_convert_it() {
 a_node_that_is_too_old_for_its_store_changes_nothing() {
   old_store newer
   migrate 0
-  local before version
+  local before version own_version
+  own_version="$("$dozor" --version | grep -oP '^dozor \K\d+\.\d+')"
   everything() { records; [ -z "${POSTGRES:-}" ] || ask "SELECT * FROM dozor_lease"; }
   for version in 1.1 1.10 2.0; do
     ask "UPDATE dozor_store SET oldest_version = '$version'"
     before="$(everything)"
     host 1
-    expect err "the store needs dozor $version or later, but this is dozor 1.0"
+    expect err "the store needs dozor $version or later, but this is dozor $own_version;"
     migrate 2
     [ "$(everything)" = "$before" ] || fail "the store has changed"
   done

@@ -109,7 +109,7 @@ describe("metrics", function()
     truthy(read "process_max_fds" > files + 50, "the limit")
     truthy(seconds > 0 and read "process_cpu_seconds_total" > seconds, "the CPU time grows")
     truthy(math.abs(read "process_cpu_seconds_total" - os.clock()) < 0.5, "in seconds")
-    truthy(require("dozor.telemetry.metrics").text("n"):find 'dozor_build_info{node="n",version="%d+%.%d+%.%d+"} 1\n', "the version")
+    truthy(require("dozor.telemetry.metrics").text("n"):find 'dozor_build_info{node="n",version="%d+%.%d+%.%d+[-%w.]*"} 1\n', "the version")
   end)
 
   it("report the open files and their limit when no descriptor is free", function()

@@ -6,7 +6,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/debian_root.sh"
 unpack_archive() {
   local version
   [[ "$1" =~ ^(amd64|arm64)$ ]] || fail "the architecture must be amd64 or arm64, got '$1'"
-  version="$(sed -nE 's/^project\(dozor VERSION ([0-9.]+) .*/\1/p' "$source_dir/CMakeLists.txt")"
+  version="$(sed -nE 's/^#define DZ_VERSION "(.*)"/\1/p' "$source_dir/core/include/dozor.h")"
   archive="$source_dir/build/archive/dozor-$version-linux-$1.tar.gz"
   [ -f "$archive" ] || fail "there is no $archive; run scripts/release $1"
   (cd "$(dirname "$archive")" && sha256sum --quiet --check "$archive.sha256") || fail "the checksum is wrong"

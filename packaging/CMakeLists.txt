@@ -10,7 +10,7 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/dozor.1.gz DESTINATION ${CMAKE_INSTALL
 install(FILES completion.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME dozor)
 install(FILES dozor@.service DESTINATION lib/systemd/system)
 install(FILES dozor-alerts.yml DESTINATION ${CMAKE_INSTALL_DATADIR}/dozor)
-install(FILES ${PROJECT_SOURCE_DIR}/docs/operate/runbooks.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(FILES ${PROJECT_SOURCE_DIR}/docs/look-up/runbooks.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
 
 # The file `copyright`: dozor's licence, then those of the libraries that are linked into it.
 find_file(LUV_LICENSE lua-luv-dev/copyright PATHS /usr/share/doc NO_DEFAULT_PATH)

@@ -19,10 +19,10 @@ local function fail(name, cause)
 end
 
 local function check_completeness()
-  local runbooks = assert(io.open(arg[0]:gsub("run%.lua$", "") .. "../../docs/operate/runbooks.md")):read "*a"
+  local runbooks = assert(io.open(arg[0]:gsub("run%.lua$", "") .. "../../docs/look-up/runbooks.md")):read "*a"
   for _, check in ipairs(checks.ALL) do
     if not rows.by_code[check.code] then fail(check.code, "it has no row in rows.lua") end
-    if not runbooks:find("\n###? " .. check.code .. "\n") then fail(check.code, "it has no heading in docs/operate/runbooks.md") end
+    if not runbooks:find("\n###? " .. check.code .. "\n") then fail(check.code, "it has no heading in docs/look-up/runbooks.md") end
   end
 end
 

@@ -70,7 +70,7 @@ describe("the alert rules", function()
 
   it("each link to a section of the runbooks", function()
     local anchors, links = {}, 0
-    for title in read("docs/operate/runbooks.md"):gmatch "\n## ([^\n]+)" do
+    for title in read("docs/look-up/runbooks.md"):gmatch "\n## ([^\n]+)" do
       anchors[title:lower():gsub("[^%w -]", ""):gsub(" ", "-")] = true
     end
     for anchor in rules:gmatch "runbook_url: %S*/runbooks.md#([^\n]+)" do
@@ -85,7 +85,7 @@ describe("the alert rules", function()
     for _, check in ipairs(require("dozor.health.checks").ALL) do
       expected[check.code] = check.severity .. (check.is_unready and ", unready" or "")
     end
-    for code, label in read("docs/operate/runbooks.md"):gmatch "\n### ([%l_]+)\n\n%*%*([^.]+)" do
+    for code, label in read("docs/look-up/runbooks.md"):gmatch "\n### ([%l_]+)\n\n%*%*([^.]+)" do
       found[code] = label:lower()
     end
     equal(found, expected)

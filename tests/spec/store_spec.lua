@@ -511,14 +511,14 @@ describe("large records", function()
     equal({ #first, first.is_truncated }, { 20, true })
     equal(#first + #call("list", first[#first].key, after), COUNT)
 
-    local other, other_token = claimed(holder)
-    local finished = 0
-    local results = at_once(COUNT + 1, function(i)
-      if i > COUNT then return save(other, holder, other_token, 1, "small") and finished end
-      call("read", key_of(i))
-      finished = finished + 1
-    end)
-    truthy(results[COUNT + 1] < COUNT / 2, "a save that does not wait for most of the earlier reads")
+    -- One process queues all of these, for one key, so they share a batch however the worker is scheduled.
+    local batch = {}
+    for i = 1, COUNT do batch[i] = { "read", key_of(1) } end
+    batch[COUNT + 1] = { "save", key = key_of(1), lease = holder, token = tokens[1], version = 2, value = value_of(1) }
+    local results, finished = store.call_all(batch), 0
+    for i = 1, COUNT do finished = finished + (results[i] and 1 or 0) end
+    equal(results[COUNT + 1], true)
+    truthy(finished > 0 and finished < COUNT / 4, "a save that waits for only a few reads, not " .. finished .. ",")
     at_once(COUNT, function(i) call("erase", key_of(i), holder, tokens[i]) end)
   end)
 end)

@@ -4,13 +4,19 @@ set -uo pipefail
 work="$(mktemp -d)"
 children=()
 
-# What a test has started ends with the test: `children` is its subshell's own.
+# A zombie has closed its sockets once its other threads have ended.
+has_exited() { gone "$1" || [ "$(grep -scE '^(State:.Z|Threads:.1$)' "/proc/$1/status")" = 2 ]; }
+
+# Kills what a test has started; `children` is its subshell's own. It also kills the children of those processes, such as
+# the nodes of `dozor up`, and waits for them, because the next test may use the same ports.
 end_children() {
-  local child
-  for child in ${children[@]+"${children[@]}"}; do
-    kill -9 "$child" 2>/dev/null
+  local pid pids=("${children[@]}")
+  for pid in $(jobs -pr); do
+    mapfile -t -O "${#pids[@]}" pids < <(grep -slx "PPid:.$pid" /proc/[0-9]*/status | cut -d / -f 3)
   done
+  kill -9 "${pids[@]}" 2>/dev/null
   wait 2>/dev/null
+  for pid in "${pids[@]}"; do wait_until 10 has_exited "$pid"; done
 }
 trap 'rm -rf "$work"' EXIT
 
@@ -68,6 +74,6 @@ run_tests() {
     [[ $test == *"${ONLY:-}"* ]] || continue
     echo "$test"
     (trap end_children EXIT; "$test") || exit 1
-    rm -f "$work"/dozor/*.sock # the nodes of a killed `dozor up` are still stopping, and the next test must not find them
+    rm -f "$work"/dozor/*.sock # the next test must not find the sockets of killed nodes
   done
 }

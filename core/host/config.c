@@ -192,7 +192,7 @@ static int build_option(struct buf *buf, const struct field *f, const char *valu
     build_init(&b, buf);
     if (f->type == FIELD_BOOL && (strcmp(value, "true") == 0 || strcmp(value, "false") == 0))
         build_bool(&b, *value == 't');
-    else if (*value && !*end && errno == 0)
+    else if (f->type == FIELD_COUNT && *value && !*end && errno == 0)
         build_int(&b, number);
     else
         build_cstring(&b, value);

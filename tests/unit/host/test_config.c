@@ -194,6 +194,7 @@ static void an_option_is_the_same_from_the_command_line_and_from_a_map(void **st
     assert_int_equal(host_settings_set(&s, "workers", "256", &error), ERR_CONFIG);
     assert_string_equal(error.field, "workers");
     assert_int_equal(host_settings_set(&s, "log_format", "xml", &error), ERR_CONFIG);
+    assert_int_equal(host_settings_set(&s, "store", "2026", &error), OK);
     assert_int_equal(host_settings_set(&s, "store", "/var/lib/shop", &error), OK);
     assert_string_equal(s.store, "/var/lib/shop");
     assert_int_equal(host_settings_set(&s, "store", "redis://here", &error), ERR_CONFIG);

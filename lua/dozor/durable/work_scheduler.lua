@@ -3,7 +3,7 @@
 --- any other is *fresh*.
 ---
 ---   1. An alarm fires only after the fresh and interrupted messages that were enqueued up to its time.
----   2. After a retry, and in a new process, the fresh work that is waiting goes before the next retry.
+---   2. After a retry, and in a new process, the fresh work that is waiting runs before the next retry.
 ---   3. Retries run in the order of their times, and before fresh work that has arrived later.
 ---   4. The work runs in slices, and the mailbox gets as much time as each slice has taken.
 ---   5. After a crash, the work may pause for the mail that the crash has returned (pauses.lua).
@@ -35,7 +35,7 @@ local NEVER = math.huge
 local now = core.now
 
 ---@class dozor.durable.Scheduler exists while an activation has work that is due, or is pausing
----@field cutoff? number the fresh work up to this time goes before the next retry; nil stands for now
+---@field cutoff? number the fresh work up to this time runs before the next retry; nil stands for now
 ---@field paused_until? number on the clock of `core.now`
 
 ---@class dozor.durable.Ordering

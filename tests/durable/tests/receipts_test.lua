@@ -58,7 +58,11 @@ local function send_ahead(fn, ...)
   end
   local before = received()
   dozor.spawn(fn, { ... })
-  while received() == before do dozor.sleep(1) end
+  for _ = 1, 1000 do
+    if received() > before then return end
+    dozor.sleep(1)
+  end
+  error "the call has not arrived"
 end
 
 test("calls one after another leave no rows, and one receipt", function()

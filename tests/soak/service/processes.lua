@@ -30,7 +30,9 @@ local function supervisor(round, peer)
   }
   local victim = dozor.supervisor.child(sup, "victim").pid
   end_and_wait(victim, dozor.kill)
+  local deadline = dozor.now() + 60000
   while (dozor.supervisor.child(sup, "victim").pid or victim) == victim do
+    assert(dozor.now() < deadline, "the child was not restarted")
     dozor.sleep(10)
   end
   dozor.supervisor.stop(sup)

@@ -139,6 +139,15 @@ describe("what the script sets up", function()
     raises("bad_argument", dozor.every_worker, 5)
   end)
 
+  it("includes a function of dozor.every_worker that spawns a process", function()
+    dozor.every_worker(function()
+      local parent = dozor.self()
+      dozor.spawn(function() dozor.send(parent, { spawned = 42 }) end)
+      rawset(_G, "SPEC_SPAWNED", dozor.receive(10000).spawned)
+    end)
+    equal(elsewhere "return SPEC_SPAWNED", 42)
+  end)
+
   it("gets false, not nil, for an upvalue of dozor.every_worker's function that is false", function()
     local is_strict = false
     dozor.every_worker(function() rawset(_G, "SPEC_STRICT", tostring(is_strict)) end)

@@ -252,6 +252,7 @@ function M.catch_up()
   if not me or applier == me then return end
   if not core.next_setting(last_applied, last_applied) and not new_stubs() then return end
   if core.is_protected_worker or core.rank() then return apply_data() end
+  if applier and core.awaits_start(applier) then return apply_data() end -- a setting has spawned this process
   wait "settings"
   applier = me
   local ok, err = pcall(load, "settings", apply_all)

@@ -3,6 +3,7 @@
 --- a search in the background, which pauses for much longer than it works.
 
 local core = require "dozor.core"
+local log = require "dozor.log"
 local messages = require "dozor.inspect.messages"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.control.nodes"
@@ -72,6 +73,7 @@ end
 local function search_supervisor(path)
   local options = { limit = PARENTS, timeout_ms = QUERY_MS, after = cursors[path] }
   local parents, after = workflow_records.page(path, { workflow_records.UNFINISHED, HAS_CHILDREN }, options)
+  if not parents then log.warn("the search for lost child workflows has timed out", { supervisor = path }) end
   local families = {}
   for _, record in ipairs(parents or {}) do
     for _, child in ipairs(M.awaited(record.workflow)) do

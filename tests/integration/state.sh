@@ -388,7 +388,10 @@ records_in_the_private_store_of_another_node_are_listed_and_changed() {
   expect out "meter, version 1: { kwh = 42 }"
   run 2 "$dozor" state forget meters/old meters/other
   expect err "unexpected argument"
-  run 0 "$dozor" state forget meters/old
+  run 0 "$dozor" state forget meters/old --json
+  expect out '"steps":["deleted the saved state of meters/old"]'
+  run 2 "$dozor" state schema --json
+  expect err "--json is not valid"
   run 0 "$dozor" state ls
   expect out "no saved state"
   kill -9 "$a"

@@ -153,6 +153,7 @@ local function run(command, typed, folder)
     refuse "--where is valid only with `dozor state ls`"
   end
   local on_store = command.name == "state" and require("dozor.cli.store")[words[1]]
+  if on_store and options.json then refuse("--json is not valid with `dozor state " .. words[1] .. "`") end
   if on_store then return on_store(words, options) end
   if command.name == "state" and (options.store or options.prefix) then
     refuse "--store and --store-prefix are valid only with `dozor state restore`, `migrate` and `schema`"

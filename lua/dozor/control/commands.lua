@@ -20,6 +20,7 @@
 ---@field takes_path? boolean if true, the help explains how ids are escaped
 ---@field acts? boolean the command changes something or keeps running, so the client sets no timeout
 ---@field steps? boolean the command prints only text, which serve.lua wraps in an object for --json
+---@field subcommand_steps? table<string, true> the same for single subcommands
 ---@field prepare? fun(words: string[], options: table) runs in the client, and may add options
 ---@field module? string the module that implements the command, in a function of the same name
 ---@field run? fun(...: string): integer? runs the command in the client instead (see cli/main.lua)
@@ -394,6 +395,7 @@ does not respond, it is sent SIGQUIT and writes the dump to its own standard err
       },
     },
     acts = true,
+    subcommand_steps = { forget = true, mv = true, adopt = true, backup = true },
     prepare = add_folder,
     least = 1,
     most = 3,

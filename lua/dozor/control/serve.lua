@@ -167,9 +167,8 @@ end
 --- collected and printed as one object at the end.
 local function execute(client)
   local command = command_of(client)
-  if not (client.options.json and command and command.steps) then
-    return exit_code(client, pcall(M.run, client))
-  end
+  local has_steps = command and (command.steps or (command.subcommand_steps or {})[client.words[1]])
+  if not (client.options.json and has_steps) then return exit_code(client, pcall(M.run, client)) end
   local json = require "dozor.json"
   local out, steps, errors = client.out, json.list {}, json.list {}
   client.out = collector(steps)

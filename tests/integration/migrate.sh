@@ -91,6 +91,28 @@ a_node_that_is_too_old_for_its_store_changes_nothing() {
   expect err "development build"
 }
 
+a_running_node_exits_when_it_becomes_too_old_for_its_store() {
+  old_store overtaken
+  migrate 0
+  write counting/check.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("counter", dozor.entity { n = 0, add = function(self) self.n = self.n + 1 end })
+local counter = dozor.ref(dozor.supervisor.start_shared { name = "counters", child_template = { behavior = "counter" } }, "a")
+counter:add()
+io.stderr:write "has saved\n"
+while true do
+  pcall(counter.add, counter)
+  dozor.sleep(100)
+end
+LUA
+  start node "$dozor" run --store "${store%/check.db}" "$work/counting/check.lua"
+  wait_until 30 says node "has saved" || fail "the node does not save"
+  wait_until 30 ask "UPDATE dozor_store SET oldest_version = '1.9'" || fail "the store stays locked"
+  wait_until 20 gone "$started" || fail "the node keeps running"
+  wait "$started" && fail "the node has exited with code 0"
+  expect node "the store needs dozor 1.9 or later"
+}
+
 a_workflow_that_has_not_changed_since_0_2_is_refused() {
   old_store unconverted
   local field
@@ -315,6 +337,7 @@ run_tests \
   a_store_of_format_2_is_refused_with_the_way_to_convert_it \
   a_workflow_that_has_not_changed_since_0_2_is_refused \
   a_node_that_is_too_old_for_its_store_changes_nothing \
+  a_running_node_exits_when_it_becomes_too_old_for_its_store \
   migration_keeps_everything_and_a_second_run_changes_nothing \
   a_migrated_store_keeps_a_history_through_a_move_and_a_backup \
   tables_and_columns_of_a_later_version_are_tolerated_and_kept

@@ -444,6 +444,14 @@ local function apply(decision)
   end
 end
 
+--- Shuts down a node that has become too old for its store. Its activations must not save again.
+local function leave_store(cause)
+  log.error("this node may no longer use its store; shutting down", { cause = cause })
+  phase = "retiring"
+  if state.id then give_up(cause) end
+  core.shutdown(1)
+end
+
 --- Renews the lease, or tries to acquire one. Returns true if the next renewal is due at once.
 local function renew()
   refresh_holder()
@@ -457,6 +465,8 @@ local function renew()
     if not state.id then note_obstacle("the store is unavailable: " .. cause) end
     return publish()
   end
+  local conflict = operations.version_conflict(reply.oldest_version)
+  if conflict then return leave_store(conflict) end
   local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
   apply(decision)
   last_read_at = sent.at

@@ -123,7 +123,8 @@
 ---   enter(id, holder, alone)          true. `alone` first deletes all other leases
 ---   renew(id, holder, unreachable)    { renewed, leases }, where `leases` lists all leases by id. With
 ---                                     id false it only reads. The renewed lease may show its old values.
----                                     PostgreSQL adds `wall_ms`, and `timeline` if the server reveals it.
+---                                     PostgreSQL adds `wall_ms`, the store's `oldest_version`, and
+---                                     `timeline` if the server reveals it.
 ---                                     The engines ignore a fourth argument, which is for auxiliary_agent.lua
 ---   expire(id, renewals)              deletes the lease if its counter is unchanged; true if it did
 ---   leave(id)                         true
@@ -366,15 +367,22 @@ local function rank_of(version)
   return major and major * 1e6 + minor or math.huge
 end
 
+--- Returns an error message if a store's `oldest_version` excludes this program.
+---@param oldest string|false|nil
+---@return string?
+function M.version_conflict(oldest)
+  if not oldest or rank_of(oldest) <= rank_of(M.VERSION) then return nil end
+  local text = "the store needs dozor %s or later, but this is dozor %s; upgrade this node"
+  return text:format(oldest, M.VERSION)
+end
+
 --- Raises a fatal error unless this program may use the store.
 ---@param store string names the store in the message
 ---@param row { format: integer|false|nil, oldest_version: string|false|nil } from `dozor_store`
 function M.check_format(store, row)
   local format, oldest = row.format, row.oldest_version
-  if oldest and rank_of(oldest) > rank_of(M.VERSION) then
-    local text = "%s: the store needs dozor %s or later, but this is dozor %s; upgrade this node"
-    error({ message = text:format(store, oldest, M.VERSION), fatal = true }, 0)
-  end
+  local conflict = M.version_conflict(oldest)
+  if conflict then error({ message = store .. ": " .. conflict, fatal = true }, 0) end
   if format == M.FORMAT and oldest then return end
   local text = "%s: the store has format %s, but this version of dozor supports only format %d"
   if format == M.PREVIOUS_FORMAT then

@@ -439,6 +439,7 @@ end
 local function leases_of(rows)
   local reply = { renewed = rows[1].renewed, timeline = rows[1].timeline, leases = {} }
   reply.wall_ms = rows[1].wall_ms
+  reply.oldest_version = rows[1].oldest_version
   for i, row in ipairs(rows[1].id and rows or {}) do
     reply.leases[i] = {
       id = row.id,

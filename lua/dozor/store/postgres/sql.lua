@@ -651,7 +651,8 @@ M.SINGLE = {
   renew = [[WITH mine AS (UPDATE dozor_lease SET beat = beat + 1, holder = $2::bytea, cut = $3::text
       WHERE id = $1::bigint AND timeline = $TIMELINE RETURNING id)
     SELECT id, holder, beat AS renewals, cut AS unreachable, EXISTS (SELECT FROM mine) AS renewed, server.*
-      FROM (SELECT $TIMELINE_NUMBER AS timeline, $NOW_MS AS wall_ms) server
+      FROM (SELECT $TIMELINE_NUMBER AS timeline, $NOW_MS AS wall_ms,
+        (SELECT oldest_version FROM dozor_store LIMIT 1)) server
       LEFT JOIN dozor_lease ON true ORDER BY id]],
   expire = "DELETE FROM dozor_lease WHERE id = $1::bigint AND beat = $2::bigint RETURNING id",
   leave = "DELETE FROM dozor_lease WHERE id = $1::bigint",

@@ -699,7 +699,10 @@ local function transact(self, batch, run, results)
   self.read_bytes = 0
   self.began_at = os.time()
   change(self, "begin")
-  if writes then change(self, "lock") end
+  if writes then
+    change(self, "lock")
+    common.check_format(self.path, query(self, "store")[1] or {}) -- a newer node may share the file
+  end
   if leases then change(self, "lock_leases") end
   for i, operation in ipairs(batch) do
     results[i] = run(self, operation)

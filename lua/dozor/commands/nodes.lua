@@ -34,6 +34,7 @@ local function collect()
     node.processes = found.processes
     node.memory_bytes = found.memory_bytes
     node.uptime_ms = found.uptime_ms
+    node.version = found.version
     node.lease = found.lease and found.lease.state
     node.detail = shared_view.lease_problem(found.lease)
   end
@@ -74,7 +75,7 @@ function M.nodes(client)
   if action then refuse("unexpected argument '%s'; usage: dozor nodes [forget NODE]", action) end
   local list = collect()
   if client.options.json then return client.json(list) end
-  local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME", "LEASE" } }
+  local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME", "VERSION", "LEASE" } }
   for _, node in ipairs(list) do
     rows[#rows + 1] = {
       node.id,
@@ -82,6 +83,7 @@ function M.nodes(client)
       node.processes and text.number(node.processes) or "-",
       node.memory_bytes and text.bytes(node.memory_bytes) or "-",
       node.uptime_ms and text.duration(node.uptime_ms) or "-",
+      node.version or "-",
       node.lease or "-",
       node.detail,
     }

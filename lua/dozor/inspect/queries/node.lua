@@ -83,6 +83,7 @@ function M.node()
     processes = host.processes,
     memory_bytes = host.memory_bytes,
     uptime_ms = host.uptime_ms,
+    version = host.version,
     lease = shared_view.lease(),
     lost = M.lost_nodes(),
   }

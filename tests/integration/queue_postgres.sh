@@ -227,6 +227,10 @@ the_sql_function_writes_to_the_store_in_its_own_schema() {
   billing_enqueues second
   billing_enqueues second
   is "2|0" 'SELECT (SELECT count(*) FROM "Shop".own_message), count(*) FROM billing.own_message' || fail "a message is misdirected"
+  ask "UPDATE pg_proc SET prosrc = replace(prosrc, '/* revision ', '/* revision 9') WHERE proname = 'own_enqueue'"
+  opens_store Shop
+  is 2 "SELECT count(*) FROM pg_proc WHERE prosrc LIKE '%/* revision 9%'" || fail "a later revision was replaced"
+  ask "UPDATE pg_proc SET prosrc = replace(prosrc, '/* revision 9', '/* revision ') WHERE proname = 'own_enqueue'"
   ask 'ALTER FUNCTION "Shop".own_enqueue OWNER TO dozor'
   opens_store Shop
   says err "out of date" && fail "a current function is reported"

@@ -16,8 +16,9 @@ local M = {}
 
 --- The body of `dozor_enqueue`. See `enqueue_receipt` in operations.lua. The hash is the same for equal JSON,
 --- whatever the order of its keys or the spelling of its numbers. A repeat inserts an expired request id in
---- place of $CONFIRM, for which its caller may lack the privilege.
+--- place of $CONFIRM, for which its caller may lack the privilege. Raise the revision with every change.
 M.ENQUEUE_BODY = [[
+  /* revision 1 */
   DECLARE
     receiver_key bytea := convert_to(replace(replace(supervisor, '%', '%25'), '/', '%2F') || '/'
       || replace(replace(id, '%', '%25'), '/', '%2F'), 'UTF8');
@@ -66,9 +67,10 @@ M.ENQUEUE_FUNCTION = [[DO $do$ DECLARE own_path text := current_setting('search_
     PERFORM set_config('search_path', own_path, true);
   END $do$]]
 
---- $1 is the function's body.
+--- $1 is the function's body. A later revision also counts, so that an older node does not replace it.
 M.HAS_ENQUEUE_FUNCTION = [[SELECT EXISTS (SELECT FROM pg_proc, $MESSAGE_TABLE AND pronamespace = relnamespace
-  AND proname = 'dozor_enqueue' AND prosrc = $1::text
+  AND proname = 'dozor_enqueue' AND (prosrc = $1::text
+    OR substring(prosrc, 'revision ([0-9]+)')::numeric > substring($1, 'revision ([0-9]+)')::numeric)
   AND 'search_path=' || relnamespace::regnamespace || ', pg_temp' = ANY (proconfig)) AS is_current]]
 
 --- `dozor state schema` prints these statements for administrators who create the tables themselves.

@@ -128,6 +128,9 @@ local function read_internal(definition, workflow, message)
     local can_cancel = definition.is_cancellable and workflow and machine.is_unfinished(workflow)
     return { operation = can_cancel and workflow.parent == sender and "cancel" or "get" }
   end
+  if sender then -- the message stays in the queue
+    return nil, { code = "saved_by_newer", message = "this message needs a newer version of dozor" }
+  end
   return nil, { code = "already_finished", message = "only a parent or a child can send this message" }
 end
 

@@ -206,6 +206,15 @@ test("the parent checks each input, and nobody else can send an outcome", functi
   test.equal(W.ref():result(), "real")
 end)
 
+test("a message that only a newer dozor understands stays in the queue", function()
+  start(function(flow) return flow.wait "go" end)
+  W.ref():start()
+  W.start_shared("newer", dozor.entity { send = function() dozor.enqueue(order(), { [true] = "progress" }) end })
+  dozor.call(dozor.address("newer", "a"), "send")
+  local function failing() return store.call("queue_totals", dozor.wall_ms()).examples[1] end
+  assert(test.eventually(failing).cause:find "needs a newer version")
+end)
+
 test("forgetting a workflow forgets the children of all its runs, and their children", function()
   define_parts(function(flow, part)
     if part.n == 1 then flow.child("inner", "parts", { n = 0 }) end

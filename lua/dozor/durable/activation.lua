@@ -348,7 +348,10 @@ local function on_activation_message(message, self, from)
     if message.edit then return inbox.edit(self, message.edit) end
     if message.is_moving then return before_move(self, from) end
     if message.saves then return save_version(self) end
-    if not (message.id or message.slot) then return true end -- see await_load
+    if not (message.id or message.slot) then
+      if next(message) == nil then return true end -- see await_load
+      return finish_call(self) -- fails a request that only a newer version knows
+    end
     if self.class.history then
       history_rows.begin(self, "call", message.message, message.caller or core.caller_of(from))
     end

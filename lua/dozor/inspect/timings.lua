@@ -11,6 +11,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local BUCKETS, FAILURES, DURATION, WAIT = timings.BUCKETS, timings.FAILURES, timings.DURATION, timings.WAIT
+local KINDS = { operation = "operation", step = "step", http_client = "HTTP to" }
 local NOTABLE_MS = 25
 local SHOWN_ROWS, SHOWN_CHILDREN = 12, 3
 
@@ -118,8 +119,10 @@ function M.merge(list, is_total)
   local groups, merged = {}, {}
   for _, series in ipairs(list) do
     local key = table.concat({ series.kind, series.supervisor, is_total and "" or series.name }, "\0")
-    groups[key] = groups[key] or {}
-    table.insert(groups[key], series)
+    if KINDS[series.kind] then -- a newer node may measure other kinds
+      groups[key] = groups[key] or {}
+      table.insert(groups[key], series)
+    end
   end
   for i, key in ipairs(util.sorted_keys(groups)) do
     merged[i] = combine(groups[key], not is_total and groups[key][1].name or nil)
@@ -129,8 +132,6 @@ function M.merge(list, is_total)
 end
 
 -- ----------------------------------------------------------------------------------------------- printing --
-
-local KINDS = { operation = "operation", step = "step", http_client = "HTTP to" }
 
 local function latency(ms)
   if not ms then return "" end

@@ -276,3 +276,7 @@ test("the hosts that clients choose cannot create series without limit", functio
   test.equal({ found["(public_only)"].count, found["chosen.test"], found["host1100.test"] }, { 1 })
   assert(recent("other").other.count > 100)
 end)
+
+test("a kind of timing that only a newer node measures is left out", function()
+  test.equal(timings.merge { { kind = "future", supervisor = "shop", name = "a", cells = {}, rate = 1, slowest = {} } }, {})
+end)

@@ -215,6 +215,17 @@ test("a message that only a newer dozor understands stays in the queue", functio
   assert(test.eventually(failing).cause:find "needs a newer version")
 end)
 
+test("a request that only a newer dozor knows is not acknowledged", function()
+  local core = require "dozor.core"
+  start(function(flow) return flow.wait "go" end)
+  W.ref():start()
+  test.raises("unhandled_call", function()
+    core.call_with(dozor.whereis(order()), { compacts = true }, nil, true)
+    core.result()
+  end)
+  test.equal(get().workflow.status, "waiting")
+end)
+
 test("forgetting a workflow forgets the children of all its runs, and their children", function()
   define_parts(function(flow, part)
     if part.n == 1 then flow.child("inner", "parts", { n = 0 }) end

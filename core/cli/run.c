@@ -123,7 +123,8 @@ static int read_secret(char **out, const char *value, struct buf *why)
     char secret[SECRET_MAX + 1];
     FILE *f = fopen(value, "rb");
     size_t len = f ? fread(secret, 1, sizeof secret, f) : 0;
-    while (len > 0 && (secret[len - 1] == '\n' || secret[len - 1] == '\r'))
+    bool is_whole = !f || getc(f) == EOF;
+    while (is_whole && len > 0 && (secret[len - 1] == '\n' || secret[len - 1] == '\r'))
         len--;
     const char *bad = check_secret(f, secret, len);
     if (f)

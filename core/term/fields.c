@@ -169,13 +169,14 @@ bool fields_is_infinity(struct read *r)
     return true;
 }
 
-static int read_one_string(struct fields *x, struct read *r, char **out)
+static int read_one_string(struct fields *x, struct read *r, const struct field *f, char **out)
 {
     const char *s;
     size_t len;
     struct read copy = *r;
     if (read_string(&copy, &s, &len) || len == 0 || memchr(s, 0, len))
-        return fields_wrong(x, r, "a non-empty string");
+        return f->is_secret ? fields_fail(x, x->code, "expected a non-empty string without NUL bytes")
+                            : fields_wrong(x, r, "a non-empty string");
     *r = copy;
     mem_free(*out);
     *out = mem_strndup(s, len);
@@ -299,7 +300,7 @@ static int read_value(struct fields *x, struct read *r, const struct field *f, v
     case FIELD_BOOL:
         return read_bool(r, target) == OK ? OK : fields_wrong(x, r, "true or false");
     case FIELD_STRING:
-        return read_one_string(x, r, target);
+        return read_one_string(x, r, f, target);
     case FIELD_STRINGS:
         return read_strings(x, r, target);
     case FIELD_NAME:

@@ -73,8 +73,9 @@ enum field_type {
 struct field {
     const char *name;
     enum field_type type;
-    size_t at;     /* offset in the record */
-    uint32_t mark; /* the flag to set in `given` if the field is present */
+    size_t at;      /* offset in the record */
+    uint32_t mark;  /* the flag to set in `given` if the field is present */
+    bool is_secret; /* FIELD_STRING: an error does not show the value */
     double least;
     double most;
     const char *expected;     /* describes valid values; if NULL, the type's default is used */

@@ -350,6 +350,14 @@ unusable_secret_file_is_reported_with_the_reason() {
   : >"$work/empty"
   run 2 "$dozor" run --secret-file "$work/empty" "$work/node.lua"
   expect err "empty: the file is empty"
+  printf '%04096d\nmore' 0 >"$work/two_lines"
+  run 2 "$dozor" run --secret-file "$work/two_lines" "$work/node.lua"
+  expect err "longer than 4096 bytes"
+  write listed.lua <<<'local secret = { "hunter2" }
+    require("dozor").cluster.start { node_name = "a", secret = secret }'
+  run 1 "$dozor" run "$work/listed.lua"
+  expect err "secret: expected a non-empty string"
+  ! says err hunter2 || fail "the error shows the secret"
 }
 
 nodes_with_different_secrets_log_the_failure_and_keep_running() {

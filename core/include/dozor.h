@@ -259,7 +259,7 @@ DZ_API void dz_host_shutdown(dz_host *host, int exit_code);
 DZ_API int dz_host_wait(dz_host *host);
 
 /* Calls dz_host_start unless the host is already running, and then calls dz_host_wait. Returns the exit code,
- * which is 70 if the host failed to start, or has stopped because one of its essential processes failed. */
+ * which is 70 if the host failed to start, lost too many workers, or lost an essential process. */
 DZ_API int dz_host_run(dz_host *host);
 
 /* Frees the host and its open subscriptions. If the host is still running, this function first stops the host
@@ -376,7 +376,7 @@ DZ_API bool dz_reader_process(dz_reader *reader, dz_process *out);
  * form. Each function therefore accepts both. dz_reader_map reads an array as a map with the keys 1, 2 and so
  * on. dz_reader_array reads a map whose keys are all positive integers, with nil for each of up to 2^20
  * missing keys. Such a read copies the table, and the copy is kept for as long as the reader is valid. To
- * find out in which form a value has arrived, call dz_reader_type. */
+ * find out in which form a value arrived, call dz_reader_type. */
 DZ_API bool dz_reader_array(dz_reader *reader, uint32_t *count);
 DZ_API bool dz_reader_map(dz_reader *reader, uint32_t *count);
 /* Skips the next value, including any nested values. Returns false at the end of the data. */
@@ -587,7 +587,7 @@ DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_bui
  * `id` is NULL, or 1 to 255 bytes. A message with the same id for the same receiver within 24 hours is not
  * enqueued again. The request fails with timeout (the message may still be delivered, so repeat it with the
  * same id), bad_argument (this node knows that the child cannot receive durable messages), id_conflict (the
- * id was used for a different message) or store_unavailable (the database has rejected the message). Errors:
+ * id was used for a different message) or store_unavailable (the database rejected the message). Errors:
  * bad_argument (an invalid address or id), too_large (more than 1 MiB), overloaded, closed, the builder's
  * error. */
 DZ_API int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *message, uint64_t timeout_ms,
@@ -726,7 +726,7 @@ typedef struct dz_metric_options {
     const double *buckets;
     size_t bucket_count;
     /* The limit on distinct combinations of label values, at most 10000. The default, 0, means 1000. Updates
-     * beyond the limit are dropped, and are counted in dozor_metrics_dropped. */
+     * beyond the limit are dropped, and are counted in dozor_metrics_dropped_total. */
     uint32_t max_series;
 } dz_metric_options;
 

@@ -214,7 +214,7 @@ function dozor.get_alarm(name) end
 
 ---Removes an alarm of this process. The removal is saved together with the current handler's state changes.
 ---In an entity, a name that is not set and is a near miss of an operation fails a test, here and in
----`get_alarm`. Raises the same errors as `set_alarm`. Does not wait.
+---`get_alarm`. Raises the same errors as `get_alarm`. Does not wait.
 ---@param name string
 ---@return boolean was_set
 function dozor.cancel_alarm(name) end
@@ -222,7 +222,7 @@ function dozor.cancel_alarm(name) end
 ---Returns a number that increases each time this child gets a new process. External systems can use the
 ---number to reject writes from a process that has been replaced. The technique is from Martin Kleppmann's
 ---"How to do distributed locking". The token is 0 in a process without a supervisor. Raises the same errors
----as `set_alarm`. When called in `init`, this function may wait for the store.
+---as `get_alarm`. When called in `init`, this function may wait for the store.
 ---@return integer
 function dozor.fencing_token() end
 
@@ -763,7 +763,7 @@ function cluster.start(config) end
 ---Leaves the cluster. The other nodes are notified, and mark this node as down immediately. Waits.
 function cluster.stop() end
 
----Returns the nodes whose status is `up` or `suspect`, with this node first. Waits.
+---Returns the nodes whose status is `up`, `suspect` or `draining`, with this node first. Waits.
 ---@return dozor.NodeRecord[]
 function cluster.nodes() end
 
@@ -868,14 +868,14 @@ function http.routes(routes) end
 ---
 ---The routes must have a `before` that authenticates the client, and sets `request.client` to its name.
 ---Without a name the response is 401. It is 415 unless the content type is application/json, and 404 for an
----operation that is not listed. It is 400 for an invalid argument, or for a body if the operation has no
----schema. Each object in a schema must state `additionalProperties`. A refusal has the status that `errors`
----gives its code, or else 409.
+---operation that is not listed. It is 400 for an invalid argument, or for a body other than `{}` if the
+---operation has no schema. Each object in a schema must state `additionalProperties`. A refusal has the
+---status that `errors` gives its code, or else 409.
 ---
 ---The header `Idempotency-Key` and the client's name make the call's request id. Without the header, the
----call is like any call through `dozor.ref`. A workflow has the operations `start`, whose schema is `input`,
----`get`, `await`, `retry` and `forget`. Of its field `workflow`, a client sees only `status`, `step` and
----`error.code`.
+---call is like any call through `dozor.ref`. A workflow has the operations of `dozor.Workflow`, and one for
+---each signal. The schema of `start` is `input`. Of the field `workflow`, a client sees only `status`,
+---`step`, `items` and `error.code`.
 ---@param operations table<string, string[]> the names of the operations, by supervisor
 ---@return dozor.ExposedRoute
 function http.expose(operations) end

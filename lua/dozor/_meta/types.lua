@@ -112,14 +112,14 @@
 ---@field type string
 ---@field operation? string the name in a message of the form "name" or { name = argument }
 ---@field argument? any the operation's argument, or the whole message if that has another form
----The path of the child that has sent a durable message, or a call with a request id, which a reference adds
+---The path of the child that sent a durable message, or a call with a request id, which a reference adds
 ---by default. For any other call it is the caller's pid.
 ---@field sender? string
 ---@field alarm? string the name of the alarm
----@field trace_id? string 32 hex digits, if the turn has belonged to a trace; see docs/operate/tracing.md
----The saved fields that the turn has changed. A state that is not a table has the name "state".
+---@field trace_id? string 32 hex digits, if the turn belonged to a trace; see docs/operate/tracing.md
+---The saved fields that the turn changed. A state that is not a table has the name "state".
 ---@field changes? table<string, dozor.HistoryChange>
----@field is_truncated? true the argument or a change has been truncated, or more than 100 fields have changed
+---@field is_truncated? true the argument or a change was truncated, or more than 100 fields changed
 
 ---@class dozor.HistoryChange
 ---@field old any
@@ -172,7 +172,7 @@
 ---@field cancel fun(self: dozor.Workflow): true
 ---@field pause fun(self: dozor.Workflow): true no step, attempt or child begins until `resume`
 ---@field resume fun(self: dozor.Workflow): true
----Ends the pause before a retry, or retries the step that has ended the workflow. Raises `already_finished`.
+---Ends the pause before a retry, or retries the step that ended the workflow. Raises `already_finished`.
 ---@field retry fun(self: dozor.Workflow): true
 ---@field forget fun(self: dozor.Workflow): true deletes the workflow and its children once it has ended
 
@@ -181,13 +181,13 @@
 ---@field status "running"|"waiting"|"paused"|"done"|"failed"|"cancelled"
 ---@field step? string the current step, or the last one of a workflow that is not done
 ---@field result? any
----@field error? any why the workflow has failed, or the last error of a step or a bug that is being retried
+---@field error? any why the workflow failed, or the last error of a step or a bug that is being retried
 ---@field failures? integer how many of those attempts have failed in a row
 ---The progress of `flow.map` or `flow.children`. An item that waits for a retry counts as running.
 ---@field items? { total: integer, running: integer, done: integer, failed: integer, cancelled: integer }
----@field parent? string the path of the workflow that has started this one as its child
+---@field parent? string the path of the workflow that started this one as its child
 ---@field cancellation? "requested"|"raised"
----@field began_at? number absent only in a workflow that dozor 0.2 has finished
+---@field began_at? number absent only in a workflow that finished under dozor 0.2
 ---@field ended_at? number
 
 ---The steps of a workflow. A step is identified by its name, of 1 to 100 bytes, and by how often `run` has
@@ -199,7 +199,7 @@
 ---Runs `fn(key)` at least once, and returns a copy of its first result, of at most 1 MiB. `key` is unique,
 ---and the same for every attempt. An error, `return nil, err`, a timeout or a crash is retried with backoff.
 ---After `max_attempts`, or an error with `final = true`, the step raises `step_failed` with the `cause`,
----although an attempt may have had its effect. If a crash has interrupted the last attempt, it raises
+---although an attempt may have had its effect. If a crash interrupted the last attempt, it raises
 ---`outcome_unknown`.
 ---@field step fun(name: string, fn: (fun(key: string): any, any?), options: dozor.StepOptions?): any
 ---Runs a workflow of this supervisor, whose id is the step's key. Returns its result, or raises its error.
@@ -213,7 +213,7 @@
 ---Waits for a time, which may be years. A negative time counts as 0.
 ---@field sleep fun(name: string, ms: number, options: dozor.WaitOptions?)
 ---Returns the value of the oldest signal with one of these names, or nil after the timeout. If `names` is a
----list, the second result is the signal's name. An enqueued signal counts from the time at which it was
+---list, the second result is the signal's name. A signal counts from the time at which it was called or
 ---enqueued. A negative time counts as 0.
 ---@field wait fun(names: string|string[], timeout_ms: number?, options: dozor.WaitOptions?): any, string?
 ---Like `pcall`, but catches only a failed step, a refusal and `cancelled`. Any other error is a bug.
@@ -316,7 +316,7 @@ function Flow.queue(supervisor, id) end
 ---@field code dozor.ErrorCode|string a machine-readable error code
 ---@field message string a human-readable description
 ---@field where? string the `file:line` of the call, if a function was used incorrectly
----@field is_reply? boolean for a call to an address: the child has sent this error, as with `reply_error`
+---@field is_reply? boolean for a call to an address: the child sent this error, as with `reply_error`
 ---@field [string] any details that depend on the code, such as `dest`, `reason`, `cause` or `field`
 
 ---The callbacks of a process. All callbacks except `init` are optional, and any callback may wait. A handler
@@ -471,12 +471,12 @@ function Flow.queue(supervisor, id) end
 ---@field restart_intensity? dozor.RestartIntensity
 ---Stops the supervisor when any or all of its significant children have ended and will not restart. The
 ---default is "never". If the host then has nothing left to run, it exits: with code 1 if a significant child
----has failed, also in a nested supervisor that is itself significant. A host that is in a cluster or has a
+---has failed, even in a nested supervisor that is itself significant. A host that is in a cluster or has a
 ---shared supervisor keeps running.
 ---@field auto_shutdown? "never"|"any_significant"|"all_significant"
 ---@field name? string the supervisor's cluster-wide name
 ---A child goes to sleep after this long without a message. Valid only for `supervisor.start_shared` with a
----`child_template`. The default is "infinity".
+---`child_template`. The default is 60000 for entities and workflows, and otherwise "infinity".
 ---@field idle_timeout_ms? dozor.Time
 ---The maximum number of children that one node may run. At the limit, the child that has been idle longest
 ---goes to sleep to make room, if it is durable or `idle_timeout_ms` is set. Valid only for
@@ -638,7 +638,7 @@ function Flow.queue(supervisor, id) end
 ---@class dozor.TestSaved
 ---@field state? any the saved fields. A field that is absent gets its initial value
 ---@field nil_fields? string[] the fields that were saved as nil, and therefore do not get their initial value
----@field version? number of the behaviour that has saved the state; default: the current one
+---@field version? number of the behaviour that saved the state; default: the current one
 ---@field alarms? table<string, dozor.Alarm> by name
 ---@field history? table[] the rows of a workflow, as `dozor why --test` writes them
 ---Sets the simulated wall clock to this time, in ms since 1970, from where it runs on until the test ends.
@@ -714,10 +714,10 @@ function Flow.queue(supervisor, id) end
 ---Maps error codes to statuses from 400 to 599. If `before` or a route raises an error with such a code, the
 ---response is the JSON object `{ code, message, field }`, and the process does not crash. From status 500
 ---upwards, the error's own message is logged instead of being sent. The defaults are `invalid_input` 400,
----`unauthenticated` 401, `unauthorized` 403, `not_found` and `not_started` 404, `already_finished` 409,
----`too_large` 413, `id_conflict` 422, `overloaded`, `noconnection` and `store_unavailable` 503, and `timeout`
----504; `false` removes a default. A string that is not a valid id for `dozor.address` or `dozor.call`, and an
----invalid cursor, count as `invalid_input`.
+---`unauthenticated` 401, `unauthorized` 403, `not_found` and `not_started` 404, `already_finished` and
+---`not_cancellable` 409, `too_large` 413, `id_conflict` 422, `too_many_signals` 429, `overloaded`,
+---`noconnection` and `store_unavailable` 503, and `timeout` 504; `false` removes a default. A string that is
+---not a valid id for `dozor.address` or `dozor.call`, and an invalid cursor, count as `invalid_input`.
 ---@field errors? table<string, integer|false>
 ---Handles WebSocket messages. A route must first accept the WebSocket by responding with status 101.
 ---@field message? fun(data: string, state: any, from: dozor.From, type: "text"|"binary"): any, any
@@ -785,7 +785,7 @@ function Flow.queue(supervisor, id) end
 ---@field buckets? number[] a histogram's ascending upper bounds, at most 64; default 0.001 to 10
 ---The maximum number of distinct combinations of label values: 1000 by default, and at most 10000. Updates
 ---that would exceed the limit are dropped. The first drop is logged, and every drop is counted in
----`dozor_metrics_dropped`.
+---`dozor_metrics_dropped_total`.
 ---@field max_series? integer
 
 ---Label values, keyed by label name. Strings are truncated to 256 bytes.

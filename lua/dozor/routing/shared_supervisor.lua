@@ -279,7 +279,9 @@ function M.stats(shared)
   end
   local sums = coordinator.call("count_restarts", { name = shared.name, by_source = by_source })
   local total = M.merge_stats(all)
-  return total and util.merge(total, sums)
+  if not total then return nil end
+  total.is_local_supervisor = nil
+  return util.merge(total, sums)
 end
 
 -- ------------------------------------------------------------------------------------------------ changes --

@@ -114,6 +114,7 @@ test("hash spreads the children over the nodes", function()
   local by_node = spread(90)
   test.equal({ by_node[b] > 15, by_node[c] > 15, by_node[dozor.node()] > 15 }, { true, true, true })
   test.equal(S.stats("rooms").children_by_node, by_node)
+  test.equal(S.stats("rooms").is_local_supervisor, nil)
 end)
 
 test("round_robin cycles through the nodes", function()

@@ -95,13 +95,16 @@ crash() { # crash SIGNAL FAULT
 }
 
 expect_frame() { # expect_frame FILE FUNCTION: addr2line finds the function in the backtrace
-  sed -n "s|^    .*$(basename "$1")+||p" err.log | addr2line -f -e "$1" >functions.log
+  local symbols="$1"
+  [ "$1" != "$dozor" ] || symbols="${PROGRAM_SYMBOLS:-$1}" # the release archive has them in a separate file
+  sed -n "s|^    .*$(basename "$1")+||p" err.log | addr2line -f -e "$symbols" >functions.log
   expect functions "$2"
 }
 
 report_of_a_stripped_program_names_the_version_the_process_and_the_callers() {
-  strip -o stripped "$dozor"
-  dozor=./stripped crash SEGV bad_write
+  copy_program stripped
+  strip stripped/bin/dozor
+  dozor=stripped/bin/dozor crash SEGV bad_write
   expect err "dozor: fatal signal SIGSEGV at address 0x18"
   expect err "version: $("$dozor" --version)"
   expect err "thread: dozor worker"

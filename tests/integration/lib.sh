@@ -77,3 +77,9 @@ run_tests() {
     rm -f "$work"/dozor/*.sock # the next test must not find the sockets of killed nodes
   done
 }
+
+# copy_program PREFIX: copies the program to PREFIX/bin/dozor. The release archive's program needs its libraries in PREFIX/lib.
+copy_program() {
+  install -D "$dozor" "$1/bin/dozor"
+  ln -s "$(dirname "$dozor")/../lib" "$1/lib"
+}

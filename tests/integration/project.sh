@@ -47,8 +47,7 @@ the_next_steps_quote_a_path_with_a_space() {
 }
 
 a_copied_program_gives_a_project_the_public_declarations() {
-  mkdir -p copy/of/bin
-  cp "$dozor" copy/of/bin/dozor
+  copy_program copy/of
   run 0 copy/of/bin/dozor new edited
   diff -r -x core.lua "$declarations" edited/dozor-types || fail "the declarations differ"
   grep -qF '["dozor-types"]' edited/.luarc.json || fail "it names: $(cat edited/.luarc.json)"

@@ -91,14 +91,21 @@ describe("the system's certificates", function()
     local bundled = https_url(peers.certificate(folder, "bundled"))
     local other, other_key = peers.certificate(folder, "other")
     local unknown = https_url(other, other_key)
+    local function request_linked()
+      if peers.has_ca_directory() then
+        equal(dozor.http.request(linked).status, 200)
+      else
+        raises("tls_failed", dozor.http.request, linked)
+      end
+    end
 
     shell "openssl rehash /etc/ssl/certs"
     if peers.has_libcurl(7, 84) and not peers.has_libcurl(8, 21) then -- the other versions require the bundle
-      equal(dozor.http.request(linked).status, 200)
+      request_linked()
     end
     shell(("cp %s/bundled.crt /etc/ssl/certs/ca-certificates.crt"):format(folder))
     equal(dozor.http.request(bundled).status, 200)
-    equal(dozor.http.request(linked).status, 200) -- although the bundle lacks it
+    request_linked() -- the bundle lacks it
     raises("tls_failed", dozor.http.request, unknown)
     raises("tls_failed", dozor.http.request, { url = linked, ca_file = other })
     raises("tls_failed", dozor.http.request, { url = bundled, ca_file = other })

@@ -117,6 +117,17 @@ function M.has_libcurl(major, minor)
   return its_major * 1000 + its_minor >= major * 1000 + minor
 end
 
+--- True if libcurl was built with a directory of CA certificates. The release archive's was not.
+function M.has_ca_directory()
+  local ffi = require "ffi"
+  ffi.cdef "void *curl_easy_init(void); int curl_easy_getinfo(void *, int, ...); void curl_easy_cleanup(void *);"
+  local libcurl, CURLINFO_CAPATH = ffi.load "libcurl.so.4", 0x100000 + 62
+  local easy, path = libcurl.curl_easy_init(), ffi.new "const char *[1]"
+  local err = libcurl.curl_easy_getinfo(easy, CURLINFO_CAPATH, path)
+  libcurl.curl_easy_cleanup(easy)
+  return err ~= 0 or path[0] ~= nil -- before 7.84, libcurl does not report the directory
+end
+
 --- Starts a Redis server. Redis cannot let the kernel pick a port, so it gets a port that is bound here but not listening.
 ---@return integer port
 function M.redis()

@@ -26,11 +26,69 @@ lua-cjson 2fa0a178840d22551e9da7dd3e26852eeec22d3ad851f5200365456f4b22f064 https
 yyjson    4763df98aa7919a120ac49d8d987ab512092c0a45b3d912bc5ef26e9d2fe289e https://github.com/ibireme/yyjson/archive/refs/tags/0.10.0.tar.gz LICENSE src
 "
 
-# The oldest glibc on which the archive runs.
+# The oldest glibc on which the archive runs. It is the version of the sysroot packages below.
 glibc=2.28
 
-# From conda-forge, for the machine that builds the archive. Each name gets the suffix of the target, such as _linux-64.
-toolchain=(gcc_impl=15.2.0 binutils_impl=2.45.1 "sysroot=$glibc")
+# Packages of conda-forge, as GROUP SHA-256 PATH. The binaries go into the archive. A toolchain is gcc_impl, binutils_impl and
+# sysroot with all their dependencies. Nothing else is installed. CONTRIBUTING.md explains how to update these lines.
+conda_files="
+binaries-amd64 e3b7bb287d1685b15781a6d9e3408d6ddaff23f5a1d0d6c0140619dd3950fe72 linux-64/libgcc-15.2.0-he0feb66_20.conda
+binaries-amd64 67761d0206f84140047a367eaf9befe03a7e157a29ee25aee0047b40801cc6b6 linux-64/libuv-1.52.1-h280c20c_1.conda
+binaries-amd64 eb8a0db0aa570124f7d2a93d7c7f596e3390df5e047818d873baad32985fc736 linux-64/libzlib-1.3.2-h25fd6f3_3.conda
+binaries-amd64 9c1533f1cf784f0e250919c0c9762d0b0e6bc727a79290ffb7cea1ceca1d038c linux-64/openssl-3.6.5-h781a0a9_0.conda
+binaries-amd64 b928c30ddcb0e3f544c6eade8352737e6e610e263276b90232db6a578ef899d8 noarch/tzdata-2026c-h151e31d_0.conda
+binaries-amd64 16080a1c7724f7d25727cdc23c7658e0cec2db52448c1dc0c33467ee2c6e1c62 linux-64/zlib-1.3.2-h25fd6f3_3.conda
 
-# From conda-forge, for the archive.
-binaries=(openssl=3.6.5 libuv=1.52.1 libzlib=1.3.2 zlib=1.3.2 libgcc=15.2.0 tzdata=2026c)
+binaries-arm64 43df385bedc1cab11993c4369e1f3b04b4ca5d0ea16cba6a0e7f18dbc129fcc9 linux-aarch64/libgcc-15.2.0-h8acb6b2_18.conda
+binaries-arm64 52f4bc6e340bde53bfe38e45f6cb1080a2d5f8891da9a647087f7cc6a6edfc22 linux-aarch64/libuv-1.52.1-h80f16a2_1.conda
+binaries-arm64 76efa6cc9d7e6f5ee3bbca0939f64054af2bdfb3c3632531f8e633cf6c2ea41e linux-aarch64/libzlib-1.3.2-hdc9db2a_3.conda
+binaries-arm64 238136f1df197ecd89bafd728a34d0642176f3170423d13d8276746d675a9485 linux-aarch64/openssl-3.6.5-he6ad1d5_0.conda
+binaries-arm64 b928c30ddcb0e3f544c6eade8352737e6e610e263276b90232db6a578ef899d8 noarch/tzdata-2026c-h151e31d_0.conda
+binaries-arm64 3f3c296477cf26474660942f4d8ec104a8eee2cb1abc7c5bfec9ac1102c66451 linux-aarch64/zlib-1.3.2-hdc9db2a_3.conda
+
+toolchain-amd64 1dd3fffd892081df9726d7eb7e0dea6198962ba775bd88842135a4ddb4deb3c9 linux-64/_openmp_mutex-4.5-20_gnu.conda
+toolchain-amd64 0a7d405064f53b9d91d92515f1460f7906ee5e8523f3cd8973430e81219f4917 linux-64/binutils_impl_linux-64-2.45.1-default_hfdba357_102.conda
+toolchain-amd64 2c0b2870210cfc7e8561676844f4bd3884b345c19100e1da84cbfb4994d8f104 linux-64/gcc_impl_linux-64-15.2.0-ha6850e4_19.conda
+toolchain-amd64 41557eeadf641de6aeae49486cef30d02a6912d8da98585d687894afd65b356a noarch/kernel-headers_linux-64-4.18.0-he073ed8_9.conda
+toolchain-amd64 3d584956604909ff5df353767f3a2a2f60e07d070b328d109f30ac40cd62df6c linux-64/ld_impl_linux-64-2.45.1-default_hbd61a6d_102.conda
+toolchain-amd64 e031634c3a928f9594eba868bc46ef5230d6571a364a0c63215b06c4563bfcea linux-64/libgcc-16.2.0-ha9f2e26_7.conda
+toolchain-amd64 38a557eba305468ac1f90ac85e50d8defd76141cb0b8a43b2fc1aca71dd5d5f2 noarch/libgcc-devel_linux-64-15.2.0-hcc6f6b0_119.conda
+toolchain-amd64 92a0bb350c7be6a4eedcb4e111c60aefd176018e6b1c009a6e025dbe9bbcd758 linux-64/libgomp-16.2.0-he0feb66_7.conda
+toolchain-amd64 7a58892a52739ce4c0f7109de9e91b4353104748eb04fc6441d88e8af444ba99 linux-64/libsanitizer-15.2.0-h90f66d4_19.conda
+toolchain-amd64 fa7018298629fc429971fffd6ecba3d27a7b02e4e890d6a93ea01ffebe8cb745 linux-64/libstdcxx-16.2.0-h934c35e_7.conda
+toolchain-amd64 a2385f3611d5cd25378f9cf2367183320731709c067ddd08d43330d3170f15b8 noarch/libstdcxx-devel_linux-64-15.2.0-hd446a21_119.conda
+toolchain-amd64 eb8a0db0aa570124f7d2a93d7c7f596e3390df5e047818d873baad32985fc736 linux-64/libzlib-1.3.2-h25fd6f3_3.conda
+toolchain-amd64 c47299fe37aebb0fcf674b3be588e67e4afb86225be4b0d452c7eb75c086b851 noarch/sysroot_linux-64-2.28-h4ee821c_9.conda
+toolchain-amd64 b928c30ddcb0e3f544c6eade8352737e6e610e263276b90232db6a578ef899d8 noarch/tzdata-2026c-h151e31d_0.conda
+toolchain-amd64 47d682b9f6d6ec9eb1a6e6c3e75ea6273e899e78fb7fc59f81d39745009fbc60 linux-64/zstd-1.5.7-hb78ec9c_7.conda
+
+toolchain-arm64 5a9d58f2f7cb2066e64fda3ba6e352ae947d0be25774d6270cb9dc98f00be821 linux-64/binutils_impl_linux-aarch64-2.45.1-default_hc5fa074_102.conda
+toolchain-arm64 14f940aaa8f94c76d6d88cd8adafffe21a7437078d408189d1a60e474c0e0650 linux-64/gcc_impl_linux-aarch64-15.2.0-hc3a4549_18.conda
+toolchain-arm64 5d224bf4df9bac24e69de41897c53756108c5271a0e5d2d2f66fd4e2fbc1d84b noarch/kernel-headers_linux-aarch64-4.18.0-h05a177a_9.conda
+toolchain-arm64 68ca2efa29a437a2a7228e3675d006b79fe8275b12ffcd2b9800e602a321f728 linux-64/ld_impl_linux-aarch64-2.45.1-default_h27e1c4c_102.conda
+toolchain-arm64 6b9201d9db206c9e0769861e350dd300e1cf440942f6f22c513b9dbc075ad728 noarch/libgcc-devel_linux-aarch64-15.2.0-h8a1c250_18.conda
+toolchain-arm64 9f940b0a86227838b3bacbca42058700306ab3b0db9c24558b4d2e33781b954b noarch/libstdcxx-devel_linux-aarch64-15.2.0-h3c77fe8_18.conda
+toolchain-arm64 eb8a0db0aa570124f7d2a93d7c7f596e3390df5e047818d873baad32985fc736 linux-64/libzlib-1.3.2-h25fd6f3_3.conda
+toolchain-arm64 1bd2db6b2e451247bab103e4a0128cf6c7595dd72cb26d70f7fadd9edd1d1bc3 noarch/sysroot_linux-aarch64-2.28-h585391f_9.conda
+toolchain-arm64 b928c30ddcb0e3f544c6eade8352737e6e610e263276b90232db6a578ef899d8 noarch/tzdata-2026c-h151e31d_0.conda
+toolchain-arm64 47d682b9f6d6ec9eb1a6e6c3e75ea6273e899e78fb7fc59f81d39745009fbc60 linux-64/zstd-1.5.7-hb78ec9c_7.conda
+"
+
+# The licence of each library in the archive, for its SBOM: NAME SPDX-EXPRESSION.
+licences="
+curl         curl
+libgcc       GPL-3.0-only WITH GCC-exception-3.1
+libuv        MIT
+libzlib      Zlib
+llhttp       MIT
+lua-cjson    MIT
+lua-compat53 MIT
+lua-luv      Apache-2.0
+luajit       MIT
+openssl      Apache-2.0
+postgresql   PostgreSQL
+sqlite3      blessing
+tzdata       LicenseRef-Public-Domain
+yyjson       MIT
+zlib         Zlib
+"

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # archive.sh amd64|arm64 - runs the archive that scripts/release has built, in a root that has only the oldest supported glibc and a
 # static BusyBox. It compiles its C code with the toolchain that scripts/release has left in build/archive.
-# Needs root and the packages busybox-static, iproute2, openssl and postgresql; for arm64 also qemu-user-static and Linux 6.7.
+# Needs root and the packages busybox-static, gdb-multiarch, iproute2, openssl and postgresql.
+# For arm64, it also needs qemu-user-static and Linux 6.7.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/support/release_archive.sh"
+source "$source_dir/deps/versions.sh"
 # The servers get a network of their own, and every process and mount ends with the test.
 [ $$ = 1 ] || exec unshare --mount --net --pid --mount-proc --kill-child "$BASH" "$0" "$@"
 ip link set lo up
@@ -68,11 +70,46 @@ rejects() {
 }
 
 step "the contents"
+sbom="$unpacked/share/doc/dozor/sbom.cdx.json"
 quietly "$source_dir/packaging/archive/check" "$archive"
 for library in LuaJIT luv lua-cjson llhttp yyjson curl postgresql openssl libuv lua-compat53 sqlite3 zlib libgcc tzdata; do
   grep -A 12 -E "^===== .* contains ${library}[-0-9]*," "$unpacked/share/doc/dozor/copyright" | sed -n '2,/^===== /p' |
     grep -v '^===== ' | grep . >/dev/null || fail "the licence of $library is missing"
+  pin="$(jq -er --arg name "${library,,}" '.components[] | select(.name == ($name, "lua-" + $name))
+    | "\(.hashes[0].content) \(.properties[0].value)"' "$sbom")" || fail "the SBOM lacks $library"
+  grep -qF " $pin" <<<"$debian_files$conda_files" || fail "the SBOM has '$pin', which is not a pin"
 done
+openssl_version="$(jq -r '.components[] | select(.name == "openssl").version' "$sbom")"
+prints "^OpenSSL $openssl_version " strings "$unpacked/lib/dozor/libcrypto.so.3"
+
+step "a package of conda-forge is installed only if it has the pinned hash"
+read -r _ hash path < <(grep "^binaries-$arch .*/libzlib-" <<<"$conda_files")
+install -D "$(find "$source_dir/build/archive/downloads" -name "${path#*/}" -print -quit)" "$work/mirror/conda-forge/$path"
+cp "$source_dir/deps/conda" "$work/"
+install_pin() {
+  echo "conda_files='test $1 $path'" >"$work/versions.sh"
+  rm -rf "$work/installed"
+  MAMBA_CHANNEL_ALIAS="file://$work/mirror" CONDA_PKGS_DIRS="$work/packages" "$work/conda" test "$work/installed"
+}
+quietly install_pin "$hash"
+fails_with "SHA256 doesn't match" install_pin "$(rev <<<"$hash")"
+fails_with "must be 64 hexadecimal digits" install_pin "${hash:1}"
+
+step "gdb finds the debug symbols by build id"
+unpack_symbols
+# has_line FILE FUNCTION SOURCE
+has_line() {
+  local gdb=(gdb-multiarch -nx -batch -ex "info line $2" "$unpacked/$1")
+  prints "No line number information|not defined|No symbol table" "${gdb[@]}" -ex echo
+  prints "^Line [0-9]+ of \".*$3\".* <$2" "${gdb[@]}" -iex "set debug-file-directory $work/debug"
+}
+for file in bin/dozor lib/libdozor.so; do
+  has_line "$file" dz_host_start core/api/host.c
+  has_line "$file" lj_gc_fullgc lj_gc.c
+done
+has_line lib/dozor/libcurl.so.4 curl_multi_cleanup multi.c
+has_line lib/dozor/libpq.so.5 PQconnectPoll fe-connect.c
+has_line lib/dozor/libsqlite3.so.0 sqlite3_config sqlite3.c
 
 step "the check of the archive"
 rejects "needs glibc 2\.[3-9]" cp /bin/ls bin/
@@ -82,13 +119,18 @@ rejects "the limit is 15000000" dd if=/dev/urandom of=padding bs=1M count=15 sta
 
 step "the bare root"
 make_root
-source "$source_dir/deps/versions.sh"
 prints "release version $glibc" inside /lib64/libc.so.6
 
 step "LD_LIBRARY_PATH does not replace the bundled libraries"
 mkdir "$root/decoys"
 for library in "$unpacked"/lib/dozor/*; do echo "not a library" >"$root/decoys/${library##*/}"; done
 prints "^dozor [0-9]" inside LD_LIBRARY_PATH=/decoys dozor --version
+
+step "addr2line resolves the frames of a crash report"
+fails_with "fatal signal SIGABRT" lua <<<'local ffi = require "ffi" ffi.cdef "void abort(void);" ffi.C.abort()'
+mapfile -t frames < <(sed -n 's/^    .*dozor+//p' "$work/quiet.log")
+prints "^thread_main at .*core/.*\.c:[1-9]" "${cc%gcc}addr2line" -fip -e "$(symbols_of bin/dozor)" "${frames[@]}" </dev/null
+expect_output "lj_ccall_func at .*lj_ccall\.c:[1-9]"
 
 step "the demo"
 small=()

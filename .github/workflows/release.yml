@@ -12,7 +12,7 @@ jobs:
   archive:
     name: ${{ matrix.arch }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 75
     strategy:
       fail-fast: false
       matrix:
@@ -26,7 +26,7 @@ jobs:
         run: |
           apt-get update
           apt-get install -y --no-install-recommends bison build-essential busybox-static bzip2 ca-certificates cmake curl flex git \
-            iproute2 ninja-build openssl patchelf pkg-config postgresql qemu-user qemu-user-static tcl
+            gdb-multiarch iproute2 jq ninja-build openssl patchelf pkg-config postgresql qemu-user qemu-user-static tcl
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -36,6 +36,9 @@ jobs:
       - uses: actions/checkout@v4
       - run: scripts/release ${{ matrix.arch }}
       - run: tests/archive.sh ${{ matrix.arch }}
+      # QEMU is too slow for the time limits of these tests.
+      - if: matrix.arch == 'amd64'
+        run: scripts/setup && tests/archive_suite.sh
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.arch }}
@@ -64,11 +67,13 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           merge-multiple: true
-      # The files are named after the tag, so this fails if the tag is not the version in CMakeLists.txt.
+      # The files are named after the tag, so this fails if the tag is not the version in dozor.h.
+      # A version with a suffix, such as -rc.1, is a prerelease.
       - name: Create a draft of the release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
+          PRERELEASE: ${{ contains(github.ref_name, '-') }}
         run: |
-          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "CHANGELOG.md lists the changes." \
-            "dozor-${GITHUB_REF_NAME#v}"-linux-{amd64,arm64}.tar.gz{,.sha256}
+          gh release create "$GITHUB_REF_NAME" --draft --prerelease="$PRERELEASE" --verify-tag --notes "CHANGELOG.md lists the changes." \
+            "dozor-${GITHUB_REF_NAME#v}"-linux-{amd64,arm64}{,-debug}.tar.gz{,.sha256}

@@ -2,6 +2,12 @@
 
 source "$(dirname "${BASH_SOURCE[0]}")/debian_root.sh"
 
+unpack() { # unpack TARBALL DIRECTORY
+  (cd "$(dirname "$1")" && sha256sum --quiet --check "$1.sha256") || fail "the checksum of $1 is wrong"
+  mkdir "$2"
+  tar -xzf "$1" --strip-components=1 -C "$2"
+}
+
 # unpack_archive ARCH: verifies and unpacks what scripts/release has built. Sets $archive, $unpacked and the scratch directory $work.
 unpack_archive() {
   local version
@@ -9,14 +15,17 @@ unpack_archive() {
   version="$(sed -nE 's/^#define DZ_VERSION "(.*)"/\1/p' "$source_dir/core/include/dozor.h")"
   archive="$source_dir/build/archive/dozor-$version-linux-$1.tar.gz"
   [ -f "$archive" ] || fail "there is no $archive; run scripts/release $1"
-  (cd "$(dirname "$archive")" && sha256sum --quiet --check "$archive.sha256") || fail "the checksum is wrong"
   work="$(mktemp -d /var/tmp/dozor-archive.XXXXXX)"
   trap 'rm -rf --one-file-system "$work"' EXIT
   chmod 755 "$work"
   unpacked="$work/dozor"
-  mkdir "$unpacked"
-  tar -xzf "$archive" --strip-components=1 -C "$unpacked"
+  unpack "$archive" "$unpacked"
 }
+
+unpack_symbols() { unpack "${archive%.tar.gz}-debug.tar.gz" "$work/debug"; }
+
+# symbols_of FILE: prints the path of the debug symbols for a file of the archive.
+symbols_of() { LC_ALL=C readelf --notes "$unpacked/$1" | sed -nE "s|.*Build ID: (..)(.*)|$work/debug/.build-id/\1/\2.debug|p"; }
 
 expect_output() {
   grep -qE "$1" "$work/quiet.log" || { tail -n 30 "$work/quiet.log" >&2; fail "the output does not match '$1'"; }

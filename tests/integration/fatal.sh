@@ -97,7 +97,7 @@ crash() { # crash SIGNAL FAULT
 expect_frame() { # expect_frame FILE FUNCTION: addr2line finds the function in the backtrace
   local symbols="$1"
   [ "$1" != "$dozor" ] || symbols="${PROGRAM_SYMBOLS:-$1}" # the release archive has them in a separate file
-  sed -n "s|^    .*$(basename "$1")+||p" err.log | addr2line -f -e "$symbols" >functions.log
+  sed -n "s|^    .*$(basename "$1")+||p" err.log | addr2line -f -i -e "$symbols" >functions.log
   expect functions "$2"
 }
 

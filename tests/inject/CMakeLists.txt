@@ -7,7 +7,7 @@ set_target_properties(dozor-inject PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT
 
 set(inject $<TARGET_FILE:dozor-inject>)
 set(sweep ${inject} run --log-level off ${CMAKE_CURRENT_SOURCE_DIR}/sweep.lua)
-dz_test(inject/internal LABELS release_only COST 100 TIMEOUT 400
+dz_test(inject/internal LABELS release_only COST 100
   COMMAND ${with_postgres} bash ${CMAKE_CURRENT_SOURCE_DIR}/internal.sh ${inject})
 
 # Samples; `scripts/nightly inject` runs every point.

@@ -19,20 +19,20 @@ dz_shell_test(services LABELS release_only COST 50)
 dz_shell_test(upgrade LABELS release_only COST 50)
 dz_shell_test(operate LABELS release_only COST 100)
 dz_shell_test(operate_shared LABELS release_only COST 100)
-dz_shell_test(state LABELS release_only TIMEOUT 400 COST 100)
-dz_shell_test(typescript LABELS release_only TIMEOUT 300 ENVIRONMENT no_proxy=*)
+dz_shell_test(state LABELS release_only COST 100)
+dz_shell_test(typescript LABELS release_only ENVIRONMENT no_proxy=*)
 
 # CONTRIBUTING.md has the command for a longer run.
 set(storm bash ${here}/storm.sh ${dozor} 4 200)
 dz_test(integration/storm LABELS release_only COST 200 PROCESSORS 2 COMMAND ${storm})
 dz_test(integration/storm_postgres LABELS release_only COST 200 PROCESSORS 2 COMMAND ${with_postgres} ${storm})
 
-dz_test(integration/state_postgres LABELS release_only TIMEOUT 400 COST 100 COMMAND ${with_postgres} bash ${here}/state_postgres.sh ${dozor})
+dz_test(integration/state_postgres LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/state_postgres.sh ${dozor})
 dz_test(integration/migrate_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/migrate.sh ${dozor})
 dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/queue_postgres.sh ${dozor})
 dz_test(integration/cold_start LABELS release_only COST 50 COMMAND bash ${here}/cold_start.sh ${dozor})
-dz_test(integration/start_shared LABELS release_only TIMEOUT 400 COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
-dz_test(integration/health LABELS release_only TIMEOUT 400 COST 100 ENVIRONMENT no_proxy=*
+dz_test(integration/start_shared LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
+dz_test(integration/health LABELS release_only COST 100 ENVIRONMENT no_proxy=*
   COMMAND ${with_postgres} ${dozor} run --workers 1 ${PROJECT_SOURCE_DIR}/tests/health/run.lua)
 
 set(embed_flags $<0:>) # an empty argument; CMake would drop "" from the command
@@ -46,7 +46,7 @@ endif()
 set(docs bash ${here}/docs.sh ${dozor} ${PROJECT_BINARY_DIR} ${embed_flags})
 dz_test(integration/embed COST 50 RESOURCE_LOCK install
   COMMAND bash ${here}/embed.sh ${PROJECT_BINARY_DIR} ${PROJECT_SOURCE_DIR} ${CMAKE_C_COMPILER} ${CMAKE_COMMAND} ${embed_flags})
-dz_test(integration/docs LABELS release_only TIMEOUT 400 COST 50 RESOURCE_LOCK install COMMAND ${docs})
+dz_test(integration/docs LABELS release_only COST 50 RESOURCE_LOCK install COMMAND ${docs})
 dz_test(integration/tutorial LABELS release_only RESOURCE_LOCK install
   COMMAND ${with_postgres} ${docs} ${PROJECT_SOURCE_DIR}/docs/start/tutorial-2.md)
 

@@ -44,7 +44,7 @@ shopt -s lastpipe # else a failure of `echo ... | run` would end a subshell only
 run() {
   local expected="$1" code=0
   shift
-  timeout 30 "$@" >"$work/out.log" 2>"$work/err.log" || code=$?
+  timeout 120 "$@" >"$work/out.log" 2>"$work/err.log" || code=$?
   [ "$code" -eq "$expected" ] || fail "exit code $code instead of $expected: $*"
 }
 

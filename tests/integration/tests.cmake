@@ -1,6 +1,6 @@
 # Real nodes as OS processes, really hurt: each file of cases/ is a test.
 function(dz_case name)
-  dz_test(integration/${name} TIMEOUT 300 ${ARGN} COMMAND ${dozor} run ${CMAKE_CURRENT_FUNCTION_LIST_DIR}/run.lua ${name})
+  dz_test(integration/${name} ${ARGN} COMMAND ${dozor} run ${CMAKE_CURRENT_FUNCTION_LIST_DIR}/run.lua ${name})
 endfunction()
 
 dz_case(failover LABELS tsan)

@@ -46,22 +46,22 @@ endforeach()
 dz_spec(compiled LABELS slow ENVIRONMENT no_proxy=* OPTIONS --store memory --workers 2 --log-level off)
 dz_spec(start_shared LABELS release_only COST 50 OPTIONS --store memory --workers 2 --log-level off)
 
-dz_test(spec/store LABELS release_only TIMEOUT 240 COST 100 COMMAND bash ${specs}/store.sh ${dozor})
-dz_test(spec/store_postgres LABELS release_only TIMEOUT 240 COST 100 COMMAND ${with_postgres} bash ${specs}/store.sh ${dozor})
+dz_test(spec/store LABELS release_only COST 100 COMMAND bash ${specs}/store.sh ${dozor})
+dz_test(spec/store_postgres LABELS release_only COST 100 COMMAND ${with_postgres} bash ${specs}/store.sh ${dozor})
 
 file(GLOB durable_tests CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/tests/durable/tests/*_test.lua)
 foreach(file IN LISTS durable_tests)
   string(REGEX REPLACE ".*/|_test.lua$" "" name ${file})
-  dz_test(spec/durable_${name} LABELS release_only TIMEOUT 400 COMMAND ${dozor} test ${file})
+  dz_test(spec/durable_${name} LABELS release_only COMMAND ${dozor} test ${file})
 endforeach()
-dz_test(spec/greeting TIMEOUT 400 COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/durable/greeting.lua)
+dz_test(spec/greeting COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/durable/greeting.lua)
 
 dz_test(spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=${dozor} -DSCRIPT=${specs}/halt_order.lua
   -DEXPECTED=${specs}/expected/halt_order.txt -P ${specs}/compare.cmake)
 
 # Under a sanitizer, the bounds on CPU time and memory do not apply, and 100,000 processes take too long.
 if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
-  dz_spec(hostile TIMEOUT 300 COST 50 ENVIRONMENT no_proxy=* OPTIONS --log-level error)
+  dz_spec(hostile COST 50 ENVIRONMENT no_proxy=* OPTIONS --log-level error)
   dz_spec(scale LABELS slow)
 endif()
 
@@ -108,12 +108,12 @@ dz_example(webhooks ENVIRONMENT no_proxy=* COMMAND ${with_postgres} ${dozor} run
 dz_example(webhooks_tests COMMAND ${dozor} test ${examples}/webhooks)
 dz_example(webhooks_sim COMMAND ${dozor} sim --nodes 3 --runs 4 ${examples}/webhooks/sim.lua)
 
-dz_example(tickets TIMEOUT 240 COST 50 ENVIRONMENT no_proxy=*
+dz_example(tickets COST 50 ENVIRONMENT no_proxy=*
   COMMAND ${with_postgres} ${dozor} run ${specs}/run.lua ${specs}/tickets_spec.lua)
-dz_example(tickets_tests TIMEOUT 240 COMMAND ${dozor} test ${examples}/tickets)
-dz_example(tickets_sim TIMEOUT 240 COST 50 COMMAND ${dozor} sim --nodes 3 --runs 1 --calm-ms 700000 ${examples}/tickets/sim.lua)
+dz_example(tickets_tests COMMAND ${dozor} test ${examples}/tickets)
+dz_example(tickets_sim COST 50 COMMAND ${dozor} sim --nodes 3 --runs 1 --calm-ms 700000 ${examples}/tickets/sim.lua)
 dz_example(tickets_secret TIMEOUT 30 ENVIRONMENT TICKETS_SECRET= PASS_REGULAR_EXPRESSION "dozor: [^\n]*set TICKETS_SECRET"
   COMMAND ${dozor} run --store memory ${examples}/tickets/main.lua 0)
 
-dz_example(chargers_tests TIMEOUT 240 COMMAND ${dozor} test ${examples}/chargers)
-dz_example(chargers_sim TIMEOUT 240 COMMAND ${dozor} sim --nodes 3 --runs 1 --calm-ms 120000 ${examples}/chargers/sim.lua)
+dz_example(chargers_tests COMMAND ${dozor} test ${examples}/chargers)
+dz_example(chargers_sim COMMAND ${dozor} sim --nodes 3 --runs 1 --calm-ms 120000 ${examples}/chargers/sim.lua)

@@ -45,8 +45,9 @@ dozor.on_shutdown(function() print "the shutdown hook has run" end)
 use_everything(1)
 
 local pids = inject.internal(rank)
-local keys = {} -- the processes start in no fixed order
-for i, pid in ipairs(pids) do keys[pid] = dozor.info(pid).name or ("%03d"):format(i) end
+-- The processes start in no fixed order. Those without a name come last, because their number varies between runs.
+local keys = {}
+for i, pid in ipairs(pids) do keys[pid] = dozor.info(pid).name or ("~%03d"):format(i) end
 table.sort(pids, function(a, b) return keys[a] < keys[b] end)
 if n ~= "all" then pids = { pids[tonumber(n)] } end
 if #pids == 0 then return dozor.shutdown(3) end

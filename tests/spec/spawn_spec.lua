@@ -140,6 +140,7 @@ describe("a behaviour table or a function", function()
         dozor.kill(dozor.spawn(with_init(function() return i end)))
       end
       wait_until(function() return #dozor.processes() == before end)
+      jit.flush() -- traces count as heap, and their number varies
       collectgarbage()
       collectgarbage()
       return collectgarbage "count"

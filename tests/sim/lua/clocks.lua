@@ -5,6 +5,7 @@
 ---     wrong    a host may start with a clock that is far off. The store reports the true time, as PostgreSQL does
 
 local core = require "dozor.core"
+local clock = require "dozor.store.clock"
 local dozor = require "dozor"
 local simulated = require "dozor.store.simulated"
 
@@ -28,9 +29,11 @@ end
 local function report_true_time()
   local lease = simulated.lease
   function simulated.lease(operation)
-    local sent_at = M.true_ms()
+    local sent_at = core.sim_true_wall_ms()
     local results = lease(operation)
-    if operation[1] == "renew" and results[1] then results[1].wall_ms = sent_at + math.random(0, M.true_ms() - sent_at) end
+    if operation[1] == "renew" and results[1] then
+      results[1].wall_ms = sent_at + math.random(0, core.sim_true_wall_ms() - sent_at)
+    end
     return results
   end
 end
@@ -41,7 +44,8 @@ function M.set()
   local offset_ms = kind == "wrong" and OFFSETS_MS[math.random(#OFFSETS_MS)] or 0
   dozor.sim.note(("the wall clock is off by %d ms"):format(offset_ms))
   core.sim_skew_wall_clock(offset_ms)
-  report_true_time()
+  clock.follow(M.true_ms(), core.boot_ms()) -- as store/client.lua does before the script runs
+  dozor.every_worker(report_true_time) -- the lease may be renewed on any worker
 end
 
 return M

@@ -409,7 +409,9 @@ local function spawn(fn, ...)
 end
 
 function M.start()
-  local life = ("%s.%d"):format(node_name, random(1e6))
+  local lives = (remembered()["lives " .. node_name] or 0) + 1
+  remember("lives " .. node_name, lives)
+  local life = ("%s.%d"):format(node_name, lives)
   if remembered().draining == node_name then remember("draining", false) end -- a restart ends a drain
   remember("serving " .. node_name, not is_stopping)
   if mix.monitor_before_raise or mix.group_before_raise then observer = spawn(observe) end

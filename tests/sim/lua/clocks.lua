@@ -38,14 +38,19 @@ local function report_true_time()
   end
 end
 
---- Sets this host's clock. Call it before the store opens.
+--- Sets this host's clock. Call it before the store opens. The first renewal of the lease corrects the clock, as on a node
+--- that starts while its database is down.
 function M.set()
   if kind == "skewed" then return end
   local offset_ms = kind == "wrong" and OFFSETS_MS[math.random(#OFFSETS_MS)] or 0
   dozor.sim.note(("the wall clock is off by %d ms"):format(offset_ms))
   core.sim_skew_wall_clock(offset_ms)
-  clock.follow(M.true_ms(), core.boot_ms()) -- as store/client.lua does before the script runs
   dozor.every_worker(report_true_time) -- the lease may be renewed on any worker
+end
+
+--- Corrects this host's clock now, as store/client.lua does if it reaches PostgreSQL before the script runs.
+function M.read_from_store()
+  if kind ~= "skewed" then clock.follow(M.true_ms(), core.boot_ms()) end
 end
 
 return M

@@ -147,6 +147,7 @@ if mix.old_code then test.expect_crash "handle_info" end
 if mix.max_children then test.expect_crash "the step 'add' of the workflow" end
 
 clocks.set()
+clocks.read_from_store() -- the child of an ordinary supervisor can set an alarm before its node has a lease
 specs.start()
 clients.start()
 check_once("this node has recovered", check_node)

@@ -162,7 +162,9 @@ row("store-cut", 11000, cut("a", { "a", "store" }))
 row("unplug-after-join", 5000, function(w)
   w:hit "ab"
   w:cut("a", "store")
+  w.b.seeds = ("a@%s:7000"):format(w.a.ip) -- a node does not dial the holder of a lease that is not being renewed
   w:start "b"
+  assert(w.a:count_in_log "node up" > 0, "a has not met b")
   w:cut("a", "b")
   w:measure "b"
   wait_until("a has stopped its children", function() return w.a:count_in_log "has lost its lease" > 0 end)
@@ -240,7 +242,8 @@ row("two-primaries", 6000, function(w)
   w:measure("abc", since)
   w:await_ready "abc"
   local sessions = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
-  wait_until("no node uses the old primary", function() return w.db:sql(sessions) == "0" end)
+  -- An agent for queries keeps its idle session for a minute. It would reconnect before its next query.
+  wait_until("no node uses the old primary", function() return w.db:sql(sessions) == "0" end, 90000)
 end, { has_standby = true })
 
 --- To test a backup, an operator runs the node d on it, pays into every account there, and stops d. The copy has the id and
@@ -277,7 +280,7 @@ row("physical-copy-with-seeds", 1000, run_on_copy(true))
 --- Freezes the server process of a node's latest used connection for records, at a moment when it holds no locks.
 local function freeze_records_connection(w, node)
   local sessions = "SELECT pid FROM pg_stat_activity WHERE application_name = 'dozor' AND client_addr = '%s' "
-    .. "AND query LIKE '%%WITH ORDINALITY%%' " -- leases and scans have no statements for many keys
+    .. "AND query LIKE '%%AS position) n%%' " -- leases and scans have no keyed statements
     .. "ORDER BY query_start DESC LIMIT 1"
   local pid = wait_until("the connection is found", function() return tonumber(w.db:sql(sessions:format(node.ip))) end)
   wait_until("the connection is frozen while it is idle", function()

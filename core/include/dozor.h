@@ -218,7 +218,7 @@ DZ_API int dz_host_options_check(const dz_host_options *options, char *why, size
 
 /* Creates a host without starting any thread. `options` may be NULL for the defaults. The caller frees *out
  * with dz_host_free. Errors: bad_argument, invalid_config (call dz_host_options_check for details),
- * out_of_memory. */
+ * out_of_memory, io (too few file descriptors; each worker needs several). */
 DZ_API int dz_host_new(dz_host **out, const dz_host_options *options);
 
 /* Starts the host's threads, and returns when they are running. A host can be started only once. Errors:

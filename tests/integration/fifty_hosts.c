@@ -9,6 +9,7 @@
 #include <string.h>
 #include <time.h>
 #include <cmocka.h>
+#include "../support/descriptors.h"
 #include "dozor.h"
 
 #define HOSTS      50
@@ -179,6 +180,7 @@ static double mesh(int count)
 static void fifty_hosts_form_a_mesh_and_idle_cost_grows_at_most_linearly(void **state)
 {
     (void)state;
+    require_descriptors(4096);
     write_behavior();
     double few = mesh(FEW), many = mesh(HOSTS);
     remove_behavior();

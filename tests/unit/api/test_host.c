@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 #include <sys/wait.h>
+#include "descriptors.h"
 #include "fault_alloc.h"
 
 static int make(dz_host_options *options)
@@ -46,6 +47,7 @@ static void out_of_range_or_misspelled_options_are_rejected(void **state)
     dz_host_options o;
     (void)state;
     dz_host_options_init(&o);
+    require_descriptors(4096);
     o.workers = 254;
     assert_int_equal(make(&o), 0);
     o.workers = 255;

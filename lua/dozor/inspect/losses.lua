@@ -6,6 +6,7 @@ local M = {}
 ---@class dozor.inspect.Loss
 ---@field node string
 ---@field at number Unix ms
+---@field up_at number when the node last came up, in Unix ms; 0 if that event has been dropped
 ---@field reason string that of the event `node_down`
 ---@field is_replaced boolean
 ---@field moved? integer set by queries/node.lua, like the next two
@@ -33,6 +34,7 @@ function M.find(events, is_forgotten)
     local life = lives[event.node_id] or { joined = event.type == "node_up" and position or 0 }
     lives[event.node_id] = life
     life.last = position
+    if event.type == "node_up" then life.up_at = event.timestamp end
     life.has_left = event.type == "node_down" and event.reason == "goodbye"
   end
   local losses, replaced = {}, 0
@@ -42,6 +44,7 @@ function M.find(events, is_forgotten)
     local is_loss = life.last == position and event.type == "node_down" and not life.has_left
     if is_loss and not is_forgotten(event) then
       local loss = { node = event.node_id, at = event.timestamp, reason = event.reason }
+      loss.up_at = life.up_at or 0
       loss.is_replaced = growth_after(position, lives) > replaced
       if loss.is_replaced then replaced = replaced + 1 end
       losses[#losses + 1] = loss

@@ -196,3 +196,26 @@ test("a call with retry is sent again if its child is fenced while it handles a 
   end, {}, { link = true })
   test.equal(dozor.call(address, "ask", { retry = true, timeout_ms = 60000 }), "done")
 end)
+
+test("a lost node's count of moved children includes those that moved when its lease ended", function()
+  local b = test.start_node()
+  local children = {
+    { id = "x", behavior = "room", node_selector = { node = dozor.node() } },
+    { id = "by_hand", behavior = "room" },
+  }
+  S.start_shared { name = "rooms", children = children }
+  wait_for_lease(b)
+  S.restart_child("rooms", "x", b)
+  S.restart_child("rooms", "by_hand", b)
+  S.restart_child("rooms", "by_hand", dozor.node())
+  client.lease("leave", status_of(b).lease.id)
+  test.eventually(function()
+    local pid = dozor.whereis(dozor.address("rooms", "x"))
+    return pid and dozor.node_of(pid) == dozor.node()
+  end)
+  dozor.sleep(1) -- gives the loss a later timestamp than the move
+  test.crash_node(b)
+  local lost_nodes = require("dozor.inspect.queries.node").lost_nodes
+  test.eventually(function() return lost_nodes()[1] end)
+  test.equal({ lost_nodes()[1].moved, lost_nodes()[1].moved_ms }, { 1, 0 })
+end)

@@ -11,21 +11,27 @@ local shared_view = require "dozor.inspect.shared_view"
 
 local M = {}
 
-local MOVE_MS = 60000 -- the children of a lost node are assumed to have moved within this time
+local MOVE_MS = 60000 -- the children of a lost node are assumed to move within this time of its loss
 local moves = {} -- the results of moved_from for losses older than MOVE_MS, which no longer change
 local HISTORY_CHILDREN = 8000 -- the number of child events that a node retains (core/host/history.h)
 
---- Returns how many children of this node's supervisors have moved off `node` since the time `since`, how
---- long that took, and whether the count may be too low because older events were dropped.
-local function moved_from(node, since)
+--- Returns how many children of this node's supervisors have moved off a lost node, how long after the loss
+--- the last one did, and whether the count may be too low because older events were dropped. Shared children
+--- move when the node's lease ends, which can be before this node notices the loss.
+---@param loss dozor.inspect.Loss
+local function moved_from(loss)
+  local node, since = loss.node, loss.at
   local key = node .. since
   if moves[key] then return unpack(moves[key]) end
-  local function is_move(event) return event.type == "child_migrated" and event.from_node == node end
+  local function is_move(event)
+    if event.type ~= "child_migrated" or event.from_node ~= node then return false end
+    return event.timestamp >= since or event.reason == "node_down"
+  end
   local found = common.cached(key, { "child_migrated" }, is_move, function()
-    local count, last, events = 0, since, common.history(nil, since)
+    local count, last, events = 0, since, common.history(nil, math.max(loss.up_at, since - MOVE_MS))
     for _, event in ipairs(events) do
       if is_move(event) then
-        count, last = count + 1, event.timestamp
+        count, last = count + 1, math.max(last, event.timestamp)
       end
     end
     return { count, last - since, #events >= HISTORY_CHILDREN }
@@ -43,7 +49,7 @@ function M.lost_nodes()
   local reported = {}
   for _, loss in ipairs(list) do
     if not loss.is_replaced or loss.at > core.wall_ms() - common.DAY_MS then
-      loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
+      loss.moved, loss.moved_ms, loss.more = moved_from(loss)
       table.insert(reported, loss)
     end
   end

@@ -75,13 +75,13 @@ function Connection:finish()
   return self
 end
 
+--- No packet arrives with the highest TTL. A socket filter would need privileges on recent kernels.
 function Connection:vanish()
   local ffi = require "ffi"
-  local SOL_SOCKET, SO_ATTACH_FILTER, BPF_RET = 1, 26, 6
+  local IPPROTO_IP, IP_MINTTL = 0, 21
   ffi.cdef 'int spec_setsockopt(int, int, int, const void *, unsigned) __asm__("setsockopt");'
-  self.drop = ffi.new("struct { uint16_t code; uint8_t jt, jf; uint32_t k; }", { code = BPF_RET })
-  local filter = ffi.new("struct { unsigned short count; void *code; }", 1, self.drop)
-  assert(ffi.C.spec_setsockopt(self.socket:fileno(), SOL_SOCKET, SO_ATTACH_FILTER, filter, ffi.sizeof(filter)) == 0)
+  local ttl = ffi.new("int[1]", 255)
+  assert(ffi.C.spec_setsockopt(self.socket:fileno(), IPPROTO_IP, IP_MINTTL, ttl, ffi.sizeof(ttl)) == 0)
 end
 
 function Connection:close()

@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "cli/startup.h"
 
 #define SETTLED_MS   20000u
 #define END_MS       60000u
@@ -820,6 +821,7 @@ uint64_t sim_run_ms(const struct sim_options *options)
 
 static void begin(struct sim_run *run, const struct sim_options *options)
 {
+    startup_allow_descriptors(RLIM_INFINITY); /* a crashed host keeps those of its event loops */
     memset(run, 0, sizeof *run);
     run->options = *options;
     run->rand.state = options->seed;

@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -35,12 +34,9 @@ static void handle(int number, void (*handler)(int))
     sigaction(number, &action, NULL);
 }
 
-/* The usual soft limit of 1024 is too low on a machine with hundreds of processors, each of which gets a
- * worker. The limit is raised only when necessary, because programs that scripts start inherit it. */
-static void allow_descriptors(void)
+void startup_allow_descriptors(rlim_t needed)
 {
     struct rlimit limit;
-    rlim_t needed = DESCRIPTORS + (rlim_t)usable_cores() * DESCRIPTORS_PER_WORKER;
     if (getrlimit(RLIMIT_NOFILE, &limit) || limit.rlim_cur >= needed)
         return;
     limit.rlim_cur = limit.rlim_max < needed ? limit.rlim_max : needed;
@@ -96,5 +92,7 @@ void startup(void)
     if (getpid() == 1)
         leave_process_1();
     reset_signals();
-    allow_descriptors();
+    /* The usual soft limit of 1024 is too low on a machine with hundreds of processors, each of which gets a
+     * worker. The limit is raised only when necessary, because programs that scripts start inherit it. */
+    startup_allow_descriptors(DESCRIPTORS + (rlim_t)usable_cores() * DESCRIPTORS_PER_WORKER);
 }

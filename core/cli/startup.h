@@ -4,12 +4,16 @@
 #ifndef CLI_STARTUP_H
 #define CLI_STARTUP_H
 
+#include <sys/resource.h>
+
 /* After this call, descriptors 0 to 2 are open, no signal is blocked, and SIGCHLD is not ignored. In this
  * process, SIGPIPE and SIGXFSZ only cause the write to fail. In programs started by scripts, both signals
  * keep their default action. The open-file limit is high enough for one worker per processor, if the system
  * allows it. If the program is process 1 (the first process of a container), the program forks. The child
  * continues normally, and the parent runs startup_tend. */
 void startup(void);
+/* Raises the soft limit of open files to `needed`, or to the hard limit if that is lower. */
+void startup_allow_descriptors(rlim_t needed);
 /* Performs the duties of process 1: forwards signals to `child` and reaps orphans. Returns the child's exit
  * code, or 128 plus the number of the signal that killed the child. The caller must have blocked all
  * signals. */

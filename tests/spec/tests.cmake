@@ -35,7 +35,8 @@ dz_test(spec/stubs COMMAND ${dozor} test ${specs}/stubs)
 dz_test(spec/stubs_real_time COMMAND ${dozor} test --real-time ${specs}/stubs/tests/stubs_test.lua)
 dz_test(spec/websocket_real_time COMMAND ${dozor} test --real-time ${specs}/stubs/tests/websocket_test.lua)
 dz_test(spec/stubs_sim COMMAND ${dozor} sim --runs 3 ${specs}/stubs/sim.lua)
-dz_test(spec/conformance LABELS release_only COMMAND ${dozor} test ${specs}/conformance)
+# Its nodes need more file descriptors than the usual soft limit, which dozor must raise.
+dz_test(spec/conformance LABELS release_only COMMAND prlimit --nofile=1024: ${dozor} test ${specs}/conformance)
 dz_test(spec/expose COMMAND ${dozor} test ${specs}/expose)
 dz_test(spec/shared_in_tests LABELS release_only COMMAND ${dozor} test ${specs}/shared)
 

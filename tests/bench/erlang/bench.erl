@@ -120,7 +120,8 @@ run("cast-fan-in", S) ->
     Main = self(),
     Base = status_kb("VmHWM"),
     T = timed(fun() ->
-        [spawn(fun() -> casts(Pid, N), Main ! sent end) || _ <- lists:seq(1, 16)],
+        %% Erlang orders only the signals of one sender, so each sender waits for its own casts.
+        [spawn(fun() -> casts(Pid, N), gen_server:call(Pid, get, infinity), Main ! sent end) || _ <- lists:seq(1, 16)],
         [receive sent -> ok end || _ <- lists:seq(1, 16)],
         Total = 16 * N,
         Total = gen_server:call(Pid, get, infinity)

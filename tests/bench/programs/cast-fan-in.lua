@@ -10,6 +10,7 @@ local seconds = bench.timed(function()
     dozor.spawn(function()
       local cast = dozor.cast
       for _ = 1, N do cast(server, "one") end
+      dozor.call(server, "get", "infinity") -- as in bench.erl
       dozor.send(main, "sent")
     end)
   end

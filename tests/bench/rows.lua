@@ -257,7 +257,7 @@ M.trials = {
   ["cpu-transfer"] = { run = trials.operation "transfer", needs_postgres = true },
   ["address-call"] = { run = trials.program("address-call", { workers = 1 }) },
   ["entity-wake"] = { run = trials.on_postgres "entity-wake", needs_postgres = true },
-  ["entity-ids"] = slow_on_postgres(trials.on_postgres "entity-ids"),
+  ["entity-ids"] = { run = trials.on_postgres "entity-ids", needs_postgres = true },
   ["entity-failover"] = { run = trials.on_postgres "entity-failover", needs_postgres = true },
   ["lease-idle"] = slow_on_postgres(trials.on_postgres "lease-idle"),
   ["enqueue-latency"] = { run = trials.on_postgres "enqueue-latency", needs_postgres = true },
@@ -285,7 +285,7 @@ M.trials = {
   ["server-lines pipelined"] = { run = trials.server("lines", 1000, 16) },
   ["server-http"] = { run = trials.server("http", 64, 1) },
   ["server-connections"] = { run = trials.server("idle", 10000, 1) },
-  ["server-workers"] = { run = trials.two_workers, is_slow = true },
+  ["server-workers"] = { run = trials.two_workers },
   ["client-http"] = { run = trials.http_client },
   ["client-socket"] = { run = trials.socket_client },
 }

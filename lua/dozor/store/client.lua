@@ -100,12 +100,15 @@ local function send_and_wait(dest, message, timeout_ms)
   return result()
 end
 
---- Returns the process with this name, and spawns it if necessary. Raises the error of its `init`.
+--- Returns the process with this name, and spawns it if necessary. Raises the error of its `init`, or
+--- `noproc` if it has exited with its agent during `init`, and can be started again.
 local function find_or_spawn(behavior, name, rank, own_worker, args)
   local opts = { name = name, rank = rank, own_worker = own_worker, timeout_ms = "infinity" }
   local ok, found = pcall(spawn.unless_running, behavior, args, opts) ---@type boolean, any
   if ok then return found end
-  error(found.reason or found, 0)
+  local reason = found.reason or found
+  if type(reason) == "table" and reason.can_restart then reason.code = "noproc" end
+  error(reason, 0)
 end
 
 local enqueue

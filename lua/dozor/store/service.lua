@@ -45,7 +45,7 @@ end
 local function replace_agent(state, cause)
   log.warn("replacing the connection to the store", log_fields(state, cause))
   if state.kill then state.kill() end -- a simulated agent exits through its link
-  core.exit { code = "store_unavailable", message = cause }
+  core.exit { code = "store_unavailable", message = cause, can_restart = true }
 end
 
 --- Reports that the store is unavailable. A fatal error shuts the host down; after any other, the agent
@@ -100,7 +100,7 @@ local function start_agent(state)
       if failure or not part then
         if phase == "open" then
           log.warn("the store agent has exited unexpectedly; restarting it", log_fields(state))
-          core.exit { code = "store_unavailable", message = "the store agent has exited" }
+          core.exit { code = "store_unavailable", message = "the store agent has exited", can_restart = true }
         end
         phase = "failed"
         state.pipe:close()

@@ -1,5 +1,6 @@
 --- internal.lua kill|fail RANK N PORT - starts every kind of long-lived internal process, and ends the Nth one of that rank, by
 --- `dozor.kill` or by force. Exits with 0 if the node still works afterwards, and with 3 if there are fewer such processes.
+--- N may also be the name of a process, or "all".
 
 local dozor = require "dozor"
 local inject = require "inject"
@@ -49,7 +50,10 @@ local pids = inject.internal(rank)
 local keys = {}
 for i, pid in ipairs(pids) do keys[pid] = dozor.info(pid).name or ("~%03d"):format(i) end
 table.sort(pids, function(a, b) return keys[a] < keys[b] end)
-if n ~= "all" then pids = { pids[tonumber(n)] } end
+for _, pid in ipairs(pids) do
+  if keys[pid] == n then pids[n] = pid end
+end
+if n ~= "all" then pids = { pids[tonumber(n) or n] } end
 if #pids == 0 then return dozor.shutdown(3) end
 for _, pid in ipairs(pids) do
   if how == "kill" then dozor.kill(pid) else inject.fail(pid) end

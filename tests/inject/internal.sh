@@ -9,7 +9,7 @@ node() { # node kill|fail RANK N: sets $code
   local port
   port="$(free_port 2)"
   OTEL_EXPORTER_OTLP_ENDPOINT="http://127.0.0.1:$((port + 1))" timeout -s KILL 60 "$dozor" run --workers 1 --spin-us 0 \
-    --store "$POSTGRES" --store-prefix "$1_$2_$3" --metrics "127.0.0.1:$port" "$here/internal.lua" "$@" "$port" >"$work/node.log" 2>&1
+    --store "$POSTGRES" --store-prefix "$1_$2_${3//[^a-z0-9]/_}" --metrics "127.0.0.1:$port" "$here/internal.lua" "$@" "$port" >"$work/node.log" 2>&1
   code=$?
 }
 
@@ -19,8 +19,13 @@ a_killed_service_is_logged_and_restarted() {
     [ "$code" = 0 ] || fail "service $n: exit code $code"
     grep "an internal process has failed and will be restarted" "$work/node.log" >>"$work/killed.log" || fail "service $n is not logged"
   done
+  # Some services start on demand, so their positions vary between runs, and the loop above can miss one.
   # shellcheck disable=SC2016
-  for name in '$store ' '$store/1 ' '$store/leases' '$store/scans' '$store/queries'; do expect killed "$name"; done
+  for name in '$store' '$store/1' '$store/leases' '$store/scans' '$store/queries'; do
+    node kill service "$name"
+    [ "$code" = 0 ] || fail "$name: exit code $code"
+    expect node "will be restarted process=$name "
+  done
   echo "  $((n - 1)) services"
 }
 

@@ -213,7 +213,8 @@ test("a lost node's count of moved children includes those that moved when its l
     local pid = dozor.whereis(dozor.address("rooms", "x"))
     return pid and dozor.node_of(pid) == dozor.node()
   end)
-  dozor.sleep(1) -- gives the loss a later timestamp than the move
+  local moved_by = dozor.wall_ms()
+  test.eventually(function() return dozor.wall_ms() > moved_by end) -- the loss must have a later timestamp
   test.crash_node(b)
   local lost_nodes = require("dozor.inspect.queries.node").lost_nodes
   test.eventually(function() return lost_nodes()[1] end)

@@ -6,6 +6,8 @@ local store = require "held_store"
 local S = dozor.supervisor
 local number = 0
 
+expect_crashes { "out of order", "not yet", "bad request" }
+
 local function with(behavior, test, idle_timeout_ms)
   number = number + 1
   local limits = { max_restarts = 100000 }
@@ -102,7 +104,7 @@ it("call_all takes the options of call, and checks them before it sends anything
   end)
 end)
 
-it("a luv callback can send to an address that is not known yet", function()
+it_in_real_time("a luv callback can send to an address that is not known yet", function()
   with("recorder", function(address)
     local timer = dozor.uv.new_timer()
     timer:start(0, 0, function()
@@ -256,7 +258,7 @@ it("a call that has timed out while its address was resolved is never sent", fun
   end)
 end)
 
-it("a wake and the creation of a child need no look-up", function()
+it_in_real_time("a wake and the creation of a child need no look-up", function()
   with("till", function(address, name)
     dozor.call(dozor.address(name, "first"), { "add", 0 }) -- the node now has its lease
     for _ = 1, 2 do

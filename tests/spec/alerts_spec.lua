@@ -5,7 +5,7 @@ local dozor = require "dozor"
 local peers = require "peers"
 
 local function read(path)
-  local file = assert(io.open(arg[0]:match "^.*/" .. "../../" .. path))
+  local file = assert(io.open(ROOT .. path))
   local text = file:read "*a"
   file:close()
   return text
@@ -44,7 +44,7 @@ local function busy_page()
 end
 
 describe("the alert rules", function()
-  it("use only metrics and labels that a node exports", function()
+  it_in_real_time("use only metrics and labels that a node exports", function()
     local labels_of = {}
     for name, labels in busy_page():gmatch "\n([%w_]+)({[^\n]*)" do
       labels_of[name] = labels

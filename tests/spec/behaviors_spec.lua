@@ -1,5 +1,7 @@
 local dozor = require "dozor"
 
+expect_crashes { "no driver for this disk", "a bug" }
+
 describe("the registry of behaviours", function()
   it("finds the built-in ones by name", function()
     for _, name in ipairs { "pool", "program", "cache" } do
@@ -155,7 +157,8 @@ describe("a built-in behaviour", function()
   end
 
   for _, name in ipairs { "cache", "counter", "program", "worker" } do
-    it("survives any message: " .. name, function()
+    local define = name == "program" and it_in_real_time or it
+    define("survives any message: " .. name, function()
       local receiver = dozor.spawn(server { handle_info = function() end })
       local pid = dozor.spawn(name, { name == "program" and { command = { "sleep", "60" } } or nil })
       for _, msg in ipairs(hostile_messages(receiver)) do

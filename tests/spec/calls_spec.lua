@@ -2,6 +2,8 @@
 
 local dozor = require "dozor"
 
+expect_crashes { "a function cannot be sent" }
+
 local function serve(handle_call) return dozor.spawn(server { handle_call = handle_call }) end
 
 describe("a message", function()

@@ -3,6 +3,8 @@
 
 local dozor = require "dozor"
 
+expect_crashes { "xxxx", "too large for an exit reason", "error loading module 'spawns_itself'" }
+
 local NOWHERE = { name = "x", node = "nobody@127.0.0.1:9" }
 local HERE = "corners_spec%.lua:%d+"
 
@@ -63,7 +65,7 @@ describe("errors", function()
 end)
 
 describe("a process's exit", function()
-  it("through a recursion in C functions affects only that process", function()
+  it_in_real_time("through a recursion in C functions affects only that process", function()
     local function through_gsub(text) return (text:gsub(".", through_gsub)) end
     local function through_sort() table.sort({ 2, 1 }, through_sort) end
     for _, fn in ipairs { function() return through_gsub "x" end, through_sort } do

@@ -21,7 +21,7 @@ local function fires(expression, zone, start, expected)
   equal(actual, expected)
 end
 
-it("the last time in an interval is the one that stepping through the schedule finds", function()
+it_in_real_time("the last time in an interval is the one that stepping through the schedule finds", function()
   local after = ms_of "2026-03-27 00:00"
   for _, expression in ipairs { "*/7 * * * *", "30 2 * * *", "* 3 28 3 *" } do
     local schedule, last = cron.parse(expression, "Europe/Prague"), nil
@@ -33,7 +33,7 @@ it("the last time in an interval is the one that stepping through the schedule f
 end)
 
 describe("the calendar", function()
-  it("agrees with the C library on every day from 1969 to 2408", function()
+  it_in_real_time("agrees with the C library on every day from 1969 to 2408", function()
     for day = -365, 160000 do
       local date = os.date("!*t", day * 86400)
       local year, month, day_of_month = calendar.date(day)
@@ -151,7 +151,7 @@ describe("a time zone", function()
     equal(zones.offset_at(zones.get("zone", "America/Argentina/Buenos_Aires"), ms_of "2020-01-01 00:00" / 1000), -3 * 3600)
   end)
 
-  it("is read from $TZDIR if that is set", function()
+  it_in_real_time("is read from $TZDIR if that is set", function()
     local uv, folder, before = require("dozor").uv, require("peers").folder(), os.getenv "TZDIR"
     local file = assert(io.open(folder .. "/Elsewhere", "wb"))
     file:write(file_with "<+03>-3")

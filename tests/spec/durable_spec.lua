@@ -6,6 +6,12 @@ local frame = require "dozor.store.common.frame"
 local store = require "held_store"
 local timings = require "dozor.inspect.timings"
 
+expect_crashes {
+  "a function cannot be sent", "boom", "as the new state", "upgrade returned a boolean", "saved_by_newer",
+  "no such unit", "too_large", "a bug", "bad record", "the root supervisor must have a name",
+  "saved_by_another_behavior", "owned_elsewhere", "bad_message: state.inner", "the disk is full", "must have an explicit id",
+}
+
 local S, release = dozor.supervisor, store.release
 
 local number = 0
@@ -480,7 +486,7 @@ it("a reply waits for the commit even if the handler waits after it", function()
   end)
 end)
 
-it("changes made in terminate or in a luv callback are not saved", function()
+it_in_real_time("changes made in terminate or in a luv callback are not saved", function()
   local state
   with(counter { terminate = function(_, s) s.n = 100 end, handle_cast = function(_, s) state = s end }, function(child)
     equal(child.ask(1), 1)

@@ -4,6 +4,8 @@
 local dozor = require "dozor"
 local core = require "dozor.core"
 
+expect_crashes { "mine", "attempt to index field 'x'" }
+
 local DEST = "a pid, a registered name or { name =, node = }"
 local DEST_STRING = "a pid or a registered name"
 local NAME = 'a string of 1 to 255 bytes that does not start with "<"'

@@ -2,6 +2,11 @@
 
 local dozor = require "dozor"
 
+expect_crashes {
+  "text", "42", "error object", "{ a = 1 }", "code = 404", "9007199254740992", "list", "x = ", "fn = ", "self = ", "mine",
+  "kept", "{}", "xxxx", "big", "too large", "odd", "assertion failed", "first", "second",
+}
+
 --- Runs `fn` as a process, and returns its exit reason.
 local function reason_of(fn)
   local _, ref = dozor.spawn(fn, {}, { monitor = true })
@@ -40,7 +45,7 @@ describe("a raised value", function()
   end)
 
   it("that is a table with a code keeps its own traceback, and gets no message", function()
-    equal(reason_for({ code = "x", a = 1 }).message, nil)
+    equal(reason_for({ code = "mine", a = 1 }).message, nil)
     equal(reason_for { code = "mine", traceback = "own" }, { code = "mine", traceback = "own" })
   end)
 

@@ -1,8 +1,12 @@
 --- expect.lua - assertions and helpers for specs. A failed assertion raises an error at the calling line of the test.
 
+local core = require "dozor.core"
 local dozor = require "dozor"
 
 local M = {}
+
+--- The root of the repository, with a slash at its end.
+M.ROOT = debug.getinfo(1, "S").source:match "^@(.*)expect%.lua$" .. "../../"
 
 local function show(value, depth)
   depth = depth or 0
@@ -95,6 +99,19 @@ function M.expect_no_message(within_ms)
   if msg ~= nil then error("no message was expected, got " .. show(msg), 2) end
 end
 
+--- Allows the crashes whose error contains one of these strings: in the running test, or at the top of a file in all of its
+--- tests. On the simulated clock, any other crash fails the test.
+function M.expect_crashes(texts)
+  for _, text in ipairs(core.simulated and texts or {}) do
+    require("dozor.test").expect_crash(text)
+  end
+end
+
+local function crash_on_request(text)
+  M.expect_crashes { text }
+  error(text, 2)
+end
+
 --- Returns a behaviour that counts casts, and that fails or exits on request:
 --- call "get" -> count, call { "fail", text }, cast "inc", cast { "crash", text }, cast { "exit", reason }.
 function M.probe(hooks)
@@ -108,12 +125,12 @@ function M.probe(hooks)
       if msg == "get" then return state.count end
       if msg == "args" then return state.args end
       if msg == "self" then return dozor.self() end
-      if type(msg) == "table" and msg[1] == "fail" then error(msg[2]) end
+      if type(msg) == "table" and msg[1] == "fail" then crash_on_request(msg[2]) end
       if type(msg) == "table" and msg[1] == "echo" then return msg[2] end
     end,
     handle_cast = function(msg, state)
       if msg == "inc" then state.count = state.count + 1 end
-      if type(msg) == "table" and msg[1] == "crash" then error(msg[2]) end
+      if type(msg) == "table" and msg[1] == "crash" then crash_on_request(msg[2]) end
       if type(msg) == "table" and msg[1] == "exit" then dozor.exit(msg[2]) end
     end,
     terminate = hooks.terminate,

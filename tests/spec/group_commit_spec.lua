@@ -7,6 +7,8 @@ local store = require "held_store"
 
 local S = dozor.supervisor
 
+expect_crashes { "boom", "too_large", "a function cannot be sent" }
+
 --- A message is the number of a function in this list, which the child runs as its handler.
 local turns = {}
 
@@ -37,13 +39,16 @@ Child.__index = Child
 
 local started = {}
 
---- Like `it`, but stops the supervisors that the test has started.
-local function test(name, fn)
-  it(name, function()
+--- Wraps a test, so that it stops the supervisors that it has started.
+local function with_cleanup(fn)
+  return function()
     fn()
     while started[1] do S.stop(table.remove(started)) end
-  end)
+  end
 end
+
+local function test(name, fn) it(name, with_cleanup(fn)) end
+local function test_in_real_time(name, fn) it_in_real_time(name, with_cleanup(fn)) end
 
 local function start(mailbox_limit)
   local name = "grouped_" .. dozor.unique_id()
@@ -332,7 +337,9 @@ if has_luasocket then
 end
 
 for name, wait in pairs(WAITS) do
-  test(name .. " commits the earlier turns first, but not the running one", function()
+  local uses_socket = name == "pg" or name == "http" or name:find "datagram"
+  local define = uses_socket and test_in_real_time or test
+  define(name .. " commits the earlier turns first, but not the running one", function()
     local child = start():block()
     child:call(ADD)
     child:call(turn(function(state)
@@ -375,7 +382,7 @@ test("a group does not make a small mailbox refuse the calls that it has accepte
   equal(child:run(), { 1, 2, 3, 4, 5, 6 })
 end)
 
-test("a long backlog, large messages and slow handlers are saved in several groups", function()
+test_in_real_time("a long backlog, large messages and slow handlers are saved in several groups", function()
   local function saves_for(count, fn)
     local child = start():block()
     local number = turn(function(state)
@@ -516,7 +523,7 @@ test("random histories agree with a model in which every turn commits alone", fu
   truthy(grouped > 100, "too few histories have used a group: " .. grouped)
 end)
 
-test("a refusal is not blamed for the change that a luv callback has made", function()
+test_in_real_time("a refusal is not blamed for the change that a luv callback has made", function()
   local child, me = start():block(), dozor.self()
   child:call(turn(function(state)
     dozor.uv.new_timer():start(0, 0, function()

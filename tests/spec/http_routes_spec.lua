@@ -6,6 +6,8 @@ local dozor = require "dozor"
 local http = dozor.http
 local servers = 0
 
+expect_crashes { "boom", "timeout" }
+
 --- Runs `fn(send)` while a server has these routes. `send(method, path, body, headers)` returns the status and the decoded body.
 local function serving(routes, fn)
   servers = servers + 1
@@ -35,7 +37,7 @@ local function raising(err) return function() error(err) end end
 local TOO_LARGE = "; an integer outside the range from -9007199254740991 to 9007199254740991 would lose digits"
 
 describe("before", function()
-  it("answers in place of the route, or passes data to it", function()
+  it_in_real_time("answers in place of the route, or passes data to it", function()
     local ran = 0
     serving({
       before = function(request)
@@ -130,7 +132,7 @@ describe("errors", function()
     raises("call_failed", respond, raising { code = "call_failed", message = "a crash", reason = { code = "error" } })
   end)
 
-  it("names the field of the body that is not a valid id", function()
+  it_in_real_time("names the field of the body that is not a valid id", function()
     serving({ ["POST /"] = function(request) return dozor.address("events", request.json.event) end }, function(send)
       local status, body = send("POST", "/", '{"event": "a\\u0000b", "seats": 1}')
       equal({ status, body.field }, { 400, "event" })
@@ -197,7 +199,7 @@ local function verdict(schema, text)
 end
 
 describe("a schema", function()
-  it("keeps invalid bodies from the handler, and names the field", function()
+  it_in_real_time("keeps invalid bodies from the handler, and names the field", function()
     local seat = { type = "object", required = { "row" }, properties = { row = { type = "integer" } } }
     local order = { type = "object", properties = { seats = { type = "array", items = seat } } }
     local ran = 0
@@ -327,7 +329,7 @@ describe("a null field", function()
     contains(raises("bad_argument", http.routes, { ["POST /"] = { keep_nulls = 1, handler = print } }).message, "keep_nulls")
   end)
 
-  it("is omitted from a response, unless the request keeps it", function()
+  it_in_real_time("is omitted from a response, unless the request keeps it", function()
     dozor.behaviors.register("spec_null_server", server { handle_call = http.routes(routes) })
     local pid = dozor.spawn("http_server", { { port = 0, behavior = "spec_null_server" } })
     local url = ("http://127.0.0.1:%d/kept"):format(dozor.behaviors.get("http_server").port(pid))
@@ -363,7 +365,7 @@ describe("test.request", function()
     ["GET /crash"] = raising "a bug",
   } })
 
-  it("returns what a client of http_server gets", function()
+  it_in_real_time("returns what a client of http_server gets", function()
     local cases = {
       { "spec_plain", "POST /", { json = { a = 1 } } },
       { "spec_routed", "POST /echo/a%2Fb?x=1&y=c+d", { json = { 1, 2 }, headers = { Key = "k" } } },

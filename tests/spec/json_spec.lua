@@ -193,7 +193,7 @@ local function require_with(folder, name)
   return module
 end
 
-it("an installed lua-cjson takes precedence over the built-in one", function()
+it_in_real_time("an installed lua-cjson takes precedence over the built-in one", function()
   local folder = assert(dozor.uv.fs_mkdtemp(dozor.uv.os_tmpdir() .. "/cjson-XXXXXX"))
   local file = assert(io.open(folder .. "/cjson.lua", "w"))
   file:write "return 'installed'"

@@ -2,7 +2,6 @@
 
 local dozor = require "dozor"
 
-local ROOT = arg[0]:gsub("tests/spec/[^/]*$", "")
 local LISTS = { integer = "number" }
 
 local function read(path)

@@ -3,6 +3,8 @@
 local dozor = require "dozor"
 local S = dozor.supervisor
 
+expect_crashes { "error object is a nil value", "bad argument #2 to 'handler'" }
+
 --- Validates `text` against the format, and returns a map from each sample's name and labels to its value.
 local function parse(text)
   local samples, family, kind, known = {}, nil, nil, {}
@@ -98,7 +100,7 @@ describe("metrics", function()
     end
   end)
 
-  it("describe the OS process and the version", function()
+  it_in_real_time("describe the OS process and the version", function()
     local function read(name) return parse(require("dozor.telemetry.metrics").text "n")[name .. '{node="n"}'] end
     local seconds, files = read "process_cpu_seconds_total", read "process_open_fds"
     local opened = {}
@@ -112,7 +114,7 @@ describe("metrics", function()
     truthy(require("dozor.telemetry.metrics").text("n"):find 'dozor_build_info{node="n",version="%d+%.%d+%.%d+[-%w.]*"} 1\n', "the version")
   end)
 
-  it("report the open files and their limit when no descriptor is free", function()
+  it_in_real_time("report the open files and their limit when no descriptor is free", function()
     local ffi, text = require "ffi", require("dozor.telemetry.metrics").text
     ffi.cdef "int getrlimit(int, uint64_t *); int setrlimit(int, const uint64_t *);"
     local RLIMIT_NOFILE, limits = 7, ffi.new "uint64_t[2]"
@@ -149,7 +151,7 @@ describe("the service's metrics", function()
   --- Returns the text of /metrics without the `node` label.
   local function page() return (require("dozor.telemetry.metrics").text("n"):gsub('node="n",?', "")) end
 
-  it("count and time requests by server, route pattern and status", function()
+  it_in_real_time("count and time requests by server, route pattern and status", function()
     dozor.behaviors.register("spec_timed", { init = function() return {} end, handle_call = dozor.http.routes {
       ["GET /items/:id"] = function() return "ok" end,
       ["GET /later"] = function(_, _, from)

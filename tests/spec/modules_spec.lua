@@ -2,6 +2,8 @@
 
 local dozor = require "dozor"
 
+expect_crashes { "attempt to index field 'a'", "module 'spec.shares' not found" }
+
 --- Runs fn() in `count` processes on this worker, and returns the results in spawn order.
 local function at_once(count, fn)
   local me = dozor.self()
@@ -98,7 +100,7 @@ local function elsewhere(source)
 end
 
 describe("what the script sets up", function()
-  it("applies on every worker: package.path, package.cpath and arg", function()
+  it_in_real_time("applies on every worker: package.path, package.cpath and arg", function()
     local before, cbefore = package.path, package.cpath
     package.path = arg[0]:gsub("[^/]*$", "lib/?.lua;") .. package.path
     package.cpath = "/nowhere/?.so;" .. package.cpath

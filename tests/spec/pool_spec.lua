@@ -3,6 +3,8 @@
 local dozor = require "dozor"
 local pool = dozor.behaviors.get "pool"
 
+expect_crashes { ": crashed" }
+
 local function start(options)
   options.behavior, options.args = "pool_member", { dozor.self() }
   return dozor.spawn("pool", { options })

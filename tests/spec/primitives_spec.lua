@@ -5,6 +5,8 @@ local dozor = require "dozor"
 local core = require "dozor.core"
 local request = require "dozor.runtime.request"
 
+expect_crashes { "boom" }
+
 local function fails(fn, ...) equal(pcall(fn, ...), false) end
 
 --- Returns the name of the call in the error that `fn` raises where it cannot wait.
@@ -355,7 +357,7 @@ it("a script cannot call the turn loop", function()
   contains(err, "this function is internal to dozor and cannot be called directly")
 end)
 
-it("the simulator's primitives return nothing outside a simulation", function()
+it_in_real_time("the simulator's primitives return nothing outside a simulation", function()
   for name, args in pairs {
     sim_phase = {},
     sim_seed = {},

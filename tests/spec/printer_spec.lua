@@ -5,7 +5,8 @@ local printer = require "dozor.runtime.printer"
 local test = require "dozor.test"
 
 describe("a printed value", function()
-  it("keeps all digits in a failed test and in an argument's error", function()
+  -- `dozor test` fails a test in which `test.equal` has failed, even if the error is caught.
+  it_in_real_time("keeps all digits in a failed test and in an argument's error", function()
     local text = raises("test_failed", test.equal, { [2 ^ 53] = 0.1 + 0.2 }, { [2 ^ 53] = 0.3 }).message
     contains(text, "= 0.30000000000000004 }\nfirst difference at [9007199254740992]")
     equal(raises("bad_argument", dozor.check.text, "id", 2 ^ 53).got, "9007199254740992")

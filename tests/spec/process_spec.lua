@@ -1,5 +1,7 @@
 local dozor = require "dozor"
 
+expect_crashes { "boom", "mine" }
+
 describe("spawn", function()
   it("passes args to init, up to the largest integer key", function()
     local pid = dozor.spawn(probe(), { [1] = "a", [3] = "c" })
@@ -385,7 +387,7 @@ describe("call", function()
 end)
 
 describe("wall_ms", function()
-  it("is the time of day, in whole milliseconds", function()
+  it_in_real_time("is the time of day, in whole milliseconds", function()
     local function system_ms()
       local seconds, microseconds = dozor.uv.gettimeofday()
       return seconds * 1000 + math.floor(microseconds / 1000)
@@ -397,7 +399,7 @@ describe("wall_ms", function()
 end)
 
 describe("a process with long turns", function()
-  it("lets the other processes of its worker run between them", function()
+  it_in_real_time("lets the other processes of its worker run between them", function()
     local handled, seen = 0, nil
     local pid = dozor.spawn(server {
       handle_cast = function()
@@ -475,7 +477,7 @@ describe("receive", function()
     equal(dozor.receive(0), "second")
   end)
 
-  it("with match continues when a luv callback has removed the last message that it examined", function()
+  it_in_real_time("with match continues when a luv callback has removed the last message that it examined", function()
     local me, timer = dozor.self(), dozor.uv.new_timer()
     local _, ref = dozor.spawn(function() end, {}, { monitor = true })
     local last = ("x"):rep(1000)

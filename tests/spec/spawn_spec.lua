@@ -2,6 +2,8 @@
 
 local dozor = require "dozor"
 
+expect_crashes { "later" }
+
 local function with_init(init) return { init = init } end
 
 describe("a start", function()

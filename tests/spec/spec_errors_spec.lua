@@ -1,6 +1,8 @@
 local dozor = require "dozor"
 local supervisor = dozor.supervisor
 
+expect_crashes { "a function cannot be sent to another worker" }
+
 local function refuse(spec, field)
   local err = raises("invalid_spec", supervisor.start, spec)
   contains(err.field, field)

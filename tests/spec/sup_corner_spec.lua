@@ -3,6 +3,8 @@
 local dozor = require "dozor"
 local S = dozor.supervisor
 
+expect_crashes { "in terminate", "raised" }
+
 local journal, live = {}, {}
 local function note(text) journal[#journal + 1] = text end
 local function text() return table.concat(journal, " ") end
@@ -475,7 +477,7 @@ describe("unusual children", function()
   end)
   it("other processes that a start function spawned end with the child, whatever the reason", function()
     local S_end = { stop = S.stop, terminate = function(sup) S.terminate_child(sup, "p") end, kill = function() dozor.kill "child" end,
-      crash = function() dozor.cast("child", { raise = "x" }) end, exit = function() dozor.stop "child" end }
+      crash = function() dozor.cast("child", { raise = "raised" }) end, exit = function() dozor.stop "child" end }
     for how, ends in pairs(S_end) do
       reset()
       local helper, plain
@@ -503,7 +505,7 @@ describe("unusual children", function()
       return dozor.spawn(B "child")
     end } } }
     local child = S.child(sup, "p").pid
-    dozor.cast(helper, { raise = "x" })
+    dozor.cast(helper, { raise = "raised" })
     wait_until(function() return not dozor.alive(helper) end, 1000)
     dozor.sleep(20)
     equal(S.child(sup, "p").pid, child)
@@ -542,7 +544,7 @@ describe("unusual children", function()
       S.start { restart_intensity = { max_restarts = 0 }, children = { kid("in", { name = "in" }) } }
       return dozor.spawn(function() dozor.trap_exit(true) while true do dozor.receive() end end)
     end } } }
-    dozor.cast("in", { raise = "x" })
+    dozor.cast("in", { raise = "raised" })
     wait_until(function() return starts == 2 and S.child(sup, "p").status == "running" end, 1000)
     equal(S.stats(sup).total_restarts, 1)
     S.stop(sup)
@@ -623,7 +625,7 @@ describe("unusual children", function()
     local sup = S.start { children = {} }
     for i = 1, 50 do
       local pid = S.start_child(sup, kid("tmp", { restart = "temporary", name = "tmp_name" }))
-      dozor.cast(pid, i % 2 == 0 and { exit = "normal" } or { raise = "x" })
+      dozor.cast(pid, i % 2 == 0 and { exit = "normal" } or { raise = "raised" })
       wait_until(function() return not S.child(sup, "tmp") end)
       equal(dozor.whereis("tmp_name"), nil)
     end

@@ -3,6 +3,8 @@
 local dozor = require "dozor"
 local S = dozor.supervisor
 
+expect_crashes { "the disk is full", "gone", "no luck", "not yet", "never", "bug" }
+
 local FIELDS = {
   supervisor_started = { ref = "table", path = "string", pid = "string" },
   supervisor_stopped = { ref = "table", path = "string", reason = "string" },
@@ -189,7 +191,7 @@ describe("events", function()
 
   it("of a failed start show the started children and the supervisor stopping", function()
     local lines = lines_of(function()
-      pcall(S.start, { name = "failed", children = { kid "a", kid "b", kid("bad", nil, { init = function() error("no", 0) end }) } })
+      pcall(S.start, { name = "failed", children = { kid "a", kid "b", kid("bad", nil, { init = function() error("no luck", 0) end }) } })
       local sup = S.start { name = "marker", children = {} }
       S.stop(sup)
     end, "supervisor_stopped marker normal")
@@ -260,7 +262,7 @@ describe("events", function()
   it("of a failed restart_child: one child_stopped", function()
     local fail = false
     local lines = lines_of(function()
-      local sup = S.start { name = "frc", children = { kid("a", nil, { init = function() if fail then error("no", 0) end end }) } }
+      local sup = S.start { name = "frc", children = { kid("a", nil, { init = function() if fail then error("no luck", 0) end end }) } }
       fail = true
       pcall(S.restart_child, sup, "a")
       S.stop(sup)
@@ -271,7 +273,7 @@ describe("events", function()
   it("of a failed start_child: none", function()
     local lines = lines_of(function()
       local sup = S.start { name = "fsc", children = {} }
-      pcall(S.start_child, sup, kid("a", nil, { init = function() error("no", 0) end }))
+      pcall(S.start_child, sup, kid("a", nil, { init = function() error("no luck", 0) end }))
       S.stop(sup)
     end, "supervisor_stopped fsc normal")
     equal(lines, { "supervisor_started fsc", "supervisor_stopped fsc normal" })

@@ -5,6 +5,8 @@ local request = require "dozor.runtime.request"
 local specs = require "dozor.runtime.spec"
 local supervisor = dozor.supervisor
 
+expect_crashes { "bad request", "bad cast" }
+
 -- A unit's behaviour asks the coordinator for its record and runs only under a lease. These stubs provide both immediately.
 require("dozor.routing.coordinator").call = function() return { lease = 1, token = 1, version = 0 } end
 core.set_lease "infinity"

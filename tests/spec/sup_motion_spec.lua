@@ -4,6 +4,8 @@
 local dozor = require "dozor"
 local S = dozor.supervisor
 
+expect_crashes { "crash of ", "not yet" }
+
 local born   --- pid -> id of every process whose init ran
 local limit  --- the maximum number of children that may be alive at once
 local wrong  --- a violation that an init has detected
@@ -208,7 +210,7 @@ describe("a slow init", function()
     nothing_new_since(before)
   end)
 
-  it("queries are answered within a millisecond while it takes a second", function()
+  it_in_real_time("queries are answered within a millisecond while it takes a second", function()
     reset(4)
     local sup = S.start { children = { kid "a" } }
     -- The init takes at least a second, and returns only after all queries have been made, however slow the machine is.

@@ -3,6 +3,8 @@
 local dozor = require "dozor"
 local S = dozor.supervisor
 
+expect_crashes { "no disk", "my_code", ": deep", ": x", "now it fails", "no tea", "no reply within 50 ms" }
+
 local journal
 local live = {}   --- pid -> id of every process that has run init and not exited; checked with dozor.alive
 

@@ -3,6 +3,8 @@
 local dozor = require "dozor"
 local S = dozor.supervisor
 
+expect_crashes { ": bug", "odd", "in a call", "in terminate", ": x", "not yet", ": too", "broken", "never", ": crash" }
+
 local journal, live = {}, {}
 
 local function note(text) journal[#journal + 1] = text end

@@ -1,6 +1,8 @@
 local dozor = require "dozor"
 local supervisor = dozor.supervisor
 
+expect_crashes { "the starter dies", "no luck", ": x", ": no" }
+
 --- A behaviour that writes "start X" and "stop X" into `trace`.
 local function traced(trace, name, extra)
   local behavior = probe {

@@ -28,7 +28,7 @@ describe("log", function()
   end)
 end)
 
-describe("uv", function()
+describe_in_real_time("uv", function()
   it("a timer's callback runs as the process that created it", function()
     local timer = dozor.uv.new_timer()
     local me, seen = dozor.self(), nil

@@ -2,6 +2,8 @@
 
 local dozor = require "dozor"
 
+expect_crashes { "attempt to yield from outside a coroutine" }
+
 local function send_to_self(...)
   for _, msg in ipairs { ... } do
     dozor.send(dozor.self(), msg)

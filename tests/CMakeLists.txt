@@ -11,19 +11,43 @@ if(DOZOR_TEST_PROGRAM)
 endif()
 set(with_postgres bash ${CMAKE_CURRENT_SOURCE_DIR}/support/with_postgres.sh)
 
+# These build the programs of one tier of tests. `all` builds both tiers, but no mutants.
+add_custom_target(first_tier)
+add_custom_target(mutants)
+
+# Makes the target `tier` depend on the targets that a test's command names.
+function(dz_build_for tier)
+  foreach(word IN LISTS ARGN)
+    string(REGEX REPLACE "^\\$<TARGET_FILE:(.*)>$" "\\1" target "${word}")
+    if(TARGET "${target}")
+      add_dependencies(${tier} ${target})
+    endif()
+  endforeach()
+endfunction()
+
 # dz_test(KIND/NAME [PROPERTY VALUE...]... COMMAND WORD...) defines a test with the label KIND and these CTest properties.
-# The exit code 77 means that the test was skipped. README.md explains the labels, COST and PROCESSORS.
+# The exit code 77 means that the test was skipped. README.md explains the tiers, the labels, COST and PROCESSORS.
 function(dz_test name)
   set(properties LABELS TIMEOUT COST PROCESSORS RUN_SERIAL RESOURCE_LOCK ENVIRONMENT WORKING_DIRECTORY
     PASS_REGULAR_EXPRESSION SKIP_REGULAR_EXPRESSION FIXTURES_SETUP FIXTURES_REQUIRED)
   cmake_parse_arguments(PARSE_ARGV 1 TEST "" "" "COMMAND;${properties}")
   set(unknown ${TEST_LABELS})
-  list(REMOVE_ITEM unknown release_only slow tsan)
+  list(REMOVE_ITEM unknown first_tier release_only tsan)
   if(unknown OR TEST_UNPARSED_ARGUMENTS)
     message(FATAL_ERROR "${name}: unknown label or property: ${unknown} ${TEST_UNPARSED_ARGUMENTS}")
   endif()
+
   string(REGEX MATCH "^[^/]+" kind ${name})
   list(APPEND TEST_LABELS ${kind})
+  if(first_tier IN_LIST TEST_LABELS)
+    dz_build_for(first_tier ${TEST_COMMAND})
+  elseif(name MATCHES "mutant")
+    list(APPEND TEST_LABELS mutants)
+    dz_build_for(mutants ${TEST_COMMAND})
+  elseif(NOT kind STREQUAL browser)
+    list(APPEND TEST_LABELS second_tier)
+  endif()
+
   add_test(NAME ${name} COMMAND ${TEST_COMMAND})
   set_tests_properties(${name} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77)
   string(FIND "${TEST_COMMAND}" "${dozor}" position)
@@ -60,8 +84,3 @@ if(TARGET dozor-bin)
   include(${CMAKE_CURRENT_LIST_DIR}/cluster/tests.cmake)
   include(${CMAKE_CURRENT_LIST_DIR}/browser/tests.cmake)
 endif()
-
-# The programs that `scripts/test --quick` needs.
-get_property(unit_tests DIRECTORY unit PROPERTY BUILDSYSTEM_TARGETS)
-add_custom_target(quick-tests)
-add_dependencies(quick-tests dozor-bin ${unit_tests})

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # archive_suite.sh [CTEST-ARGUMENT...] - runs the specs and the integration tests against the program in the archive that
-# scripts/release has built for this machine. Run scripts/setup first. ctest lists a test that does not use the program as disabled.
+# scripts/release has built for this machine. Run scripts/setup --all first. ctest lists a test that does not use the program
+# as disabled.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/support/release_archive.sh"
 unset DOZOR_NODE DOZOR_SEEDS DOZOR_STORE # the tests must not reach a real cluster or store

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# fresh_debian.sh 12|13 [CTEST ARGUMENTS] - runs both commands of the README in a fresh Debian of that release, and fails on any
-# compiler warning. The arguments go to scripts/test: `tests/fresh_debian.sh 13 -R spec/` runs a subset.
+# fresh_debian.sh 12|13 [ARGUMENT...] - runs both commands of the README in a fresh Debian of that release, and fails on any
+# compiler warning. The arguments go to scripts/test: `tests/fresh_debian.sh 13 --all -R spec/` runs a subset.
 # Needs root, debootstrap and 5 GB; see support/debian_root.sh for its settings.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/support/debian_root.sh"

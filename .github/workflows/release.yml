@@ -38,7 +38,7 @@ jobs:
       - run: tests/archive.sh ${{ matrix.arch }}
       # QEMU is too slow for the time limits of these tests.
       - if: matrix.arch == 'amd64'
-        run: scripts/setup && tests/archive_suite.sh
+        run: scripts/setup --all && tests/archive_suite.sh
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.arch }}

@@ -11,7 +11,7 @@ endif()
 add_executable(fuzz-seeds seeds.c ${SUPPORT}/mem_transport.c)
 target_include_directories(fuzz-seeds PRIVATE ${SUPPORT} ${UNIT}/cluster)
 target_link_libraries(fuzz-seeds PRIVATE dz_cluster PkgConfig::CMOCKA)
-dz_test(fuzz/seeds FIXTURES_SETUP fuzz-seeds COMMAND fuzz-seeds ${SEEDS})
+dz_test(fuzz/seeds LABELS first_tier FIXTURES_SETUP fuzz-seeds COMMAND fuzz-seeds ${SEEDS})
 
 add_custom_target(fuzz DEPENDS fuzz-seeds)
 
@@ -26,7 +26,7 @@ function(dz_fuzz name layer)
     set(arguments ${SEEDS}/${name} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
   endif()
   add_dependencies(fuzz fuzz-${name})
-  dz_test(fuzz/${name} FIXTURES_REQUIRED fuzz-seeds COMMAND fuzz-${name} ${arguments})
+  dz_test(fuzz/${name} LABELS first_tier FIXTURES_REQUIRED fuzz-seeds COMMAND fuzz-${name} ${arguments})
 endfunction()
 
 dz_fuzz(term term)

@@ -4,7 +4,7 @@ set -euo pipefail
 here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 promtool="$("$here/../../deps/promtool/fetch" --where)"
 if [ ! -x "$promtool" ]; then
-  echo "skipped: there is no promtool; scripts/setup fetches it"
+  echo "skipped: there is no promtool; scripts/setup --all fetches it"
   exit 77
 fi
 exec "$promtool" test rules "$here/alert_rules.yml"

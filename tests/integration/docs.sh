@@ -4,8 +4,8 @@
 # are checked. In a block ```console each `$ command` is run, and prints what stands
 # below it; `...` stands for any text. A command that ends in & goes on, and those behind it are tried until they print that.
 # A block ```sh is a file, too. cd, export and kill run in this shell, so they affect the later commands.
-# A page that uses $POSTGRES runs only when it is named, under with_postgres.sh. So does the page that runs
-# luarocks, because scripts/setup does not install its tools. Its blocks ```fennel and ```teal are files.
+# The README runs only when it is named. So does a page that uses $POSTGRES, under with_postgres.sh, and the page that
+# runs luarocks, because scripts/setup does not install its tools. Its blocks ```fennel and ```teal are files.
 dozor="$1" build="$2" cflags="${3:-}"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 docs="$(cd "$(dirname "${BASH_SOURCE[0]}")/../../docs" && pwd)"
@@ -105,7 +105,7 @@ mkdir "$work/bin"
 ln -s "$(realpath "$dozor")" "$work/bin/dozor"
 PATH="$work/bin:$PATH"
 pages=("${@:4}")
-[ $# -gt 3 ] || mapfile -t pages < <(grep -LF -e '$POSTGRES' -e 'luarocks --' "$docs/../README.md" "$docs"/*/*.md)
+[ $# -gt 3 ] || mapfile -t pages < <(grep -LF -e '$POSTGRES' -e 'luarocks --' "$docs"/*/*.md)
 for page in "${pages[@]}"; do
   echo "$(basename "$page")"
   (trap end_children EXIT; check_page "$(realpath "$page")") || exit 1

@@ -6,7 +6,8 @@ function(dz_shell_test name)
   dz_test(integration/${name} ${ARGN} COMMAND bash ${here}/${name}.sh ${dozor})
 endfunction()
 
-foreach(name cli up reproduce profile coverage debugger loading variables watch openapi fatal)
+dz_shell_test(up LABELS first_tier)
+foreach(name cli reproduce profile coverage debugger loading variables watch openapi fatal)
   dz_shell_test(${name})
 endforeach()
 foreach(name environment output operate_queue operate_workflows project migrate)
@@ -46,6 +47,8 @@ endif()
 set(docs bash ${here}/docs.sh ${dozor} ${PROJECT_BINARY_DIR} ${embed_flags})
 dz_test(integration/embed COST 50 RESOURCE_LOCK install
   COMMAND bash ${here}/embed.sh ${PROJECT_BINARY_DIR} ${PROJECT_SOURCE_DIR} ${CMAKE_C_COMPILER} ${CMAKE_COMMAND} ${embed_flags})
+dz_test(integration/readme LABELS first_tier release_only RESOURCE_LOCK install
+  COMMAND ${docs} ${PROJECT_SOURCE_DIR}/README.md)
 dz_test(integration/docs LABELS release_only COST 50 RESOURCE_LOCK install COMMAND ${docs})
 dz_test(integration/tutorial LABELS release_only RESOURCE_LOCK install
   COMMAND ${with_postgres} ${docs} ${PROJECT_SOURCE_DIR}/docs/start/tutorial-2.md)
@@ -59,7 +62,7 @@ endif()
 
 add_library(accounts_plugin MODULE ${PROJECT_SOURCE_DIR}/examples/plugin/accounts.c)
 target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
-dz_test(integration/plugin COMMAND bash ${here}/plugin.sh ${dozor} $<TARGET_FILE:accounts_plugin>)
+dz_test(integration/plugin LABELS first_tier COMMAND bash ${here}/plugin.sh ${dozor} $<TARGET_FILE:accounts_plugin>)
 
 foreach(plugin sensor server)
   add_library(gateway_${plugin} MODULE ${PROJECT_SOURCE_DIR}/examples/gateway/${plugin}.c)

@@ -3,7 +3,7 @@ function(dz_case name)
   dz_test(integration/${name} ${ARGN} COMMAND ${dozor} run ${CMAKE_CURRENT_FUNCTION_LIST_DIR}/run.lua ${name})
 endfunction()
 
-dz_case(failover LABELS tsan)
+dz_case(failover LABELS first_tier tsan)
 dz_case(partition LABELS tsan COST 100)
 dz_case(chaos COST 100)
 dz_case(remote COST 50)

@@ -29,6 +29,5 @@ foreach(target LUAJIT LIBUV OPENSSL)
     list(APPEND flags -I${dir})
   endforeach()
 endforeach()
-dz_lint(headers LABELS slow
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/headers.sh ${CMAKE_C_COMPILER} ${PROJECT_SOURCE_DIR} ${flags})
+dz_lint(headers COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/headers.sh ${CMAKE_C_COMPILER} ${PROJECT_SOURCE_DIR} ${flags})
 dz_lint(abi COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/abi.sh ${CMAKE_C_COMPILER} ${PROJECT_SOURCE_DIR})

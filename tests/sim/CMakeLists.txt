@@ -8,22 +8,25 @@ add_executable(dozor-sim $<TARGET_OBJECTS:dozor-sim-objects>)
 target_link_libraries(dozor-sim PRIVATE dz_cluster dz_sched dz_supervisor dz_sim)
 set_target_properties(dozor-sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 
-# dz_sim_test(NAME [PROPERTY VALUE...]... COMMAND TARGET ARGUMENT...) defines the test sim/NAME. It runs at a lower priority,
-# so that it does not delay the tests that run in real time.
+# dz_sim_test(NAME [PROPERTY VALUE...]... COMMAND TARGET ARGUMENT...) defines the test sim/NAME. In the second tier, it runs
+# at a lower priority, so that it does not delay the tests that measure real time.
 function(dz_sim_test name)
   cmake_parse_arguments(SIM "" "" COMMAND ${ARGN})
   list(POP_FRONT SIM_COMMAND target)
-  dz_test(sim/${name} TIMEOUT 900 ${SIM_UNPARSED_ARGUMENTS} COMMAND nice -n 5 $<TARGET_FILE:${target}> ${SIM_COMMAND})
+  if(NOT first_tier IN_LIST SIM_UNPARSED_ARGUMENTS)
+    set(nice nice -n 5)
+  endif()
+  dz_test(sim/${name} TIMEOUT 900 ${SIM_UNPARSED_ARGUMENTS} COMMAND ${nice} $<TARGET_FILE:${target}> ${SIM_COMMAND})
 endfunction()
 
-dz_sim_test(replay COMMAND dozor-sim --seed 7 --time-ms 20000 --replay)
-dz_sim_test(regressions LABELS release_only PROCESSORS 2
+dz_sim_test(replay LABELS first_tier COMMAND dozor-sim --seed 7 --time-ms 20000 --replay)
+dz_sim_test(regressions LABELS first_tier release_only PROCESSORS 2
   COMMAND dozor-sim --regressions ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
 set(seeds 200) # scripts/nightly runs 100,000
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
   set(seeds 20) # several times slower there
 endif()
-dz_sim_test(seeds PROCESSORS 2 COMMAND dozor-sim --runs ${seeds} --time-ms 8000)
+dz_sim_test(seeds LABELS first_tier PROCESSORS 2 COMMAND dozor-sim --runs ${seeds} --time-ms 8000)
 # Memory is missing all the time, now here, now there.
 set(scarce 120)
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
@@ -42,7 +45,7 @@ if(TARGET dozor-bin)
   math(EXPR few "${runs} / 3") # of those with a store
   dz_sim_test(lua_refused COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/refused.lua)
   dz_sim_test(lua_servers COMMAND dozor-bin sim --runs 2 --faults stop --nodes 2 ${lua}/servers.lua)
-  dz_sim_test(lua_tree COMMAND dozor-bin sim --runs ${runs} ${lua}/tree.lua)
+  dz_sim_test(lua_tree LABELS first_tier COMMAND dozor-bin sim --runs ${runs} ${lua}/tree.lua)
   dz_sim_test(lua_replay COMMAND dozor-bin sim --seed 11 --replay ${bank}/bank_careful.lua)
   dz_sim_test(lua_watch LABELS release_only COMMAND dozor-bin sim --runs ${runs} --nodes 3 ${lua}/watch.lua)
   dz_sim_test(lua_bank_careful LABELS release_only COMMAND dozor-bin sim --runs ${few} ${bank}/bank_careful.lua)
@@ -75,7 +78,7 @@ if(TARGET dozor-bin)
   dz_sim_test(lua_swarm_remote_children LABELS release_only ENVIRONMENT SWARM=spread_tree
     COMMAND dozor-bin sim --first 261 --runs ${swarm_seeds} --jobs 1 --faults tangle --nodes 3
     --time-ms 12000 --calm-ms 40000 ${lua}/swarm.lua)
-  dz_sim_test(lua_swarm_replay COMMAND dozor-bin sim --seed 100 --replay --nodes 4 ${swarm})
+  dz_sim_test(lua_swarm_replay LABELS first_tier COMMAND dozor-bin sim --seed 100 --replay --nodes 4 ${swarm})
   dz_sim_test(lua_lapses COMMAND dozor-bin sim --seed 1 --time-ms ${few}0000 --nodes 2 ${lua}/lapses.lua)
   dz_sim_test(lua_broken
     PASS_REGULAR_EXPRESSION "n2@127.0.0.1:4002: the node is not n2: planted failure.*replay: dozor sim --seed 1 --trace --faults none"
@@ -96,7 +99,7 @@ set(number 0)
 foreach(function IN LISTS mutants)
   math(EXPR number "${number} + 1")
   set(target dozor-sim-mutant-${number})
-  add_executable(${target} $<TARGET_OBJECTS:dozor-sim-objects> mutants.c)
+  add_executable(${target} EXCLUDE_FROM_ALL $<TARGET_OBJECTS:dozor-sim-objects> mutants.c)
   target_compile_definitions(${target} PRIVATE MUTANT=${number})
   target_link_options(${target} PRIVATE -Wl,--wrap=${function})
   target_link_libraries(${target} PRIVATE dz_cluster dz_sched dz_supervisor dz_sim)
@@ -113,7 +116,7 @@ foreach(layer base term proc sched machine supervisor net cluster sim serve vm h
 endforeach()
 function(dz_lua_mutant_program number function)
   set(target dozor-mutant-${number})
-  add_executable(${target} ${PROJECT_SOURCE_DIR}/core/cli/main.c ${whole} mutants.c)
+  add_executable(${target} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/core/cli/main.c ${whole} mutants.c)
   dz_whole(${target})
   target_compile_definitions(${target} PRIVATE MUTANT=${number})
   target_link_options(${target} PRIVATE -Wl,--wrap=${function})

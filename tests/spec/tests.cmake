@@ -10,42 +10,56 @@ function(dz_spec name)
   dz_test(spec/${name} ${SPEC_UNPARSED_ARGUMENTS} COMMAND ${dozor} run ${SPEC_OPTIONS} ${specs}/run.lua ${specs}/${name}_spec.lua)
 endfunction()
 
+# dz_simulated_spec takes the same arguments. It also defines spec/NAME_simulated, which runs the file on the simulated clock.
+function(dz_simulated_spec name)
+  dz_spec(${name} ${ARGN})
+  dz_test(spec/${name}_simulated LABELS first_tier release_only
+    COMMAND ${dozor} test ${specs}/simulated.lua ${specs}/${name}_spec.lua)
+endfunction()
+
 # The Lua API.
-foreach(spec cron lease lifecycle losses corners behaviors modules meta groups cli metrics tcp_server http_server program
+foreach(spec cron lease lifecycle losses corners behaviors modules meta groups cli metrics
     printer spec_errors tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_local)
-  dz_spec(${spec})
+  dz_simulated_spec(${spec})
 endforeach()
 foreach(spec values process links supervisor events)
-  dz_spec(${spec} LABELS tsan)
+  dz_simulated_spec(${spec} LABELS tsan)
 endforeach()
 
 # What core/vm provides to Lua code. The tests that need C are in tests/unit/vm.
-foreach(spec frame json schema crypto errors exit spawn calls waits uv primitives)
+foreach(spec frame json schema crypto errors exit spawn calls waits primitives)
+  dz_simulated_spec(${spec})
+endforeach()
+
+# Sockets, programs and luv, which a simulation lacks.
+foreach(spec tcp_server http_server program uv)
   dz_spec(${spec})
 endforeach()
 
 # Clients, against real servers that each spec starts.
-foreach(spec export http_client sockets pool)
+foreach(spec export http_client sockets)
   dz_spec(${spec} ENVIRONMENT no_proxy=*)
 endforeach()
-dz_spec(http_routes LABELS release_only ENVIRONMENT no_proxy=*)
+dz_simulated_spec(pool ENVIRONMENT no_proxy=*)
+dz_simulated_spec(http_routes LABELS release_only ENVIRONMENT no_proxy=*)
 dz_test(spec/postgres COMMAND ${with_postgres} ${dozor} run --log-level off ${specs}/run.lua ${specs}/postgres_spec.lua)
 
-dz_test(spec/stubs COMMAND ${dozor} test ${specs}/stubs)
+dz_test(spec/stubs LABELS first_tier COMMAND ${dozor} test ${specs}/stubs)
 dz_test(spec/stubs_real_time COMMAND ${dozor} test --real-time ${specs}/stubs/tests/stubs_test.lua)
 dz_test(spec/websocket_real_time COMMAND ${dozor} test --real-time ${specs}/stubs/tests/websocket_test.lua)
 dz_test(spec/stubs_sim COMMAND ${dozor} sim --runs 3 ${specs}/stubs/sim.lua)
 # Its nodes need more file descriptors than the usual soft limit, which dozor must raise.
-dz_test(spec/conformance LABELS release_only COMMAND prlimit --nofile=1024: ${dozor} test ${specs}/conformance)
-dz_test(spec/expose COMMAND ${dozor} test ${specs}/expose)
-dz_test(spec/shared_in_tests LABELS release_only COMMAND ${dozor} test ${specs}/shared)
+dz_test(spec/conformance LABELS first_tier release_only COST 100
+  COMMAND prlimit --nofile=1024: ${dozor} test ${specs}/conformance)
+dz_test(spec/expose LABELS first_tier COMMAND ${dozor} test ${specs}/expose)
+dz_test(spec/shared_in_tests LABELS first_tier release_only COMMAND ${dozor} test ${specs}/shared)
 
 dz_spec(dashboard OPTIONS --store memory --log-level off)
 foreach(spec durable group_commit address alerts)
-  dz_spec(${spec} OPTIONS --store memory --workers 2 --log-level off)
+  dz_simulated_spec(${spec} OPTIONS --store memory --workers 2 --log-level off)
 endforeach()
-dz_spec(compiled LABELS slow ENVIRONMENT no_proxy=* OPTIONS --store memory --workers 2 --log-level off)
-dz_spec(start_shared LABELS release_only COST 50 OPTIONS --store memory --workers 2 --log-level off)
+dz_spec(compiled ENVIRONMENT no_proxy=* OPTIONS --store memory --workers 2 --log-level off)
+dz_simulated_spec(start_shared LABELS release_only COST 50 OPTIONS --store memory --workers 2 --log-level off)
 
 dz_test(spec/store LABELS release_only COST 100 COMMAND bash ${specs}/store.sh ${dozor})
 dz_test(spec/store_postgres LABELS release_only COST 100 COMMAND ${with_postgres} bash ${specs}/store.sh ${dozor})
@@ -53,9 +67,13 @@ dz_test(spec/store_postgres LABELS release_only COST 100 COMMAND ${with_postgres
 file(GLOB durable_tests CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/tests/durable/tests/*_test.lua)
 foreach(file IN LISTS durable_tests)
   string(REGEX REPLACE ".*/|_test.lua$" "" name ${file})
-  dz_test(spec/durable_${name} LABELS release_only COMMAND ${dozor} test ${file})
+  if(NOT name STREQUAL progress) # it searches over seeds
+    set(tier first_tier)
+  endif()
+  dz_test(spec/durable_${name} LABELS ${tier} release_only COMMAND ${dozor} test ${file})
+  unset(tier)
 endforeach()
-dz_test(spec/greeting COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/durable/greeting.lua)
+dz_test(spec/greeting LABELS first_tier COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/durable/greeting.lua)
 
 dz_test(spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=${dozor} -DSCRIPT=${specs}/halt_order.lua
   -DEXPECTED=${specs}/expected/halt_order.txt -P ${specs}/compare.cmake)
@@ -63,13 +81,13 @@ dz_test(spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=${dozor} -DSCRIPT=${s
 # Under a sanitizer, the bounds on CPU time and memory do not apply, and 100,000 processes take too long.
 if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
   dz_spec(hostile COST 50 ENVIRONMENT no_proxy=* OPTIONS --log-level error)
-  dz_spec(scale LABELS slow)
+  dz_spec(scale)
 endif()
 
 # Workers that are lost leave their memory behind on purpose. A thread interrupted under TSan is not where it seems to be.
 if(NOT DOZOR_SANITIZE MATCHES "thread")
-  dz_spec(runaway LABELS release_only slow COST 100 ENVIRONMENT ASAN_OPTIONS=detect_leaks=0 OPTIONS --workers 3 --max-turn-ms 300)
-  dz_spec(isolation LABELS slow ENVIRONMENT ASAN_OPTIONS=detect_leaks=0 OPTIONS --store memory --workers 1 --max-turn-ms 300)
+  dz_spec(runaway LABELS release_only COST 100 ENVIRONMENT ASAN_OPTIONS=detect_leaks=0 OPTIONS --workers 3 --max-turn-ms 300)
+  dz_spec(isolation ENVIRONMENT ASAN_OPTIONS=detect_leaks=0 OPTIONS --store memory --workers 1 --max-turn-ms 300)
   dz_spec(memory ENVIRONMENT ASAN_OPTIONS=detect_leaks=0
     OPTIONS --store memory --workers 2 --worker-memory-mb 64 --max-turn-ms 60000)
 endif()
@@ -78,6 +96,10 @@ set(examples ${PROJECT_SOURCE_DIR}/examples)
 function(dz_example name)
   dz_test(example/${name} LABELS release_only ${ARGN})
 endfunction()
+
+foreach(name meters utilities webhooks tickets chargers)
+  dz_example(${name}_tests LABELS first_tier COMMAND ${dozor} test ${examples}/${name})
+endforeach()
 
 # The examples print what their readers are promised.
 foreach(example auto_shutdown crash_restart logging_flat logging_system worker_pool strategies/cache_cluster
@@ -91,30 +113,25 @@ foreach(name across_nodes geo placement)
   dz_example(${name}
     COMMAND bash ${specs}/compare_up.sh ${dozor} ${examples}/supervision/${name}/cluster.lua ${specs}/expected/${name}.txt)
 endforeach()
-dz_example(failover RESOURCE_LOCK failover_ports COMMAND ${dozor} up ${PROJECT_SOURCE_DIR}/scripts/failover.lua)
+dz_example(failover LABELS first_tier RESOURCE_LOCK failover_ports COMMAND ${dozor} up ${PROJECT_SOURCE_DIR}/scripts/failover.lua)
 
-dz_example(pipeline ENVIRONMENT PAUSE_MS=0
+dz_example(pipeline LABELS first_tier ENVIRONMENT PAUSE_MS=0
   COMMAND bash ${specs}/compare_up.sh ${dozor} ${examples}/pipeline/cluster.lua ${specs}/expected/pipeline.txt)
 
 # It ends with an error unless every meter runs again after each loss.
 dz_example(meters ENVIRONMENT METERS=300 PAUSE_MS=0 COMMAND ${dozor} up ${examples}/meters/cluster.lua)
-dz_example(meters_tests COMMAND ${dozor} test ${examples}/meters)
 dz_example(meters_sim COMMAND ${dozor} sim --runs 5 ${examples}/meters/sim.lua)
 
 dz_example(utilities COMMAND ${CMAKE_COMMAND} -DPROGRAM=${dozor} -DSCRIPT=${examples}/utilities/main.lua
   -DEXPECTED=${specs}/expected/utilities.txt -P ${specs}/compare.cmake)
-dz_example(utilities_tests COMMAND ${dozor} test ${examples}/utilities)
 
 dz_example(webhooks ENVIRONMENT no_proxy=* COMMAND ${with_postgres} ${dozor} run ${specs}/run.lua ${specs}/webhooks_spec.lua)
-dz_example(webhooks_tests COMMAND ${dozor} test ${examples}/webhooks)
 dz_example(webhooks_sim COMMAND ${dozor} sim --nodes 3 --runs 4 ${examples}/webhooks/sim.lua)
 
 dz_example(tickets COST 50 ENVIRONMENT no_proxy=*
   COMMAND ${with_postgres} ${dozor} run ${specs}/run.lua ${specs}/tickets_spec.lua)
-dz_example(tickets_tests COMMAND ${dozor} test ${examples}/tickets)
 dz_example(tickets_sim COST 50 COMMAND ${dozor} sim --nodes 3 --runs 1 --calm-ms 700000 ${examples}/tickets/sim.lua)
 dz_example(tickets_secret TIMEOUT 30 ENVIRONMENT TICKETS_SECRET= PASS_REGULAR_EXPRESSION "dozor: [^\n]*set TICKETS_SECRET"
   COMMAND ${dozor} run --store memory ${examples}/tickets/main.lua 0)
 
-dz_example(chargers_tests COMMAND ${dozor} test ${examples}/chargers)
 dz_example(chargers_sim COMMAND ${dozor} sim --nodes 3 --runs 1 --calm-ms 120000 ${examples}/chargers/sim.lua)

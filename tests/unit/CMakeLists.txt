@@ -10,7 +10,7 @@ function(dz_unit_test folder)
     set_source_files_properties(${folder}/test_${file}.c PROPERTIES COMPILE_OPTIONS "-O0;-U_FORTIFY_SOURCE;-fno-sanitize=undefined")
     target_include_directories(${prefix}_${file} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/../support)
     target_link_libraries(${prefix}_${file} PRIVATE dz_${layer} PkgConfig::CMOCKA)
-    dz_test(unit/${folder}/${file} LABELS ${UNIT_LABELS} TIMEOUT 60 COMMAND ${prefix}_${file})
+    dz_test(unit/${folder}/${file} LABELS first_tier ${UNIT_LABELS} COMMAND ${prefix}_${file})
   endforeach()
 endfunction()
 

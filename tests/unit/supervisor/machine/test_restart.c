@@ -2,6 +2,7 @@
 #include "world.h"
 
 #define CHILD(id, more) "{ id = \"" id "\", behavior = \"w\" " more "}"
+#define PATIENT         ", backoff = { first_ms = 50, jitter = 0 }"
 #define THREE(strategy)                                                                                      \
     "{ strategy = \"" strategy                                                                               \
     "\", children = { " CHILD("a", "") ", " CHILD("b", "") ", " CHILD("c", "") " } }"
@@ -38,6 +39,49 @@ static void rest_for_one_leaves_earlier_children_alone(void **state)
     world_expect(w, "stop c 5000\nstart b@0\n+ restarted b 1 boom\nstart c@0\n+ restarted c 1 shutdown\n");
     world_crash(w, "c");
     world_expect(w, "start c@0\n+ restarted c 2 boom\n");
+    world_delete(w);
+}
+
+/* Returns a supervisor whose children a and b are pending, because node 1 is lost. Starts are held. */
+static struct world *two_pending(const char *strategy)
+{
+    char spec[512];
+    snprintf(
+        spec, sizeof spec,
+        "{ strategy = \"%s\", children = { " AT("a", "b@h:2", PATIENT) ", " AT("b", "b@h:2", PATIENT) " } }",
+        strategy);
+    struct world *w = world_cluster(spec, 2);
+    world_lose_node(w, 1);
+    world_expect_children(w, "a:pending b:pending");
+    world_forget(w);
+    w->hold_starts = true;
+    return w;
+}
+
+static void pending_children_of_a_group_start_in_order_when_their_node_returns(void **state)
+{
+    (void)state;
+    static const char *const strategies[] = {"rest_for_one", "one_for_all"};
+    for (int i = 0; i < 2; i++) {
+        struct world *w = two_pending(strategies[i]);
+        world_return_node(w, 1);
+        world_expect(w, "start a@1\n");
+        w->hold_starts = false;
+        world_run(w);
+        world_expect(w, "+ restarted a 1 node_down\nstart b@1\ntimer off\n+ restarted b 1 node_down\n");
+        world_delete(w);
+    }
+}
+
+static void pending_children_of_one_for_one_start_together_when_their_node_returns(void **state)
+{
+    (void)state;
+    struct world *w = two_pending("one_for_one");
+    world_return_node(w, 1);
+    world_expect(w, "start a@1\nstart b@1\ntimer off\n");
+    w->hold_starts = false;
+    world_run(w);
+    world_expect_children(w, "a:running b:running");
     world_delete(w);
 }
 
@@ -373,8 +417,6 @@ static void supersede(struct world *w, const char *id)
     world_end_as(w, id, "\"superseded\"", SUP_SUPERSEDED);
 }
 
-#define PATIENT ", backoff = { first_ms = 50, jitter = 0 }"
-
 static void superseded_child_is_retried_on_its_node_without_counting_a_restart(void **state)
 {
     (void)state;
@@ -465,6 +507,29 @@ static void child_over_its_own_limit_pauses_alone_with_growing_delays(void **sta
     }
     world_crash(w, "b");
     assert_int_equal(pause_of(w, "b"), 0);
+    world_delete(w);
+}
+
+static void restart_waits_for_the_longer_of_the_pause_and_the_backoff(void **state)
+{
+    (void)state;
+    /* The pauses are 1, 2 and 4 seconds. The backoff delays are 0.3, 1.5 and 7.5 seconds. */
+    static const char spec[] =
+        "{ restart_intensity = { per_child = true, max_restarts = 0 }, children = { " CHILD(
+            "a", ", backoff = { first_ms = 300, factor = 5, max_ms = 7500, jitter = 0 }") " } }";
+    static const uint64_t expected_ms[] = {1000, 2000, 7500};
+    struct world *w = world_started(spec);
+    for (size_t i = 0; i < sizeof expected_ms / sizeof expected_ms[0]; i++) {
+        world_crash(w, "a");
+        assert_int_equal(pause_of(w, "a"), expected_ms[i]);
+    }
+    world_delete(w);
+
+    /* The same delays apply after failed restarts. */
+    w = world_started(spec);
+    world_fail(w, "a", 2);
+    world_crash(w, "a");
+    assert_int_equal(pause_of(w, "a"), 1000 + 2000 + 7500);
     world_delete(w);
 }
 
@@ -670,6 +735,8 @@ int main(void)
         cmocka_unit_test(one_for_one_restarts_only_the_dead_child),
         cmocka_unit_test(one_for_all_stops_in_reverse_and_starts_in_order),
         cmocka_unit_test(rest_for_one_leaves_earlier_children_alone),
+        cmocka_unit_test(pending_children_of_a_group_start_in_order_when_their_node_returns),
+        cmocka_unit_test(pending_children_of_one_for_one_start_together_when_their_node_returns),
         cmocka_unit_test(restart_type_decides_whether_a_child_restarts),
         cmocka_unit_test(group_restart_removes_temporary_siblings_and_starts_stopped_ones),
         cmocka_unit_test(temporary_child_crash_never_triggers_a_group_restart),
@@ -697,6 +764,7 @@ int main(void)
         cmocka_unit_test(superseded_temporary_child_is_removed),
         cmocka_unit_test(pending_superseded_child_is_removed_with_its_supervisor),
         cmocka_unit_test(child_over_its_own_limit_pauses_alone_with_growing_delays),
+        cmocka_unit_test(restart_waits_for_the_longer_of_the_pause_and_the_backoff),
         cmocka_unit_test(pause_delay_resets_after_a_minute_without_a_counted_crash),
         cmocka_unit_test(failed_restarts_count_against_the_per_child_limit),
         cmocka_unit_test(restart_child_ends_a_pause_and_resets_the_limit),

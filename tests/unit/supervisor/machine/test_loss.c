@@ -73,6 +73,33 @@ static void child_moves_again_if_its_new_node_is_also_lost(void **state)
     world_delete(w);
 }
 
+static void node_loss_ends_only_the_starts_on_that_node(void **state)
+{
+    (void)state;
+    struct world *w = world_new("{ strategy = \"simple_one_for_one\", node_selector = \"round_robin\", "
+                                "child_template = { behavior = \"w\" } }");
+    w->node_count = 4;
+    world_start(w);
+    for (int i = 0; i < 10; i++)
+        world_start_child(w, 1, "{}");
+    world_forget(w);
+
+    /* The first loss leaves one start in progress on each remaining node. */
+    w->hold_starts = true;
+    world_lose_node(w, 1);
+    world_expect(w, "+ node_failure 1: child_2 child_6 child_10\n"
+                    "start child_2@2\nstart child_6@3\nstart child_10@0\n");
+
+    world_lose_node(w, 2);
+    world_expect(w, "+ node_failure 2: child_3 child_7\ncancel child_2\nstart child_2@3\n");
+
+    w->hold_starts = false;
+    world_run(w);
+    world_expect(w, "+ migrated child_6 1->3\n+ migrated child_10 1->0\n+ migrated child_2 1->3\n"
+                    "start child_3@0\nstart child_7@3\n+ migrated child_3 2->0\n+ migrated child_7 2->3\n");
+    world_delete(w);
+}
+
 static void repeated_refusals_leave_a_child_pending(void **state)
 {
     (void)state;
@@ -300,6 +327,7 @@ int main(void)
         cmocka_unit_test(temporary_children_of_a_lost_node_are_dropped),
         cmocka_unit_test(losing_a_temporary_significant_child_triggers_auto_shutdown),
         cmocka_unit_test(child_moves_again_if_its_new_node_is_also_lost),
+        cmocka_unit_test(node_loss_ends_only_the_starts_on_that_node),
         cmocka_unit_test(repeated_refusals_leave_a_child_pending),
         cmocka_unit_test(a_pinned_child_waits_for_its_node_and_returns_to_it),
         cmocka_unit_test(one_for_all_runs_once_for_a_lost_node),

@@ -128,6 +128,49 @@ static void a_normal_exit_of_a_linked_process_only_unlinks(void **state)
     tree_fini(&w);
 }
 
+/* Notifies the supervisor that the worker of `child` is lost. `running` is the process to blame, if any. */
+static void report_lost_worker(struct tree *w, struct pid child, struct pid running, uint8_t flags)
+{
+    struct buf buf;
+    struct build b;
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_array(&b, 2);
+    build_cstring(&b, "worker_stuck");
+    build_string(&b, (const char *)&child, sizeof child);
+    assert_int_equal(build_done(&b), 0);
+    struct msg *m = msg_new_copy(MSG_NOTICE, buf.data, buf.len);
+    buf_fini(&buf);
+    assert_non_null(m);
+
+    m->code = REQ_WORKER_LOST;
+    m->flags |= flags;
+    m->from = running;
+    m->to = w->sup;
+    proc_send_must(&w->runtime.threads[0], m);
+    stepped_turn(&w->runtime);
+}
+
+static void worker_loss_reported_by_another_node_is_ignored(void **state)
+{
+    (void)state;
+    struct tree w;
+    tree_init(&w);
+    tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\" } } }");
+    struct pid a = tree_find(&w, "a")->pid;
+
+    /* A peer can name any process as the sender. */
+    report_lost_worker(&w, a, stepped_remote_pid(&w.runtime), MSG_WIRE);
+    report_lost_worker(&w, a, a, MSG_WIRE);
+    report_lost_worker(&w, a, PID_NONE, MSG_WIRE);
+    tree_expect(&w, "");
+
+    /* The same notice from this node restarts the child. */
+    report_lost_worker(&w, a, a, 0);
+    tree_expect(&w, "init a;+child_restarted a 1 worker_stuck;");
+    tree_fini(&w);
+}
+
 static void arguments_of_the_wrong_type_return_bad_argument(void **state)
 {
     (void)state;
@@ -168,6 +211,7 @@ int main(void)
         cmocka_unit_test(terminate_child_interrupts_the_start_of_that_child),
         cmocka_unit_test(supervisor_rejects_ordinary_calls),
         cmocka_unit_test(a_normal_exit_of_a_linked_process_only_unlinks),
+        cmocka_unit_test(worker_loss_reported_by_another_node_is_ignored),
         cmocka_unit_test(arguments_of_the_wrong_type_return_bad_argument),
         cmocka_unit_test(concurrent_stops_are_all_answered),
     };

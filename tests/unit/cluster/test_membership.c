@@ -244,15 +244,35 @@ static void remote_down_notice_applies_unless_the_node_is_heard_or_has_rejoined(
     begin(&s);
     up(&s, "b@h:2", 1, 7, 0);
     membership_stats(&s.m, 1, &stats, 5);
-    membership_verdict(&s.m, "b@h:2", 5, 7, 1, 10);
-    membership_verdict(&s.m, "b@h:2", 5, 6, 9, 10);
-    expect(&s, "");
     membership_verdict(&s.m, "b@h:2", 5, 7, 2, 10); /* but we still receive from the node */
     expect(&s, "");
+
+    /* With the connection closed, a verdict is ignored only if it is stale. */
     membership_closed(&s.m, 1, PEER_EOF, 10);
+    membership_verdict(&s.m, "b@h:2", 5, 7, 1, 10); /* the node has rejoined since */
+    expect(&s, "");
+    membership_verdict(&s.m, "b@h:2", 5, 6, 9, 10); /* about an earlier incarnation */
+    expect(&s, "");
     membership_verdict(&s.m, "b@h:2", 5, 7, 2, 10);
     expect(&s, "lost b reported close announce verdict;dial b;");
     end(&s);
+}
+
+static void verdict_on_a_silent_node_applies_unless_it_predates_the_last_known_rejoin(void **state)
+{
+    struct node_stats stats = {.returns = 2};
+    (void)state;
+    for (uint64_t returns = 0; returns <= 3; returns++) {
+        struct script s;
+        begin(&s);
+        up(&s, "b@h:2", 1, 7, 0);
+        membership_stats(&s.m, 1, &stats, 0);
+        tick_until(&s, 0, 2000);
+        expect(&s, "redial b;");
+        membership_verdict(&s.m, "b@h:2", 5, 7, returns, 2000);
+        expect(&s, returns < stats.returns ? "" : "lost b reported close announce verdict;dial b;");
+        end(&s);
+    }
 }
 
 static void rejected_node_has_status_refused(void **state)
@@ -438,6 +458,7 @@ int main(void)
         cmocka_unit_test(probe_reply_contains_the_time_since_last_contact),
         cmocka_unit_test(flapping_incarnation_is_temporarily_refused),
         cmocka_unit_test(remote_down_notice_applies_unless_the_node_is_heard_or_has_rejoined),
+        cmocka_unit_test(verdict_on_a_silent_node_applies_unless_it_predates_the_last_known_rejoin),
         cmocka_unit_test(rejected_node_has_status_refused),
         cmocka_unit_test(lost_nodes_are_dialled_for_an_hour_and_then_forgotten),
         cmocka_unit_test(connected_peers_get_heartbeats_and_periodic_member_lists),

@@ -320,6 +320,55 @@ static void unresponsive_node_delays_a_registration_by_one_second(void **state)
     world_fini(&w);
 }
 
+static void registrations_stop_waiting_for_a_lost_node_in_either_round(void **state)
+{
+    struct world w;
+    (void)state;
+    world_init(&w, 2);
+    world_mesh(&w);
+    struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
+
+    /* A's name is recorded and waits for the confirmation. B's name waits for the first reply. */
+    w.net.delay_ns = 20 * STEPPED_MS;
+    ask_name(&w, 0, a, "m");
+    world_run(&w, 50);
+    mem_net_mute(&w.net, 0, 1, true);
+    w.net.delay_ns = 0;
+    ask_name(&w, 0, b, "n");
+    world_run(&w, 100);
+    assert_true(has_name(&w, 0, "m", 0, a));
+    assert_true(has_name(&w, 0, "n", 0, NULL));
+    host_expect(&w, 0, "");
+
+    mem_net_kill(&w.net, 1);
+    mem_net_mute(&w.net, 0, 1, false);
+    world_run(&w, 20);
+    host_expect(&w, 0, "down b refused;A reply nil;B reply nil;");
+    assert_true(has_name(&w, 0, "n", 0, b));
+    world_fini(&w);
+}
+
+static void registration_still_waits_for_the_other_nodes_when_one_is_lost(void **state)
+{
+    struct world w;
+    (void)state;
+    world_init(&w, 3);
+    world_mesh(&w);
+    struct actor *a = host_actor(&w, 0, 'A');
+    mem_net_mute(&w.net, 0, 2, true);
+    mem_net_kill(&w.net, 1);
+    ask_name(&w, 0, a, "n"); /* host 0 has not noticed the loss yet */
+    world_run(&w, 100);
+    host_expect(&w, 0, "down b refused;");
+    assert_true(has_name(&w, 0, "n", 0, NULL));
+
+    mem_net_mute(&w.net, 0, 2, false);
+    world_run(&w, 20);
+    host_expect(&w, 0, "A reply nil;");
+    assert_true(has_name(&w, 2, "n", 0, a));
+    world_fini(&w);
+}
+
 static void registration_that_loses_before_it_is_recorded_fails(void **state)
 {
     struct world w;
@@ -585,6 +634,8 @@ int main(void)
         cmocka_unit_test(leaving_the_cluster_fails_a_pending_registration),
         cmocka_unit_test(lower_node_id_wins_simultaneous_registrations),
         cmocka_unit_test(unresponsive_node_delays_a_registration_by_one_second),
+        cmocka_unit_test(registrations_stop_waiting_for_a_lost_node_in_either_round),
+        cmocka_unit_test(registration_still_waits_for_the_other_nodes_when_one_is_lost),
         cmocka_unit_test(registration_that_loses_before_it_is_recorded_fails),
         cmocka_unit_test(registration_that_loses_before_its_reply_fails),
         cmocka_unit_test(registration_succeeds_if_the_rival_owner_has_since_exited),

@@ -18,8 +18,8 @@
 
 /* The cells of a series. A histogram consists of the sum in seconds, and the count of each bucket. */
 enum timing_cell {
-    TIMING_FAILURES,
-    TIMING_DURATION,
+    TIMING_FAILURES = 0,
+    TIMING_DURATION = 1,
     TIMING_WAIT = TIMING_DURATION + 1 + TIMING_BUCKETS,
     TIMING_CELLS = TIMING_WAIT + 1 + TIMING_BUCKETS,
 };

@@ -8,13 +8,13 @@
 #include "proc/names.h"
 
 enum whose {
-    WHOSE_NONE,
-    WHOSE_SENDER,
-    WHOSE_SENDER_FIRST_NAME,
-    WHOSE_RECEIVER,
-    WHOSE_RECEIVER_FIRST_NAME,
-    WHOSE_TEXT, /* a u16 length, then the pid as a string */
-    WHOSE_NAME, /* a u8 length, then a name registered on the receiving node */
+    WHOSE_NONE = 0,
+    WHOSE_SENDER = 1,
+    WHOSE_SENDER_FIRST_NAME = 2,
+    WHOSE_RECEIVER = 3,
+    WHOSE_RECEIVER_FIRST_NAME = 4,
+    WHOSE_TEXT = 5, /* a u16 length, then the pid as a string */
+    WHOSE_NAME = 6, /* a u8 length, then a name registered on the receiving node */
 };
 
 _Static_assert(sizeof(struct msg) <= NET_HEADROOM,

@@ -22,21 +22,21 @@
 enum frame_kind {
     CLUSTER_MESSAGE = 1, /* an envelope; messages from the same process are delivered in order */
     /* The following frames are delivered in the order in which they were sent. */
-    CLUSTER_SPAWN, /* an envelope */
-    CLUSTER_CANCEL,
-    CLUSTER_EXCHANGE,
-    CLUSTER_VERDICT,
-    CLUSTER_GLOBAL_REQUEST,
-    CLUSTER_GLOBAL_REPLY,
-    CLUSTER_GLOBAL_SET,
-    CLUSTER_GLOBAL_SEEN,
-    CLUSTER_GLOBAL_FREE,
-    CLUSTER_FAILED, /* nil; the sender is about to leave because it is exiting with an error */
+    CLUSTER_SPAWN = 2, /* an envelope */
+    CLUSTER_CANCEL = 3,
+    CLUSTER_EXCHANGE = 4,
+    CLUSTER_VERDICT = 5,
+    CLUSTER_GLOBAL_REQUEST = 6,
+    CLUSTER_GLOBAL_REPLY = 7,
+    CLUSTER_GLOBAL_SET = 8,
+    CLUSTER_GLOBAL_SEEN = 9,
+    CLUSTER_GLOBAL_FREE = 10,
+    CLUSTER_FAILED = 11, /* nil; the sender is about to leave because it is exiting with an error */
     /* The following frames are urgent: they overtake queued messages, and may be lost. */
-    CLUSTER_STATS,
-    CLUSTER_NODES,
-    CLUSTER_PROBE,
-    CLUSTER_REACHED,
+    CLUSTER_STATS = 12,
+    CLUSTER_NODES = 13,
+    CLUSTER_PROBE = 14,
+    CLUSTER_REACHED = 15,
 };
 
 /* The transport's ordering key for all frames except CLUSTER_MESSAGE. */

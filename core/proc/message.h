@@ -21,56 +21,57 @@ enum msg_kind {
     /* The following kinds are queued in the mailbox. CALL, CAST and SEND count towards the mailbox limits;
      * the other kinds use reserved room. */
     MSG_SEND = 1, /* data: the value */
-    MSG_CAST,     /* data: the value */
-    MSG_CALL,     /* data: the value; from + ref: the reply address */
-    MSG_INFO,     /* a notification from the core to handle_info, such as name_conflict; data: the value */
+    MSG_CAST = 2, /* data: the value */
+    MSG_CALL = 3, /* data: the value; from + ref: the reply address */
+    MSG_INFO = 4, /* a notification from the core to handle_info, such as name_conflict; data: the value */
     /* Graceful stop. data: reason; from + ref: reply address (ref 0: no reply); code: stop_code (send.h). */
-    MSG_STOP,
+    MSG_STOP = 5,
     /* A request to a system process; code: the operation; data: the arguments; from + ref: the reply
      * address. */
-    MSG_REQUEST,
-    MSG_NOTICE, /* like MSG_REQUEST, but gets no reply; code: see request.h */
+    MSG_REQUEST = 6,
+    MSG_NOTICE = 7, /* like MSG_REQUEST, but gets no reply; code: see request.h */
 
     /* The following kinds are handled on the thread of the process instead of being queued directly. */
 
     /* ref: the ref of the request; data: the value, or an error table with MSG_FAILED; code: 0 or one
      * of the REPLY_ constants below */
-    MSG_REPLY,
+    MSG_REPLY = 8,
     /* ref: the monitor; from: the process that exited; data: reason. Queued in the mailbox unchanged if the
      * monitor is still active; the recipient sees it as { type="down", ref=, pid=, reason= }. */
-    MSG_DOWN,
+    MSG_DOWN = 9,
     /* from: the linked process that exited; data: reason. Queued in the mailbox unchanged if the recipient
      * traps exits; the recipient sees it as { type="exit", pid=, reason= }. */
-    MSG_EXIT,
-    MSG_KILL,
-    MSG_LINK, /* `from` requests a link to the recipient */
-    MSG_UNLINK,
+    MSG_EXIT = 10,
+    MSG_KILL = 11,
+    MSG_LINK = 12, /* `from` requests a link to the recipient */
+    MSG_UNLINK = 13,
     /* `from` monitors the recipient under `ref`. With a nonzero code, `from` is a supervisor that adopts the
      * recipient. The code is then the child's attempt number, starting at 1, and the data is the child's
      * shutdown timeout in ms. */
-    MSG_MONITOR,
-    MSG_DEMONITOR,
+    MSG_MONITOR = 14,
+    MSG_DEMONITOR = 15,
     /* The request `ref` of `from` is no longer pending: another process replied, or the request was
      * abandoned. */
-    MSG_CALL_ENDED,
-    MSG_GET_INFO, /* requests the dozor.info table; the reply carries `ref` */
-    MSG_SPAWN, /* sent to a reserved slot; data: a struct spawn, either encoded or copied as is (spawn.h) */
+    MSG_CALL_ENDED = 16,
+    MSG_GET_INFO = 17, /* requests the dozor.info table; the reply carries `ref` */
+    /* sent to a reserved slot; data: a struct spawn, either encoded or copied as is (spawn.h) */
+    MSG_SPAWN = 18,
     /* The supervisor has exited without stopping its children. The recipient exits immediately, and its
      * `terminate` callback runs. data: reason. If the code is EXIT_NODE_LOST, the supervisor is still alive,
      * but this host is about to leave the supervisor's cluster. */
-    MSG_PARENT_EXIT,
+    MSG_PARENT_EXIT = 19,
     /* Notifies a supervisor that its child `from` has exited; data: reason; code: enum exit_how. */
-    MSG_CHILD_EXIT,
+    MSG_CHILD_EXIT = 20,
     /* Local only. data: the pid of a process that becomes a dependent of the recipient (dependent.h); ref:
      * the time the dependent is given to exit, in ms. */
-    MSG_DEPENDENT,
+    MSG_DEPENDENT = 21,
 
     /* The following kinds are addressed to a thread (slot 0) rather than to a process. */
 
     /* code: 1 if the other node declared this node lost; ref: the node's number. Breaks links and monitors
      * with that node. */
-    MSG_NODE_LOST,
-    MSG_TASK, /* a function for the thread to run; see thread_post in rt.h */
+    MSG_NODE_LOST = 22,
+    MSG_TASK = 23, /* a function for the thread to run; see thread_post in rt.h */
 };
 
 /* The `code` of an EXIT or DOWN that this host generated because the node of `from` was lost. */
@@ -100,19 +101,20 @@ enum msg_flag {
 enum activation_code {
     /* CALL; data: { id, message }, with named fields because crash reports show the data. */
     ACTIVATION_REQUEST = 1,
-    ACTIVATION_LOAD,   /* CAST: load the record from the store */
-    ACTIVATION_TIMER,  /* CAST: an alarm or the idle timeout is due */
-    ACTIVATION_STAY,   /* CAST: switch the child to always-on mode */
-    ACTIVATION_COMMIT, /* CAST: commit the turns of the messages that were ahead of this one */
+    ACTIVATION_LOAD = 2,   /* CAST: load the record from the store */
+    ACTIVATION_TIMER = 3,  /* CAST: an alarm or the idle timeout is due */
+    ACTIVATION_STAY = 4,   /* CAST: switch the child to always-on mode */
+    ACTIVATION_COMMIT = 5, /* CAST: commit the turns of the messages that were ahead of this one */
     /* CAST: read the durable messages from the store. A process has at most one of these *wakeups* in its
      * mailbox, where it takes no room, and only a durable process gets any. data: nil, or the address to
      * which a router has sent the wakeup. */
-    ACTIVATION_DELIVER,
+    ACTIVATION_DELIVER = 6,
     /* A pending CALL that has changed nothing, and that its caller repeats if the process exits. It holds up
      * no handover. */
-    ACTIVATION_REPEATABLE,
-    ACTIVATION_RESUME, /* CAST: continue with the alarms and durable messages; it goes to the front of the mailbox */
-    ACTIVATION_SLEEP, /* CAST: go to sleep if possible, because the worker is short of memory */
+    ACTIVATION_REPEATABLE = 7,
+    /* CAST: continue with the alarms and durable messages; it goes to the front of the mailbox */
+    ACTIVATION_RESUME = 8,
+    ACTIVATION_SLEEP = 9, /* CAST: go to sleep if possible, because the worker is short of memory */
 };
 
 #define MSG_SMALL_ROOM 48u
@@ -129,20 +131,20 @@ enum activation_code {
 
 /* How a process exited, as reported to its supervisor. */
 enum exit_how {
-    EXIT_BY_ITSELF = 0, /* returned, raised an error, called exit, or was killed */
-    EXIT_WORKER_LOST,   /* its worker was lost while this process was not running */
-    EXIT_WORKER_STUCK,  /* its worker was lost while this process was running */
-    EXIT_SUPERSEDED,
+    EXIT_BY_ITSELF = 0,    /* returned, raised an error, called exit, or was killed */
+    EXIT_WORKER_LOST = 1,  /* its worker was lost while this process was not running */
+    EXIT_WORKER_STUCK = 2, /* its worker was lost while this process was running */
+    EXIT_SUPERSEDED = 3,
     /* its host is about to leave the cluster; the supervisor reacts later, when it detects the loss of the
      * node */
-    EXIT_NODE_LOST,
+    EXIT_NODE_LOST = 4,
     /* raised an error while handling a call or a message with MSG_ADDRESSED, or exited during an alarm or a
      * durable message */
-    EXIT_BY_MESSAGE,
-    EXIT_FENCED, /* its node has lost the lease that guarded it */
-    EXIT_IDLE,   /* went to sleep */
+    EXIT_BY_MESSAGE = 5,
+    EXIT_FENCED = 6, /* its node has lost the lease that guarded it */
+    EXIT_IDLE = 7,   /* went to sleep */
     /* a supervisor that shut down automatically after a significant child had failed */
-    EXIT_CHILD_FAILED,
+    EXIT_CHILD_FAILED = 8,
 };
 /* Added to the `code` of a CHILD_EXIT if the process had PROC_DURABLE. */
 #define EXIT_DURABLE 256u

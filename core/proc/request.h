@@ -1,103 +1,108 @@
 /* request.h - the operations of system processes, in one list shared by clients and servers. A REQUEST
  * carries a code and one term of data. Its REPLY carries a term, or an error table with the MSG_FAILED flag.
- * A NOTICE gets no reply. The codes are sent between nodes, so numbers are never reused. */
+ * A NOTICE gets no reply. The codes are sent between nodes, so numbers are never changed or reused.
+ * tests/lint/wire.txt lists them. */
 #ifndef PROC_REQUEST_H
 #define PROC_REQUEST_H
 
 enum request {
     /* Requests to a supervisor. To stop a supervisor gracefully, send MSG_STOP. */
-    REQ_START_CHILD = 1, /* child spec (map), or args (array) for simple_one_for_one -> {pid, id} */
-    REQ_TERMINATE_CHILD, /* id, or { id=, reason= } -> nil */
+    REQ_START_CHILD = 1,     /* child spec (map), or args (array) for simple_one_for_one -> {pid, id} */
+    REQ_TERMINATE_CHILD = 2, /* id, or { id=, reason= } -> nil */
     /* id, or { id=, node= } -> pid; { id=, dry_run=true } -> nil if a node is available for the child */
-    REQ_RESTART_CHILD,
-    REQ_CHILDREN,       /* nil or { after=, limit=, status= } -> list of child records */
-    REQ_CHILD,          /* id or pid -> child record, including its last exit, or nil */
-    REQ_COUNT_CHILDREN, /* nil -> { specs, active, supervisors, workers } */
-    REQ_STATS,          /* nil -> stats table */
-    REQ_IS_SUPERVISOR,  /* nil -> false while the supervisor starts or stops, otherwise true */
-    REQ_STOP_CHILD,     /* id -> nil */
-    REQ_RETRY_PENDING,  /* nil -> nil: tries to start the pending children immediately */
-    REQ_SELECT_NODE,    /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
-    REQ_PIN_CHILD,      /* id -> nil: records that the child's saved state exists only on its current node */
-    REQ_STAYS_STOPPED,  /* id -> true if the child is not running and no start is scheduled */
-    REQ_PIN_OF,         /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
+    REQ_RESTART_CHILD = 3,
+    REQ_CHILDREN = 4,       /* nil or { after=, limit=, status= } -> list of child records */
+    REQ_CHILD = 5,          /* id or pid -> child record, including its last exit, or nil */
+    REQ_COUNT_CHILDREN = 6, /* nil -> { specs, active, supervisors, workers } */
+    REQ_STATS = 7,          /* nil -> stats table */
+    REQ_IS_SUPERVISOR = 8,  /* nil -> false while the supervisor starts or stops, otherwise true */
+    REQ_STOP_CHILD = 9,     /* id -> nil */
+    REQ_RETRY_PENDING = 10, /* nil -> nil: tries to start the pending children immediately */
+    REQ_SELECT_NODE = 11,   /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
+    REQ_PIN_CHILD = 12, /* id -> nil: records that the child's saved state exists only on its current node */
+    REQ_STAYS_STOPPED = 13, /* id -> true if the child is not running and no start is scheduled */
+    REQ_PIN_OF = 14,        /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
 
     /* A request to a Lua or C process: { mode =, root = } -> bool; see handover.h. */
     REQ_HAND_OVER = 31,
 
     /* Requests to rt->system. */
-    REQ_CLUSTER_START = 32, /* config map -> node id, after the first exchange with the other nodes */
-    REQ_CLUSTER_STOP,       /* nil -> nil */
-    REQ_CLUSTER_NODES,      /* nil -> list of node records, starting with this node */
-    REQ_CLUSTER_NODE,       /* id -> record or nil */
-    REQ_CLUSTER_STATUS,     /* nil -> "starting" | "running" | "stopping" | "stopped" */
-    REQ_GLOBAL_REGISTER,    /* { name, pid } -> nil; fails with name_taken { name, owner } */
-    REQ_GLOBAL_UNREGISTER,  /* name -> bool */
-    REQ_GLOBAL_NAMES,       /* nil -> map name -> pid */
-    REQ_SUPERVISORS,        /* nil -> list of pids of this node's supervisors */
-    REQ_STATS_HOST,         /* nil -> statistics of workers, memory, links */
+    REQ_CLUSTER_START = 32,     /* config map -> node id, after the first exchange with the other nodes */
+    REQ_CLUSTER_STOP = 33,      /* nil -> nil */
+    REQ_CLUSTER_NODES = 34,     /* nil -> list of node records, starting with this node */
+    REQ_CLUSTER_NODE = 35,      /* id -> record or nil */
+    REQ_CLUSTER_STATUS = 36,    /* nil -> "starting" | "running" | "stopping" | "stopped" */
+    REQ_GLOBAL_REGISTER = 37,   /* { name, pid } -> nil; fails with name_taken { name, owner } */
+    REQ_GLOBAL_UNREGISTER = 38, /* name -> bool */
+    REQ_GLOBAL_NAMES = 39,      /* nil -> map name -> pid */
+    REQ_SUPERVISORS = 40,       /* nil -> list of pids of this node's supervisors */
+    REQ_STATS_HOST = 41,        /* nil -> statistics of workers, memory, links */
     /* nil, "units" or "last" -> nil: registers `from` for that step of the shutdown (host/shutdown.h).
      * Passing nil selects the step that runs the user's hooks. During that step, the host sends { type =
      * "shutdown" } to `from` as a SEND and waits for `from` to exit. In a named step, the message also has
      * `time_left_ms`. The request fails with `shutdown` if the named step has already begun. */
-    REQ_ON_SHUTDOWN,
-    REQ_LOG_LINES, /* n -> { text =, total = }: the retained part of the log after its first n bytes */
-    REQ_DRAIN,     /* bool -> nil: true starts draining this node; false makes it accept new children again */
-    REQ_PROCESSES, /* see host/ranking.h: the processes of one thread with the highest load */
-    REQ_RUNNING,   /* nil -> pids of the processes that are currently running */
+    REQ_ON_SHUTDOWN = 42,
+    REQ_LOG_LINES = 43, /* n -> { text =, total = }: the retained part of the log after its first n bytes */
+    /* bool -> nil: true starts draining this node; false makes it accept new children again */
+    REQ_DRAIN = 44,
+    REQ_PROCESSES = 45, /* see host/ranking.h: the processes of one thread with the highest load */
+    REQ_RUNNING = 46,   /* nil -> pids of the processes that are currently running */
     /* nil -> string that describes the state of every thread. Each thread that is running a process also
      * reports a traceback in a `long_turn` event. */
-    REQ_DUMP,
+    REQ_DUMP = 47,
     /* { path=, token= } -> nil, after the older instances of the children at or below the path have exited */
-    REQ_SUPERSEDE,
-    REQ_CLUSTER_DIAL,    /* { id, incarnation } -> nil */
-    REQ_REMOTE_CHILDREN, /* nil -> list of pids of the children here whose supervisors are on other nodes */
+    REQ_SUPERSEDE = 48,
+    REQ_CLUSTER_DIAL = 49, /* { id, incarnation } -> nil */
+    /* nil -> list of pids of the children here whose supervisors are on other nodes */
+    REQ_REMOTE_CHILDREN = 50,
 
     /* Requests to rt->events. */
     /* Publishes an event. Sent as a NOTICE, or as a request whose reply is nil. data: a map with `type` and
      * the event's fields; ref: enum event_use. The event hub adds `timestamp` and `seq`. `seq` is incremented
      * only while there are subscribers. */
     REQ_EVENT = 64,
-    REQ_SUBSCRIBE, /* { types = list or nil, cluster = bool } -> nil; `from` receives each event as a SEND */
-    REQ_UNSUBSCRIBE, /* nil -> nil */
-    REQ_HISTORY,     /* { types = list or nil, since = ms since 1970 } -> the stored events;
+    /* { types = list or nil, cluster = bool } -> nil; `from` receives each event as a SEND */
+    REQ_SUBSCRIBE = 65,
+    REQ_UNSUBSCRIBE = 66, /* nil -> nil */
+    REQ_HISTORY = 67,     /* { types = list or nil, since = ms since 1970 } -> the stored events;
                       * { counts = true, since } -> restarts and moves per quarter of an hour */
-    REQ_ROOT_ENDED,  /* NOTICE: [{ path, named, at, reason, gave_up, again, is_dynamic }, spec or nil];
+    REQ_ROOT_ENDED = 68,  /* NOTICE: [{ path, named, at, reason, gave_up, again, is_dynamic }, spec or nil];
                       * from another node's hub: that record alone -> nil */
     /* nil -> list of the records of ended root supervisors (host/ended_roots.h); path -> that root's spec, or
      * nil */
-    REQ_ENDED_ROOTS,
+    REQ_ENDED_ROOTS = 69,
 
     /* Requests to a Lua process, which are answered even while it waits (vm/hooks/activity.h). */
-    REQ_ACTIVITY =
-        88,          /* nil or { call= } -> its callback, its wait, and how far it has come with that call */
-    REQ_REFUSE_CALL, /* { call=, error= } -> true if the unhandled call was failed with that error */
+    /* nil or { call= } -> its callback, its wait, and how far it has come with that call */
+    REQ_ACTIVITY = 88,
+    REQ_REFUSE_CALL = 89, /* { call=, error= } -> true if the unhandled call was failed with that error */
 
     /* Messages between components of the core. */
-    REQ_TICK = 96, /* NOTICE sent by delay_notice; `ref` identifies the timer */
-    REQ_NODE_UP,   /* NOTICE to system processes; data: the node id; ref: the node's number */
+    REQ_TICK = 96,    /* NOTICE sent by delay_notice; `ref` identifies the timer */
+    REQ_NODE_UP = 97, /* NOTICE to system processes; data: the node id; ref: the node's number */
     /* NOTICE to a supervisor, never sent to another host: the listed children ended when their worker was
      * lost. data: [reason, string of packed struct pid]; from: the child that was running, or none. */
-    REQ_WORKER_LOST,
+    REQ_WORKER_LOST = 98,
     /* NOTICE to a supervisor; data: child id. The child has turned out to be a supervisor, so the child's
      * start is not complete until its own children have started. */
-    REQ_STARTS_TREE,
+    REQ_STARTS_TREE = 99,
     /* NOTICE to any process: handle the STOP in the mailbox now. Either half of the STOP's timeout has
      * elapsed, or the process is still waiting for a reply (ref) from the STOP's sender. */
-    REQ_BREAK_OFF,
-    REQ_END_HANDOVER, /* NOTICE to any process: the time limit of its REQ_HAND_OVER `ref` has passed */
-    REQ_END_ORPHAN, /* NOTICE to any process: its supervisor is gone, and its shutdown timeout has expired */
+    REQ_BREAK_OFF = 100,
+    REQ_END_HANDOVER = 101, /* NOTICE to any process: the time limit of its REQ_HAND_OVER `ref` has passed */
+    /* NOTICE to any process: its supervisor is gone, and its shutdown timeout has expired */
+    REQ_END_ORPHAN = 102,
     /* To a listener: nil -> nil, after the listener has stopped accepting and its connections have ended. As
      * a NOTICE to a connection: respond to the requests already received, then close. */
-    REQ_DRAIN_SERVER,
-    REQ_CUT_OFF, /* NOTICE to a listener: the drain timeout has expired */
+    REQ_DRAIN_SERVER = 103,
+    REQ_CUT_OFF = 104, /* NOTICE to a listener: the drain timeout has expired */
 };
 
 /* How the event hub handles an event that it receives in a NOTICE. */
 enum event_use {
-    EVENT_PUBLISH_AND_STORE,
-    EVENT_PUBLISH, /* published, but not stored in the history; used for frequent events */
-    EVENT_KEEP,    /* stored in the history, but not published */
+    EVENT_PUBLISH_AND_STORE = 0,
+    EVENT_PUBLISH = 1, /* published, but not stored in the history; used for frequent events */
+    EVENT_KEEP = 2,    /* stored in the history, but not published */
 };
 
 /* The type of an event that contains user data with its credentials. The history returns such events only to

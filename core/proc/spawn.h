@@ -13,11 +13,11 @@
 #include "proc/proc.h"
 
 enum spawn_what {
-    SPAWN_BEHAVIOR,   /* name: the name of a registered behaviour, a file or a supervisor spec */
-    SPAWN_TABLE,      /* function: a behaviour table of the worker's Lua state */
-    SPAWN_FUNCTION,   /* function: the function that the process runs, without a behaviour */
-    SPAWN_START,      /* function: a child's start function; the pid that it returns is sent as the reply */
-    SPAWN_SUPERVISOR, /* spec: an inline supervisor spec */
+    SPAWN_BEHAVIOR = 0, /* name: the name of a registered behaviour, a file or a supervisor spec */
+    SPAWN_TABLE = 1,    /* function: a behaviour table of the worker's Lua state */
+    SPAWN_FUNCTION = 2, /* function: the function that the process runs, without a behaviour */
+    SPAWN_START = 3,    /* function: a child's start function; the pid that it returns is sent as the reply */
+    SPAWN_SUPERVISOR = 4, /* spec: an inline supervisor spec */
 };
 
 enum spawn_flag {

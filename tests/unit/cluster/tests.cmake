@@ -9,6 +9,9 @@ endfunction()
 
 dz_cluster_test(registrations cluster exchange globals mesh placement remote_start router sessions start_server view)
 target_compile_definitions(test_cluster_mesh PRIVATE MEM_HOSTS=50 WORLD_HOSTS=50)
+dz_cluster_test(recorded_frames)
+target_link_libraries(test_cluster_recorded_frames PRIVATE dz_supervisor)
+target_compile_definitions(test_cluster_recorded_frames PRIVATE RECORDING="${CMAKE_CURRENT_LIST_DIR}/recorded_frames.txt")
 dz_unit_test(cluster config detector envelope frames membership node routes)
 # These play each scene once for every allocation in it: small worlds in long steps.
 foreach(file fault_links fault_members fault_names fault_places fault_remote)

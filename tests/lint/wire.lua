@@ -1,0 +1,141 @@
+--- wire.lua ROOT [--write] - checks that the numbers and names that nodes exchange or save are exactly those in wire.txt, so that
+--- the protocol never changes by accident. With --write, adds the new ones to that file, but never changes or removes a line.
+---
+--- The frames between a host and its store agent are left out, because both sides run the same program.
+
+local sorted_keys = require("dozor.runtime.util").sorted_keys
+
+local ROOT = assert(arg[1], "usage: wire.lua ROOT [--write]") .. "/"
+local LIST = "tests/lint/wire.txt"
+
+--- The enums and the macros of each file in core/.
+local NUMBERS = {
+  ["base/timings.h"] = { macros = "TIMING_BUCKETS", enums = "timing_cell" },
+  ["base/trace.h"] = { enums = "trace_flag" },
+  ["cluster/envelope.c"] = { macros = "HAS_TRACE", enums = "whose" },
+  ["cluster/envelope.h"] = { macros = "CLUSTER_KEY", enums = "frame_kind" },
+  ["cluster/remote_start.h"] = { macros = "START_CONFIRMED" },
+  ["net/frame.h"] = { macros = "FRAME_LANES FRAME_MAX_PAYLOAD", enums = "frame_type" },
+  ["net/transport.h"] = { enums = "refusal" },
+  ["proc/message.h"] = {
+    macros = "DOWN_NODE_LOST EXIT_DURABLE REPLY_CHILD REPLY_REFUSAL REPLY_STARTED",
+    enums = "activation_code exit_how msg_flag msg_kind",
+  },
+  ["proc/request.h"] = { enums = "event_use request" },
+  ["proc/send.c"] = { macros = "IN_SECONDS" },
+  ["proc/spawn.h"] = { enums = "spawn_flag spawn_what" },
+  ["term/types.h"] = { macros = "TERM_MARKED_LIST", enums = "term_ext" },
+}
+
+--- Members that only mark the end of a range.
+local BOUNDS = { REFUSAL_LAST_SENT = true }
+
+local function read(path)
+  local file = assert(io.open(ROOT .. path))
+  local text = file:read "*a"
+  file:close()
+  return text
+end
+
+local function read_c(path) return (read("core/" .. path):gsub("/%*.-%*/", "")) end
+
+local function fail(problems, advice)
+  io.stderr:write(table.concat(problems, "\n"), "\n", advice)
+  os.exit(1)
+end
+
+local found, mistakes = {}, {}
+
+local function add(...) found[table.concat({ ... }, " ")] = true end
+
+-- ------------------------------------------------------------------------------------------------ numbers --
+
+local values, owners = {}, {} -- by C name; and by group and number
+
+--- Adds a C constant, whose expression may use the constants that were added before it.
+local function add_number(group, name, expression)
+  local chunk = loadstring("return " .. expression:gsub("(%x)u%f[^%w_]", "%1"))
+  local value = chunk and setfenv(chunk, values)()
+  if not value then
+    mistakes[#mistakes + 1] = ("%s: %s has no explicit number"):format(group, name)
+    return
+  end
+
+  local key = group .. " " .. value
+  if owners[key] and group ~= "macro" then
+    mistakes[#mistakes + 1] = ("%s: %s and %s both have the number %d"):format(group, owners[key], name, value)
+  end
+  values[name], owners[key] = value, name
+  add(group, name, value)
+end
+
+for _, path in ipairs(sorted_keys(NUMBERS)) do
+  local source = read_c(path)
+  for name in (NUMBERS[path].macros or ""):gmatch "%S+" do
+    add_number("macro", name, assert(source:match("#define " .. name .. " +([^\n]+)"), path .. " has no macro " .. name))
+  end
+  for enum in (NUMBERS[path].enums or ""):gmatch "%S+" do
+    local body = assert(source:match("enum " .. enum .. " {(.-)}"), path .. " has no enum " .. enum)
+    for name, expression in body:gmatch "([%w_]+)%s*=?([^,]*)" do
+      if not BOUNDS[name] then add_number(enum, name, expression) end
+    end
+  end
+end
+
+for number, name in read_c("base/err.h"):gmatch 'X%(ERR_[%w_]+,[%s\\]+(%-%d+),[%s\\]+"([%w_]+)"' do add_number("error", name, number) end
+
+if #mistakes > 0 then
+  fail(mistakes, [[
+These numbers are sent to other nodes. Give a new member a number that its enum has never used, and keep all other numbers.
+Then run: build/release/dozor run tests/lint/wire.lua . --write
+Any other change needs a new protocol version (CONTRIBUTING.md, "Changing the wire protocol").
+]])
+end
+
+-- -------------------------------------------------------------------------------------------------- names --
+
+--- Adds the fields that a Lua file gives to one of its tables.
+local function add_fields(group, path, variable)
+  local source = read("lua/dozor/" .. path)
+  for name in source:gmatch("\nfunction " .. variable .. "%.([%w_]+)") do add(group, name) end
+  for name in source:gmatch("\n" .. variable .. "%.([%w_]+) =") do add(group, name) end
+end
+
+add_fields("coordinator", "coordinator/coordinator_process.lua", "immediate")
+add_fields("coordinator", "coordinator/coordinator_process.lua", "waiting")
+
+for name in pairs(require "dozor.inspect.queries") do add("query", name) end
+
+local internals = {}
+require "dozor.boot.entry_points"(internals)
+for name in pairs(internals) do add("process", "@" .. name) end
+add("process", require("dozor.routing.coordinator").NAME)
+
+for name in read_c("proc/request.h"):gmatch '"([%w_]+)"' do add("event", name) end
+
+-- --------------------------------------------------------------------------------------------- comparison --
+
+local listed = {}
+for line in read(LIST):gmatch "[^\n]+" do listed[line] = true end
+
+local changes, is_compatible = {}, true
+for _, line in ipairs(sorted_keys(listed)) do
+  if not found[line] then changes[#changes + 1], is_compatible = "removed: " .. line, false end
+end
+for _, line in ipairs(sorted_keys(found)) do
+  if not listed[line] then changes[#changes + 1] = "added:   " .. line end
+end
+
+if arg[2] == "--write" and is_compatible then
+  local file = assert(io.open(ROOT .. LIST, "w"))
+  assert(file:write(table.concat(sorted_keys(found), "\n"), "\n"))
+  assert(file:close())
+elseif #changes > 0 then
+  fail(changes, ([[
+The numbers and names that nodes exchange differ from %s.
+To add one, give it a number or a name that was never used, rebuild, and run:
+    build/release/dozor run tests/lint/wire.lua . --write
+Renumbering, renaming or removing one breaks a cluster that has older nodes. If that is intended, raise the protocol version
+(CONTRIBUTING.md, "Changing the wire protocol"), and delete the old line from the list by hand.
+]]):format(LIST))
+end

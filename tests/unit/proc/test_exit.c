@@ -235,6 +235,31 @@ static void addressed_messages_in_the_mailbox_are_returned_and_others_dropped(vo
     stepped_fini(&runtime);
 }
 
+static void messages_are_returned_before_the_exit_signals_when_the_node_leaves(void **state)
+{
+    (void)state;
+    struct stepped_runtime runtime;
+    uint64_t ref;
+    stepped_init(&runtime);
+    struct actor *router = stepped_actor(&runtime, 1, 'r'), *a = stepped_actor(&runtime, 1, 'a');
+    a->proc.parent = router->proc.pid;
+    stepped_enter(router);
+    assert_int_equal(process_monitor(&runtime.threads[1], &router->proc, a->proc.pid, &ref), 0);
+    stepped_leave(&runtime, 1, router);
+
+    /* The process exits with two messages in its mailbox. */
+    stepped_enter(a);
+    send_by_address(&runtime, MSG_CAST, router->proc.pid, a->proc.pid, 7, 1);
+    send_by_address(&runtime, MSG_SEND, router->proc.pid, a->proc.pid, 8, 2);
+    stepped_drain(&runtime, 1);
+    a->proc.exit_how = EXIT_NODE_LOST;
+    process_begin_exit(&runtime.threads[1], &a->proc, runtime.rt.reasons[REASON_SHUTDOWN], 0);
+    stepped_leave(&runtime, 1, a);
+    stepped_expect(&runtime,
+                   "a terminate shutdown;a gone;r info 1;r info 2;r down shutdown;r child_exit shutdown;");
+    stepped_fini(&runtime);
+}
+
 static void marker_is_returned_after_a_message_still_in_the_inbox(void **state)
 {
     (void)state;
@@ -256,6 +281,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(addressed_messages_in_the_mailbox_are_returned_and_others_dropped),
+        cmocka_unit_test(messages_are_returned_before_the_exit_signals_when_the_node_leaves),
         cmocka_unit_test(marker_is_returned_after_a_message_still_in_the_inbox),
         cmocka_unit_test(first_exit_reason_wins),
         cmocka_unit_test(name_is_freed_before_the_exit_is_visible),

@@ -132,7 +132,7 @@ describe("a behaviour table or a function", function()
     dozor.stop(pid)
   end)
 
-  it("is released with its process", function()
+  it_in_real_time("is released with its process", function()
     local before = #dozor.processes()
     local function kib_after(count)
       for i = 1, count do

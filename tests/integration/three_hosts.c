@@ -11,14 +11,13 @@
 #include <time.h>
 #include <cmocka.h>
 #include "dozor.h"
+#include "../support/waiting.h"
 
-#define CHILDREN   6
-#define DEADLINE_S 20
+#define CHILDREN 6
 
 /* The information collected from the events of host 0. */
 struct seen {
     pthread_mutex_t lock;
-    pthread_cond_t changed;
     char node[CHILDREN][400];
     int starts[CHILDREN];
     int migrations;
@@ -64,7 +63,6 @@ static void on_event(void *ctx, const dz_reader *event)
         seen->node_downs++;
     else if (strcmp(type, "node_failure_detected") == 0)
         seen->failures++;
-    pthread_cond_broadcast(&seen->changed);
     pthread_mutex_unlock(&seen->lock);
 }
 
@@ -81,17 +79,12 @@ static bool all_moved(const struct seen *seen)
     return seen->migrations == CHILDREN / 3;
 }
 
-/* Waits until `cond` is true, and fails the test at the deadline. */
-static void wait_until(struct seen *seen, bool (*cond)(const struct seen *), const char *what)
+static bool holds(struct seen *seen, bool (*cond)(const struct seen *))
 {
-    struct timespec deadline;
-    clock_gettime(CLOCK_REALTIME, &deadline);
-    deadline.tv_sec += DEADLINE_S;
     pthread_mutex_lock(&seen->lock);
-    while (!cond(seen))
-        if (pthread_cond_timedwait(&seen->changed, &seen->lock, &deadline) != 0)
-            fail_msg("not within %d s: %s", DEADLINE_S, what);
+    bool result = cond(seen);
     pthread_mutex_unlock(&seen->lock);
+    return result;
 }
 
 static dz_host *new_host(void)
@@ -114,7 +107,11 @@ static void join(dz_host *host, const char *name, const dz_host *seed)
     dz_builder *config = dz_builder_new();
     dz_future *future = dz_future_new();
     dz_reader value;
-    dz_builder_map(config, 4);
+    dz_builder_map(config, 6);
+    dz_builder_string(config, "suspect_after_ms");
+    dz_builder_int(config, AN_HOUR_MS / 2);
+    dz_builder_string(config, "down_after_ms");
+    dz_builder_int(config, AN_HOUR_MS);
     dz_builder_string(config, "node_name");
     dz_builder_string(config, name);
     dz_builder_string(config, "host");
@@ -182,7 +179,7 @@ static int64_t work_and_count(dz_host *host, dz_process pid)
     assert_int_equal(dz_host_cast(host, pid, b), 0);
     dz_builder_clear(b);
     dz_builder_string(b, "status");
-    assert_int_equal(dz_host_call(host, pid, b, 5000, dz_future_done, future), 0);
+    assert_int_equal(dz_host_call(host, pid, b, time_limit_ms(), dz_future_done, future), 0);
     assert_int_equal(dz_future_wait(future, &value), 0);
     assert_true(dz_reader_int(&value, &count));
     dz_future_free(future);
@@ -193,7 +190,7 @@ static int64_t work_and_count(dz_host *host, dz_process pid)
 static void children_of_a_lost_host_restart_on_the_remaining_hosts(void **state)
 {
     (void)state;
-    struct seen seen = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
+    struct seen seen = {.lock = PTHREAD_MUTEX_INITIALIZER};
     dz_host *hosts[3] = {new_host(), new_host(), new_host()};
     dz_subscription *subscription = NULL;
     char lost[400];
@@ -203,7 +200,7 @@ static void children_of_a_lost_host_restart_on_the_remaining_hosts(void **state)
     join(hosts[2], "c", hosts[0]);
     assert_int_equal(dz_host_subscribe(hosts[0], NULL, 0, false, on_event, &seen, &subscription), 0);
     start_supervisor(hosts[0]);
-    wait_until(&seen, all_started, "six children started");
+    wait_until(holds(&seen, all_started));
 
     int there[3] = {0};
     dz_process before[CHILDREN];
@@ -221,7 +218,7 @@ static void children_of_a_lost_host_restart_on_the_remaining_hosts(void **state)
     dz_host_shutdown(hosts[2], 0);
     assert_int_equal(dz_host_wait(hosts[2]), 0);
     dz_host_free(hosts[2]);
-    wait_until(&seen, all_moved, "the lost host's two children migrated");
+    wait_until(holds(&seen, all_moved));
 
     pthread_mutex_lock(&seen.lock);
     assert_int_equal(seen.node_downs, 1);

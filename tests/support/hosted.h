@@ -25,6 +25,7 @@ struct hosted {
     struct files files;
     struct env real;
     _Atomic uint64_t ahead_ns; /* how far the host's clock is ahead of the real clock */
+    uint64_t stopped_ns;       /* if not 0, replaces the real clock */
     int log;
     char logged[16384];
     struct seen heard; /* the messages that the process `recorder` has received */
@@ -35,7 +36,7 @@ struct hosted {
 static inline uint64_t hosted_now(void *ctx)
 {
     struct hosted *f = ctx;
-    return env_now_ns(&f->real) + atomic_load(&f->ahead_ns);
+    return (f->stopped_ns ? f->stopped_ns : env_now_ns(&f->real)) + atomic_load(&f->ahead_ns);
 }
 
 static inline uint64_t hosted_wall(void *ctx)
@@ -58,16 +59,21 @@ static inline void hosted_look(struct thread *t, void *arg)
 static inline void hosted_sync(struct hosted *f)
 {
     uint32_t count = atomic_load(&f->host->core.sched.count);
-    struct timespec deadline;
+    struct timespec deadline = time_limit_from_now();
     sem_t looked;
-    clock_gettime(CLOCK_REALTIME, &deadline);
-    deadline.tv_sec += SEEN_WAIT_S;
     sem_init(&looked, 0, 0);
     for (uint32_t i = 0; i < count; i++)
         assert_int_equal(thread_post(&f->thread, i, hosted_look, &looked), 0);
     for (uint32_t i = 0; i < count; i++)
         assert_int_equal(sem_timedwait(&looked, &deadline), 0);
     sem_destroy(&looked);
+}
+
+/* From now on, only hosted_skip advances the clock. Call it before the host starts. A host with peers
+ * needs a running clock. */
+static inline void hosted_stop_clock(struct hosted *f)
+{
+    f->stopped_ns = env_now_ns(&f->real);
 }
 
 /* Advances the clock by `ms` at once. This affects the timers that were started before the call. */
@@ -175,6 +181,16 @@ static inline int hosted_setup(void **state)
     return 0;
 }
 
+/* Starts a host whose clock advances only by hosted_skip. */
+static inline int hosted_setup_stopped_clock(void **state)
+{
+    hosted_setup_new(state);
+    struct hosted *f = *state;
+    hosted_stop_clock(f);
+    assert_int_equal(dz_host_start(f->host), 0);
+    return 0;
+}
+
 static inline int hosted_teardown(void **state)
 {
     hosted_free(*state);
@@ -183,6 +199,8 @@ static inline int hosted_teardown(void **state)
 
 #define HOSTED(name)     cmocka_unit_test_setup_teardown(name, hosted_setup, hosted_teardown)
 #define HOSTED_NEW(name) cmocka_unit_test_setup_teardown(name, hosted_setup_new, hosted_teardown)
+#define HOSTED_STOPPED_CLOCK(name)                                                                           \
+    cmocka_unit_test_setup_teardown(name, hosted_setup_stopped_clock, hosted_teardown)
 
 /* --- requests: each returns 0 or an error code; *value is valid until the next request --- */
 
@@ -240,14 +258,16 @@ static inline dz_process hosted_recorder(struct hosted *f)
 static inline int hosted_call(struct hosted *f, dz_process to, const char *message, dz_reader *value)
 {
     return hosted_wait(
-        f, dz_host_call(f->host, to, hosted_value(f, message), 30000, dz_future_done, f->future), value);
+        f, dz_host_call(f->host, to, hosted_value(f, message), time_limit_ms(), dz_future_done, f->future),
+        value);
 }
 
 static inline int hosted_end(struct hosted *f, dz_process process, const char *reason)
 {
-    return hosted_wait(
-        f, dz_host_stop_process(f->host, process, hosted_value(f, reason), 30000, dz_future_done, f->future),
-        NULL);
+    return hosted_wait(f,
+                       dz_host_stop_process(f->host, process, hosted_value(f, reason), time_limit_ms(),
+                                            dz_future_done, f->future),
+                       NULL);
 }
 
 static inline int hosted_supervise(struct hosted *f, const char *spec, dz_process *out)
@@ -259,6 +279,9 @@ static inline int hosted_supervise(struct hosted *f, const char *spec, dz_proces
         assert_true(dz_reader_process(&value, out));
     return err;
 }
+
+/* Entries for hosted_join, with which a node never suspects a peer for being slow. */
+#define NO_SUSPICION "suspect_after_ms = 1800000, down_after_ms = 3600000"
 
 /* Joins a cluster. `more` contains additional entries for the config. */
 static inline int hosted_join(struct hosted *f, const char *name, const char *more, dz_reader *value)
@@ -315,7 +338,7 @@ static inline const char *hosted_text(struct hosted *f, const dz_reader *value, 
 static inline const char *hosted_log(struct hosted *f)
 {
     if (f->host)
-        log_queue_wait(f->host->core.log_to.queue, 10000);
+        log_queue_wait(f->host->core.log_to.queue, time_limit_ms());
     return files_all_of(f->log, f->logged, sizeof f->logged);
 }
 
@@ -323,13 +346,12 @@ static inline const char *hosted_log(struct hosted *f)
 
 static inline void hosted_until(struct hosted *f, bool (*is_so)(struct hosted *f))
 {
-    struct timespec tick = {0, 1000000};
-    for (int i = 0; i < SEEN_WAIT_S * 1000; i++) {
-        if (is_so(f))
-            return;
-        nanosleep(&tick, NULL);
+    struct timespec limit = time_limit_from_now();
+    while (!is_so(f)) {
+        if (time_limit_passed(limit))
+            fail_msg("waited in vain; log:\n%s", hosted_log(f));
+        pause_briefly();
     }
-    fail_msg("waited in vain; log:\n%s", hosted_log(f));
 }
 
 static inline void hosted_run_script(struct hosted *f, const char *text)

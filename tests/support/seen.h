@@ -17,8 +17,7 @@
 #include <string.h>
 #include <time.h>
 #include "dozor.h"
-
-#define SEEN_WAIT_S 30
+#include "waiting.h"
 
 struct seen {
     pthread_mutex_t lock;
@@ -55,10 +54,8 @@ static inline void seen_value(struct seen *s, const dz_reader *value)
  * `text`. */
 static inline void seen_await_text(struct seen *s, int count, const char *text)
 {
-    struct timespec deadline;
+    struct timespec deadline = time_limit_from_now();
     int err = 0;
-    clock_gettime(CLOCK_REALTIME, &deadline);
-    deadline.tv_sec += SEEN_WAIT_S;
     pthread_mutex_lock(&s->lock);
     while (err != ETIMEDOUT && (s->count < count || (text && !strstr(s->all, text))))
         err = pthread_cond_timedwait(&s->changed, &s->lock, &deadline);

@@ -64,7 +64,7 @@ static inline int ledger_forward(dz_context *context, const dz_reader *op, const
     else if (dz_reader_is(op, "send_other"))
         err = dz_context_send_address(context, address, b);
     else if (dz_reader_is(op, "call_other"))
-        err = dz_context_call_address(context, address, b, 20000, &options, NULL);
+        err = dz_context_call_address(context, address, b, time_limit_ms(), &options, NULL);
     else if (dz_reader_is(op, "call_recorder"))
         err = dz_context_call(context, dz_host_find_process(dz_context_host(context), "recorder"), b,
                               DZ_FOREVER, NULL);
@@ -73,7 +73,7 @@ static inline int ledger_forward(dz_context *context, const dz_reader *op, const
     else if (dz_reader_is(op, "query"))
         err = dz_context_query(context, "ledgers", b, NULL);
     else if (dz_reader_is(op, "count"))
-        err = dz_context_count(context, "ledgers", NULL, 20000, NULL);
+        err = dz_context_count(context, "ledgers", NULL, time_limit_ms(), NULL);
     else if (dz_reader_is(op, "timer"))
         err = dz_context_start_timer(context, (uint64_t)int_field(message, "ms"), b, NULL);
     dz_builder_free(b);
@@ -263,7 +263,7 @@ static inline int ledger_teardown(void **state)
 static inline int call_with(struct hosted *f, const char *address, const char *message,
                             const dz_call_options *options, dz_reader *value)
 {
-    dz_host_call_address(f->host, address, hosted_value(f, message), 20000, options, dz_future_done,
+    dz_host_call_address(f->host, address, hosted_value(f, message), time_limit_ms(), options, dz_future_done,
                          f->future);
     return dz_future_wait(f->future, value);
 }

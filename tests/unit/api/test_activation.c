@@ -48,7 +48,8 @@ static void messages_of_an_uncommitted_turn_are_discarded(void **state)
     struct hosted *f = *state;
     dz_future *waiting = dz_future_new();
     hosted_value(f, "{ op = \"wait\", tell = \"waiting\" }");
-    assert_int_equal(dz_host_call_address(f->host, A, f->b, 20000, NULL, dz_future_done, waiting), 0);
+    assert_int_equal(dz_host_call_address(f->host, A, f->b, time_limit_ms(), NULL, dz_future_done, waiting),
+                     0);
     seen_await(&f->heard, 1);
     crash(f, A, "{ op = \"release\", tell = \"lost\", cannot_save = true }", "exactly one value");
     assert_int_equal(dz_future_wait(waiting, NULL), ERR_CALLFAILED);
@@ -267,7 +268,8 @@ static void a_late_reply_or_refusal_is_saved_with_its_request_id(void **state)
     dz_future *waiting = dz_future_new();
     for (int i = 0; i < 2; i++) {
         dz_call_options options = {.size = sizeof options, .id = endings[i]};
-        dz_host_call_address(f->host, A, hosted_value(f, wait), 20000, &options, dz_future_done, waiting);
+        dz_host_call_address(f->host, A, hosted_value(f, wait), time_limit_ms(), &options, dz_future_done,
+                             waiting);
         seen_await(&f->heard, i + 1);
         call_number(f, A, endings[i]);
         assert_int_equal(dz_future_wait(waiting, NULL), i ? DZ_ERROR_APPLICATION : 0);

@@ -122,6 +122,7 @@ static const dz_native_behavior doer = {
 static int setup(void **state)
 {
     struct hosted *f = hosted_setup_with(state, "doer", &doer);
+    hosted_stop_clock(f);
     last_result = 0;
     return dz_host_start(f->host);
 }
@@ -160,11 +161,11 @@ static int64_t told_about(struct hosted *f, dz_process p, const char *what, dz_p
 {
     dz_reader answer;
     int64_t result = 1;
-    assert_int_equal(
-        hosted_wait(f,
-                    dz_host_call(f->host, p, about(f, what, other, value), 30000, dz_future_done, f->future),
-                    &answer),
-        0);
+    assert_int_equal(hosted_wait(f,
+                                 dz_host_call(f->host, p, about(f, what, other, value), time_limit_ms(),
+                                              dz_future_done, f->future),
+                                 &answer),
+                     0);
     assert_true(dz_reader_int(&answer, &result));
     return result;
 }

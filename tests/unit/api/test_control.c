@@ -77,7 +77,6 @@ static void deleted_socket_returns_with_its_directory(void **state)
 {
     struct hosted *f = *state;
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    struct timeval limit = {.tv_sec = 20};
     char folder[80], frame_kind;
     setenv("XDG_RUNTIME_DIR", f->files.dir, 1);
     assert_int_equal(dz_host_open_control(f->host), 0);
@@ -86,11 +85,8 @@ static void deleted_socket_returns_with_its_directory(void **state)
     assert_int_equal(unlink(address.sun_path), 0);
     assert_int_equal(rmdir(folder), 0);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    for (int i = 0; connect(fd, (struct sockaddr *)&address, sizeof address) != 0; i++) {
-        assert_true(i < 2000);
-        usleep(10000);
-    }
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+    wait_until(connect(fd, (struct sockaddr *)&address, sizeof address) == 0);
+    time_limit_reads(fd);
     assert_int_equal(read(fd, &frame_kind, 1), 1);
     assert_int_equal(frame_kind, 'n');
     close(fd);

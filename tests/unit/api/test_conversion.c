@@ -103,7 +103,8 @@ static int meter_load(dz_context *context, void *state, dz_reader *value)
 static int call_meter(struct hosted *f, const char *address, const char *message)
 {
     dz_reader reply;
-    dz_host_call_address(f->host, address, hosted_value(f, message), 20000, NULL, dz_future_done, f->future);
+    dz_host_call_address(f->host, address, hosted_value(f, message), time_limit_ms(), NULL, dz_future_done,
+                         f->future);
     if (dz_future_wait(f->future, &reply))
         return -1;
     assert_true(count_pairs(&reply) == 1 && next_int(&reply) == 1);

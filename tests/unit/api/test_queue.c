@@ -187,7 +187,8 @@ static int post_setup(void **state)
 
 static int enqueue(struct hosted *f, const char *address, const char *message, const char *id)
 {
-    dz_host_enqueue(f->host, address, hosted_value(f, message), 20000, id, dz_future_done, f->future);
+    dz_host_enqueue(f->host, address, hosted_value(f, message), time_limit_ms(), id, dz_future_done,
+                    f->future);
     return dz_future_wait(f->future, NULL);
 }
 
@@ -256,7 +257,8 @@ static void a_program_enqueues_once_for_each_id(void **state)
     for (int i = 0; i < 5; i++)
         assert_int_equal(enqueue(f, B, i < 2 ? "{ n = 100 }" : "{ n = 1 }", ids[i]), 0);
     dz_reader error, code;
-    dz_host_enqueue(f->host, B, hosted_value(f, "{ n = 7 }"), 20000, "first", dz_future_done, f->future);
+    dz_host_enqueue(f->host, B, hosted_value(f, "{ n = 7 }"), time_limit_ms(), "first", dz_future_done,
+                    f->future);
     assert_int_equal(dz_future_wait(f->future, &error), DZ_ERROR_ID_CONFLICT);
     assert_true(dz_reader_find(&error, "code", &code) && dz_reader_is(&code, "id_conflict"));
     seen_await(&f->heard, 4);
@@ -343,12 +345,13 @@ static void an_error_in_a_backlog_discards_only_its_own_turn(void **state)
     int64_t n;
     assert_int_equal(call_with(f, A, "{ self = 1 }", NULL, &reply), 0);
     assert_true(dz_reader_process(&reply, &a));
-    assert_int_equal(dz_host_call(f->host, a, hosted_value(f, "{ hold = 1 }"), 20000, NULL, NULL), 0);
+    assert_int_equal(dz_host_call(f->host, a, hosted_value(f, "{ hold = 1 }"), time_limit_ms(), NULL, NULL),
+                     0);
     seen_await(&at_gate, 1);
     for (int i = 0; i < CALLS; i++) {
         answers[i] = dz_future_new();
         hosted_value(f, i == BEFORE ? "{ n = 100, copies = 1, fail = 1 }" : "{ n = 1, copies = 1 }");
-        assert_int_equal(dz_host_call(f->host, a, f->b, 20000, dz_future_done, answers[i]), 0);
+        assert_int_equal(dz_host_call(f->host, a, f->b, time_limit_ms(), dz_future_done, answers[i]), 0);
     }
     seen_note(&gate, "");
     for (int i = 0; i < CALLS; i++) {

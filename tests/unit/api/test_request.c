@@ -23,10 +23,10 @@ static void c_process_handles_casts_and_calls_in_order(void **state)
     dz_builder_clear(f->b);
     dz_builder_int(f->b, 42);
     assert_int_equal(dz_host_cast(f->host, p, f->b), 0);
-    assert_int_equal(call(f, p, "get", 5000, &value), 0);
+    assert_int_equal(call(f, p, "get", time_limit_ms(), &value), 0);
     assert_true(dz_reader_int(&value, &n));
     assert_int_equal(n, 42);
-    assert_int_equal(call(f, p, "later", 5000, &value), 0);
+    assert_int_equal(call(f, p, "later", time_limit_ms(), &value), 0);
     assert_true(dz_reader_is(&value, "now"));
 }
 
@@ -35,10 +35,10 @@ static void each_kind_of_failed_call_returns_its_error_code(void **state)
     struct hosted *f = *state;
     dz_process p, none;
     assert_int_equal(spawn(f, "number_server", "k", &p), 0);
-    assert_string_equal(dz_error_name(call(f, p, "what", 5000, NULL)), "unhandled_call");
+    assert_string_equal(dz_error_name(call(f, p, "what", time_limit_ms(), NULL)), "unhandled_call");
     assert_string_equal(dz_error_name(call(f, p, "silence", 20, NULL)), "timeout");
-    assert_string_equal(dz_error_name(call(f, p, "crash", 5000, NULL)), "call_failed");
-    assert_string_equal(dz_error_name(call(f, p, "get", 5000, NULL)), "noproc");
+    assert_string_equal(dz_error_name(call(f, p, "crash", time_limit_ms(), NULL)), "call_failed");
+    assert_string_equal(dz_error_name(call(f, p, "get", time_limit_ms(), NULL)), "noproc");
     assert_string_equal(dz_error_name(spawn(f, "nobody_knows_it", NULL, &none)), "behavior_not_found");
     assert_true(dz_process_is_none(dz_host_find_process(f->host, "k")));
 }
@@ -123,7 +123,7 @@ static void reply_from_another_process_clears_the_pending_call(void **state)
     assert_int_equal(
         dz_host_call(f->host, asked_one, hosted_value(f, "\"ask\""), DZ_FOREVER, dz_future_done, future), 0);
     sem_wait(&gate);
-    assert_int_equal(call(f, other, "answer", 30000, NULL), 0);
+    assert_int_equal(call(f, other, "answer", time_limit_ms(), NULL), 0);
     assert_int_equal(dz_future_wait(future, &value), 0);
     assert_true(dz_reader_is(&value, "from another"));
     hosted_until(f, owes_nothing);
@@ -215,7 +215,7 @@ static void a_monitor_fires_once_with_the_reason(void **state)
     assert_false(dz_host_demonitor(f->host, second));
     dz_builder_clear(f->b);
     dz_builder_string(f->b, "enough");
-    assert_int_equal(dz_host_stop_process(f->host, p, f->b, 5000, dz_future_done, f->future), 0);
+    assert_int_equal(dz_host_stop_process(f->host, p, f->b, time_limit_ms(), dz_future_done, f->future), 0);
     assert_int_equal(dz_future_wait(f->future, NULL), 0);
     seen_await(&seen, 1);
     assert_non_null(strstr(seen.last, "enough"));
@@ -253,7 +253,7 @@ static void hosts_in_one_program_are_isolated(void **state)
     }
     for (size_t i = 0; i < 4; i++)
         dz_host_free(hosts[i]);
-    assert_int_equal(call(f, p, "get", 5000, NULL), 0);
+    assert_int_equal(call(f, p, "get", time_limit_ms(), NULL), 0);
 }
 
 static void builder_must_contain_exactly_one_value(void **state)

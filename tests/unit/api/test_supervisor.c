@@ -49,7 +49,7 @@ static void supervisor_calls_the_c_selector_and_emits_events(void **state)
     seen_await(&seen, 1);
     assert_string_equal(seen.last, "\"child_started\"");
     assert_int_equal(asked, 1);
-    call(f, dz_host_find_process(f->host, "k"), "crash", 5000, NULL);
+    call(f, dz_host_find_process(f->host, "k"), "crash", time_limit_ms(), NULL);
     seen_await(&seen, 2);
     assert_string_equal(seen.last, "\"child_restarted\"");
     dz_host_unsubscribe(f->host, subscription);
@@ -82,7 +82,7 @@ static void supervisor_can_be_queried_and_modified(void **state)
     assert_int_equal(
         hosted_wait(f, dz_host_start_child(f->host, sup, f->b, dz_future_done, f->future), &value), 0);
     assert_true(dz_reader_process(&value, &child) && dz_reader_is(&value, "second"));
-    assert_int_equal(call(f, child, "get", 5000, &value), 0);
+    assert_int_equal(call(f, child, "get", time_limit_ms(), &value), 0);
     assert_true(dz_reader_int(&value, NULL));
     hosted_value(f, "{ id = \"second\", behavior = \"number_server\" }");
     assert_int_equal(hosted_wait(f, dz_host_start_child(f->host, sup, f->b, dz_future_done, f->future), NULL),

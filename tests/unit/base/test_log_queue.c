@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/output.h"
 #include "check.h"
+#include "waiting.h"
 
 static void fill(int fd)
 {
@@ -36,7 +37,7 @@ static void closing_waits_for_queued_lines(void **state)
     struct log_queue *q = log_queue_new(ends[1]);
     log_queue_push(q, "one\n", 4);
     log_queue_push(q, "two\n", 4);
-    log_queue_delete(q, 10000);
+    log_queue_delete(q, AN_HOUR_MS);
     assert_int_equal(read(ends[0], text, sizeof text - 1), 8);
     assert_string_equal(text, "one\ntwo\n");
     close(ends[0]);
@@ -46,8 +47,8 @@ static void closing_waits_for_queued_lines(void **state)
 static void empty_queue_closes_immediately(void **state)
 {
     (void)state;
-    log_queue_delete(log_queue_new(-1), 10000);
-    log_queue_delete(NULL, 10000);
+    log_queue_delete(log_queue_new(-1), AN_HOUR_MS);
+    log_queue_delete(NULL, AN_HOUR_MS);
 }
 
 static void stalled_reader_blocks_no_writer(void **state)
@@ -60,8 +61,9 @@ static void stalled_reader_blocks_no_writer(void **state)
     uint64_t began = now_ms();
     log_queue_push(q, "lost\n", 5);
     log_queue_delete(q, 50);
-    assert_in_range(now_ms() - began, 50, 5000);
-    close(ends[0]); /* this also unblocks the log thread */
+    assert_true(now_ms() - began >=
+                50); /* nothing reads the pipe, so a blocked writer would never get here */
+    close(ends[0]);  /* this also unblocks the log thread */
     close(ends[1]);
 }
 
@@ -100,7 +102,7 @@ static void first_line_after_a_stall_reports_the_number_dropped(void **state)
     }
     assert_in_range(dropped, 1, sent + 100);
     close(ends[0]);
-    log_queue_delete(to.queue, 10000);
+    log_queue_delete(to.queue, AN_HOUR_MS);
     close(ends[1]);
 }
 
@@ -135,7 +137,7 @@ static void fatal_error_is_written_even_if_the_queue_is_full(void **state)
     assert_non_null(strstr(text, "lines were dropped"));
     assert_non_null(strstr(text, "dozor: the reason\n"));
     close(ends[0]);
-    log_queue_delete(to.queue, 10000);
+    log_queue_delete(to.queue, AN_HOUR_MS);
     close(ends[1]);
 }
 

@@ -5,6 +5,7 @@
 #define TESTS_HOST_COMMAND_H
 
 #include "files.h"
+#include "reserved_port.h"
 
 #include <arpa/inet.h>
 #include "cli/cli.h"
@@ -60,17 +61,5 @@ static inline int command_run(struct command *c, const char *line)
         if (got != (code))                                                                                   \
             fail_msg("exit code %d: %s\n%s%s", got, line, (c)->captured.out, (c)->captured.err);             \
     } while (0)
-
-/* Returns a port that is not in use. */
-static inline unsigned command_free_port(void)
-{
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
-    socklen_t len = sizeof address;
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    assert_int_equal(bind(fd, (struct sockaddr *)&address, len), 0);
-    assert_int_equal(getsockname(fd, (struct sockaddr *)&address, &len), 0);
-    close(fd);
-    return ntohs(address.sin_port);
-}
 
 #endif

@@ -196,7 +196,8 @@ static void subprocess_of_a_node_does_not_delay_its_restart(void **state)
                 "again") "cat again; : >over; exit 0; fi\n"
                          "if [ -e once ]; then echo back >new; mv new again; " UNTIL_ASKED "exit 0; fi\n"
                          ": >once\n"
-                         "(for _ in {1..1000}; do [ -e over ] && exit; sleep 0.01; done; echo late >old; mv "
+                         "(for _ in $(seq $((3000 * ${DOZOR_TEST_TIME_SCALE:-1}))); do [ -e over ] && exit; "
+                         "sleep 0.01; done; echo late >old; mv "
                          "old again) &\n"
                          "echo last words; exit 1");
     assert_int_equal(code, 0);

@@ -1,12 +1,11 @@
 /* test_notify.c - the notifications that `dozor run` sends to a service manager, and their timing. */
 #include "command.h"
+#include "waiting.h"
 
 #include <pthread.h>
 #include <signal.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-
-#define LIMIT_S 20
 
 struct manager {
     int fd;
@@ -23,11 +22,10 @@ static int setup(void **state)
 static void manager_open(struct manager *m, const char *dir, const char *until)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    struct timeval limit = {.tv_sec = LIMIT_S};
     *m = (struct manager){.until = until, .fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0)};
     snprintf(address.sun_path, sizeof address.sun_path, "%.64s/notify", dir);
     assert_int_equal(bind(m->fd, (struct sockaddr *)&address, sizeof address), 0);
-    setsockopt(m->fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+    time_limit_reads(m->fd);
     setenv("NOTIFY_SOCKET", address.sun_path, 1);
 }
 
@@ -100,7 +98,7 @@ static void script_is_reported_ready_when_it_says_so(void **state)
     struct manager m;
     run_under(*state,
               "local dozor = require 'dozor'\n"
-              "dozor.set_ready(false) dozor.sleep(300) dozor.set_ready(true) dozor.receive(20000)",
+              "dozor.set_ready(false) dozor.sleep(300) dozor.set_ready(true) dozor.receive(3600000)",
               "READY=1", &m);
     assert_string_equal(m.heard, " READY=1 STOPPING=1");
 }

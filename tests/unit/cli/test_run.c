@@ -112,7 +112,7 @@ static void node_joins_the_cluster_before_the_script_runs(void **state)
 {
     struct command *c = *state;
     char line[128], said[64];
-    unsigned port = command_free_port();
+    unsigned port = reserved_port();
     script(c, "local d = require 'dozor' io.stdout:setvbuf('no') print(d.node(), d.cluster.status()) "
               "d.shutdown(0)");
     snprintf(line, sizeof line, "--log-level off --node me@127.0.0.1:%u ~/main.lua", port);
@@ -199,7 +199,7 @@ static void launched_node_reads_its_config_from_the_pipe(void **state)
     struct buf bytes, config;
     struct build b;
     char id[64], said[80];
-    snprintf(id, sizeof id, "booted@127.0.0.1:%u", command_free_port());
+    snprintf(id, sizeof id, "booted@127.0.0.1:%u", reserved_port());
     buf_init(&bytes);
     buf_init(&config);
     build_init(&b, &config);

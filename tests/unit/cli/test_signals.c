@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "cli/signals.h"
+#include "waiting.h"
 
 struct fixture {
     uv_loop_t loop;
@@ -42,13 +43,7 @@ static void turn_for(struct fixture *f, uint64_t ms)
     uv_run(&f->loop, UV_RUN_DEFAULT);
 }
 
-static void until_ended(struct fixture *f, unsigned ends, uint64_t limit_ms)
-{
-    uint64_t deadline = uv_hrtime() + limit_ms * 1000000u;
-    while (f->ends < ends && uv_hrtime() < deadline)
-        turn_for(f, 10);
-    assert_int_equal(f->ends, ends);
-}
+#define turn_until(f, cond) wait_stepping(cond, turn_for(f, 1))
 
 static int open_all(void **state)
 {
@@ -88,40 +83,50 @@ static void duplicate_signals_request_one_stop_with_a_time_limit(void **state)
 {
     struct fixture *f = *state;
     send_twins();
-    turn_for(f, SIGNALS_TWIN_MS);
+    turn_until(f, f->signals.count == 2);
     assert_int_equal(f->stops, 1);
-    assert_int_equal(f->ends, 0);
-    until_ended(f, 1, SIGNALS_LIMIT_MS * 5);
+    assert_true(uv_timer_get_due_in(&f->signals.limit) <= SIGNALS_LIMIT_MS);
+    turn_until(f, f->ends == 1);
+    assert_true(uv_now(&f->loop) - f->signals.first_ms >= SIGNALS_LIMIT_MS);
     assert_int_equal(f->stops, 1);
 }
 
 static void second_stop_request_exits_immediately(void **state)
 {
     struct fixture *f = *state;
+    f->signals.delay_ms = AN_HOUR_MS;
     kill(getpid(), SIGTERM);
+    turn_until(f, f->stops == 1);
     turn_for(f, SIGNALS_TWIN_MS + 20);
-    assert_int_equal(f->stops, 1);
     kill(getpid(), SIGTERM);
-    until_ended(f, 1, SIGNALS_LIMIT_MS / 2);
+    turn_until(f, f->ends == 1);
     assert_int_equal(f->stops, 1);
 }
 
 static void third_signal_exits_immediately(void **state)
 {
     struct fixture *f = *state;
+    f->signals.delay_ms = AN_HOUR_MS;
     send_twins();
-    turn_for(f, 1);
+    turn_until(f, f->signals.count == 2);
     kill(getpid(), SIGINT);
-    until_ended(f, 1, SIGNALS_LIMIT_MS / 2);
+    turn_until(f, f->ends == 1);
+}
+
+/* Returns false if this thread was delayed for so long that the next signal is no longer a duplicate. */
+static bool leaves_right_after_a_signal(struct fixture *f)
+{
+    kill(getpid(), SIGTERM);
+    turn_until(f, f->stops == 1);
+    signals_leave(&f->signals);
+    return uv_now(&f->loop) - f->signals.first_ms < SIGNALS_TWIN_MS;
 }
 
 static void duplicate_signal_after_shutdown_is_ignored(void **state)
 {
     struct fixture *f = *state;
     struct sigaction action;
-    kill(getpid(), SIGTERM);
-    turn_for(f, 1);
-    signals_leave(&f->signals);
+    wait_stepping(leaves_right_after_a_signal(f), (close_all(state), open_all(state)));
     kill(getpid(), SIGTERM);
     assert_int_equal(f->stops, 1);
     assert_int_equal(f->ends, 0);

@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "cli/startup.h"
+#include "waiting.h"
 
 /* Runs `body` in a child process, and returns the exit code. */
 static int code_of(int (*body)(void))
@@ -92,7 +93,7 @@ static _Noreturn void be_the_program(void)
     waitpid(middle, NULL, 0);
     if (read(ends[0], &orphan, sizeof orphan) != sizeof orphan)
         _exit(1);
-    alarm(30);
+    alarm(time_limit_ms() / 1000);
     while (kill(orphan, 0) == 0)
         usleep(1000);
     kill(getppid(), SIGTERM);

@@ -45,7 +45,7 @@ static void a_cluster_runs_until_its_first_node_ends(void **state)
 {
     struct command *c = *state;
     char config[1024];
-    unsigned a = command_free_port(), b = command_free_port();
+    unsigned a = reserved_port(), b = reserved_port();
     snprintf(config, sizeof config,
              "return { host = { workers = 1, log_level = 'off' }, supervisors = { { name = 'sup', children = "
              "{ { id = 'c', behavior = 'cache', node_selector = 'random' } } } },\n"

@@ -275,8 +275,8 @@ static void two_hosts_connect_and_the_goodbye_is_received(void **state)
     uint32_t count = 0;
     hosted_setup(&second);
     other = second;
-    assert_int_equal(hosted_join(f, "a", "", &value), 0);
-    snprintf(seeds, sizeof seeds, "seeds = { \"%.300s\" }", dz_host_node(f->host));
+    assert_int_equal(hosted_join(f, "a", NO_SUSPICION, &value), 0);
+    snprintf(seeds, sizeof seeds, NO_SUSPICION ", seeds = { \"%.300s\" }", dz_host_node(f->host));
     assert_int_equal(hosted_join(other, "b", seeds, NULL), 0);
     assert_int_equal(
         hosted_wait(other, dz_host_cluster_nodes(other->host, dz_future_done, other->future), &nodes), 0);

@@ -46,8 +46,8 @@ static int meet(void **state)
     struct pair *p = calloc(1, sizeof *p);
     current = *state = p;
     p->seen = none;
-    p->f = node("a", "");
-    snprintf(seeds, sizeof seeds, "seeds = { \"%s\" }", dz_host_node(p->f->host));
+    p->f = node("a", NO_SUSPICION);
+    snprintf(seeds, sizeof seeds, NO_SUSPICION ", seeds = { \"%s\" }", dz_host_node(p->f->host));
     p->other = node("b", seeds);
     return 0;
 }

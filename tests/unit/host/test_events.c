@@ -174,14 +174,12 @@ static void remote_events_reach_cluster_wide_subscribers(void **state)
     other = second;
     assert_int_equal(dz_host_subscribe(f->host, types, 1, false, on_event, &near, &only_near), 0);
     assert_int_equal(dz_host_subscribe(f->host, types, 1, true, on_event, &remote, &all), 0);
-    assert_int_equal(hosted_join(f, "a", "", &value), 0);
-    snprintf(seeds, sizeof seeds, "seeds = { %.400s }", hosted_text(f, &value, NULL));
+    assert_int_equal(hosted_join(f, "a", NO_SUSPICION, &value), 0);
+    snprintf(seeds, sizeof seeds, NO_SUSPICION ", seeds = { %.400s }", hosted_text(f, &value, NULL));
     assert_int_equal(hosted_join(other, "b", seeds, NULL), 0);
-    for (int i = 0; seen_count(&remote) == 0 && i < 1000;
-         i++) /* the hubs connect shortly after the nodes do */
-        assert_int_equal(
-            hosted_supervise(other, "{ children = { { id = \"c\", behavior = \"recorder\" } } }", &sup), 0);
-    seen_await(&remote, 1);
+    /* The hubs connect shortly after the nodes do. */
+    const char *spec = "{ children = { { id = \"c\", behavior = \"recorder\" } } }";
+    wait_stepping(seen_count(&remote) > 0, assert_int_equal(hosted_supervise(other, spec, &sup), 0));
     assert_int_equal(seen_count(&near), 0);
     dz_host_unsubscribe(f->host, only_near);
     dz_host_unsubscribe(f->host, all);

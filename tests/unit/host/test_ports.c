@@ -179,7 +179,7 @@ int main(void)
         HOSTED(spawn_looks_for_a_c_behavior_before_a_lua_behavior),
         HOSTED(malformed_spawn_is_rejected_and_frees_its_slot),
         HOSTED(older_placement_of_a_path_is_refused),
-        HOSTED(mailbox_overflow_is_reported_at_most_once_per_second),
+        HOSTED_STOPPED_CLOCK(mailbox_overflow_is_reported_at_most_once_per_second),
         HOSTED(unknown_thread_message_is_logged_and_freed),
         HOSTED(standalone_node_is_the_only_candidate),
         HOSTED(children_are_spread_over_the_workers),

@@ -65,7 +65,9 @@ int __wrap_requests_monitor(struct requests *r, struct thread *t, struct pid pid
 
 static int setup(void **state)
 {
-    return dz_host_start(hosted_setup_with(state, "witness", &witness)->host);
+    struct hosted *f = hosted_setup_with(state, "witness", &witness);
+    hosted_stop_clock(f);
+    return dz_host_start(f->host);
 }
 
 static dz_process start_witness(struct hosted *f, const char *name)

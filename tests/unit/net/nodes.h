@@ -7,6 +7,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -21,6 +22,7 @@
 #include "net/operations.h"
 #include "../../support/connections.h"
 #include "net/transport_uv.h"
+#include "../../support/waiting.h"
 
 #define KEYS 8
 
@@ -29,6 +31,7 @@ struct world {
     uv_timer_t guard;
     bool late;
     struct env env;
+    _Atomic uint64_t stopped_ns; /* if not 0, the time that the clock of `env` shows */
     struct log log;
     unsigned lines; /* number of lines logged */
 };
@@ -155,6 +158,24 @@ static void count_line(void *ctx, enum log_level level, const char *text, const 
     ((struct world *)ctx)->lines++;
 }
 
+static uint64_t world_now(void *ctx)
+{
+    struct world *w = ctx;
+    uint64_t stopped_ns = atomic_load(&w->stopped_ns);
+    return stopped_ns ? stopped_ns : uv_hrtime();
+}
+
+/* Keeps the transports' timeouts from expiring until world_resume_clock. */
+static inline void world_stop_clock(struct world *w)
+{
+    atomic_store(&w->stopped_ns, uv_hrtime());
+}
+
+static inline void world_resume_clock(struct world *w)
+{
+    atomic_store(&w->stopped_ns, 0);
+}
+
 static void world_open(struct world *w)
 {
     memset(w, 0, sizeof(*w));
@@ -162,6 +183,8 @@ static void world_open(struct world *w)
     uv_timer_init(&w->loop, &w->guard);
     w->guard.data = w;
     env_system(&w->env);
+    w->env.now_ns = world_now;
+    w->env.ctx = w;
     w->log = (struct log){.sink = count_line, .ctx = w, .level = LOG_ERROR};
 }
 
@@ -178,17 +201,13 @@ static void on_guard(uv_timer_t *timer)
     ((struct world *)timer->data)->late = true;
 }
 
-/* Runs the loop until the condition is true. Gives up and returns false after 30 s; a sanitizer build on a
- * busy machine may need that long. */
-#define wait_until(w, cond)                                                                                  \
+/* Runs the loop until the condition is true. The timer wakes an idle loop at the time limit. */
+#define run_until(w, cond)                                                                                   \
     do {                                                                                                     \
-        (w)->late = false;                                                                                   \
         uv_update_time(&(w)->loop);                                                                          \
-        uv_timer_start(&(w)->guard, on_guard, 30000, 0);                                                     \
-        while (!(cond) && !(w)->late)                                                                        \
-            uv_run(&(w)->loop, UV_RUN_ONCE);                                                                 \
+        uv_timer_start(&(w)->guard, on_guard, time_limit_ms(), 100);                                         \
+        wait_stepping(cond, uv_run(&(w)->loop, UV_RUN_ONCE));                                                \
         uv_timer_stop(&(w)->guard);                                                                          \
-        assert_true(cond);                                                                                   \
     } while (0)
 
 /* Runs the loop for a fixed time, to check that something does not happen. */
@@ -210,6 +229,7 @@ static inline struct transport_uv_config node_config(struct world *w, struct nod
                                         .ctx = n,
                                         .listen_host = "127.0.0.1",
                                         .host_id = env_random(&w->env),
+                                        .handshake_timeout_ms = AN_HOUR_MS,
                                         .redial_base_ms = 20,
                                         .redial_max_ms = 100};
 }
@@ -232,7 +252,7 @@ static inline int node_listen(struct world *w, struct transport_uv *t, uint16_t 
 {
     struct opened o = {.world = w};
     transport_uv_open(t, node_opened, &o);
-    wait_until(w, o.done);
+    run_until(w, o.done);
     *port = o.port;
     return o.err;
 }
@@ -267,7 +287,7 @@ static void node_closed(void *ctx)
 static inline void node_close(struct node *n)
 {
     transport_uv_close(n->t, node_closed, n);
-    wait_until(n->world, n->closed);
+    run_until(n->world, n->closed);
     transport_uv_delete(n->t);
 }
 
@@ -297,7 +317,7 @@ static inline void node_connect(struct node *a, struct node *b)
 {
     unsigned ups = b->ups;
     assert_int_equal(node_dial(a, b), 0);
-    wait_until(a->world, a->ups > 0 && b->ups > ups);
+    run_until(a->world, a->ups > 0 && b->ups > ups);
 }
 
 static inline const struct hub *node_hub(const struct node *n)

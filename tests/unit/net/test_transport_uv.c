@@ -7,6 +7,7 @@
 
 #include "certificates.h"
 #include "fault_alloc.h"
+#include "reserved_port.h"
 
 #define SECRET "correct horse battery staple 123"
 
@@ -28,9 +29,9 @@ static void exchange(const char *secret)
         assert_int_equal(node_send(&b, 2, i), 0);
     }
     assert_int_equal(a.base->ops->send_urgent(a.base, a.peer, "rumour", 6), 0);
-    wait_until(&w, b.messages == 100 && a.messages == 100 && b.rumours == 1);
+    run_until(&w, b.messages == 100 && a.messages == 100 && b.rumours == 1);
     assert_int_equal(a.disorder + b.disorder, 0);
-    wait_until(&w, node_backlog(&a) == 0 && node_backlog(&b) == 0);
+    run_until(&w, node_backlog(&a) == 0 && node_backlog(&b) == 0);
     assert_true(a.base->ops->last_received(a.base, a.peer) > 0);
     node_close(&a);
     node_close(&b);
@@ -67,10 +68,10 @@ static void certificates_replace_a_secret_and_host_names_are_resolved(void **sta
     config.host_id++;
     node_open_with(&w, &b, "b", &config, 1);
     assert_int_equal(node_dial_at(&a, b.id, "127.1", b.port), 0);
-    wait_until(&w, a.ups == 1 && b.ups == 1);
+    run_until(&w, a.ups == 1 && b.ups == 1);
     assert_true(a.peer_secured && b.peer_secured);
     assert_int_equal(node_send(&a, 1, 0), 0);
-    wait_until(&w, b.messages == 1);
+    run_until(&w, b.messages == 1);
     node_close(&a);
     node_close(&b);
     certificates_remove(&files);
@@ -101,14 +102,14 @@ static void refused_until_renewed(long valid_secs, const char *names, const char
     certificates_renew(&files, valid_secs, names);
     nodes_with_files(&w, &a, &b, &files);
     assert_int_equal(node_dial(&a, &b), 0);
-    wait_until(&w, a.failures && b.failures);
+    run_until(&w, a.failures && b.failures);
     assert_int_equal(a.failure, REFUSAL_CERTIFICATE);
     assert_int_equal(b.failure, REFUSAL_CERTIFICATE);
     assert_non_null(strstr(a.detail, why));
     assert_non_null(strstr(b.detail, why));
     assert_int_equal(a.ups + b.ups, 0);
     certificates_renew(&files, CERTIFICATES_YEAR, "URI:dozor:a,URI:dozor:b");
-    wait_until(&w, a.ups == 1 && b.ups == 1);
+    run_until(&w, a.ups == 1 && b.ups == 1);
     node_close(&a);
     node_close(&b);
     certificates_remove(&files);
@@ -145,7 +146,8 @@ static void simultaneous_dialling_leaves_one_link_and_no_event(void **state)
         node_open(&w, &b, "b", round % 2 ? SECRET : NULL);
         assert_int_equal(node_dial(&a, &b), 0);
         assert_int_equal(node_dial(&b, &a), 0);
-        wait_until(&w, a.ups && b.ups);
+        run_until(&w, a.ups && b.ups);
+        run_until(&w, connections_of(node_hub(&a)) == 1 && connections_of(node_hub(&b)) == 1);
         run_for(&w, 60);
         assert_int_equal(a.ups, 1);
         assert_int_equal(b.ups, 1);
@@ -156,7 +158,7 @@ static void simultaneous_dialling_leaves_one_link_and_no_event(void **state)
         assert_int_equal(connections_of(node_hub(&b)), 1);
         assert_int_equal(node_send(&a, 1, 0), 0);
         assert_int_equal(node_send(&b, 1, 0), 0);
-        wait_until(&w, a.messages == 1 && b.messages == 1);
+        run_until(&w, a.messages == 1 && b.messages == 1);
         node_close(&a);
         node_close(&b);
         world_close(&w);
@@ -176,7 +178,9 @@ static void three_nodes_form_a_mesh(void **state)
         for (int j = 0; j < 3; j++)
             if (i != j)
                 assert_int_equal(node_dial(&n[i], &n[j]), 0);
-    wait_until(&w, n[0].ups == 2 && n[1].ups == 2 && n[2].ups == 2);
+    run_until(&w, n[0].ups == 2 && n[1].ups == 2 && n[2].ups == 2);
+    for (int i = 0; i < 3; i++)
+        run_until(&w, connections_of(node_hub(&n[i])) == 2);
     run_for(&w, 50);
     for (int i = 0; i < 3; i++) {
         assert_int_equal(connections_of(node_hub(&n[i])), 2);
@@ -200,7 +204,7 @@ static void cut_and_resume(const char *secret, bool both_dial)
         assert_int_equal(node_dial(&b, &a), 0);
     node_connect(&a, &b);
     for (unsigned cut = 1; cut <= 12; cut++) {
-        wait_until(&w, connections_of(node_hub(&a)) == 1 && connections_of(node_hub(&b)) == 1);
+        run_until(&w, connections_of(node_hub(&a)) == 1 && connections_of(node_hub(&b)) == 1);
         for (int i = 0; i < 40; i++, sent++) {
             size_t len = i % 10 == 0 ? 200000 : 100;
             assert_int_equal(node_send_sized(&a, 1, sent, len), 0);
@@ -211,17 +215,17 @@ static void cut_and_resume(const char *secret, bool both_dial)
         struct node *cutter = cut % 2 ? &a : &b;
         unsigned a_resumes = a.resumes, b_resumes = b.resumes;
         node_cut(cutter);
-        wait_until(&w, a.resumes > a_resumes && b.resumes > b_resumes);
+        run_until(&w, a.resumes > a_resumes && b.resumes > b_resumes);
     }
-    wait_until(&w, a.messages >= sent && b.messages >= sent);
+    run_until(&w, a.messages >= sent && b.messages >= sent);
     assert_int_equal(a.disorder + b.disorder, 0);
     assert_int_equal(a.messages, sent);
     assert_int_equal(b.messages, sent);
     assert_int_equal(a.ups, 1);
     assert_int_equal(b.ups, 1);
     assert_int_equal(a.closes[PEER_RESET] + b.closes[PEER_RESET], 0);
-    wait_until(&w, connections_of(node_hub(&a)) == 1 && connections_of(node_hub(&b)) == 1);
-    wait_until(&w, node_backlog(&a) == 0 && node_backlog(&b) == 0);
+    run_until(&w, connections_of(node_hub(&a)) == 1 && connections_of(node_hub(&b)) == 1);
+    run_until(&w, node_backlog(&a) == 0 && node_backlog(&b) == 0);
     node_close(&a);
     node_close(&b);
     world_close(&w);
@@ -243,10 +247,8 @@ static void the_redial_of_a_dead_node_is_refused_and_reported(void **state)
     node_open(&w, &a, "a", NULL);
     node_open(&w, &b, "b", NULL);
     node_connect(&a, &b);
-    uint64_t start = env_now_ms(&w.env);
     node_close(&b);
-    wait_until(&w, a.closes[PEER_REFUSED] > 0);
-    assert_true(env_now_ms(&w.env) - start < 1000);
+    run_until(&w, a.closes[PEER_REFUSED] > 0); /* not by a timeout, which takes an hour */
     assert_int_equal(a.closes[PEER_EOF] + a.closes[PEER_ERROR], 1);
     assert_int_equal(node_send(&a, 1, 0), 0); /* the session is open until its owner ends it */
     a.base->ops->close_peer(a.base, a.peer, false);
@@ -265,17 +267,16 @@ static void seed_is_redialled_until_it_is_up(void **state)
     struct node a, b;
     world_open(&w);
     node_open(&w, &a, "a", NULL);
-    node_open(&w, &b, "b", NULL);
-    uint16_t port = b.port;
+    struct transport_uv_config config = node_config(&w, &b);
+    config.listen_port = reserved_port();
+    node_open_with(&w, &b, "b", &config, 1);
     node_close(&b);
     assert_int_equal(node_dial(&a, &b), 0);
-    wait_until(&w, a.failures == 1 && a.failure == REFUSAL_CONNECT);
+    run_until(&w, a.failures == 1 && a.failure == REFUSAL_CONNECT);
     run_for(&w, 60);
     assert_int_equal(a.failures, 1); /* reported only once */
-    struct transport_uv_config config = node_config(&w, &b);
-    config.listen_port = port;
     node_open_with(&w, &b, "b", &config, 1);
-    wait_until(&w, a.ups == 1 && b.ups == 1);
+    run_until(&w, a.ups == 1 && b.ups == 1);
     node_close(&a);
     node_close(&b);
     world_close(&w);
@@ -321,15 +322,15 @@ static void garbage_to(const char *secret)
     for (size_t i = 0; i < sizeof(inputs) / sizeof(inputs[0]); i++) {
         int fd = raw_connect(a.port);
         assert_int_equal(send(fd, inputs[i].bytes, inputs[i].len, MSG_NOSIGNAL), (ssize_t)inputs[i].len);
-        wait_until(&w, a.base->turned_away == i + 1);
-        wait_until(&w, raw_ended(fd));
+        run_until(&w, a.base->turned_away == i + 1);
+        run_until(&w, raw_ended(fd));
         close(fd);
     }
     assert_int_equal(a.failures, 1);
     assert_int_equal(a.failure, REFUSAL_GARBAGE);
     assert_int_equal(node_hub(&a)->handshakes, 0);
     assert_int_equal(node_send(&a, 1, 0), 0);
-    wait_until(&w, b.messages == 1);
+    run_until(&w, b.messages == 1);
     node_close(&a);
     node_close(&b);
     world_close(&w);
@@ -353,15 +354,17 @@ static void half_open_connections_time_out_and_are_limited(void **state)
     config.handshake_timeout_ms = 80;
     config.max_handshakes = 3;
     node_open_with(&w, &a, "a", &config, 1);
+    world_stop_clock(&w);
     for (int i = 0; i < 5; i++)
         fd[i] = raw_connect(a.port);
     assert_int_equal(send(fd[0], "\0\0", 2, MSG_NOSIGNAL), 2);
-    wait_until(&w, a.base->turned_away == 2);
+    run_until(&w, a.base->turned_away == 2);
     assert_int_equal(node_hub(&a)->handshakes, 3);
-    wait_until(&w, a.base->turned_away == 5);
+    world_resume_clock(&w);
+    run_until(&w, a.base->turned_away == 5);
     assert_int_equal(node_hub(&a)->handshakes, 0);
     for (int i = 0; i < 5; i++) {
-        wait_until(&w, raw_ended(fd[i]));
+        run_until(&w, raw_ended(fd[i]));
         close(fd[i]);
     }
     node_close(&a);
@@ -378,7 +381,7 @@ static void allocation_failure_for_one_connection_does_not_block_the_next(void *
     node_open(&w, &b, "b", NULL);
     int fd = raw_connect(a.port);
     fault_alloc_fail_at(1);
-    wait_until(&w, raw_ended(fd));
+    run_until(&w, raw_ended(fd));
     assert_true(fault_alloc_failed());
     close(fd);
     node_connect(&b, &a);
@@ -403,12 +406,12 @@ static void descriptor_exhaustion_is_reported_and_accepting_resumes(void **state
     w.log.level = LOG_WARN;
     w.lines = 0;
     setrlimit(RLIMIT_NOFILE, &none);
-    wait_until(&w, w.lines > 0);
+    run_until(&w, w.lines > 0);
     run_for(&w, 600);
     assert_int_equal(w.lines, 1);
     assert_int_equal(node_hub(&a)->handshakes, 0);
     setrlimit(RLIMIT_NOFILE, &usual);
-    wait_until(&w, node_hub(&a)->handshakes == 1);
+    run_until(&w, node_hub(&a)->handshakes == 1);
     close(fd);
     node_close(&a);
     world_close(&w);
@@ -422,7 +425,7 @@ static void mismatch(const char *one, const char *other)
     node_open(&w, &a, "a", one);
     node_open(&w, &b, "b", other);
     assert_int_equal(node_dial(&a, &b), 0);
-    wait_until(&w, b.base->turned_away >= 3);
+    run_until(&w, b.base->turned_away >= 3);
     assert_int_equal(a.failures, 1);
     assert_int_equal(b.failures, 1);
     assert_int_equal(a.failure, REFUSAL_SECRET);
@@ -485,18 +488,18 @@ static uint64_t closes(const struct node *n)
 static void the_session_is_over_and_may_begin_anew(struct world *w, struct node *a, struct node *b)
 {
     assert_int_equal(b->messages, 20);
-    wait_until(w, connections_of(node_hub(a)) == 0 && connections_of(node_hub(b)) == 0);
+    run_until(w, connections_of(node_hub(a)) == 0 && connections_of(node_hub(b)) == 0);
     run_for(w, 60);
     assert_int_equal(a->ups + b->ups, 2);
     for (size_t i = 0; i <= PEER_REPLACED; i++)
         assert_int_equal(a->closes[i] + b->closes[i], i == PEER_GOODBYE);
     assert_int_equal(node_dial(b, a), 0);
-    wait_until(w, a->ups == 2 && b->ups == 2);
+    run_until(w, a->ups == 2 && b->ups == 2);
 }
 
-/* Returns false if the machine was too slow to write all the data within the one-second limit. */
-static bool says_goodbye_after(size_t size)
+static void a_goodbye_comes_after_everything_sent_before_it(void **state)
 {
+    (void)state;
     struct world w;
     struct node a, b;
     world_open(&w);
@@ -504,29 +507,18 @@ static bool says_goodbye_after(size_t size)
     node_open(&w, &b, "b", SECRET);
     node_connect(&a, &b);
     for (uint32_t i = 0; i < 20; i++)
-        assert_int_equal(node_send_sized(&a, 1, i, size), 0);
-    uint64_t began_ns = uv_hrtime();
+        assert_int_equal(node_send_sized(&a, 1, i, 300000), 0);
+    world_stop_clock(&w); /* a goodbye is given up after a second */
     a.base->ops->close_peer(a.base, a.peer, true);
     assert_int_equal(node_send(&a, 1, 20), ERR_NOCONNECTION);
-    wait_until(&w, closes(&b) > 0);
+    run_until(&w, closes(&b) > 0);
     assert_int_equal(b.disorder, 0);
-    bool said = b.closes[PEER_GOODBYE] == 1;
-    if (said)
-        the_session_is_over_and_may_begin_anew(&w, &a, &b);
-    else
-        assert_true(uv_hrtime() - began_ns >= 990 * (uint64_t)1000000u);
+    assert_int_equal(b.closes[PEER_GOODBYE], 1);
+    world_resume_clock(&w);
+    the_session_is_over_and_may_begin_anew(&w, &a, &b);
     node_close(&a);
     node_close(&b);
     world_close(&w);
-    return said;
-}
-
-static void a_goodbye_comes_after_everything_sent_before_it(void **state)
-{
-    (void)state;
-    size_t size = 300000;
-    while (!says_goodbye_after(size))
-        assert_true((size /= 4) > 1000);
 }
 
 static void node_stopped(void *ctx)
@@ -549,9 +541,9 @@ static void stop_sends_goodbye_to_all_peers_and_refuses_new_ones(void **state)
     a.base->ops->stop(a.base, node_stopped, &a);
     assert_int_equal(a.base->ops->send(a.base, first, 1, "x", 1, 0), ERR_NOCONNECTION);
     assert_int_equal(node_dial(&a, &b), ERR_CLOSED);
-    wait_until(&w, a.stopped && b.closes[PEER_GOODBYE] == 1 && c.closes[PEER_GOODBYE] == 1);
+    run_until(&w, a.stopped && b.closes[PEER_GOODBYE] == 1 && c.closes[PEER_GOODBYE] == 1);
     assert_int_equal(node_dial(&b, &a), 0);
-    wait_until(&w, b.failures == 1 && b.failure == REFUSAL_STOPPING);
+    run_until(&w, b.failures == 1 && b.failure == REFUSAL_STOPPING);
     node_close(&a);
     node_close(&b);
     node_close(&c);
@@ -568,13 +560,13 @@ static void a_session_that_one_side_ended_is_reset_on_the_other(void **state)
     node_open(&w, &b, "b", SECRET);
     node_connect(&a, &b);
     assert_int_equal(node_send(&a, 1, 0), 0);
-    wait_until(&w, b.messages == 1);
+    run_until(&w, b.messages == 1);
     a.base->ops->close_peer(a.base, a.peer, false);
-    wait_until(&w, a.ups == 2 && b.ups == 2);
+    run_until(&w, a.ups == 2 && b.ups == 2);
     assert_int_equal(b.closes[PEER_RESET], 1);
     assert_int_equal(a.closes[PEER_RESET] + a.closes[PEER_EOF], 0);
     assert_int_equal(node_send(&b, 2, 0), 0);
-    wait_until(&w, a.messages == 1);
+    run_until(&w, a.messages == 1);
     node_close(&a);
     node_close(&b);
     world_close(&w);
@@ -599,13 +591,13 @@ static void only_a_newer_incarnation_replaces_the_current_one(void **state)
     assert_int_equal(transport_uv_start(new.t, old.id, 1), 0);
     new.base = transport_uv_base(new.t);
     assert_int_equal(node_dial(&new, &a), 0);
-    wait_until(&w, new.failures == 1);
+    run_until(&w, new.failures == 1);
     assert_int_equal(new.failure, REFUSAL_STALE); /* the known incarnation, but another host id */
     assert_int_equal(new.known_incarnation, 1);
     assert_int_equal(a.closes[PEER_REPLACED], 0);
     assert_int_equal(new.base->ops->set_incarnation(new.base, new.known_incarnation + 1), 0);
     assert_int_equal(node_dial(&new, &a), 0);
-    wait_until(&w, new.ups == 1 && a.ups == 2);
+    run_until(&w, new.ups == 1 && a.ups == 2);
     assert_int_equal(a.closes[PEER_REPLACED], 1);
     assert_int_equal(a.peer_incarnation, 2);
     assert_int_equal(new.base->ops->set_incarnation(new.base, 9), ERR_EXIST);
@@ -624,18 +616,18 @@ static void link_to_self_or_to_an_unexpected_node_is_refused(void **state)
     node_open(&w, &a, "a", SECRET);
     node_open(&w, &b, "b", SECRET);
     assert_int_equal(node_dial(&a, &a), 0);
-    wait_until(&w, a.failures == 2); /* both ends of it are ours */
+    run_until(&w, a.failures == 2); /* both ends of it are ours */
     assert_int_equal(a.failure, REFUSAL_SELF);
     assert_int_equal(node_dial_at(&a, "x@10.0.0.1:1", "127.0.0.1", b.port), 0);
-    wait_until(&w, a.failures == 3 && b.failures == 1);
+    run_until(&w, a.failures == 3 && b.failures == 1);
     assert_int_equal(a.failure, REFUSAL_WRONG_RECEIVER);
     a.base->ops->forget(a.base, "x@10.0.0.1:1");
     b.admit = REFUSAL_DENIED;
     assert_int_equal(node_dial(&a, &b), 0);
-    wait_until(&w, a.failures == 4);
+    run_until(&w, a.failures == 4);
     assert_int_equal(a.failure, REFUSAL_DENIED);
     b.admit = REFUSAL_NONE;
-    wait_until(&w, a.ups == 1);
+    run_until(&w, a.ups == 1);
     assert_int_equal(a.base->ops->dial(a.base, "nonsense"), ERR_NODEID);
     node_close(&a);
     node_close(&b);
@@ -662,10 +654,10 @@ static void a_full_session_refuses_until_there_is_room_again(void **state)
     uint8_t signal[4];
     memcpy(signal, &sent, sizeof(sent));
     assert_int_equal(a.base->ops->send(a.base, a.peer, 1, signal, 4, SEND_RESERVED), 0);
-    wait_until(&w, b.messages == sent + 1);
-    wait_until(&w, node_backlog(&a) == 0);
+    run_until(&w, b.messages == sent + 1);
+    run_until(&w, node_backlog(&a) == 0);
     assert_int_equal(node_send_sized(&a, 1, sent + 1, 50000), 0);
-    wait_until(&w, b.messages == sent + 2);
+    run_until(&w, b.messages == sent + 2);
     assert_int_equal(b.disorder, 0);
     node_close(&a);
     node_close(&b);
@@ -684,9 +676,9 @@ static void the_largest_message_passes_and_a_small_one_overtakes_it(void **state
     assert_int_equal(node_send_sized(&a, 1, 0, NET_MAX_MESSAGE), 0);
     assert_int_equal(node_send(&a, 2, 0), 0);
     assert_int_equal(a.base->ops->send(a.base, a.peer, 1, "", NET_MAX_MESSAGE + 1, 0), ERR_TOOLARGE);
-    wait_until(&w, b.messages == 1);
+    run_until(&w, b.messages == 1);
     assert_int_equal(b.last_len, 64);
-    wait_until(&w, b.messages == 2);
+    run_until(&w, b.messages == 2);
     assert_int_equal(b.last_len, NET_MAX_MESSAGE);
     assert_int_equal(b.disorder, 0);
     node_close(&a);
@@ -731,9 +723,9 @@ static void concurrent_senders_each_keep_their_order(void **state)
         sender[i] = (struct sender){.node = &a, .key = (uint64_t)i};
         assert_int_equal(pthread_create(&thread[i], NULL, send_many, &sender[i]), 0);
     }
-    wait_until(&w, b.messages >= THREADS * PER_THREAD / 3);
+    run_until(&w, b.messages >= THREADS * PER_THREAD / 3);
     node_cut(&b);
-    wait_until(&w, b.messages == THREADS * PER_THREAD);
+    run_until(&w, b.messages == THREADS * PER_THREAD);
     for (int i = 0; i < THREADS; i++) {
         pthread_join(thread[i], NULL);
         assert_int_equal(sender[i].refused, 0);
@@ -762,7 +754,7 @@ static void drain_delivers_received_messages(void **state)
     assert_int_equal(b.messages, 10);
     node_close(&a);
     b.base->ops->drain(b.base);
-    wait_until(&w, b.closes[PEER_EOF] + b.closes[PEER_ERROR] == 1);
+    run_until(&w, b.closes[PEER_EOF] + b.closes[PEER_ERROR] == 1);
     node_close(&b);
     world_close(&w);
 }

@@ -22,12 +22,13 @@ struct stuck_worker {
     struct world world;
     struct pid stuck, neighbour, watcher, parent;
     /* Counts of the watchdog's requests: */
-    _Atomic int64_t reports, ends, taken, failed;
-    _Atomic int64_t blocked; /* the process has become stuck */
-    _Atomic bool inside;     /* the stuck process stays inside the core until this becomes false */
-    _Atomic bool exhausts;   /* the stuck process exhausts the worker's memory */
-    _Atomic bool deaf;       /* the stuck thread ignores interruptions */
-    _Atomic bool killed;     /* the stuck process exited because it was killed */
+    _Atomic int64_t reports, ends, ends_before_taken, taken, failed;
+    _Atomic int64_t blocked;        /* the process has become stuck */
+    _Atomic bool inside;            /* the stuck process stays inside the core until this becomes false */
+    _Atomic bool exhausts;          /* the stuck process exhausts the worker's memory */
+    _Atomic bool deaf;              /* the stuck thread ignores interruptions */
+    _Atomic bool spared_until_stop; /* the stuck turn does not age until another thread has stopped */
+    _Atomic bool killed;            /* the stuck process exited because it was killed */
     /* Counts of the notifications received after the exit: */
     _Atomic int64_t downs, exits, notices, told_pids, fresh, tasks;
     _Atomic uint32_t running_slot;
@@ -47,16 +48,21 @@ static inline void interrupt(void *ctx, struct worker *w)
     atomic_store(&d->received, !atomic_load(&s->deaf));
 }
 
+/* The watchdog counts only the CPU time of a thread in a debugger. That keeps it from interrupting the turns
+ * that are not stuck, however long they wait for a CPU. */
 static inline bool is_in_debugger(void *ctx, struct worker *w)
 {
-    (void)ctx, (void)w;
-    return false;
+    struct stuck_worker *s = ctx;
+    if (w->thread.index != 1 || w->replaces || !atomic_load(&s->blocked))
+        return true;
+    return atomic_load(&s->spared_until_stop) && !atomic_load(&s->world.stopped);
 }
 
 static inline void take(void *ctx, struct worker *w)
 {
     struct stuck_worker *s = ctx;
     assert_true(section_is_closed(&w->section) && section_is_empty(&w->section));
+    atomic_store(&s->ends_before_taken, atomic_load(&s->ends));
     atomic_fetch_add(&s->taken, 1);
 }
 
@@ -214,6 +220,11 @@ static inline void stuck_worker_block(struct stuck_worker *s)
     /* The watcher's monitor and link were sent earlier through the same inbox, so they arrive first. */
     assert_int_equal(actor_send(&s->world.foreign, MSG_CAST, PID_NONE, s->stuck, 0, 0), 0);
     assert_true(world_reaches(&s->blocked, 1));
+}
+
+static inline void stuck_worker_kill(struct stuck_worker *s, struct pid pid)
+{
+    proc_send_signal(&s->world.foreign, MSG_KILL, PID_NONE, pid, 0, s->world.rt.reasons[REASON_KILLED]);
 }
 
 static inline void stuck_worker_delete(struct stuck_worker *s)

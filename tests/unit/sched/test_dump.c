@@ -6,13 +6,12 @@
 static void dump_lists_each_thread_and_its_running_process(void **state)
 {
     (void)state;
-    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(AN_HOUR_MS);
     struct buf text;
     buf_init(&text);
     stuck_worker_block(s);
     /* The dump interrupts every worker that is in a turn, so the watcher's first turn must have ended. */
-    while (atomic_load(&sched_worker(&s->world.sched, 2)->turn) != 0)
-        sched_yield();
+    wait_until(atomic_load(&sched_worker(&s->world.sched, 2)->turn) == 0);
     sched_dump(&s->world.sched, &text);
     assert_int_equal(buf_append_u8(&text, 0), 0);
     assert_non_null(strstr((char *)text.data, "system 0  "));
@@ -20,8 +19,9 @@ static void dump_lists_each_thread_and_its_running_process(void **state)
     assert_non_null(strstr((char *)text.data, " ms in process <"));
     assert_non_null(strstr((char *)text.data, "dozor worker 1, state "));
     buf_fini(&text);
+    stuck_worker_kill(s, s->stuck);
     assert_true(world_reaches(&s->fresh, 1));
-    assert_true(world_reaches(&s->downs, 1));
+    assert_true(world_reaches(&s->exits, 1));
     stuck_worker_delete(s);
 }
 

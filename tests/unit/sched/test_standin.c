@@ -81,12 +81,12 @@ static void ring(struct line *line)
 /* Rings the bell repeatedly, waiting for each reply, until `count` has increased by `more`. */
 static bool ring_until(struct line *line, _Atomic int64_t *count, int64_t more)
 {
-    uint64_t end = env_now_ms(&line->world.env) + DEADLINE_MS;
+    struct timespec limit = time_limit_from_now();
     int64_t before = atomic_load(count);
     while (atomic_load(count) < before + more) {
         int64_t answered = atomic_load(&line->world.done);
         uv_async_send(&line->bell);
-        if (!world_reaches(&line->world.done, answered + 1) || env_now_ms(&line->world.env) > end)
+        if (!world_reaches(&line->world.done, answered + 1) || time_limit_passed(limit))
             return false;
     }
     return true;
@@ -149,10 +149,7 @@ static void idle_loop_returns_to_the_system_thread(void **state)
     world_start(&line.world, 1);
     struct standin *standin = &line.world.sched.standin;
     assert_true(ring_until(&line, &line.served_by_worker, 10));
-    uint64_t end = env_now_ms(&line.world.env) + DEADLINE_MS;
-    while (atomic_load(&standin->by) && env_now_ms(&line.world.env) < end)
-        uv_sleep(1);
-    assert_null(atomic_load(&standin->by));
+    wait_until(!atomic_load(&standin->by));
     /* The system thread handles the next event again. */
     int64_t served = atomic_load(&line.served_by_worker), rung = atomic_load(&line.rung);
     uv_async_send(&line.bell);
@@ -167,8 +164,8 @@ static void sleeping_worker_serves_a_loop_handed_to_it(void **state)
     struct line line = {.world.setup = setup_line, .quiet = true};
     world_start(&line.world, 1);
     struct standin *standin = &line.world.sched.standin;
-    uint64_t end = env_now_ms(&line.world.env) + DEADLINE_MS;
-    while (atomic_load(&line.served_by_worker) < 10 && env_now_ms(&line.world.env) < end) {
+    struct timespec limit = time_limit_from_now();
+    while (atomic_load(&line.served_by_worker) < 10 && !time_limit_passed(limit)) {
         ring(&line);
         /* Limited by time, because each yield can take a whole time slice on a busy machine. */
         uint64_t retry_at = env_now_ms(&line.world.env) + 20;

@@ -122,13 +122,13 @@ static void sender_runs_an_idle_system_process_after_its_turn(void **state)
     struct probe probe;
     world_start(&world, 1);
     probe_make(&probe, &world);
-    uint64_t end = env_now_ms(&world.env) + DEADLINE_MS;
+    struct timespec limit = time_limit_from_now();
     struct busy busy = {.probes = &probe, .count = 1, .rounds = 1};
     /* This may take several attempts, because the system thread may still be running when the turn sends its message. */
     for (int64_t turns = 1; atomic_load(&probe.thread) != busy.thread || turns == 1; turns++) {
         one_turn(&world, &busy);
         assert_true(world_reaches(&probe.handled, turns));
-        assert_true(env_now_ms(&world.env) < end);
+        assert_false(time_limit_passed(limit));
     }
     probe_stop(&world, &probe, 1);
     world_stop(&world);

@@ -8,8 +8,7 @@ static void watchdog_waits_for_a_thread_inside_the_core(void **state)
     struct worker *w = sched_worker(&s->world.sched, 1);
     atomic_store(&s->inside, true);
     stuck_worker_block(s);
-    while (!section_is_closed(&w->section))
-        sched_yield();
+    wait_until(section_is_closed(&w->section));
     assert_int_equal(atomic_load(&s->taken), 0);
     atomic_store(&s->inside, false);
     assert_true(world_reaches(&s->fresh, 1));
@@ -32,7 +31,7 @@ static void thread_that_ignores_signals_is_also_abandoned(void **state)
 static void exhausted_worker_is_abandoned_immediately(void **state)
 {
     (void)state;
-    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
+    struct stuck_worker *s = stuck_worker_new(AN_HOUR_MS);
     atomic_store(&s->exhausts, true);
     stuck_worker_block(s);
     assert_true(world_reaches(&s->fresh, 1));
@@ -67,11 +66,6 @@ static void sleeping_exhausted_worker_is_also_abandoned(void **state)
     stuck_worker_delete(s);
 }
 
-static void stuck_worker_kill(struct stuck_worker *s, struct pid pid)
-{
-    proc_send_signal(&s->world.foreign, MSG_KILL, PID_NONE, pid, 0, s->world.rt.reasons[REASON_KILLED]);
-}
-
 static void kill_interrupts_a_turn_that_has_no_time_limit(void **state)
 {
     (void)state;
@@ -94,9 +88,8 @@ static void killing_a_queued_process_does_not_interrupt_the_current_turn(void **
     stuck_worker_block(s);
     stuck_worker_kill(s, s->neighbour);
     stuck_worker_kill(s, s->stuck);
-    assert_true(world_reaches(&s->ends, 1)); /* only the second kill interrupts the turn */
-    assert_int_equal(atomic_load(&s->taken), 0);
     assert_true(world_reaches(&s->fresh, 1));
+    assert_true(atomic_load(&s->ends_before_taken) > 0); /* only the second kill interrupts the turn */
     stuck_worker_delete(s);
 }
 
@@ -104,6 +97,7 @@ static void shutdown_does_not_wait_for_a_stuck_worker(void **state)
 {
     (void)state;
     struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
+    atomic_store(&s->spared_until_stop, true);
     stuck_worker_block(s);
     proc_send_signal(&s->world.foreign, MSG_STOP, PID_NONE, s->parent, 0, NULL);
     assert_true(world_reaches(&s->world.done, 1));

@@ -318,8 +318,7 @@ static void sleeping_thread_wakes_for_every_posted_item(void **state)
     world_start(&k.world, 1);
     k.worker = sched_worker(&k.world.sched, 1);
     for (int i = 1; i <= 50; i++) {
-        for (int spins = 0; spins < 100000 && !atomic_load(&k.worker->asleep); spins++)
-            sched_yield();
+        wait_until(atomic_load(&k.worker->asleep));
         assert_int_equal(thread_post(&k.world.foreign, 1, count_task, &k), 0);
         assert_true(world_reaches(&k.world.count, i));
     }

@@ -8,8 +8,7 @@
 
 #include "../proc/actor.h"
 #include "sched/sched.h"
-
-#define DEADLINE_MS 20000u
+#include "waiting.h"
 
 struct world {
     struct env env;
@@ -92,17 +91,14 @@ static inline void restless_message(struct thread *t, struct actor *a, struct ms
 
 static const struct actor_role restless_role = {.message = restless_message};
 
-/* Waits until *value is at least `least`; fails the test at the deadline. Any thread. */
+/* Waits until *value is at least `least`. Returns false at the time limit. Any thread. */
 static inline bool world_reaches(_Atomic int64_t *value, int64_t least)
 {
-    struct env env;
-    env_system(&env);
-    uint64_t end = env_now_ms(&env) + DEADLINE_MS;
-    struct timespec pause = {0, 50000};
+    struct timespec limit = time_limit_from_now();
     while (atomic_load(value) < least) {
-        if (env_now_ms(&env) > end)
+        if (time_limit_passed(limit))
             return false;
-        nanosleep(&pause, NULL);
+        pause_briefly();
     }
     return true;
 }

@@ -12,6 +12,7 @@
 
 #include "../sched/world.h"
 #include "options.h"
+#include "reserved_port.h"
 #include "serve/connection.h"
 #include "serve/listener.h"
 
@@ -52,34 +53,15 @@ static inline void server_spawn(void *ctx, struct thread *t, struct slot *slot, 
     assert_int_equal(spawn_apply(t, &a->proc, &s, from, &owner), 0);
 }
 
-/* Returns a TCP port that was free at the time of the call. */
-static inline int server_port(void)
-{
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t len = sizeof address;
-    int fd = socket(AF_INET, SOCK_STREAM, 0);
-    assert_int_equal(bind(fd, (struct sockaddr *)&address, sizeof address), 0);
-    assert_int_equal(getsockname(fd, (struct sockaddr *)&address, &len), 0);
-    close(fd);
-    return ntohs(address.sin_port);
-}
-
-/* Connects to the port. Returns -1 if nothing is listening on it by the deadline. */
+/* Connects to the port as soon as something listens on it. */
 static inline int server_connect(int port)
 {
     struct sockaddr_in address = {
         .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    struct timeval limit = {.tv_sec = 20};
-    struct timespec pause = {0, 1000000};
-    for (int i = 0; i < 10000; i++) {
-        int fd = socket(AF_INET, SOCK_STREAM, 0);
-        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
-        if (connect(fd, (struct sockaddr *)&address, sizeof address) == 0)
-            return fd;
-        close(fd);
-        nanosleep(&pause, NULL);
-    }
-    return -1;
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    wait_until(connect(fd, (struct sockaddr *)&address, sizeof address) == 0);
+    time_limit_reads(fd);
+    return fd;
 }
 
 /* Like recv. The kernel does not restart an interrupted recv on a socket with a timeout, and the clean-up of

@@ -10,7 +10,7 @@ static void requests_beyond_the_limit_wait_and_all_are_answered_in_order(void **
     for (unsigned i = 0; i < 400; i++)
         snprintf(text + 10 * i, 11, "%09u\n", i % 1000);
     server_world(&world, 2);
-    options.port = server_port();
+    options.port = reserved_port();
     server_start(&world, &options);
     int fd = server_connect((int)options.port);
     assert_true(server_echoes(fd, text, sizeof text - 1));
@@ -26,7 +26,7 @@ static void half_closed_client_gets_its_replies_before_the_close(void **state)
     struct test_options options = usual_options;
     char back[64];
     server_world(&world, 1);
-    options.port = server_port();
+    options.port = reserved_port();
     server_start(&world, &options);
     int fd = server_connect((int)options.port);
     assert_int_equal(send(fd, "one\ntwo\nhalf", 12, 0), 12);
@@ -47,7 +47,7 @@ static void a_message_that_is_too_long_ends_its_connection_only(void **state)
     char text[1100], back[8];
     memset(text, 'x', sizeof text);
     server_world(&world, 1);
-    options.port = server_port();
+    options.port = reserved_port();
     server_start(&world, &options);
     int good = server_connect((int)options.port), bad = server_connect((int)options.port);
     assert_int_equal(send(bad, text, sizeof text, 0), sizeof text);

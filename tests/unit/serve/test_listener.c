@@ -12,13 +12,13 @@ static void connections_end_with_their_listener(void **state)
     int fds[10];
     char back[8];
     server_world(&world, 2);
-    options.port = server_port();
+    options.port = reserved_port();
     struct pid listener = server_start(&world, &options);
     for (int i = 0; i < 10; i++) {
         fds[i] = server_connect((int)options.port);
         assert_true(server_echoes(fds[i], "hello\n", 6));
     }
-    proc_send_stop(&world.foreign, PID_NONE, listener, world.rt.reasons[REASON_SHUTDOWN], 1000);
+    proc_send_stop(&world.foreign, PID_NONE, listener, world.rt.reasons[REASON_SHUTDOWN], AN_HOUR_MS);
     for (int i = 0; i < 10; i++) {
         assert_int_equal(server_receive(fds[i], back, sizeof back, 0), 0);
         close(fds[i]);
@@ -35,7 +35,7 @@ static void connections_beyond_the_limit_wait_for_a_free_slot(void **state)
     char back[2];
     options.max_connections = 1;
     server_world(&world, 1);
-    options.port = server_port();
+    options.port = reserved_port();
     server_start(&world, &options);
     int first = server_connect((int)options.port);
     assert_true(server_echoes(first, "1\n", 2));
@@ -77,18 +77,16 @@ static void late_listener_exit_does_not_affect_its_successor(void **state)
     struct test_options options = usual_options;
     options.max_unsent_bytes = INT32_MAX;
     server_world(&world, 1);
-    options.port = server_port();
+    options.port = reserved_port();
     struct pid old = server_start(&world, &options);
     int slow = connect_without_reading((int)options.port);
-    proc_send_stop(&world.foreign, PID_NONE, old, world.rt.reasons[REASON_SHUTDOWN], 20000);
-    while (is_listening((int)options.port)) /* the old listener still has replies to write */
-        sched_yield();
+    proc_send_stop(&world.foreign, PID_NONE, old, world.rt.reasons[REASON_SHUTDOWN], AN_HOUR_MS);
+    wait_until(!is_listening((int)options.port)); /* the old listener still has replies to write */
     server_start(&world, &options);
     int fd = server_connect((int)options.port);
     assert_true(server_echoes(fd, "1\n", 2));
     close(slow);
-    while (table_find(&world.rt.table, old))
-        sched_yield();
+    wait_until(!table_find(&world.rt.table, old));
     int next = server_connect((int)options.port);
     assert_true(server_echoes(next, "2\n", 2));
     close(fd);
@@ -102,7 +100,7 @@ static void a_host_stops_with_connections_open(void **state)
     struct world world = {0};
     struct test_options options = usual_options;
     server_world(&world, 2);
-    options.port = server_port();
+    options.port = reserved_port();
     server_start(&world, &options);
     int a = server_connect((int)options.port), b = server_connect((int)options.port);
     assert_true(server_echoes(a, "1\n", 2) && server_echoes(b, "2\n", 2));

@@ -7,6 +7,8 @@
 ---   close()
 
 local dozor = require "dozor"
+local ports = require "support.ports"
+local wait = require "support.wait"
 
 local LIMIT_MS = 120000 -- the limit for each step; generous, because the machine may be busy
 local FLAGS = { "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
@@ -32,23 +34,6 @@ function M.missing()
   if not find "chromedriver" then return "chromedriver" end
 end
 
-local function free_port()
-  local socket = dozor.uv.new_tcp()
-  socket:bind("127.0.0.1", 0)
-  local port = socket:getsockname().port
-  socket:close()
-  return port
-end
-
---- Returns the first of `count` consecutive free ports that no other test will use.
-function M.free_ports(count)
-  local here = debug.getinfo(1, "S").source:match "^@(.*)/" or "."
-  local pipe = assert(io.popen(("'%s/../free_ports' %d"):format(here, count)))
-  local port = pipe:read "*n"
-  pipe:close()
-  return (assert(port, "tests/free_ports has failed"))
-end
-
 --- Sends one request on a new connection, and returns the value in the response.
 local function ask(port, method, path, value)
   local body = value and dozor.json.encode(value) or ""
@@ -65,7 +50,7 @@ local function ask(port, method, path, value)
         if not data or from and length and #text >= from + length then done(from and text:sub(from + 1)) end
       end)
     end)
-  end, LIMIT_MS)
+  end, wait.limit_ms(LIMIT_MS))
   socket:close()
   local result = answer and dozor.json.decode(answer).value
   if type(result) == "table" and result.error then error(("%s: %s"):format(result.error, result.message), 2) end
@@ -81,9 +66,9 @@ end
 ---@param url string
 ---@param prelude? string JavaScript that runs before the page's own scripts
 function M.open(url, prelude)
-  local port = free_port()
+  local port = ports.free()
   local driver = dozor.spawn("program", { { command = { find "chromedriver", "--port=" .. port }, ready = { port = port },
-    log_level = "debug" } }, { link = true, timeout_ms = LIMIT_MS })
+    log_level = "debug" } }, { link = true, timeout_ms = wait.limit_ms(LIMIT_MS) })
   local flags = { unpack(FLAGS) }
   if dozor.uv.getuid() == 0 then flags[#flags + 1] = "--no-sandbox" end -- Chromium does not start as root otherwise
   local session = ask(port, "POST", "/session", { capabilities = { alwaysMatch = { ["goog:chromeOptions"] = {
@@ -102,13 +87,9 @@ end
 
 ---@param limit_ms? number
 function Page:wait_until(code, limit_ms)
-  local deadline = dozor.now() + (limit_ms or LIMIT_MS)
-  while self:run("return !!(" .. code .. ")") ~= true do
-    if dozor.now() > deadline then
-      error(("it never came to: %s\nthe page says:\n%s"):format(code, self:run "return document.body.innerText"), 2)
-    end
-    dozor.sleep(50)
-  end
+  local function is_true() return self:run("return !!(" .. code .. ")") == true end
+  local function what() return ("%s\nthe page says:\n%s"):format(code, self:run "return document.body.innerText") end
+  return wait.wait_until(is_true, { what = what, limit_ms = limit_ms or LIMIT_MS, pause_ms = 50 })
 end
 
 function Page:resize(width, height)

@@ -6,6 +6,7 @@ package.path = here .. "/?.lua;" .. package.path
 
 local dozor = require "dozor"
 local browser = require "browser"
+local ports = require "support.ports"
 
 local missing = browser.missing()
 if missing then
@@ -24,7 +25,7 @@ return {
 
 --- Starts the two nodes of behaviors/till.lua and shop.lua; returns the dashboard's port.
 local function start_cluster()
-  local port, folder = browser.free_ports(4), assert(dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/dashboard-XXXXXX"))
+  local port, folder = ports.free(4), assert(dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/dashboard-XXXXXX"))
   local file = assert(io.open(folder .. "/cluster.lua", "w"))
   file:write(CONFIG:format(port, port + 2, here, port + 2, here, port + 3))
   file:close()

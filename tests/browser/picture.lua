@@ -6,10 +6,11 @@ package.path = here .. "/?.lua;" .. package.path
 
 local dozor = require "dozor"
 local browser = require "browser"
+local ports = require "support.ports"
 
 local root = dozor.uv.fs_realpath(here .. "/../..")
 local file, look = ...
-local port = browser.free_ports(10)
+local port = ports.free(10)
 local work = dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/picture-XXXXXX")
 
 -- The shop looks for its folder "public" beside the node's script.

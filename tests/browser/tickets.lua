@@ -6,6 +6,7 @@ package.path = here .. "/?.lua;" .. package.path
 
 local dozor = require "dozor"
 local browser = require "browser"
+local ports = require "support.ports"
 
 local missing = browser.missing()
 if missing then
@@ -14,7 +15,7 @@ if missing then
 end
 
 local pictures = ...
-local port = browser.free_ports(7)
+local port = ports.free(7)
 local folder = assert(dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/tickets-XXXXXX"))
 local cluster = dozor.spawn("program", { {
   command = { dozor.uv.exepath(), "up", "--workers", "1", "--store", folder, here .. "/../../examples/tickets/cluster.lua" },

@@ -6,6 +6,7 @@ package.path = here .. "/?.lua;" .. package.path
 
 local dozor = require "dozor"
 local browser = require "browser"
+local wait = require "support.wait"
 
 local missing = browser.missing()
 if missing then
@@ -65,11 +66,8 @@ page:wait_until(("parseFloat(%s?.cells[1].innerText) > 0"):format(element(".work
 assert(page:run "return !document.querySelector('.side').innerText.includes('accounts/ann')")
 
 step "a search by id opens the entity, whose history has pages"
-local deadline = dozor.now() + 60000
-while #dozor.supervisor.children "accounts" > 0 do
-  assert(dozor.now() < deadline, "the idle account goes to sleep")
-  dozor.sleep(10)
-end
+wait.wait_until(function() return #dozor.supervisor.children "accounts" == 0 end,
+  { what = "the idle account sleeps", limit_ms = 60000, pause_ms = 10 })
 search "ann"
 see(".saved", "balance = 465")
 see(".history li", "deposit 30")

@@ -2,6 +2,7 @@
 --- machines, and cuts a path by dropping its packets silently. Clients can always reach every machine.
 
 local dozor = require "dozor"
+local wait = require "support.wait"
 local uv = dozor.uv
 
 local M = {}
@@ -12,13 +13,7 @@ local WAIT_MS = 40000
 --- Waits until `condition` returns a true value, and returns that value. Raises after the timeout.
 ---@param timeout_ms? number default WAIT_MS
 function M.wait_until(what, condition, timeout_ms)
-  local deadline = dozor.now() + (timeout_ms or WAIT_MS)
-  repeat
-    local result = condition()
-    if result then return result end
-    dozor.sleep(20)
-  until dozor.now() > deadline
-  error("gave up waiting until " .. what, 0)
+  return wait.wait_until(condition, { what = what, limit_ms = timeout_ms or WAIT_MS, pause_ms = 20 })
 end
 
 --- Runs a shell command, and returns its output. Raises if it fails.

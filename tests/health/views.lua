@@ -4,6 +4,7 @@
 local dozor = require "dozor"
 local rows = require "rows"
 local util = require "dozor.runtime.util"
+local wait = require "support.wait"
 
 local M = {}
 
@@ -109,13 +110,13 @@ end
 --- Returns a function that repeats `check` until it does not raise, and returns its result.
 function M.waiter(period_ms, limit_ms)
   return function(check)
-    local deadline = dozor.now() + limit_ms
-    while true do
-      local ok, result = pcall(check)
-      if ok then return result end
-      if dozor.now() > deadline then error(result, 0) end
-      dozor.sleep(period_ms)
-    end
+    local ok, result
+    wait.poll(function()
+      ok, result = pcall(check)
+      return ok
+    end, { limit_ms = limit_ms, pause_ms = period_ms })
+    if not ok then error(result, 0) end
+    return result
   end
 end
 

@@ -5,15 +5,12 @@
 local dozor = require "dozor"
 local inject = require "inject"
 local operations = require "operations"
+local wait = require "support.wait"
 
 local how, rank, n, port = ...
 
-local function await(what, condition)
-  local deadline = dozor.now() + 15000
-  while not condition() do
-    assert(dozor.now() < deadline, what)
-    dozor.sleep(10)
-  end
+local function await(failure, condition)
+  assert(wait.poll(condition, { pause_ms = 10 }), failure)
 end
 
 local exports = 0

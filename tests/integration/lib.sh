@@ -1,6 +1,13 @@
 # lib.sh - what the shell tests share. A test is a function; its name is a sentence.
 set -uo pipefail
 
+# Multiplies every time limit. tests/support/wait.lua and waiting.h have the same scale and the same default limit.
+time_scale="${DOZOR_TEST_TIME_SCALE:-1}"
+if ! [[ $time_scale =~ ^[1-9][0-9]{0,2}$ ]]; then
+  echo "DOZOR_TEST_TIME_SCALE: expected an integer from 1 to 999, got $time_scale" >&2
+  exit 1
+fi
+
 work="$(mktemp -d)"
 children=()
 
@@ -16,7 +23,7 @@ end_children() {
   done
   kill -9 "${pids[@]}" 2>/dev/null
   wait 2>/dev/null
-  for pid in "${pids[@]}"; do wait_until 10 has_exited "$pid"; done
+  for pid in "${pids[@]}"; do wait_until has_exited "$pid"; done
 }
 trap 'rm -rf "$work"' EXIT
 
@@ -28,10 +35,13 @@ fail() {
   exit 1
 }
 
-# wait_until SECONDS COMMAND...
+# wait_until [SECONDS] COMMAND...: repeats the command until it succeeds. Fails after SECONDS (default 30).
 wait_until() {
-  local deadline=$((SECONDS + $1))
-  shift
+  local deadline=$((SECONDS + 30 * time_scale))
+  if [[ $1 =~ ^[0-9]+$ ]]; then
+    deadline=$((SECONDS + $1 * time_scale))
+    shift
+  fi
   until "$@"; do
     [ "$SECONDS" -lt "$deadline" ] || return 1
     sleep 0.02
@@ -44,7 +54,7 @@ shopt -s lastpipe # else a failure of `echo ... | run` would end a subshell only
 run() {
   local expected="$1" code=0
   shift
-  timeout 120 "$@" >"$work/out.log" 2>"$work/err.log" || code=$?
+  timeout $((120 * time_scale)) "$@" >"$work/out.log" 2>"$work/err.log" || code=$?
   [ "$code" -eq "$expected" ] || fail "exit code $code instead of $expected: $*"
 }
 

@@ -4,6 +4,7 @@
 --- closes.
 
 local dozor = require "dozor"
+local wait = require "support.wait"
 local uv = dozor.uv
 local me = dozor.self()
 
@@ -20,13 +21,7 @@ end
 local lib = setmetatable({ dozor = dozor, S = {}, events = {} }, { __index = _G })
 
 function lib.wait_until(cond, deadline_ms, what)
-  local deadline = dozor.now() + (deadline_ms or 10000)
-  while true do
-    local result = cond()
-    if result then return result end
-    if dozor.now() > deadline then error("gave up waiting" .. (what and (" until " .. what) or ""), 2) end
-    dozor.sleep(2)
-  end
+  return wait.wait_until(cond, { what = what, limit_ms = deadline_ms })
 end
 
 --- Returns { label, pid } for each probe on this node. The labels come from calling the probes.

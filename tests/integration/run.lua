@@ -5,6 +5,7 @@
 
 local dozor = require "dozor"
 local world = require "harness.world"
+local wait = require "support.wait"
 
 local LIMIT_MS = 120000
 
@@ -37,14 +38,15 @@ local function run(test)
     w:kill_all()
     if not ok then error(describe(err), 0) end
   end, {}, { monitor = true })
-  local down = dozor.receive(test.limit_ms or LIMIT_MS, function(msg) return type(msg) == "table" and msg.ref == ref end)
+  local limit_ms = wait.limit_ms(test.limit_ms or LIMIT_MS)
+  local down = dozor.receive(limit_ms, function(msg) return type(msg) == "table" and msg.ref == ref end)
   if not down then
     if w then
       w:show_logs()
       w:kill_all()
     end
     dozor.kill(pid)
-    return ("took longer than %d ms"):format(test.limit_ms or LIMIT_MS)
+    return ("took longer than %d ms"):format(limit_ms)
   end
   if down.reason ~= "normal" then return describe(down.reason) end
 end

@@ -16,7 +16,7 @@ return M
 LUA
   write up.lua <<LUA
 return {
-  cluster = { attributes = { zone = "eu" } },
+  cluster = { attributes = { zone = "eu" }, suspect_after_ms = 1800000, down_after_ms = 3600000 },
   nodes = {
     { id = "a@127.0.0.1:$port", script = "main.lua", args = { "one", "two" } },
     { id = "b@127.0.0.1:$((port + 1))", restart = $1, attributes = { zone = "us" } },
@@ -28,17 +28,13 @@ return {
 LUA
 }
 
+ln -s "$(realpath "$(dirname "${BASH_SOURCE[0]}")/../support")" "$work/support"
+
 # What main.lua of every test begins with.
 preamble='
 local dozor = require "dozor"
 io.stdout:setvbuf("line")
-local function wait_until(cond)
-  local deadline = dozor.now() + 20000
-  while not cond() do
-    if dozor.now() > deadline then error("gave up waiting") end
-    dozor.sleep(10)
-  end
-end
+local wait_until = require("support.wait").wait_until
 wait_until(function() return dozor.global.whereis("napper") end)
 '
 
@@ -83,9 +79,9 @@ dozor.shutdown(0)
 LUA
   start up "$dozor" up "$work/up.lua"
   local launcher="$started"
-  wait_until 20 says up "[a] ready" || fail "it did not start"
+  wait_until says up "[a] ready" || fail "it did not start"
   kill -9 "$(processes_of | tail -1)"
-  wait_until 20 says up "[a] back" || fail "the node or its child did not come back"
+  wait_until says up "[a] back" || fail "the node or its child did not come back"
   local code=0
   wait "$launcher" || code=$?
   [ "$code" -eq 0 ] || fail "exit code $code"
@@ -111,7 +107,7 @@ print("ready")
 LUA
   start up "$dozor" up "$work/up.lua"
   local launcher="$started"
-  wait_until 20 says up "[a] ready" || fail "it did not start"
+  wait_until says up "[a] ready" || fail "it did not start"
   kill -INT "$launcher"
   local code=0
   wait "$launcher" || code=$?
@@ -135,9 +131,9 @@ return M
 LUA
   start up "$dozor" up "$work/up.lua"
   local launcher="$started"
-  wait_until 20 says up "[a] ready" || fail "it did not start"
+  wait_until says up "[a] ready" || fail "it did not start"
   kill -9 "$launcher"
-  wait_until 10 none_left || fail "processes were left behind: $(processes_of)"
+  wait_until none_left || fail "processes were left behind: $(processes_of)"
   [ "$(cat "$work/said" 2>/dev/null)" = bye ] || fail "the first node's shutdown hook did not run"
   [ -s "$work/slept" ] || fail "the child's terminate did not run"
 }
@@ -156,8 +152,8 @@ return {
 LUA
   uses() { # PORT OPTION...
     start up "$dozor" up "${@:2}" "$work/up.lua"
-    wait_until 20 says up "port $1 failed" || fail "the node does not use the URL"
-    wait_until 20 says up "command line:" || fail "the script did not run"
+    wait_until says up "port $1 failed" || fail "the node does not use the URL"
+    wait_until says up "command line:" || fail "the script did not run"
     kill "$started"
     wait "$started" || true
     if says up s3cret; then fail "the password is visible"; fi

@@ -7,6 +7,7 @@ local dozor = require "dozor"
 local Node = require "node"
 local growth = require "growth"
 local report = require "report"
+local wait = require "support.wait"
 
 local minutes, out, service, port = tonumber(arg[1]), arg[2], arg[3], tonumber(arg[4])
 assert(minutes and minutes >= 1, "MINUTES must be a number, at least 1")
@@ -27,15 +28,7 @@ c.is_restarted = true
 local rounds, crashes, reloads, restarts = 0, 0, 0, 0
 local began
 
---- Returns false if the condition is not met within two minutes.
-local function wait_until(condition)
-  local deadline = dozor.now() + 120000
-  while not condition() do
-    if dozor.now() > deadline then return false end
-    dozor.sleep(200)
-  end
-  return true
-end
+local PATIENTLY = { limit_ms = 120000, pause_ms = 200 }
 
 local function write(path, text)
   local file = assert(io.open(path, "w"))
@@ -45,14 +38,14 @@ end
 
 local function start(node)
   node:start(a.id)
-  local has_replied = wait_until(function() return node.exit_code or pcall(node.request, node, "/ready") end)
+  local has_replied = wait.poll(function() return node.exit_code or pcall(node.request, node, "/ready") end, PATIENTLY)
   assert(has_replied and not node.exit_code, node.name .. " did not start")
 end
 
 local function stop(node, signal)
   assert(not node.exit_code, node.name .. " has exited by itself")
   assert(dozor.uv.kill(node.pid, signal))
-  assert(wait_until(function() return node.exit_code end), node.name .. " did not stop")
+  assert(wait.poll(function() return node.exit_code end, PATIENTLY), node.name .. " did not stop")
   assert(signal == "sigkill" or node.exit_code == 0, node.name .. " has exited with " .. node.exit_code)
 end
 
@@ -130,10 +123,10 @@ local function check_work()
   check(crashes >= rounds / CRASH_EVERY / 2, "%d crashes of entities", crashes)
   check(restarts >= 2, "%d restarts of c", restarts)
   local totals
-  wait_until(function()
+  wait.poll(function()
     totals = a:request "/totals"
     return totals.credits >= rounds
-  end)
+  end, PATIENTLY)
   local function total(key, expected) check(totals[key] == expected, "%s: %d, expected %d", key, totals[key], expected) end
   total("accounts", rounds)
   total("workflows", rounds)

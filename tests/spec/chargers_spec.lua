@@ -5,6 +5,8 @@
 
 local dozor = require "dozor"
 local peers = require "peers"
+local free_port = require("support.ports").free
+local wait = require "support.wait"
 local uv = dozor.uv
 
 local EXAMPLE = os.getenv "EXAMPLE" or arg[0]:gsub("tests/spec/[^/]*$", "examples/chargers")
@@ -58,8 +60,7 @@ local function count_captures(world)
 end
 
 local function poll(condition)
-  local deadline = dozor.now() + WAIT_MS
-  while not condition() and dozor.now() < deadline do dozor.sleep(250) end
+  wait.poll(condition, { limit_ms = WAIT_MS, pause_ms = 250 })
   return check(condition())
 end
 
@@ -82,13 +83,13 @@ local function restart(world, node, signal)
 end
 
 local function run()
-  local nodes, ports, payments_port = {}, {}, peers.closed_port()
+  local nodes, ports, payments_port = {}, {}, free_port()
   uv.os_setenv("PAYMENTS_URL", "http://127.0.0.1:" .. payments_port)
   uv.os_setenv("no_proxy", "*")
   for n = 1, 3 do
-    ports[n] = peers.closed_port()
-    local id = ("node-%d@127.0.0.1:%d"):format(n, peers.closed_port())
-    nodes[n] = { id = id, port = ports[n], metrics = peers.closed_port(), folder = EXAMPLE }
+    ports[n] = free_port()
+    local id = ("node-%d@127.0.0.1:%d"):format(n, free_port())
+    nodes[n] = { id = id, port = ports[n], metrics = free_port(), folder = EXAMPLE }
     start_node(nodes[n])
   end
   for _, node in ipairs(nodes) do wait_for(node) end

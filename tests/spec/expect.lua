@@ -2,11 +2,15 @@
 
 local core = require "dozor.core"
 local dozor = require "dozor"
+local wait = require "support.wait"
 
 local M = {}
 
 --- The root of the repository, with a slash at its end.
 M.ROOT = debug.getinfo(1, "S").source:match "^@(.*)expect%.lua$" .. "../../"
+
+--- Simulated time does not depend on the machine, so its default limit can be tighter than that of support/wait.lua.
+local DEFAULT_LIMIT_MS = core.simulated and 5000 or nil
 
 local function show(value, depth)
   depth = depth or 0
@@ -75,20 +79,14 @@ function M.rejects(argument, expected, got, fn)
   error(("the error points to %s instead of its caller"):format(show(err.where)), 2)
 end
 
---- Waits until cond() returns a true value, and returns that value. Fails after deadline_ms (default 5000).
+--- Waits until cond() returns a true value, and returns that value. Fails after deadline_ms; see support/wait.lua.
 function M.wait_until(cond, deadline_ms)
-  local deadline = dozor.now() + (deadline_ms or 5000)
-  while true do
-    local result = cond()
-    if result then return result end
-    if dozor.now() > deadline then error("the condition did not come true in time", 2) end
-    dozor.sleep(2)
-  end
+  return wait.wait_until(cond, { limit_ms = deadline_ms or DEFAULT_LIMIT_MS })
 end
 
---- Returns this process's next matching message. Fails after deadline_ms (default 5000).
+--- Returns this process's next matching message. Fails after deadline_ms; see support/wait.lua.
 function M.expect_message(match, deadline_ms)
-  local msg = dozor.receive(deadline_ms or 5000, match)
+  local msg = dozor.receive(wait.limit_ms(deadline_ms or DEFAULT_LIMIT_MS), match)
   if msg == nil then error("no message came in time", 2) end
   return msg
 end

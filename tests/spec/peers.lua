@@ -89,7 +89,7 @@ function M.program(command, pattern)
   local options = { args = { unpack(command, 2) }, stdio = { uv.new_pipe(), output } }
   assert(uv.spawn(command[1], options))
   output:read_start(function(_, bytes) seen = seen .. (bytes or "") end)
-  return expect.wait_until(function() return seen:match(pattern) end, 20000)
+  return expect.wait_until(function() return seen:match(pattern) end)
 end
 
 --- Creates a self-signed certificate for "localhost". Returns the paths of the certificate and its key.
@@ -145,7 +145,7 @@ function M.together(functions)
       left = left - 1
     end, {}, { link = true })
   end
-  expect.wait_until(function() return left == 0 end, 20000)
+  expect.wait_until(function() return left == 0 end)
   return results
 end
 

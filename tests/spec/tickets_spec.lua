@@ -5,6 +5,8 @@
 
 local dozor = require "dozor"
 local peers = require "peers"
+local ports = require "support.ports"
+local wait = require "support.wait"
 local uv = dozor.uv
 
 local EXAMPLE = arg[0]:gsub("tests/spec/[^/]*$", "examples/tickets")
@@ -37,15 +39,15 @@ local function wait_for(node)
 end
 
 local function start_nodes()
-  local env = { "TICKETS_SECRET=" .. SECRET, "SERVICES_URL=http://127.0.0.1:" .. peers.closed_port(), "no_proxy=*" }
+  local env = { "TICKETS_SECRET=" .. SECRET, "SERVICES_URL=http://127.0.0.1:" .. ports.free(), "no_proxy=*" }
   for _, name in ipairs { "PATH", "HOME", "XDG_RUNTIME_DIR" } do
     env[#env + 1] = os.getenv(name) and name .. "=" .. os.getenv(name)
   end
   local nodes = {}
   for n = 1, 3 do
-    local port = peers.closed_port()
-    nodes[n] = { id = ("shop-%d@127.0.0.1:%d"):format(n, peers.closed_port()), port = port, url = "http://127.0.0.1:" .. port,
-      metrics = peers.closed_port(), env = env, folder = EXAMPLE }
+    local port = ports.free()
+    nodes[n] = { id = ("shop-%d@127.0.0.1:%d"):format(n, ports.free()), port = port, url = "http://127.0.0.1:" .. port,
+      metrics = ports.free(), env = env, folder = EXAMPLE }
     start_node(nodes[n])
   end
   for _, node in ipairs(nodes) do wait_for(node) end
@@ -169,8 +171,7 @@ local function wait_until_settled(db)
       OR state ->> 'customer' IN (SELECT id FROM dozor_state WHERE supervisor = 'customers' AND state ->> 'status' = 'erased'))
     UNION ALL SELECT id FROM dozor_state WHERE supervisor = 'events'
       AND (state -> 'free')::int + (state -> 'sold')::int < (state -> 'seats')::int]]
-  local deadline = dozor.now() + WAIT_MS
-  while #db:query(unfinished) > 0 and dozor.now() < deadline do dozor.sleep(100) end
+  wait.poll(function() return #db:query(unfinished) == 0 end, { limit_ms = WAIT_MS, pause_ms = 100 })
   equal(#db:query(unfinished), 0)
 end
 
@@ -220,8 +221,7 @@ end
 --- An erased address may remain only at the mail API, and not in a saved reply, message or history. A forgotten history is
 --- deleted within a minute.
 local function check_erasure(db)
-  local deadline = dozor.now() + 60000
-  while saved_addresses(db).erased and dozor.now() < deadline do dozor.sleep(1000) end
+  wait.poll(function() return not saved_addresses(db).erased end, { limit_ms = 60000, pause_ms = 1000 })
   equal(saved_addresses(db), { kept = true })
 end
 

@@ -5,6 +5,7 @@ local dozor = require "dozor"
 local peers = require "peers"
 local socket = require "socket"
 local ssl = require "ssl"
+local ports = require "support.ports"
 local uv = dozor.uv
 
 local EXAMPLE = arg[0]:gsub("tests/spec/[^/]*$", "examples/webhooks/")
@@ -96,12 +97,12 @@ local function start_nodes(cert)
   end
   local nodes = {}
   for n = 1, 3 do
-    local port = peers.closed_port()
+    local port = ports.free()
     nodes[n] = {
-      id = ("hooks-%d@127.0.0.1:%d"):format(n, peers.closed_port()),
+      id = ("hooks-%d@127.0.0.1:%d"):format(n, ports.free()),
       port = port,
       url = "http://127.0.0.1:" .. port,
-      metrics = peers.closed_port(),
+      metrics = ports.free(),
       env = env,
     }
     start_node(nodes[n])
@@ -170,7 +171,7 @@ it(
   function()
     local db = require("dozor.pg").new(DATABASE)
     local cert, key = peers.certificate(peers.folder(), "receiver")
-    local receiver = { port = peers.closed_port(), bodies = {}, keys = {}, repeats = 0 }
+    local receiver = { port = ports.free(), bodies = {}, keys = {}, repeats = 0 }
     receiver.tls = assert(ssl.newcontext { mode = "server", protocol = "any", certificate = cert, key = key })
     start_receiver(receiver)
 

@@ -34,14 +34,6 @@ dozor.behaviors.register("writer", {
   end,
 })
 
-local function await(condition)
-  local deadline = dozor.now() + 30000
-  while not condition() do
-    assert(dozor.now() < deadline, "the condition did not become true")
-    dozor.sleep(5)
-  end
-end
-
 local function with_diary(test)
   S.start_shared { name = "diaries", child_template = { behavior = "diary" } }
   S.start_shared { name = "writers", child_template = { behavior = "writer" } }
@@ -50,7 +42,7 @@ local function with_diary(test)
   function diary.write(writer, entries) dozor.call(dozor.address("writers", writer), { to = diary.address, entries = entries }) end
   function diary.parked() return store.call("list_messages", 0, true, diary.key, 0, diary.key .. "\0") end
   function diary.await(count)
-    await(function() return #dozor.call(diary.address, "read").log >= count end)
+    wait_until(function() return #dozor.call(diary.address, "read").log >= count end)
     return dozor.call(diary.address, "read")
   end
   local ok, err = pcall(test, diary)
@@ -95,7 +87,7 @@ describe("an alarm", function()
   it("does not wait for a message that has failed, or for those behind it", function()
     with_diary(function(diary)
       diary.write("ann", { "poison", "behind" })
-      await(function() return #diary.parked() == 2 end)
+      wait_until(function() return #diary.parked() == 2 end)
       diary.write("bob", { {}, "healthy" })
       equal(diary.await(2).log, { "healthy", "expire" })
       for _, message in ipairs(diary.parked()) do
@@ -110,10 +102,10 @@ describe("an alarm", function()
       local outage = dozor.spawn(dozor.receive, {}, { name = "outage" })
       diary.write("ann", numbers(1, 120))
       diary.write("bob", { "other" })
-      await(function() return #diary.parked() == 121 end)
+      wait_until(function() return #diary.parked() == 121 end)
       local at = dozor.wall_ms()
       dozor.stop(outage)
-      await(function() return pcall(dozor.call, diary.address, at) end)
+      wait_until(function() return pcall(dozor.call, diary.address, at) end)
       local log = diary.await(122).log
       equal({ index_of(log, "expire"), index_of(log, 120), index_of(log, "other") }, { 122, 120, 121 })
     end)

@@ -1,5 +1,6 @@
 -- bench.lua: helpers for the programs in this folder. A program prints one line for each measurement: "RESULT name value".
 local dozor = require "dozor"
+local wait = require "support.wait"
 
 local M = {}
 
@@ -65,11 +66,7 @@ end
 
 ---Checks the condition every `pause_ms` (default 5), for 150 s at most.
 function M.wait_until(condition, what, pause_ms)
-  local deadline = dozor.now() + 150000
-  while not condition() do
-    assert(dozor.now() < deadline, "waited 150 s for " .. what)
-    dozor.sleep(pause_ms or 5)
-  end
+  assert(wait.poll(condition, { limit_ms = 150000, pause_ms = pause_ms or 5 }), "gave up waiting for " .. what)
 end
 
 M.echo = { init = function() end, handle_call = function(msg) return msg end }

@@ -43,11 +43,7 @@ for i = 1, PEERS do
     stdio = { inputs[i], nil, 2 },
   }, function() end)
 end
-local deadline = dozor.now() + 20000
-while #dozor.cluster.nodes() <= PEERS do
-  assert(dozor.now() < deadline, "the peers did not come")
-  dozor.sleep(20)
-end
+bench.wait_until(function() return #dozor.cluster.nodes() > PEERS end, "the peers", 20)
 local idle = { init = function(i) return { n = i } end }
 for i = 1, PROCESSES do dozor.spawn(idle, { i }) end
 dozor.sleep(SETTLE_MS)

@@ -1,5 +1,6 @@
 -- peers.lua: a loopback cluster with TLS for the multi-node benchmarks. It consists of this node and other OS processes.
 local dozor = require "dozor"
+local wait = require "support.wait"
 local uv = dozor.uv
 
 local M = {}
@@ -38,12 +39,8 @@ local function run(args)
     line = line or text:match("^([^\n]*)\n")
   end)
   function child.read()
-    local deadline = dozor.now() + 60000
-    while not line do
-      assert(not child.ended and dozor.now() < deadline, "a peer did not start")
-      dozor.sleep(1)
-    end
-    return line
+    wait.poll(function() return line or child.ended end, { limit_ms = 60000, pause_ms = 1 })
+    return (assert(line, "a peer did not start"))
   end
   return child
 end
@@ -54,13 +51,10 @@ function M.start(name)
   local peer = run { "run", "--log-level", "error", here .. "/peer.lua", name, M.id, SECRET }
   local id, os_pid = peer.read():match("^(%S+)%s+(%d+)$")
   peer.id, peer.os_pid = id, tonumber(os_pid)
-  local deadline = dozor.now() + 20000
-  while true do
+  wait.wait_until(function()
     local node = dozor.cluster.node(id)
-    if node and node.status == "up" then break end
-    assert(dozor.now() < deadline, "a peer did not join")
-    dozor.sleep(1)
-  end
+    return node and node.status == "up"
+  end, { what = "a peer has joined", pause_ms = 1 })
   function peer.kill()
     uv.kill(peer.os_pid, "sigkill")
   end

@@ -4,12 +4,13 @@
 
 local dozor = require "dozor"
 local proxy = require "harness.proxy"
+local ports = require "support.ports"
+local wait = require "support.wait"
 local uv = dozor.uv
 
 local World, Node = {}, {}
 World.__index, Node.__index = World, Node
 
-local DEADLINE_MS = 15000
 local FAST = { heartbeat_interval_ms = 50, suspect_after_ms = 200, down_after_ms = 600, reconnect_base_delay_ms = 50,
                reconnect_max_delay_ms = 500 }
 
@@ -50,16 +51,7 @@ end
 
 --- Polls until cond() returns a true value. `explain` is a string or a function that describes the condition for a timeout error.
 function World:wait_until(cond, explain, deadline_ms)
-  local deadline = dozor.now() + (deadline_ms or DEADLINE_MS)
-  while true do
-    local result = cond()
-    if result then return result end
-    if dozor.now() > deadline then
-      local text = type(explain) == "function" and explain() or explain or "a condition"
-      fail("gave up waiting until " .. text, 2)
-    end
-    dozor.sleep(5)
-  end
+  return wait.wait_until(cond, { what = explain, limit_ms = deadline_ms, pause_ms = 5 })
 end
 
 --- Checks that cond() stays true for `ms` milliseconds.
@@ -89,10 +81,7 @@ end
 
 --- Returns a free port that no other test will use.
 function World:port()
-  local pipe = assert(io.popen(("'%s/../free_ports' 1"):format(here)))
-  local port = pipe:read "*n"
-  pipe:close()
-  return (assert(port, "tests/free_ports has failed"))
+  return ports.free()
 end
 
 --- Defines a node without starting it. `opts` may contain any setting of cluster.start. `proxied = true` puts a proxy in front of
@@ -255,10 +244,7 @@ function World:kill_all()
     if node.proxy then node.proxy:close() end
   end
   for _, node in ipairs(self.nodes) do
-    if node.handle then
-      local deadline = dozor.now() + 5000
-      while not node.exit and dozor.now() < deadline do dozor.sleep(2) end
-    end
+    if node.handle then wait.poll(function() return node.exit end) end
   end
   for _, guard in ipairs(self.guards) do guard() end
   for _, name in ipairs(self.nodes) do
@@ -304,8 +290,8 @@ local function read_answers(node, channel)
   end)
 end
 
---- Starts the OS process. Unless `wait` is false, also waits until the node has joined.
-function Node:start(wait)
+--- Starts the OS process. Unless `joins` is false, also waits until the node has joined.
+function Node:start(joins)
   self.runs = (self.runs or 0) + 1
   self.exit, self.ready, self.waiting, self.frozen = nil, nil, {}, false
   self.log_path = self.log_path or ("%s/%s.log"):format(self.world.dir, self.name)
@@ -318,7 +304,8 @@ function Node:start(wait)
   -- A private runtime directory hides this node from unrelated `dozor status` commands.
   local env = { "DOZOR_LEDGER=" .. self.world.ledger_path, "PATH=" .. (os.getenv "PATH" or ""), "XDG_RUNTIME_DIR=" .. self.world.dir,
                 "ASAN_OPTIONS=" .. table.concat({ os.getenv "ASAN_OPTIONS" or "", self.opts.asan_options }, ":"),
-                "TSAN_OPTIONS=" .. (os.getenv "TSAN_OPTIONS" or "") }
+                "TSAN_OPTIONS=" .. (os.getenv "TSAN_OPTIONS" or ""),
+                "DOZOR_TEST_TIME_SCALE=" .. (os.getenv "DOZOR_TEST_TIME_SCALE" or "") }
   local command = program
   if self.place then -- nsenter execs the node, so the pid stays the same
     command = "nsenter"
@@ -334,13 +321,13 @@ function Node:start(wait)
   if not handle then error("cannot start " .. program .. ": " .. tostring(pid)) end
   self.handle, self.os_pid, self.channel = handle, pid, channel
   read_answers(self, channel)
-  if wait == false then return self end
+  if joins == false then return self end
   return self:joined()
 end
 
 --- Waits until the node has joined its cluster.
 function Node:joined()
-  self.world:wait_until(function() return self.ready or self.exit end, self.name .. " is ready", 30000)
+  self.world:wait_until(function() return self.ready or self.exit end, self.name .. " is ready")
   if not self.ready or self.ready.err then
     error(("%s did not start: %s"):format(self.name, show(self.ready and self.ready.err or self.exit)), 2)
   end
@@ -361,7 +348,7 @@ end
 
 function Job:wait(deadline_ms)
   local node = self.node
-  node.world:wait_until(function() return self.answer or node.exit end, node.name .. " answers", deadline_ms or 20000)
+  node.world:wait_until(function() return self.answer or node.exit end, node.name .. " answers", deadline_ms)
   local answer = self.answer
   if not answer then error(node.name .. " ended", 2) end
   if answer.err then
@@ -436,14 +423,14 @@ end
 --- Sends SIGTERM, and checks that the node exits with 0.
 function Node:terminate()
   uv.kill(self.os_pid, "sigterm")
-  self.world:wait_until(function() return self.exit end, self.name .. " has ended", 20000)
+  self.world:wait_until(function() return self.exit end, self.name .. " has ended")
   if self.exit.code ~= 0 then fail(("%s ended with %s"):format(self.name, show(self.exit))) end
 end
 
 --- Shuts the node down gracefully, and checks that it exits with 0.
 function Node:shutdown()
   self:async("dozor.shutdown(0)")
-  self.world:wait_until(function() return self.exit end, self.name .. " has shut down", 20000)
+  self.world:wait_until(function() return self.exit end, self.name .. " has shut down")
   if self.exit.code ~= 0 or self.exit.signal ~= 0 then
     fail(("%s ended with %s"):format(self.name, show(self.exit)))
   end

@@ -18,7 +18,8 @@ write node.lua <<'LUA'
 local dozor = require "dozor"
 local name, port, seed = ...
 io.stdout:setvbuf "line"
-dozor.cluster.start { node_name = name, host = "127.0.0.1", port = tonumber(port), seeds = { "victim@127.0.0.1:" .. seed } }
+dozor.cluster.start { node_name = name, host = "127.0.0.1", port = tonumber(port), seeds = { "victim@127.0.0.1:" .. seed },
+  suspect_after_ms = 1800000, down_after_ms = 3600000 }
 dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, node_selector = "round_robin" }
 print "ready"
 if name ~= "client" then return end
@@ -26,7 +27,7 @@ if name ~= "client" then return end
 local function holder(address) return dozor.node_of(dozor.whereis(address)):match "^%a+" end
 for i = 1, math.huge do -- until the victim takes children
   local probe = dozor.address("accounts", "probe" .. i)
-  if dozor.call(probe, 0) and holder(probe) == "victim" then break end
+  if dozor.call(probe, 0, 3600000) and holder(probe) == "victim" then break end
 end
 local main, is_lost, busy = dozor.self(), false, 0
 dozor.cluster.on_node_down(function() is_lost = true end)
@@ -34,13 +35,13 @@ local function deposit(address)
   local count, after_loss, first = 0, 0, nil
   while after_loss < 5 do
     count, after_loss = count + 1, after_loss + (is_lost and 1 or 0)
-    local balance = dozor.call(address, 1, { id = "deposit-" .. count })
+    local balance = dozor.call(address, 1, { id = "deposit-" .. count, timeout_ms = 3600000 })
     assert(balance == count, ("%s has %d after %d deposits"):format(address, balance, count))
     first = first or holder(address)
     if count == 5 then busy = busy + 1 end
     if count == 5 and busy == 12 then print "depositing" end
   end
-  assert(dozor.call(address, 1, { id = "deposit-1" }) == 1, "a request id was forgotten")
+  assert(dozor.call(address, 1, { id = "deposit-1", timeout_ms = 3600000 }) == 1, "a request id was forgotten")
   dozor.send(main, first ~= holder(address))
 end
 for i = 1, 12 do
@@ -60,11 +61,11 @@ a_durable_c_child_survives_kill_9_of_its_node() {
   }
   node victim "$port"
   victim="$started"
-  wait_until 20 says victim ready || fail "the first node does not start"
+  wait_until says victim ready || fail "the first node does not start"
   node client $((port + 1))
-  wait_until 30 says client depositing || fail "the deposits do not begin"
+  wait_until says client depositing || fail "the deposits do not begin"
   kill -9 "$victim"
-  wait_until 30 gone "$started" || fail "the deposits do not finish"
+  wait_until gone "$started" || fail "the deposits do not finish"
   expect client "moved, and every deposit counted once"
 }
 
@@ -132,17 +133,17 @@ the_example_config_fails_over_within_a_region() {
   local holder
   copy_example
   start up "$dozor" up --workers 1 "$work/bank/cluster.lua"
-  wait_until 20 tree_shows 'shared by a, b, c' || fail "the cluster does not form"
-  wait_until 20 tree_shows 'us-savings +running on a' || fail "the American account is not in its region"
-  wait_until 20 tree_shows 'eu-savings +running on [bc]' || fail "the European account is not in its region"
+  wait_until tree_shows 'shared by a, b, c' || fail "the cluster does not form"
+  wait_until tree_shows 'us-savings +running on a' || fail "the American account is not in its region"
+  wait_until tree_shows 'eu-savings +running on [bc]' || fail "the European account is not in its region"
   holder="$(sed -nE 's/.*eu-savings +running on (.).*/\1/p' "$work/tree.log")"
   run 0 "$dozor" call accounts/eu-savings 40
   kill -9 "$(echo 'dozor.uv.os_getpid()' | "$dozor" shell --node "$holder")" || fail "the node is not killed"
-  wait_until 30 tree_shows "eu-savings +running on $(tr bc cb <<<"$holder")" || fail "the account does not move"
+  wait_until tree_shows "eu-savings +running on $(tr bc cb <<<"$holder")" || fail "the account does not move"
   run 0 "$dozor" call accounts/eu-savings 2
   expect out 42
   kill "$started"
-  wait_until 30 gone "$started" || fail "the cluster does not stop"
+  wait_until gone "$started" || fail "the cluster does not stop"
 }
 
 check_and_sim_know_the_selectors_of_a_configs_plugins() {

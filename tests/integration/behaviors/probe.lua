@@ -1,10 +1,12 @@
 --- probe.lua - a child that appends a line to the ledger (the file DOZOR_LEDGER) when it starts and when it exits.
 --- Args: label, options { init_ms, init_error, end_ms, end_on (limits end_ms to that node), trap, crash_once }.
---- Calls: "label", "get", "args", "node", { "echo", v }, { "make", bytes }, { "sleep", ms }.
+--- Calls: "label", "get", "args", "node", { "echo", v }, { "make", bytes }, { "sleep", ms, after = name }
+--- (`after` first waits until that name is registered).
 --- Casts: "inc", "crash", "stuck" (C code that does not return), { "burn", ms }, { "exit", reason }, { "push", v },
 --- { "stream", pid, bytes, ms } (sends at least three messages).
 
 local dozor = require "dozor"
+local wait = require "support.wait"
 
 local M = {}
 
@@ -50,6 +52,7 @@ function M.handle_call(msg, state)
   if type(msg) == "table" and msg[1] == "echo" then return msg[2] end
   if type(msg) == "table" and msg[1] == "make" then return ("x"):rep(msg[2]) end
   if type(msg) == "table" and msg[1] == "sleep" then
+    if msg.after then wait.wait_until(function() return dozor.whereis(msg.after) end) end
     dozor.sleep(msg[2])
     return true
   end

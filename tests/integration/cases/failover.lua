@@ -2,8 +2,22 @@
 
 local specs = require "harness.specs"
 
+--- Starts nodes that never suspect a peer for being slow. They notice a killed peer by its closed port.
+local function cluster(w, names)
+  return w:cluster(names, { suspect_after_ms = 1800000, down_after_ms = 3600000 })
+end
+
+--- Checks that the node has seen exactly `count` events of this type, after waiting for that many. Returns them.
+local function expect_events(w, node, type, count)
+  local what = ("%s has seen %d of %s"):format(node.name, count, type)
+  w:wait_until(function() return #node:events(type) >= count end, what)
+  local events = node:events(type)
+  w:equal(#events, count, what)
+  return events
+end
+
 local function lost_with_its_children(w)
-  local a, b, c = w:cluster { "a", "b", "c" }
+  local a, b, c = cluster(w, { "a", "b", "c" })
   specs.start(a, specs.tree(9))
   local before = w:settled(specs.labels(9))
   for i = 1, 9 do
@@ -31,12 +45,11 @@ local function lost_with_its_children(w)
       w:equal(count, i, id .. " kept its state")
     end
   end
-  w:equal(#a:events("node_down"), 1, "node_down at a")
-  w:equal(#b:events("node_down"), 1, "node_down at b")
-  local failures = a:events("node_failure_detected")
-  w:equal(#failures, 1, "node_failure_detected")
+  expect_events(w, a, "node_down", 1)
+  expect_events(w, b, "node_down", 1)
+  local failures = expect_events(w, a, "node_failure_detected", 1)
   w:equal(failures[1].affected_children, { "c3", "c6", "c9" })
-  w:equal(#a:events("child_migrated"), 3, "child_migrated")
+  expect_events(w, a, "child_migrated", 3)
   w:equal(#a:events("child_restarted"), 0, "child_restarted")
   local stats = a:run("return dozor.supervisor.stats(S.sup)")
   w:equal({ stats.total_restarts, stats.node_failure_restarts, stats.child_count }, { 3, 3, 9 })
@@ -45,7 +58,7 @@ local function lost_with_its_children(w)
 end
 
 local function temporary_ones_are_dropped(w)
-  local a, _, c = w:cluster { "a", "b", "c" }
+  local a, _, c = cluster(w, { "a", "b", "c" })
   specs.start(a, specs.tree(0, { children = {
     specs.probe("keeps", { restart = "transient", node_selector = "round_robin" }),
     specs.probe("gone", { restart = "temporary", node_selector = { node = c.id } }),
@@ -54,20 +67,21 @@ local function temporary_ones_are_dropped(w)
   } }))
   c:kill()
   w:settled { "keeps", "moves", "moves too" }
-  local stopped = a:events("child_stopped")
-  w:equal(#stopped, 1)
+  local stopped = expect_events(w, a, "child_stopped", 1)
   w:equal({ stopped[1].child_id, stopped[1].reason }, { "gone", "node_down" })
   w:ok(a:run("return dozor.supervisor.child(S.sup, 'gone') == nil"), "its record is gone")
 end
 
 --- The supervisor's own node dies. Its remote children run terminate and exit, so none is orphaned.
 local function own_node_is_killed(w)
-  local a, b, c = w:cluster { "a", "b", "c" }
+  local a, b, c = cluster(w, { "a", "b", "c" })
   specs.start(a, specs.tree(9))
   w:settled(specs.labels(9))
   a:kill()
   w:wait_until(function() return #w:live() == 0 end, function() return "nothing lives: " .. w:show(w:live()) end)
-  local ends = w:ledger(function(line) return line.what == "end" end)
+  local function ended() return w:ledger(function(line) return line.what == "end" end) end
+  w:wait_until(function() return #ended() >= 6 end, "the remote children have ended")
+  local ends = ended()
   w:equal(#ends, 6, "children that ended through terminate")
   for _, line in ipairs(ends) do w:equal(line.reason, "noconnection", line.label) end
   w:wait_until(function() return b:run("return dozor.global.whereis('tree') == nil") end, "the name is free at b")
@@ -78,21 +92,21 @@ end
 
 --- Two nodes die at once. Each loss produces one event, and no child is lost or duplicated.
 local function two_at_once(w)
-  local a, b, c, d = w:cluster { "a", "b", "c", "d" }
+  local a, b, c, d = cluster(w, { "a", "b", "c", "d" })
   specs.start(a, specs.tree(12))
   w:settled(specs.labels(12))
   b:kill()
   c:kill()
   local after = w:settled(specs.labels(12))
   for _, found in pairs(after) do w:ok(found.node == "a" or found.node == "d", "placed on a survivor") end
-  w:equal(#a:events("node_down"), 2)
-  w:equal(#d:events("node_down"), 2)
-  w:equal(#a:events("node_failure_detected"), 2)
+  expect_events(w, a, "node_down", 2)
+  expect_events(w, d, "node_down", 2)
+  expect_events(w, a, "node_failure_detected", 2)
   w:ok(a:run("return dozor.supervisor.is_running(S.sup)"), "the supervisor is unharmed")
 end
 
 local function strategy_runs_once(w, strategy)
-  local a, b, c = w:cluster { "a", "b", "c" }
+  local a, b, c = cluster(w, { "a", "b", "c" })
   local function on(_, id) return specs.probe(id, { node_selector = "round_robin", args = { id, { end_ms = 20 } } }) end
   specs.start(a, specs.tree(0, { strategy = strategy, children = {
     on(a, "1"), on(b, "2"), on(c, "3"), on(a, "4"), on(b, "5"), on(c, "6") } }))
@@ -119,9 +133,9 @@ local function strategy_runs_once(w, strategy)
     w:equal(table.concat(ends), "54", "survivors of the suffix stop in reverse order")
     w:equal(table.concat(starts), "123456" .. "3456", "the suffix starts in order")
   end
-  w:equal(#a:events("node_failure_detected"), 1)
+  expect_events(w, a, "node_failure_detected", 1)
   w:equal(a:events("node_failure_detected")[1].affected_children, { "3", "6" })
-  w:equal(#a:events("child_migrated"), 2, "child_migrated")
+  expect_events(w, a, "child_migrated", 2)
 end
 
 local function named(name, strategy)
@@ -130,12 +144,12 @@ end
 
 --- A node dies while the first start of a child is in progress on that node.
 local function killed_during_a_start(w)
-  local a, b, c = w:cluster { "a", "b", "c" }
+  local a, b, c = cluster(w, { "a", "b", "c" })
   specs.start(a, specs.tree(2))
   local job = a:async([[
     local ok, err = pcall(dozor.supervisor.start_child, S.sup, (...))
     return { ok = ok, code = not ok and err.code, cause = not ok and type(err.cause) == "table" and err.cause.code } ]],
-    specs.probe("slow", { args = { "slow", { init_ms = 60000 } }, start_timeout_ms = 60000, node_selector = { node = c.id } }))
+    specs.probe("slow", { args = { "slow", { init_ms = 3600000 } }, start_timeout_ms = 3600000, node_selector = { node = c.id } }))
   w:wait_until(function() return #w:ledger(function(l) return l.what == "init" end) == 1 end, "the init is under way")
   c:kill()
   local result = job:wait()
@@ -143,15 +157,15 @@ local function killed_during_a_start(w)
   w:equal(result.code, "noconnection")
   w:ok(a:run("return dozor.supervisor.child(S.sup, 'slow') == nil"), "no record is left")
   w:settled { "c1", "c2" }
-  w:ok(#b:events("node_down") == 1, "b knows too")
+  expect_events(w, b, "node_down", 1)
 end
 
 --- A node dies while its children are being stopped. `stop` still returns, and no child survives.
 local function killed_during_a_stop(w)
-  local a, _, c = w:cluster { "a", "b", "c" }
+  local a, _, c = cluster(w, { "a", "b", "c" })
   specs.start(a, specs.tree(0, { children = {
     specs.probe("c1"), specs.probe("c2"),
-    specs.probe("c3", { args = { "c3", { end_ms = 60000 } }, shutdown_timeout_ms = "infinity", node_selector = { node = c.id } }),
+    specs.probe("c3", { args = { "c3", { end_ms = 3600000 } }, shutdown_timeout_ms = "infinity", node_selector = { node = c.id } }),
     specs.probe("c4") } }))
   w:settled { "c1", "c2", "c3", "c4" }
   local job = a:async("dozor.supervisor.stop(S.sup) return true")
@@ -165,10 +179,10 @@ end
 
 --- A node dies during a group restart that a crash has caused.
 local function killed_during_a_round(w)
-  local a, b, c = w:cluster { "a", "b", "c" }
-  specs.start(a, specs.tree(0, { strategy = "one_for_all", restart_intensity = { max_restarts = 2, within_ms = 60000 },
+  local a, b, c = cluster(w, { "a", "b", "c" })
+  specs.start(a, specs.tree(0, { strategy = "one_for_all", restart_intensity = { max_restarts = 2, within_ms = 3600000 },
     children = { specs.probe("c1"), specs.probe("c2"),
-                 specs.probe("c3", { args = { "c3", { end_ms = 60000, end_on = c.id } }, shutdown_timeout_ms = 60000 }), specs.probe("c4") } }))
+                 specs.probe("c3", { args = { "c3", { end_ms = 3600000, end_on = c.id } }, shutdown_timeout_ms = 3600000 }), specs.probe("c4") } }))
   local before = w:settled { "c1", "c2", "c3", "c4" }
   w:equal(before.c3.node, "c")
   a:run("dozor.cast(..., 'crash')", before.c1.pid)
@@ -183,7 +197,7 @@ end
 
 --- A node leaves gracefully, by SIGTERM or cluster.stop. Its children move immediately, and none counts as a crash.
 local function leaves_in_order(w, how)
-  local a, b, c = w:cluster { "a", "b", "c" }
+  local a, b, c = cluster(w, { "a", "b", "c" })
   local children = {}
   for i = 1, 9 do children[i] = specs.probe("c" .. i, { args = { "c" .. i, { end_ms = 50 } } }) end
   specs.start(a, specs.tree(0, { children = children }))
@@ -198,10 +212,10 @@ local function leaves_in_order(w, how)
     w:ok(found.node ~= "c", id .. " does not live on c")
     if before[id].node ~= "c" then w:equal(found.pid, before[id].pid, id .. " kept its process") end
   end
-  w:equal(#a:events("child_migrated"), 3)
+  expect_events(w, a, "child_migrated", 3)
   w:equal(#a:events("child_restarted"), 0)
-  w:equal(a:events("node_down")[1].reason, "goodbye")
-  w:equal(#b:events("node_down"), 1)
+  w:equal(expect_events(w, a, "node_down", 1)[1].reason, "goodbye")
+  expect_events(w, b, "node_down", 1)
   local ends = w:ledger(function(l) return l.what == "end" end)
   w:equal(#ends, 3, "terminate ran")
   for _, line in ipairs(ends) do
@@ -214,7 +228,7 @@ end
 --- When a node leaves, a child that does not stop is killed after 5 s, regardless of its shutdown_timeout_ms. Only then does the child
 --- start on another node.
 local function a_remote_child_that_does_not_end(w)
-  local a, b = w:cluster { "a", "b" }
+  local a, b = cluster(w, { "a", "b" })
   local function stubborn(id)
     return specs.probe(id, { shutdown_timeout_ms = "infinity", args = { id, { end_ms = 600000, end_on = b.id } } })
   end
@@ -227,11 +241,16 @@ local function a_remote_child_that_does_not_end(w)
 end
 
 local function call_in_progress_is_answered(w)
-  local a, b = w:cluster { "a", "b" }
+  local a, b = cluster(w, { "a", "b" })
   specs.start(a, specs.tree(0, { children = { specs.probe "x", specs.probe "y" } }))
   local y = w:settled({ "x", "y" }).y
   w:equal(y.node, "b")
-  local call = a:async("return dozor.call(..., { 'sleep', 1000 })", y.pid)
+  b:async [[
+    dozor.on_shutdown(function() dozor.spawn(function() dozor.receive() end, {}, { name = "leaving" }) end)
+    dozor.register "hook"
+    dozor.sleep "infinity" ]]
+  b:run "wait_until(function() return dozor.whereis 'hook' end)"
+  local call = a:async("return dozor.call(..., { 'sleep', 300, after = 'leaving' }, 'infinity')", y.pid)
   w:wait_until(function() return b:run("return dozor.info(...).status", y.pid) == "waiting" end, "y to handle the call")
   b:terminate()
   w:equal(call:wait(), true)

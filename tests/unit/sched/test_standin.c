@@ -15,6 +15,7 @@ struct line {
     bool tidying; /* worker only: background work is in progress */
     _Atomic int64_t served_meanwhile;
     uv_thread_t worker;
+    uint64_t started_ns;
 };
 
 static void on_bell(uv_async_t *bell)
@@ -71,6 +72,23 @@ static void setup_line(struct world *world, struct worker *w)
     }
 }
 
+/* A worker takes over the loop only after several round trips within STANDIN_CYCLE_NS each, which are rare on a
+ * busy machine. With this slow clock, a round trip may wait for a CPU and still count. */
+static uint64_t slow_now(void *ctx)
+{
+    const struct line *line = ctx;
+    return line->started_ns + (uv_hrtime() - line->started_ns) / 32;
+}
+
+static void line_start(struct line *line)
+{
+    world_init(&line->world, 1, true);
+    line->started_ns = uv_hrtime();
+    line->world.env.now_ns = slow_now;
+    line->world.env.ctx = line;
+    assert_int_equal(sched_start(&line->world.sched), 0);
+}
+
 static void ring(struct line *line)
 {
     int64_t rung = atomic_load(&line->rung);
@@ -96,7 +114,7 @@ static void worker_waiting_for_the_system_thread_runs_its_loop(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line};
-    world_start(&line.world, 1);
+    line_start(&line);
     assert_true(ring_until(&line, &line.served_by_worker, 20));
     world_stop(&line.world);
 }
@@ -105,7 +123,7 @@ static void system_thread_resumes_while_the_worker_is_in_a_long_turn(void **stat
 {
     (void)state;
     struct line line = {.world.setup = setup_line};
-    world_start(&line.world, 1);
+    line_start(&line);
     for (int i = 0; i < 5; i++) {
         assert_true(ring_until(&line, &line.served_by_worker, 10));
         int64_t turns = atomic_load(&line.in_turn);
@@ -126,7 +144,7 @@ static void busy_worker_leaves_the_loop_to_the_system_thread(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line};
-    world_start(&line.world, 1);
+    line_start(&line);
     for (int i = 0; i < 5; i++) {
         assert_true(ring_until(&line, &line.served_by_worker, 10));
         int64_t turns = atomic_load(&line.world.count);
@@ -146,7 +164,7 @@ static void idle_loop_returns_to_the_system_thread(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line};
-    world_start(&line.world, 1);
+    line_start(&line);
     struct standin *standin = &line.world.sched.standin;
     assert_true(ring_until(&line, &line.served_by_worker, 10));
     wait_until(!atomic_load(&standin->by));
@@ -162,14 +180,14 @@ static void sleeping_worker_serves_a_loop_handed_to_it(void **state)
 {
     (void)state;
     struct line line = {.world.setup = setup_line, .quiet = true};
-    world_start(&line.world, 1);
+    line_start(&line);
     struct standin *standin = &line.world.sched.standin;
     struct timespec limit = time_limit_from_now();
     while (atomic_load(&line.served_by_worker) < 10 && !time_limit_passed(limit)) {
         ring(&line);
         /* Limited by time, because each yield can take a whole time slice on a busy machine. */
-        uint64_t retry_at = env_now_ms(&line.world.env) + 20;
-        while (!atomic_load(&standin->by) && env_now_ms(&line.world.env) < retry_at)
+        uint64_t retry_at = uv_hrtime() + 20000000;
+        while (!atomic_load(&standin->by) && uv_hrtime() < retry_at)
             sched_yield();
         ring(&line);
     }
@@ -183,7 +201,7 @@ static uint64_t tidy(void *ctx, struct worker *w)
     struct line *line = ctx;
     (void)w;
     line->tidying = atomic_fetch_add(&line->world.count, 1) % 5 != 4;
-    for (uint64_t end = env_now_ns(&line->world.env) + 100000; env_now_ns(&line->world.env) < end;)
+    for (uint64_t end = uv_hrtime() + 100000; uv_hrtime() < end;)
         ;
     return line->tidying ? 0 : TIME_FOREVER;
 }
@@ -192,7 +210,7 @@ static void idle_work_yields_to_events_on_the_system_loop(void **state)
 {
     (void)state;
     struct line line = {.world = {.setup = setup_line, .hooks.idle = tidy}};
-    world_start(&line.world, 1);
+    line_start(&line);
     assert_true(ring_until(&line, &line.served_meanwhile, 1));
     world_stop(&line.world);
 }

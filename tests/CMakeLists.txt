@@ -11,6 +11,12 @@ if(DOZOR_TEST_PROGRAM)
 endif()
 set(with_postgres bash ${CMAKE_CURRENT_SOURCE_DIR}/support/with_postgres.sh)
 
+# DOZOR_TEST_TIME_SCALE, as it is set when CMake runs, also multiplies each test's TIMEOUT.
+set(time_scale 1)
+if("$ENV{DOZOR_TEST_TIME_SCALE}" MATCHES "^[1-9][0-9]*$")
+  set(time_scale $ENV{DOZOR_TEST_TIME_SCALE})
+endif()
+
 # These build the programs of one tier of tests. `all` builds both tiers, but no mutants.
 add_custom_target(first_tier)
 add_custom_target(mutants)
@@ -48,8 +54,13 @@ function(dz_test name)
     list(APPEND TEST_LABELS second_tier)
   endif()
 
+  if(NOT TEST_TIMEOUT)
+    set(TEST_TIMEOUT 600)
+  endif()
+  math(EXPR TEST_TIMEOUT "${TEST_TIMEOUT} * ${time_scale}")
+
   add_test(NAME ${name} COMMAND ${TEST_COMMAND})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77)
+  set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77)
   string(FIND "${TEST_COMMAND}" "${dozor}" position)
   if(DOZOR_TEST_PROGRAM AND position EQUAL -1)
     set_tests_properties(${name} PROPERTIES DISABLED ON)

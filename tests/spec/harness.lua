@@ -9,8 +9,9 @@
 
 local dozor = require "dozor"
 local expect = require "expect"
+local wait = require "support.wait"
 
-local LIMIT_MS = 30000
+local LIMIT_MS = 60000 -- longer than a wait, whose error says more
 local SETTLE_MS = 3000
 
 local M = {}
@@ -32,7 +33,8 @@ function M.globals(add)
       needs_real_time = needs_real_time or group.needs_real_time
     end
     path[#path + 1] = name
-    add { name = table.concat(path, ": "), fn = fn, limit_ms = limit_ms or LIMIT_MS, needs_real_time = needs_real_time }
+    limit_ms = wait.limit_ms(limit_ms or LIMIT_MS)
+    add { name = table.concat(path, ": "), fn = fn, limit_ms = limit_ms, needs_real_time = needs_real_time }
   end
 
   local globals = { describe = describe, it = it }
@@ -51,15 +53,11 @@ local function footprint()
   }
 end
 
-local function left_behind(before)
-  local deadline = dozor.now() + SETTLE_MS
-  while true do
-    local now, what = footprint(), nil
-    for key, count in pairs(before) do
-      if now[key] ~= count then what = ("%s: %d before, %d after"):format(key, count, now[key]) end
-    end
-    if not what or dozor.now() > deadline then return what end
-    dozor.sleep(2)
+--- Describes a resource whose count has changed, if there is one.
+local function find_leak(before)
+  local now = footprint()
+  for key, count in pairs(before) do
+    if now[key] ~= count then return ("%s: %d before, %d after"):format(key, count, now[key]) end
   end
 end
 
@@ -80,8 +78,13 @@ function M.run(test)
     return ("took longer than %d ms"):format(test.limit_ms)
   end
   if down.reason ~= "normal" then return describe_reason(down.reason) end
-  local left = left_behind(before)
-  return left and ("left behind: " .. left)
+
+  local leak
+  wait.poll(function()
+    leak = find_leak(before)
+    return not leak
+  end, { limit_ms = SETTLE_MS })
+  return leak and ("left behind: " .. leak)
 end
 
 return M

@@ -73,6 +73,7 @@ foreach(file IN LISTS durable_tests)
   dz_test(spec/durable_${name} LABELS ${tier} release_only COMMAND ${dozor} test ${file})
   unset(tier)
 endforeach()
+set_tests_properties(spec/durable_failover spec/durable_queue spec/durable_workflow PROPERTIES COST 100)
 dz_test(spec/greeting LABELS first_tier COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/durable/greeting.lua)
 
 dz_test(spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=${dozor} -DSCRIPT=${specs}/halt_order.lua
@@ -113,7 +114,7 @@ foreach(name across_nodes geo placement)
   dz_example(${name}
     COMMAND bash ${specs}/compare_up.sh ${dozor} ${examples}/supervision/${name}/cluster.lua ${specs}/expected/${name}.txt)
 endforeach()
-dz_example(failover LABELS first_tier RESOURCE_LOCK failover_ports COMMAND ${dozor} up ${PROJECT_SOURCE_DIR}/scripts/failover.lua)
+dz_example(failover LABELS first_tier COMMAND bash ${specs}/compare_up.sh ${dozor} ${PROJECT_SOURCE_DIR}/scripts/failover.lua)
 
 dz_example(pipeline LABELS first_tier ENVIRONMENT PAUSE_MS=0
   COMMAND bash ${specs}/compare_up.sh ${dozor} ${examples}/pipeline/cluster.lua ${specs}/expected/pipeline.txt)

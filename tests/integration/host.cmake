@@ -23,7 +23,7 @@ dz_shell_test(operate_shared LABELS release_only COST 100)
 dz_shell_test(state LABELS release_only COST 100)
 dz_shell_test(typescript LABELS release_only ENVIRONMENT no_proxy=*)
 
-# CONTRIBUTING.md has the command for a longer run.
+# tests/README.md has the command for a longer run.
 set(storm bash ${here}/storm.sh ${dozor} 4 200)
 dz_test(integration/storm LABELS release_only COST 200 PROCESSORS 2 COMMAND ${storm})
 dz_test(integration/storm_postgres LABELS release_only COST 200 PROCESSORS 2 COMMAND ${with_postgres} ${storm})

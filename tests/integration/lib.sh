@@ -35,7 +35,8 @@ fail() {
   exit 1
 }
 
-# wait_until [SECONDS] COMMAND...: repeats the command until it succeeds. Fails after SECONDS (default 30).
+# wait_until [SECONDS] COMMAND...: repeats the command until it succeeds. Returns 1 after SECONDS (default 30), so
+# write `wait_until ... || fail "why"`.
 wait_until() {
   local deadline=$((SECONDS + 30 * time_scale))
   if [[ $1 =~ ^[0-9]+$ ]]; then
@@ -80,6 +81,7 @@ free_port() { "$free_ports_script" "${1:-1}"; }
 
 run_tests() {
   local test
+  [[ "$*" == *"${ONLY:-}"* ]] || fail "no test name contains '$ONLY'"
   for test in "$@"; do
     [[ $test == *"${ONLY:-}"* ]] || continue
     echo "$test"

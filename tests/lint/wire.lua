@@ -136,6 +136,7 @@ The numbers and names that nodes exchange differ from %s.
 To add one, give it a number or a name that was never used, rebuild, and run:
     build/release/dozor run tests/lint/wire.lua . --write
 Renumbering, renaming or removing one breaks a cluster that has older nodes. If that is intended, raise the protocol version
-(CONTRIBUTING.md, "Changing the wire protocol"), and delete the old line from the list by hand.
+(CONTRIBUTING.md, "Changing the wire protocol"), and delete the old line from the list by hand. If no release has that
+line, deleting it is enough.
 ]]):format(LIST))
 end

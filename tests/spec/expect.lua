@@ -100,6 +100,7 @@ end
 --- Allows the crashes whose error contains one of these strings: in the running test, or at the top of a file in all of its
 --- tests. On the simulated clock, any other crash fails the test.
 function M.expect_crashes(texts)
+  assert(type(texts) == "table", "expect_crashes takes a list of strings")
   for _, text in ipairs(core.simulated and texts or {}) do
     require("dozor.test").expect_crash(text)
   end

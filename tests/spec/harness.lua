@@ -53,12 +53,14 @@ local function footprint()
   }
 end
 
---- Describes a resource whose count has changed, if there is one.
+--- Describes the counts that have changed. Returns nil if there are none.
 local function find_leak(before)
-  local now = footprint()
+  local now, changes = footprint(), {}
   for key, count in pairs(before) do
-    if now[key] ~= count then return ("%s: %d before, %d after"):format(key, count, now[key]) end
+    if now[key] ~= count then changes[#changes + 1] = ("%s: %d before, %d after"):format(key, count, now[key]) end
   end
+  table.sort(changes)
+  return changes[1] and table.concat(changes, "; ")
 end
 
 local function describe_reason(reason)

@@ -5,6 +5,8 @@
 local harness = require "harness"
 local test = require "dozor.test"
 
+assert(require("dozor.core").simulated, "to run a spec in real time, use `dozor run tests/spec/run.lua`")
+
 local function add(spec)
   if spec.needs_real_time then return print("left out, because it needs real time: " .. spec.name) end
 

@@ -258,13 +258,13 @@ it("a call that has timed out while its address was resolved is never sent", fun
   end)
 end)
 
-it_in_real_time("a wake and the creation of a child need no look-up", function()
+it("a wake and the creation of a child need no look-up", function()
   with("till", function(address, name)
     dozor.call(dozor.address(name, "first"), { "add", 0 }) -- the node now has its lease
     for _ = 1, 2 do
       store.log = {}
       dozor.call(address "a", { "add", 1 })
-      wait_until(function() return not store.run("look_up", name .. "/a").lease end)
+      wait_until(function() return not store.run("look_up", name .. "/a").last_lease end)
       equal(store.log[name .. "/a"], { "claim", "save", "release" })
     end
   end, 20)

@@ -670,7 +670,7 @@ it("a child whose record another node holds is pending until that lease ends", f
   equal(dozor.call(dozor.address("contested", "x"), 1), 1)
   equal(S.stats(sup).total_restarts, 0)
   S.stop(sup)
-  wait_until(function() return not store.run("look_up", "contested/x").lease end)
+  wait_until(function() return not store.run("look_up", "contested/x").last_lease end)
 end)
 
 it("a claim that was abandoned before it was sent is not sent when the store recovers", function()

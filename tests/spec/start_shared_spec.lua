@@ -41,7 +41,7 @@ local function ids_of(name)
 end
 
 local function wait_asleep(name, id)
-  wait_until(function() return not store.run("look_up", name .. "/" .. id).lease end)
+  wait_until(function() return not store.run("look_up", name .. "/" .. id).last_lease end)
   equal(dozor.whereis(dozor.address(name, id)), nil)
 end
 
@@ -156,7 +156,7 @@ describe("start_shared", function()
 end)
 
 describe("a child of a template", function()
-  it_in_real_time("starts at its first message, sleeps when idle, and wakes with its state", function()
+  it("starts at its first message, sleeps when idle, and wakes with its state", function()
     with(tills { idle_timeout_ms = 20 }, function(name, address)
       equal(dozor.whereis(address "a"), nil)
       equal(add(address "a", 2), 2)
@@ -166,7 +166,7 @@ describe("a child of a template", function()
     end)
   end)
 
-  it_in_real_time("does not sleep with an unanswered call, or when it is always on", function()
+  it("does not sleep with an unanswered call, or when it is always on", function()
     with(tills { idle_timeout_ms = 10 }, function(name, address)
       local me = dozor.self()
       dozor.spawn(function() dozor.send(me, dozor.call(address "busy", { "defer" })) end)
@@ -182,7 +182,7 @@ describe("a child of a template", function()
     end)
   end)
 
-  it_in_real_time("does not sleep while its linked helper is running", function()
+  it("does not sleep while its linked helper is running", function()
     with(tills { idle_timeout_ms = 10 }, function(name, address)
       local helper = dozor.call(address "busy", { "spawn_helper" })
       add(address "idle", 1)
@@ -441,7 +441,7 @@ end)
 describe("a request id", function()
   local function pay(address, id) return dozor.call(address, { "add", 5 }, { id = id }) end
 
-  it_in_real_time("changes the state once, also across a crash and sleep", function()
+  it("changes the state once, also across a crash and sleep", function()
     with(tills { idle_timeout_ms = 20 }, function(name, address)
       equal({ pay(address "a", "1"), pay(address "a", "2"), pay(address "a", "1") }, { 5, 10, 5 })
       raises("call_failed", dozor.call, address "a", { "raise" })
@@ -458,7 +458,7 @@ describe("a request id", function()
     end)
   end)
 
-  it_in_real_time("is refused for a different message, whatever the order of the keys", function()
+  it("is refused for a different message, whatever the order of the keys", function()
     with(tills { idle_timeout_ms = 20 }, function(name, address)
       local first, second = { "add", 5 }, {}
       for i = 1, 40 do
@@ -498,7 +498,7 @@ describe("a request id", function()
     end
   end)
 
-  it_in_real_time("of a read leaves nothing behind once it has expired", function()
+  it("of a read leaves nothing behind once it has expired", function()
     with(tills { idle_timeout_ms = 10 }, function(name, address)
       equal(dozor.call(address "ghost", { "add", 0 }, { id = "read" }), 0)
       wait_asleep(name, "ghost")
@@ -585,7 +585,7 @@ describe("an alarm", function()
     end)
   end)
 
-  it_in_real_time("wakes a child that sleeps", function()
+  it("wakes a child that sleeps", function()
     watched(tills { idle_timeout_ms = 10 }, function(name, address)
       set(address "a", "wake up", 700)
       equal(expect_message(), "wake up")
@@ -614,7 +614,7 @@ describe("an alarm", function()
     end)
   end)
 
-  it_in_real_time("that succeeds costs one save", function()
+  it("that succeeds costs one save", function()
     watched(tills { idle_timeout_ms = 10 }, function(name, address)
       set(address "a", "wake up", 1500)
       store.saves = 0
@@ -648,7 +648,7 @@ describe("an alarm", function()
     end)
   end)
 
-  it_in_real_time("that was saved takes precedence over an alarm set by restored, also in a child that sleeps", function()
+  it("that was saved takes precedence over an alarm set by restored, also in a child that sleeps", function()
     dozor.behaviors.register("resumer", {
       durable = { "n" },
       init = function() return { n = 1 } end,

@@ -2,11 +2,6 @@
 
 local dozor = require "dozor"
 
-expect_crashes {
-  "text", "42", "error object", "{ a = 1 }", "code = 404", "9007199254740992", "list", "x = ", "fn = ", "self = ", "mine",
-  "kept", "{}", "xxxx", "big", "too large", "odd", "assertion failed", "first", "second",
-}
-
 --- Runs `fn` as a process, and returns its exit reason.
 local function reason_of(fn)
   local _, ref = dozor.spawn(fn, {}, { monitor = true })
@@ -21,6 +16,7 @@ end
 
 describe("a raised value", function()
   it("that is not a table becomes the message of the reason", function()
+    expect_crashes { "text", "42", "error object" }
     local reason = reason_for "text"
     equal({ reason.code, reason.message }, { "error", "text" })
     contains(reason.traceback, "stack traceback")
@@ -30,6 +26,7 @@ describe("a raised value", function()
   end)
 
   it("that is a table without a code gets the code `error` and a message", function()
+    expect_crashes { "{ a = 1 }", "code = 404", "9007199254740992", "list", "x = 1", "fn = ", "self = " }
     equal(reason_for({ a = 1 }).message, "{ a = 1 }")
     equal(reason_for({ "x", code = 404, deep = { { 1 } } }).message, '{ "x", code = 404, deep = { { ... } } }')
     equal(reason_for({ 0.1 + 0.2, [2 ^ 53] = 1 }).message, "{ 0.30000000000000004, [9007199254740992] = 1 }")
@@ -45,11 +42,13 @@ describe("a raised value", function()
   end)
 
   it("that is a table with a code keeps its own traceback, and gets no message", function()
+    expect_crashes { "mine" }
     equal(reason_for({ code = "mine", a = 1 }).message, nil)
     equal(reason_for { code = "mine", traceback = "own" }, { code = "mine", traceback = "own" })
   end)
 
   it("that has __tostring is described by it, if that yields a string", function()
+    expect_crashes { "own text", "kept", "x = 2", "{}", "xxxx" }
     local function object(fields, text) return reason_for(setmetatable(fields, { __tostring = text })) end
     local reason = object({ x = 1 }, function(self) return "own text " .. self.x end)
     equal({ reason.code, reason.message, reason.x }, { "error", "own text 1", 1 })
@@ -61,6 +60,7 @@ describe("a raised value", function()
   end)
 
   it("that is too large keeps its code and the start of its message", function()
+    expect_crashes { "big", "too large" }
     local blob = ("x"):rep(17 * 2 ^ 20)
     local reason = reason_for { code = "big", message = ("m"):rep(5000), blob = blob }
     equal({ reason.code, #reason.message, reason.blob }, { "big", 4096 })
@@ -70,6 +70,7 @@ describe("a raised value", function()
   end)
 
   it("becomes the reason of a behaviour in the same way", function()
+    expect_crashes { "odd", "42", "error object" }
     local function crash(value)
       dozor.cast(dozor.spawn(server { handle_cast = function() error(value) end }, {}, { monitor = true }), 1)
       return expect_message().reason
@@ -86,6 +87,7 @@ end)
 
 describe("terminate", function()
   it("gets the state of the last callback that returned", function()
+    expect_crashes { "assertion failed" }
     local me = dozor.self()
     local pid = dozor.spawn {
       init = function() return "first" end,
@@ -117,6 +119,7 @@ describe("terminate", function()
   end)
 
   it("cannot change the reason with an error or an exit", function()
+    expect_crashes { "first", "second" }
     local function start(terminate)
       local behavior = server { handle_cast = function() error { code = "first" } end, terminate = terminate }
       return (dozor.spawn(behavior, {}, { monitor = true }))

@@ -6,7 +6,7 @@ local dozor = require "dozor"
 local http = dozor.http
 local servers = 0
 
-expect_crashes { "boom", "timeout" }
+expect_crashes { "boom" }
 
 --- Runs `fn(send)` while a server has these routes. `send(method, path, body, headers)` returns the status and the decoded body.
 local function serving(routes, fn)
@@ -157,6 +157,7 @@ describe("errors", function()
   end)
 
   it("crashes if the route has already replied", function()
+    expect_crashes { "timeout" }
     local connection = dozor.spawn(server {
       handle_call = http.routes {
         ["GET /"] = function(_, _, from)

@@ -1,7 +1,7 @@
 local dozor = require "dozor"
 local supervisor = dozor.supervisor
 
-expect_crashes { "the starter dies", "no luck", ": x", ": no" }
+expect_crashes { "the starter dies", "no luck", "not yet" }
 
 --- A behaviour that writes "start X" and "stop X" into `trace`.
 local function traced(trace, name, extra)
@@ -431,7 +431,7 @@ describe("intensity", function()
       restart_intensity = { max_restarts = 0, within_ms = 1000 }, children = { { id = "a", behavior = probe() } },
     }
     local ref = dozor.monitor(sup)
-    dozor.cast(pids(sup).a, { "crash", "x" })
+    dozor.cast(pids(sup).a, { "crash", "on purpose" })
     equal(expect_message(function(m) return m.ref == ref end).reason.code, "max_restarts_exceeded")
   end)
 
@@ -484,7 +484,7 @@ describe("dynamic children", function()
 
   it("a failed start_child leaves no record", function()
     local sup = supervisor.start { children = {} }
-    raises("child_start_failed", supervisor.start_child, sup, { id = "a", behavior = { init = function() error("x") end } })
+    raises("child_start_failed", supervisor.start_child, sup, { id = "a", behavior = { init = function() error("no luck") end } })
     raises("behavior_not_found", supervisor.start_child, sup, { id = "a", behavior = "no_such" })
     equal(supervisor.children(sup), {})
     supervisor.stop(sup)
@@ -518,7 +518,7 @@ describe("dynamic children", function()
     wait_until(forgotten)
     dozor.cast(supervisor.start_child(sup, { id = "a", start = starter(), restart = "temporary" }), "normal")
     wait_until(forgotten)
-    raises("child_start_failed", supervisor.start_child, sup, { id = "a", start = own(function() error "no" end) })
+    raises("child_start_failed", supervisor.start_child, sup, { id = "a", start = own(function() error "no luck" end) })
     wait_until(forgotten)
     local first = own(function(nodes) return nodes[1].id end)
     for _, id in ipairs { "a", "b" } do
@@ -649,7 +649,7 @@ describe("auto_shutdown", function()
       children = { { id = "critical", behavior = probe(), significant = true }, { id = "helper", behavior = "worker" } },
     }
     local ref = dozor.monitor(sup)
-    dozor.cast(pids(sup).critical, { "crash", "x" })
+    dozor.cast(pids(sup).critical, { "crash", "on purpose" })
     equal(expect_message(function(m) return m.ref == ref end).reason, "shutdown")
   end)
 

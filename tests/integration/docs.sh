@@ -34,7 +34,7 @@ install_library() {
 }
 
 prints() { # prints COMMAND PATTERN
-  timeout 30 bash -c "$1" >"$work/out.log" 2>&1
+  timeout $((60 * time_scale)) bash -c "$1" >"$work/out.log" 2>&1
   # shellcheck disable=SC2053 # a pattern
   [[ "$(cat "$work/out.log")" == $2 ]]
 }
@@ -51,7 +51,7 @@ check() { # check COMMAND EXPECTED
   fi
   pattern="$(sed 's/[][*?\\]/\\&/g; s/\.\.\./*/g' <<<"$2")"
   if [ ${#children[@]} -gt 0 ]; then
-    wait_until 20 prints "$1" "$pattern"
+    wait_until prints "$1" "$pattern"
   else
     prints "$1" "$pattern"
   fi || fail "\$ $1

@@ -16,6 +16,7 @@ local NUMBERS = {
   ["cluster/envelope.h"] = { macros = "CLUSTER_KEY", enums = "frame_kind" },
   ["cluster/remote_start.h"] = { macros = "START_CONFIRMED" },
   ["net/frame.h"] = { macros = "FRAME_LANES FRAME_MAX_PAYLOAD", enums = "frame_type" },
+  ["net/tls.c"] = { macros = "HINT_BYTES HINT_EXTENSION KEY_BYTES" },
   ["net/transport.h"] = { enums = "refusal" },
   ["proc/message.h"] = {
     macros = "DOWN_NODE_LOST EXIT_DURABLE REPLY_CHILD REPLY_REFUSAL REPLY_STARTED",
@@ -25,6 +26,22 @@ local NUMBERS = {
   ["proc/send.c"] = { macros = "IN_SECONDS" },
   ["proc/spawn.h"] = { enums = "spawn_flag spawn_what" },
   ["term/types.h"] = { macros = "TERM_MARKED_LIST", enums = "term_ext" },
+}
+
+--- Strings that have no table of their own: the group, the file, and a pattern that captures them.
+local STRINGS = {
+  { "process", "core/host/events.h", '#define EVENTS_NAME +"(.-)"' },
+  { "process", "core/vm/hooks/activity.c", '"(%$starting[^"%% ]*)' },
+  { "process", "lua/dozor/commands/profile.lua", 'node = node, name = "(.-)"' },
+  { "process", "lua/dozor/groups.lua", 'local NAME = "(.-)"' },
+  { "process", "lua/dozor/groups.lua", 'spawn%.unless_running%("(.-)"' },
+  { "process", "lua/dozor/health/monitor.lua", 'local NAME = "(.-)"' },
+  { "process", "lua/dozor/routing/coordinator.lua", 'NAME = "(.-)"' },
+  { "tls digest", "core/net/tls.c", 'digest%[%] = "(.-)"' },
+  { "tls identity", "core/net/tls.c", 'identity%[%] = "(.-)"' },
+  { "tls kdf", "core/net/tls.c", 'EVP_KDF_fetch%(NULL, "(.-)"' },
+  { "tls purpose", "core/net/tls.c", 'derive%(secret, len, "(.-)"' },
+  { "tls salt", "core/net/tls.c", 'salt%[%] = "(.-)"' },
 }
 
 --- Members that only mark the end of a range.
@@ -63,7 +80,12 @@ local function add_number(group, name, expression)
 
   local key = group .. " " .. value
   if owners[key] and group ~= "macro" then
-    mistakes[#mistakes + 1] = ("%s: %s and %s both have the number %d"):format(group, owners[key], name, value)
+    mistakes[#mistakes + 1] = ("%s: %s and %s both have the number %d"):format(
+      group,
+      owners[key],
+      name,
+      value
+    )
   end
   values[name], owners[key] = value, name
   add(group, name, value)
@@ -72,7 +94,11 @@ end
 for _, path in ipairs(sorted_keys(NUMBERS)) do
   local source = read_c(path)
   for name in (NUMBERS[path].macros or ""):gmatch "%S+" do
-    add_number("macro", name, assert(source:match("#define " .. name .. " +([^\n]+)"), path .. " has no macro " .. name))
+    add_number(
+      "macro",
+      name,
+      assert(source:match("#define " .. name .. " +([^\n]+)"), path .. " has no macro " .. name)
+    )
   end
   for enum in (NUMBERS[path].enums or ""):gmatch "%S+" do
     local body = assert(source:match("enum " .. enum .. " {(.-)}"), path .. " has no enum " .. enum)
@@ -82,14 +108,19 @@ for _, path in ipairs(sorted_keys(NUMBERS)) do
   end
 end
 
-for number, name in read_c("base/err.h"):gmatch 'X%(ERR_[%w_]+,[%s\\]+(%-%d+),[%s\\]+"([%w_]+)"' do add_number("error", name, number) end
+for number, name in read_c("base/err.h"):gmatch 'X%(ERR_[%w_]+,[%s\\]+(%-%d+),[%s\\]+"([%w_]+)"' do
+  add_number("error", name, number)
+end
 
 if #mistakes > 0 then
-  fail(mistakes, [[
+  fail(
+    mistakes,
+    [[
 These numbers are sent to other nodes. Give a new member a number that its enum has never used, and keep all other numbers.
 Then run: build/release/dozor run tests/lint/wire.lua . --write
 Any other change needs a new protocol version (CONTRIBUTING.md, "Changing the wire protocol").
-]])
+]]
+  )
 end
 
 -- -------------------------------------------------------------------------------------------------- names --
@@ -97,30 +128,52 @@ end
 --- Adds the fields that a Lua file gives to one of its tables.
 local function add_fields(group, path, variable)
   local source = read("lua/dozor/" .. path)
-  for name in source:gmatch("\nfunction " .. variable .. "%.([%w_]+)") do add(group, name) end
-  for name in source:gmatch("\n" .. variable .. "%.([%w_]+) =") do add(group, name) end
+  for name in source:gmatch("\nfunction " .. variable .. "%.([%w_]+)") do
+    add(group, name)
+  end
+  for name in source:gmatch("\n" .. variable .. "%.([%w_]+) =") do
+    add(group, name)
+  end
 end
 
 add_fields("coordinator", "coordinator/coordinator_process.lua", "immediate")
 add_fields("coordinator", "coordinator/coordinator_process.lua", "waiting")
 
-for name in pairs(require "dozor.inspect.queries") do add("query", name) end
+for name in pairs(require "dozor.inspect.queries") do
+  add("query", name)
+end
 
 local internals = {}
 require "dozor.boot.entry_points"(internals)
-for name in pairs(internals) do add("process", "@" .. name) end
-add("process", require("dozor.routing.coordinator").NAME)
+for name in pairs(internals) do
+  add("process", "@" .. name)
+end
 
-for name in read_c("proc/request.h"):gmatch '"([%w_]+)"' do add("event", name) end
+for _, entry in ipairs(STRINGS) do
+  local group, path, pattern = unpack(entry)
+  local source = read(path)
+  assert(source:find(pattern), ("nothing in %s matches %s; update STRINGS"):format(path, pattern))
+  for text in source:gmatch(pattern) do
+    add(group, text)
+  end
+end
+
+for name in read_c("proc/request.h"):gmatch '"([%w_]+)"' do
+  add("event", name)
+end
 
 -- --------------------------------------------------------------------------------------------- comparison --
 
 local listed = {}
-for line in read(LIST):gmatch "[^\n]+" do listed[line] = true end
+for line in read(LIST):gmatch "[^\n]+" do
+  listed[line] = true
+end
 
 local changes, is_compatible = {}, true
 for _, line in ipairs(sorted_keys(listed)) do
-  if not found[line] then changes[#changes + 1], is_compatible = "removed: " .. line, false end
+  if not found[line] then
+    changes[#changes + 1], is_compatible = "removed: " .. line, false
+  end
 end
 for _, line in ipairs(sorted_keys(found)) do
   if not listed[line] then changes[#changes + 1] = "added:   " .. line end
@@ -131,12 +184,15 @@ if arg[2] == "--write" and is_compatible then
   assert(file:write(table.concat(sorted_keys(found), "\n"), "\n"))
   assert(file:close())
 elseif #changes > 0 then
-  fail(changes, ([[
+  fail(
+    changes,
+    ([[
 The numbers and names that nodes exchange differ from %s.
 To add one, give it a number or a name that was never used, rebuild, and run:
     build/release/dozor run tests/lint/wire.lua . --write
 Renumbering, renaming or removing one breaks a cluster that has older nodes. If that is intended, raise the protocol version
 (CONTRIBUTING.md, "Changing the wire protocol"), and delete the old line from the list by hand. If no release has that
 line, deleting it is enough.
-]]):format(LIST))
+]]):format(LIST)
+  )
 end

@@ -2,6 +2,7 @@
 #include "literal.h"
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "supervisor/machine/selector.h"
 
 struct fixture {
@@ -85,6 +86,20 @@ static void random_selects_every_eligible_node_and_no_other(void **state)
     assert_int_equal(choose(&f, SELECT_RANDOM, "", 7, &why), -1);
 }
 
+static uint64_t score(const char *key, const char *node)
+{
+    return selector_score(hash_fnv64(key, strlen(key)), hash_fnv64(node, strlen(node)));
+}
+
+/* Nodes of different releases must agree on the node that a key belongs to. */
+static void scores_are_those_of_earlier_releases(void **state)
+{
+    (void)state;
+    assert_int_equal(score("carts/7", "a@h:1"), 0x8b6f45dc0f20a6eau);
+    assert_int_equal(score("carts/7", "b@h:2"), 0x8a0584a800f3809bu);
+    assert_int_equal(score("carts/Zoë", "a@h:1"), 0x1e8e5c5d53bcefd2u);
+}
+
 static void named_node_is_selected_or_the_cause_is_reported(void **state)
 {
     (void)state;
@@ -155,6 +170,7 @@ int main(void)
         cmocka_unit_test(least_loaded_counts_recent_placements_and_breaks_ties_by_order),
         cmocka_unit_test(round_robin_cycles_through_eligible_nodes),
         cmocka_unit_test(random_selects_every_eligible_node_and_no_other),
+        cmocka_unit_test(scores_are_those_of_earlier_releases),
         cmocka_unit_test(named_node_is_selected_or_the_cause_is_reported),
         cmocka_unit_test(specs_with_functions_stay_on_the_local_node),
         cmocka_unit_test(selector_functions_are_called_and_their_results_validated),

@@ -471,6 +471,59 @@ static void frames_of_the_membership_match_the_recording(void **state)
     world_fini(w);
 }
 
+static void exchange_with_a_name_and_a_placement_matches_the_recording(void **state)
+{
+    static const char older[8] = {[7] = 1}, newer[8] = {[7] = 2}; /* epochs */
+    struct traffic t;
+    struct world *w = begin_traffic(&t, 2);
+    (void)state;
+    world_separate(w);
+    struct actor *stale = host_actor(w, 0, 'A'), *owner = host_actor(w, 1, 'B');
+    assert_int_equal(placed(w->hosts[0].cluster, "tree", 4, older, 8, stale->proc.pid), 0);
+    assert_int_equal(placed(w->hosts[1].cluster, "tree", 4, newer, 8, owner->proc.pid), 0);
+    take_name(w, 1, owner, "name");
+    world_forget(w);
+
+    world_meet(w);
+    assert_true(has_name(w, 0, "name", 1, owner));
+    host_expect(w, 0, "up b healed;A stop superseded;A terminate superseded;A gone;");
+
+    /* The hosts exchange in either order, so repeat the frame of host 1. */
+    assert_int_equal(exchange_send(&w->hosts[1].cluster->exchange, mem_net_peer(&w->net, 1, 0)), 0);
+    world_settle(w);
+    expect_last(&t, CLUSTER_EXCHANGE, "cluster_exchange_with_name_and_placement");
+    world_fini(w);
+}
+
+static void former_ids_in_a_hello_match_the_recording(void **state)
+{
+    static const char former[] = "old@127.0.0.1:9", old_pid[] = "<old@127.0.0.1:9/1000.5.6>";
+    struct world w;
+    struct buf attributes = {0}, known = {0};
+    (void)state;
+    world_init(&w, 2);
+    assert_int_equal(nodes_name_self(&w.hosts[0].runtime.rt.nodes, former), 0);
+    nodes_unname_self(&w.hosts[0].runtime.rt.nodes);
+    world_mesh(&w);
+
+    assert_int_equal(cluster_events()->hello(w.hosts[0].cluster, &attributes, &known), 0);
+    expect_recorded("hello_known", known.data, known.len);
+
+    /* The in-memory network does not carry the list, so give it to host 1 by hand. */
+    struct cluster *c = w.hosts[1].cluster;
+    const struct nodes *nodes = ends_of(&w, 1).nodes;
+    char text[PID_TEXT_MAX];
+    pid_format(nodes, parsed(nodes, old_pid), text);
+    assert_string_not_equal(text, old_pid);
+    struct node *first = membership_of_peer(&c->membership, mem_net_peer(&w.net, 1, 0));
+    assert_int_equal(exchange_learn_names(&c->exchange, first, &known), 0);
+    pid_format(nodes, parsed(nodes, old_pid), text);
+    assert_string_equal(text, old_pid);
+    buf_fini(&attributes);
+    buf_fini(&known);
+    world_fini(&w);
+}
+
 /* --- from the bytes to the effect --- */
 
 static int note_reply(void *ctx, struct thread *t, struct msg **take)
@@ -518,6 +571,8 @@ int main(void)
         cmocka_unit_test(frames_of_a_remote_start_match_the_recording),
         cmocka_unit_test(frames_of_a_global_name_match_the_recording),
         cmocka_unit_test(frames_of_the_membership_match_the_recording),
+        cmocka_unit_test(exchange_with_a_name_and_a_placement_matches_the_recording),
+        cmocka_unit_test(former_ids_in_a_hello_match_the_recording),
         cmocka_unit_test(recorded_stop_child_from_a_peer_stops_the_child),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -7,6 +7,7 @@ function(dz_shell_test name)
 endfunction()
 
 dz_shell_test(up LABELS first_tier)
+dz_shell_test(format4 LABELS first_tier)
 foreach(name cli reproduce profile coverage debugger loading variables watch openapi fatal)
   dz_shell_test(${name})
 endforeach()

@@ -20,10 +20,11 @@ files["lua/dozor/runtime/settings.lua"] = { globals = { "arg" } }
 -- Tests fill tables and clear variables only to control what the collector may free.
 files["tests"] = { ignore = { "241", "311" } }
 
--- tests/spec/run.lua defines these.
+-- tests/spec/harness.lua defines these.
 files["tests/spec"] = {
   read_globals = {
-    "collect_events", "contains", "describe", "equal", "expect_message", "expect_no_message", "it", "probe",
-    "raises", "rejects", "server", "show", "spawn_idle", "truthy", "wait_for_exit", "wait_until",
+    "ROOT", "collect_events", "contains", "describe", "describe_in_real_time", "equal", "expect_crashes", "expect_message",
+    "expect_no_message", "it", "it_in_real_time", "probe", "raises", "rejects", "server", "show", "spawn_idle", "truthy",
+    "wait_for_exit", "wait_until",
   },
 }

@@ -64,12 +64,15 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
     finish(a, err, &reader);
 }
 
+/* When out of memory, refuses the request and returns NULL. */
 static struct api_request *api_request_new(struct dz_host *host, enum api_reply_kind kind, dz_done done,
                                            void *ctx)
 {
     struct api_request *a = mem_zalloc(1, sizeof *a);
-    if (!a)
+    if (!a) {
+        (void)api_request_refuse(done, ctx, ERR_NOMEM);
         return NULL;
+    }
     *a = (struct api_request){.host = host, .kind = kind, .done = done, .ctx = ctx};
     if (done == dz_future_done)
         a->number = future_begin(ctx, host);
@@ -85,8 +88,9 @@ int api_request_check(const dz_host *host, const dz_builder *value, dz_done done
 
 int api_request_refuse(dz_done done, void *ctx, int err)
 {
-    if (done == dz_future_done)
-        dz_future_done(ctx, err, NULL);
+    /* A refused request is numbered like any other, so that a late reply to an earlier one is discarded. */
+    if (done == dz_future_done && ctx)
+        future_end(ctx, future_begin(ctx, NULL), err, NULL);
     return err;
 }
 

@@ -110,6 +110,29 @@ static void late_reply_is_not_mistaken_for_the_next_reply(void **state)
     assert_int_equal(dz_future_wait(future, NULL), ERR_CLOSED);
 }
 
+static void late_reply_does_not_replace_the_error_of_a_refused_request(void **state)
+{
+    dz_reader given = value_of(&term);
+    (void)state;
+    uint64_t first = future_begin(future, NULL);
+    assert_int_equal(dz_host_cluster_nodes(NULL, dz_future_done, future), ERR_ARGUMENT);
+    future_end(future, first, OK, &given);
+    assert_int_equal(dz_future_wait(future, NULL), ERR_ARGUMENT);
+}
+
+static void request_that_cannot_be_allocated_completes_its_future(void **state)
+{
+    dz_host *host;
+    (void)state;
+    assert_int_equal(dz_host_new(&host, NULL), 0);
+    for (size_t n = 1; n <= 2; n++) { /* the message, and the request itself */
+        fault_alloc_fail_at(n);
+        assert_int_equal(dz_host_cluster_nodes(host, dz_future_done, future), ERR_NOMEM);
+        assert_int_equal(dz_future_wait_for(future, 0, NULL), ERR_NOMEM);
+    }
+    dz_host_free(host);
+}
+
 /* The teardown checks that nothing has leaked. */
 static void deleted_answer_object_is_freed_after_its_last_pending_request(void **state)
 {
@@ -141,6 +164,8 @@ int main(void)
         TEST(reply_that_cannot_be_allocated_is_an_error_without_a_value),
         TEST(wait_times_out_and_can_be_resumed),
         TEST(late_reply_is_not_mistaken_for_the_next_reply),
+        TEST(late_reply_does_not_replace_the_error_of_a_refused_request),
+        TEST(request_that_cannot_be_allocated_completes_its_future),
         TEST(deleted_answer_object_is_freed_after_its_last_pending_request),
         TEST(creation_fails_when_out_of_memory_and_deleting_null_is_safe),
     };

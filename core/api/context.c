@@ -120,7 +120,7 @@ int dz_context_fail(dz_context *context, int err, const char *message)
 {
     if (context)
         snprintf(context->failure, sizeof context->failure, "%s", message ? message : "");
-    return err;
+    return err == DZ_NO_REPLY || err == DZ_UNHANDLED ? ERR_ERROR : err; /* EPERM and ENOENT */
 }
 
 void dz_context_exit(dz_context *context, const dz_builder *reason)

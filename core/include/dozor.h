@@ -773,7 +773,8 @@ typedef struct dz_from {
  * Failure. A callback that returns anything other than 0, DZ_NO_REPLY or DZ_UNHANDLED has failed. The process
  * then ends with the reason { code = "error", message = ... }, which a supervisor treats as a crash. The
  * message is the string passed to dz_context_fail, or by default the description of the returned error code.
- * To refuse a call without a crash, use dz_context_reply_error.
+ * Return an errno value only through dz_context_fail, because EPERM and ENOENT equal DZ_NO_REPLY and
+ * DZ_UNHANDLED. To refuse a call without a crash, use dz_context_reply_error.
  *
  * Blocking. Callbacks must not block. Wait for a file descriptor with dz_context_watch_fd. Run blocking work
  * on a thread of your own, and have that thread notify the process with dz_host_cast. A worker is abandoned
@@ -869,7 +870,8 @@ DZ_API void *dz_context_user_data(dz_context *context);
  * blocks, and may be called even after dz_host_free. */
 DZ_API bool dz_context_is_lost(dz_context *context);
 /* Sets the message of the error that the callback is about to return; up to 255 bytes are copied. Returns
- * `err`, so that you can write `return dz_context_fail(context, -1, "no such file")`. */
+ * `err`, so that you can write `return dz_context_fail(context, -1, "no such file")`. `err` may be an errno
+ * value: for the two that equal DZ_NO_REPLY and DZ_UNHANDLED, the result is DZ_ERROR_ERROR. */
 DZ_API int dz_context_fail(dz_context *context, int err, const char *message);
 /* Ends this process when the callback has returned. `reason` may be NULL or empty for "normal". The
  * callback's reply is still sent, and a durable process commits its change first. After a durable message,

@@ -23,6 +23,8 @@ static int act(dz_context *context, dz_reader *message)
     dz_reader copy = *message;
     if (dz_reader_find(message, "returns", &copy) && dz_reader_int(&copy, &result))
         return (int)result;
+    if (dz_reader_find(message, "errno", &copy) && dz_reader_int(&copy, &result))
+        return dz_context_fail(context, (int)result, "no device");
     if (dz_reader_is(message, "exit") || dz_reader_is(message, "half a reason")) {
         dz_builder *reason = dz_builder_new();
         if (dz_reader_is(message, "half a reason"))
@@ -255,6 +257,15 @@ static void unknown_callback_result_is_reported_as_a_failure(void **state)
     assert_int_equal(hosted_call(f, p, "\"still there\"", &value), 0);
 }
 
+static void errno_given_to_fail_is_not_taken_for_no_reply_or_unhandled(void **state)
+{
+    struct hosted *f = *state;
+    dz_reader value;
+    assert_int_equal(hosted_call(f, start_all(f), "{ errno = 2 }", &value), ERR_CALLFAILED); /* ENOENT */
+    assert_int_equal(hosted_call(f, start_all(f), "{ errno = 1 }", &value), ERR_CALLFAILED); /* EPERM */
+    expect_text(hosted_text(f, &value, "reason"), "no device");
+}
+
 static int count_of(const char *text, const char *what)
 {
     int n = 0;
@@ -445,6 +456,7 @@ int main(void)
         TEST(callback_that_builds_an_invalid_value_has_failed),
         TEST(failing_callback_ends_the_process_and_passes_the_reason_to_terminate),
         TEST(unknown_callback_result_is_reported_as_a_failure),
+        TEST(errno_given_to_fail_is_not_taken_for_no_reply_or_unhandled),
         TEST(crash_reports_are_limited_to_ten_per_second_per_behavior),
         TEST(requested_exit_uses_the_given_reason),
         TEST(stop_is_queued_in_order_and_replies_after_the_exit),

@@ -1,6 +1,7 @@
 /* api.h - the definition of dz_host (dozor.h): a host, plus the extensions that programs register in C.
  * Owns:    the registered entries, until the host is freed.
- * Threads: any. */
+ * Threads: any. Never log or call a program's function while holding a lock: the program's callbacks, which
+ *          include the log's, may call the host. */
 #ifndef API_API_H
 #define API_API_H
 
@@ -15,8 +16,11 @@
 
 struct dz_host {
     struct host core;
-    uint32_t mark;                 /* stored in each dz_process, so that other hosts reject the handle */
-    pthread_mutex_t lock;          /* guards the fields below */
+    uint32_t mark; /* stored in each dz_process, so that other hosts reject the handle */
+    atomic_bool has_control;                     /* dz_host_open_control has succeeded, or is running */
+    struct control_thread *_Atomic control;      /* NULL: no thread serves a control socket */
+
+    pthread_mutex_t lock;                 /* guards the fields below */
     struct smap behaviors;         /* name -> struct c_behavior; entries are never removed */
     struct smap modules;           /* name -> struct c_module; entries are never removed */
     struct smap metrics;           /* name -> struct dz_metric; entries are never removed */
@@ -29,9 +33,7 @@ struct dz_host {
     /* Held while a selector is being registered. This mutex is taken before `lock`, because registration may
      * start a worker, which takes `lock`. */
     pthread_mutex_t selecting;
-    uint32_t selector_worker;       /* the C selectors' worker, or 0; guarded by `selecting` */
-    pthread_mutex_t controlling;    /* held to start or stop `control`; taken before `lock` */
-    struct control_thread *control; /* NULL: the program has not opened a control socket */
+    uint32_t selector_worker; /* the C selectors' worker, or 0; guarded by `selecting` */
     size_t selector_count;
     struct c_selector {
         dz_selector fn;

@@ -465,8 +465,10 @@ static void log_suppressed(void *ctx, struct thread *t, int err, const uint8_t *
     struct c_behavior *b = ctx;
     (void)err, (void)data, (void)len;
     pthread_mutex_lock(&b->host->lock);
-    crash_rate_report(&b->crashes, t->rt->log, b->name);
+    struct crash_rate crashes = b->crashes;
+    b->crashes.left_out = 0;
     pthread_mutex_unlock(&b->host->lock);
+    crash_rate_report(&crashes, t->rt->log, b->name);
 }
 
 /* Applies the behaviour's rate limit, and returns true if this crash may be logged. The first suppressed

@@ -257,7 +257,7 @@ static int new_thread(struct dz_host *host)
     if (err)
         delete_thread(t);
     else
-        host->control = t;
+        atomic_store(&host->control, t);
     return err;
 }
 
@@ -265,20 +265,22 @@ int dz_host_open_control(dz_host *host)
 {
     if (!host)
         return ERR_ARGUMENT;
-    pthread_mutex_lock(&host->controlling);
-    int err = !host_is_running(&host->core) ? ERR_CLOSED : host->control ? ERR_STARTED : new_thread(host);
-    pthread_mutex_unlock(&host->controlling);
+    if (!host_is_running(&host->core))
+        return ERR_CLOSED;
+    if (atomic_exchange(&host->has_control, true))
+        return ERR_STARTED;
+    int err = new_thread(host);
+    if (err)
+        atomic_store(&host->has_control, false);
     return err;
 }
 
 void control_stop_thread(struct dz_host *host)
 {
-    pthread_mutex_lock(&host->controlling);
-    if (host->control) {
-        uv_async_send(&host->control->stop);
-        pthread_join(host->control->thread, NULL);
-        delete_thread(host->control);
-        host->control = NULL;
-    }
-    pthread_mutex_unlock(&host->controlling);
+    struct control_thread *t = atomic_exchange(&host->control, NULL);
+    if (!t)
+        return;
+    uv_async_send(&t->stop);
+    pthread_join(t->thread, NULL);
+    delete_thread(t);
 }

@@ -90,14 +90,18 @@ static void unref(struct dz_subscription *s)
 
 /* --- the thread --- */
 
-/* Logs at most one warning per handler call. The caller must hold the lock. */
+/* Logs at most one warning per handler call. The caller must not hold the lock. */
 static void warn_if_slow(struct dz_subscription *s)
 {
-    if (s->reported || s->began_ns == 0 || env_now_ns(s->host->core.rt.env) - s->began_ns < SLOW_HANDLER_NS)
-        return;
-    s->reported = true;
-    log_warn(&s->host->core.log,
-             "a C event handler is blocking, so later events for that handler are delayed", NULL);
+    pthread_mutex_lock(&s->lock);
+    /* The host may have been freed once a handler has cancelled its own subscription. */
+    bool must_warn = !s->closed && !s->reported && s->began_ns != 0 &&
+                     env_now_ns(s->host->core.rt.env) - s->began_ns >= SLOW_HANDLER_NS;
+    s->reported |= must_warn;
+    pthread_mutex_unlock(&s->lock);
+    if (must_warn)
+        log_warn(&s->host->core.log,
+                 "a C event handler is blocking, so later events for that handler are delayed", NULL);
 }
 
 /* Waits for the next event. Returns NULL once the subscription is closed, or has ended and is drained. */
@@ -118,6 +122,7 @@ static void *run(void *arg)
     SIGNAL_STACK(NULL);
     struct dz_subscription *s = arg;
     struct msg *m;
+    host_set_inside(&s->host->core, true);
     pthread_mutex_lock(&s->lock);
     while ((m = next_event(s)) != NULL) {
         struct dz_conversion *conversions = NULL;
@@ -128,9 +133,8 @@ static void *run(void *arg)
         s->handler(s->ctx, &reader);
         conversion_free_all(&conversions);
         msg_free(m);
+        warn_if_slow(s);
         pthread_mutex_lock(&s->lock);
-        if (!s->closed)
-            warn_if_slow(s);
         s->began_ns = 0;
     }
     pthread_mutex_unlock(&s->lock);

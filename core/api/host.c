@@ -161,7 +161,6 @@ static void delete (struct dz_host *host)
     smap_fini_with(&host->supervisors, mem_free);
     map_fini(&host->supervisor_numbers);
     pthread_mutex_destroy(&host->gateway_lock);
-    pthread_mutex_destroy(&host->controlling);
     pthread_mutex_destroy(&host->selecting);
     pthread_mutex_destroy(&host->lock);
     mem_free(host);
@@ -171,7 +170,6 @@ static int init(struct dz_host *host, const struct host_setup *setup)
 {
     pthread_mutex_init(&host->lock, NULL);
     pthread_mutex_init(&host->selecting, NULL);
-    pthread_mutex_init(&host->controlling, NULL);
     list_init(&host->subscriptions);
     smap_init(&host->behaviors);
     smap_init(&host->modules);

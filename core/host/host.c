@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -35,6 +34,19 @@ void host_thread(struct host *host, struct thread *t)
     thread_init(t, &host->rt, THREAD_FOREIGN);
 }
 
+bool host_is_inside(const struct host *host)
+{
+    return !host->driven && pthread_getspecific(host->inside) != NULL;
+}
+
+bool host_set_inside(struct host *host, bool is_inside)
+{
+    bool was_inside = host_is_inside(host);
+    int err = host->driven ? 0 : pthread_setspecific(host->inside, is_inside ? host : NULL);
+    ASSERT(!err);
+    return was_inside;
+}
+
 /* --- the log --- */
 
 static void log_to_program(void *ctx, enum log_level level, const char *text, const struct log_field *fields,
@@ -44,8 +56,11 @@ static void log_to_program(void *ctx, enum log_level level, const char *text, co
     struct buf line;
     buf_init(&line);
     int err = log_format_line(&line, &host->log_to, level, text, fields, count);
-    if (!err && buf_append_u8(&line, 0) == OK)
+    if (!err && buf_append_u8(&line, 0) == OK) {
+        bool was_inside = host_set_inside(host, true); /* any thread may log */
         host->log_line(host->log_ctx, log_level_name(level), (const char *)line.data);
+        host_set_inside(host, was_inside);
+    }
     buf_fini(&line);
 }
 
@@ -80,6 +95,14 @@ void host_log_failure(struct host *host, const char *what, const char *traceback
                        *traceback ? 1 : 0);
     else
         log_fd_failure(&host->log_to, what, traceback);
+}
+
+void host_flush_log(struct host *host)
+{
+    if (!host->log_to.queue)
+        return;
+    log_fd_end(&host->log_to);
+    log_queue_wait(host->log_to.queue, LOG_END_MS);
 }
 
 /* --- callbacks for the process layer (proc/rt.h) --- */
@@ -353,34 +376,10 @@ static int start_system(struct host *host, struct thread *t)
     return err;
 }
 
-/* glibc has gettid only from 2.30 on. */
-static int thread_id(void)
-{
-    return (int)syscall(SYS_gettid);
-}
-
-bool host_is_inside(const struct host *host)
-{
-    int self = thread_id();
-    /* relaxed: only a value that this thread wrote itself can match. */
-    for (uint32_t i = 0; i < THREADS_MAX; i++)
-        if (atomic_load_explicit(&((struct host *)(uintptr_t)host)->thread_ids[i], memory_order_relaxed) ==
-            self)
-            return true;
-    return false;
-}
-
-/* A simulated host runs on the simulator's thread, which does not count as one of the host's threads. */
-static void note_thread(struct host *host, uint32_t index, int id)
-{
-    if (!host->driven)
-        atomic_store_explicit(&host->thread_ids[index], id, memory_order_relaxed);
-}
-
 static int thread_start(void *ctx, struct worker *w)
 {
     struct host *host = ctx;
-    note_thread(host, w->thread.index, thread_id());
+    host_set_inside(host, true);
     block_sigpipe();
     if (w->thread.index == THREAD_SYSTEM)
         return start_system(host, &w->thread);
@@ -390,7 +389,6 @@ static int thread_start(void *ctx, struct worker *w)
 static void thread_stop(void *ctx, struct worker *w)
 {
     struct host *host = ctx;
-    note_thread(host, w->thread.index, 0);
     if (w->thread.index == THREAD_SYSTEM) {
         stop_system(host, w);
         return;
@@ -562,6 +560,8 @@ static void fini_base(struct host *host)
     pthread_cond_destroy(&host->changed);
     pthread_mutex_destroy(&host->lock);
     log_queue_delete(host->log_to.queue, LOG_END_MS);
+    if (!host->driven)
+        pthread_key_delete(host->inside);
 }
 
 static void be_driven(struct host *host, const struct host_drive *drive)
@@ -592,6 +592,8 @@ int host_init(struct host *host, const struct host_setup *setup)
     env_system(&host->env);
     if (setup->drive)
         be_driven(host, setup->drive);
+    else if (pthread_key_create(&host->inside, NULL))
+        return ERR_NOMEM;
     host->started_ns = env_now_ns(&host->env);
     pthread_mutex_init(&host->lock, NULL);
     pthread_cond_init(&host->changed, NULL);
@@ -845,7 +847,8 @@ static void change_phase(struct host *host, enum host_phase from, enum host_phas
 bool host_is_running(struct host *host)
 {
     pthread_mutex_lock(&host->lock);
-    while (host->phase == HOST_STARTING)
+    /* The start itself waits for a log callback that it has caused. */
+    while (host->phase == HOST_STARTING && !host_is_inside(host))
         pthread_cond_wait(&host->changed, &host->lock);
     bool running = host->phase == HOST_RUNNING;
     pthread_mutex_unlock(&host->lock);
@@ -900,10 +903,7 @@ static void join_threads(struct host *host)
     host_thread(host, &t);
     events_stop(&t);
     sched_stop(&host->sched);
-    if (host->log_to.queue) {
-        log_fd_end(&host->log_to);
-        log_queue_wait(host->log_to.queue, LOG_END_MS);
-    }
+    host_flush_log(host);
 }
 
 int host_wait(struct host *host)

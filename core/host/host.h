@@ -98,8 +98,8 @@ struct host {
     _Atomic uint64_t overflow_ns; /* when mailbox_overflow was last reported */
     uv_async_t interrupt;         /* on the system thread's loop; signalled by host_interrupt */
     _Atomic uint32_t interrupts;
-    _Atomic bool interruptible;          /* `interrupt` may be signalled */
-    _Atomic int thread_ids[THREADS_MAX]; /* kernel thread ids; each thread writes its own */
+    _Atomic bool interruptible; /* `interrupt` may be signalled */
+    pthread_key_t inside;       /* see host_set_inside; a driven host has no key */
     /* Called once, on a host thread, when everything except the threads has stopped. Set this callback before
      * starting the host. */
     void (*on_finished)(void *ctx);
@@ -130,10 +130,15 @@ void host_stop(struct host *host, int exit_code);
 int host_wait(struct host *host);
 /* The first call stops the host gracefully; a second call exits the program. Safe in a signal handler. */
 void host_interrupt(struct host *host);
-/* Blocks while the host is starting, so do not call this function on a host thread during startup. */
+/* While the host is starting, this waits for the outcome. A thread inside the host gets false instead. */
 bool host_is_running(struct host *host);
-/* True if the caller runs on one of the host's threads, where waiting for the host would deadlock. */
+/* True if the calling thread is inside the host, where waiting for the host would deadlock. */
 bool host_is_inside(const struct host *host);
+/* Sets whether the calling thread is inside the host, and returns the previous setting. Every thread must be
+ * inside while it runs a program's callback. A simulator's thread is never inside. */
+bool host_set_inside(struct host *host, bool is_inside);
+/* Waits briefly until the log has been written. */
+void host_flush_log(struct host *host);
 /* Initialises `t` as a context for sending messages from any thread. */
 void host_thread(struct host *host, struct thread *t);
 /* Logs why the program is exiting, regardless of the log level. May be called from any thread. */

@@ -254,8 +254,7 @@ DZ_API void dz_host_shutdown(dz_host *host, int exit_code);
 
 /* Waits until the host has stopped and its threads have exited. Returns the exit code. A host is stopped by
  * dz_host_shutdown, dozor.shutdown or the end of its script. Several threads may wait at once. Returns 0
- * immediately if the host was never started. Returns cannot_wait if called from one of the host's own
- * threads. */
+ * immediately if the host was never started. Returns cannot_wait if called from a callback. */
 DZ_API int dz_host_wait(dz_host *host);
 
 /* Calls dz_host_start unless the host is already running, and then calls dz_host_wait. Returns the exit code,
@@ -460,7 +459,7 @@ DZ_API dz_future *dz_future_new(void);
 DZ_API void dz_future_done(void *future, int err, const dz_reader *value);
 /* Waits for the reply and returns its `err`. If `value` is not NULL, *value is set to a reader of the reply.
  * The reader is valid until the next request or dz_future_free. If no request was made, this function waits
- * forever. Returns cannot_wait if called from a thread of the host that received the request. */
+ * forever. Returns cannot_wait if called from a callback of the host that received the request. */
 DZ_API int dz_future_wait(dz_future *future, dz_reader *value);
 /* Like dz_future_wait, but returns timeout after timeout_ms. The request is not cancelled. You may wait
  * again, free the future, or reuse it for another request. In the last two cases, a late reply is

@@ -253,10 +253,22 @@ static int start_stepped(struct worker *w)
     return 0;
 }
 
-/* Logs the system's reason, such as too many open files or threads. */
+static void log_no_worker(struct thread *t, void *uv_err)
+{
+    log_error(t->rt->log, "cannot create a worker", "why", uv_strerror((int)(intptr_t)uv_err), NULL);
+}
+
+/* Logs the system's reason, such as too many open files or threads. The system thread does that if it is
+ * running, because the caller holds locks that a program's log callback may need. */
 static int no_worker(struct sched *s, int uv_err)
 {
-    log_error(s->rt->log, "cannot create a worker", "why", uv_strerror(uv_err), NULL);
+    struct thread t;
+    void *arg = (void *)(intptr_t)uv_err;
+    thread_init(&t, s->rt, THREAD_FOREIGN);
+    if (s->started && sched_worker(s, THREAD_SYSTEM)->running)
+        thread_post_must(&t, THREAD_SYSTEM, log_no_worker, arg);
+    else
+        log_no_worker(&t, arg);
     return ERR_IO;
 }
 

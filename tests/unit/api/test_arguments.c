@@ -336,6 +336,51 @@ static void wait_inside(void *ctx, int err, const dz_reader *value)
     sem_post(&x->over);
 }
 
+/* Notes the result of dz_host_wait, and calls dz_host_free, which must do nothing. */
+static void wait_and_free(void *ctx)
+{
+    struct hosted *f = ctx;
+    int err = dz_host_wait(f->host);
+    dz_host_free(f->host);
+    seen_note(&f->heard, dz_error_name(err));
+}
+
+static void wait_in_event_handler(void *ctx, const dz_reader *event)
+{
+    (void)event;
+    wait_and_free(ctx);
+}
+
+static void event_handler_cannot_wait_for_its_host_or_free_it(void **state)
+{
+    struct hosted *f = *state;
+    const char *types[] = {"supervisor_started"};
+    dz_subscription *s;
+    dz_process sup;
+    assert_int_equal(dz_host_subscribe(f->host, types, 1, false, wait_in_event_handler, f, &s), 0);
+    assert_int_equal(hosted_supervise(f, "{ children = {} }", &sup), 0);
+    seen_await_text(&f->heard, 1, "cannot_wait");
+    assert_int_equal(hosted_supervise(f, "{ children = {} }", &sup), 0); /* still running */
+}
+
+static void wait_in_reply(void *ctx, int err, const dz_reader *value)
+{
+    (void)value;
+    seen_note(&((struct hosted *)ctx)->heard, dz_error_name(err));
+    wait_and_free(ctx);
+}
+
+static void last_callbacks_of_a_stopping_host_cannot_wait_for_it_or_free_it(void **state)
+{
+    struct hosted *f = *state;
+    /* The process that receives the replies never answers a call, so this one stays open to the end. */
+    dz_process silent = process_of(f->host, f->host->core.requests.pid);
+    assert_int_equal(dz_host_call(f->host, silent, hosted_value(f, "1"), DZ_FOREVER, wait_in_reply, f), 0);
+    dz_host_free(f->host);
+    f->host = NULL;
+    assert_string_equal(f->heard.all, "closed;cannot_wait;");
+}
+
 static void callback_waiting_on_its_own_host_gets_cannot_wait(void **state)
 {
     struct hosted *f = *state;
@@ -427,6 +472,8 @@ int main(void)
         HOSTED(null_callbacks_and_null_or_wrongly_sized_structs_are_rejected),
         HOSTED(null_reader_behaves_as_an_exhausted_reader),
         HOSTED(null_strings_and_output_pointers_are_errors),
+        HOSTED(event_handler_cannot_wait_for_its_host_or_free_it),
+        HOSTED(last_callbacks_of_a_stopping_host_cannot_wait_for_it_or_free_it),
         HOSTED(callback_waiting_on_its_own_host_gets_cannot_wait),
         HOSTED(event_handler_may_cancel_its_own_subscription),
         HOSTED_NEW(calls_return_closed_before_start_and_after_stop),

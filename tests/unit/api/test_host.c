@@ -1,6 +1,8 @@
 /* test_host.c - the life cycle of a host: invalid options, the order of its phases, and cleanup. */
 #include "hosted.h"
 
+#include <sys/resource.h>
+
 #include <stdlib.h>
 #include <sys/wait.h>
 #include "descriptors.h"
@@ -329,6 +331,92 @@ static void embedder_can_receive_the_log_lines(void **state)
     assert_int_equal(seen.count, 2);
 }
 
+/* --- a log callback that calls the host --- */
+
+static void ignore_event(void *ctx, const dz_reader *event)
+{
+    (void)ctx, (void)event;
+}
+
+static int select_none(void *ctx, const dz_reader *nodes, const char *child_id, char *out, size_t size)
+{
+    (void)ctx, (void)nodes, (void)child_id, (void)out, (void)size;
+    return -1;
+}
+
+/* Notes the line after some calls that take the host's locks. */
+static void call_host_from_log(void *ctx, const char *level, const char *line)
+{
+    struct hosted *f = ctx;
+    dz_subscription *s;
+    (void)level;
+    (void)dz_host_supervisor(f->host, "any");
+    (void)dz_host_register_selector(f->host, "hash", select_none, NULL);
+    if (dz_host_subscribe(f->host, NULL, 0, false, ignore_event, NULL, &s) == 0)
+        dz_host_unsubscribe(f->host, s);
+    if (dz_host_wait(f->host) == ERR_CANNOTWAIT)
+        seen_note(&f->heard, line);
+}
+
+static int setup_calling_log(void **state)
+{
+    struct hosted *f = *state = hosted_empty();
+    dz_host_options options;
+    hosted_options(f, &options);
+    options.log = call_host_from_log;
+    options.log_ctx = f;
+    options.log_level = "warn";
+    return dz_host_new(&f->host, &options) || dz_host_start(f->host);
+}
+
+static int crash_init(dz_context *context, dz_reader *args, void **state)
+{
+    (void)context, (void)args, (void)state;
+    return 0;
+}
+
+static int crash_cast(dz_context *context, void *state, dz_reader *message)
+{
+    (void)context, (void)state, (void)message;
+    return -1;
+}
+
+static void log_callback_may_call_the_host_when_crash_reports_are_suppressed(void **state)
+{
+    struct hosted *f = *state;
+    dz_native_behavior crash = {.size = sizeof crash, .init = crash_init, .cast = crash_cast};
+    dz_process crashing[40];
+    assert_int_equal(dz_host_register_behavior(f->host, "crash", &crash), 0);
+    for (size_t i = 0; i < 40; i++)
+        assert_int_equal(hosted_spawn(f, "crash", "{}", NULL, &crashing[i]), 0);
+    for (size_t i = 0; i < 40; i++)
+        assert_int_equal(dz_host_cast(f->host, crashing[i], f->b), 0);
+    seen_await_text(&f->heard, 1, "further reports are suppressed");
+}
+
+static void log_callback_may_call_the_host_when_a_worker_cannot_be_created(void **state)
+{
+    struct hosted *f = *state;
+    struct rlimit limit;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, limit.rlim_max}), 0);
+    int err = dz_host_register_selector(f->host, "none", select_none, NULL);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
+    assert_int_equal(err, ERR_IO);
+    seen_await_text(&f->heard, 1, "cannot create a worker");
+}
+
+static void log_callback_on_a_thread_of_the_program_cannot_wait(void **state)
+{
+    struct hosted *f = *state;
+    assert_int_equal(dz_host_register_behavior(f->host, "empty", &(dz_native_behavior){0}), ERR_ARGUMENT);
+    seen_await_text(&f->heard, 1, "invalid behaviour");
+    dz_host_shutdown(f->host, 4);
+    assert_int_equal(dz_host_wait(f->host), 4);
+}
+
+#define CALLING_LOG(name) cmocka_unit_test_setup_teardown(name, setup_calling_log, hosted_teardown)
+
 static void in_memory_script_has_a_name_and_arguments(void **state)
 {
     static const char code[] =
@@ -386,6 +474,9 @@ int main(void)
         HOSTED_NEW(requests_fail_if_the_host_is_not_running),
         cmocka_unit_test(versions_and_errors_have_names),
         cmocka_unit_test(embedder_can_receive_the_log_lines),
+        CALLING_LOG(log_callback_may_call_the_host_when_crash_reports_are_suppressed),
+        CALLING_LOG(log_callback_may_call_the_host_when_a_worker_cannot_be_created),
+        CALLING_LOG(log_callback_on_a_thread_of_the_program_cannot_wait),
         cmocka_unit_test(in_memory_script_has_a_name_and_arguments),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -17,10 +17,14 @@
 struct dz_host {
     struct host core;
     uint32_t mark; /* stored in each dz_process, so that other hosts reject the handle */
+    atomic_bool has_plugins;
     atomic_bool has_control;                     /* dz_host_open_control has succeeded, or is running */
     struct control_thread *_Atomic control;      /* NULL: no thread serves a control socket */
+    struct dz_subscription *ended_subscriptions; /* used only by the thread that frees the host */
 
     pthread_mutex_t lock;                 /* guards the fields below */
+    struct stop_function *stop_functions; /* of dz_host_on_stopped, the latest first */
+    bool has_run_stop_functions;
     struct smap behaviors;         /* name -> struct c_behavior; entries are never removed */
     struct smap modules;           /* name -> struct c_module; entries are never removed */
     struct smap metrics;           /* name -> struct dz_metric; entries are never removed */

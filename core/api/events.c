@@ -53,7 +53,8 @@ int dz_host_cluster_nodes(dz_host *host, dz_done done, void *ctx)
 /* --- events --- */
 
 struct dz_subscription {
-    struct list all; /* entry in host.subscriptions */
+    struct list all;                    /* entry in host.subscriptions */
+    struct dz_subscription *next_ended; /* see host.ended_subscriptions */
     struct dz_host *host;
     struct pid pid;
     dz_event handler;
@@ -166,8 +167,8 @@ static void close_subscription(struct dz_subscription *s)
 
 static void push(struct dz_subscription *s, struct msg *m)
 {
-    pthread_mutex_lock(&s->lock);
     warn_if_slow(s);
+    pthread_mutex_lock(&s->lock);
     bool full = s->waiting >= MAILBOX_MAX_MESSAGES;
     if (!full && !s->closed) {
         msg_set_next(m, NULL);
@@ -314,7 +315,7 @@ void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription)
     bool listed = !list_empty(&subscription->all);
     list_remove(&subscription->all);
     pthread_mutex_unlock(&host->lock);
-    /* The handler is unsubscribing while another thread waits for it. That thread frees the subscription. */
+    /* Another thread is ending the subscription or has ended it, and also frees it. */
     if (!listed) {
         pthread_mutex_lock(&subscription->lock);
         subscription->closed = true;
@@ -339,14 +340,23 @@ static struct list *pop_subscription(struct dz_host *host)
     return node;
 }
 
-/* Events that are already queued are delivered before each subscription is freed. */
-void events_drop_subscriptions(struct dz_host *host)
+void events_end_subscriptions(struct dz_host *host)
 {
     struct list *node;
     while ((node = pop_subscription(host)) != NULL) {
         struct dz_subscription *s = list_entry(node, struct dz_subscription, all);
         mark_ended(s);
         end_thread(s);
+        s->next_ended = host->ended_subscriptions;
+        host->ended_subscriptions = s;
+    }
+}
+
+void events_free_subscriptions(struct dz_host *host)
+{
+    while (host->ended_subscriptions) {
+        struct dz_subscription *s = host->ended_subscriptions;
+        host->ended_subscriptions = s->next_ended;
         unref(s);
     }
 }

@@ -6,6 +6,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#if defined(__SANITIZE_ADDRESS__)
+#include <sanitizer/lsan_interface.h>
+#endif
 
 #include "api/behavior.h"
 #include "api/control.h"
@@ -230,6 +233,15 @@ int dz_host_new(dz_host **out, const dz_host_options *options)
     return err;
 }
 
+/* Stops the host and its threads, and makes the last calls to the program. The host stays valid. */
+static void stop_for_good(struct dz_host *host)
+{
+    host_stop(&host->core, 0);
+    dz_host_wait(host);
+    events_end_subscriptions(host);
+    plugin_run_stop_functions(host);
+}
+
 void dz_host_free(dz_host *host)
 {
     if (!host)
@@ -239,11 +251,23 @@ void dz_host_free(dz_host *host)
                   "dz_host_free was called on one of the host's own threads, so nothing was freed", NULL);
         return;
     }
-    host_stop(&host->core, 0);
-    dz_host_wait(host);
-    events_drop_subscriptions(host);
+    stop_for_good(host);
+    events_free_subscriptions(host);
     host_fini(&host->core);
     delete (host);
+}
+
+void host_free_at_exit(dz_host *host)
+{
+    if (!host || !atomic_load(&host->has_plugins)) {
+        dz_host_free(host);
+        return;
+    }
+    stop_for_good(host);
+    host_flush_log(&host->core);
+#if defined(__SANITIZE_ADDRESS__)
+    __lsan_ignore_object(host);
+#endif
 }
 
 /* --- running --- */

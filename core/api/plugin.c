@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/alloc.h"
 #include "base/err.h"
 
 /* Opens the library by its absolute path. dlopen would search the library path for a bare name, and would
@@ -52,6 +53,7 @@ int plugin_load(void *host, const char *path, const char **why)
     int err = plugin_open(path, &entry, why);
     if (err)
         return err;
+    atomic_store(&api_host(host)->has_plugins, true); /* even one that fails may have started a thread */
     err = entry(api_host(host));
     if (err) {
         *why = err_text(err);
@@ -69,4 +71,55 @@ int dz_host_load_plugin(dz_host *host, const char *path, char **why)
     if (err && why)
         *why = strdup(text);
     return err;
+}
+
+/* --- dz_host_on_stopped --- */
+
+struct stop_function {
+    struct stop_function *next;
+    dz_stopped stopped;
+    void *ctx;
+};
+
+/* The host's lock must be held. */
+static int add_stop_function(struct dz_host *host, dz_stopped stopped, void *ctx)
+{
+    if (host->has_run_stop_functions)
+        return ERR_CLOSED;
+    for (const struct stop_function *f = host->stop_functions; f; f = f->next)
+        if (f->stopped == stopped && f->ctx == ctx)
+            return OK;
+
+    struct stop_function *added = mem_alloc(sizeof *added);
+    if (!added)
+        return ERR_NOMEM;
+    *added = (struct stop_function){host->stop_functions, stopped, ctx};
+    host->stop_functions = added;
+    return OK;
+}
+
+int dz_host_on_stopped(dz_host *host, dz_stopped stopped, void *ctx)
+{
+    if (!host || !stopped)
+        return ERR_ARGUMENT;
+    pthread_mutex_lock(&host->lock);
+    int err = add_stop_function(host, stopped, ctx);
+    pthread_mutex_unlock(&host->lock);
+    return err;
+}
+
+void plugin_run_stop_functions(struct dz_host *host)
+{
+    pthread_mutex_lock(&host->lock);
+    host->has_run_stop_functions = true; /* no other thread uses the list from now on */
+    pthread_mutex_unlock(&host->lock);
+
+    bool was_inside = host_set_inside(&host->core, true);
+    while (host->stop_functions) {
+        struct stop_function *f = host->stop_functions;
+        host->stop_functions = f->next;
+        f->stopped(f->ctx);
+        mem_free(f);
+    }
+    host_set_inside(&host->core, was_inside);
 }

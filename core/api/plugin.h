@@ -1,5 +1,6 @@
 /* plugin.h - shared libraries that add behaviours, selectors and modules to a host.
- * Owns:    nothing. A library stays loaded until the program exits, because its code may still be in use.
+ * Owns:    the host's list of stop functions. A library stays loaded until the program exits, because its
+ *          code may still be in use.
  * Threads: any.
  * Fails:   ERR_IO (cannot be loaded), ERR_ARGUMENT (no entry point), ERR_VERSION, or the error that the
  *          plug-in returned. */
@@ -13,5 +14,7 @@
 int plugin_load(void *host, const char *path, const char **why);
 /* Like plugin_load, but returns the entry point instead of calling it. */
 int plugin_open(const char *path, dz_plugin *entry, const char **why);
+/* Calls and forgets the functions of dz_host_on_stopped, and refuses later ones. */
+void plugin_run_stop_functions(struct dz_host *host);
 
 #endif

@@ -224,7 +224,7 @@ static int check_with_plugins(const char *path, const struct up_settings *up)
     struct place p = {.path = path, .selectors = &host->core.driver.selectors.names};
     code |= check_specs(p, &up->supervisors);
     code |= check_shared(p, up);
-    dz_host_free(host);
+    host_free_at_exit(host);
     return code;
 }
 

@@ -529,7 +529,7 @@ static int follow_launcher(struct run *run)
 
 static void run_fini(struct run *run)
 {
-    dz_host_free(run->host);
+    host_free_at_exit(run->host);
     boot_fini(&run->boot);
     string_list_fini(&run->host_options.given);
     string_list_fini(&run->behaviors);

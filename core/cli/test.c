@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "api/host.h"
 #include "base/err.h"
 #include "cli/cli.h"
 #include "cli/sim_run.h"
@@ -187,7 +188,7 @@ static int run_real(const struct tests *t)
               : dz_host_run_code(host, "test", run_tests, sizeof run_tests - 1, (int)t->args.count,
                                  (const char *const *)t->args.items);
     int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : judge(dz_host_wait(host));
-    dz_host_free(host);
+    host_free_at_exit(host);
     crashes_fini(&crashes);
     return code;
 }

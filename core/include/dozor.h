@@ -263,8 +263,8 @@ DZ_API int dz_host_run(dz_host *host);
 
 /* Frees the host and its open subscriptions. If the host is still running, this function first stops the host
  * and waits for the shutdown to finish. `host` may be NULL. No other function may be called on this host
- * during or after this call. If called from one of the host's own threads, this function logs an error and
- * does nothing else. */
+ * during or after this call, except as dz_host_on_stopped describes. If called from a callback, this function
+ * logs an error and does nothing else. */
 DZ_API void dz_host_free(dz_host *host);
 
 /* Opens the control socket, so that `dozor status` and the other commands can reach this host. Only root and
@@ -1060,6 +1060,21 @@ typedef int (*dz_plugin)(dz_host *host);
  * Errors: io (the library cannot be loaded), bad_argument (no path, or no entry point), version_mismatch (the
  * plug-in was built for a different DZ_ABI), or the error that dozor_plugin returned. */
 DZ_API int dz_host_load_plugin(dz_host *host, const char *path, char **why);
+
+typedef void (*dz_stopped)(void *ctx);
+
+/* Registers a function that runs once when the host has stopped, so that a plug-in can end its own threads
+ * and free its data. dz_host_free calls these functions on its caller's thread, the latest first, also for a
+ * host that never started. No other callback runs afterwards, except the log's and one on an abandoned
+ * worker. Unlike other callbacks, `stopped` may block, and has no time limit. Until it returns, any thread
+ * may still call the host, and a message or request fails with closed.
+ *
+ * The `dozor` program calls these functions before it exits, except in a simulation. It never frees a host
+ * that has loaded a plug-in, so there a later message or request also fails with closed.
+ *
+ * Repeating an identical registration is not an error, and has no effect. Errors: bad_argument,
+ * out_of_memory, closed (the host has begun to call these functions). */
+DZ_API int dz_host_on_stopped(dz_host *host, dz_stopped stopped, void *ctx);
 
 /* ---------------------------------------------------------------------------------------- older names --- */
 

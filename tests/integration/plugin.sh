@@ -181,6 +181,35 @@ an_invalid_behaviour_is_named_with_its_field() {
 int dozor_plugin(dz_host *host) { return dz_host_register_behavior(host, "tally", &(dz_native_behavior){0}); }'
   run 1 "$dozor" run --plugin "$work/sizeless.so" "$examples/main.lua"
   grep -q 'size. must be sizeof.*behavior=tally' "$work/err.log" || fail "the error does not name the field"
+  write sizeless.lua <<<"return { plugins = { 'sizeless.so' }, nodes = { { id = 'a@127.0.0.1:1' } } }"
+  run 1 "$dozor" check "$work/sizeless.lua"
+  grep -q 'size. must be sizeof.*behavior=tally' "$work/err.log" || fail "dozor check does not name the field"
+}
+
+a_plugin_is_told_of_the_stop_and_may_call_the_host_until_the_exit() {
+  run 0 cc -shared -fPIC -I"$examples/../../core/include" -xc - -o "$work/late.so" <<'C'
+#include <dozor.h>
+#include <stdio.h>
+static dz_host *host;
+static void call_host(void *when)
+{
+    dz_host_find_process(host, "any"); /* crashes if the host has been freed */
+    printf("%s: %s\n", (char *)when, dz_error_name(dz_host_cluster_nodes(host, NULL, NULL)));
+}
+__attribute__((destructor)) static void at_exit(void) { call_host("exit"); }
+int dozor_plugin(dz_host *given) { return dz_host_on_stopped(host = given, call_host, "stopped"); }
+C
+  was_closed() { [ "$(tail -n 2 "$work/out.log")" = $'stopped: closed\nexit: closed' ] || fail "$1 has not kept the host"; }
+  write empty.lua <<<''
+  run 0 "$dozor" run --plugin "$work/late.so" "$work/empty.lua"
+  was_closed run
+  write load_test.lua <<<"require 'dozor.test'('loads', function() require('dozor').load_native '$work/late.so' end)"
+  run 0 "$dozor" test --real-time "$work/load_test.lua"
+  was_closed test
+  write late.lua <<<"return { plugins = { 'late.so' }, nodes = { { id = 'a@127.0.0.1:1' } } }"
+  run 0 "$dozor" check "$work/late.lua"
+  expect out "stopped: closed"
+  expect out "exit: closed"
 }
 
 # The node names begin with a digit, like the host names of containers.
@@ -221,6 +250,7 @@ run_tests \
   check_and_sim_know_the_selectors_of_a_configs_plugins \
   an_unusable_plugin_is_named_in_the_error \
   an_invalid_behaviour_is_named_with_its_field \
+  a_plugin_is_told_of_the_stop_and_may_call_the_host_until_the_exit \
   a_configs_paths_do_not_depend_on_the_working_directory \
   a_registered_selector_is_chosen_by_name_under_both_supervisors \
   nodes_of_a_test_have_its_plugins \

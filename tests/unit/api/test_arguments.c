@@ -373,12 +373,13 @@ static void wait_in_reply(void *ctx, int err, const dz_reader *value)
 static void last_callbacks_of_a_stopping_host_cannot_wait_for_it_or_free_it(void **state)
 {
     struct hosted *f = *state;
+    assert_int_equal(dz_host_on_stopped(f->host, wait_and_free, f), 0);
     /* The process that receives the replies never answers a call, so this one stays open to the end. */
     dz_process silent = process_of(f->host, f->host->core.requests.pid);
     assert_int_equal(dz_host_call(f->host, silent, hosted_value(f, "1"), DZ_FOREVER, wait_in_reply, f), 0);
     dz_host_free(f->host);
     f->host = NULL;
-    assert_string_equal(f->heard.all, "closed;cannot_wait;");
+    assert_string_equal(f->heard.all, "closed;cannot_wait;cannot_wait;");
 }
 
 static void callback_waiting_on_its_own_host_gets_cannot_wait(void **state)

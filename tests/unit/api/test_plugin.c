@@ -101,6 +101,47 @@ static void script_loads_a_plugin_and_spawns_its_behavior(void **state)
     assert_string_equal(f->heard.all, "\"from the plug-in\";\"io\";");
 }
 
+struct stopper {
+    struct hosted *f;
+    const char *name;
+    dz_subscription *subscription;
+};
+
+static void on_stopped(void *ctx)
+{
+    struct stopper *s = ctx;
+    dz_host *host = s->f->host;
+    seen_note(&s->f->heard, s->name);
+    assert_int_equal(dz_host_cluster_nodes(host, NULL, NULL), ERR_CLOSED);
+    assert_int_equal(dz_host_on_stopped(host, on_stopped, NULL), ERR_CLOSED);
+    dz_host_unsubscribe(host, s->subscription);
+}
+
+static void on_event(void *ctx, const dz_reader *event)
+{
+    (void)event;
+    seen_note(ctx, "event");
+}
+
+static void stop_functions_run_once_and_last_with_the_latest_first(void **state)
+{
+    struct hosted *f = *state;
+    struct stopper first = {f, "first", NULL}, second = {f, "second", NULL};
+    const char *types[] = {"supervisor_stopped"};
+    dz_process sup;
+    assert_int_equal(dz_host_subscribe(f->host, types, 1, false, on_event, &f->heard, &first.subscription),
+                     0);
+    assert_int_equal(hosted_supervise(f, "{ children = {} }", &sup), 0);
+    assert_int_equal(dz_host_on_stopped(f->host, on_stopped, &first), 0);
+    assert_int_equal(dz_host_on_stopped(f->host, on_stopped, &second), 0);
+    assert_int_equal(dz_host_on_stopped(f->host, on_stopped, &first), 0);
+    assert_int_equal(dz_host_on_stopped(f->host, NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_host_on_stopped(NULL, on_stopped, NULL), ERR_ARGUMENT);
+    dz_host_free(f->host);
+    f->host = NULL;
+    assert_string_equal(f->heard.all, "event;second;first;");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -111,6 +152,7 @@ int main(void)
         HOSTED(a_library_without_the_entry_point_is_refused),
         HOSTED(plugin_with_another_abi_version_is_rejected_before_it_runs),
         HOSTED(entry_point_result_is_returned_as_a_negative_error_code),
+        HOSTED(stop_functions_run_once_and_last_with_the_latest_first),
         HOSTED(script_loads_a_plugin_and_spawns_its_behavior),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -5,7 +5,8 @@
 ---   cwd = "/srv", env = { LANG = "C" },       env extends the host's environment; false removes a variable
 ---   ready = { line = "ready to accept" },     init waits for a line of output that matches this pattern,
 ---           { port = 5432 }                   a port that accepts connections on 127.0.0.1 (or host =),
----           { http = "http://127.0.0.1:8080/healthz" }   or a URL that responds with a status below 400;
+---           { http = "http://127.0.0.1:8080/healthz" }   a URL that responds with a status below 400,
+---           { exit = 0 }                      or the program's exit with this code;
 ---                                             by default init does not wait
 ---   stop_signal = "sigterm",                  asks the program to stop
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
@@ -14,6 +15,9 @@
 --- The dozor process ends when the external program exits. The process's exit reason is `normal` if the exit
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
 --- "transient", the program is therefore restarted only if it failed.
+---
+--- With ready.exit, that code replaces 0 as the successful one, and any other ending fails the start. The
+--- process ends as soon as it has started, so a permanent child would run again and again; make it transient.
 ---
 --- The child spec has the time limits: start_timeout_ms to become ready, and shutdown_timeout_ms to stop.
 --- Both are 5000 by default. Without a supervisor, the timeouts of dozor.spawn and dozor.stop apply.
@@ -82,8 +86,16 @@ local function check_names(options)
 end
 
 local function check_ready(ready)
-  check.options("ready", ready, { "line", "port", "host", "http" })
-  if ready.line then
+  check.options("ready", ready, { "line", "port", "host", "http", "exit" })
+  if ready.exit ~= nil then
+    local code = ready.exit
+    if type(code) ~= "number" or code % 1 ~= 0 or code < 0 or code > 255 then
+      check.fail("ready.exit", "an exit code from 0 to 255", code)
+    end
+    if ready.line or ready.port or ready.http then
+      check.fail("ready", "a table with only one of line, port, http and exit", ready)
+    end
+  elseif ready.line then
     if type(ready.line) ~= "string" or not pcall(string.find, "", ready.line) then
       check.fail("ready.line", "a Lua pattern", ready.line)
     end
@@ -96,7 +108,7 @@ local function check_ready(ready)
       check.fail("ready.host", "an IP address", ready.host)
     end
   elseif not ready.http then
-    check.fail("ready", "a table with line, port or http", ready)
+    check.fail("ready", "a table with line, port, http or exit", ready)
   end
 end
 
@@ -288,16 +300,14 @@ local function start(options)
       drain()
     end
     program.ended = signal ~= 0 and { signal = signal } or { exit_code = code }
-    if program.on_end then
-      program.on_end()
-    else
-      dozor.send(program.owner, "program_ended")
-    end
+    if program.on_end then program.on_end() end
+    dozor.send(program.owner, "program_ended")
   end)
   child_out:close()
   child_err:close()
   if not handle then error(("cannot start %s: %s"):format(program.name, pid), 0) end
   program.owner = dozor.self()
+  program.success_code = options.ready and options.ready.exit or 0
   program.pid = pid
   program.handle = handle
   program.guard = guard
@@ -332,16 +342,21 @@ local function orphans_of(program)
   return orphans
 end
 
-local function reason_of(program)
+local function describe_end(program)
   local ended = program.ended
-  if ended.exit_code == 0 then return "normal" end
   local how = ended.signal and "was terminated by signal " .. ended.signal
     or "exited with code " .. ended.exit_code
+  return ("%s %s%s"):format(program.name, how, program.last_line and ": " .. program.last_line or "")
+end
+
+local function reason_of(program)
+  local ended = program.ended
+  if ended.exit_code == program.success_code then return "normal" end
   return {
     code = "program_ended",
     exit_code = ended.exit_code,
     signal = ended.signal,
-    message = ("%s %s%s"):format(program.name, how, program.last_line and ": " .. program.last_line or ""),
+    message = describe_end(program),
   }
 end
 
@@ -376,33 +391,31 @@ local function address_of(ready)
   return host, tonumber(port) or 80, request:format(path, host)
 end
 
---- Waits until the program is ready. Raises an error if the program exits first.
+--- Waits until the program is ready. Raises an error if the program exits first. A program that has become
+--- ready has started successfully, even if it has also exited by the time this process runs again.
 local function wait_until_ready(program, ready)
   local host, port, request
-  if not ready.line then
+  if not ready.line and not ready.exit then
     host, port, request = address_of(ready)
   end
   local is_ready = false
   while not is_ready and not program.ended do
     local ok, found = pcall(dozor.await, function(done)
-      program.on_end = function() done(false) end
+      program.on_end = function() done(ready.exit and program.ended.exit_code == ready.exit) end
       if ready.line then
         program.on_line = function(line)
           if line:find(ready.line) then done(true) end
         end
-      else
+      elseif port then
         try_port(host, port, request, done)
       end
     end, "infinity")
     is_ready = ok and found
-    if not is_ready and not ready.line and not program.ended then dozor.sleep(RETRY_MS) end
+    if not is_ready and port and not program.ended then dozor.sleep(RETRY_MS) end
   end
   program.on_end = nil
   program.on_line = nil
-  if program.ended then
-    local reason = reason_of(program)
-    error(("the program did not become ready: %s"):format(reason.message or program.name .. " exited"), 0)
-  end
+  if not is_ready then error("the program did not become ready: " .. describe_end(program), 0) end
 end
 
 -- ---------------------------------------------------------------------------------------------- behaviour --

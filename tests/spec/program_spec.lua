@@ -171,6 +171,60 @@ describe("program", function()
     contains(raises("timeout", dozor.supervisor.start, { children = { never } }).message, "start_timeout_ms")
   end)
 
+  it("has started if it printed its line, even if its exit is noticed at the same time", function()
+    -- Blocks the worker at the first line, until the program has printed the second one and has exited.
+    local path, debug_line = os.tmpname(), dozor.log.debug
+    local function block(pid)
+      if not tonumber(pid) then return end
+      os.remove(path)
+      while is_running(pid) do dozor.uv.sleep(1) end
+    end
+    local here = { init = program.init, handle_info = program.handle_info, terminate = program.terminate }
+    for _, code in ipairs { 0, 3 } do
+      io.open(path, "w"):close()
+      local command = ("echo $$; while [ -e %s ]; do sleep 0.01; done; printf done; exit %d"):format(path, code)
+      dozor.log.debug = block
+      local ok, err, ref = pcall(dozor.spawn, here, { { command = command, ready = { line = "^done$" }, log_level = "debug" } }, { monitor = true })
+      dozor.log.debug = debug_line
+      truthy(ok, tostring(err))
+      local reason = down(ref)
+      equal(reason.exit_code or reason, code == 0 and "normal" or code)
+    end
+  end)
+
+  it("with ready.exit, has started only when it has exited with that code", function()
+    for _, code in ipairs { 0, 3 } do
+      local _, ref = start { command = "exit " .. code, ready = { exit = code } }
+      equal(down(ref), "normal")
+    end
+    local function wrong(command, ready) return raises("init_failed", start, { command = command, ready = ready }).reason end
+    contains(wrong("echo locked; exit 1", { exit = 0 }).message, "did not become ready: sh exited with code 1: locked")
+    contains(wrong("exit 0", { exit = 3 }).message, "exited with code 0")
+    contains(wrong("kill -9 $$", { exit = 0 }).message, "terminated by signal 9")
+    for _, code in ipairs { true, false, "0", -1, 256, 0.5 } do equal(wrong("true", { exit = code }).argument, "ready.exit") end
+    equal(wrong("true", { exit = 0, line = "done" }).argument, "ready")
+  end)
+
+  for restart, again in pairs { transient = "migrated served ", temporary = "served " } do
+    it(("with ready.exit and restart = %s, finishes before the next child starts"):format(restart), function()
+      local path = os.tmpname()
+      local migrate = { command = "sleep 0.1; printf 'migrated ' >> " .. path, ready = { exit = 0 } }
+      local serve = { command = ("printf 'served ' >> %s; echo ready; exec sleep 1000"):format(path), ready = { line = "ready" }, log_level = false }
+      local sup = dozor.supervisor.start { strategy = "one_for_all", children = {
+        { id = "migrate", behavior = "program", restart = restart, args = { migrate } },
+        { id = "serve", behavior = "program", args = { serve } },
+      } }
+      local function written() return io.open(path):read "*a" end
+      equal(written(), "migrated served ")
+
+      dozor.kill(dozor.supervisor.child(sup, "serve").pid) -- restarts the group
+      wait_until(function() return written():find "served .*served" end)
+      equal(written(), "migrated served " .. again)
+      dozor.supervisor.stop(sup)
+      os.remove(path)
+    end)
+  end
+
   it("reads long output without newlines about as fast as other output", function()
     -- Measures processor time, which a loaded machine does not stretch.
     local function seconds_to_read(source)

@@ -844,9 +844,10 @@ function Flow.queue(supervisor, id) end
 ---Added to the host's environment; false removes a variable. `PGPASSWORD`, `OTEL_EXPORTER_OTLP_*HEADERS` and
 ---`DOZOR_*` are not inherited.
 ---@field env? table<string, string|false>
----The readiness condition that `init` waits for: a line of output that matches a pattern, an open port, or a
----URL that responds. By default, `init` does not wait. The child's `start_timeout_ms` limits the wait.
----@field ready? { line?: string, port?: integer, host?: string, http?: string }
+---The readiness condition that `init` waits for: a line of output that matches a pattern, an open port, a URL
+---that responds, or the program's exit with a given code. By default, `init` does not wait. The child's
+---`start_timeout_ms` limits the wait.
+---@field ready? { line?: string, port?: integer, host?: string, http?: string, exit?: integer }
 ---Sent to the main process; default "sigterm". After the child's `shutdown_timeout_ms`, the whole process
 ---group is killed.
 ---@field stop_signal? string

@@ -18,6 +18,7 @@ make_source() {
 make_source pinned 1787558776
 make_source fallback 1737090214
 make_source forged 1787558776
+make_source successor 1800000000
 make_source ancient 1674086400
 
 hash() { sha256sum "$@" | cut -c 1-64; }
@@ -70,7 +71,52 @@ an_older_checkout_is_refused() {
   expect err "January 2025 or later"
 }
 
+# offer_successor: the mirror's testing suite has a later version than the pin. Its index has no signature.
+offer_successor() {
+  local index="$work/mirror/dists/testing/main/source" file=luajit_3.orig.tar.gz
+  offer none none
+  mkdir -p "$index"
+  cp "$work/successor.tar.gz" "$pool/$file"
+  printf 'Package: luajit\nBinary: luajit\nVersion: 3-1\nDirectory: pool/main/l\nChecksums-Sha256:\n %s %s %s\n' \
+    "$(hash "$pool/$file")" "$(stat -c %s "$pool/$file")" "$file" >"$index/Sources"
+}
+
+trust_the_mirror() {
+  write apt.conf <<<'Acquire::AllowInsecureRepositories "true"; APT::Get::AllowUnauthenticated "true";'
+  export APT_CONFIG="$work/apt.conf"
+}
+
+source_is() { grep -q "echo $1 " "$("$work/deps/fetch" --where luajit)/src/Makefile" || fail "the $1 source is not in use"; }
+
+the_mirrors_version_is_announced_and_lasts_only_while_the_pinned_source_is_missing() {
+  offer_successor
+  trust_the_mirror
+  run 0 "$work/deps/fetch" --or-any luajit
+  expect err "using the mirror's luajit_3.orig.tar.gz"
+  source_is successor
+  run 1 "$work/deps/fetch" luajit # as scripts/release calls it
+  cp "$work/pinned.tar.gz" "$pool/"
+  run 0 "$work/deps/fetch" --or-any luajit
+  source_is pinned
+}
+
+the_mirrors_version_needs_a_signed_index_and_its_hash() {
+  offer_successor
+  run 1 "$work/deps/fetch" --or-any luajit
+  expect err "cannot fetch another version of luajit"
+  trust_the_mirror
+  cp "$work/ancient.tar.gz" "$pool/luajit_3.orig.tar.gz"
+  run 1 "$work/deps/fetch" --or-any luajit
+}
+
+with_apt=()
+if command -v apt-get >/dev/null; then
+  with_apt=(the_mirrors_version_is_announced_and_lasts_only_while_the_pinned_source_is_missing
+    the_mirrors_version_needs_a_signed_index_and_its_hash)
+fi
+
 run_tests \
+  "${with_apt[@]}" \
   the_pinned_source_comes_from_the_mirror_or_else_from_upstream \
   the_fallback_is_announced_and_lasts_only_while_the_pinned_source_is_missing \
   a_file_with_another_hash_is_not_used \

@@ -85,20 +85,27 @@ void cluster_set_draining(struct cluster *c, struct thread *t, bool on)
     thread_post_must(t, THREAD_SYSTEM, send_stats, c);
 }
 
+static void announce(struct cluster *c, enum frame_kind kind)
+{
+    struct frame_out f;
+    frame_begin(&f, kind);
+    build_nil(&f.build);
+    frame_broadcast(&f, &c->routes, 0);
+}
+
 void cluster_begin_leaving(struct cluster *c)
 {
+    if (!c->transport || c->view.leaving)
+        return;
     c->view.leaving = true;
     send_stats(c->system, c);
+    announce(c, CLUSTER_DEPARTURE);
 }
 
 void cluster_announce_failure(struct cluster *c)
 {
-    struct frame_out f;
-    if (!c->transport)
-        return;
-    frame_begin(&f, CLUSTER_FAILED);
-    build_nil(&f.build);
-    frame_broadcast(&f, &c->routes, 0);
+    if (c->transport)
+        announce(c, CLUSTER_FAILED);
 }
 
 uint32_t cluster_remote_children(struct cluster *c, struct pid **pids)
@@ -106,17 +113,22 @@ uint32_t cluster_remote_children(struct cluster *c, struct pid **pids)
     return placement_of_others(&c->placement, pids);
 }
 
+/* True for a process that is neither a supervisor nor a supervisor's child. */
+static bool is_plain(const struct spawn *s)
+{
+    return s->what != SPAWN_SUPERVISOR && !s->path.s && !(s->flags & SPAWN_PROBE);
+}
+
 static bool takes(const struct cluster *c, const struct spawn *s)
 {
     bool is_coordinated = (s->flags & SPAWN_UNIT) || !pid_is_none(s->coordinator);
-    return !view_is_draining(&c->view) || is_coordinated ||
-           (s->what != SPAWN_SUPERVISOR && !s->path.s && !(s->flags & SPAWN_PROBE));
+    return !view_is_draining(&c->view) || is_coordinated || is_plain(s);
 }
 
 static bool takes_from_others(void *ctx, const struct spawn *s)
 {
     const struct cluster *c = ctx;
-    return !c->view.leaving && takes(c, s);
+    return c->view.leaving ? is_plain(s) : takes(c, s);
 }
 
 /* Sends { type, node_id, incarnation, reason } to the event hub. */
@@ -314,6 +326,9 @@ static int receive_frame(struct cluster *c, const struct node *n, const uint8_t 
         return exchange_receive_verdict(&c->exchange, body, rest);
     case CLUSTER_FAILED:
         membership_failing(&c->membership, n->peer);
+        return 0;
+    case CLUSTER_DEPARTURE:
+        system_process_notify_all(c->system, REQ_NODE_LEAVING, n->index, NULL, 0);
         return 0;
     default:
         return globals_receive(&c->globals, kind, n->peer, body, rest);

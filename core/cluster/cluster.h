@@ -58,7 +58,8 @@ int cluster_start(struct cluster *c, struct transport *transport, const struct c
  * for those of shared supervisors. Existing processes keep running. The draining status is visible to all
  * nodes. Any thread. */
 void cluster_set_draining(struct cluster *c, struct thread *t, bool on);
-/* Prepares to leave the cluster: from now on this host starts no processes for other nodes. */
+/* Announces that this host will leave the cluster, unless it has done so. The supervisors of the other nodes
+ * then stop their children here. From now on this host starts no supervisors or children for other nodes. */
 void cluster_begin_leaving(struct cluster *c);
 /* *pids receives an array of the local processes whose supervisors run on other nodes. Returns the length of
  * the array, which the caller must free. */

@@ -31,7 +31,8 @@ enum frame_kind {
     CLUSTER_GLOBAL_SET = 8,
     CLUSTER_GLOBAL_SEEN = 9,
     CLUSTER_GLOBAL_FREE = 10,
-    CLUSTER_FAILED = 11, /* nil; the sender is about to leave because it is exiting with an error */
+    CLUSTER_FAILED = 11,    /* nil; the sender is about to leave because it is exiting with an error */
+    CLUSTER_DEPARTURE = 16, /* nil; supervisors must move their children off the sender's node */
     /* The following frames are urgent: they overtake queued messages, and may be lost. */
     CLUSTER_STATS = 12,
     CLUSTER_NODES = 13,

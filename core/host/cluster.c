@@ -1,5 +1,6 @@
-/* A node that leaves first stops the children of remote supervisors, and only then sends GOODBYE. The
- * supervisors restart those children when they receive the GOODBYE, so this order keeps a child from running
+/* A node that leaves announces it, and waits while the supervisors of other nodes stop and replace their
+ * children here. As a last resort, the node stops the remaining children itself, and only then sends GOODBYE.
+ * Their supervisors restart them when they receive the GOODBYE, so this order keeps a child from running
  * twice. */
 #include "host/cluster.h"
 
@@ -11,6 +12,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "cluster/cluster.h"
+#include "cluster/placement.h"
 #include "proc/links.h"
 #include "proc/send.h"
 #include "sched/sched.h"
@@ -248,17 +250,25 @@ void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *ms
     }
 }
 
-/* --- stopping the local children of remote supervisors --- */
+/* --- the local children of remote supervisors --- */
+
+enum drain_stage {
+    DRAIN_AWAITING, /* their supervisors are stopping the children */
+    DRAIN_STOPPING, /* the last resort: this node is stopping them, all at once */
+    DRAIN_KILLING,
+};
 
 struct drain {
     struct host_cluster *cluster;
+    void (*done)(struct thread *t, void *arg); /* runs on the system thread */
+    void *arg;
     struct pid *children;
     uint32_t count;
-    bool killing;
+    enum drain_stage stage;
     _Atomic uint64_t limit; /* the ref of the timer request for the current deadline */
     _Atomic uint32_t users; /* references: monitors, the timer, end_adopted tasks and drain_children */
     _Atomic uint32_t left;  /* live children, pending end_adopted tasks, and 1 for drain_children */
-    _Atomic bool over;      /* say_goodbye has been posted */
+    _Atomic bool over;      /* `done` has been posted */
 };
 
 static void cluster_stopped(void *ctx)
@@ -288,7 +298,7 @@ static void drain_end(struct drain *d, struct thread *t)
 {
     /* relaxed: the flag only selects one caller, and publishes no data. */
     if (!atomic_exchange_explicit(&d->over, true, memory_order_relaxed))
-        thread_post_must(t, THREAD_SYSTEM, say_goodbye, d->cluster);
+        thread_post_must(t, THREAD_SYSTEM, d->done, d->arg);
 }
 
 static void one_less(struct drain *d, struct thread *t)
@@ -320,35 +330,58 @@ static int set_limit(struct drain *d, struct thread *t, uint64_t ms)
     return err;
 }
 
-/* The first deadline kills the remaining children, and the second stops waiting for them. The two calls never
- * overlap, so `killing` needs no lock. */
+static void log_if_alive(struct drain *d, struct pid pid, const char *message)
+{
+    struct rt *rt = d->cluster->rt;
+    char process[PID_TEXT_MAX], child[PLACEMENT_PATH_MAX + 1] = "";
+    struct buf path;
+    if (!table_find(&rt->table, pid))
+        return;
+
+    pid_format(&rt->nodes, pid, process);
+    buf_init(&path);
+    cluster_placed_path(d->cluster->cluster, pid, &path);
+    if (path.len > 0)
+        child[spawn_show_path((struct str){(const char *)path.data, path.len}, child)] = 0;
+    log_warn(rt->log, message, "child", child, "process", process, NULL);
+    buf_fini(&path);
+}
+
+/* In DRAIN_STOPPING, the deadline kills the remaining children. Any other deadline ends the wait. The calls
+ * never overlap, so `stage` needs no lock. */
 static void too_slow(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct drain *d = ctx;
     (void)data;
     (void)len;
-    bool again = err != ERR_CLOSED && !d->killing;
-    d->killing = true;
-    for (uint32_t i = 0; again && i < d->count; i++)
+    bool again = err != ERR_CLOSED && d->stage == DRAIN_STOPPING;
+    d->stage = DRAIN_KILLING;
+    for (uint32_t i = 0; again && i < d->count; i++) {
+        log_if_alive(d, d->children[i], "a child did not exit before its node had to leave, and was killed");
         proc_send_signal(t, MSG_KILL, PID_NONE, d->children[i], 0, NULL);
+    }
     if (again && set_limit(d, t, CLUSTER_KILL_MS) == OK)
         return;
     drain_end(d, t);
     drain_unref(d);
 }
 
-static void end_child(void *ctx, struct thread *t, struct pid pid)
+static void await_child(struct drain *d, struct thread *t, struct pid pid)
 {
-    struct drain *d = ctx;
-    struct msg *m = msg_new_must(MSG_PARENT_EXIT, t->rt->reasons[REASON_NOCONNECTION], 0);
-    m->to = pid;
-    m->code = EXIT_NODE_LOST;
     atomic_fetch_add_explicit(&d->users, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&d->left, 1, memory_order_relaxed);
     if (requests_monitor(d->cluster->requests, t, pid, on_child_gone, drain_unref, d, NULL)) {
         one_less(d, t);
         drain_unref(d);
     }
+}
+
+static void end_child(void *ctx, struct thread *t, struct pid pid)
+{
+    struct msg *m = msg_new_must(MSG_PARENT_EXIT, t->rt->reasons[REASON_NOCONNECTION], 0);
+    m->to = pid;
+    m->code = EXIT_NODE_LOST;
+    await_child(ctx, t, pid);
     proc_send_must(t, m);
 }
 
@@ -362,27 +395,54 @@ static void end_adopted(struct thread *t, void *arg)
     drain_unref(d);
 }
 
-/* Stops the children, and waits up to drain_ms for them. If there is no memory for the timer, the node leaves
- * immediately, which also stops the children. */
-static void drain_children(struct host_cluster *c, struct thread *t)
+/* Announces the departure, and runs `d->done` when the children have exited or the time is up. If there is no
+ * memory for the timer, `done` runs immediately; leaving the cluster also stops the children. */
+static void drain_children(struct drain *d, struct thread *t, uint64_t limit_ms)
 {
-    struct drain *d = zalloc_must(1, sizeof *d);
-    uint32_t threads = atomic_load_explicit(&c->sched->count, memory_order_acquire);
+    struct host_cluster *c = d->cluster;
+    bool is_last_resort = d->stage == DRAIN_STOPPING;
+    uint32_t threads = is_last_resort ? atomic_load_explicit(&c->sched->count, memory_order_acquire) : 0;
     cluster_begin_leaving(c->cluster);
     d->count = cluster_remote_children(c->cluster, &d->children);
-    d->cluster = c;
     atomic_init(&d->users, 2 + threads);
     atomic_init(&d->left, 1 + threads);
-    if (set_limit(d, t, c->drain_ms)) {
+    if (set_limit(d, t, limit_ms)) {
         drain_end(d, t);
         drain_unref(d);
     }
-    for (uint32_t i = 0; i < d->count; i++)
-        end_child(d, t, d->children[i]);
+
+    for (uint32_t i = 0; i < d->count; i++) {
+        if (is_last_resort) {
+            log_if_alive(d, d->children[i], "a child is still running, so its leaving node is stopping it");
+            end_child(d, t, d->children[i]);
+        } else {
+            await_child(d, t, d->children[i]);
+        }
+    }
     for (uint32_t i = 0; i < threads; i++)
         thread_post_must(t, i, end_adopted, d);
     one_less(d, t);
     drain_unref(d);
+}
+
+static struct drain *drain_new(struct host_cluster *c, enum drain_stage stage,
+                               void (*done)(struct thread *t, void *arg), void *arg)
+{
+    struct drain *d = zalloc_must(1, sizeof *d);
+    d->cluster = c;
+    d->stage = stage;
+    d->done = done;
+    d->arg = arg;
+    return d;
+}
+
+void host_cluster_await_children(struct host_cluster *c, struct thread *t, uint64_t limit_ms,
+                                 void (*done)(struct thread *t, void *arg), void *arg)
+{
+    if (c->state == CLUSTER_OFF || c->state == CLUSTER_LEAVING)
+        thread_post_must(t, THREAD_SYSTEM, done, arg);
+    else
+        drain_children(drain_new(c, DRAIN_AWAITING, done, arg), t, limit_ms);
 }
 
 /* --- leaving --- */
@@ -398,7 +458,7 @@ static void leave(struct thread *t, void *arg)
         c->state = CLUSTER_LEAVING;
         c->failure = ERR_SHUTDOWN;
         snprintf(c->why, sizeof c->why, "the node was stopped before it finished joining the cluster");
-        drain_children(c, t);
+        drain_children(drain_new(c, DRAIN_STOPPING, say_goodbye, c), t, c->drain_ms);
     }
 }
 

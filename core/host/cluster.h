@@ -14,9 +14,8 @@
 #include "host/network.h"
 #include "host/requests.h"
 
-/* Local children of remote supervisors have their own shutdown timeouts. Regardless of those timeouts, a node
- * that is leaving kills these children after CLUSTER_DRAIN_MS. The node then waits up to CLUSTER_KILL_MS for
- * the children to exit. */
+/* host_cluster_leave stops the children that remote supervisors have not stopped in time, and kills them after
+ * CLUSTER_DRAIN_MS. It then waits up to CLUSTER_KILL_MS for them to exit. */
 #define CLUSTER_DRAIN_MS 5000u
 #define CLUSTER_KILL_MS  1000u
 
@@ -49,8 +48,13 @@ void host_cluster_init(struct host_cluster *c);
 void host_cluster_fini(struct host_cluster *c);
 /* Handles a REQUEST CLUSTER_START, which carries the config map. Takes ownership of the message. */
 void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *msg);
-/* Stops the children of remote supervisors, notifies the peers and closes the transport. `done` runs on the
- * system thread, even if the host was not in a cluster. */
+/* Announces that this node will leave, and waits until the remote supervisors have stopped their children
+ * here, for at most `limit_ms`. `done` runs later on the system thread, even if the host is not in a cluster.
+ * host_cluster_leave must follow. */
+void host_cluster_await_children(struct host_cluster *c, struct thread *t, uint64_t limit_ms,
+                                 void (*done)(struct thread *t, void *arg), void *arg);
+/* Stops the remaining children of remote supervisors, notifies the peers and closes the transport. `done` runs
+ * on the system thread, even if the host was not in a cluster. */
 void host_cluster_leave(struct host_cluster *c, struct thread *t, void (*done)(void *ctx, struct thread *t),
                         void *ctx);
 bool host_cluster_is_on(const struct host_cluster *c);

@@ -59,11 +59,17 @@ static void left(void *ctx, struct thread *t)
     mem_free(l);
 }
 
+static void on_children_stopped(struct thread *t, void *arg)
+{
+    struct leaving *l = arg;
+    host_cluster_leave(l->shutdown->cluster, t, left, l);
+}
+
 static void leave_cluster(struct service_parts *host, struct thread *t, struct msg *m)
 {
     struct leaving *l = alloc_must(sizeof *l);
     *l = (struct leaving){host->shutdown, m};
-    host_cluster_leave(host->cluster, t, left, l);
+    host_cluster_await_children(host->cluster, t, host->shutdown->timeout_ms, on_children_stopped, l);
 }
 
 static int node_record(struct service_parts *host, struct service_request *q)
@@ -236,12 +242,16 @@ static int add_hook(struct service_parts *host, struct service_request *q)
     const char *stage;
     size_t len;
     if (read_string(&q->value, &stage, &len) == OK) {
-        bool units = ascii_equals(stage, len, "units");
-        if (!units && !ascii_equals(stage, len, "last")) {
-            q->why = "the stage of a shutdown hook must be nil, \"units\" or \"last\"";
+        if (ascii_equals(stage, len, "units")) {
+            step = SHUTDOWN_UNITS;
+        } else if (ascii_equals(stage, len, "handover")) {
+            step = SHUTDOWN_HANDOVER;
+        } else if (ascii_equals(stage, len, "last")) {
+            step = SHUTDOWN_LAST;
+        } else {
+            q->why = "the stage of a shutdown hook must be nil, \"units\", \"handover\" or \"last\"";
             return ERR_ARGUMENT;
         }
-        step = units ? SHUTDOWN_UNITS : SHUTDOWN_LAST;
     }
     build_nil(&q->reply);
     return host_shutdown_add_hook(host->shutdown, q->from, step);

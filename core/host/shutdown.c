@@ -50,7 +50,8 @@ static int append_hook(struct host_shutdown *s, struct pid pid, enum shutdown_st
 
 int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step)
 {
-    ASSERT(step == SHUTDOWN_HOOKS || step == SHUTDOWN_UNITS || step == SHUTDOWN_LAST);
+    ASSERT(step == SHUTDOWN_HOOKS || step == SHUTDOWN_UNITS || step == SHUTDOWN_HANDOVER ||
+           step == SHUTDOWN_LAST);
     pthread_mutex_lock(&s->lock);
     int err = append_hook(s, pid, step);
     pthread_mutex_unlock(&s->lock);
@@ -241,6 +242,22 @@ static void kill_supervisors(struct host_shutdown *s, struct thread *t)
 
 /* --- the cluster and the other processes --- */
 
+static void on_remote_children_stopped(struct thread *t, void *arg)
+{
+    count_done(arg, t);
+}
+
+/* This step follows the local supervisors, so that two stopping nodes never wait for each other. It precedes
+ * the release of the store, because the children need the lease until they have stopped. */
+static void await_remote_children(struct host_shutdown *s, struct thread *t)
+{
+    if (s->rounds > 0 || s->cluster->state == CLUSTER_OFF)
+        return;
+    s->waiting++;
+    host_cluster_await_children(s->cluster, t, time_left_ms(s, t), on_remote_children_stopped,
+                                &s->tokens[s->step]);
+}
+
 /* The node leaves the cluster before the other processes are stopped, so that remote supervisors move their
  * children away. If those children were simply stopped, they would be restarted on this node. */
 static void leave_cluster(struct host_shutdown *s, struct thread *t)
@@ -301,6 +318,9 @@ static const struct {
     [SHUTDOWN_SERVERS] = {"draining the servers", 70, drain_servers, cut_off_servers},
     [SHUTDOWN_UNITS] = {"handing children over to other nodes", 80, run_internal_hooks, leave_running},
     [SHUTDOWN_SUPERVISORS] = {"stopping the supervisors", 88, stop_supervisor, kill_supervisors},
+    [SHUTDOWN_HANDOVER] = {"waiting for busy children of other nodes", 89, run_internal_hooks, leave_running},
+    [SHUTDOWN_REMOTE] = {"waiting for other nodes to stop their children", 90, await_remote_children,
+                         leave_running},
     [SHUTDOWN_LAST] = {"releasing the store", 92, run_internal_hooks, leave_running},
     [SHUTDOWN_CLUSTER] = {"leaving the cluster", 95, leave_cluster, NULL},
     [SHUTDOWN_PROCESSES] = {"stopping the other processes", 98, stop_processes, leave_running},

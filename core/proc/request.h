@@ -37,7 +37,7 @@ enum request {
     REQ_GLOBAL_NAMES = 39,      /* nil -> map name -> pid */
     REQ_SUPERVISORS = 40,       /* nil -> list of pids of this node's supervisors */
     REQ_STATS_HOST = 41,        /* nil -> statistics of workers, memory, links */
-    /* nil, "units" or "last" -> nil: registers `from` for that step of the shutdown (host/shutdown.h).
+    /* nil or a stage -> nil: registers `from` for that step of the shutdown (host/shutdown.h).
      * Passing nil selects the step that runs the user's hooks. During that step, the host sends { type =
      * "shutdown" } to `from` as a SEND and waits for `from` to exit. In a named step, the message also has
      * `time_left_ms`. The request fails with `shutdown` if the named step has already begun. */
@@ -96,6 +96,8 @@ enum request {
      * a NOTICE to a connection: respond to the requests already received, then close. */
     REQ_DRAIN_SERVER = 103,
     REQ_CUT_OFF = 104, /* NOTICE to a listener: the drain timeout has expired */
+    /* NOTICE to system processes, never sent to another host; ref: the number of a node that is about to leave */
+    REQ_NODE_LEAVING = 105,
 };
 
 /* How the event hub handles an event that it receives in a NOTICE. */

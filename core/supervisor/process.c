@@ -484,6 +484,28 @@ static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m,
     sup_stop(s->sup, now, requester, m->data, m->len);
 }
 
+/* True if this host is shutting down, and no node accepts children. */
+static bool is_cluster_stopping(const struct supervisor *s)
+{
+    struct selector_query q = {.excluded = SUP_NO_NODE};
+    if (!atomic_load(&s->driver->rt->is_stopping))
+        return false;
+
+    q.count = s->driver->nodes.get(&s->driver->nodes, &q.nodes);
+    for (size_t i = 0; i < q.count; i++)
+        if (selector_fits(&q, i))
+            return false;
+    return true;
+}
+
+/* If the whole cluster is stopping, no child can be replaced. The supervisor's own stop, which its host is about
+ * to request, then ends all children in order. */
+static void on_node_leaving(struct supervisor *s, uint32_t node, uint64_t now)
+{
+    if (!is_cluster_stopping(s))
+        sup_node_leaving(s->sup, now, node);
+}
+
 void supervisor_on_message(struct thread *t, struct supervisor *s, const struct msg *m)
 {
     uint64_t now = supervisor_now(s);
@@ -527,6 +549,8 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
             sup_starts_tree(s->sup, now, id, len);
         else if (m->code == REQ_NODE_UP)
             sup_node_up(s->sup, now);
+        else if (m->code == REQ_NODE_LEAVING && !(m->flags & MSG_WIRE))
+            on_node_leaving(s, (uint32_t)m->ref, now);
         else if (m->code == REQ_WORKER_LOST && !(m->flags & MSG_WIRE))
             on_worker_lost(s, m, now);
         break;

@@ -37,7 +37,7 @@ static const char *check_progress(const struct sup *s, const struct sup_child *c
     INVARIANT((c->phase != IS_DELAYED && c->phase != IS_UNPLACED) || heap_holds(&c->timer) || is_queued);
     INVARIANT(c->stop_reason == STOP_OWN || is_busy);
     if (c->unit == NULL) {
-        INVARIANT(s->op.kind != OP_NONE || !is_busy);
+        INVARIANT(s->op.kind != OP_NONE || !is_busy || c->eviction == EVICTION_STOPPING);
         INVARIANT(s->op.kind != OP_NONE || c->phase != IS_IDLE || c->status == CHILD_STOPPED);
         return NULL;
     }

@@ -160,7 +160,7 @@ void children_free(struct sup_child *c)
 
 /* The phases that may follow each phase. */
 static const uint32_t next_phases[] = {
-    [IS_IDLE] = TO_START | TO_WAIT | TO(IS_HELD) | TO(IS_IN_GROUP),
+    [IS_IDLE] = TO_START | TO_WAIT | TO(IS_HELD) | TO(IS_IN_GROUP) | TO(IS_ENDED),
     [IS_HELD] = TO(IS_SELECTING) | TO(IS_IDLE),
     [IS_IN_GROUP] = TO_START | TO(IS_DELAYED) | TO(IS_HELD) | TO(IS_IDLE),
     [IS_ENDED] = TO(IS_IDLE),
@@ -330,7 +330,10 @@ bool children_stop_for_op(struct sup *s, struct sup_child *c)
     if (!child_has_process(c))
         return false;
     s->op.waiting = c;
-    children_stop(s, c);
+    if (c->eviction == EVICTION_STOPPING)
+        c->eviction = EVICTION_DUE; /* the operation takes over the stop in progress */
+    else
+        children_stop(s, c);
     return true;
 }
 

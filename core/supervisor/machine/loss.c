@@ -100,6 +100,80 @@ void loss_worker(struct sup *s, const struct pid *pids, size_t count, const stru
     mark_all_dead(s, &victims, ENTRY_WORKER_LOSS, culprit, reason, len, stopped);
 }
 
+/* --- a node that leaves --- */
+
+void loss_node_leaving(struct sup *s, uint32_t node)
+{
+    struct sup_node *n = map_get(&s->nodes, node);
+    struct list starting, *first;
+    if (n == NULL)
+        return;
+
+    children_sort(&n->children);
+    if (n->count > 0)
+        report_node_failure(s, node, &n->children, n->count);
+    list_each(&n->children, it)
+    {
+        if (child_at(it)->eviction == EVICTION_NONE)
+            child_at(it)->eviction = EVICTION_DUE;
+    }
+
+    list_init(&starting);
+    find_starting(s, node, &starting);
+    while ((first = list_pop_front(&starting)) != NULL)
+        child_at(first)->eviction = EVICTION_DUE;
+    sup_enqueue(s, ENTRY_EVICT);
+}
+
+static void evict(struct sup *s, struct sup_child *c)
+{
+    c->eviction = EVICTION_STOPPING;
+    children_stop(s, c);
+}
+
+void loss_handle_evict(struct sup *s)
+{
+    struct sup_child *first_to_restart = NULL, *last = NULL;
+    for (struct sup_child *c = children_last(s); c != NULL; c = children_before(s, c)) {
+        if (c->eviction != EVICTION_DUE || c->phase != IS_RUNNING)
+            continue;
+        if (strategy_scope_of(s->spec->strategy) == SCOPE_SELF) {
+            evict(s, c);
+            continue;
+        }
+        if (last == NULL)
+            last = c;
+        if (c->spec->restart != TEMPORARY)
+            first_to_restart = c;
+    }
+    if (last == NULL)
+        return;
+
+    /* A temporary child causes no group restart. Those that no group includes stop one after another. */
+    sup_enqueue(s, ENTRY_EVICT);
+    if (first_to_restart != NULL) {
+        restart_group(s, first_to_restart, 0);
+        return;
+    }
+    sup_op_begin(s, OP_EVICT);
+    s->op.waiting = last;
+    evict(s, last);
+}
+
+void loss_note_evicted(struct sup_child *c)
+{
+    c->lost = true;
+    c->excluded = c->at.node;
+    sup_reason_set(&c->end, node_down, sizeof node_down);
+}
+
+void loss_queue_evicted(struct sup *s, struct sup_child *c)
+{
+    loss_note_evicted(c);
+    children_set_status(s, c, c->spec->restart == TEMPORARY ? CHILD_STOPPED : CHILD_RESTARTING);
+    list_push_back(&sup_enqueue(s, ENTRY_EVICTED)->lost, &c->group);
+}
+
 /* --- handling a queued loss --- */
 
 /* Removes the temporary children among `lost`. Returns true if that triggers an auto-shutdown. */
@@ -123,7 +197,8 @@ static bool drop_temporary(struct sup *s, struct list *lost)
 static void restart_all(struct sup *s, struct list *lost, bool node_loss)
 {
     struct list *node;
-    sup_op_begin(s, OP_RESTART);
+    if (s->op.kind != OP_RESTART) /* an evicted child joins the starts that are in progress */
+        sup_op_begin(s, OP_RESTART);
     while ((node = list_pop_front(lost)) != NULL) {
         struct sup_child *c = child_at(node);
         children_forget_plans(s, c);
@@ -135,7 +210,7 @@ static void restart_all(struct sup *s, struct list *lost, bool node_loss)
 
 void loss_handle(struct sup *s, struct sup_entry *e)
 {
-    bool node_loss = e->type == ENTRY_NODE_LOSS;
+    bool node_loss = e->type != ENTRY_WORKER_LOSS;
     /* Since the loss was queued, a group restart may have restarted some of the children, including the
      * culprit. */
     bool crashed = false;

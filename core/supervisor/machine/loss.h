@@ -1,6 +1,10 @@
 /* loss.h - handles the loss of a node or a worker, treating the exits of all affected children as a single
  * event.
- * Owns:    the queue entries for node and worker losses. */
+ * Owns:    the queue entries for losses and evictions, and the EVICT operation.
+ *
+ * The children of a node that announces its departure are *evicted*: stopped, and then replaced as if the node
+ * were lost. one_for_all and rest_for_one do that in one group restart. The other strategies stop the children
+ * concurrently and outside any operation, and replace each one as soon as it has exited. */
 #ifndef SUPERVISOR_MACHINE_LOSS_H
 #define SUPERVISOR_MACHINE_LOSS_H
 
@@ -13,5 +17,13 @@ void loss_node(struct sup *s, uint32_t node, struct list *stopped, struct list *
 void loss_worker(struct sup *s, const struct pid *pids, size_t count, const struct pid *running,
                  const uint8_t *reason, size_t len, struct list *stopped);
 void loss_handle(struct sup *s, struct sup_entry *e);
+
+/* Reports the node's children, and queues their eviction. A start in progress there finishes first. */
+void loss_node_leaving(struct sup *s, uint32_t node);
+void loss_handle_evict(struct sup *s);
+/* Records that a child has been stopped because its node is leaving, so that it starts on another node. */
+void loss_note_evicted(struct sup_child *c);
+/* Like loss_note_evicted, and also queues the replacement. The child must be in the phase IS_ENDED. */
+void loss_queue_evicted(struct sup *s, struct sup_child *c);
 
 #endif

@@ -110,7 +110,11 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
         break;
     case ENTRY_NODE_LOSS:
     case ENTRY_WORKER_LOSS:
+    case ENTRY_EVICTED:
         loss_handle(s, e);
+        break;
+    case ENTRY_EVICT:
+        loss_handle_evict(s);
         break;
     case ENTRY_NODE_UP:
         s->node_up_queued = false;
@@ -124,10 +128,21 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
     }
 }
 
+/* An entry waits for the current operation, except that independent children are evicted while others start. */
+static bool can_handle_next(const struct sup *s)
+{
+    if (s->phase != PHASE_READY || list_empty(&s->queue))
+        return false;
+    enum sup_entry_type type = list_entry(s->queue.next, struct sup_entry, node)->type;
+    bool is_independent_eviction =
+        (type == ENTRY_EVICT || type == ENTRY_EVICTED) && strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+    return s->op.kind == OP_NONE || (s->op.kind == OP_RESTART && is_independent_eviction);
+}
+
 /* Called at the end of every event. Handles queued entries until an operation has to wait. */
 static void pump(struct sup *s)
 {
-    while (s->phase == PHASE_READY && s->op.kind == OP_NONE && !list_empty(&s->queue)) {
+    while (can_handle_next(s)) {
         struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
         if (sup_is_local_supervisor(s) && units_defer(s, e))
             continue;
@@ -216,6 +231,7 @@ static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outc
         restart_group_outcome(s, c, outcome, failure);
         return;
     case OP_NONE:
+    case OP_EVICT:
     case OP_SHUTDOWN:
         break;
     }
@@ -228,6 +244,37 @@ static void on_start_result(struct sup *s, struct start_result r)
         outcome_of(s, r.child, r.outcome, r.failure);
 }
 
+/* Queues the exit of a child. Until the exit is handled, the child's status shows the expected outcome. */
+static void queue_exit(struct sup *s, struct sup_child *c, unsigned how)
+{
+    bool again = how & SUP_SUPERSEDED ? c->spec->restart != TEMPORARY
+                                      : strategy_restarts(c->spec->restart, c->end.data, c->end.len);
+    children_set_status(s, c, again ? CHILD_RESTARTING : CHILD_STOPPED);
+    c->queued = sup_enqueue(s, ENTRY_EXIT);
+    c->queued->child = c;
+    c->queued->how = how;
+}
+
+static void evicted(struct sup *s, struct sup_child *c)
+{
+    if (s->op.kind == OP_EVICT)
+        sup_op_end(s);
+    children_set_phase(s, c, IS_ENDED);
+
+    /* A child that has finished its work before it saw the stop must not run again. */
+    if (c->spec->restart != PERMANENT && sup_blob_is(&c->end, "normal"))
+        queue_exit(s, c, SUP_EXITED);
+    else
+        loss_queue_evicted(s, c);
+}
+
+static void stopped_by_group(struct sup *s, struct sup_child *c)
+{
+    if (c->eviction == EVICTION_DUE)
+        loss_note_evicted(c);
+    restart_stopped(s, c);
+}
+
 /* Continues the current operation after a stopped process has exited. The child is already detached. */
 static void stopped(struct sup *s, struct sup_child *c)
 {
@@ -237,12 +284,14 @@ static void stopped(struct sup *s, struct sup_child *c)
     }
     if (s->op.waiting == c)
         s->op.waiting = NULL;
-    if (c->stop_reason != STOP_OWN)
+    if (c->eviction == EVICTION_STOPPING)
+        evicted(s, c);
+    else if (c->stop_reason != STOP_OWN)
         outcome_of(s, c, OUTCOME_BROKEN, NULL);
     else if (c->late != NULL)
         on_start_result(s, place_late_gone(s, c));
     else if (s->op.kind == OP_RESTART_GROUP)
-        restart_stopped(s, c);
+        stopped_by_group(s, c);
     else
         requests_start_again(s, c); /* the operation is restart_child */
 }
@@ -481,17 +530,6 @@ void sup_start_failed(struct sup *s, uint64_t now_ms, uint64_t token, const stru
     pump(s);
 }
 
-/* Queues the exit of a child. Until the exit is handled, the child's status shows the expected outcome. */
-static void queue_exit(struct sup *s, struct sup_child *c, unsigned how)
-{
-    bool again = how & SUP_SUPERSEDED ? c->spec->restart != TEMPORARY
-                                      : strategy_restarts(c->spec->restart, c->end.data, c->end.len);
-    children_set_status(s, c, again ? CHILD_RESTARTING : CHILD_STOPPED);
-    c->queued = sup_enqueue(s, ENTRY_EXIT);
-    c->queued->child = c;
-    c->queued->how = how;
-}
-
 void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *reason, size_t len,
                 unsigned how)
 {
@@ -523,6 +561,14 @@ void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node)
         stopped(s, list_entry(it, struct sup_child, group));
     while ((it = list_pop_front(&starting)) != NULL)
         on_start_result(s, place_lost(s, list_entry(it, struct sup_child, group)));
+    pump(s);
+}
+
+void sup_node_leaving(struct sup *s, uint64_t now_ms, uint32_t node)
+{
+    if (!enter(s, now_ms) || s->phase == PHASE_STOPPING)
+        return;
+    loss_node_leaving(s, node);
     pump(s);
 }
 

@@ -65,6 +65,7 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
 {
     uint64_t timeout_ms = c->target.local ? c->spec->start_local_ms : c->spec->start_remote_ms;
     n->starting++;
+    c->eviction = EVICTION_NONE;
     children_set_phase(s, c, IS_STARTING);
     set_deadline(s, c, timeout_ms);
     c->epoch++;

@@ -243,12 +243,20 @@ void report_node_failure(struct sup *s, uint32_t node, const struct list *childr
 {
     const char **ids = report_own(s, zalloc_must(count, sizeof *ids));
     uint32_t n = 0;
-    list_each(children, it) ids[n++] = list_entry(it, struct sup_child, group)->id;
-    ASSERT(n == count);
+    list_each(children, it)
+    {
+        const struct sup_child *c = list_entry(it, struct sup_child, group);
+        ASSERT(n < count);
+        if (c->eviction == EVICTION_NONE)
+            ids[n++] = c->id;
+    }
+    if (n == 0)
+        return;
+
     struct sup_event *e = event(s, EVENT_NODE_FAILURE_DETECTED, NULL);
     e->node = node;
     e->affected = ids;
-    e->affected_count = count;
+    e->affected_count = n;
 }
 
 void report_release(struct sup *s, const struct sup_blob *functions)

@@ -376,11 +376,25 @@ void restart_resume_group(struct sup *s, struct sup_child *cursor)
     start_step(s);
 }
 
+static bool group_has_significant(const struct sup *s)
+{
+    for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+        if (c->phase == IS_IN_GROUP && c->spec->significant)
+            return true;
+    return false;
+}
+
 void restart_stopped(struct sup *s, struct sup_child *c)
 {
     ASSERT(!s->op.starting);
     join_group(s, c);
-    stop_step(s);
+
+    /* Unlike a sibling that only the group has stopped, an evicted temporary child counts as lost. */
+    bool is_lost = c->eviction != EVICTION_NONE && c->spec->restart == TEMPORARY;
+    if (is_lost && !(s->spec->auto_shutdown == AUTO_ALL_SIGNIFICANT && group_has_significant(s)))
+        shutdown_check_auto(s, c->spec, true);
+    if (s->phase == PHASE_READY)
+        stop_step(s);
 }
 
 void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,

@@ -49,6 +49,13 @@ enum stop_reason {
     STOP_GIVEN_UP,   /* a local supervisor exceeded its restart intensity; the reason is in `failure` */
 };
 
+/* Whether the child's current process, or its start, is on a node that is leaving (see loss.h). */
+enum child_eviction {
+    EVICTION_NONE,
+    EVICTION_DUE,
+    EVICTION_STOPPING, /* the process is being stopped for that reason alone */
+};
+
 /* The nodes that cannot run a child, and the reason given by the first such node. */
 struct declines {
     struct node_set *set; /* NULL: none */
@@ -123,6 +130,7 @@ struct sup_child {
     enum child_phase phase;
     enum sup_status status; /* as shown to users */
     enum stop_reason stop_reason;
+    enum child_eviction eviction;
     uint64_t stop_requester;   /* gets a reply when the stop completes; unused for STOP_OWN */
     struct sup_blob stop_with; /* the reason given to terminate_child; if empty, "shutdown" */
     bool is_supervisor;
@@ -147,9 +155,10 @@ struct sup_child {
 
     /* The child's saved state is too new for the code on its last node, so that node is avoided. */
     bool too_old;
-    bool end_reported; /* the outcome of the last exit has already been reported in an event */
-    bool lost;         /* the last exit was caused by the loss of the child's node */
-    bool superseded;   /* a newer copy is running elsewhere; the start is retried on the child's old node */
+    bool end_reported;         /* the outcome of the last exit has already been reported in an event */
+    bool lost;                 /* the last exit was caused by the loss of the child's node */
+    bool has_failed_on_target; /* the last restart has failed, and no node has been chosen since */
+    bool superseded; /* a newer copy is running elsewhere; the start is retried on the child's old node */
     uint32_t backoff_step;
     uint32_t unplaced_step; /* backoff step while pending; 0 until child_pending has been reported */
     /* Backoff step while `superseded` or `too_old` is set; not reset by a short run. */
@@ -182,6 +191,8 @@ enum sup_entry_type {
     ENTRY_RETRY, /* applies to whichever child has this id when the entry is handled */
     ENTRY_NODE_LOSS,
     ENTRY_WORKER_LOSS,
+    ENTRY_EVICT,   /* stops the children whose eviction is due */
+    ENTRY_EVICTED, /* like NODE_LOSS, for one child that has been stopped */
     ENTRY_NODE_UP,
     ENTRY_GIVE_UP, /* a local supervisor has exceeded its restart intensity and stops all its children */
     ENTRY_STOP,    /* a stop request that waits for the supervisor to exit */
@@ -197,7 +208,7 @@ struct sup_entry {
     struct sup_blob term;
     struct sup_child *child; /* EXIT: the child; WORKER_LOSS: the child that was executing, or NULL */
     unsigned how;            /* EXIT: enum sup_how */
-    struct list lost;        /* NODE_LOSS, WORKER_LOSS: the affected children, linked through `group` */
+    struct list lost;        /* a loss or EVICTED: the affected children, linked through `group` */
     uint64_t to;             /* RESTART_CHILD: as in sup_target */
     bool dry_run;            /* RESTART_CHILD: only check whether a node is available */
 };
@@ -210,6 +221,7 @@ enum sup_op_kind {
     OP_RESTART_CHILD,
     OP_RESTART, /* starts the children in `todo` */
     OP_RESTART_GROUP,
+    OP_EVICT, /* stops one temporary child of a strategy with an order */
     OP_SHUTDOWN,
 };
 

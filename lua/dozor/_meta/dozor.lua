@@ -760,7 +760,8 @@ local cluster = {}
 ---@return string node_id
 function cluster.start(config) end
 
----Leaves the cluster. The other nodes are notified, and mark this node as down immediately. Waits.
+---Leaves the cluster. The supervisors of other nodes first stop their children on this node, for at most the
+---host's `shutdown_timeout_ms`. The other nodes then mark this node as down immediately. Waits.
 function cluster.stop() end
 
 ---Returns the nodes whose status is `up`, `suspect` or `draining`, with this node first. Waits.

@@ -359,6 +359,9 @@ end
 --- them.
 local WAIT_FRACTION = 0.8
 
+--- How long a remote child that is ready to move holds its messages back, unless its supervisor stops it.
+local HOLD_MS = 500
+
 --- Runs `fn(deadline)` at a stage of the host's shutdown, which waits until `fn` returns. See
 --- core/host/shutdown.h.
 local function at_shutdown(stage, fn)
@@ -376,12 +379,22 @@ local function announce_stopping()
   peers.announce()
 end
 
---- Prepares the handover of the remote children: this node's children of other nodes' supervisors. They stop
---- when this node leaves the cluster.
+--- Prepares the handover of the remote children: this node's children of other nodes' supervisors. Those
+--- supervisors stop them in the next step of the shutdown.
 local function prepare_remote_children(deadline)
+  local prepared = {}
   tasks.each(core_request.call(core.system(), core_request.REMOTE_CHILDREN), function(pid)
-    local _, is_ready = handover.prepare(pid, deadline, true)
+    local child, is_ready = handover.prepare(pid, deadline, true)
+    table.insert(prepared, child)
     if not is_ready then handover.report_interruption { process = pid } end
+  end)
+
+  -- A supervisor may stop other children first, and their `terminate` may need the ones here.
+  tasks.start(function()
+    process.sleep(HOLD_MS)
+    for _, child in ipairs(prepared) do
+      handover.cancel(child)
+    end
   end)
 end
 
@@ -405,10 +418,9 @@ local function evacuate(deadline)
   end
 end
 
---- The last shutdown step. The remote children exit after it, so if any remote child is durable, the lease is
---- left for the lease agent to end.
-local function end_lease(deadline)
-  prepare_remote_children(deadline)
+--- The last shutdown step. If a durable process is still running, such as a remote child that its supervisor
+--- has not stopped in time, the lease is left for the lease agent to end.
+local function end_lease()
   waiting.flush()
   me.is_leaving = true
   peers.announce()
@@ -476,6 +488,7 @@ local function start()
   events.on_event(function(event) errors.contain(on_event, event) end, { types = types })
   at_shutdown(nil, announce_stopping)
   at_shutdown("units", evacuate)
+  at_shutdown("handover", prepare_remote_children)
   at_shutdown("last", end_lease)
   tasks.start(function()
     peers.greet_all()

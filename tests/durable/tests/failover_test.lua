@@ -501,8 +501,7 @@ for _, is_spread in ipairs { false, true } do
     dozor.sleep(250)
     shut_down(b)
     test.eventually(function() return where_now ~= b end)
-    local lease_ms = is_spread and 3000 or 0 -- durable remote children are replaced only after their node's lease has ended
-    test.equal(slowest < lease_ms + 1000, true)
+    test.equal(slowest < 1000, true)
   end)
 end
 

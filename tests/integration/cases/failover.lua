@@ -219,16 +219,17 @@ local function leaves_in_order(w, how)
   local ends = w:ledger(function(l) return l.what == "end" end)
   w:equal(#ends, 3, "terminate ran")
   for _, line in ipairs(ends) do
-    w:equal({ line.node, line.reason }, { "c", "noconnection" }, "it ended while its node was in the cluster")
+    w:equal({ line.node, line.reason }, { "c", "shutdown" }, "it ended while its node was in the cluster")
     local again = w:ledger(function(l) return l.what == "start" and l.label == line.label end)[2]
     w:ok(again.at > line.at, line.label .. " started elsewhere when it had ended")
   end
 end
 
---- When a node leaves, a child that does not stop is killed after 5 s, regardless of its shutdown_timeout_ms. Only then does the child
---- start on another node.
+--- When a node leaves, a child that outlasts the host's timeout is killed, regardless of its own. Only then does the child start on
+--- another node.
 local function a_remote_child_that_does_not_end(w)
-  local a, b = cluster(w, { "a", "b" })
+  local options = { suspect_after_ms = 1800000, down_after_ms = 3600000, host_options = { "--shutdown-timeout-ms", "1000" } }
+  local a, b = w:cluster({ "a", "b" }, options)
   local function stubborn(id)
     return specs.probe(id, { shutdown_timeout_ms = "infinity", args = { id, { end_ms = 600000, end_on = b.id } } })
   end

@@ -457,6 +457,10 @@ static void frames_of_the_membership_match_the_recording(void **state)
     expect_last(&t, CLUSTER_FAILED, "cluster_failed");
     assert_true(first->has_failed);
 
+    cluster_begin_leaving(w->hosts[0].cluster);
+    world_settle(w);
+    expect_last(&t, CLUSTER_DEPARTURE, "cluster_departure");
+
     /* A frame that cannot be decoded would have ended its session. */
     for (int i = 0; i < 3; i++)
         host_expect(w, i, "");

@@ -76,7 +76,7 @@ static void replacement_starts_after_the_draining_copy_exits(void **state)
         hosted_wait(p->other, dz_host_cluster_stop(p->other->host, dz_future_done, p->other->future), NULL),
         0);
     seen_await(&p->seen, 3);
-    expect_text(p->seen.all, "begin;\"noconnection\";begin;");
+    expect_text(p->seen.all, "begin;\"shutdown\";begin;");
 }
 
 int main(void)

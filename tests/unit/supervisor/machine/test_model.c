@@ -161,7 +161,13 @@ static void lose_or_return_node(struct model *m)
         world_drain(w);
         return;
     }
-    w->nodes[node].connected = false;
+    if (!w->nodes[node].draining && roll(m, 2) == 0) { /* the node announces its departure first */
+        w->nodes[node].draining = true;
+        sup_node_leaving(w->sup, w->now, node);
+        world_drain(w);
+        return;
+    }
+    w->nodes[node].connected = w->nodes[node].draining = false;
     for (uint32_t i = 0; i < w->proc_count; i++)
         if (w->procs[i].pid.node == node)
             w->procs[i].live = w->procs[i].stopping = false;

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/delay.h"
+#include "proc/lease.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "supervisor/machine/check.h"
@@ -199,6 +200,14 @@ static void schedule_tick(struct thread *t, struct supervisor *s, uint64_t due_m
     s->armed_ms = due_ms;
 }
 
+/* A shared tree whose node has no lease reports no failed node, because its own node may be the one that was
+ * frozen or cut off. */
+static bool is_unfounded(const struct supervisor *s, const struct sup_event *e)
+{
+    return e->type == EVENT_NODE_FAILURE_DETECTED && s->guarded &&
+           (!lease_is_valid(s->driver->rt) || sup_blob_is(&s->sup->exit_reason, "fenced"));
+}
+
 static void perform(struct thread *t, struct supervisor *s, const struct sup_action *a)
 {
     switch (a->type) {
@@ -234,6 +243,8 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         reply(t, s, supervisor_pid(s), &a->as.reply);
         break;
     case SUP_EVENT:
+        if (is_unfounded(s, &a->as.event))
+            break;
         info_log_event(s, &a->as.event);
         info_emit(t, s, &a->as.event);
         break;

@@ -1,6 +1,8 @@
 /* test_driver_places.c - selector functions, inner supervisors, children on other nodes, and cluster-wide names. */
 #include "tree.h"
 
+#include "proc/lease.h"
+
 #define ON_REMOTE "node_selector = { node = \"" REMOTE_NODE "\" }"
 
 /* --- selector functions --- */
@@ -146,6 +148,27 @@ static void children_of_a_lost_node_move_after_the_loss_is_reported(void **state
                     "restarts=1,node_failure_restarts=1,"
                     "started_at=1000,uptime_ms=0};");
     tree_fini(&w);
+}
+
+static void a_shared_tree_reports_a_lost_node_only_with_a_valid_lease(void **state)
+{
+    (void)state;
+    for (int has_lease = 0; has_lease < 2; has_lease++) {
+        struct tree w;
+        tree_init(&w);
+        w.remote_there = true;
+        tree_post_start(&w, "{ children = { { id = \"a\", behavior = \"ok\", " ON_REMOTE " } } }",
+                        SPAWN_GUARDED);
+        stepped_turn(&w.runtime);
+        if (!has_lease)
+            lease_set(&w.runtime.threads[0], 0);
+
+        tree_lose_remote(&w);
+        assert_non_null(strstr(w.runtime.journal, "+child_pending a"));
+        assert_int_equal(strstr(w.runtime.journal, "+node_failure_detected [a]") != NULL, has_lease);
+        w.runtime.journal[w.runtime.len = 0] = 0;
+        tree_fini(&w);
+    }
 }
 
 static void a_pinned_child_waits_for_its_node(void **state)
@@ -418,6 +441,7 @@ int main(void)
         cmocka_unit_test(inner_start_failure_is_reported_as_the_cause),
         cmocka_unit_test(a_child_starts_on_another_node),
         cmocka_unit_test(children_of_a_lost_node_move_after_the_loss_is_reported),
+        cmocka_unit_test(a_shared_tree_reports_a_lost_node_only_with_a_valid_lease),
         cmocka_unit_test(a_pinned_child_waits_for_its_node),
         cmocka_unit_test(supervisor_exits_when_its_parent_node_is_lost),
         cmocka_unit_test(without_a_cluster_there_is_only_this_node),

@@ -213,6 +213,7 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
         stay_ended(s, c);
         return;
     }
+    c->has_failed_on_target = true;
     report_logged_error(s, SUP_ERROR_RESTART_FAILED, c, &c->failure);
     uint64_t delay_ms = next_delay(s, c);
     /* As in OTP, an immediate retry is counted when it is taken from the queue. A delayed retry is counted

@@ -18,6 +18,24 @@ static void children_placed_by_round_robin_move_when_their_node_is_lost(void **s
     world_delete(w);
 }
 
+static void a_replacement_whose_init_fails_tries_another_node_if_there_is_one(void **state)
+{
+    (void)state;
+    for (uint32_t nodes = 2; nodes <= 3; nodes++) {
+        struct world *w =
+            world_cluster("{ node_selector = \"hash\", children = { " ON("a", "") " } }", nodes);
+        sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5);
+        world_run(w);
+
+        world_fail(w, "a", 1);
+        world_lose_node(w, 1);
+        assert_int_equal(w->start_count, 4);
+        assert_int_equal(w->starts[3].node != w->starts[2].node, nodes == 3);
+        world_expect_children(w, "a:running");
+        world_delete(w);
+    }
+}
+
 static void held_starts_begin_only_when_they_are_resumed(void **state)
 {
     (void)state;
@@ -323,6 +341,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(children_placed_by_round_robin_move_when_their_node_is_lost),
+        cmocka_unit_test(a_replacement_whose_init_fails_tries_another_node_if_there_is_one),
         cmocka_unit_test(held_starts_begin_only_when_they_are_resumed),
         cmocka_unit_test(temporary_children_of_a_lost_node_are_dropped),
         cmocka_unit_test(losing_a_temporary_significant_child_triggers_auto_shutdown),

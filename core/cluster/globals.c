@@ -686,6 +686,9 @@ static int receive_free(struct globals *g, struct read *r)
         return err == ERR_NOMEM ? err : ERR_FORMAT;
     globals_hold(g);
     struct registration_entry *e = registrations_find(&g->registrations, name, name_len, pid);
+    /* The owner's node repeats the release, because the node that has unregistered the name may not reach all. */
+    if (e && nodes_is_self(&g->rt->nodes, pid.node))
+        broadcast_free(g, &e->registration);
     if (e)
         registrations_remove(&g->registrations, e);
     globals_release(g);

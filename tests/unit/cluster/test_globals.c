@@ -156,6 +156,21 @@ static void unregister_frees_the_name_everywhere(void **state)
     world_fini(&w);
 }
 
+static void unregister_reaches_a_node_behind_a_broken_link(void **state)
+{
+    struct world w;
+    (void)state;
+    world_init(&w, 3);
+    world_mesh(&w);
+    take_name(&w, 0, host_actor(&w, 0, 'A'), "n");
+
+    mem_net_mute(&w.net, 1, 2, true);
+    assert_true(cluster_global_unregister(w.hosts[1].cluster, "n", 1));
+    world_settle(&w);
+    assert_true(has_name(&w, 2, "n", 0, NULL));
+    world_fini(&w);
+}
+
 static void pid_of_an_earlier_incarnation_is_treated_as_dead(void **state)
 {
     static const char text[] = "<a@127.0.0.1:4000/7.1.1>";
@@ -625,6 +640,7 @@ int main(void)
         cmocka_unit_test(a_newer_placement_of_the_same_path_takes_the_name_over),
         cmocka_unit_test(a_second_root_of_a_name_does_not_take_it_over),
         cmocka_unit_test(unregister_frees_the_name_everywhere),
+        cmocka_unit_test(unregister_reaches_a_node_behind_a_broken_link),
         cmocka_unit_test(pid_of_an_earlier_incarnation_is_treated_as_dead),
         cmocka_unit_test(announced_root_name_raises_the_known_root_epoch),
         cmocka_unit_test(when_register_returns_every_node_knows_the_name),

@@ -345,7 +345,7 @@ static void on_message(struct thread *t, struct listener *l, struct msg *m)
         proc_send_error(t, l->proc.pid, m->from, m->ref, ERR_UNHANDLED, NULL);
     else if (m->kind == MSG_NOTICE && m->code == REQ_CUT_OFF)
         cut_off(t, l);
-    else if (m->kind == MSG_NOTICE)
+    else if (m->kind == MSG_NOTICE && !(m->flags & MSG_WIRE)) /* a peer cannot know of a lost worker */
         forget_lost(l, m);
     else if (m->kind == MSG_CALL)
         reply_stats(t, l, m);

@@ -27,6 +27,46 @@ static void connections_end_with_their_listener(void **state)
     world_stop(&world);
 }
 
+static void worker_loss_reported_by_another_node_is_ignored(void **state)
+{
+    (void)state;
+    struct world world = {0};
+    struct test_options options = usual_options;
+    struct build b = BUILD_EMPTY;
+    struct pid pids[8];
+    char back[2];
+    options.max_connections = 1;
+    server_world(&world, 1);
+    options.port = reserved_port();
+    struct pid listener = server_start(&world, &options);
+    int fd = server_connect((int)options.port);
+    assert_true(server_echoes(fd, "hello\n", 6));
+
+    /* The notice lists every process, because the connection's pid is not known here. */
+    for (uint32_t i = 0; i < 8; i++) {
+        struct slot *slot = table_slot(&world.rt.table, i + 1);
+        pids[i] = slot ? (struct pid){listener.node, i + 1, atomic_load(&slot->gen)} : PID_NONE;
+    }
+    build_array(&b, 2);
+    build_cstring(&b, "worker_stuck");
+    build_string(&b, (const char *)pids, sizeof pids);
+    struct msg *m = msg_from_build_must(MSG_NOTICE, &b);
+    m->code = REQ_WORKER_LOST;
+    m->flags |= MSG_WIRE;
+    m->to = listener;
+    proc_send_must(&world.foreign, m);
+
+    /* A listener that had forgotten the first connection would accept a second one. */
+    int second = server_connect((int)options.port);
+    assert_int_equal(send(second, "2\n", 2, 0), 2);
+    for (int i = 0; i < 20; i++)
+        assert_true(server_echoes(fd, "1\n", 2));
+    assert_int_equal(server_receive(second, back, 2, MSG_DONTWAIT), -1);
+    close(fd);
+    close(second);
+    world_stop(&world);
+}
+
 static void connections_beyond_the_limit_wait_for_a_free_slot(void **state)
 {
     (void)state;
@@ -113,6 +153,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_end_with_their_listener),
+        cmocka_unit_test(worker_loss_reported_by_another_node_is_ignored),
         cmocka_unit_test(connections_beyond_the_limit_wait_for_a_free_slot),
         cmocka_unit_test(late_listener_exit_does_not_affect_its_successor),
         cmocka_unit_test(a_host_stops_with_connections_open),

@@ -103,7 +103,7 @@ function waiting.route(route)
   local address, router = route[1], route[2]
   local name, id = path.parse_address(address) ---@type any, any the router has validated the address
   await_greeting()
-  local request = { name = name, id = id, origin = me.node, only_for_work = route[3], token = nil }
+  local request = { name = name, id = id, origin = me.node, only_for_work = route[3], needs_process = true }
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then
     outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }

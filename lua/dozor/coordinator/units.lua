@@ -58,6 +58,7 @@ local me = peers.me
 ---@field is_manual? boolean start the unit even if it is marked as stopped
 ---@field only_if_running? boolean do not start the unit
 ---@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
+---@field needs_process? boolean the request is for a message, so a process that has exited is of no use
 ---@field change? "terminate"|"stop"|"forget" for the operation "change"
 ---@field to? string the only node that may start the unit
 ---@field is_move? boolean the unit was not on the node `to` at first, so it must not be restarted there
@@ -69,7 +70,7 @@ local me = peers.me
 ---@field is_delegated? boolean another node has passed the request on, so it must not be passed on again
 
 ---@alias dozor.coordinator.OutcomeKind
----| "running" the unit has a process: `pid`, `worker`, `lease` and `created`
+---| "running" the unit has a process, or this request has started one: `pid`, `worker`, `lease` and `created`
 ---| "done" the change has been made
 ---| "absent" the unit is not running, and the request was not to start it
 ---| "declined" this node cannot run the unit, but another might: `cause`, `load_error` and `expects_room`
@@ -489,7 +490,8 @@ local function outcome_of_error(unit, request, err)
   error(err, 0)
 end
 
---- Asks the local supervisor for a process. Returns an outcome only if the start has not succeeded.
+--- Asks the local supervisor for a process. Returns nil and its pid, or the outcome if the start has not
+--- succeeded.
 local function submit(unit, request, with)
   if not unit.id then stop_older_copies(unit) end
   local gate = request.has_no_caller and admission.for_scans or admission.for_callers
@@ -514,7 +516,7 @@ local function submit(unit, request, with)
   unit.record = nil -- a child that is a function or a tree never asks for it
   if ok then
     claims.step(unit, "start", reply[1])
-    return nil
+    return nil, reply[1]
   end
   claims.step(unit, "exit", reply)
   return outcome_of_error(unit, request, reply)
@@ -555,8 +557,9 @@ local function is_needless(request, record)
   return (record.alarm_at or math.huge) > core.wall_ms()
 end
 
---- Returns an outcome only if the start has not succeeded. A static unit is marked before its start, so that
---- a failed start is retried. A dynamic child is marked afterwards, so that a failed start leaves no trace.
+--- Returns the same as `submit`. A static unit is marked before its start, so that a failed start is retried.
+--- A dynamic child is marked afterwards, so that a failed start leaves no trace. If its record is lost before
+--- that, nothing is returned, because no other node would take the child over.
 local function claim_and_start(unit, request)
   local record, seen = acquire(unit, request.token, request.was_released)
   if not record then return { kind = "retry_now", seen = seen } end
@@ -573,15 +576,16 @@ local function claim_and_start(unit, request)
   local with = dynamic_start_value(unit, request)
   if not unit.registration.template then unit.spec = with end
   unit.mode = mode_of(unit, request)
-  local outcome = submit(unit, request, with)
-  if not outcome then save_mode(unit, request, with) end
-  return outcome
+  local outcome, pid = submit(unit, request, with)
+  if outcome or save_mode(unit, request, with) then return outcome, pid end
 end
 
---- The job `start`.
-local function run_start(unit, request)
-  local ok, outcome = pcall(claim_and_start, unit, request)
+--- The job `start`. If it succeeds, `started` gets the `pid` of the first process.
+---@param started? { pid: dozor.Pid? }
+local function run_start(unit, request, started)
+  local ok, outcome, pid = pcall(claim_and_start, unit, request)
   if not ok then outcome = { kind = "failed", cause = outcome } end
+  if started then started.pid = pid end
   if not outcome and unit.mode == "on_demand" then eviction.add(unit) end
   if not outcome or lifecycle.has_process(unit) then return M.end_job(unit) end
   unit.outcome = outcome
@@ -654,6 +658,17 @@ local function await_outcome(unit, request)
   return outcome
 end
 
+--- Like `await_outcome`, for the request that has begun the start. A start that has produced a process has
+--- succeeded, even if that process has exited already. The record then shows that exit before this returns.
+---@return dozor.coordinator.Outcome
+local function await_start(unit, request, started)
+  while unit.job == "start" or unit.job == "clean_up" do
+    tasks.wait(claims.changed(unit))
+  end
+  if not (started and started.pid) then return await_outcome(unit, request) end
+  return route_to(unit) or { kind = "running", pid = started.pid }
+end
+
 --- Starts the unit on this node, unless this node already has it, and waits for the outcome. Raises the error
 --- of a failed start.
 ---@param request dozor.coordinator.Request
@@ -682,12 +697,13 @@ function M.start(request, has_room)
   end
   eviction.note_start(request.name)
   unit = add(key, request, "start")
+  local started = not request.needs_process and {} or nil
   if request.has_no_caller then
-    run_start(unit, request)
+    run_start(unit, request, started)
   else
-    tasks.start(run_start, unit, request) -- the store may hang, and a fence must still end this request
+    tasks.start(run_start, unit, request, started) -- the store may hang, and a fence must still end the wait
   end
-  local outcome = await_outcome(unit, request)
+  local outcome = await_start(unit, request, started)
   if outcome.kind == "running" then outcome.created = true end
   return outcome
 end

@@ -190,6 +190,9 @@ local function mark_finished(unit, clears_alarms)
   return set_desired_state(unit, is_static(unit) and "stopped", false, clears_alarms)
 end
 
+--- Such a child is marked as stopped before it starts, because nobody could do that when its node is lost.
+local function is_listed_temporary(unit) return unit.mode == "temporary" and is_static(unit) end
+
 local function terminate(unit, reason)
   pcall(call_supervisor, unit, core_request.TERMINATE_CHILD, { id = child_id(unit), reason = reason })
 end
@@ -302,7 +305,11 @@ end
 --- A child that has left work starts again at once. If that start fails, the scan repeats and reports it.
 local function clean_up(unit)
   local has_desired_state = is_static(unit) or unit.desired_state
-  if has_desired_state and has_finished(unit) then mark_finished(unit) end
+  if has_desired_state and has_finished(unit) then
+    mark_finished(unit)
+  elseif is_listed_temporary(unit) and unit.registration.is_stopping then
+    set_desired_state(unit, false, false) -- the next `start_shared` begins a new life of the supervisor
+  end
   claims.release(unit)
   if unit.has_work then
     pcall(M.start, { name = unit.registration.name, id = unit.id, only_for_work = true })
@@ -535,6 +542,7 @@ end
 
 --- Writes the unit's mode into its record. `with` is saved if the request makes a dynamic child always on.
 local function save_mode(unit, request, with)
+  if is_listed_temporary(unit) then return mark_finished(unit) end
   if unit.mode ~= "always_on" then return set_desired_state(unit, false, false) end
   local args = unit.args
   if request.always_on and with then args = core.pack(with) end
@@ -589,6 +597,7 @@ local function run_start(unit, request, started)
   if not outcome and unit.mode == "on_demand" then eviction.add(unit) end
   if not outcome or lifecycle.has_process(unit) then return M.end_job(unit) end
   unit.outcome = outcome
+  if is_listed_temporary(unit) then set_desired_state(unit, false, false) end -- it has not run
   claims.release(unit)
 end
 

@@ -67,6 +67,28 @@ for _, case in ipairs {
   end)
 end
 
+for _, fate in ipairs { "is lost", "shuts down" } do
+  H.both(("a temporary child stays down if its node %s, and comes back much later"):format(fate), function(start)
+    local node = test.start_node()
+    start { children = { H.child("a", { restart = "temporary", node_selector = { node = node } }) } }
+    if fate == "is lost" then test.crash_node(node) else pcall(dozor.spawn, "leaver", {}, { node = node }) end
+    dozor.sleep(130000) -- the store purges its empty records meanwhile
+    H.journal()
+    test.crash_node(node)
+    equal(test.start_node(), node)
+    H.settle()
+    equal(H.journal(), "")
+  end)
+end
+
+H.both("a temporary child that has stopped with its supervisor starts with it again", function(start)
+  local spec = { children = { H.child("a", { restart = "temporary" }) } }
+  start(spec)
+  supervisor.stop "sup"
+  start(spec)
+  equal(H.journal(), "+a -a +a")
+end)
+
 H.both("a supervisor gives up after too many restarts within the window", function(start)
   local intensity = { max_restarts = 1, within_ms = 1000 }
   start { strategy = "rest_for_one", restart_intensity = intensity, children = H.children "a b" }

@@ -1,5 +1,6 @@
 --- peers.lua - what the coordinators of a cluster know about each other. Each coordinator sends its profile
---- to all the others whenever it changes.
+--- to all the others whenever it changes. The ids of a supervisor's children may be many and never change, so
+--- they are sent only in a greeting and in the supervisor's first announcement.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -17,8 +18,9 @@ local VERIFY_MS = 1000
 ---@field name string
 ---@field kind "units"|"tree" whether each child is a unit, or the whole tree is one unit
 ---@field supervisor dozor.Pid the supervisor that runs this node's units
----@field children table<string, dozor.coordinator.ChildInfo> the static children, by id
----@field order string[] the ids of the static children, in start order
+---@field children table<string, dozor.coordinator.ChildInfo> the static children, by id; for a peer, a set
+---@field order string[] the ids of the static children, in start order; not sent to peers
+---@field is_announced? boolean
 ---@field template? dozor.coordinator.ChildInfo
 ---@field idle_timeout_ms? number
 ---@field max_children? integer
@@ -118,28 +120,60 @@ function M.broadcast(operation, argument)
   end
 end
 
+--- Returns this node's profile as it is sent to its peers.
+local function outgoing_profile(is_greeting)
+  local profile = util.merge({}, M.me)
+  profile.registrations = {}
+  for name, registration in pairs(M.me.registrations) do
+    local sent = util.merge({}, registration)
+    sent.order = nil
+    sent.children = (is_greeting or not registration.is_announced) and util.set_of(registration.order) or nil
+    profile.registrations[name] = sent
+  end
+  return profile
+end
+
 --- Publishes a change of `me`.
 function M.announce()
   M.me.node = core.node()
   M.me.pid = coordinator.pid()
   M.me.serial = M.me.serial + 1
   note(M.me)
-  M.broadcast("profile", M.me)
+  M.broadcast("profile", outgoing_profile(false))
+  for _, registration in pairs(M.me.registrations) do
+    registration.is_announced = true
+  end
 end
 
 --- Returns this node's profile for a greeting. The node id changes when a host joins a cluster.
 ---@return dozor.coordinator.Profile
 function M.own_profile()
   if M.me.node ~= core.node() then M.announce() end
-  return M.me
+  return outgoing_profile(true)
+end
+
+--- Completes a peer's profile with the children from its last one. Returns false if that lacks them.
+local function inherit_children(profile, known)
+  for name, registration in pairs(profile.registrations) do
+    if not registration.children then
+      local before = known and known.registrations[name]
+      if not before or before.supervisor ~= registration.supervisor then return false end
+      registration.children = before.children
+    end
+  end
+  return true
 end
 
 --- Stores a peer's profile and monitors the peer. Must run in the coordinator's own process.
 ---@param profile dozor.coordinator.Profile
 function M.learn(profile)
   local known = M.others[profile.node]
-  if known and known.pid == profile.pid then
-    if profile.serial <= known.serial then return end
+  local is_same_peer = known and known.pid == profile.pid
+  if is_same_peer and profile.serial <= known.serial then return end
+  -- An announcement can overtake a greeting, or follow one that was lost.
+  if not inherit_children(profile, known) then return tasks.start(M.greet, profile.node) end
+
+  if is_same_peer then
     profile.monitor = known.monitor
   else
     if known then monitors[known.monitor] = nil end
@@ -164,12 +198,12 @@ end
 ---@return boolean has_replied
 function M.greet(node)
   local dest = { name = coordinator.NAME, node = node }
-  local serial = M.own_profile().serial
-  local ok, profile = pcall(process.call, dest, { "greet", M.me }, "infinity")
+  local own = M.own_profile()
+  local ok, profile = pcall(process.call, dest, { "greet", own }, "infinity")
   if not ok then return false end
   coordinator.call("profile", profile)
   -- The announcements since the greeting was sent have gone only to the peers that were known then.
-  if M.me.serial ~= serial then pcall(process.cast, profile.pid, { "profile", M.me }) end
+  if M.me.serial ~= own.serial then pcall(process.cast, profile.pid, { "profile", M.own_profile() }) end
   return true
 end
 

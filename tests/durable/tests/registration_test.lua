@@ -1,0 +1,47 @@
+--- registration_test.lua - what the nodes of a shared supervisor tell each other, and where they start its children.
+--- Run: dozor test tests/durable
+
+local dozor = require "dozor"
+local client = require "dozor.store.client"
+local peers = require "dozor.coordinator.peers"
+local test = require "dozor.test"
+
+local S = dozor.supervisor
+
+local function rooms(count)
+  local children = {}
+  for i = 1, count do children[i] = { id = "r" .. i, behavior = "room" } end
+  return children
+end
+
+local function on(node, ...)
+  local result = dozor.call(dozor.spawn("agent", {}, { node = node }), { ... }, 60000)
+  if not result[1] then error(result[2], 0) end
+  return result[2]
+end
+
+test("only the first announcement of a supervisor lists its children", function()
+  local b, broadcast, lists = test.start_node(), peers.broadcast, {}
+  function peers.broadcast(operation, profile)
+    local registration = operation == "profile" and profile.registrations.rooms
+    if registration then table.insert(lists, registration.children or false) end
+    return broadcast(operation, profile)
+  end
+  S.start_shared { name = "rooms", children = rooms(2) }
+  peers.announce()
+  peers.broadcast = broadcast
+  test.equal(table.remove(lists, 1), { r1 = true, r2 = true })
+  test.equal(#lists > 0, true)
+  for _, list in ipairs(lists) do test.equal(list, false) end
+  test.equal(peers.others[b].registrations.rooms.children, { r1 = true, r2 = true })
+end)
+
+test("a node that has missed the list of a peer's children asks for it", function()
+  local b = test.start_node()
+  S.start_shared { name = "rooms", children = rooms(2) }
+  dozor.sleep(5000) -- simulated time, in which the greetings end
+  peers.others[b].registrations.rooms = nil
+  dozor.call({ name = "$coordinator", node = b }, { "drain", false }) -- makes an announcement
+  local registration = test.eventually(function() return peers.others[b].registrations.rooms end)
+  test.equal(registration.children, { r1 = true, r2 = true })
+end)

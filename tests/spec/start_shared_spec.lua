@@ -689,6 +689,7 @@ describe("an alarm", function()
       local token = store.run("claim", key, 1, 0).token
       local alarms = require("dozor.core").pack { expire = { at = 0 } }
       store.memory:commit { { "save", key = key, lease = 1, token = token, version = 1, alarms = alarms, alarm_at = 0 } }
+      require("dozor.routing.coordinator").call "retry_starts" -- a node that is alone expects no writes of others
       wait_until(function() return store.run("read", key).alarm_at ~= 0 end)
       dozor.cast(dozor.address(name, "a"), "a turn after the alarm's")
       raises("unhandled_call", dozor.call, dozor.address(name, "a"), 1)

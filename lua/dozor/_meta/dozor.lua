@@ -631,7 +631,9 @@ function supervisor.ensure(spec, args) end
 ---Stops a supervisor and its children, in reverse start order. When this function returns, none of the
 ---supervisor's processes is running on any reachable node. Stopping a supervisor that has already stopped has
 ---no effect. If `sup` is a process but not a supervisor, this function raises `supervisor_not_found` and
----leaves the process running. Waits.
+---leaves the process running. Waits. For a shared supervisor, it also waits for the store, and until each
+---unreachable node has lost its lease. Such a node stops the supervisor when it returns. A later
+---`start_shared` on any node starts the supervisor again.
 ---@param sup dozor.Dest
 ---@param reason? any
 function supervisor.stop(sup, reason) end

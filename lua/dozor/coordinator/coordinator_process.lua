@@ -144,9 +144,7 @@ immediate.lease_ended = lease_driver.on_reported_end
 immediate.found_abandoned = losses.found
 waiting.report_loss = losses.report
 
-function immediate.forget_registration(name)
-  if not me.registrations[name] then peers.kinds[name] = nil end
-end
+immediate.forget_registration = registrations.forget
 
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
@@ -242,8 +240,7 @@ end
 
 waiting.start_shared = after_greeting(registrations.start_shared)
 
-function immediate.is_registered(name) return me.registrations[name] ~= nil end
-
+waiting.is_registered = registrations.is_registered
 immediate.is_starting_shared = registrations.is_starting_shared
 
 waiting.describe = after_greeting(registrations.describe)

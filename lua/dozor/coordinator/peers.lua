@@ -30,6 +30,8 @@ local VERIFY_MS = 1000
 ---@field auto_shutdown? string
 ---@field rebalance? boolean
 ---@field is_stopping? boolean the node is stopping its local supervisor
+---@field last_stop? integer the token of the last stop before this start; nil until it is read (stops.lua)
+---@field checked_lease? integer|false the lease under which the node has last looked for a later stop
 ---@field has_shared_store boolean false for a host that started the supervisor before it joined a cluster
 ---@field since number when the node started the supervisor, in milliseconds since 1970
 

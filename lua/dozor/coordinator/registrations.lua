@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
+local client = require "dozor.store.client"
 local directory = require "dozor.coordinator.directory"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local expiry = require "dozor.coordinator.expiry"
@@ -18,6 +19,7 @@ local process = require "dozor.process"
 local restart_counts = require "dozor.coordinator.restart_counts"
 local scan = require "dozor.coordinator.scan"
 local shared_specs = require "dozor.routing.shared_specs"
+local stops = require "dozor.coordinator.stops"
 local tasks = require "dozor.coordinator.tasks"
 local units = require "dozor.coordinator.units"
 
@@ -58,31 +60,118 @@ local function stop_supervisor(registration)
   end)
 end
 
---- Stops a local supervisor, and waits until its records are released. The records keep their desired states.
----@param name string
-function M.stop(name)
-  local registration = me.registrations[name]
+--- Forgets the kind of a stopped supervisor, unless some node has started it again.
+---@param stop dozor.coordinator.Stop
+function M.forget(stop)
+  for _, profile in ipairs(peers.list_with_me()) do
+    local registration = profile.registrations[stop.name]
+    if registration and (profile == me or not stops.applies(stop, registration)) then return end
+  end
+  peers.kinds[stop.name] = nil
+end
+
+--- Stops a local supervisor that was started before the stop, and waits until its records are released. The
+--- records keep their desired states.
+---@param stop dozor.coordinator.Stop
+---@return true
+function M.stop(stop)
+  local name, registration = stop.name, me.registrations[stop.name]
   if registration then
+    if not stops.applies(stop, registration) then return true end
     withdraw(registration)
     stop_supervisor(registration)
   end
   M.refused[name] = nil
   restart_counts.forget(name)
   failures.clear_supervisor(units.key(name, false))
-  peers.kinds[name] = me.registrations[name] and peers.kinds[name]
+  M.forget(stop)
+  return true
 end
 
---- Stops a supervisor on all connected nodes, except those that use a copy of the store.
-function M.stop_everywhere(name)
-  local function stop_on(profile)
-    if profile == me then return M.stop(name) end
-    if peers.await_verified(profile.node) then return peers.call(profile, "stop_registration", name) end
-    local text = "a supervisor was not stopped on a node whose lease does not advance in this store"
-    log.warn(text, { supervisor = name, peer_node = profile.node })
+--- Saves a stop. Only a node that has started the supervisor is sure to use the supervisor's store.
+local function save_stop(name)
+  while not me.registrations[name] do
+    local node = peers.nodes_with(name, function() return true end)[1] -- the first verified node
+    if not node then return stops.unsaved(name) end
+    local stop = peers.call(peers.others[node], "stop", name)
+    if stop then return stop end
   end
-  tasks.each(peers.list_with_me(), stop_on)
-  peers.kinds[name] = me.registrations[name] and peers.kinds[name]
-  peers.broadcast("forget_registration", name)
+  return stops.save(me.registrations[name])
+end
+
+--- Applies a stop on the nodes that are not in the set `done`, except those that use a copy of the store.
+--- Returns false if it has missed a node that has a lease.
+local function stop_on_nodes(stop, done)
+  local is_complete = true
+  tasks.each(peers.list_with_me(), function(profile)
+    if done[profile.pid] then return end
+    if profile == me then
+      done[profile.pid] = M.stop(stop)
+    elseif peers.await_verified(profile.node) then
+      done[profile.pid] = peers.call(profile, "stop_registration", stop)
+    elseif not lease_driver.has_lease(profile.node) then
+      local text = "a supervisor was not stopped on a node whose lease does not advance in this store"
+      log.warn(text, { supervisor = stop.name, peer_node = profile.node })
+      done[profile.pid] = true
+    end
+    if not done[profile.pid] and lease_driver.has_lease(profile.node) then is_complete = false end
+  end)
+  return is_complete
+end
+
+--- Stops a supervisor, and waits until every node has either stopped it or lost its lease. A node without a
+--- lease finds the saved stop before it starts a unit.
+---@param name string
+---@return dozor.coordinator.Stop
+function M.stop_everywhere(name)
+  local stop, done = save_stop(name), {}
+  stop_on_nodes(stop, done)
+  repeat
+    lease_driver.await_lost_leases()
+  until stop_on_nodes(stop, done)
+  peers.broadcast("forget_registration", stop)
+  return stop
+end
+
+--- Reads the last saved stop, and applies it if this node has missed it.
+---@param run function see `stops.read`
+local function check_stops(registration, run)
+  local stop = stops.read(registration, run)
+  if not registration.last_stop then
+    registration.last_stop = stop.token
+    if stop.token > 0 then peers.announce() end
+  elseif stops.applies(stop, registration) and me.registrations[stop.name] == registration then
+    log.info(
+      "stopping a shared supervisor that was stopped while this node was away",
+      { supervisor = stop.name }
+    )
+    M.stop(stop)
+    peers.broadcast("forget_registration", stop)
+  end
+end
+
+--- Looks for a saved stop now, and whenever the lease changes, until the registration is withdrawn.
+local function watch_stops(registration)
+  repeat
+    local lease = me.lease or false
+    if registration.checked_lease == lease then
+      tasks.wait(peers.changed)
+    else
+      check_stops(registration, client.call)
+      registration.checked_lease = lease
+      peers.notify()
+    end
+  until me.registrations[registration.name] ~= registration
+end
+
+--- Whether this node has started the supervisor. A stop that it has missed is applied first, because that
+--- stop must not end a later `start_shared`.
+---@param name string
+---@return boolean
+function M.is_registered(name)
+  local registration = me.registrations[name]
+  if registration and registration.last_stop then check_stops(registration, client.try) end
+  return me.registrations[name] ~= nil
 end
 
 --- Monitors a local supervisor. Must run in the coordinator's own process.
@@ -224,7 +313,7 @@ local function start_static(registration)
   end
   if left > 0 then tasks.wait(done, deadline - core.now()) end
   first_placement.finish(registration)
-  while not me.is_ready and core.now() < deadline do
+  while not (me.is_ready and registration.last_stop) and core.now() < deadline do
     tasks.wait(peers.changed, deadline - core.now())
   end
   return spec_error
@@ -250,6 +339,7 @@ function M.start_shared(registration)
   peers.announce()
   process.cast(me.pid, { "watch_supervisor", registration.name })
   lease_driver.start()
+  tasks.start(watch_stops, registration)
   scan.wake()
   if registration.kind == "units" then tasks.start(indexes.build, registration) end
   if registration.template and registration.template.keep_ms then tasks.start(expiry.watch, registration) end
@@ -264,7 +354,7 @@ function M.start_shared(registration)
   started_at = core.now()
   if M.refused[registration.name] then error(M.refused[registration.name], 0) end
   if not spec_error then return true end
-  M.stop(registration.name)
+  M.stop(stops.unsaved(registration.name))
   error(spec_error, 0)
 end
 

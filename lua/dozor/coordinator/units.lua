@@ -565,10 +565,21 @@ local function is_needless(request, record)
   return (record.alarm_at or math.huge) > core.wall_ms()
 end
 
+--- Waits until this node knows that it has not missed a `supervisor.stop` (stops.lua). Returns false if the
+--- supervisor has stopped, or the lease is lost.
+local function await_stop_check(unit)
+  while unit.registration.checked_lease ~= unit.lease do
+    if not (M.is_registered(unit) and claims.has_lease(unit)) then return false end
+    tasks.wait(peers.changed)
+  end
+  return true
+end
+
 --- Returns the same as `submit`. A static unit is marked before its start, so that a failed start is retried.
 --- A dynamic child is marked afterwards, so that a failed start leaves no trace. If its record is lost before
 --- that, nothing is returned, because no other node would take the child over.
 local function claim_and_start(unit, request)
+  if not await_stop_check(unit) then return { kind = "retry_later" } end
   local record, seen = acquire(unit, request.token, request.was_released)
   if not record then return { kind = "retry_now", seen = seen } end
   if record.desired_state == "stopped" and not request.is_manual then

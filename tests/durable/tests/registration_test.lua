@@ -45,3 +45,15 @@ test("a node that has missed the list of a peer's children asks for it", functio
   local registration = test.eventually(function() return peers.others[b].registrations.rooms end)
   test.equal(registration.children, { r1 = true, r2 = true })
 end)
+
+test("a node without the supervisor can stop it, and a node that joins later starts it again", function()
+  local b, spec = test.start_node(), { name = "rooms", children = rooms(2) }
+  on(b, "supervisor.start_shared", spec)
+  test.eventually(function() return S.is_running "rooms" end)
+  S.stop "rooms"
+  test.equal({ S.is_running "rooms", on(b, "supervisor.is_running", "rooms") }, { false, false })
+  test.equal(type(client.call("find_request", "<stop>rooms", "token")), "string")
+  on(test.start_node(), "supervisor.start_shared", spec)
+  dozor.sleep(10000)
+  test.equal(S.count_children("rooms").active, 2)
+end)

@@ -1,0 +1,62 @@
+--- stops.lua - saves the `supervisor.stop` of a shared supervisor, for the nodes that it cannot reach.
+---
+--- A stop is identified by a fencing token, so a later stop has a greater one. A node reads the token of the
+--- last stop when it starts the supervisor, and again under each new lease before it starts a unit. If the
+--- token has grown, the node has missed a stop. The token is saved as the reply of a request id, on a blank
+--- record, which no listing shows.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local operations = require "dozor.store.common.operations"
+local path = require "dozor.runtime.path"
+
+local M = {}
+
+--- The record needs no owner, because its token orders the saves. A node without a lease can stop, too.
+local NO_LEASE = 0
+
+---@class dozor.coordinator.Stop
+---@field name string the supervisor
+---@field token number infinite for a stop that is not saved
+
+local function key_of(name) return "<stop>" .. path.escape(name) end -- no supervisor's name begins with "<"
+
+--- Returns a stop that applies to any registration, but only on the nodes that it reaches.
+---@param name string
+---@return dozor.coordinator.Stop
+function M.unsaved(name) return { name = name, token = math.huge } end
+
+--- Saves a new stop, unless no other node can use the store. Waits for the store.
+---@param registration dozor.coordinator.Registration
+---@return dozor.coordinator.Stop
+function M.save(registration)
+  if not registration.has_shared_store then return M.unsaved(registration.name) end
+  local key = key_of(registration.name)
+  while true do -- another node may be saving a stop as well
+    local record = client.call("claim", key, NO_LEASE, client.call("look_up", key).token, false)
+    if record then
+      local token = math.max(record.token, (registration.last_stop or 0) + 1) -- a restore may lower tokens
+      local save = { "save", key = key, lease = NO_LEASE, token = record.token, at = core.wall_ms() }
+      save.version = record.version + 1
+      save.requests = { "token", core.pack(token), operations.FOREVER_MS }
+      if client.run(save) then return { name = registration.name, token = token } end
+    end
+  end
+end
+
+--- Returns the last saved stop, whose token is 0 if there is none. Waits for the store.
+---@param registration dozor.coordinator.Registration
+---@param run function `client.call` or `client.try`
+---@return dozor.coordinator.Stop
+function M.read(registration, run)
+  local saved = registration.has_shared_store and run("find_request", key_of(registration.name), "token")
+  return { name = registration.name, token = saved and core.unpack(saved) or 0 }
+end
+
+--- Whether the registration was started before the stop.
+---@param stop dozor.coordinator.Stop
+---@param registration dozor.coordinator.Registration
+---@return boolean
+function M.applies(stop, registration) return stop.token > (registration.last_stop or 0) end
+
+return M

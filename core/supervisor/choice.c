@@ -139,8 +139,9 @@ static const struct child_spec *find_spec(struct thread *t, struct supervisor *s
     size_t len;
     if (spec->child_template)
         return spec->child_template;
-    if (spec->role != ROLE_TREE_UNIT && read_find(m->data, m->len, "with", &with) &&
-        read_skip(&with, &term, &len) == OK) {
+    if (spec->role == ROLE_TREE_UNIT)
+        return &spec->children[0];
+    if (read_find(m->data, m->len, "with", &with) && read_skip(&with, &term, &len) == OK) {
         if (child_spec_read(&c->own_spec, spec, term, len, &error) != OK)
             reply_spec_error(t, s, c, &error);
         return c->own_spec;
@@ -154,6 +155,16 @@ static const struct child_spec *find_spec(struct thread *t, struct supervisor *s
 }
 
 /* --- choosing --- */
+
+static const struct dz_selector *selector_of(const struct sup_spec *spec, const struct child_spec *child)
+{
+    if (spec->role != ROLE_TREE_UNIT)
+        return sup_spec_selector(spec, child);
+    const struct sup_spec *tree = child->supervisor;
+    if (tree->selector_at > 0 || tree->child_count == 0)
+        return &tree->selector;
+    return sup_spec_selector(tree, &tree->children[0]);
+}
 
 static bool find_origin(const struct choice *c, const struct msg *m, size_t *at)
 {
@@ -207,7 +218,7 @@ void choice_request(struct thread *t, struct supervisor *s, const struct msg *m)
         proc_send_error(t, supervisor_pid(s), c->from, c->ref, ERR_ARGUMENT,
                         "expected { id = child id, nodes = list of node ids }");
     }
-    if (!spec || !choose(t, s, c, m, sup_spec_selector(s->sup->spec, spec)))
+    if (!spec || !choose(t, s, c, m, selector_of(s->sup->spec, spec)))
         choice_delete(t, s, c);
 }
 

@@ -79,11 +79,21 @@ local function candidates(request, excluded, includes_stopping)
   end)
 end
 
+--- Returns the node on which a tree's selector would place the first child, if that is one of the nodes.
+local function select_root(registration, nodes)
+  local query = { id = registration.order[1] or registration.name, nodes = nodes }
+  local ok, node = pcall(core_request.call, registration.supervisor, core_request.SELECT_NODE, query)
+  return ok and node
+end
+
 --- Returns the node that the unit's selector picks, or nil and the selector's error.
 local function select_among(nodes, request)
   if request.to or #nodes == 0 then return nodes[1] end
-  if not request.id then return core.rendezvous(request.name, nodes) end
   local registration = me.registrations[request.name]
+  if not request.id then
+    return registration.selects_root and select_root(registration, nodes)
+      or core.rendezvous(request.name, nodes)
+  end
   local child = registration.children[request.id] or registration.template
   if child and child.is_hashed then return core.rendezvous(request.id, nodes) end
   local query = { id = request.id, nodes = nodes, origin = request.origin }

@@ -779,7 +779,7 @@ function M.restart(unit) return call_supervisor(unit, core_request.RESTART_CHILD
 ---@param unit dozor.coordinator.Unit
 ---@return boolean
 function M.is_pinned(unit)
-  if not unit.id then return false end -- the selector of a tree places only its children
+  if not unit.id then return false end -- a tree's root can run on any node
   local ok, pinned_to = pcall(call_supervisor, unit, core_request.PIN_OF, unit.id)
   return ok and pinned_to == "node"
 end

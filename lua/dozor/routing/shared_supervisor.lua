@@ -66,6 +66,14 @@ local function default_to_per_child(spec)
   spec.restart_intensity = util.merge({ per_child = true }, given)
 end
 
+--- These selectors put a tree's first child on the root's node, whichever that is.
+local FOLLOWS_ROOT = util.set_of { "local", "local_first", "round_robin" }
+
+local function selects_root(spec)
+  local first = spec.children and spec.children[1]
+  return not FOLLOWS_ROOT[spec.node_selector or first and first.node_selector or "local_first"]
+end
+
 local function registration_of(spec, name, kind, supervisor)
   local registration = { name = name, kind = kind, supervisor = supervisor, children = {}, order = {} }
   registration.has_shared_store = client.shared()
@@ -85,6 +93,7 @@ local function registration_of(spec, name, kind, supervisor)
   registration.strategy = spec.strategy
   registration.auto_shutdown = spec.auto_shutdown
   registration.rebalance = spec.rebalance
+  registration.selects_root = kind == "tree" and selects_root(spec)
   return registration
 end
 

@@ -57,3 +57,21 @@ test("a node without the supervisor can stop it, and a node that joins later sta
   dozor.sleep(10000)
   test.equal(S.count_children("rooms").active, 2)
 end)
+
+local function root_of(name) return dozor.node_of(dozor.global.whereis(name)) end
+
+test("the root of a tree starts on the node that the tree's selector names, or else the first child's", function()
+  local b = test.start_node()
+  for i = 1, 8 do
+    local spec = { name = "line" .. i, strategy = "rest_for_one", children = rooms(2) }
+    local owner = i % 2 == 0 and spec or spec.children[1]
+    owner.node_selector = { node = b }
+    test.equal(root_of(S.start_shared(spec)), b)
+  end
+end)
+
+test("the root of a tree starts elsewhere if the selector's node has not started the supervisor", function()
+  local b, c = test.start_node(), test.start_node()
+  on(b, "supervisor.start_shared", { name = "line", strategy = "rest_for_one", node_selector = { node = c }, children = rooms(1) })
+  test.equal({ dozor.call(dozor.address("line", "r1"), {}).node, root_of "line" }, { c, b })
+end)

@@ -178,6 +178,15 @@ for _, strategy in ipairs(SHAPES) do
   end)
 end
 
+for number = 1, 3 do
+  test("the root of a shared tree goes where a function would place the first child: node " .. number, function()
+    local nodes = H.three_nodes()
+    dozor.spawn("journal", {}, { global = "journal" })
+    supervisor.start_shared("by_last_digit", { "rest_for_one", H.children("x" .. number .. " y2") })
+    equal(dozor.node_of(dozor.global.whereis "sup"), nodes[number])
+  end)
+end
+
 -- --------------------------------------------------------------------------------------- dynamic children --
 
 in_both_shapes("children can be added, restarted and removed", function(start)

@@ -115,10 +115,23 @@ end
 --- Like `as_shared`, but also finds a shared tree.
 ---@return any, any
 local function as_any_shared(sup)
-  if type(sup) ~= "string" or not core.whereis_dest "$coordinator" then return as_shared(sup) end
+  if type(sup) ~= "string" or core.is_pid(sup) then return end
+  if core.whereis_dest(sup) and not core.whereis_dest "$coordinator" then return end
   local module = require "dozor.routing.shared_supervisor"
   local found = module.find(sup)
   if found then return module, found end
+end
+
+--- Like `call_supervisor`, for a query about children. Returns nil for a shared tree that is waiting for its
+--- restart, and so has none.
+local function query_children(sup, code, value)
+  local ok, reply = pcall(call_supervisor, sup, code, value)
+  if ok then return reply end
+  if reply.code == "supervisor_not_found" then
+    local shared, found = as_any_shared(sup)
+    if shared and shared.is_paused(found) then return nil end
+  end
+  error(reply, 0)
 end
 
 --- Starts a supervisor that is not linked to the caller, and waits until all of its children have started.
@@ -404,8 +417,8 @@ function M.children(sup, opts)
   end
   repeat
     local limit = math.min(left, PAGE)
-    local page =
-      call_supervisor(sup, request.CHILDREN, { after = after, limit = limit, status = opts.status })
+    local page = query_children(sup, request.CHILDREN, { after = after, limit = limit, status = opts.status })
+      or {}
     util.append(all, page)
     after, left = after + limit, left - limit
   until #page < PAGE or left == 0
@@ -423,7 +436,7 @@ function M.child(sup, id)
   if shared then
     child = shared.child(found, id)
   else
-    child = call_supervisor(sup, request.CHILD, id)
+    child = query_children(sup, request.CHILD, id)
   end
   return diagnostics.keep_old_name(child, "held", "is_stopped_manually")
 end
@@ -434,7 +447,8 @@ end
 function M.count_children(sup)
   local shared, found = as_shared(sup)
   if shared then return shared.count_children(found) end
-  return call_supervisor(sup, request.COUNT_CHILDREN)
+  return query_children(sup, request.COUNT_CHILDREN)
+    or { specs = 0, active = 0, supervisors = 0, workers = 0 }
 end
 
 --- Returns the supervisor's statistics.

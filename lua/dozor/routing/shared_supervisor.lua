@@ -271,6 +271,30 @@ function M.merge_stats(all)
   return total
 end
 
+--- Whether a supervisor that has no running process is a tree that will start again. Waits for the store.
+---@param shared dozor.routing.Shared
+---@return boolean
+function M.is_paused(shared)
+  if shared.kind ~= "tree" then return false end
+  local key = path.escape(shared.name)
+  local seen = client.may_exist() and core_request.without_flush(client.try, "look_up", key)
+  return not (seen and seen.desired_state == "stopped")
+end
+
+--- Returns the statistics of a tree without a process, given those of its local supervisors.
+local function paused_stats(shared, of_local)
+  return {
+    id = of_local.id,
+    path = of_local.path,
+    strategy = shared.strategy or shared.has_template and "simple_one_for_one" or "one_for_one",
+    child_count = 0,
+    children_by_node = {},
+    children_by_status = {},
+    started_at = of_local.started_at,
+    uptime_ms = of_local.uptime_ms,
+  }
+end
+
 --- Returns the statistics of the whole cluster. The restarts of a tree include those of the tree as a whole,
 --- which its local supervisors count.
 ---@param shared dozor.routing.Shared
@@ -283,11 +307,14 @@ function M.stats(shared)
     return stats
   end
   local all = call_supervisors(shared, read)
-  if shared.kind == "tree" then
-    all = call_supervisors({ supervisors = { (core.whereis_dest(shared.name)) } }, read)
-  end
+  local tree = shared.kind == "tree" and core.whereis_dest(shared.name) or nil
+  local of_tree = call_supervisors({ supervisors = { tree } }, read)[1]
   local sums = coordinator.call("count_restarts", { name = shared.name, by_source = by_source })
-  local total = M.merge_stats(all)
+
+  local total = of_tree or M.merge_stats(all)
+  if total and not of_tree and shared.kind == "tree" then
+    total = M.is_paused(shared) and paused_stats(shared, total) or nil
+  end
   if not total then return nil end
   total.is_local_supervisor = nil
   return util.merge(total, sums)

@@ -75,3 +75,16 @@ test("the root of a tree starts elsewhere if the selector's node has not started
   on(b, "supervisor.start_shared", { name = "line", strategy = "rest_for_one", node_selector = { node = c }, children = rooms(1) })
   test.equal({ dozor.call(dozor.address("line", "r1"), {}).node, root_of "line" }, { c, b })
 end)
+
+test("a tree that pauses between restarts has statistics and no children, on any node", function()
+  local b = test.start_node()
+  local spec = { name = "line", strategy = "one_for_all", restart_intensity = { max_restarts = 0 }, children = rooms(1) }
+  on(b, "supervisor.start_shared", spec)
+  dozor.kill(dozor.whereis(dozor.address("line", "r1")))
+  dozor.sleep(100) -- simulated time, less than the pause
+  test.equal(S.is_running "line", false)
+  for _, stats in ipairs { S.stats "line", on(b, "supervisor.stats", "line") } do
+    test.equal({ stats.id, stats.strategy, stats.total_restarts, stats.child_count }, { "line", "one_for_all", 1, 0 })
+  end
+  test.equal({ S.children "line", S.count_children("line").active, S.child("line", "r1") }, { {}, 0 })
+end)

@@ -115,6 +115,7 @@ end
 H.both("any_significant stops the supervisor after the first significant child", function(start)
   start(with_significant "any_significant")
   equal(H.exit("b", "normal"), "-c -a")
+  test.raises("supervisor_not_found", supervisor.stats, "sup")
   equal(supervisor.is_running "sup", false)
 end)
 

@@ -11,6 +11,7 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
+local failures = require "dozor.coordinator.failures"
 local first_placement = require "dozor.coordinator.first_placement"
 local losses = require "dozor.coordinator.losses"
 local peers = require "dozor.coordinator.peers"
@@ -79,6 +80,12 @@ local function candidates(request, excluded, includes_stopping)
   end)
 end
 
+--- Chooses a node by hash. That would always be the same node, so those on which `init` has failed go last.
+local function select_by_hash(nodes, request)
+  local untried = failures.untried(units.key(request.name, request.id), nodes)
+  return core.rendezvous(request.id or request.name, untried)
+end
+
 --- Returns the node on which a tree's selector would place the first child, if that is one of the nodes.
 local function select_root(registration, nodes)
   local query = { id = registration.order[1] or registration.name, nodes = nodes }
@@ -91,11 +98,10 @@ local function select_among(nodes, request)
   if request.to or #nodes == 0 then return nodes[1] end
   local registration = me.registrations[request.name]
   if not request.id then
-    return registration.selects_root and select_root(registration, nodes)
-      or core.rendezvous(request.name, nodes)
+    return registration.selects_root and select_root(registration, nodes) or select_by_hash(nodes, request)
   end
   local child = registration.children[request.id] or registration.template
-  if child and child.is_hashed then return core.rendezvous(request.id, nodes) end
+  if child and child.is_hashed then return select_by_hash(nodes, request) end
   local query = { id = request.id, nodes = nodes, origin = request.origin }
   if not child then query.with = request.with end
   local ok, result = pcall(core_request.call, registration.supervisor, core_request.SELECT_NODE, query)

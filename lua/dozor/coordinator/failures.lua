@@ -23,6 +23,7 @@ local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 ---@field cause? any the cause of the last failure, if it is known
 ---@field since number when this node saw the first failure, in milliseconds since 1970
 ---@field last_at number when this node saw the last failure, on the clock of `core.now`
+---@field nodes table<string, true> the nodes on which `init` has failed; see `untried`
 ---@field token? integer of the record, at the first report after that
 
 local entries = {} ---@type table<string, dozor.coordinator.Failure>
@@ -37,12 +38,13 @@ end
 
 --- Updates or creates the entry for a failure, and returns it. No more than MAX_ENTRIES entries are stored.
 local function note(path, cause)
-  local entry = entries[path] or { path = path, count = 0, since = core.wall_ms() }
+  local entry = entries[path] or { path = path, count = 0, since = core.wall_ms(), nodes = {} }
   if not entries[path] and entry_count < MAX_ENTRIES then
     entries[path] = entry
     entry_count = entry_count + 1
   end
   entry.cause = cause or entry.cause
+  if type(cause) == "table" and cause.node_id then entry.nodes[cause.node_id] = true end
   entry.last_at = core.now()
   entry.token = nil
   return entry
@@ -92,6 +94,22 @@ end
 ---@param path string
 ---@return dozor.coordinator.Failure?
 function M.start_of(path) return entries[path] end
+
+--- Returns those of the nodes on which the unit has not failed to start. When it has failed on all of them,
+--- each gets another attempt.
+---@param path string
+---@param nodes string[]
+---@return string[]
+function M.untried(path, nodes)
+  local entry, untried = entries[path], {}
+  if not entry then return nodes end
+  for _, node in ipairs(nodes) do
+    if not entry.nodes[node] then table.insert(untried, node) end
+  end
+  if untried[1] then return untried end
+  entry.nodes = {}
+  return nodes
+end
 
 --- Whether the failure is resolved, by a success or a stop. False while the store is unavailable. A child
 --- that has been claimed again has either started, or has a newer entry on some node. One without a record

@@ -603,7 +603,10 @@ end
 ---@param started? { pid: dozor.Pid? }
 local function run_start(unit, request, started)
   local ok, outcome, pid = pcall(claim_and_start, unit, request)
-  if not ok then outcome = { kind = "failed", cause = outcome } end
+  if not ok then
+    if outcome.code == "child_start_failed" then outcome.node_id = core.node() end
+    outcome = { kind = "failed", cause = outcome }
+  end
   if started then started.pid = pid end
   if not outcome and unit.mode == "on_demand" then eviction.add(unit) end
   if not outcome or lifecycle.has_process(unit) then return M.end_job(unit) end

@@ -88,3 +88,20 @@ test("a tree that pauses between restarts has statistics and no children, on any
   end
   test.equal({ S.children "line", S.count_children("line").active, S.child("line", "r1") }, { {}, 0 })
 end)
+
+test("after init has failed on one node, hash chooses another", function()
+  test.expect_crash "this machine lacks a file"
+  local b, children, failed = test.start_node(), {}, 0
+  for i = 1, 8 do children[i] = { id = "r" .. i, behavior = "picky", args = { b } } end
+  S.start_shared { name = "listed", children = children }
+  test.eventually(function() return S.stats("listed").children_by_node[dozor.node()] == 8 end, 5000)
+
+  S.start_shared { name = "rooms", child_template = { behavior = "picky", args = { dozor.node() } } }
+  dozor.sleep(1000) -- simulated time, in which the other node's profile arrives
+  for i = 1, 8 do
+    local room = dozor.address("rooms", "r" .. i)
+    if not pcall(dozor.call, room, "node") then failed = failed + 1 end
+    test.equal(dozor.call(room, "node"), b)
+  end
+  test.equal(failed > 0, true)
+end)

@@ -56,6 +56,23 @@ round_robin_uses_every_node_of_a_config() {
   STRATEGY=rest_for_one spreads "shared_supervisors = { jobs }"
 }
 
+a_shared_supervisor_that_starts_late_waits_for_the_other_nodes() {
+  write late.lua <<LUA
+local dozor = require "dozor"
+dozor.sleep(10100) -- the age at which a node no longer waits in supervisor.start
+dozor.supervisor.start_shared "jobs"
+dofile "$work/look.lua"
+LUA
+  write later.lua <<'LUA'
+local dozor = require "dozor"
+while not dozor.supervisor.is_running "jobs" do dozor.sleep(500) end
+dozor.supervisor.start_shared "jobs"
+LUA
+  config late_cluster.lua "" "script = 'late.lua'" "script = 'later.lua'" "script = 'later.lua'"
+  run 0 "$dozor" up "$work/late_cluster.lua"
+  expect out "placed on abc"
+}
+
 # node NAME PORT SEED_PORT [ARGUMENT...]
 node() {
   start "$1" "$dozor" run --node "$1@127.0.0.1:$2" --seeds "a@127.0.0.1:$3" --behaviors "$work/behaviors" "${@:4}"
@@ -120,4 +137,5 @@ LUA
 run_tests round_robin_uses_every_node_of_a_config \
   expect_nodes_delays_only_the_children_that_may_run_elsewhere \
   children_start_without_a_missing_node \
+  a_shared_supervisor_that_starts_late_waits_for_the_other_nodes \
   a_drain_moves_only_the_server_that_has_a_selector

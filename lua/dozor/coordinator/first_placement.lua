@@ -2,6 +2,7 @@
 --- until the expected nodes (expected_nodes.lua) can take them. A node that joins a running
 --- supervisor does not wait.
 
+local core = require "dozor.core"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local peers = require "dozor.coordinator.peers"
 local tasks = require "dozor.coordinator.tasks"
@@ -56,23 +57,24 @@ function M.finish(registration)
   peers.announce()
 end
 
---- Returns the first value of a registration's `first_placement`. May wait for the host.
+--- Begins the wait of a new registration, if it needs one.
 ---@param registration dozor.coordinator.Registration
-function M.initial_state(registration)
-  if registration.order[1] and expected_nodes.time_left() > 0 then return "waiting" end
-  return "over"
+function M.begin(registration)
+  local wait_ms = registration.order[1] and expected_nodes.shared_wait_ms() or 0
+  registration.first_placement = wait_ms > 0 and "waiting" or "over"
+  registration.waits_until = core.now() + wait_ms
 end
 
 --- Ends this node's wait when the nodes are complete or the time is up. Runs as a task.
 ---@param registration dozor.coordinator.Registration
 function M.watch(registration)
-  while missing(registration) and expected_nodes.time_left() > 0 do
-    tasks.wait(peers.changed, expected_nodes.time_left())
+  while missing(registration) and core.now() < registration.waits_until do
+    tasks.wait(peers.changed, registration.waits_until - core.now())
   end
   if me.registrations[registration.name] ~= registration then return end
   local nodes = missing(registration)
   if nodes then
-    expected_nodes.log_timeout(registration.name, nodes)
+    expected_nodes.note_timeout(registration.name, nodes)
     registration.first_placement = "overdue"
     peers.announce()
   elseif registration.first_placement == "waiting" then

@@ -26,6 +26,7 @@ local VERIFY_MS = 1000
 ---@field max_children? integer
 ---@field keep_ids_ms? integer
 ---@field first_placement? dozor.coordinator.FirstPlacement
+---@field waits_until number when that placement stops waiting, on the node's clock of `core.now`
 ---@field strategy? string
 ---@field auto_shutdown? string
 ---@field rebalance? boolean

@@ -6,7 +6,6 @@ local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local directory = require "dozor.coordinator.directory"
-local expected_nodes = require "dozor.routing.expected_nodes"
 local expiry = require "dozor.coordinator.expiry"
 local failures = require "dozor.coordinator.failures"
 local first_placement = require "dozor.coordinator.first_placement"
@@ -293,8 +292,7 @@ end
 --- Starts the static units, and waits until each runs or has failed once. If a start has raised
 --- `invalid_spec`, returns that error.
 local function start_static(registration)
-  local wait_ms = registration.first_placement == "waiting" and expected_nodes.time_left() or 0
-  local deadline = core.now() + wait_ms + START_MS
+  local deadline = math.max(core.now(), registration.waits_until) + START_MS
   local ids = registration.kind == "units" and registration.order or { false } -- false is the whole tree
   local left, done, spec_error = #ids, {}, nil
   for _, id in ipairs(ids) do
@@ -324,7 +322,7 @@ end
 ---@param registration dozor.coordinator.Registration
 ---@return boolean
 function M.start_shared(registration)
-  registration.first_placement = first_placement.initial_state(registration)
+  first_placement.begin(registration)
   if me.registrations[registration.name] then return false end
   lease_driver.await_holders(START_MS) -- another node may have a conflicting registration
   if me.registrations[registration.name] then return false end

@@ -17,6 +17,7 @@ local WAIT_MS = 10000
 local configured = core.configured_nodes and core.unpack(core.configured_nodes) or {}
 local is_configured = util.set_of(configured)
 local deadline
+local timed_out_at = -math.huge
 
 --- Makes this node expect the nodes that a test has started, from now on, or stops doing so.
 ---@param nodes string[]|false
@@ -27,11 +28,25 @@ end
 ---@return any
 local function of_test() return core.simulated and settings.get "expected_nodes" end
 
---- Returns how long a first placement may still wait, in milliseconds. The first call waits for the host.
+local function expects_others()
+  local count = math.max(#configured, core.expect_nodes)
+  return count >= 2 and core.is_clustered()
+end
+
+--- Returns how long the first placement of a shared supervisor that starts now may wait, in milliseconds. The
+--- other nodes must call `start_shared` too, so the age of this node does not matter. Right after a timeout
+--- there is no wait, or a missing node would delay each supervisor of a script in turn.
+---@return number
+function M.shared_wait_ms()
+  if of_test() then return math.max(of_test().deadline - core.now(), 0) end
+  return expects_others() and core.now() - timed_out_at > WAIT_MS and WAIT_MS or 0
+end
+
+--- Returns how long `supervisor.start` may still wait, in milliseconds. The first call waits for the host.
 ---@return number
 function M.time_left()
   if of_test() then return math.max(of_test().deadline - core.now(), 0) end
-  if math.max(#configured, core.expect_nodes) < 2 or not core.is_clustered() then return 0 end
+  if not expects_others() then return 0 end
   deadline = deadline or WAIT_MS - cluster.nodes()[1].uptime_ms + core.now()
   return math.max(deadline - core.now(), 0)
 end
@@ -59,7 +74,8 @@ end
 
 ---@param supervisor? string
 ---@param missing string
-function M.log_timeout(supervisor, missing)
+function M.note_timeout(supervisor, missing)
+  timed_out_at = core.now()
   local text = "some expected nodes are missing; placing the children without them"
   log.warn(text, { supervisor = supervisor, missing = missing })
 end
@@ -114,7 +130,7 @@ function M.await(spec)
   if M.time_left() == 0 or not missing_for(true) then return end
   for _, need in ipairs(needs_of(spec)) do
     local missing = await(need, M.time_left())
-    if missing then return M.log_timeout(spec.name, missing) end
+    if missing then return M.note_timeout(spec.name, missing) end
   end
 end
 

@@ -430,6 +430,16 @@ function M.locate(operation, request)
   end
 end
 
+--- Explains why no node has replied about a unit. Waits briefly for the store's service.
+local function describe_silence(request)
+  local store_error = client.current_error()
+  if store_error then return "cannot be reached, because the store is unavailable: " .. store_error end
+  if peers.nodes_with(request.name, peers.can_serve)[1] then
+    return "is owned by a node that is not connected"
+  end
+  return "cannot be reached, because no node of its supervisor has a valid lease and can use the store"
+end
+
 --- Repeats `locate` until the outcome is "running" or "done". After the timeout it raises
 --- `child_start_failed` if the cause is known, and `timeout` otherwise.
 ---@param operation "start"|"change"|"restart"
@@ -444,7 +454,7 @@ function M.locate_until(operation, request, timeout_ms)
     local pause_ms = outcome.retry_in_ms or 0
     if core.now() + pause_ms >= deadline then
       local cause = outcome.cause
-      if not cause then units.fail(request, "timeout", "is owned by a node that is not connected") end
+      if not cause then units.fail(request, "timeout", describe_silence(request)) end
       units.fail(request, "child_start_failed", "is not running: " .. errors.reason_text(cause), cause)
     end
     if pause_ms > 0 then tasks.wait(peers.changed, pause_ms) end

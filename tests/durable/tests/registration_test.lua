@@ -105,3 +105,15 @@ test("after init has failed on one node, hash chooses another", function()
   end
   test.equal(failed > 0, true)
 end)
+
+test("a request that times out because no node has a lease says so", function()
+  on(test.start_node(), "supervisor.start_shared", { name = "other", children = {} }) -- so that leases need renewals
+  require("dozor.routing.shared_supervisor").start_shared { name = "rooms", child_template = { behavior = "room" } } -- only here
+  dozor.sleep(1000) -- simulated time, in which the nodes meet
+  local lease = client.lease
+  client.lease = function() return nil, "cut off by the test" end
+  test.eventually(function() return not peers.me.is_ready end)
+  local _, err = pcall(S.ensure_child, "rooms", "a")
+  client.lease = lease
+  test.equal({ err.code, err.message:match "valid lease" }, { "timeout", "valid lease" })
+end)

@@ -204,6 +204,10 @@ static const struct replacement {
      "choice and -NEVER or NEVER"},
     /* A stale wakeup starts a child that has no messages. */
     {"needless_start", "dozor.coordinator.units", "if not request.only_for_work or", "if true or"},
+    /* A start is repeated if its process has exited before the start is recorded. */
+    {"repeated_start", "dozor.coordinator.units", "if not (started and started.pid) then", "if true then"},
+    /* A stop reaches only the connected nodes. */
+    {"unsaved_stop", "dozor.coordinator.stops", "if not registration.has_shared_store then", "if true then"},
     /* An automatic request id is not saved with its change. */
     {"auto_id_unsaved", "dozor.durable.request_ids", "needs_receipt = has_changed or", "needs_receipt ="},
     /* It is saved even by a read. */

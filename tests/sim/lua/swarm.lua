@@ -122,6 +122,7 @@ end
 
 local function check_node()
   expect(coordinator.call("status").lease.state == "valid", "a node has no lease", dozor.node())
+  if specs.is_season_later then expect(coordinator.call("is_registered", "season"), "a stop ends a later start", dozor.node()) end
   expect(clients.running == 0, "a call has no outcome", "a client still waits")
   for stream, number in pairs(clients.sent) do expect(remembered()["done " .. stream] == number, "a cast is lost", stream) end
   clients.check_invariants()

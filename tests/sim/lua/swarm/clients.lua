@@ -211,6 +211,12 @@ function features.helper(key) count(key, { helper_ms = random(3000) }) end
 
 function features.start_timeout() call("sluggish/" .. random(1000), {}, { expected = "child_start_failed" }) end
 
+function features.short_job(_, client)
+  local name, restart = next_name(client), pick { "transient", "temporary" }
+  local ok = pcall(S.start_child, "chores", { id = name, behavior = "chore", args = { name, restart }, restart = restart })
+  if ok and not remembered()["chore " .. name] then verdict.fail("a start succeeds without init", "%s", name) end
+end
+
 function features.long_handler(key)
   if random(2) == 1 then count(key, { add = true, work_ms = 2600 + random(1400) }) end
 end

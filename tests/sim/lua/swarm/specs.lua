@@ -2,6 +2,7 @@
 
 local dozor = require "dozor"
 local mix = require "swarm.mix"
+local peers = require "dozor.coordinator.peers"
 
 local S = dozor.supervisor
 
@@ -83,6 +84,26 @@ local function compete()
   end
 end
 
+--- n1 stops this supervisor once. That must end every start that came before it, and none that comes after it.
+local function start_season()
+  local remember, remembered = dozor.sim.remember, dozor.sim.remembered
+  local number = (remembered().seasons or 0) + 1
+  remember("seasons", number)
+  local start, children = ("%s %d"):format(dozor.node(), number), {}
+  for i = 1, 3 do children[i] = { id = "s" .. i, behavior = "seasonal", args = { start } } end
+  M.is_season_later = remembered().season == "stopped"
+  S.start_shared { name = "season", strategy = mix.choose("season", { "one_for_one", "one_for_all" }), children = children }
+
+  local has_reached_store = (peers.me.registrations.season or {}).last_stop
+  if remembered().season or not has_reached_store then return end
+  remember("before the stop " .. start, true)
+  if not is_newest then return end
+  dozor.sleep(math.random(15000))
+  remember("season", "stopping")
+  S.stop "season"
+  remember("season", "stopped")
+end
+
 function M.start()
   start_witnesses()
   S.start_shared { name = "ghosts", child_template = { behavior = "witness", args = { { supervisor = "ghosts" } } }, idle_timeout_ms = 20 }
@@ -104,6 +125,8 @@ function M.start()
   if mix.handover then
     S.start_shared { name = "hatches", child_template = { behavior = "hatch" }, idle_timeout_ms = 1000, restart_intensity = TOLERANT }
   end
+  if mix.short_job then S.start_shared { name = "chores", children = {} } end
+  if mix.stopped_supervisor then dozor.spawn(start_season) end
   if mix.spread_tree then start_spread_tickers() end
   if mix.changed_strategy then start_changed_strategy() end
   if mix.rival_supervisors and not mix.is_graceful then

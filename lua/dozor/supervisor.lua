@@ -257,7 +257,7 @@ function M.terminate_child(sup, id)
   call_supervisor(sup, request.TERMINATE_CHILD, id)
 end
 
---- Stops the child until `restart_child` is called. A shared supervisor saves this status in the store.
+--- Stops the child until `restart_child` is called. The store saves this status only for a shared child.
 ---@param sup dozor.Dest
 ---@param id string
 function M.stop_child(sup, id)

@@ -209,5 +209,7 @@ test("if the whole cluster stops, a supervisor only stops its children in order"
   request.call(core.system(), request.DRAIN, true) -- the test's node cannot stop
   pcall(dozor.spawn, "slow_leaver", {}, { node = home })
   leave(other)
-  equal({ journal_after(2000), has_left(home), has_left(other) }, { "-c -b -a", true, true })
+  local journal = journal_after(2000)
+  request.call(core.system(), request.DRAIN, false) -- the later tests run on this node too
+  equal({ journal, has_left(home), has_left(other) }, { "-c -b -a", true, true })
 end)

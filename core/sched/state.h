@@ -46,11 +46,12 @@ struct watched {
     /* Held while the watchdog operates on the worker, and also held by the worker's thread during startup and
      * shutdown. */
     pthread_mutex_t lock;
-    bool on; /* the worker is running its scheduler loop; protected by `lock` */
+    bool on;       /* the worker is running its scheduler loop; protected by `lock` */
+    int thread_id; /* the kernel's id of the worker's thread */
     struct watchdog watch;
-    bool given_up; /* the worker's thread has been locked out of the core (section.h) */
-    bool lost;     /* the system thread has ended the worker's processes */
-    uint64_t given_up_ns;
+    bool given_up;      /* the worker's thread has been locked out of the core (section.h) */
+    bool lost;          /* the system thread has ended the worker's processes */
+    uint64_t inside_ns; /* how long the thread has stayed inside the core since it was locked out */
     enum reason reason;
     _Atomic bool exhausted; /* out of memory; see watchdog_driver_exhausted */
     /* Requests to the worker's thread, which clears them: */

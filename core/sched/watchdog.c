@@ -58,8 +58,8 @@ static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_lim
     uint64_t patience = (d->received ? WATCHDOG_GRACE_MS : WATCHDOG_DEAF_MS) * (uint64_t)NS_PER_MS;
     if (d->waited_ns >= patience)
         return WATCHDOG_LOSE;
-    return seen->now_ns - d->end_requested_ns >= WATCHDOG_AGAIN_MS * (uint64_t)NS_PER_MS ? WATCHDOG_END
-                                                                                         : WATCHDOG_FINE;
+    d->since_end_ns += gap;
+    return d->since_end_ns >= WATCHDOG_AGAIN_MS * (uint64_t)NS_PER_MS ? WATCHDOG_END : WATCHDOG_FINE;
 }
 
 static enum watchdog_verdict wait_at_prompt(struct watchdog *d, const struct watchdog_limits *l, uint64_t gap)
@@ -70,13 +70,26 @@ static enum watchdog_verdict wait_at_prompt(struct watchdog *d, const struct wat
     return !was_reported && d->prompt_ns >= report_ns ? WATCHDOG_PROMPT : WATCHDOG_FINE;
 }
 
+uint64_t watchdog_count(struct watchdog *d, const struct watchdog_limits *l,
+                        const struct watchdog_sight *seen)
+{
+    ASSERT(seen->now_ns >= d->looked_ns);
+    uint64_t gap = within(seen->now_ns - d->looked_ns, 0, GAP_FACTOR * l->every_ns);
+    uint64_t computed = within(seen->cpu_ns - d->cpu_ns, 0, gap);
+    /* A thread that was runnable at either check may have spent the rest of the gap waiting for a core. */
+    bool is_blocked = !seen->is_runnable && !d->was_runnable;
+
+    d->looked_ns = seen->now_ns;
+    d->cpu_ns = seen->cpu_ns;
+    d->was_runnable = seen->is_runnable;
+    return is_blocked ? gap : computed;
+}
+
 enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_limits *l,
                                     const struct watchdog_sight *seen)
 {
-    ASSERT(seen->now_ns >= d->looked_ns);
-    uint64_t gap = seen->now_ns - d->looked_ns, computed = seen->cpu_ns - d->cpu_ns;
-    d->looked_ns = seen->now_ns;
-    d->cpu_ns = seen->cpu_ns;
+    uint64_t computed = seen->cpu_ns - d->cpu_ns;
+    uint64_t gap = watchdog_count(d, l, seen);
     if (seen->turn == 0 || seen->turn != d->turn) {
         d->turn = seen->turn;
         d->age_ns = d->waited_ns = d->prompt_ns = 0;
@@ -84,15 +97,14 @@ enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_li
         d->last = WATCHDOG_FINE;
         return WATCHDOG_FINE;
     }
-    if (gap > GAP_FACTOR * l->every_ns)
-        gap = GAP_FACTOR * l->every_ns;
-    if (seen->is_in_debugger && computed < COMPUTES_NS)
+
+    if (seen->is_in_debugger && !seen->is_runnable && computed < COMPUTES_NS)
         return wait_at_prompt(d, l, gap);
     d->age_ns += (seen->may_block || seen->is_in_debugger) && computed < gap ? computed : gap;
     enum watchdog_verdict verdict = judge(d, l, seen, gap, computed);
     if (verdict != WATCHDOG_FINE)
         d->last = verdict;
     if (verdict == WATCHDOG_END)
-        d->end_requested_ns = seen->now_ns;
+        d->since_end_ns = 0;
     return verdict;
 }

@@ -5,7 +5,7 @@
  * Fails:   never.
  * The age of a turn is measured from the first check that observed the turn to the latest check, so the age
  * is never overestimated. A long gap between two checks (the machine or the program was suspended) is counted
- * as a short gap. */
+ * as a short gap. Time in which the thread waits for a core counts towards none of the times below. */
 #ifndef SCHED_WATCHDOG_H
 #define SCHED_WATCHDOG_H
 
@@ -19,7 +19,7 @@
 #define WATCHDOG_AGAIN_MS     100u /* interval between repeated interruptions of the same turn */
 /* Time allowed for a turn to end once the thread has received an interruption. */
 #define WATCHDOG_GRACE_MS 1000u
-/* Time allowed for the thread to receive an interruption, since the thread may be waiting for a CPU. */
+/* Time allowed for the thread to receive an interruption, since some system calls delay signals. */
 #define WATCHDOG_DEAF_MS 3000u
 
 enum watchdog_verdict {
@@ -43,9 +43,10 @@ struct watchdog_limits {
 /* One observation of a worker. */
 struct watchdog_sight {
     uint64_t now_ns;
-    uint64_t turn;       /* the current turn number; 0: no process is running */
-    uint64_t cpu_ns;     /* total CPU time of the worker's thread */
-    bool may_block;      /* only CPU time counts towards the limit */
+    uint64_t turn;    /* the current turn number; 0: no process is running */
+    uint64_t cpu_ns;  /* total CPU time of the worker's thread */
+    bool is_runnable; /* the thread is running or waiting for a core; false if it is blocked, or if unknown */
+    bool may_block;   /* only CPU time counts towards the limit */
     bool is_in_debugger; /* like may_block, and the thread is left alone while it is blocked */
     bool killed;         /* the running process was sent a KILL */
     bool received;       /* the thread received an interruption since the last check */
@@ -55,9 +56,10 @@ struct watchdog {
     uint64_t turn; /* the turn number at the last check; 0: no process was running */
     uint64_t looked_ns;
     uint64_t cpu_ns;
+    bool was_runnable;
     uint64_t age_ns;
     enum watchdog_verdict last; /* the last verdict on this turn other than FINE */
-    uint64_t end_requested_ns;  /* time of the last END verdict */
+    uint64_t since_end_ns;      /* time since the last END verdict */
     bool received;              /* the thread has received an interruption since the first END */
     /* Time since the thread received the interruption. If no interruption has been received, the time since
      * the first END verdict. */
@@ -68,6 +70,10 @@ struct watchdog {
 /* Derives all limits from max_turn_ms. If max_turn_ms is 0 (no limit), no process is reported or ended for
  * running too long. */
 void watchdog_set_limits(struct watchdog_limits *l, uint64_t max_turn_ms);
+/* Records an observation without judging the turn. Returns how much of the time since the previous observation
+ * counts towards a limit. */
+uint64_t watchdog_count(struct watchdog *d, const struct watchdog_limits *l,
+                        const struct watchdog_sight *seen);
 enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_limits *l,
                                     const struct watchdog_sight *seen);
 

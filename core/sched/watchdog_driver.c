@@ -1,6 +1,10 @@
 #include "sched/watchdog_driver.h"
 
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "sched/alarm.h"
@@ -21,13 +25,44 @@ static void look_again_in(struct watchdog_driver *g, uint64_t ns)
     g->next_ns = ns < g->next_ns ? ns : g->next_ns;
 }
 
+/* --- observing a thread --- */
+
+static uint64_t computed_by(const struct worker *w)
+{
+    clockid_t clock;
+    struct timespec time;
+    if (pthread_getcpuclockid(w->id, &clock) || clock_gettime(clock, &time))
+        return w->watched.watch.cpu_ns;
+    return (uint64_t)time.tv_sec * 1000000000u + (uint64_t)time.tv_nsec;
+}
+
+/* True if the kernel reports that the thread is running or waiting for a core. False if /proc cannot be read.
+ * The kernel's own sum of such waits would not do, because it omits a wait that is still in progress. */
+static bool is_runnable(const struct worker *w)
+{
+    char path[48], stat[64] = "";
+    snprintf(path, sizeof path, "/proc/self/task/%d/stat", w->watched.thread_id);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    ssize_t len = read(fd, stat, sizeof stat - 1);
+    close(fd);
+
+    const char *name_end = len > 0 ? strrchr(stat, ')') : NULL; /* the line begins with "ID (NAME) STATE" */
+    return name_end && strncmp(name_end, ") R", 3) == 0;
+}
+
+static struct watchdog_sight see_thread(const struct worker *w, uint64_t now)
+{
+    return (struct watchdog_sight){.now_ns = now, .cpu_ns = computed_by(w), .is_runnable = is_runnable(w)};
+}
+
 /* --- abandoning a worker --- */
 
-static void give_up(struct worker *w, enum reason reason, uint64_t now)
+static void give_up(struct worker *w, enum reason reason)
 {
     struct watched *d = &w->watched;
     d->given_up = true;
-    d->given_up_ns = now;
     d->reason = reason;
     section_close(&w->section);
     worker_wake(w); /* the thread may have finished its turn and be asleep inside the core */
@@ -42,35 +77,30 @@ static void go_on_losing(struct worker *system, struct worker *w, uint64_t now)
         loss_of_worker(system, w);
         return;
     }
+
+    struct watchdog_sight seen = see_thread(w, now);
     look_again_in(g, AT_ONCE_NS);
-    if (now - d->given_up_ns < WATCHDOG_SECTION_MS * (uint64_t)NS_PER_MS)
+    d->inside_ns += watchdog_count(&d->watch, &g->limits, &seen);
+    if (d->inside_ns < WATCHDOG_SECTION_MS * (uint64_t)NS_PER_MS)
         return;
-    d->given_up_ns = now;
+    d->inside_ns = 0;
     g->hooks.failed(g->hooks.ctx, &system->thread,
                     "a finaliser or metamethod on a lost worker has not returned");
 }
 
 /* --- checking the workers --- */
 
-static uint64_t computed_by(const struct worker *w)
-{
-    clockid_t clock;
-    struct timespec time;
-    if (pthread_getcpuclockid(w->id, &clock) || clock_gettime(clock, &time))
-        return w->watched.watch.cpu_ns;
-    return (uint64_t)time.tv_sec * 1000000000u + (uint64_t)time.tv_nsec;
-}
-
 static struct watchdog_sight see(struct worker *w, uint64_t now)
 {
     struct watched *d = &w->watched;
     const struct watchdog_hooks *hooks = &w->sched->watchdog.hooks;
-    struct watchdog_sight seen = {.now_ns = now, .cpu_ns = d->watch.cpu_ns};
     /* acquire: pairs with the release in sched_turn_begin and sched_turn_end. */
-    seen.turn = atomic_load_explicit(&w->turn, memory_order_acquire);
-    if (seen.turn == 0)
-        return seen;
-    seen.cpu_ns = computed_by(w);
+    uint64_t turn = atomic_load_explicit(&w->turn, memory_order_acquire);
+    if (turn == 0)
+        return (struct watchdog_sight){.now_ns = now, .cpu_ns = d->watch.cpu_ns};
+
+    struct watchdog_sight seen = see_thread(w, now);
+    seen.turn = turn;
     seen.may_block = atomic_load_explicit(&w->may_block, memory_order_relaxed);
     seen.is_in_debugger = hooks->is_in_debugger(hooks->ctx, w);
     seen.killed = table_is_killed(&w->thread.rt->table, worker_running(w));
@@ -119,14 +149,14 @@ static void judge(struct worker *system, struct worker *w, uint64_t now)
     else if (verdict == WATCHDOG_PROMPT)
         alarm_prompt(&system->thread, worker_running(w));
     else if (verdict == WATCHDOG_LOSE)
-        give_up(w, REASON_WORKER_STUCK, now);
+        give_up(w, REASON_WORKER_STUCK);
 }
 
 static void look_at(struct worker *system, struct worker *w, uint64_t now)
 {
     struct watched *d = &w->watched;
     if (!d->given_up && atomic_load_explicit(&d->exhausted, memory_order_acquire))
-        give_up(w, REASON_OUT_OF_MEMORY, now);
+        give_up(w, REASON_OUT_OF_MEMORY);
     if (!d->given_up)
         judge(system, w, now);
     if (d->given_up && !d->lost)

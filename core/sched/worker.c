@@ -2,6 +2,8 @@
 
 #include <malloc.h>
 #include <stddef.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -191,6 +193,7 @@ static void begin_watched(struct worker *w)
     }
     pthread_mutex_lock(&w->watched.lock);
     w->watched.on = true;
+    w->watched.thread_id = (int)syscall(SYS_gettid);
     pthread_mutex_unlock(&w->watched.lock);
 }
 

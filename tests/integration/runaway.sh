@@ -176,16 +176,17 @@ local function stick(where)
     before[child.id] = { pid = child.pid, worker = dozor.info(child.pid).worker }
     down[child.id] = dozor.monitor(child.pid)
   end
-  local began = dozor.now()
+  local began, began_cpu = dozor.now(), os.clock()
   if where == "own code" then
-    local ok, err = pcall(dozor.call, before.stuck.pid, where)
+    local ok, err = pcall(dozor.call, before.stuck.pid, where, 60000)
     print("caller", ok, err.code, err.reason)
   else
     dozor.cast(before.stuck.pid, where)
   end
-  local reason = dozor.receive(10000, function(m) return m.ref == down.stuck end).reason
+  local reason = dozor.receive(60000, function(m) return m.ref == down.stuck end).reason
   while not restarted(sup, before) do dozor.sleep(5) end
   local took = dozor.now() - began
+  if where ~= "blocked" then took = math.min(took, (os.clock() - began_cpu) * 1000) end -- without waits for a core
   print(where, reason, dozor.call(dozor.supervisor.child(sup, "stuck").pid, "hello"), took < 5000 or took)
   dozor.supervisor.stop(sup)
 end
@@ -206,7 +207,7 @@ hanging_c_child_of_a_shared_supervisor_restarts_on_a_new_worker() {
 local dozor = require "dozor"
 dozor.supervisor.start_shared { name = "units", child_template = { behavior = "stuck" } }
 local unit = dozor.address("units", "c")
-local _, err = pcall(dozor.call, unit, "core")
+local _, err = pcall(dozor.call, unit, "core", 60000)
 print(err.code, err.reason, dozor.call(unit, "hello"))
 dozor.shutdown(0)
 LUA
@@ -264,7 +265,31 @@ LUA
   ! says spin s3cret || fail "the password is shown"
 }
 
+# Eight processes share one core, so the turn lasts about eight times as long as it computes.
+waiting_for_a_core_is_not_a_long_turn() {
+  write behaviors/burner.lua <<'LUA'
+return { init = function() return {} end, handle_call = function(seconds)
+  local till = os.clock() + seconds
+  while os.clock() < till do end
+  return "done"
+end }
+LUA
+  write crowded.lua <<'LUA'
+local dozor = require "dozor"
+local sup = dozor.supervisor.start { children = { { id = "c", behavior = "burner" } } }
+print(dozor.call(dozor.supervisor.child(sup, "c").pid, 0.2, "infinity"))
+dozor.shutdown(0)
+LUA
+  local core
+  core="$(sed -nE 's/^Cpus_allowed_list:\s*([0-9]+).*/\1/p' /proc/self/status)"
+  for _ in {1..7}; do start rival taskset -c "$core" bash -c 'while ((SECONDS < 120)); do :; done'; done
+  run 0 taskset -c "$core" "$dozor" run --workers 1 --max-turn-ms 1000 "$work/crowded.lua"
+  expect out "done"
+  ! says err "running for a long time" || fail "the wait for a core was reported as a long turn"
+}
+
 run_tests \
+  waiting_for_a_core_is_not_a_long_turn \
   a_runaway_in_a_durable_message_is_reported_with_that_message \
   a_runaway_is_reported_with_its_message \
   eight_lost_workers_end_the_host_with_70 \

@@ -217,6 +217,58 @@ static void hook_that_computes_is_not_taken_for_a_prompt(void **state)
     expect(&d, "report 400;tell 500;end 800;");
 }
 
+static void waiting_for_a_core_does_not_count_towards_the_turn(void **state)
+{
+    struct dog d;
+    (void)state;
+    dog_init(&d, 800);
+    d.seen.is_runnable = true;
+    d.computes = 0;
+    stay(&d, 7, 60000);
+    d.seen.is_in_debugger = true;
+    stay(&d, 7, 100000);
+    expect(&d, "");
+
+    d.seen.is_in_debugger = false;
+    d.computes = 10;
+    stay(&d, 7, 108001);
+    expect(&d, "report 104000;tell 104100;end 108000;");
+}
+
+static void waiting_for_a_core_neither_repeats_an_interruption_nor_loses_the_worker(void **state)
+{
+    (void)state;
+    for (int deaf = 0; deaf <= 1; deaf++) {
+        struct dog d;
+        dog_init(&d, 800);
+        d.seen.is_runnable = d.seen.killed = true;
+        d.computes = 0;
+        stay(&d, 7, 101);
+        expect(&d, "end 100;");
+
+        d.seen.received = !deaf;
+        for (int i = 0; i < 6000; i++) {
+            assert_int_equal(watchdog_look(&d.watch, &d.limits, &d.seen), WATCHDOG_FINE);
+            pass(&d, 10 * MS);
+        }
+    }
+}
+
+static void a_gap_counts_as_blocked_only_if_both_checks_saw_that(void **state)
+{
+    struct dog d;
+    (void)state;
+    dog_init(&d, 800);
+    d.computes = 10;
+    const bool is_runnable[] = {true, false, false, true};
+    const uint64_t counted_ms[] = {10, 10, 100, 10};
+    for (size_t i = 0; i < 4; i++) {
+        pass(&d, 100 * MS);
+        d.seen.is_runnable = is_runnable[i];
+        assert_int_equal(watchdog_count(&d.watch, &d.limits, &d.seen), counted_ms[i] * MS);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -233,6 +285,9 @@ int main(void)
         cmocka_unit_test(gap_between_watchdog_checks_is_capped),
         cmocka_unit_test(thread_that_ignores_signals_gets_three_seconds),
         cmocka_unit_test(watchdog_does_nothing_without_a_limit),
+        cmocka_unit_test(waiting_for_a_core_does_not_count_towards_the_turn),
+        cmocka_unit_test(waiting_for_a_core_neither_repeats_an_interruption_nor_loses_the_worker),
+        cmocka_unit_test(a_gap_counts_as_blocked_only_if_both_checks_saw_that),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -26,10 +26,10 @@ end
 local function sample_nodes(only, duration_ms)
   local command = core.self()
   return nodes.on_each(only, duration_ms + REPORT_MS, function(node)
-    local options = { node = node, name = "$profiler", own_worker = true, timeout_ms = nodes.LIMIT_MS }
+    -- A timeout would kill the starting process. A late one exits by itself, because it monitors the command.
+    local options = { node = node, name = "$profiler", own_worker = true, timeout_ms = "infinity" }
     local ok, pid = pcall(spawn.hidden, "@profiler", { command, duration_ms }, options) ---@type boolean, any
     if not ok then error(pid.code == "name_taken" and "another profile is running" or pid, 0) end
-    if not pid then error({ code = "timeout" }, 0) end
     return process.call(pid, true, "infinity")
   end)
 end

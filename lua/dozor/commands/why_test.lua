@@ -89,9 +89,7 @@ local function fail(...) error(text.format(...), 0) end
 -- --------------------------------------------------------------------------------------------- collecting --
 
 local function read_store(path, node)
-  local runner = nodes.new_runner(node)
-  local work = runner.query("stored_work", path, READ_MS)
-  runner.close()
+  local work = nodes.query_one("stored_work", path, node, READ_MS)
   return work or { value = false, alarms = false, args = false }
 end
 

@@ -1,5 +1,8 @@
 --- nodes.lua - runs a function of queries.lua on the nodes of the cluster in parallel, over the existing
 --- connections. On a remote node, the query runs in the process "@query", which has a dedicated worker.
+---
+--- A query that is late is left to finish, because a kill could cost a slow node a worker. Until it has
+--- finished, this Lua state does not send the same query to that node again.
 
 local core = require "dozor.core"
 local ports = require "dozor.runtime.ports"
@@ -16,36 +19,72 @@ M.LIMIT_MS = 1700
 --- Idle "@query" processes by node. They are reused, because starting one takes 20 ms.
 local idle_runners = {}
 
+---@class dozor.control.Query
+---@field node string
+---@field name string
+---@field args any
+---@field again? boolean
+---@field deadline number
+
+--- The unfinished queries, by the helper process that waits for each.
+---@type table<dozor.Pid, dozor.control.Query>
+local unfinished = {}
+
+local function raise_timeout(node) error({ code = "timeout", message = node .. " is not responding" }, 0) end
+
 local function start_runner(node, timeout_ms)
   local pid = spawn.hidden("@query", {}, { node = node, own_worker = true, timeout_ms = timeout_ms })
-  if not pid then error({ code = "timeout", message = node .. " is not responding" }, 0) end
-  return pid
+  return pid or raise_timeout(node)
 end
 
-local function call_or_kill(pid, request, timeout_ms)
-  local ok, reply = pcall(process.call, pid, request, timeout_ms)
-  if ok then return reply end
-  process.kill(pid) -- the query may be in an endless loop
-  error(reply, 0)
-end
+local function close_runner(pid) process.send(pid, "close") end
 
---- Runs a query in a "@query" process on `node`, and returns its result.
-local function call_runner(node, query, args, timeout_ms, again)
-  local deadline = core.now() + timeout_ms
-  local idle = idle_runners[node] or {}
-  idle_runners[node] = idle
-  local pid = again and table.remove(idle)
-  if not pid or not process.alive(pid) then pid = start_runner(node, timeout_ms) end
-  local request = { query = query, args = args, again = again }
-  local reply = call_or_kill(pid, request, math.max(1, deadline - core.now()))
-  if again then idle[#idle + 1] = pid end
+--- Runs a query in a "@query" process on its node, and returns its result. The start has no timeout, because
+--- cancelling it would kill the process.
+---@param query dozor.control.Query
+local function call_runner(query)
+  local idle = idle_runners[query.node] or {}
+  idle_runners[query.node] = idle
+  local pid = query.again and table.remove(idle)
+  if not pid or not process.alive(pid) then pid = start_runner(query.node, "infinity") end
+  if core.now() >= query.deadline then -- the command has reported a timeout, so the query must not act now
+    close_runner(pid)
+    raise_timeout(query.node)
+  end
+
+  local reply = process.call(pid, { query = query.name, args = query.args, again = query.again }, "infinity")
+  if query.again then idle[#idle + 1] = pid end
   if reply.error then error(reply.error, 0) end
   return reply.value
 end
 
-local function run_query(node, query, args, timeout_ms, again)
-  if node == core.node() then return ports.queries[query](args) end
-  return call_runner(node, query, args, timeout_ms, again)
+--- Returns the helper of a late query with the same name and node, or nil.
+local function find_late(query)
+  for pid, other in pairs(unfinished) do
+    if other.node == query.node and other.name == query.name and other.deadline <= core.now() then
+      return pid
+    end
+  end
+end
+
+--- Runs a query and returns its result, however late that is. Call it in a helper process of `at_once`, whose
+--- exit tells other queries that this one has finished.
+---@param query dozor.control.Query
+local function run_query(query)
+  for late in find_late, query do
+    process.monitor(late)
+    if not process.receive(math.max(query.deadline - core.now(), 0)) then raise_timeout(query.node) end
+    unfinished[late] = nil -- its helper may have been killed
+  end
+
+  unfinished[core.self()] = query
+  local ok, value = pcall(function()
+    if query.node ~= core.node() then return call_runner(query) end
+    return ports.queries[query.name](query.args)
+  end)
+  unfinished[core.self()] = nil
+  if not ok then error(value, 0) end
+  return value
 end
 
 --- Runs work(item) for all items concurrently. Returns when all have finished or the timeout expires.
@@ -162,8 +201,11 @@ end
 ---@return { node: string, value: any }[] replies
 ---@return { node: string, why: string, stopping?: boolean }[] silent
 function M.query(query, args, only, again)
-  local function run(node) return run_query(node, query, args, M.LIMIT_MS, again) end
-  return M.on_each(only, M.LIMIT_MS + 100, run)
+  local deadline = core.now() + M.LIMIT_MS
+  local function run(node)
+    return run_query { node = node, name = query, args = args, again = again, deadline = deadline }
+  end
+  return M.on_each(only, M.LIMIT_MS, run)
 end
 
 --- Prints a warning for each node that did not reply.
@@ -177,12 +219,24 @@ end
 
 --- Runs a query on one node, and returns its result. Raises on failure.
 ---@param node string the node's id
-function M.query_one(query, args, node) return run_query(node, query, args, M.LIMIT_MS) end
+---@param timeout_ms? number by default LIMIT_MS on another node, and no limit on this one
+function M.query_one(query, args, node, timeout_ms)
+  if node == core.node() and not timeout_ms then return ports.queries[query](args) end
+  timeout_ms = timeout_ms or M.LIMIT_MS
+  local request = { node = node, name = query, args = args, deadline = core.now() + timeout_ms }
+  local result = M.at_once({ request }, run_query, timeout_ms)[1] or raise_timeout(node)
+  if not result.ok then error(result.value, 0) end
+  return result.value
+end
 
---- Runs a query on a dedicated worker of this node, so that an endless loop only causes a timeout.
-function M.query_isolated(query, args) return call_runner(core.node(), query, args, M.LIMIT_MS) end
+local function call_or_kill(pid, request, timeout_ms)
+  local ok, reply = pcall(process.call, pid, request, timeout_ms)
+  if ok then return reply end
+  process.kill(pid) -- the user's code may be in an endless loop
+  error(reply, 0)
+end
 
---- Starts a "@query" process that no other command uses. `query` raises on failure, and after
+--- Starts a "@query" process for queries that run a user's code. `query` raises on failure, and after
 --- a timeout the process is gone. A helper waits for the reply, so that a query which never ends is killed
 --- even if the command has been interrupted.
 ---@param node string
@@ -195,12 +249,20 @@ function M.new_runner(node)
     if reply.error then error(reply.error, 0) end
     return reply.value
   end
-  return { query = query, close = function() process.kill(pid) end }
+  return { query = query, close = function() close_runner(pid) end }
+end
+
+--- Runs a user's code on a dedicated worker of this node, so that an endless loop only causes a timeout.
+function M.query_isolated(query, args)
+  local runner = M.new_runner(core.node())
+  local value = runner.query(query, args, M.LIMIT_MS)
+  runner.close()
+  return value
 end
 
 local IDLE_MS = 5000 -- a "@query" process exits after being idle for this long
 
---- The body of the process "@query".
+--- The body of the process "@query". Any message other than a call ends it.
 function M.run_queries()
   repeat
     local call = process.receive(IDLE_MS)

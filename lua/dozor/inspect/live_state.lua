@@ -18,7 +18,10 @@ function M.read(pid)
   local info, is_busy = nodes.try(process.info, pid, LIVE_MS)
   if is_busy then error("cannot read the live state: the process's worker thread is busy", 0) end
   if not info or not info.worker then return false end
-  local reader = spawn.hidden("@inspect", {}, { worker = info.worker, timeout_ms = LIVE_MS })
+
+  -- The start has no timeout of its own, which would kill the reader on a worker that other processes use.
+  local options = { worker = info.worker, timeout_ms = "infinity" }
+  local reader = nodes.try(function() return spawn.hidden("@inspect", {}, options) end, true, LIVE_MS)
   if not reader then error("cannot read the live state: the process's worker thread is busy", 0) end
   local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES }, LIVE_MS)
   if not found then return false end

@@ -1,0 +1,45 @@
+--- queries_test.lua - the commands' queries do no harm to a node that replies late.
+
+local dozor = require "dozor"
+local nodes = require "dozor.control.nodes"
+local test = require "dozor.test"
+
+local function check_late_queries(node)
+  dozor.stop(dozor.spawn("extra_query", {}, { node = node }))
+  local me = dozor.self()
+  for i = 1, 6 do
+    local _, silent = nodes.query("ask", me, node, i % 2 == 0)
+    test.equal(silent[1].why, "is not responding")
+    test.raises("is not responding", function()
+      local _, err = pcall(nodes.query_one, "ask", me, node, 100)
+      error(err.message)
+    end)
+  end
+
+  local late = dozor.receive(0)
+  test.equal(dozor.alive(late.message), true)
+  test.equal(dozor.receive(0), nil)
+  test.equal(#nodes.query("event_hub", nil, node), 1)
+
+  -- A query that has waited for the late one runs as soon as that has finished.
+  dozor.spawn(function() dozor.send(me, nodes.query("ask", me, node)[1].value) end)
+  test.equal(dozor.receive(500), nil)
+  dozor.reply(late.from, "late")
+  dozor.reply(dozor.receive(500).from, "in time")
+  test.equal(dozor.receive(500), "in time")
+  test.eventually(function() return not dozor.alive(late.message) end)
+end
+
+test("a late query on another node is neither killed nor repeated", function() check_late_queries(test.start_node()) end)
+
+test("a late query on this node is neither killed nor repeated", function() check_late_queries(dozor.node()) end)
+
+test("queries that are not late run concurrently", function()
+  local node, me = test.start_node(), dozor.self()
+  dozor.stop(dozor.spawn("extra_query", {}, { node = node }))
+  for _ = 1, 2 do
+    dozor.spawn(function() dozor.send(me, nodes.query_one("ask", me, node)) end)
+  end
+  for i, call in ipairs { dozor.receive(1000), dozor.receive(1000) } do dozor.reply(call.from, i) end
+  test.equal(dozor.receive(500) + dozor.receive(500), 3)
+end)

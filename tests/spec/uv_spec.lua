@@ -62,3 +62,61 @@ it("handles close with the process that created them", function()
   equal(mine:is_closing(), false)
   mine:close()
 end)
+
+describe("libuv does not abort the program", function()
+  local function open_pipe(fd)
+    local pipe = uv.new_pipe()
+    assert(pipe:open(fd))
+    return pipe
+  end
+
+  it("for an empty list, which a stream treats as an empty string", function()
+    local fds = uv.socketpair()
+    local writer, reader = open_pipe(fds[1]), open_pipe(fds[2])
+    equal(dozor.await(function(done) writer:write({}, done) end, 5000), nil)
+    truthy(uv.write(writer, {}))
+    equal(writer:try_write {}, 0)
+    equal(select(3, writer:write2({}, reader)), "EINVAL")
+    equal(select(3, uv.try_write2(writer, {}, reader)), nil)
+    contains(raises("bad_argument", writer.write, writer, { line = "x" }), "a list of strings")
+
+    writer:write { "a", "b" }
+    equal(select(2, dozor.await(function(done) reader:read_start(done) end, 5000)), "ab")
+  end)
+
+  it("for an empty list, which is an empty datagram", function()
+    local udp = uv.new_udp()
+    assert(udp:bind("127.0.0.1", 0))
+    local port = udp:getsockname().port
+    equal(udp:try_send({}, "127.0.0.1", port), 0)
+    equal(dozor.await(function(done) uv.udp_send(udp, {}, "127.0.0.1", port, done) end, 5000), nil)
+    equal(select(2, dozor.await(function(done) udp:recv_start(done) end, 5000)), "")
+  end)
+
+  it("for a pipe that reads a file", function()
+    for _, path in ipairs { "/dev/null", ROOT .. "README.md", ROOT .. "docs" } do
+      local pipe = open_pipe(assert(uv.fs_open(path, "r", 0)))
+      contains(select(2, pipe:read_start(print)), "use fs_read")
+    end
+  end)
+
+  it("for a listener that listens again or connects", function()
+    local listener = uv.new_tcp()
+    assert(listener:bind("127.0.0.1", 0))
+    assert(listener:listen(8, print))
+    contains(select(2, listener:listen(8, print)), "already listening")
+    contains(select(2, uv.tcp_connect(listener, "127.0.0.1", 9, print)), "is listening")
+  end)
+
+  it("for a closed pipe that is given to a program", function()
+    local pipe = uv.new_pipe()
+    pipe:close()
+    contains(select(2, uv.spawn("true", { stdio = { nil, pipe } })), "a handle in stdio is closed")
+  end)
+
+  it("for a closed socket that joins a multicast group", function()
+    local udp = uv.new_udp()
+    udp:close()
+    contains(select(2, udp:set_membership("239.255.0.1", "127.0.0.1", "join")), "the handle is closed")
+  end)
+end)

@@ -99,7 +99,18 @@ end
 
 -- ----------------------------------------------------------------------------------------------- wrapping --
 
+local function is_closed(handle)
+  if type(handle) ~= "userdata" then return false end
+  local is_handle, closing = pcall(luv.is_closing, handle)
+  return is_handle and closing
+end
+
 local function spawn(path, options, on_exit)
+  local stdio = type(options) == "table" and options.stdio
+  for _, stream in pairs(type(stdio) == "table" and stdio or {}) do
+    if is_closed(stream) then return nil, "EINVAL: a handle in stdio is closed", "EINVAL" end
+  end
+
   -- Let luv raise the error for an invalid callback.
   if on_exit ~= nil and type(on_exit) ~= "function" then return luv.spawn(path, options, on_exit) end
   local function ended(...)
@@ -132,13 +143,18 @@ local function mark_joined(thread)
   threads[thread] = nil
 end
 
-local function is_closed(handle)
-  if type(handle) ~= "userdata" then return false end
-  local is_handle, closing = pcall(luv.is_closing, handle)
-  return is_handle and closing
-end
-
-local NEEDS_OPEN = util.set_of { "start", "stop", "oneshot", "connect", "accept", "open", "bind", "send" }
+local NEEDS_OPEN = util.set_of {
+  "start",
+  "stop",
+  "oneshot",
+  "connect",
+  "listen",
+  "accept",
+  "open",
+  "bind",
+  "send",
+  "membership",
+}
 
 --- Guards a luv function against closed handles. A handle is closed when its process ends, but other
 --- processes may still refer to it. For most kinds of handle, libuv would abort the program.
@@ -148,6 +164,49 @@ local function unless_closed(verb, fn)
     if not (is_closed(handle) or verb == "accept" and is_closed(client)) then return fn(...) end
     if verb == "stop" then return 0 end
     return nil, "EINVAL: the handle is closed", "EINVAL"
+  end
+end
+
+local TAKES_DATA = util.set_of { "write", "write2", "send" }
+
+--- Guards a luv function against an empty list of strings, for which libuv would abort the program.
+local function unless_empty(name, fn)
+  return function(...)
+    local handle, data = ...
+    if type(data) ~= "table" or #data > 0 then return fn(...) end
+    if name:find "send" and luv.handle_get_type(handle) == "async" then return fn(...) end -- it takes values
+    if next(data) ~= nil then
+      errors.raise("bad_argument", ("uv.%s: data must be a string or a list of strings"):format(name))
+    end
+    return fn(handle, "", select(3, ...))
+  end
+end
+
+-- stream -> the operations after which libuv would abort the program, each with the reason to refuse it
+local refusals = setmetatable({}, { __mode = "k" })
+local FOR_FILE = { read_start = "a file cannot be read as a stream; use fs_read" }
+local FOR_LISTENER = { listen = "the handle is already listening", connect = "the handle is listening" }
+local IS_GUARDED = util.set_of { "open", "read_start", "listen", "connect" }
+
+--- False for a descriptor that the event loop cannot watch, such as a file or /dev/null.
+local function can_poll(fd)
+  if (luv.guess_handle(fd) or "file") ~= "file" then return true end
+  local probe, _, code = luv.new_poll(fd)
+  if probe then luv.close(probe) end
+  return code ~= "EPERM"
+end
+
+--- Guards an operation on a stream against what the stream's earlier operations have ruled out.
+local function unless_refused(operation, fn)
+  local function note(stream, fd, ok, ...)
+    if ok and operation == "listen" then refusals[stream] = FOR_LISTENER end
+    if ok and operation == "open" and not can_poll(fd) then refusals[stream] = FOR_FILE end
+    return ok, ...
+  end
+  return function(stream, ...)
+    local why = refusals[stream] and refusals[stream][operation]
+    if why then return nil, "EINVAL: " .. why, "EINVAL" end
+    return note(stream, (...), fn(stream, ...))
   end
 end
 
@@ -170,6 +229,9 @@ local function wrap(name, fn)
     end
   end
   local verb = name:gsub("^.*_", "")
+  if TAKES_DATA[verb] then fn = unless_empty(name, fn) end
+  local operation = name:gsub("^tcp_", ""):gsub("^pipe_", "")
+  if IS_GUARDED[operation] then fn = unless_refused(operation, fn) end
   if NEEDS_OPEN[verb] then fn = unless_closed(verb, fn) end
   if name:find "start" or name:find "again" then
     return function(...)

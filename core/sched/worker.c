@@ -92,6 +92,7 @@ static void on_wake(uv_async_t *wake)
 static void before_poll(uv_prepare_t *prepare)
 {
     struct worker *w = prepare->data;
+    uv_update_time(prepare->loop); /* the poll's timeout must allow for the time that callbacks have taken */
     if (worker_has_work(w) || sched_next_ns(w) < w->alarm_due_ns)
         uv_stop(prepare->loop);
 }

@@ -34,6 +34,23 @@ describe("a callback", function()
     equal(expect_message(), { dozor.self(), "cannot_wait" })
   end)
 
+  for _, case in ipairs { { delay_ms = 0, work_ms = 0 }, { delay_ms = 1, work_ms = 3 } } do
+    it(("that restarts its timer after %d ms lets the processes run"):format(case.delay_ms), function()
+      local calls, last_ms = 0, 0
+      for _, timer in ipairs { uv.new_timer(), uv.new_timer() } do
+        local function poll()
+          calls = calls + 1
+          truthy(uv.now() >= last_ms, "a clock that does not go back")
+          if case.work_ms > 0 then uv.sleep(case.work_ms) end
+          timer:start(case.delay_ms, 0, poll)
+          last_ms = uv.now()
+        end
+        poll()
+      end
+      wait_until(function() return calls > 20 end)
+    end)
+  end
+
   it("can end an await", function()
     local err, stat = dozor.await(function(done) uv.fs_stat("/", done) end, 5000)
     equal({ err, stat.type }, { nil, "directory" })

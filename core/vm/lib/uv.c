@@ -155,15 +155,14 @@ static int call_as(lua_State *L, struct vm *vm, struct vm_frame *frame, int narg
     return status ? -status : lua_gettop(L) - base + 1;
 }
 
-/* Implements luv_CFpcall. The callback and its arguments are on the stack. Only callbacks that uv_own has
+/* The callback and its arguments are on the stack. Only callbacks that uv_own has
  * wrapped are called. If their process has exited, they are passed to `lose` in handles.lua instead. */
-static int call_callback(lua_State *L, int nargs, int nresults, int flags)
+static int call_owned(lua_State *L, int nargs, int nresults)
 {
     int at = lua_gettop(L) - nargs;
     struct vm *vm = vm_state(L);
     struct vm_frame frame;
     struct pid pid;
-    (void)flags;
     if (lua_tocfunction(L, at) == owned && lua_getupvalue(L, at, 2)) {
         bool known = vm_to_pid(L, -1, &pid);
         lua_pop(L, 1);
@@ -179,6 +178,19 @@ static int call_callback(lua_State *L, int nargs, int nresults, int flags)
     }
     lua_settop(L, at - 1);
     return -LUA_ERRRUN;
+}
+
+/* Implements luv_CFpcall. Before 1.45, libuv runs timers until none is due at the loop's cached time, which
+ * a callback advances when it starts a timer. Restoring that time leaves such timers to the next iteration.
+ * Otherwise they could keep the worker inside libuv for ever. */
+static int call_callback(lua_State *L, int nargs, int nresults, int flags)
+{
+    uv_loop_t *loop = &worker_of_thread(vm_thread(L))->loop;
+    uint64_t time = loop->time;
+    (void)flags;
+    int results = call_owned(L, nargs, nresults);
+    loop->time = time;
+    return results;
 }
 
 /* --- requests --- */

@@ -316,7 +316,7 @@ static int setup(lua_State *L)
     vm->registry = lua_topointer(L, LUA_REGISTRYINDEX);
     vm->globals = lua_topointer(L, LUA_GLOBALSINDEX);
     traceback_open(L);
-    interrupt_wrap_debug(L);
+    interrupt_wrap_libraries(L);
     vm_add_searcher(L);
     boot(L, vm);
     release_init(L, vm);

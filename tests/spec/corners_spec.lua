@@ -53,6 +53,20 @@ describe("errors", function()
     end
   end)
 
+  it("of a debug hook in the reader of load leave the process able to wait", function()
+    local chunk, err = load(function()
+      debug.sethook(function()
+        debug.sethook()
+        error "enough"
+      end, "", 10)
+      for _ = 1, 20 do tostring(1) end
+    end)
+    equal(chunk, nil)
+    contains(err, "enough")
+    equal(dozor.receive(1), nil)
+    contains(select(2, pcall(function() load {} end)), "bad argument #1 to 'load'")
+  end)
+
   it("that are too large for a message are truncated, not lost", function()
     local huge = ("x"):rep(17 * 1024 * 1024)
     for _, value in ipairs { huge, { code = "mine", data = huge } } do

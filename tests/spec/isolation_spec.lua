@@ -97,6 +97,27 @@ describe("dozor's own code", function()
   end)
 end)
 
+describe("code that catches errors does not hide a runaway", function()
+  local function neighbour()
+    for _ = 1, 3 do dozor.sleep(1) end
+  end
+
+  for name, catch in pairs {
+    load = function() load(spin) end,
+    loadstring = function() loadstring(spin) end,
+    ["a loop around load"] = function() while true do load(spin) end end,
+    ["the handler of xpcall"] = function() xpcall(spin, spin) end,
+    ["coroutine.resume"] = function() coroutine.resume(coroutine.create(spin)) end,
+  } do
+    it(name, function()
+      local has_continued = false
+      equal(exit_reason(function() catch() has_continued = true end), "runaway")
+      equal(has_continued, false)
+      equal(exit_reason(neighbour), "normal")
+    end)
+  end
+end)
+
 it("a behaviour cannot assign to a standard global", function()
   local compile = require("dozor.runtime.behaviors").compile
   contains(raises("init_failed", compile, "x", "type = 1", "x.lua").message, "standard global 'type'")

@@ -444,22 +444,6 @@ static int prompt(lua_State *L)
     return 0;
 }
 
-static void wrap_debug_function(lua_State *L, const char *name, lua_CFunction wrapper)
-{
-    lua_getglobal(L, "debug");
-    lua_getfield(L, -1, name);
-    lua_pushcclosure(L, wrapper, 1);
-    lua_setfield(L, -2, name);
-    lua_pop(L, 1);
-}
-
-void interrupt_wrap_debug(lua_State *L)
-{
-    wrap_debug_function(L, "debug", prompt);
-    wrap_debug_function(L, "gethook", get_hook);
-    wrap_debug_function(L, "sethook", set_hook);
-}
-
 /* Debuggers that are written in Lua show their prompt inside a hook. */
 bool interrupt_is_in_debugger(struct vm *vm)
 {
@@ -467,6 +451,41 @@ bool interrupt_is_in_debugger(struct vm *vm)
     uint8_t hooks = __atomic_load_n(&G(vm->L)->hookmask, __ATOMIC_RELAXED);
     return (hooks & (HOOK_ACTIVE | HOOK_GC | HOOK_VMEVENT)) == HOOK_ACTIVE ||
            atomic_load_explicit(&vm->interrupt.prompts, memory_order_relaxed) > 0;
+}
+
+/* --- standard functions that catch errors --- */
+
+/* load and loadstring. If a hook raises an error in the reader function, LuaJIT catches the error but still
+ * considers the hook to be running. That blocks all hooks, and makes the next wait corrupt its stack. */
+static int load_chunk(lua_State *L)
+{
+    bool was_in_hook = hook_active(G(L));
+    /* The original runs in this frame, so that its errors name the function and the caller's line. */
+    int results = lua_tocfunction(L, lua_upvalueindex(1))(L);
+    if (!was_in_hook && hook_active(G(L)))
+        hook_leave(G(L));
+    return results;
+}
+
+/* Replaces a function in the table on top of the stack. The original becomes upvalue 1 of the wrapper. */
+static void wrap_field(lua_State *L, const char *name, lua_CFunction wrapper)
+{
+    lua_getfield(L, -1, name);
+    lua_pushcclosure(L, wrapper, 1);
+    lua_setfield(L, -2, name);
+}
+
+void interrupt_wrap_libraries(lua_State *L)
+{
+    lua_getglobal(L, "debug");
+    wrap_field(L, "debug", prompt);
+    wrap_field(L, "gethook", get_hook);
+    wrap_field(L, "sethook", set_hook);
+
+    lua_pushvalue(L, LUA_GLOBALSINDEX);
+    wrap_field(L, "load", load_chunk);
+    wrap_field(L, "loadstring", load_chunk);
+    lua_pop(L, 2);
 }
 
 /* --- the signal --- */

@@ -34,8 +34,8 @@ void interrupt_close(struct vm *vm);
 /* Sends the signal, whose handler will run on the vm's thread. */
 void interrupt_signal(struct vm *vm);
 
-/* Replaces the functions of the library `debug` that interruptions must know about. */
-void interrupt_wrap_debug(lua_State *L);
+/* Replaces the standard functions that set hooks, or that mishandle a hook's error. */
+void interrupt_wrap_libraries(lua_State *L);
 /* True if the thread is in debug.debug or in a debug hook. */
 bool interrupt_is_in_debugger(struct vm *vm);
 

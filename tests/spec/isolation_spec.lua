@@ -118,6 +118,21 @@ describe("code that catches errors does not hide a runaway", function()
   end
 end)
 
+it("a callback of jit.profile that fails stops only the profiler", function()
+  local function profile(callback)
+    local samples = 0
+    require("jit.profile").start("i1", function()
+      samples = samples + 1
+      callback()
+    end)
+    local till = os.clock() + 0.05
+    while samples == 0 or os.clock() < till do end
+    equal(samples, 1)
+  end
+  equal(exit_reason(function() profile(error) end), "normal")
+  equal(exit_reason(function() profile(spin) end), "runaway")
+end)
+
 it("a behaviour cannot assign to a standard global", function()
   local compile = require("dozor.runtime.behaviors").compile
   contains(raises("init_failed", compile, "x", "type = 1", "x.lua").message, "standard global 'type'")

@@ -4,6 +4,7 @@
 #include <lauxlib.h>
 #include <lj_obj.h>
 #include <lj_state.h>
+#include <luajit.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/syscall.h>
@@ -475,6 +476,39 @@ static void wrap_field(lua_State *L, const char *name, lua_CFunction wrapper)
     lua_setfield(L, -2, name);
 }
 
+/* Calls the callback of jit.profile in upvalue 1. LuaJIT would exit the program after an error in it. */
+static int call_profile_callback(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_insert(L, 1);
+    if (lua_pcall(L, lua_gettop(L) - 1, 0, 0) == 0)
+        return 0;
+
+    luaJIT_profile_stop(L);
+    INSIDE(&worker_of(vm)->section);
+    log_error(vm->shared->rt->log, "jit.profile was stopped, because its callback failed", "error",
+              lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "(no error message)", NULL);
+    return 0;
+}
+
+/* jit.profile.start(mode, callback) */
+static int start_profile(lua_State *L)
+{
+    luaL_checktype(L, 2, LUA_TFUNCTION);
+    lua_settop(L, 2);
+    lua_pushcclosure(L, call_profile_callback, 1);
+    call_original(L);
+    return 0;
+}
+
+static int open_profile(lua_State *L)
+{
+    call_original(L);
+    wrap_field(L, "start", start_profile);
+    return 1;
+}
+
 void interrupt_wrap_libraries(lua_State *L)
 {
     lua_getglobal(L, "debug");
@@ -485,7 +519,10 @@ void interrupt_wrap_libraries(lua_State *L)
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     wrap_field(L, "load", load_chunk);
     wrap_field(L, "loadstring", load_chunk);
-    lua_pop(L, 2);
+
+    lua_getfield(L, LUA_REGISTRYINDEX, "_PRELOAD");
+    wrap_field(L, "jit.profile", open_profile);
+    lua_pop(L, 3);
 }
 
 /* --- the signal --- */

@@ -176,6 +176,8 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "json_list");
     lua_pushcfunction(L, turn_next);
     lua_setfield(L, -2, "next");
+    co_push_resumer(L);
+    lua_setfield(L, -2, "resumer");
     lua_pushboolean(L, vm->shared->simulation != NULL);
     lua_setfield(L, -2, "simulated");
     lua_pushboolean(L, worker_of_thread(vm->thread)->is_protected);

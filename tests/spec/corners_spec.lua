@@ -88,6 +88,16 @@ describe("a process's exit", function()
     end
   end)
 
+  it("through a recursion in C functions and coroutines affects only that process", function()
+    expect_crashes { "too many nested C calls" }
+    local function expand(levels)
+      if levels == 0 then return coroutine.wrap(expand)(20) end
+      return (("x"):gsub(".", function() return expand(levels - 1) end))
+    end
+    dozor.spawn(expand, { 20 }, { monitor = true })
+    contains(expect_message(nil, 20000).reason.message, "stack overflow (too many nested C calls)")
+  end)
+
   it("by kill is complete when kill returns", function()
     for _, opts in ipairs { { name = "victim" }, { name = "victim", global = "victim everywhere" } } do
       local plain = dozor.spawn(waits, {}, opts)

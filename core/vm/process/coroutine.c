@@ -1,6 +1,7 @@
 #include "vm/process/coroutine.h"
 
 #include <lj_ctype.h>
+#include <pthread.h>
 
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -8,6 +9,10 @@
 #include "vm/state/error.h"
 #include "vm/process/lib_trace.h"
 #include "vm/process/unsent.h"
+
+/* A coroutine is resumed only within this fraction of the thread's C stack. It may need all the rest, because
+ * only its own Lua stack limits how deeply it nests C functions (STACK_BYTES in sched/worker.c). */
+#define RESUME_STACK_DIVISOR 16u
 
 static int make(lua_State *L)
 {
@@ -129,4 +134,29 @@ void co_drop(struct vm *vm, struct co *co)
     list_remove(&co->watched);
     list_remove(&co->all);
     mem_free(co);
+}
+
+/* resumer() -> the running coroutine, or nothing if the C stack has grown below the address in upvalue 1 */
+static int resumer(lua_State *L)
+{
+    uintptr_t lowest = (uintptr_t)curr_func(L)->c.upvalue[0].n;
+    if ((uintptr_t)__builtin_frame_address(0) < lowest)
+        return 0;
+    lua_pushthread(L);
+    return 1;
+}
+
+void co_push_resumer(lua_State *L)
+{
+    uintptr_t here = (uintptr_t)__builtin_frame_address(0), lowest = 0;
+    pthread_attr_t attributes;
+    if (pthread_getattr_np(pthread_self(), &attributes) == 0) { /* the main thread needs /proc for this */
+        void *end;
+        size_t size;
+        pthread_attr_getstack(&attributes, &end, &size);
+        pthread_attr_destroy(&attributes);
+        lowest = here - (here - (uintptr_t)end) / RESUME_STACK_DIVISOR;
+    }
+    lua_pushnumber(L, (lua_Number)lowest);
+    lua_pushcclosure(L, resumer, 1);
 }

@@ -25,5 +25,7 @@ void co_drop(struct vm *vm, struct co *co);
 void co_empty_pool(struct vm *vm);
 /* Frees the data that the coroutine held while it handled its last message. */
 void co_clear(struct co *co);
+/* Pushes the function `core.resumer` for the calling thread. */
+void co_push_resumer(lua_State *L);
 
 #endif

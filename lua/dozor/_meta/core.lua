@@ -414,6 +414,11 @@ function core.refuse_wait() end
 ---@return boolean is_process true if it is the process's main coroutine, rather than one that it has created
 function core.note_coroutine() end
 
+---The running coroutine, or nothing if too little of the thread's C stack is left for it to resume another.
+---One function does both, because a second call would make each resume 10 % slower.
+---@return thread?
+function core.resumer() end
+
 ---Resumes this process's main coroutine from a luv callback. Its `coroutine.yield` returns the values in the
 ---process's next turn.
 ---@param co thread

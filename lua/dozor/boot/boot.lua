@@ -100,12 +100,14 @@ end
 
 -- ----------------------------------------------------------------------------- a process's own coroutines --
 
-local MAX_DEPTH = 1000 -- limits nested resumes, each of which uses some of the C stack
+local MAX_DEPTH = 1000 -- limits nested resumes, each of which holds a Lua stack
 local depths = setmetatable({}, { __mode = "k" }) -- by coroutine, because an exit would skip a decrement
 
-local raw_resume = resume
+local raw_resume, resumer = resume, core.resumer
 function resume(co, ...)
-  local depth = depths[running()] or 0
+  local outer = resumer()
+  if not outer then return false, "stack overflow (too many nested C calls)" end
+  local depth = depths[outer] or 0
   if depth >= MAX_DEPTH then return false, "stack overflow (too many nested coroutines)" end
   if status(co) == "suspended" then depths[co] = depth + 1 end
   return raw_resume(co, ...)

@@ -1,6 +1,6 @@
 /* main.c - the `dozor` executable: finds the command and runs it. Commands that are not written in C are
  * passed to lua/dozor/cli/main.lua.
- * Threads: the main thread.
+ * Threads: the main thread, and one that takes its place for some commands.
  * Fails:   with exit code 2 after a usage error. */
 #include <errno.h>
 #include <stdio.h>
@@ -8,9 +8,11 @@
 #include <unistd.h>
 
 #include "api/control.h"
+#include "base/signal_stack.h"
 #include "cli/cli.h"
 #include "cli/fatal.h"
 #include "cli/startup.h"
+#include "sched/worker.h"
 #include "vm/eval.h"
 
 #define EXIT_PIPE 141  /* 128 + SIGPIPE: the reader of stdout has gone away */
@@ -58,6 +60,32 @@ static int help(void)
     return code;
 }
 
+struct invocation {
+    const struct cli_command *command;
+    int argc;
+    char **argv;
+    int code;
+};
+
+static void invoke(void *arg)
+{
+    SIGNAL_STACK(NULL);
+    struct invocation *call = arg;
+    call->code = call->command->main(call->argc, call->argv);
+}
+
+/* Commands other than `run` and `up` run behaviours on their own thread, which needs a worker's stack for that.
+ * The main thread only waits for such a command. */
+static int run_command(const struct cli_command *command, int argc, char **argv)
+{
+    struct invocation call = {command, argc, argv, 0};
+    uv_thread_t thread;
+    if (command == &cli_run || command == &cli_up || worker_create_thread(&thread, invoke, &call))
+        return command->main(argc, argv);
+    uv_thread_join(&thread);
+    return call.code;
+}
+
 static int run(int argc, char **argv)
 {
     if (argc < 2 && isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
@@ -79,7 +107,7 @@ static int run(int argc, char **argv)
     }
     for (size_t i = 0; i < COMMANDS; i++)
         if (strcmp(commands[i]->name, word) == 0)
-            return commands[i]->main(argc - 2, argv + 2);
+            return run_command(commands[i], argc - 2, argv + 2);
     return run_lua(argc, argv);
 }
 

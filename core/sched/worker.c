@@ -276,14 +276,20 @@ static int no_worker(struct sched *s, int uv_err)
     return ERR_IO;
 }
 
+int worker_create_thread(uv_thread_t *id, uv_thread_cb body, void *arg)
+{
+    const uv_thread_options_t options = {UV_THREAD_HAS_STACK_SIZE, STACK_BYTES};
+    int err = uv_thread_create_ex(id, &options, body, arg);
+    if (err) /* retry with the default stack, because address space may be limited */
+        err = uv_thread_create(id, body, arg);
+    return err;
+}
+
 int worker_start(struct worker *w)
 {
     if (!w->sched->options.threads)
         return start_stepped(w);
-    const uv_thread_options_t options = {UV_THREAD_HAS_STACK_SIZE, STACK_BYTES};
-    int err = uv_thread_create_ex(&w->id, &options, thread_main, w);
-    if (err) /* retry with the default stack, because address space may be limited */
-        err = uv_thread_create(&w->id, thread_main, w);
+    int err = worker_create_thread(&w->id, thread_main, w);
     if (err)
         return no_worker(w->sched, err);
     w->running = true;

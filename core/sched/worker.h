@@ -14,6 +14,8 @@ int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct work
 /* Frees the messages in the inbox and closes the loop's handles. For a lost worker, frees only the inbox.
  * Call it after worker_join. */
 void worker_delete(struct worker *w);
+/* Creates a thread whose stack is large enough for any Lua code. Returns 0 or an error of libuv. */
+int worker_create_thread(uv_thread_t *id, uv_thread_cb body, void *arg);
 /* Starts the thread. If the scheduler runs without threads, calls thread_start instead. */
 int worker_start(struct worker *w);
 /* Waits for thread_start to finish and returns its result. Call once for each successful worker_start. */

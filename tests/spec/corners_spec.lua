@@ -79,7 +79,8 @@ describe("errors", function()
 end)
 
 describe("a process's exit", function()
-  it_in_real_time("through a recursion in C functions affects only that process", function()
+  it("through a recursion in C functions affects only that process", function()
+    expect_crashes { "stack overflow" }
     local function through_gsub(text) return (text:gsub(".", through_gsub)) end
     local function through_sort() table.sort({ 2, 1 }, through_sort) end
     for _, fn in ipairs { function() return through_gsub "x" end, through_sort } do

@@ -253,6 +253,8 @@ void dz_host_free(dz_host *host)
     }
     stop_for_good(host);
     events_free_subscriptions(host);
+    if (host->core.has_abandoned_thread)
+        return;
     host_fini(&host->core);
     delete (host);
 }

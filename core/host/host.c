@@ -26,6 +26,7 @@
 
 #define RESTART_MS        1000u /* the pause before a failed resident process starts again */
 #define EXIT_INTERRUPTED  130
+#define JOIN_MIN_MS       2000u       /* the least time that the workers get to stop */
 #define LOG_END_MS        200u        /* how long an exiting host waits for its log to be written */
 #define OVERFLOW_EVERY_NS 1000000000u /* minimum interval between mailbox_overflow events */
 
@@ -896,13 +897,25 @@ void host_stop(struct host *host, int exit_code)
     host_shutdown_begin(&host->shutdown, &t, exit_code);
 }
 
+/* A worker runs finalisers when it closes its Lua state, and they may block or loop. */
+static void stop_threads(struct host *host)
+{
+    uint64_t limit_ns = host->shutdown.begun_ns + host->settings.shutdown_timeout_ms * 1000000u;
+    uint64_t earliest_ns = env_now_ns(&host->env) + JOIN_MIN_MS * UINT64_C(1000000);
+    host->has_abandoned_thread =
+        sched_stop_until(&host->sched, limit_ns > earliest_ns ? limit_ns : earliest_ns) > 0;
+    if (host->has_abandoned_thread)
+        log_warn(&host->log, "a worker has not stopped within shutdown_timeout_ms, and was abandoned", "hint",
+                 "a finaliser may be blocked; that of an io.popen file waits for its program", NULL);
+}
+
 /* Called after all processes have exited. The event hub delivers its queued events before it stops. */
 static void join_threads(struct host *host)
 {
     struct thread t;
     host_thread(host, &t);
     events_stop(&t);
-    sched_stop(&host->sched);
+    stop_threads(host);
     host_flush_log(host);
 }
 

@@ -82,6 +82,7 @@ struct host {
     const struct host_extension *extension;
     struct rt rt;
     struct sched sched;
+    bool has_abandoned_thread; /* set by host_wait; that thread may use the host, so it must not be freed */
     struct driver driver;
     struct behaviors behaviors;
     /* Before the host starts, its creator may set the callbacks c_behavior_exists, load_native, find_module

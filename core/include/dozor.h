@@ -264,7 +264,8 @@ DZ_API int dz_host_run(dz_host *host);
 /* Frees the host and its open subscriptions. If the host is still running, this function first stops the host
  * and waits for the shutdown to finish. `host` may be NULL. No other function may be called on this host
  * during or after this call, except as dz_host_on_stopped describes. If called from a callback, this function
- * logs an error and does nothing else. */
+ * logs an error and does nothing else. If a worker has not stopped within the shutdown's time limit, its thread
+ * is abandoned, and the host's memory is not freed. */
 DZ_API void dz_host_free(dz_host *host);
 
 /* Opens the control socket, so that `dozor status` and the other commands can reach this host. Only root and

@@ -173,16 +173,18 @@ void sched_fini(struct sched *s)
 /* --- starting and stopping --- */
 
 /* The system thread stops last, because the workers need it until they have stopped. */
-static void stop_all(struct sched *s, uint32_t count)
+static uint32_t stop_all(struct sched *s, uint32_t count, uint64_t deadline_ns)
 {
+    uint32_t abandoned = 0;
     for (uint32_t i = THREAD_WORKER; i < count; i++)
         worker_request_stop(sched_worker(s, i));
     for (uint32_t i = THREAD_WORKER; i < count; i++)
-        worker_join(sched_worker(s, i));
+        abandoned += !worker_join_until(sched_worker(s, i), deadline_ns);
     if (count > THREAD_SYSTEM) {
         worker_request_stop(sched_worker(s, THREAD_SYSTEM));
         worker_join(sched_worker(s, THREAD_SYSTEM));
     }
+    return abandoned;
 }
 
 int sched_start(struct sched *s)
@@ -201,21 +203,25 @@ int sched_start(struct sched *s)
         err = err ? err : failed;
     }
     if (err) {
-        stop_all(s, begun);
+        (void)stop_all(s, begun, TIME_FOREVER);
         s->stopped = true;
     }
     pthread_mutex_unlock(&s->lock);
     return err;
 }
 
-void sched_stop(struct sched *s)
+uint32_t sched_stop_until(struct sched *s, uint64_t deadline_ns)
 {
     pthread_mutex_lock(&s->lock);
     bool first = s->started && !s->stopped;
     s->stopped = true;
     pthread_mutex_unlock(&s->lock);
-    if (first)
-        stop_all(s, atomic_load_explicit(&s->count, memory_order_acquire));
+    return first ? stop_all(s, atomic_load_explicit(&s->count, memory_order_acquire), deadline_ns) : 0;
+}
+
+void sched_stop(struct sched *s)
+{
+    (void)sched_stop_until(s, TIME_FOREVER);
 }
 
 /* Finds an exclusive worker whose owner has exited, among the first `count` threads. The caller holds the

@@ -22,6 +22,9 @@ int sched_start(struct sched *s);
  * round first. Must not be called from one of these threads. Messages may still be posted afterwards, but are
  * not delivered. */
 void sched_stop(struct sched *s);
+/* Like sched_stop, but abandons the workers that have not stopped at the deadline, and returns their number.
+ * Such a thread may be inside the core, so neither the scheduler nor the runtime may then be freed. */
+uint32_t sched_stop_until(struct sched *s, uint64_t deadline_ns);
 /* Frees undelivered messages and closes the loops. Call before rt_fini, when no thread can post any more. */
 void sched_fini(struct sched *s);
 /* Adds a worker for the script, commands or the dashboard. Processes spawned from this worker stay here,

@@ -1,8 +1,10 @@
 #include "sched/worker.h"
 
 #include <malloc.h>
+#include <semaphore.h>
 #include <stddef.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -16,6 +18,7 @@
  * TRIM_TURNS turns have run since the last time. */
 #define TRIM_AFTER_NS 500000000u
 #define TRIM_TURNS    1000u
+#define NS_PER_S      1000000000u
 /* Address space for a thread's stack. C functions that call Lua (string.gsub uses 9 KiB) can nest until the
  * Lua stack overflows, which raises an error. The C stack must not overflow first. */
 #define STACK_BYTES (128u << 20)
@@ -310,20 +313,41 @@ void worker_request_stop(struct worker *w)
     worker_wake(w);
 }
 
-void worker_join(struct worker *w)
+/* Waits for at most a second at a time, because sem_timedwait follows the wall clock, which may jump. */
+static bool await_end(struct worker *w, uint64_t deadline_ns)
 {
-    if (w->running) {
-        uv_sem_wait(&w->ended);
-        if (w->watched.lost)
-            pthread_detach(w->id);
-        else
-            uv_thread_join(&w->id);
+    for (uint64_t now; (now = env_now_ns(w->sched->rt->env)) < deadline_ns;) {
+        struct timespec wall;
+        clock_gettime(CLOCK_REALTIME, &wall);
+        uint64_t ns = (uint64_t)wall.tv_nsec + (deadline_ns - now < NS_PER_S ? deadline_ns - now : NS_PER_S);
+        struct timespec until = {wall.tv_sec + (time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};
+        if (sem_timedwait(&w->ended, &until) == 0)
+            return true;
     }
+    return uv_sem_trywait(&w->ended) == 0;
+}
+
+bool worker_join_until(struct worker *w, uint64_t deadline_ns)
+{
+    bool has_ended = !w->running || await_end(w, deadline_ns);
+    if (!has_ended)
+        section_close(&w->section);
+    if (w->running && has_ended && !w->watched.lost)
+        uv_thread_join(&w->id);
+    else if (w->running)
+        pthread_detach(w->id);
     w->running = false;
+
     struct sched_hooks *hooks = &w->sched->hooks;
     if (w->hooked && hooks->thread_stop)
         hooks->thread_stop(hooks->ctx, w);
     w->hooked = false;
+    return has_ended;
+}
+
+void worker_join(struct worker *w)
+{
+    (void)worker_join_until(w, TIME_FOREVER);
 }
 
 /* --- creation and deletion --- */

@@ -25,4 +25,7 @@ void worker_request_stop(struct worker *w);
 /* Waits for the thread to stop; without threads, calls thread_stop. Does nothing if the worker is not
  * running. */
 void worker_join(struct worker *w);
+/* Like worker_join, but returns false if the thread has not stopped at the deadline. The thread is then
+ * abandoned, and may still use any memory of its host. */
+bool worker_join_until(struct worker *w, uint64_t deadline_ns);
 #endif

@@ -288,7 +288,46 @@ LUA
   ! says err "running for a long time" || fail "the wait for a core was reported as a long turn"
 }
 
+finalisers_do_not_block_the_exit() {
+  write behaviors/holder.lua <<'LUA'
+local hold = {}
+-- The program ends when the host has exited.
+function hold.pipe() return io.popen "while kill -0 $PPID; do sleep 0.1; done 2>/dev/null" end
+function hold.loop()
+  local proxy = newproxy(true)
+  getmetatable(proxy).__gc = function() while true do end end
+  return proxy
+end
+return {
+  init = function(what) return { hold[what]() } end,
+  handle_cast = function(_, state)
+    local dozor = require "dozor"
+    state[1] = nil
+    while true do dozor.json.decode "[[], [], []]" end -- the finaliser runs inside the core
+  end,
+}
+LUA
+  write exit.lua <<'LUA'
+local dozor = require "dozor"
+local sup = dozor.supervisor.start { children = { { id = "c", behavior = "holder", args = { arg[1] } } } }
+if arg[2] then
+  dozor.await(function(done)
+    dozor.on_event(done, { types = { "long_turn" } })
+    dozor.cast(dozor.supervisor.child(sup, "c").pid, arg[2])
+  end, "infinity")
+end
+dozor.shutdown(3)
+LUA
+  local case
+  for case in pipe loop "pipe drop"; do
+    # shellcheck disable=SC2086 # one or two arguments
+    run 3 "$dozor" run --workers 1 --shutdown-timeout-ms 500 "$work/exit.lua" $case
+    expect err "a worker has not stopped within shutdown_timeout_ms"
+  done
+}
+
 run_tests \
+  finalisers_do_not_block_the_exit \
   waiting_for_a_core_is_not_a_long_turn \
   a_runaway_in_a_durable_message_is_reported_with_that_message \
   a_runaway_is_reported_with_its_message \

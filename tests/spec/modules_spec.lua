@@ -17,6 +17,20 @@ local function at_once(count, fn)
 end
 
 describe("a module", function()
+  it("is loaded again after package.loaded is cleared, unless it belongs to dozor or LuaJIT", function()
+    package.preload["spec.cleared"] = function() return {} end
+    local names, before = { "spec.cleared", "dozor", "dozor.core", "dozor.supervisor", "ffi", "bit" }, {}
+    for _, name in ipairs(names) do require(name) end
+    for name, module in pairs(package.loaded) do
+      before[name], package.loaded[name] = module, nil
+    end
+
+    local is_same = {}
+    for i, name in ipairs(names) do is_same[i] = select(2, pcall(require, name)) == before[name] end
+    for name, module in pairs(before) do package.loaded[name] = module end
+    equal(is_same, { false, true, true, true, true, true })
+  end)
+
   it("whose loading process is killed is loaded by the next process that requires it", function()
     local loads = 0
     package.preload["spec.killed"] = function()

@@ -187,6 +187,9 @@ end
 
 local loaded = package.loaded
 local settings = require "dozor.runtime.settings"
+-- The modules of dozor and LuaJIT, which cannot be loaded twice, survive if `package.loaded` is cleared.
+local permanent = require("dozor.runtime.util").merge({}, loaded)
+setmetatable(loaded, { __index = permanent })
 -- The built-in lua-cjson is searched last, so that a project can install a newer one.
 local CJSON = { cjson = core.open_cjson, ["cjson.safe"] = core.open_cjson_safe }
 table.insert(package.loaders, function(name) return CJSON[name] end)
@@ -231,6 +234,7 @@ function require(name)
   module = load(name, chunk)
   if module ~= nil then loaded[name] = module end
   if loaded[name] == nil then loaded[name] = true end
+  if name:find "^dozor%f[.%z]" then permanent[name] = loaded[name] end
   return loaded[name]
 end
 

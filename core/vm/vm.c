@@ -356,6 +356,7 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
         return NULL;
     init_fields(vm, t, shared);
     memory_init(&vm->memory, interrupt_arm);
+    vm->memory.retire_coroutines = co_retire_all;
     if (pack_open(&vm->pack, &vm->blank, shared->simulation != NULL, pack_top_address()))
         vm->L = shared->simulation ? vm_new_seeded_state(vm_alloc, vm, env_random(shared->rt->env))
                                    : lua_newstate(vm_alloc, vm);

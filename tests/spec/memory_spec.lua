@@ -123,6 +123,71 @@ describe("the soft limit", function()
     end)
   end
 
+  local function repeated(text) return (text .. ","):rep(99) .. text end
+
+  local leave_on_stack = loadstring(("local list = ... local %s = %s"):format(repeated "_", repeated "list"))
+
+  --- Allocates 400 KB in a frame with 100 slots that it never writes.
+  local allocate = loadstring(("local page = require 'table.new'(50000, 0) if ... then return %s end"):format(repeated "page"))
+  jit.off(leave_on_stack)
+  jit.off(allocate)
+
+  --- Lets a process keep 100 KB with each call until it ends, while a neighbour allocates more and keeps nothing.
+  local function expect_only_keeper_to_end(init)
+    local keeper, ref = dozor.spawn(server {
+      init = init,
+      handle_call = function(n, state)
+        local lines = state.lines
+        lines[n] = ("%010d"):format(n):rep(1e4)
+        leave_on_stack(lines)
+        return true
+      end,
+    }, {}, { monitor = true })
+    local neighbour = dozor.spawn(server {
+      handle_call = function()
+        allocate(false)
+        dozor.sleep(0)
+        return true
+      end,
+    })
+    local n = 1
+    while pcall(dozor.call, keeper, n, 20000) do
+      dozor.call(neighbour, n, 20000)
+      n = n + 1
+    end
+    equal(down_reason(ref), "out_of_memory")
+    for i = 1, 200 do dozor.call(neighbour, i, 20000) end
+    dozor.stop(neighbour)
+  end
+
+  it("ends the keeper of a list to which a stale slot of a neighbour's stack refers", function()
+    expect_only_keeper_to_end(function() return { lines = {} } end)
+  end)
+
+  it("ends the keeper of a list to which a neighbour's local variable refers", function()
+    expect_only_keeper_to_end(function()
+      local lines = {}
+      dozor.spawn(function()
+        dozor.receive "infinity"
+        return lines
+      end, {}, { link = true })
+      return { lines = lines }
+    end)
+  end)
+
+  for kind, register in pairs {
+    timer = function(callback) dozor.uv.new_timer():start(3600000, 0, callback) end,
+    program = function(callback) assert(dozor.uv.spawn("sleep", { args = { "60" } }, callback)) end,
+  } do
+    it("counts what a luv callback refers to for its process: " .. kind, function()
+      expect_only_keeper_to_end(function()
+        local lines = {}
+        register(function() return lines end)
+        return { lines = lines }
+      end)
+    end)
+  end
+
   it("does not blame a process for the memory of a module", function()
     wait_for_exit(dozor.spawn(function() package.loaded.catalogue = require "table.new"(36 * MB / 8, 0) end))
     local reader = dozor.spawn(server { init = function() return { catalogue = require "catalogue" } end })

@@ -218,16 +218,23 @@ static void make_room(lua_State *L, struct vm *vm)
         log_action(vm, LOG_INFO, "putting idle children to sleep");
 }
 
+static void collect(lua_State *L, struct vm *vm)
+{
+    struct memory *h = &vm->memory;
+    h->retire_coroutines(vm);
+    lua_gc(L, LUA_GCCOLLECT, 0);
+    memory_publish_live(vm);
+    if (h->turn_start > h->used) /* freed memory must not count as this turn's allocation */
+        h->turn_start = h->used;
+}
+
 void memory_relieve(lua_State *L, struct vm *vm)
 {
     struct memory *h = &vm->memory;
-    lua_gc(L, LUA_GCCOLLECT, 0);
-    memory_publish_live(vm);
+    collect(L, vm);
     if (h->used > h->soft) /* processes are about to sleep or to end */
         h->measure_ns = 0;
     lua_gc(L, LUA_GCSETSTEPMUL, MEMORY_GC_STEPMUL);
-    if (h->turn_start > h->used) /* freed memory must not count as this turn's allocation */
-        h->turn_start = h->used;
     h->hook_pending = false;
     if (h->used > h->soft / 4 * 3)
         make_room(L, vm);

@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "sched/sched.h"
+#include "vm/codec/ident.h"
 
 /* The collector reads this bit only when the state is closed, and sets it only in the main coroutine. */
 #define SEEN LJ_GC_SFIXED
@@ -178,50 +179,126 @@ size_t weigh_process(struct weighing *w, struct vm *vm, const struct proc *p)
     return bytes;
 }
 
-struct search {
-    struct weighing weighing;
-    const struct proc *skipped;
-    struct proc *largest;
-    size_t bytes;
+/* --- the process that keeps the most --- */
+
+/* An object belongs to the first kind of root that refers to it. Stacks come last, because an unused slot may
+ * still refer to an object of the coroutine's previous process. */
+enum root_kind { ROOT_STATE, ROOT_CALLBACK, ROOT_STACK, ROOT_KINDS };
+
+struct root {
+    struct proc *owner;
+    GCobj *object;
 };
 
-static void see_roots(void *ctx, struct thread *t, struct proc *p)
+struct search {
+    struct weighing weighing;
+    struct buf roots[ROOT_KINDS]; /* arrays of struct root */
+};
+
+static void add_root(struct search *s, enum root_kind kind, struct root root)
 {
-    struct weighing *w = ctx;
-    see(w, state_of(w, t->vm, p));
-    see(w, stack_of(w, p));
+    if (root.owner && root.object)
+        (void)buf_append(&s->roots[kind], &root, sizeof root); /* out of memory: it counts as a module's */
 }
 
-static void compare(void *ctx, struct thread *t, struct proc *p)
+static const struct root *root_at(const struct search *s, int kind, size_t i)
+{
+    const struct root *roots = (const void *)s->roots[kind].data;
+    return i < s->roots[kind].len / sizeof *roots ? &roots[i] : NULL;
+}
+
+static void add_process(void *ctx, struct thread *t, struct proc *p)
 {
     struct search *s = ctx;
-    size_t bytes = p == s->skipped ? 0 : weigh_process(&s->weighing, t->vm, p);
-    if (bytes > s->bytes) {
-        s->largest = p;
-        s->bytes = bytes;
+    add_root(s, ROOT_STATE, (struct root){p, state_of(&s->weighing, t->vm, p)});
+    add_root(s, ROOT_STACK, (struct root){p, stack_of(&s->weighing, p)});
+}
+
+/* luv keeps its callbacks in the registry. Each is a closure whose second upvalue is the pid of its process. */
+static void add_callbacks(struct search *s, struct vm *vm)
+{
+    tvalue key;
+    TValue value;
+    for (uint32_t at = 0; tab_next(vm->registry, &at, &key, &value.u64);) {
+        const GCfunc *fn = tvisfunc(&value) ? funcV(&value) : NULL;
+        if (!fn || !iscfunc(fn) || fn->c.f != vm->luv_callback)
+            continue;
+        struct pid pid;
+        stack_push(vm->L, fn->c.upvalue[1].u64);
+        if (vm_to_pid(vm->L, -1, &pid))
+            add_root(s, ROOT_CALLBACK, (struct root){vm_process(vm, pid), gcV(&value)});
+        lua_pop(vm->L, 1);
     }
 }
 
-/* Walks the modules, and then every process except `skipped`. The roots of the processes are marked first,
- * because the registry refers to them too. */
-static struct search search(struct vm *vm, const struct proc *skipped)
+/* Begins a pass by walking the modules. The roots are marked first, because the registry refers to them too. */
+static void walk_modules(struct search *s, struct vm *vm)
 {
-    struct search s = {.weighing = {.scope = WEIGH_ALL, .slots_left = SIZE_MAX}, .skipped = skipped};
-    sched_each_process(worker_of_thread(vm->thread), see_roots, &s.weighing);
-    walk(&s.weighing, vm, gcV(registry(vm->L)));
-    sched_each_process(worker_of_thread(vm->thread), compare, &s);
-    return s;
+    const struct root *root;
+    weighing_fini(&s->weighing);
+    s->weighing = (struct weighing){.scope = WEIGH_ALL, .slots_left = SIZE_MAX};
+    for (int kind = 0; kind < ROOT_KINDS; kind++)
+        for (size_t i = 0; (root = root_at(s, kind, i)) != NULL; i++)
+            see(&s->weighing, root->object);
+    walk(&s->weighing, vm, gcV(registry(vm->L)));
 }
 
-/* The second pass weighs the largest process last, so that what it shares with others does not count. */
+/* Returns the largest process if it has more than `bytes`. A shared object counts for its first owner. */
+static struct proc *find_largest(struct search *s, struct vm *vm, size_t bytes)
+{
+    const struct root *root;
+    struct proc *largest = NULL;
+    struct map totals; /* slot -> bytes */
+    map_init(&totals);
+    walk_modules(s, vm);
+
+    for (int kind = 0; kind < ROOT_KINDS; kind++) {
+        for (size_t i = 0; (root = root_at(s, kind, i)) != NULL; i++) {
+            uint32_t slot = root->owner->pid.slot;
+            uintptr_t total = (uintptr_t)map_get(&totals, slot) + walk(&s->weighing, vm, root->object);
+            if (total > 0)
+                (void)map_put(&totals, slot, (void *)total); /* out of memory: the total is too small */
+            if (total > bytes) {
+                largest = root->owner;
+                bytes = total;
+            }
+        }
+    }
+    map_fini(&totals);
+    return largest;
+}
+
+/* Walks the process's roots last among those of their kind, so that what it shares does not count. */
+static size_t weigh_unshared(struct search *s, struct vm *vm, const struct proc *p)
+{
+    const struct root *root;
+    size_t bytes = 0;
+    walk_modules(s, vm);
+
+    for (int kind = 0; kind < ROOT_KINDS; kind++) {
+        for (size_t i = 0; (root = root_at(s, kind, i)) != NULL; i++)
+            if (root->owner != p)
+                walk(&s->weighing, vm, root->object);
+        for (size_t i = 0; (root = root_at(s, kind, i)) != NULL; i++)
+            if (root->owner == p)
+                bytes += walk(&s->weighing, vm, root->object);
+    }
+    return bytes;
+}
+
 struct proc *weigh_find_keeper(struct vm *vm, size_t bytes)
 {
-    struct search first = search(vm, NULL);
-    weighing_fini(&first.weighing);
-    if (first.bytes <= bytes)
-        return NULL;
-    struct search second = search(vm, first.largest);
-    size_t kept = weigh_process(&second.weighing, vm, first.largest);
-    weighing_fini(&second.weighing);
-    return kept > bytes ? first.largest : NULL;
+    struct search s = {.weighing = {.scope = WEIGH_ALL}};
+    for (int kind = 0; kind < ROOT_KINDS; kind++)
+        buf_init(&s.roots[kind]);
+    sched_each_process(worker_of_thread(vm->thread), add_process, &s);
+    add_callbacks(&s, vm);
+
+    struct proc *largest = find_largest(&s, vm, bytes);
+    bool is_keeper = largest && weigh_unshared(&s, vm, largest) > bytes;
+
+    weighing_fini(&s.weighing);
+    for (int kind = 0; kind < ROOT_KINDS; kind++)
+        buf_fini(&s.roots[kind]);
+    return is_keeper ? largest : NULL;
 }

@@ -30,7 +30,8 @@ void weighing_fini(struct weighing *w);
 size_t weigh_process(struct weighing *w, struct vm *vm, const struct proc *p);
 
 /* Returns the largest process, if it keeps more than `bytes` to which no module and no other process refers.
- * Otherwise returns NULL. Call it just after a full garbage collection. */
+ * Otherwise returns NULL. A process's luv callbacks count too. Another process's stack does not take an object
+ * away from a state or a callback. Call it just after a full garbage collection. */
 struct proc *weigh_find_keeper(struct vm *vm, size_t bytes);
 
 #endif

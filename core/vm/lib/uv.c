@@ -94,7 +94,8 @@ void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed)
 
 /* --- callbacks --- */
 
-/* This closure only carries data: upvalue 1 is the callback, and upvalue 2 is the pid of its process. */
+/* This closure only carries data: upvalue 1 is the callback, and upvalue 2 is the pid of its process.
+ * hooks/weigh.c reads it too. */
 static int owned(lua_State *L)
 {
     return vm_raise(L, ERR_ARGUMENT, "a luv callback can be called only by luv");
@@ -257,6 +258,7 @@ static int open_uv(lua_State *L)
     lua_State *home = vm_state(L)->L;
     luv_set_loop(home, &worker_of_thread(t)->loop);
     luv_set_callback(home, call_callback);
+    vm_state(L)->luv_callback = owned;
     lua_pushcfunction(home, luaopen_luv);
     int status = lua_pcall(home, 0, 1, 0);
     lua_xmove(home, L, 1);

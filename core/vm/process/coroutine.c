@@ -111,6 +111,15 @@ void co_empty_pool(struct vm *vm)
     }
 }
 
+void co_retire_all(struct vm *vm)
+{
+    co_empty_pool(vm);
+    list_each_safe(&vm->cos, it)
+    {
+        list_entry(it, struct co, all)->is_retired = true;
+    }
+}
+
 /* The FFI keeps the coroutine that has used it last alive, and with it all the locals of an ended process. */
 static void release_from_ffi(struct vm *vm)
 {

@@ -120,6 +120,7 @@ struct co {
     bool must_flush;     /* the messages in `output`, except replies, must be sent before the process waits */
     bool retains;        /* a wait does not release the messages in `output` */
     bool known;          /* the process obtained this coroutine from coroutine.running() and may resume it */
+    bool is_retired;     /* the coroutine will not return to the pool; see co_retire_all */
     bool checks_effects; /* see vm_check_effect */
     int request_idx;     /* stack index of a request that is not encoded yet; 0: none */
     uint32_t turns_left; /* turns (messages) left in the process's time slice */
@@ -216,6 +217,8 @@ struct memory {
     uint64_t measure_ns;        /* the earliest time of the next measurement of the live heap */
     uint32_t cycles_left;       /* of the collector, until the current measurement ends; 0: there is none */
     struct eater eaters[MEMORY_EATERS];
+    /* co_retire_all, which belongs to a higher layer */
+    void (*retire_coroutines)(struct vm *vm);
 };
 
 /* The progress of one interruption, since dozor's hook was set. */
@@ -330,6 +333,7 @@ struct vm {
     uint64_t next_token;
     uint64_t next_path_warning_ms; /* see warn_if_path in lib/message.c */
     struct vm_io *io;              /* lib/io.c; NULL until a process waits for the network */
+    lua_CFunction luv_callback;    /* `owned` of lib/uv.c; NULL until a process uses luv */
     struct interrupt interrupt;
     struct slab_pool blank; /* memory for `procs` and `pack` */
     struct slab procs;      /* allocator for struct proc */

@@ -14,7 +14,9 @@ local luv ---@type table the unwrapped module
 -- pid -> handle -> true if the handle is a detached program. The handles are weak keys; luv itself keeps open
 -- handles alive.
 local owned = {}
-local exits = {} -- exit callback -> the handle of its program
+-- exit callback -> the handle of its program. The keys are weak, so that the memory limit counts a callback's
+-- upvalues for its process, and not for this module.
+local exits = setmetatable({}, { __mode = "k" })
 -- Keeps the threads of new_thread alive until they are joined, because a running thread reads its userdata.
 local threads = {}
 -- The handles of the programs that were passed to kill_at_end.

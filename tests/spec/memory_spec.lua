@@ -252,6 +252,40 @@ describe("the soft limit", function()
 end)
 
 describe("the hard limit", function()
+  it("may be passed by a table that doubles, whose process then ends alone", function()
+    local neighbour = dozor.spawn(server { handle_call = function() return #require "table.new"(MB / 8, 0) end })
+    local function fill_table()
+      local seen = {}
+      for number = 1, math.huge do seen[1e12 + number] = true end -- grows from 48 MB to 96 MB
+    end
+    local function stay_above()
+      local buffer = require("string.buffer").new()
+      buffer:reserve(127 * MB)
+      return buffer
+    end
+    for _, grow in ipairs { fill_table, stay_above, fill_table } do
+      local _, ref = dozor.spawn(grow, {}, { monitor = true })
+      equal(down_reason(ref), "out_of_memory")
+      for _ = 1, 100 do dozor.call(neighbour, "allocate", 20000) end
+    end
+    dozor.stop(neighbour)
+  end)
+
+  it("ends the worker if a module keeps the allocation that has passed it", function()
+    local events = collect_events { "worker_stuck" }
+    local sup, eater, neighbour = two_together()
+    local ref = dozor.monitor(eater.pid)
+    dozor.cast(eater.pid, "fill_module")
+    equal(down_reason(ref), "out_of_memory")
+    wait_until(function()
+      pcall(dozor.call, neighbour.pid, { garbage = 30000 })
+      return events()[1]
+    end)
+    equal(events()[1].reason, "out_of_memory")
+    wait_until(function() return dozor.supervisor.count_children(sup).active == 6 end)
+    dozor.supervisor.stop(sup)
+  end)
+
   it("ends the worker, never the host", function()
     local events = collect_events { "worker_stuck" }
     local sup, eater, neighbour = two_together()

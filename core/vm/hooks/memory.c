@@ -12,7 +12,7 @@
 void memory_init(struct memory *h, void (*arm)(struct vm *vm))
 {
     memset(h, 0, sizeof *h);
-    h->soft = h->hard = h->alarm = SIZE_MAX;
+    h->soft = h->hard = h->ceiling = h->alarm = SIZE_MAX;
     h->arm = arm;
 }
 
@@ -22,7 +22,7 @@ void memory_set_limit(struct memory *h, uint64_t soft_mb)
         return;
     h->soft = (size_t)soft_mb << 20;
     size_t slack = h->soft / 4 > MEMORY_SLACK ? h->soft / 4 : MEMORY_SLACK;
-    h->hard = h->soft + slack;
+    h->hard = h->ceiling = h->soft + slack;
     h->alarm = h->soft;
 }
 
@@ -131,15 +131,21 @@ void memory_publish_live(struct vm *vm)
 
 /* Called when an allocation would exceed memory.alarm. Sets the hook and speeds up the garbage collector. The
  * end of the collector's mark phase forces a compiled loop back into the interpreter, where the hook runs. */
-static void alert(struct vm *vm, size_t used)
+static void alert(struct vm *vm, size_t growth)
 {
     struct memory *h = &vm->memory;
-    if (used > h->hard) {
-        watchdog_driver_exhausted(worker_of_thread(vm->thread));
-        return;
+    if (h->used + growth > h->ceiling) {
+        /* A table that doubles can pass both limits at once, so one such allocation is allowed. */
+        if (h->ceiling > h->hard || growth > 2 * h->soft) {
+            watchdog_driver_exhausted(worker_of_thread(vm->thread));
+            return;
+        }
+        h->ceiling = h->used + growth + (h->hard - h->soft); /* leaves room for the victim to exit */
+        h->has_passed_hard = true;
     }
+
     h->hook_pending = true;
-    h->alarm = h->hard;
+    h->alarm = h->ceiling;
     h->recovered = 0;
     lua_gc(vm->L, LUA_GCSETSTEPMUL, MEMORY_GC_HURRY);
     lua_gc(vm->L, LUA_GCRESTART, 0);
@@ -153,7 +159,9 @@ static void set_alarm(struct memory *h)
     size_t step = (h->hard - h->soft) / 4;
     size_t small_step = step < h->soft / 8 ? step : h->soft / 8;
     size_t alarm = h->used + (h->used > h->soft ? step : small_step);
-    h->alarm = alarm < h->soft ? h->soft : alarm > h->hard ? h->hard : alarm;
+    if (h->used <= h->soft)
+        h->ceiling = h->hard;
+    h->alarm = alarm < h->soft ? h->soft : alarm > h->ceiling ? h->ceiling : alarm;
     h->recovered = alarm <= h->soft ? 0 : h->used > h->soft ? h->soft : h->soft - small_step;
 }
 
@@ -162,7 +170,7 @@ void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size)
     struct vm *vm = ctx;
     struct memory *h = &vm->memory;
     if (new_size > old_size && h->used + (new_size - old_size) > h->alarm)
-        alert(vm, h->used + (new_size - old_size));
+        alert(vm, new_size - old_size);
     void *q = pack_alloc(&vm->pack, p, old_size, new_size);
     if (q || new_size == 0)
         h->used += new_size - old_size;
@@ -209,6 +217,10 @@ static void make_room(lua_State *L, struct vm *vm)
         end_victim(L, vm, keeper->pid, "ending the process that keeps more than half of it");
         return;
     }
+    if (h->used > h->hard && !h->has_passed_hard) { /* ending a process has not freed the large allocation */
+        watchdog_driver_exhausted(worker_of_thread(vm->thread));
+        return;
+    }
     bool expects_room = request_sleep(vm, h->used - h->soft / 2);
     struct pid current = process_rank(vm->current) < RANK_SERVICE ? vm->current->pid : PID_NONE;
     if ((h->used > h->soft && !expects_room) || is_urgent)
@@ -238,5 +250,6 @@ void memory_relieve(lua_State *L, struct vm *vm)
     h->hook_pending = false;
     if (h->used > h->soft / 4 * 3)
         make_room(L, vm);
+    h->has_passed_hard = false;
     set_alarm(h);
 }

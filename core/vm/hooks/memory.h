@@ -4,7 +4,8 @@
  * Fails:   the allocator returns NULL only when the system is out of memory. It never returns NULL because of
  *          a limit, since a failed allocation may crash compiled code.
  * Above the soft limit, the next interpreted instruction triggers a garbage collection and then memory_relieve
- * makes room. At the hard limit the worker is abandoned (sched/watchdog_driver.h). */
+ * makes room. One allocation of at most twice the soft limit may pass the hard limit. The worker is abandoned
+ * (sched/watchdog_driver.h) at any other, or if it is still above that limit after a process has been ended. */
 #ifndef VM_HOOKS_MEMORY_H
 #define VM_HOOKS_MEMORY_H
 

@@ -208,9 +208,11 @@ struct eater {
 
 struct memory {
     size_t used;
-    size_t soft, hard;          /* the limits in bytes; SIZE_MAX: no limit */
-    size_t alarm;               /* the value of `used` that triggers the next action */
-    size_t recovered;           /* below this, the alarm is lowered; 0: it is at the soft limit */
+    size_t soft, hard;    /* the limits in bytes; SIZE_MAX: no limit */
+    size_t ceiling;       /* where the worker is lost: `hard`, or more after the one allocation beyond it */
+    bool has_passed_hard; /* that allocation has been made, and the hook has not run yet */
+    size_t alarm;         /* the value of `used` that triggers the next action */
+    size_t recovered;     /* below this, the alarm is lowered; 0: it is at the soft limit */
     void (*arm)(struct vm *vm); /* sets the Lua hook */
     bool hook_pending;          /* the hook was set and has not run yet */
     size_t turn_start;          /* the value of `used` when the current process started running */

@@ -68,6 +68,11 @@ function harm.hoard_strings()
   while true do kept[#kept + 1] = tostring(#kept):rep(1000) end
 end
 
+function harm.fill_module()
+  package.loaded.ballast = require("string.buffer").new()
+  package.loaded.ballast:reserve(127 * 2 ^ 20)
+end
+
 function harm.huge()
   return #("x"):rep(2 ^ 28)
 end

@@ -5,6 +5,7 @@
 #include <string.h>
 #include "base/ascii.h"
 #include "base/alloc.h"
+#include "base/err.h"
 #include "base/trace.h"
 #include "serve/reply.h"
 #include "serve/websocket.h"
@@ -459,10 +460,15 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
     if (!json)
         return;
     build_key(b, "json");
-    if (json_read(b, body, len, JSON_OMIT_NULLS, &why, &at) == 0)
+    int err = json_read(b, body, len, JSON_OMIT_NULLS, &why, &at);
+    if (!err)
         return;
     b->buf->len = begin;
     b->err = 0;
+    if (err == ERR_TOOLARGE && why) {
+        build_refusal(b, HTTP_STATUS_PAYLOAD_TOO_LARGE, why, out);
+        return;
+    }
     snprintf(out->why, sizeof out->why, "invalid JSON in the request body at byte %zu: %s", at + 1,
              why ? why : "the value is too large");
     build_refusal(b, HTTP_STATUS_BAD_REQUEST, out->why, out);

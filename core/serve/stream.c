@@ -45,6 +45,10 @@ static bool read_json(const uint8_t *line, size_t len, struct build *value, stru
         return true;
     value->buf->len = begin;
     value->err = 0;
+    if (err == ERR_TOOLARGE && why) {
+        out->limit = why;
+        return refuse(out, out->used, err, PARSED_LAST, why);
+    }
     out->err = err;
     snprintf(out->why, sizeof out->why, "invalid JSON at column %zu: %s", at + 1,
              why ? why : "the value is too large");

@@ -17,14 +17,18 @@
 #define SPARSE_RATIO 2                  /* a longer list is an array only if at least half of it is filled */
 #define ESCAPE_LEN   6                  /* the length of \uXXXX */
 #define MAX_LEVELS   (TERM_MAX_DEPTH - 4) /* leaves room to nest the value in a message */
+#define MIB          (1u << 20)
+/* A Lua table takes 64 to 112 bytes, and only 2 to 5 bytes of JSON. This many allow a list of [1,2]. */
+#define TABLES_PER_MIB 180000u
 
 /* --- reading: a copy of the text is prepared, parsed by yyjson, and converted --- */
 
 struct reader {
     struct build *out;
     int max_depth;
-    bool omits_nulls; /* an object's null field becomes nil */
-    bool is_saved;    /* see json_read_saved */
+    bool omits_nulls;    /* an object's null field becomes nil */
+    bool is_saved;       /* see json_read_saved */
+    uint64_t max_tables; /* lists and objects */
     const char *why;
     size_t at;
 };
@@ -54,21 +58,24 @@ static char *prepare_string(char *at)
     }
 }
 
-/* Prepares the strings, and checks the depth, which yyjson does not limit. Stops at the first NUL, as yyjson
- * does. */
+/* Prepares the strings, and checks the depth and the number of tables, which yyjson does not limit. Stops at
+ * the first NUL, as yyjson does. */
 static int prepare(struct reader *r, char *text)
 {
     int depth = 0;
+    uint64_t tables = 0;
     for (char *at = text; *at;) {
         char c = *at++;
         if (c == '"') {
             at = prepare_string(at);
         } else if (c == ']' || c == '}') {
             depth--;
-        } else if ((c == '[' || c == '{') && ++depth > r->max_depth) {
-            r->why = "nested more than 60 levels deep";
+        } else if ((c == '[' || c == '{') && (++depth > r->max_depth || ++tables > r->max_tables)) {
+            bool is_too_deep = depth > r->max_depth;
+            r->why = is_too_deep ? "nested more than 60 levels deep"
+                                 : "the JSON has more than 180,000 lists and objects for each MiB";
             r->at = (size_t)(at - 1 - text);
-            return ERR_TOODEEP;
+            return is_too_deep ? ERR_TOODEEP : ERR_TOOLARGE;
         }
     }
     return OK;
@@ -182,6 +189,16 @@ int json_read(struct build *out, const char *text, size_t len, enum json_nulls n
               size_t *at)
 {
     struct reader r = {.out = out, .max_depth = MAX_LEVELS, .omits_nulls = nulls == JSON_OMIT_NULLS};
+    r.max_tables = (uint64_t)(len > MIB ? len : MIB) * TABLES_PER_MIB / MIB;
+    int err = parse(&r, text, len);
+    *why = r.why;
+    *at = r.at;
+    return err;
+}
+
+int json_read_trusted(struct build *out, const char *text, size_t len, const char **why, size_t *at)
+{
+    struct reader r = {.out = out, .max_depth = MAX_LEVELS, .max_tables = UINT64_MAX};
     int err = parse(&r, text, len);
     *why = r.why;
     *at = r.at;
@@ -190,7 +207,7 @@ int json_read(struct build *out, const char *text, size_t len, enum json_nulls n
 
 int json_read_saved(struct build *out, const char *text, size_t len, int max_depth)
 {
-    struct reader r = {.out = out, .max_depth = max_depth, .is_saved = true};
+    struct reader r = {.out = out, .max_depth = max_depth, .is_saved = true, .max_tables = UINT64_MAX};
     return parse(&r, text, len);
 }
 

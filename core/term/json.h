@@ -17,10 +17,13 @@ enum json_nulls {
 };
 
 /* Parses the whole text as one JSON value and appends the value to `out`. On failure, *why describes the
- * error and *at is the byte offset of the error. */
+ * error and *at is the byte offset of the error. To bound the memory that the value takes in Lua, fails with
+ * ERR_TOOLARGE beyond 180,000 lists and objects for each MiB of text. A shorter text counts as one MiB. */
 int json_read(struct build *out, const char *text, size_t len, enum json_nulls nulls, const char **why,
               size_t *at);
-/* Like json_read with JSON_KEEP_NULLS, for a value that dozor has saved. Reads every number as a number,
+/* Like json_read with JSON_KEEP_NULLS, but allows any number of lists and objects. */
+int json_read_trusted(struct build *out, const char *text, size_t len, const char **why, size_t *at);
+/* Like json_read_trusted, for a value that dozor has saved. Reads every number as a number,
  * because jsonb writes 1e18 as digits, and marks only empty lists. The result may be too deep for term_check. */
 int json_read_saved(struct build *out, const char *text, size_t len, int max_depth);
 /* Appends the JSON text of a value that has passed term_check. Pids and 64-bit integers are written as

@@ -34,7 +34,7 @@ end
 local PLAIN = numbered('{"id":%d,"name":"green tea","price":12.5,"tags":["hot","loose"]}', '{"items":[', "]}")
 
 local SHAPES = {
-  { "many empty tables", nested("a", 1, list_of "{}") },
+  { "as many empty tables as are allowed", nested("a", 1, list_of("{}", 3 * 179990)) },
   { "many keys that differ only inside", numbered('"head-head-%06d-middle-middle-middle-tail":0', "{", "}") },
   { "a long list inside 30 keys that begin with $", nested("$", 30, list_of "0") },
   { "tiny numbers", nested("a", 1, list_of("5e-324", 700 * 1000)) },

@@ -4,6 +4,24 @@
 local dozor = require "dozor"
 local json = dozor.json
 
+describe("the number of lists and objects", function()
+  local function tables(count, bytes)
+    local text = "[" .. ("{},"):rep(count - 2) .. '["[{"]]'
+    return text .. (" "):rep((bytes or 0) - #text)
+  end
+
+  it("may be 180,000 for each MiB of text", function()
+    equal(#json.decode(tables(180000)), 179999)
+    contains(raises("too_large", json.decode, tables(180001, 2 ^ 20)).message, "180,000 lists and objects")
+    equal(#json.decode(tables(360000, 2 ^ 21)), 359999)
+    raises("too_large", json.decode, tables(360001, 2 ^ 21))
+  end)
+
+  it("is not limited in a message that another program has written to the store", function()
+    equal(#require("dozor.store.common.message_body").decode(tables(200000), true), 199999)
+  end)
+end)
+
 describe("a number", function()
   it("is written with the digits that it needs", function()
     for text, value in pairs {

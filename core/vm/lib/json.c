@@ -12,6 +12,7 @@ struct conversion {
     struct buf text;
     unsigned flags; /* enum encode_flag */
     enum json_nulls nulls;
+    bool is_trusted; /* see json_read_trusted */
 };
 
 static int write_text(lua_State *L)
@@ -47,11 +48,12 @@ static int read_text(lua_State *L)
     size_t len, at;
     const char *text = lua_tolstring(L, 2, &len);
     build_init(&b, &c->bytes);
-    int err = json_read(&b, text, len, c->nulls, &why, &at);
-    if (err && why)
+    int err = c->is_trusted ? json_read_trusted(&b, text, len, &why, &at)
+                            : json_read(&b, text, len, c->nulls, &why, &at);
+    if (err && why && err != ERR_TOOLARGE)
         return raise_syntax_error(L, text, len, at, why);
     if (err)
-        return vm_raise(L, err, "%s", err_text(err));
+        return vm_raise(L, err, "%s", why ? why : err_text(err));
     decode_value(L, c->bytes.data, c->bytes.len, 0);
     return 1;
 }
@@ -96,6 +98,13 @@ static int decode_omitting_nulls(lua_State *L)
     return run(L, read_text, (struct conversion){.nulls = JSON_OMIT_NULLS});
 }
 
+/* json_decode_trusted(text) -> the value, which may have any number of lists and objects */
+static int decode_trusted(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TSTRING);
+    return run(L, read_text, (struct conversion){.is_trusted = true});
+}
+
 /* utf8_length(text) -> the number of characters, or nothing if the text is not valid UTF-8 */
 static int count_characters(lua_State *L)
 {
@@ -111,7 +120,10 @@ static int count_characters(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_json[] = {
-    {"json_encode", encode},           {"json_encode_lossy", encode_lossy},
-    {"json_decode", decode},           {"json_decode_omitting_nulls", decode_omitting_nulls},
-    {"utf8_length", count_characters}, {NULL, NULL}};
+const luaL_Reg lib_json[] = {{"json_encode", encode},
+                             {"json_encode_lossy", encode_lossy},
+                             {"json_decode", decode},
+                             {"json_decode_omitting_nulls", decode_omitting_nulls},
+                             {"json_decode_trusted", decode_trusted},
+                             {"utf8_length", count_characters},
+                             {NULL, NULL}};

@@ -979,6 +979,11 @@ function core.json_decode(text) end
 ---@return any
 function core.json_decode_omitting_nulls(text) end
 
+---Like `json_decode`, but allows any number of lists and objects. For text that comes from a database.
+---@param text string
+---@return any
+function core.json_decode_trusted(text) end
+
 ---Returns the number of characters in a string, or nothing if it is not valid UTF-8.
 ---@param text string
 ---@return integer?

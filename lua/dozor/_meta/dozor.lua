@@ -954,8 +954,8 @@ function http.files(folder) end
 ---   failed, or the connection ended without a complete and valid response;
 --- - `tls_failed`: the certificate is not trusted or does not match the host name, the handshake failed, or a
 ---   redirect led from HTTPS to HTTP;
---- - `too_large`: the body exceeds `max_body_bytes`, the headers exceed 256 KB, or there are more than
----   `max_redirects` redirects.
+--- - `too_large`: the body exceeds `max_body_bytes`, its JSON would take too much memory, the headers exceed
+---   256 KB, or there are more than `max_redirects` redirects.
 ---
 ---After a `timeout` or `connect_failed` error, the server may still have processed the request. If a reused
 ---connection closes without a response, only an idempotent request is resent (RFC 9110, section 9.2.2), and
@@ -1041,7 +1041,8 @@ function json.encode(value) end
 
 ---Decodes JSON. Decoded arrays are marked as lists, as if by `json.list`. Invalid JSON raises `bad_argument`,
 ---with the line and column. So does text that is not valid UTF-8, or is nested more than 60 levels deep. An
----escaped surrogate without its other half becomes U+FFFD.
+---escaped surrogate without its other half becomes U+FFFD. Raises `too_large` if the text has more than
+---180,000 lists and objects for each MiB; a shorter text counts as one MiB.
 ---@param text string
 ---@return any
 function json.decode(text) end

@@ -181,16 +181,19 @@ local function decoded_headers(request, status, head, body)
   return headers
 end
 
---- The decoded body, if it is labelled as JSON and is valid.
-local function json_of(headers, body, decode)
+--- The decoded body, if it is labelled as JSON and is valid. Raises `too_large` if it would take too much
+--- memory.
+local function json_of(request, headers, body, decode)
   local media_type = (headers["content-type"] or ""):match "^[^;%s]*"
   if not body or not media_type:lower():find "[/+]json$" then return nil end
   local ok, value = pcall(decode, body)
   if ok then return value end
+  local is_invalid = type(value) == "table" and value.code == "bad_argument"
+  if not is_invalid then fail(request, "too_large", type(value) == "table" and value.message or value) end
 end
 
 local function response_of(request, status, headers, body)
-  local json = json_of(headers, body, request.decode)
+  local json = json_of(request, headers, body, request.decode)
   return { status = status, headers = headers, body = body, json = json, url = request.url }
 end
 
@@ -304,7 +307,7 @@ local function call_stub(request)
     url = request.url,
     headers = request.headers,
     body = request.body or "",
-    json = json_of(request.headers, request.body, core.json_decode_omitting_nulls),
+    json = json_of(request, request.headers, request.body, core.json_decode_omitting_nulls),
   })
   if not delivered and ok.code == "timeout" then fail_timeout(request) end
   if not delivered then

@@ -35,7 +35,7 @@ end
 --- Decodes a JSON value. The server allows deeper nesting than dozor.json does, so such a value stays a
 --- string.
 local function decode_json(text)
-  local ok, result = pcall(json.decode, text)
+  local ok, result = pcall(core.json_decode_trusted, text)
   if ok then return result end
   if type(result) ~= "table" or result.code ~= "bad_argument" then error(result, 0) end
   return text

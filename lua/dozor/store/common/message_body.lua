@@ -2,7 +2,6 @@
 --- after the sender's trace context if there is one. Another program writes JSON.
 
 local core = require "dozor.core"
-local json = require "dozor.json"
 
 local M = {}
 
@@ -32,7 +31,7 @@ end
 ---@param is_json? boolean
 ---@return any
 function M.decode(body, is_json)
-  if is_json then return json.decode(body) end
+  if is_json then return core.json_decode_trusted(body) end
   return core.unpack((M.split(body)))
 end
 

@@ -285,6 +285,19 @@ local function receive_matching(timeout_ms, match)
   end
 end
 
+--- Takes the message that has ended a wait. The core may refuse that message, for example because it does not
+--- fit into memory. The timeout then begins again, but only once.
+local function take_or_wait(timeout_ms)
+  local msg, found = take()
+  local deadline = not found and deadline_after(timeout_ms or "infinity")
+  while not found do
+    wait_message(remaining(deadline))
+    if not received() then return nil, "timeout" end
+    msg, found = take()
+  end
+  return msg
+end
+
 --- Removes and returns the oldest message, or the oldest one that `match` accepts. A behaviour's calls and
 --- casts are never returned.
 ---@param timeout_ms? number|"infinity" default infinity
@@ -297,7 +310,7 @@ function M.receive(timeout_ms, match)
     if found then return msg end
     if found == false and gate.pass() then return M.receive(timeout_ms) end
     if found == false or not received() then return nil, "timeout" end
-    return (take())
+    return take_or_wait(timeout_ms)
   end
   if timeout_ms ~= nil then check.time("timeout_ms", timeout_ms) end
   check.func("match", match)

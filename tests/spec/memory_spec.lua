@@ -251,6 +251,96 @@ describe("the soft limit", function()
   end)
 end)
 
+describe("a large message", function()
+  --- Returns a list that takes so many megabytes once it is decoded, although it refers to only one table.
+  local function tables(megabytes)
+    local row, list = {}, {}
+    for i = 1, 1000 do row[i] = {} end
+    for i = 1, megabytes * MB / 72000 do list[i] = row end
+    return list
+  end
+
+  local function ballast(megabytes) return require "table.new"(megabytes * MB / 8, 0) end
+
+  local receivers = {
+    behaviour = function()
+      local function count(_, state) state.count = state.count + 1 end
+      return server {
+        init = function() return { count = 0, ballast = ballast(40) } end,
+        handle_call = function(_, state) return state.count end,
+        handle_cast = count,
+        handle_info = count,
+      }
+    end,
+  }
+  for name, match in pairs { receive = false, ["selective receive"] = function() return true end } do
+    receivers[name] = function()
+      return function()
+        local state = { count = 0, ballast = ballast(40) }
+        while true do
+          local message = dozor.receive("infinity", match or nil)
+          if message.from then dozor.reply(message.from, state.count) else state.count = state.count + 1 end
+        end
+      end
+    end
+  end
+
+  for name, receiver in pairs(receivers) do
+    it("is refused if it does not fit, and its receiver continues: " .. name, function()
+      collectgarbage()
+      local pid = dozor.spawn(receiver())
+      equal(dozor.call(pid, tables(10), 20000), 0)
+      contains(raises("overloaded", dozor.call, pid, tables(30), 20000).message, "worker_memory_mb")
+      raises("too_large", dozor.call, pid, tables(300), 20000)
+      dozor.cast(pid, tables(30))
+      dozor.send(pid, tables(300))
+      dozor.send(pid, {})
+      equal(dozor.call(pid, "count", 20000), 1)
+      dozor.kill(pid)
+    end)
+  end
+
+  it("is decoded if only garbage is in its way", function()
+    local pid = dozor.spawn(server { handle_call = function(list) return #list end })
+    for _ = 1, 5 do
+      equal(dozor.call(pid, tables(40), 20000), #tables(40))
+      dozor.call(pid, "", 20000)
+    end
+    dozor.stop(pid)
+  end)
+
+  it("is decoded at a later attempt if idle entities can make room for it", function()
+    dozor.supervisor.start_shared { name = "baskets", child_template = { behavior = "hoarding_cart" } }
+    for i = 1, 600 do dozor.ref("baskets", "b" .. i, 20000):fill() end
+    local sup, receiver = two_together()
+    local message = { garbage = 1, list = tables(45) }
+    raises("overloaded", dozor.call, receiver.pid, message, 20000)
+    wait_until(function() return (pcall(dozor.call, receiver.pid, message, 20000)) end)
+    equal(dozor.supervisor.child(sup, receiver.id).pid, receiver.pid)
+    truthy(dozor.supervisor.count_children("baskets").active < 600, "sleeping entities")
+    dozor.supervisor.stop(sup)
+    dozor.supervisor.stop "baskets"
+  end, 100000)
+
+  it("is refused as a reply and as arguments", function()
+    local pid = dozor.spawn(server { handle_call = function() return tables(300) end })
+    raises("too_large", dozor.call, pid, "list", 20000)
+    raises("too_large", dozor.spawn, server {}, { tables(300) })
+    dozor.stop(pid)
+  end)
+
+  it("does not protect a process that collects modest messages", function()
+    local keeper, ref = dozor.spawn(server {
+      handle_call = function(list, kept)
+        kept[#kept + 1] = list
+        return true
+      end,
+    }, {}, { monitor = true })
+    repeat until not pcall(dozor.call, keeper, tables(2), 20000)
+    equal(down_reason(ref), "out_of_memory")
+  end)
+end)
+
 describe("the hard limit", function()
   it("may be passed by a table that doubles, whose process then ends alone", function()
     local neighbour = dozor.spawn(server { handle_call = function() return #require "table.new"(MB / 8, 0) end })

@@ -245,6 +245,38 @@ static void text_missed(lua_State *L, struct vm *vm)
     k->at[place] = tvalue_address(stack_get(L, lua_gettop(L)));
 }
 
+/* --- the memory that a value needs --- */
+
+/* Lua stores equal strings once, so a string that `recent` still contains costs nothing. */
+static size_t string_cost(struct value *recent, const struct value *v)
+{
+    uint32_t len = v->as.str.len;
+    struct value *last = &recent[place_of(v->as.str.bytes, len)];
+    if (last->as.str.bytes && last->as.str.len == len &&
+        memcmp(last->as.str.bytes, v->as.str.bytes, len) == 0)
+        return 0;
+    *last = *v;
+    return sizeof(GCstr) + len + 2 * sizeof(GCRef); /* the string table has up to two slots for each string */
+}
+
+size_t decode_cost(const uint8_t *data, size_t len)
+{
+    struct read r = {data, data + len};
+    struct value v, recent[KNOWN_TEXTS] = {0};
+    size_t bytes = 0;
+    while (read_next(&r, &v) == OK) {
+        if (v.type == TERM_ARRAY)
+            bytes += sizeof(GCtab) + (v.as.count ? v.as.count + (size_t)1 : 0) * sizeof(TValue);
+        else if (v.type == TERM_MAP)
+            bytes += sizeof(GCtab) + (v.as.count ? sizeof(Node) << hsize2hbits(v.as.count) : 0);
+        else if (v.type == TERM_STRING || v.type == TERM_PID || v.type == TERM_REF)
+            bytes += string_cost(recent, &v);
+        else if (v.type == TERM_INT64 || v.type == TERM_UINT64)
+            bytes += sizeof(GCcdata) + sizeof(uint64_t);
+    }
+    return bytes;
+}
+
 /* --- entry points --- */
 
 /* Decodes a value that needs no Lua allocation. Returns false for any other value. */

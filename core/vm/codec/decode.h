@@ -26,4 +26,9 @@ void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len
  * another state. */
 int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags);
 
+#define DECODE_GROWTH_MAX 80u /* the most Lua memory for one byte of a term: a list with one element */
+
+/* Estimates the bytes of Lua memory that decoding the term would allocate. Never raises. */
+size_t decode_cost(const uint8_t *data, size_t len);
+
 #endif

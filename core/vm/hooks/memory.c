@@ -5,9 +5,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/err.h"
 #include "sched/sched.h"
+#include "serve/connection.h"
+#include "vm/codec/decode.h"
 #include "vm/hooks/report.h"
 #include "vm/hooks/weigh.h"
+
+#define SMALL_INPUT (32u << 10) /* a client's input that needs no more than this is never refused */
 
 void memory_init(struct memory *h, void (*arm)(struct vm *vm))
 {
@@ -252,4 +257,61 @@ void memory_relieve(lua_State *L, struct vm *vm)
         make_room(L, vm);
     h->has_passed_hard = false;
     set_alarm(h);
+}
+
+/* --- large messages --- */
+
+static bool is_connection(const struct vm *vm, struct pid pid)
+{
+    const struct slot *slot = rt_slot(vm->shared->rt, pid);
+    /* acquire: pairs with the release in table_reserve. */
+    bool is_here = slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == vm->thread->index;
+    return is_here && slot->proc && connection_is(slot->proc);
+}
+
+/* Logs the refusal, and returns `err`. */
+static int refuse(const struct vm *vm, size_t bytes, int err)
+{
+    char needed[24], used[24], pid[PID_TEXT_MAX];
+    snprintf(needed, sizeof needed, "%zu", bytes >> 10);
+    snprintf(used, sizeof used, "%zu", vm->memory.used >> 20);
+    pid[pid_format(&vm->shared->rt->nodes, vm->current->pid, pid)] = '\0';
+    log_warn(vm->shared->rt->log, "a message was refused: it does not fit into worker_memory_mb", "needed_kb",
+             needed, "used_mb", used, "process", pid, LOG_IF("child", vm->current->path), NULL);
+    return err;
+}
+
+int memory_admit_large(lua_State *L, struct vm *vm, const uint8_t *data, size_t len, struct pid source)
+{
+    struct memory *h = &vm->memory;
+    if (h->soft == SIZE_MAX || !vm->current || process_rank(vm->current) >= RANK_SERVICE)
+        return OK;
+
+    /* A client must not push the worker over its limit, and its handlers need some memory too. A modest message
+     * from another process may do so, because the limit then ends a process that collects such messages. */
+    bool is_from_client = is_connection(vm, source);
+    size_t limit = is_from_client ? h->soft - h->soft / 16 : h->soft;
+    size_t always = is_from_client ? SMALL_INPUT : h->soft / 8;
+    size_t room = h->used + always < limit ? limit - h->used : always;
+    if (len <= room / DECODE_GROWTH_MAX)
+        return OK;
+
+    size_t bytes = decode_cost(data, len);
+    if (bytes <= room)
+        return OK;
+    if (bytes > limit)
+        return refuse(vm, bytes, ERR_TOOLARGE);
+
+    /* A series of refusals frees nothing, so a burst of requests needs only one collection. The worker
+     * counts one turn for running the next handler, and one for its message. */
+    uint64_t turn = worker_of_thread(vm->thread)->turns;
+    if (!is_from_client || turn > h->full_turn + 2) {
+        collect(L, vm);
+        if (h->used + bytes <= limit)
+            return OK;
+        request_sleep(vm, h->used + bytes - h->soft / 2); /* so that a retry can succeed */
+    }
+    if (is_from_client)
+        h->full_turn = turn;
+    return refuse(vm, bytes, ERR_OVERLOADED);
 }

@@ -40,6 +40,29 @@ static inline void memory_note_turn(struct memory *h, const struct proc *p)
  * children to sleep. Above the limit, it ends the process that keeps more than half of it. If there is none,
  * and no child is idle, it ends the process that has allocated the most. */
 void memory_relieve(lua_State *L, struct vm *vm);
+
+#define MEMORY_CHECKED_LEN 1024u /* a shorter term is always decoded */
+#define MEMORY_REFUSAL     "the decoded value would not fit into worker_memory_mb"
+
+/* The rest of memory_admit. Not inlined, so that short messages do not pay for its stack frame. */
+__attribute__((cold, noinline)) int memory_admit_large(lua_State *L, struct vm *vm, const uint8_t *data,
+                                                       size_t len, struct pid source);
+/* Call before decoding a term for the running process. If the value would not fit below the soft limit, collects
+ * garbage. If that is not enough, asks idle children to sleep, logs the refusal and returns ERR_OVERLOADED.
+ * Returns ERR_TOOLARGE if it can never fit. The rule is stricter if `source` is a client's connection. */
+static inline int memory_admit(lua_State *L, struct vm *vm, const uint8_t *data, size_t len,
+                               struct pid source)
+{
+    return len < MEMORY_CHECKED_LEN ? 0 : memory_admit_large(L, vm, data, len, source);
+}
+/* Like memory_admit, for a message from the mailbox. Notifications such as DOWN are never refused. */
+static inline int memory_admit_message(lua_State *L, struct vm *vm, const struct msg *m)
+{
+    if (m->len < MEMORY_CHECKED_LEN || (m->kind != MSG_CALL && m->kind != MSG_CAST && m->kind != MSG_SEND))
+        return 0;
+    return memory_admit_large(L, vm, m->data, m->len, m->from);
+}
+
 /* Updates thread.lua_live_bytes. Call it at the end of a garbage collection cycle. */
 void memory_publish_live(struct vm *vm);
 

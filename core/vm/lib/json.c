@@ -4,6 +4,7 @@
 #include "term/json.h"
 #include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
+#include "vm/hooks/memory.h"
 #include "vm/state/error.h"
 #include "vm/state/lib.h"
 
@@ -54,6 +55,12 @@ static int read_text(lua_State *L)
         return raise_syntax_error(L, text, len, at, why);
     if (err)
         return vm_raise(L, err, "%s", why ? why : err_text(err));
+
+    /* What a connection's handler decodes counts as its client's input. */
+    struct vm *vm = vm_state(L);
+    err = memory_admit(L, vm, c->bytes.data, c->bytes.len, vm->current ? vm->current->parent : PID_NONE);
+    if (err)
+        return vm_raise(L, err, "%s", MEMORY_REFUSAL);
     decode_value(L, c->bytes.data, c->bytes.len, 0);
     return 1;
 }

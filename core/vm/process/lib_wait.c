@@ -10,6 +10,7 @@
 #include "vm/state/error.h"
 #include "vm/codec/function.h"
 #include "vm/codec/ident.h"
+#include "vm/hooks/memory.h"
 #include "vm/state/lib.h"
 #include "vm/process/lib_trace.h"
 #include "vm/process/start_spawns.h"
@@ -138,6 +139,9 @@ static int take_reply(lua_State *L, struct vm *vm, struct co *co, struct proc *p
         start_spawns_on_reply(vm, co, m);
     msg_free(co->held);
     co->held = m;
+    if (memory_admit(L, vm, m->data, m->len,
+                     PID_NONE)) /* `overloaded` would mean that the call was not handled */
+        return vm_raise(L, ERR_TOOLARGE, "reply: %s", MEMORY_REFUSAL);
     if (m->flags & MSG_FAILED)
         return raise_reply(L, m, dest);
     decode_message(L, vm, m->data, m->len);
@@ -340,6 +344,23 @@ static struct msg *next_receivable(struct co *co, struct proc *p, struct msg **p
     return m;
 }
 
+/* Like next_receivable, but removes and refuses the messages that do not fit into memory. */
+static inline struct msg *next_admitted(lua_State *L, struct vm *vm, struct co *co, struct proc *p,
+                                        struct msg **prev)
+{
+    for (;;) {
+        struct msg *m = next_receivable(co, p, prev);
+        int err = m ? memory_admit_message(L, vm, m) : OK;
+        if (!err)
+            return m;
+        mailbox_take(&p->mail, *prev, m);
+        process_taken(p, m);
+        if (m->kind == MSG_CALL)
+            proc_send_error(vm->thread, p->pid, m->from, m->ref, err, MEMORY_REFUSAL);
+        msg_free(m);
+    }
+}
+
 static void take_out(struct co *co, struct proc *p, struct msg *prev, struct msg *m)
 {
     mailbox_take(&p->mail, prev, m);
@@ -380,7 +401,7 @@ static int take_next(lua_State *L, struct vm *vm, struct co *co, struct proc *p)
     struct msg *m;
     bool found = false;
     co->seen = NULL;
-    while (!found && (m = next_receivable(co, p, &prev)) != NULL) {
+    while (!found && (m = next_admitted(L, vm, co, p, &prev)) != NULL) {
         take_out(co, p, prev, m);
         found = deliver(L, vm, co, p, m);
     }
@@ -449,7 +470,7 @@ static int look(lua_State *L)
     lua_settop(L, 2);
     struct looked last = looked_at(L, 1);
     restore_position(co, p, &last);
-    struct msg *m = next_receivable(co, p, &prev);
+    struct msg *m = next_admitted(L, vm, co, p, &prev);
     if (!m) {
         lua_pushboolean(L, false);
         return 1;

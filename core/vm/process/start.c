@@ -17,6 +17,7 @@
 #include "supervisor/driver.h"
 #include "term/read.h"
 #include "vm/hooks/activity.h"
+#include "vm/hooks/memory.h"
 #include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
 #include "vm/state/error.h"
@@ -205,6 +206,9 @@ static int push_first(lua_State *L, struct vm *vm, struct co *co, const struct s
 {
     struct proc *p = co->proc;
     const struct handlers *h = p->kind_state;
+    int err = s->args ? memory_admit(L, vm, s->args, s->args_len, PID_NONE) : OK;
+    if (err)
+        vm_raise(L, err, "args: %s", MEMORY_REFUSAL);
     if (h) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, h->init);
         co->phase = PHASE_INIT;

@@ -107,11 +107,12 @@ static void reply(lua_State *L, struct vm *vm, struct co *co, int idx)
     reply_bytes(L, vm, co, b->data, b->len);
 }
 
-static void refuse_call(struct vm *vm, struct proc *p, struct pid from, uint64_t ref)
+static void refuse_call(struct vm *vm, struct proc *p, struct pid from, uint64_t ref, int err,
+                        const char *why)
 {
     struct msg *m = calls_remove(&p->calls, from, ref);
     if (m)
-        proc_send_error(vm->thread, p->pid, m->from, m->ref, ERR_UNHANDLED, NULL);
+        proc_send_error(vm->thread, p->pid, m->from, m->ref, err, why);
     msg_free(m);
 }
 
@@ -153,7 +154,7 @@ static bool reply_to_caller(lua_State *L, struct vm *vm, struct co *co)
 static void call_returned(lua_State *L, struct vm *vm, struct co *co)
 {
     if (lua_gettop(L) == 0) {
-        refuse_call(vm, co->proc, co->from, co->ref);
+        refuse_call(vm, co->proc, co->from, co->ref, ERR_UNHANDLED, NULL);
         return;
     }
     if (!reply_to_caller(L, vm, co) && lua_touserdata(L, 1) != vm_noreply())
@@ -250,7 +251,12 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
     }
     calls_add(&p->calls, m);
     if (h->handle_call == LUA_NOREF && !m->code) {
-        refuse_call(vm, p, m->from, m->ref);
+        refuse_call(vm, p, m->from, m->ref, ERR_UNHANDLED, NULL);
+        return 0;
+    }
+    int err = memory_admit_message(L, vm, m);
+    if (err) {
+        refuse_call(vm, p, m->from, m->ref, err, MEMORY_REFUSAL);
         return 0;
     }
     co->phase = PHASE_CALL;
@@ -267,16 +273,21 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
     return 4;
 }
 
-static int push_one_way(lua_State *L, struct vm *vm, struct co *co, struct msg *m, int handler,
-                        enum phase phase)
+static inline int push_one_way(lua_State *L, struct vm *vm, struct co *co, struct msg *m, int handler,
+                               enum phase phase)
 {
     if (handler == LUA_NOREF) {
         report_dropped(vm, co->proc, m);
         msg_free(m);
         return 0;
     }
-    co->phase = (uint8_t)phase;
     co->msg = m;
+    if (memory_admit_message(L, vm, m)) {
+        co->msg = NULL;
+        msg_free(m);
+        return 0;
+    }
+    co->phase = (uint8_t)phase;
     if (phase == PHASE_CAST && m->code)
         return push_for_activation(L, vm, co, m, handler);
     push_function(L, vm, handler);

@@ -218,6 +218,7 @@ struct memory {
     size_t turn_start;          /* the value of `used` when the current process started running */
     uint64_t measure_ns;        /* the earliest time of the next measurement of the live heap */
     uint32_t cycles_left;       /* of the collector, until the current measurement ends; 0: there is none */
+    uint64_t full_turn;         /* the last turn whose client's input was refused for lack of room */
     struct eater eaters[MEMORY_EATERS];
     /* co_retire_all, which belongs to a higher layer */
     void (*retire_coroutines)(struct vm *vm);

@@ -94,3 +94,13 @@ for _, entry in ipairs(ENTRIES) do
     dozor.supervisor.stop(sup)
   end, 4 * WAIT_MS)
 end
+
+for _, behavior in ipairs { "metrics", "dashboard" } do
+  it("is refused by the host's own listener: " .. behavior, function()
+    local address, listener = require("dozor.dashboard.server").listen("127.0.0.1:0", behavior, {})
+    local connection = client.connect(tonumber(address:match "%d+$"))
+    contains(connection:send(request("POST /healthz", ("1"):rep(4097))):ended(), " 413 ")
+    dozor.unlink(listener)
+    dozor.listener.stop(listener)
+  end)
+end

@@ -283,6 +283,7 @@ function M.listen(address, behavior, args)
     behavior = "dozor/" .. behavior,
     args = args,
     max_connections = 1000,
+    max_message_bytes = 4096, -- no request needs a body
     idle_timeout_ms = IDLE_MS,
     message_timeout_ms = 2000, -- idle clients must not keep /healthz from answering
   }, { framing = "http", thread = core.thread(), internal = true })

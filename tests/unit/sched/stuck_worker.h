@@ -23,10 +23,10 @@ struct stuck_worker {
     struct pid stuck, neighbour, watcher, parent;
     /* Counts of the watchdog's requests: */
     _Atomic int64_t reports, ends, ends_before_taken, taken, failed;
-    _Atomic int64_t blocked;        /* the process has become stuck */
-    _Atomic bool inside;            /* the stuck process stays inside the core until this becomes false */
-    _Atomic bool exhausts;          /* the stuck process exhausts the worker's memory */
-    _Atomic bool deaf;              /* the stuck thread ignores interruptions */
+    _Atomic int64_t blocked; /* the process has become stuck */
+    pthread_mutex_t inside;  /* the stuck process is blocked inside the core while the test holds this */
+    _Atomic bool exhausts;   /* the stuck process exhausts the worker's memory */
+    _Atomic bool deaf;       /* the stuck thread ignores interruptions */
     _Atomic bool spared_until_stop; /* the stuck turn does not age until another thread has stopped */
     _Atomic bool killed;            /* the stuck process exited because it was killed */
     /* Counts of the notifications received after the exit: */
@@ -84,10 +84,11 @@ static inline void victim_message(struct thread *t, struct actor *a, struct msg 
     bool block = m->kind == MSG_CAST;
     msg_free(m);
     atomic_store(&s->blocked, block);
-    while (block && atomic_load(&s->inside))
-        sched_yield();
-    if (block)
+    if (block) {
+        pthread_mutex_lock(&s->inside);
+        pthread_mutex_unlock(&s->inside);
         section_leave(section, false);
+    }
     if (block && atomic_load(&s->exhausts))
         watchdog_driver_exhausted(worker_of_thread(t));
     while (block)
@@ -204,6 +205,7 @@ static inline struct stuck_worker *stuck_worker_new(uint64_t limit_ms)
 {
     struct stuck_worker *s = zalloc_must(1, sizeof *s);
     struct watchdog_hooks hooks = {s, interrupt, is_in_debugger, take, failed};
+    pthread_mutex_init(&s->inside, NULL);
     s->world.setup = setup;
     world_init(&s->world, 2, true);
     assert_int_equal(

@@ -6,11 +6,11 @@ static void watchdog_waits_for_a_thread_inside_the_core(void **state)
     (void)state;
     struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     struct worker *w = sched_worker(&s->world.sched, 1);
-    atomic_store(&s->inside, true);
+    pthread_mutex_lock(&s->inside);
     stuck_worker_block(s);
     wait_until(section_is_closed(&w->section));
     assert_int_equal(atomic_load(&s->taken), 0);
-    atomic_store(&s->inside, false);
+    pthread_mutex_unlock(&s->inside);
     assert_true(world_reaches(&s->fresh, 1));
     assert_true(world_reaches(&s->downs, 1));
     assert_int_equal(atomic_load(&s->taken), 1);

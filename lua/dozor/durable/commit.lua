@@ -262,7 +262,10 @@ end
 --- Adds the ids of the deferred calls that have had their replies since the last turn.
 local function add_late_requests(activation, requests, has_changed)
   for id, call in pairs(activation.answered) do
-    if has_changed or call.needs_receipt then
+    if requests and requests[1] == id then -- another process has replied while `commit_if_closed` waited
+      requests[2] = call.receipt
+      requests[3] = call.keep_ms
+    elseif has_changed or call.needs_receipt then
       requests = util.append(requests or {}, { id, call.receipt, call.keep_ms })
     end
   end

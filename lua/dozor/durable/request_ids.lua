@@ -107,7 +107,10 @@ end
 
 -- ----------------------------------------------------------------------------------------- deferred calls --
 
+--- Forgets a deferred call. A repeat of an abandoned call runs the handler again, so a late reply to the
+--- abandoned one must not become the receipt of their id.
 local function remove_deferred(call)
+  identified_calls[call.from] = nil
   local deferred = call.activation.deferred
   if deferred.calls[call.id] ~= call then return end
   deferred.calls[call.id] = nil

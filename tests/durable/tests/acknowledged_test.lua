@@ -89,6 +89,28 @@ test("a call that hands a job to a caller without a request id is saved", functi
   test.equal({ taken(), #store.call("list_requests", "jobs/1", "", 10) }, { "job", 1 })
 end)
 
+test("a late reply to an abandoned call is not saved as the reply to its repeat", function()
+  local Mailbox, poller = { letters = {} }, nil
+  function Mailbox:poll(_, from)
+    if poller then dozor.reply(poller, "superseded") end
+    poller = not self.letters[1] and from or nil
+    return table.remove(self.letters) or dozor.NOREPLY
+  end
+  function Mailbox:post(letter)
+    assert(not dozor.is_waiting(poller))
+    table.insert(self.letters, letter)
+  end
+  W.start_shared("orders", dozor.entity(Mailbox), { idle_timeout_ms = DAY_MS })
+  local function poll() return dozor.ref("orders", "1", { id = "poll", timeout_ms = 500 }):poll() end
+  collectgarbage "stop" -- a collection would forget the abandoned call
+  test.raises("timeout", poll)
+  dozor.sleep(100)
+  W.ref():post "letter"
+  local replies = { poll(), poll() }
+  collectgarbage "restart"
+  test.equal(replies, { "letter", "letter" })
+end)
+
 -- ----------------------------------------------------------------------------------------------- interrupted messages --
 
 for _, kills in ipairs { 2, 5, 6 } do

@@ -11,6 +11,7 @@ local migration = require "dozor.store.common.migration"
 local new_table = require "table.new"
 local query_sql = require "dozor.store.common.query_sql"
 local sql = require "dozor.store.sqlite.sql"
+local util = require "dozor.runtime.util"
 
 local DECLARATIONS = [[
 int sqlite3_open_v2(const char *, sqlite3 **, int, const char *);
@@ -271,9 +272,23 @@ local function holds_source(self, save)
   return not source or query(self, "is_held", source.key, save.lease, source.token)[1] ~= nil
 end
 
+--- Asserts the rules of dozor.store.Save that only PostgreSQL would enforce, so that simulations check them.
+local function check_save(save)
+  local requests = save.requests or NOTHING
+  local is_listed = requests[4] and {}
+  for i = 1, is_listed and #requests or 0, 3 do
+    assert(not is_listed[requests[i]], "a save must not list a request id twice")
+    is_listed[requests[i]] = true
+  end
+  for _, message in ipairs(save.parked or NOTHING) do
+    assert(not message.cause or util.to_utf8(message.cause) == message.cause, "a cause must be UTF-8 text")
+  end
+end
+
 --- Applies the parts of a save that most saves lack.
 ---@param save dozor.store.Save
 local function save_extras(self, save)
+  check_save(save)
   local key, requests, sent, handled = save.key, save.requests, save.sent, save.handled
   for i = 1, requests and #requests or 0, 3 do ---@cast requests -?
     change(self, "set_request", key, requests[i], save.at + requests[i + 2], requests[i + 1])

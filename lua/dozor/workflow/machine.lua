@@ -43,6 +43,7 @@ M.HAS_ENDED = HAS_ENDED
 ---@field has_final_step? true the workflow has failed, but not in a step that `retry` can repeat
 ---"step" if a step has used up its attempts, and `retry` can repeat it. The store indexes this field.
 ---@field failure? "step"|"other"
+---@field keep_history_ms? number the `history.keep_ms` under which the workflow has failed
 ---@field forgets_at_end? true
 ---@field forget_at? number when an unstarted workflow is deleted, or a finished one at the earliest
 ---@field redacting? { after: integer, through: integer } the rows that `history.redact` has yet to change
@@ -84,6 +85,7 @@ end
 
 local function end_run(decision, row)
   row.type = "end"
+  decision.run.keep_history_ms = nil -- that of an earlier failure
   append(decision, row)
   act(decision, "close_run")
 end

@@ -41,7 +41,9 @@ end
 function M.close_run(turn)
   local run, definition, last_seq = turn.run, turn.definition, history.last_seq(turn.activation)
   local age_ms = turn.now - (turn.workflow.ended_at or turn.now)
-  history.expire(turn.activation, last_seq, definition.keep_history_ms - age_ms)
+  local keep_ms = run.keep_history_ms or definition.keep_history_ms
+  if turn.workflow.status == "failed" then run.keep_history_ms = keep_ms end
+  history.expire(turn.activation, last_seq, keep_ms - age_ms)
   if not definition.redact then return end
   run.redacting = { after = run.redacting and run.redacting.after or run.first_seq - 1, through = last_seq }
 end
@@ -60,7 +62,7 @@ end
 ---@param now number
 ---@return boolean
 function M.has_expired(definition, workflow, now)
-  local keep_ms = definition.keep_history_ms
+  local keep_ms = workflow.dozor_run.keep_history_ms or definition.keep_history_ms
   return now - (workflow.ended_at or now) > keep_ms - math.min(keep_ms / 10, PURGE_MARGIN_MS)
 end
 

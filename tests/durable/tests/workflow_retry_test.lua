@@ -1,5 +1,6 @@
 --- workflow_retry_test.lua - the signals and the cancellation that a failed workflow keeps for `retry`.
 
+local core = require "dozor.core"
 local dozor = require "dozor"
 local journals = require "dozor.workflow.journal"
 local records = require "dozor.inspect.workflow_records"
@@ -40,7 +41,7 @@ end
 
 test("a called retry does not overtake an enqueued cancellation", function()
   fail_order()
-  store.call("enqueue", "orders/1", "early", require("dozor.core").pack "cancel", "early", dozor.wall_ms(), false)
+  store.call("enqueue", "orders/1", "early", core.pack "cancel", "early", dozor.wall_ms(), false)
   W.ref():retry()
   test.equal({ W.ended().workflow.status, W.get().is_placed }, { "cancelled" })
 end)
@@ -107,4 +108,38 @@ test("the copy for a test lacks the messages that came after the failure", funct
   local workflow = assert(records.read "orders/1")
   local rows = rewind(workflow, W.rows(), dozor.wall_ms())
   test.equal({ #rows, journals.of(rows).waiting, workflow.dozor_run.signals, workflow.cancellation }, { 3, {}, 0 })
+end)
+
+local function order_with_keep_ms(keep_ms, is_up)
+  local function run(flow) flow.step("place", function() return assert(is_up, "503") end, { max_attempts = 1 }) end
+  return dozor.workflow { run = run, history = { keep_ms = keep_ms } }
+end
+
+local function fail_order_with_keep_ms(keep_ms)
+  W.start_shared("orders", order_with_keep_ms(keep_ms, false))
+  W.ref():start()
+  W.ended()
+end
+
+test("a shorter history.keep_ms does not drop the cancellation of a workflow that has failed earlier", function()
+  fail_order_with_keep_ms(W.DAY_MS)
+  W.deploy(order_with_keep_ms(MINUTE_MS, true))
+  dozor.sleep(5 * MINUTE_MS)
+  deliver "cancel"
+  dozor.sleep(5 * MINUTE_MS)
+  W.deploy(order_with_keep_ms(W.DAY_MS, true))
+  W.ref():retry()
+  test.equal(W.ended().workflow.status, "cancelled")
+end)
+
+test("a longer history.keep_ms applies only once a workflow has been retried, and has ended again", function()
+  fail_order_with_keep_ms(10 * MINUTE_MS)
+  W.deploy(order_with_keep_ms(W.DAY_MS, false))
+  W.ref():retry()
+  W.ended()
+  W.deploy(order_with_keep_ms(30 * W.DAY_MS, true))
+  dozor.sleep(60 * MINUTE_MS)
+  test.equal(W.ref():cancel(), true)
+  core.sim_set_wall_ms(dozor.wall_ms() + W.DAY_MS)
+  test.raises("history has expired", dozor.call, order(), "retry")
 end)

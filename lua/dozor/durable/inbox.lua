@@ -18,6 +18,7 @@ local message_body = require "dozor.store.common.message_body"
 local operations = require "dozor.store.common.operations"
 local parking = require "dozor.durable.parking"
 local refusals = require "dozor.durable.refusals"
+local suspects = require "dozor.durable.suspects"
 local turn = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
@@ -294,7 +295,7 @@ local function park_refused(activation, message)
 end
 
 --- Runs the turn of one message. An attempt that might kill the host is counted before it begins.
-local function handle(activation, message)
+local function run_turn(activation, message)
   if message.attempts > 0 or message.seq <= (activation.inbox.suspect_seq or 0) then
     local parked = parking.unfinished(message, activation.class.behavior.backoff)
     commit.change_messages(activation, { parked = { parked } })
@@ -311,6 +312,11 @@ local function handle(activation, message)
   turn.take_results(activation, "handle_cast", handle_cast(body, activation.state, delivery, wait_ms))
   if activation.turn.refusal then return park_refused(activation, message) end
   commit.end_turn(activation, core.NOREPLY)
+end
+
+local function handle(activation, message)
+  if parking.is_suspect(message) then return suspects.handle_in_slot(activation, message, run_turn) end
+  return run_turn(activation, message)
 end
 
 --- Handles the page's next fresh message.

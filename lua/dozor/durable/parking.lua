@@ -54,6 +54,14 @@ end
 
 local function is_unfinished(message) return (message.cause or ""):sub(1, #UNFINISHED) == UNFINISHED end
 
+--- Whether the message may be killing the host, because its last attempts had no outcome; see suspects.lua.
+---@param message dozor.store.Message
+---@return boolean
+function M.is_suspect(message)
+  local lacks_outcome = not message.cause or is_unfinished(message)
+  return lacks_outcome and message.attempts >= 2
+end
+
 --- Parks a message before an attempt that might fail without a trace, or after one that a stop has ended.
 ---@param message dozor.store.Message
 ---@param policy? dozor.Backoff

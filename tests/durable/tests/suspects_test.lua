@@ -1,0 +1,95 @@
+--- suspects_test.lua - messages that are interrupted again and again take turns. Run: dozor test tests/durable
+
+local dozor = require "dozor"
+local test = require "dozor.test"
+local W = require "workflows"
+
+local ORDERS = 20
+
+--- Starts orders that expire after 100 ms unless they are paid. `work(id, attempt)` runs in each attempt of a payment.
+--- Returns a function that kills every order that is handling a payment, as a crash of the host would.
+local function start_orders(work)
+  local Order, in_progress = { status = "new" }, {}
+  function Order:open() dozor.set_alarm("expire", 100) end
+  function Order:expire() self.status = self.status == "new" and "expired" or self.status end
+  function Order:get() return self.status end
+  local attempts = {}
+  function Order:pay()
+    local id = dozor.child_id()
+    attempts[id] = (attempts[id] or 0) + 1
+    in_progress[id] = dozor.self()
+    work(id, attempts[id])
+    in_progress[id] = nil
+    self.status = self.status == "new" and "paid" or self.status
+  end
+  local entity = dozor.entity(Order, { backoff = { first_ms = 1000, max_ms = 1000 } })
+  W.start_shared("orders", entity, { idle_timeout_ms = W.DAY_MS, restart_intensity = { max_restarts = 1000 } })
+  return function()
+    local victims = in_progress
+    in_progress = {}
+    for _, pid in pairs(victims) do dozor.kill(pid) end
+  end
+end
+
+local function pay(id)
+  W.ref(id):open()
+  dozor.queue("orders", id):pay()
+end
+
+local function count_paid()
+  local count = 0
+  for i = 1, ORDERS do count = count + (W.ref("o" .. i):get() == "paid" and 1 or 0) end
+  return count
+end
+
+--- Makes every attempt wait for the next crash, until `crashes` have happened.
+local function interrupt_all(crash, crashes)
+  for _ = 1, crashes do
+    dozor.sleep(5000)
+    crash()
+  end
+end
+
+test("a message that has been interrupted twice runs alone, so a crash blames no other", function()
+  local running, most = 0, 0
+  local crash = start_orders(function(_, attempt)
+    if attempt <= 3 then dozor.sleep "infinity" end -- the first kill is not counted
+    running = running + 1
+    most = math.max(most, running)
+    dozor.sleep(150)
+    running = running - 1
+  end)
+  for i = 1, ORDERS do pay("o" .. i) end
+  interrupt_all(crash, 3)
+  dozor.sleep(10000)
+  test.equal({ count_paid(), most }, { ORDERS, 1 })
+end)
+
+test("payments count in time, although a neighbour keeps killing everything that is in progress", function()
+  local crash
+  crash = start_orders(function(id, attempt)
+    if attempt <= 3 then dozor.sleep "infinity" end
+    if id ~= "guilty" or attempt > 10 then return dozor.sleep(1500) end
+    dozor.spawn(crash)
+    dozor.sleep "infinity"
+  end)
+  for i = 1, ORDERS do pay("o" .. i) end
+  pay "guilty"
+  interrupt_all(crash, 3)
+  dozor.sleep(120000)
+  test.equal({ count_paid(), W.ref("guilty"):get() }, { ORDERS, "expired" })
+end)
+
+test("a suspect whose handler waits, or is quick, holds the others up only briefly", function()
+  local began = {}
+  local crash = start_orders(function(id, attempt)
+    if attempt <= 3 then dozor.sleep "infinity" end
+    table.insert(began, dozor.now())
+    if id == "o1" or id == "o2" then dozor.sleep(60000) end
+  end)
+  for i = 1, ORDERS do pay("o" .. i) end
+  interrupt_all(crash, 3)
+  test.eventually(function() return began[ORDERS] end)
+  test.equal(began[ORDERS] - began[1] < 1500, true)
+  test.equal(count_paid(), ORDERS)
+end)

@@ -634,17 +634,45 @@ backup_contains_acknowledged_changes_and_does_not_block_the_agent() {
   mkdir -p "$XDG_RUNTIME_DIR" "$work/backups"
   start office "$dozor" run --store "$work/original" "$work/office.lua"
   wait_until 10 says office ready || fail "it does not start"
-  local agent
-  agent="$(agent_of "$started")"
+  local agent host="$started"
+  agent="$(agent_of "$host")"
   children+=("$agent")
   kill -STOP "$agent"
-  run 0 "$dozor" state backup "$work/backups/count.db" --node "local-$started"
+  start listing "$dozor" state ls --node "local-$host"
+  wait_until says office store_unavailable || fail "the store does not become unavailable"
+  run 0 "$dozor" state backup "$work/backups/count.db" --node "local-$host"
   [ "$(stat -c '%a %n' "$work"/backups/*)" = "600 $work/backups/count.db" ] || fail "$(ls -l "$work/backups")"
   run 0 "$dozor" run --store "$work/backups" "$work/count.lua" 1
   expect out "answer 43"
 }
 
+backup_of_a_cluster_without_a_shared_store_needs_a_node() {
+  export XDG_RUNTIME_DIR="$work/run"
+  mkdir -p "$XDG_RUNTIME_DIR" "$work/each"
+  write private.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("till", { durable = true, init = function() return { n = 0 } end })
+dozor.supervisor.start { name = arg[1], node_selector = "local", children = { { id = "till", behavior = "till" } } }
+while not (dozor.cluster.nodes()[2] and require("dozor.store.client").is_open()) do dozor.sleep(20) end
+print "ready"
+LUA
+  local port
+  port="$(free_port 2)"
+  start a "$dozor" run --node "a@127.0.0.1:$port" --store "$work/a" "$work/private.lua" north
+  start b "$dozor" run --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" --store "$work/b" "$work/private.lua" south
+  wait_until says a ready && wait_until says b ready || fail "the nodes do not meet"
+  run 2 "$dozor" state backup "$work/each/all.db"
+  expect err "back up each with --node"
+  run 0 "$dozor" state backup "$work/each/b.db" --node b
+  expect out "b.db (the store of b)"
+  rm "$XDG_RUNTIME_DIR"/dozor/b*.sock # as if b were on another machine
+  run 2 "$dozor" state backup "$work/each/remote.db" --node b
+  expect err "run this command on the machine of b"
+  [ "$(ls "$work/each")" = b.db ] || fail "a refused backup has left a file"
+}
+
 run_tests \
+  backup_of_a_cluster_without_a_shared_store_needs_a_node \
   backup_contains_acknowledged_changes_and_does_not_block_the_agent \
   large_state_is_logged_once_with_its_largest_field \
   store_flush_syncs_each_change_before_its_reply \

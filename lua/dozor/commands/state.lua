@@ -303,7 +303,30 @@ local function must_share(folder, client_folder_id)
   serve.refuse("the backup is written by the node, which cannot write to %s%s", folder, hint)
 end
 
+--- Refuses a backup that would not have the store which the operator expects. A node can copy only its own.
+local function must_be_chosen(client)
+  local chosen = client.options.node
+  if chosen and chosen ~= core.node() and chosen ~= text.short(core.node()) then
+    serve.refuse("a node backs up only its own store; run this command on the machine of %s", chosen)
+  end
+  if chosen then return end
+
+  local replies, silent = query_stores(client, "has_store")
+  local others = {}
+  for _, reply in ipairs(replies) do
+    if reply.value and reply.node ~= core.node() then table.insert(others, text.short(reply.node)) end
+  end
+  for _, node in ipairs(silent) do
+    table.insert(others, ("%s (which %s)"):format(text.short(node.node), node.why))
+  end
+  if not others[1] then return end
+  local problem = "the nodes do not share a store, so a backup of %s would omit %s; back up each with --node"
+  serve.refuse(problem, text.short(core.node()), table.concat(others, ", "))
+end
+
 function actions.backup(client, file)
+  local is_one_of_many = core.is_clustered() and not store.shared()
+  if is_one_of_many then must_be_chosen(client) end
   if not store.may_exist() then
     serve.refuse("%s has no store because none of its processes save state", core.node())
   end
@@ -318,7 +341,8 @@ function actions.backup(client, file)
   client.audit("state backup", file)
   local failure = require("dozor.store.service").backup(file)
   if failure then serve.refuse("%s", failure) end
-  client.out("saved to " .. file .. "\n")
+  local whose = is_one_of_many and (" (the store of %s)"):format(text.short(core.node())) or ""
+  client.out("saved to %s%s\n", file, whose)
 end
 
 ---@param client dozor.control.Client
@@ -334,7 +358,8 @@ function M.state(client)
   if client.words[3] and action ~= actions.mv and action ~= actions.adopt then
     serve.refuse("unexpected argument '%s'; usage: dozor state %s PATH", client.words[3], client.words[1])
   end
-  if action ~= actions.show then records.must_be_available() end
+  local only_reads_file = action == actions.backup and store.is_open() -- so it works while the disk is full
+  if action ~= actions.show and not only_reads_file then records.must_be_available() end
   return action(client, client.words[2], client.words[3])
 end
 

@@ -11,6 +11,7 @@ local M = {
   evaluate = require("dozor.control.literal").evaluate,
   event_hub = core.events,
   has_behavior = require("dozor.runtime.behaviors").has,
+  has_store = require("dozor.store.client").may_exist,
   history_page = records.history_page,
   live_state = require("dozor.inspect.live_state").read,
   pulse = require("dozor.inspect.pulse").keep,

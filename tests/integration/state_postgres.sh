@@ -484,6 +484,40 @@ a_save_that_the_database_rejects_fails_alone() {
   counted_without_gaps a
 }
 
+# refuse PREFIX KEY SQLSTATE: makes every change of a record raise that error.
+refuse() {
+  ask "CREATE OR REPLACE FUNCTION $1_refuse() RETURNS trigger LANGUAGE plpgsql AS
+      'BEGIN RAISE EXCEPTION ''planted $3'' USING ERRCODE = ''$3''; END';
+    CREATE TRIGGER refuse_$2 BEFORE UPDATE ON $1_record FOR EACH ROW WHEN (NEW.key = '$2') EXECUTE FUNCTION $1_refuse()"
+}
+
+any_lasting_error_of_one_record_fails_only_its_save_but_an_outage_fails_none() {
+  local state
+  counting narrow a k21000 kXX001 k0A000 k53100 k42501
+  for state in 21000 XX001 0A000; do
+    refuse narrow "k$state" "$state"
+    wait_until says counting "rejected a change of k$state" || fail "$state is not narrowed down"
+  done
+  goes_on counting a || fail "the other records are not saved"
+  says counting store_unavailable && fail "the whole store counts as unavailable"
+  for state in 53100 42501; do
+    refuse narrow "k$state" "$state"
+    wait_until says counting "planted $state" || fail "$state is not reported"
+    ask "DROP TRIGGER refuse_k$state ON narrow_record"
+    goes_on counting "k$state" || fail "$state has failed a save"
+  done
+}
+
+a_claim_that_the_database_refuses_waits_alone() {
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix unclaimed "$work/count.lua" 1 a b
+  refuse unclaimed b P0001
+  counting unclaimed a b
+  wait_until has_said "refuses an operation on a record.*planted P0001" 1 || fail "the log does not name the cause"
+  goes_on counting a || fail "the other record is not saved"
+  ask "DROP TRIGGER refuse_b ON unclaimed_record"
+  goes_on counting b || fail "the claim is not repeated"
+}
+
 tokens_grow_after_a_restore_that_lacks_the_sequence() {
   run 0 "$dozor" run --store "$POSTGRES" --store-prefix restored "$work/count.lua" 1
   ask "UPDATE restored_record SET token = 5000000000"
@@ -726,6 +760,8 @@ run_tests \
   an_unknown_format_is_refused \
   a_database_whose_encoding_cannot_hold_json_is_refused \
   a_save_that_the_database_rejects_fails_alone \
+  any_lasting_error_of_one_record_fails_only_its_save_but_an_outage_fails_none \
+  a_claim_that_the_database_refuses_waits_alone \
   tokens_grow_after_a_restore_that_lacks_the_sequence \
   claims_and_flushed_saves_override_asynchronous_commit_and_notices_are_logged \
   nodes_that_race_for_records_never_share_a_token_and_tokens_grow \

@@ -493,20 +493,31 @@ end
 
 local LOCKED = "a record is locked by another database session"
 
-local function is_locked(name, value) return value == operations.LOCKED and operations.WRITES[name] end
+--- Returns why the database has refused one operation of a batch, or nil if the value is its result.
+local function refusal_of(name, value)
+  if type(value) == "table" then return value.refused_because end
+  return value == operations.LOCKED and operations.WRITES[name] and LOCKED or nil
+end
 
---- Repeats an operation until no other session has its record locked, and returns its result.
-local function retry_while_locked(operation)
-  log.warn(LOCKED .. "; the process that owns it is waiting", { record = key_of(operation) })
+--- Repeats an operation until the database accepts it, and returns its result.
+local function retry_while_refused(operation, refusal)
+  if refusal == LOCKED then
+    log.warn(LOCKED .. "; the process that owns it is waiting", { record = key_of(operation) })
+  else
+    local fields = { record = key_of(operation), operation = operation[1], cause = refusal }
+    log.error("the database refuses an operation on a record; trying again", fields)
+  end
   while true do
-    M.look_for_lock()
+    if refusal == LOCKED then M.look_for_lock() end
+    operation.is_alone = refusal ~= LOCKED or nil -- so that it does not fail the statement of others again
     core.set_interruptible(true)
     describe_wait "store"
     process.sleep(LOCKED_PAUSE_MS)
     local batch, place = submit(channel_of(operation).blocking, operation)
     if batch.err then error(batch.err, 0) end
     core.excuse_delay()
-    if not is_locked(operation[1], batch.results[place]) then return batch.results[place] end
+    refusal = refusal_of(operation[1], batch.results[place])
+    if not refusal then return batch.results[place] end
   end
 end
 
@@ -520,10 +531,11 @@ function M.run(operation)
   local batch, place = submit(channel_of(operation).blocking, operation)
   if batch.err then error(batch.err, 0) end
   local value = batch.results[place]
-  if not is_locked(name, value) then return value end
+  local refusal = refusal_of(name, value)
+  if not refusal then return value end
   local sent = frame.values(batch.bytes)[place]
   local is_blind_claim = name == "claim" and sent[5] -- the record may belong to a child that is running
-  return not is_blind_claim and retry_while_locked(sent)
+  return not is_blind_claim and retry_while_refused(sent, refusal)
 end
 
 --- Like `run`, given the operation's name and arguments.
@@ -532,9 +544,9 @@ end
 ---@return any
 function M.call(name, ...) return M.run { name, ... } end
 
---- Like `run`, but may return LOCKED. It gives up at the deadline, and then returns nil. The operation may
---- still be committed. During an outage it is not queued behind a full batch, because the operations of
---- callers that keep giving up would fill the memory.
+--- Like `run`, but may return LOCKED, and raises `store_unavailable` for any other refusal. It gives up at
+--- the deadline, and then returns nil. The operation may still be committed. During an outage it is not
+--- queued behind a full batch, because the operations of callers that keep giving up would fill the memory.
 local function run_until(operation, deadline)
   local queue = channel_of(operation).blocking
   while queue.late > 0 and queue.waiting[2] do
@@ -550,7 +562,10 @@ local function run_until(operation, deadline)
     if not pcall(result) then return nil end
   end
   if batch.err then error(batch.err, 0) end
-  return batch.results[place]
+  local value = batch.results[place]
+  local refusal = refusal_of(operation[1], value)
+  if refusal and refusal ~= LOCKED then error(core.make_error("store_unavailable", refusal), 0) end
+  return value
 end
 
 M.run_until = run_until
@@ -568,7 +583,7 @@ function M.call_all(list)
   results[#list] = M.run(list[#list])
   for i, batch in ipairs(batches) do
     local value = batch.results and batch.results[places[i]]
-    if batch.results and not is_deferred(value) then results[i] = value end
+    if batch.results and not (is_deferred(value) or refusal_of(list[i][1], value)) then results[i] = value end
   end
   return results
 end
@@ -586,7 +601,8 @@ function M.try(name, ...)
   if err and err.code ~= "store_unavailable" then error(err, 0) end
   if err then return nil, err end
   local value = batch.results[place]
-  if is_locked(name, value) then return nil, unavailable(LOCKED) end
+  local refusal = refusal_of(name, value)
+  if refusal then return nil, unavailable(refusal) end
   return value
 end
 

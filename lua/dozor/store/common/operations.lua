@@ -112,6 +112,10 @@
 --- PostgreSQL measures the age of request ids, messages and history rows with the server's clock, and ignores
 --- the caller's. SQLite runs on the caller's machine.
 ---
+--- PostgreSQL may refuse a single operation, for example because of a constraint, a trigger or a damaged row.
+--- The result of a save or an `enqueue` is then false. That of any other is { refused_because = text }, and
+--- client.lua repeats it.
+---
 --- Every operation can be repeated safely; the repeat of a successful claim is refused, and its caller looks
 --- the record up again. The result of a repeat, and a reply from `find_request`, are as durable as a write.
 --- A lost connection may also deliver a claim after its repeat was refused. That claim is refused too, even

@@ -25,8 +25,8 @@ local LOCK_TIMEOUT = "250ms"
 local FOLLOWS_WRITE = { read = true, has_version = true }
 local PLANS_VALID_MS = 500 -- a batch relies on plans that were checked at most this long ago
 local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
---- The classes of errors that one operation's data can cause: a bad value, a constraint, a limit, a trigger.
-local DATA_ERRORS = { ["22"] = true, ["23"] = true, ["54"] = true, P0 = true }
+local SCHEMA_ERRORS = "42" -- the class of a missing table, column or privilege
+local STALE_PLANS = { ["26000"] = true, ["0A000"] = true } -- a prepared statement is gone, or out of date
 local ENCODINGS = { UTF8 = true, SQL_ASCII = true } -- SQL_ASCII stores any bytes unchanged
 
 --- A save precedes the release and the next claim of its record. Reads come last, because their results may
@@ -658,8 +658,15 @@ local function take_results(self, job, outcomes, results)
   if job.name == "renew" then self.timeline = rows[1].timeline end -- a pooler may change servers
 end
 
---- Prepares another attempt at a job that has failed, or raises the error. If the data of a page is at
---- fault, its operations are tried one by one, and only the guilty one is rejected.
+--- Whether one operation may have caused an error. Otherwise the store is unavailable, or the session must
+--- reconnect.
+local function may_blame_operation(self, failure)
+  if not failure.is_permanent or failure.sqlstate:sub(1, 2) == SCHEMA_ERRORS then return false end
+  return self.has_reconnected or not STALE_PLANS[failure.sqlstate]
+end
+
+--- Prepares another attempt at a job that has failed, or raises the error. If an operation may be at fault,
+--- those of the page are tried one by one, and only the guilty one fails.
 local function take_failure(self, job, failure, results)
   local first = job[1]
   if CONFLICTS[failure.sqlstate] then
@@ -672,12 +679,17 @@ local function take_failure(self, job, failure, results)
     end
     return
   end
-  local has_data = job.name == "save" or job.name == "enqueue"
-  if not has_data or not DATA_ERRORS[failure.sqlstate:sub(1, 2)] then error(failure, 0) end
+  if not may_blame_operation(self, failure) then error(failure, 0) end
+
   for _, operation in ipairs(job) do
     operation.is_alone = true
   end
   if #job > 1 then return end
+  if job.name ~= "save" and job.name ~= "enqueue" then -- false would pass for "absent", or for a lost claim
+    if self.role then error(failure, 0) end -- such an agent reports the failure of each operation
+    results[first.place] = { refused_because = failure.message }
+    return
+  end
   local text = ("the database has rejected a change of %s: %s"):format(first.key, failure.message)
   io.stderr:write(text:gsub("\n", "\\n") .. "\n")
   results[first.place] = false
@@ -702,12 +714,13 @@ local function attempt(self, jobs, results)
     for i = job.first, job.last do
       if outcomes[i].sqlstate then failure = outcomes[i] end
     end
-    if failure then
-      take_failure(self, job, failure, results)
-      if CONFLICTS[failure.sqlstate] and job.name ~= "enqueue" then conflict = failure end
-    else
-      take_results(self, job, outcomes, results)
+    if not failure then -- the reads that complete a write can fail too
+      local ok, err = pcall(take_results, self, job, outcomes, results) ---@type boolean, any
+      if not ok and not may_blame_operation(self, err) then error(err, 0) end
+      failure = not ok and err
     end
+    if failure then take_failure(self, job, failure, results) end
+    if failure and CONFLICTS[failure.sqlstate] and job.name ~= "enqueue" then conflict = failure end
   end
   return conflict
 end
@@ -913,8 +926,10 @@ function M:commit(batch)
   end
   self.min_timeline = math.max(self.min_timeline, batch[1].timeline or 0)
   local is_current = self.is_ready and not is_on_old_timeline(self)
+  self.has_reconnected = false
   if is_current and pcall(apply, self, batch, results) then return results end
   self.is_ready = false
+  self.has_reconnected = true
   connect(self)
   apply(self, batch, results)
   return results

@@ -452,6 +452,55 @@ LUA
   expect follower "followed to 3"
 }
 
+# The pooler keeps the host's connections while it changes databases. The copy has the record's version, so it would accept the
+# next save. A database that is created from a template even has the same table oids.
+a_host_saves_nothing_in_a_copy_to_which_its_pooler_has_changed() {
+  local pool="$socket/pool" as=() saved
+  command -v pgbouncer >/dev/null || { echo "  skipped: there is no pgbouncer"; return; }
+  [ "$(id -u)" -ne 0 ] || as=(setpriv --reuid nobody --regid nogroup --clear-groups)
+  "${as[@]}" mkdir "$pool"
+  echo '"dozor" ""' >"$pool/users"
+  lead_to() {
+    printf '%s\n' "[databases]" "shop = host=$socket dbname=$1" "[pgbouncer]" "unix_socket_dir = $pool" "auth_type = trust" \
+      "auth_file = $pool/users" "admin_users = dozor" "pool_mode = transaction" >"$pool/pool.ini"
+  }
+  pooler() { psql -q -h "$pool" -p 6432 -U dozor pgbouncer -c "$1" >/dev/null 2>&1; }
+  version_in() { psql -qAt "${POSTGRES/\/postgres\?//$1?}" -c "SELECT version FROM dozor_record"; }
+  ask "CREATE DATABASE original"
+  lead_to original
+  start pooler "${as[@]}" pgbouncer "$pool/pool.ini"
+  wait_until pooler "SHOW VERSION" || fail "the pooler does not start"
+  POSTGRES="postgresql://dozor@/shop?host=$pool&port=6432" counting dozor
+  pooler PAUSE
+  ask "CREATE DATABASE duplicate TEMPLATE original"
+  saved="$(version_in duplicate)"
+  lead_to duplicate && pooler RELOAD && pooler RESUME
+  wait_until says counting "restart this node if it should use the copy" || fail "the copy is not refused"
+  lead_to original && pooler RELOAD
+  goes_on counting || fail "it does not return to the store"
+  [ "$(version_in duplicate)" = "$saved" ] || fail "the copy has got a save"
+  counted_without_gaps count
+}
+
+# Each new agent must expect the identity too.
+a_running_host_refuses_restored_tables_and_a_new_host_uses_them() {
+  counting reloaded
+  ask "CREATE TABLE reloaded_dump AS TABLE reloaded_store; DROP TABLE reloaded_store; ALTER TABLE reloaded_dump RENAME TO reloaded_store"
+  kill -9 $(agents_of "$host")
+  wait_until has_said "store_unavailable.*refusing a copy of the store" 1 || fail "the copy is not refused"
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix reloaded "$work/count.lua" 1 other
+}
+
+a_server_that_hides_its_identity_is_used_with_one_warning() {
+  local url="${POSTGRES/\/postgres\?//anonymous?}"
+  ask "CREATE ROLE stranger LOGIN" && ask "CREATE DATABASE anonymous OWNER stranger"
+  psql -q "$url" -c "REVOKE EXECUTE ON FUNCTION pg_control_system() FROM PUBLIC"
+  POSTGRES="${url/dozor@/stranger@}" counting dozor
+  kill -9 $(agents_of "$host")
+  goes_on counting || fail "it does not go on"
+  [ "$(grep -c "identity cannot be read" "$work/counting.log")" = 1 ] || fail "there is not one warning"
+}
+
 tables_that_disappear_are_not_created_again() {
   counting dropped
   ask "DROP TABLE dropped_store, dropped_record CASCADE"
@@ -756,6 +805,9 @@ run_tests \
   a_url_may_list_a_standby_first \
   after_a_failover_the_next_agent_does_not_wait_for_the_old_primary \
   a_node_on_a_copy_keeps_no_routes_and_cannot_stop_a_supervisor \
+  a_host_saves_nothing_in_a_copy_to_which_its_pooler_has_changed \
+  a_running_host_refuses_restored_tables_and_a_new_host_uses_them \
+  a_server_that_hides_its_identity_is_used_with_one_warning \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
   a_database_whose_encoding_cannot_hold_json_is_refused \

@@ -128,11 +128,8 @@ function opened.init() core.cast(self(), "identify") end
 
 function opened.handle_cast()
   if not has_agent then return end
-  if not location.expected_id() then
-    local ok, id = pcall(M.store_id)
-    if not ok then return end -- "$store" has logged why it cannot open the store
-    location.expect_id(id)
-  end
+  local is_identified = location.expected_id() or pcall(M.store_id)
+  if not is_identified then return end -- "$store" has logged why it cannot open the store
   enqueue_everywhere { "store_id" }
 end
 
@@ -264,9 +261,9 @@ end
 --- the tables or reach another store.
 local function send_batch(channel, message)
   if channel ~= first_channel and not channel.dest and has_agent and not location.expected_id() then
-    local id, err = (message[3] and M.try or M.call) "store_id"
+    local found, err = (message[3] and M.try or M.call) "store_id"
     if err then return { cause = err.message } end
-    location.expect_id(id)
+    location.expect_id(found)
   end
   local dest = channel.dest or start(channel)
   channel.dest = dest
@@ -606,9 +603,15 @@ function M.try(name, ...)
   return value
 end
 
---- Returns the store's random id. Waits like `call`.
----@return string
-function M.store_id() return M.call "store_id" end
+--- Returns the store's random id, and its identity if it has one (postgres/sql.lua). All later agents of the
+--- host refuse any other store. Waits like `call`.
+---@return string id
+---@return string? identity
+function M.store_id()
+  local found = M.call "store_id"
+  if has_agent then location.expect_id(found) end
+  return found.id, found.identity
+end
 
 --- Waits until every connection has answered a read, and none has failed meanwhile. Raises like `call`.
 function M.await_available()

@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local frame = require "dozor.store.common.frame"
 local log = require "dozor.log"
 local runtime_settings = require "dozor.runtime.settings"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -17,6 +18,7 @@ local M = {}
 ---@field flush? boolean flush each commit, so that it survives a power failure and not only a crash
 ---@field is_replacement? boolean this agent replaces another one, so the store must exist
 ---@field id? string the id that the store must have
+---@field identity? string the identity that a PostgreSQL store must have, unless the server hides it
 ---@field timeline? integer the PostgreSQL server must be on this timeline or a later one
 ---@field old_primary? dozor.store.Server the last agent's server, which is on an earlier timeline
 ---@field backup? string the agent only copies the store to this file
@@ -59,20 +61,20 @@ end
 ---@return string
 function M.file_name() return runtime_settings.fixed("store_file", file_name) end
 
---- Makes all later agents refuse a store with another id.
----@param id string
-function M.expect_id(id)
-  runtime_settings.fixed("store_id", function() return id end)
+--- Makes all later agents refuse a store with another id or identity. Only the first call has an effect.
+---@param found { id: string, identity: string? } the result of the operation `store_id`
+function M.expect_id(found)
+  runtime_settings.fixed("store_id", function() return found end)
 end
 
---- Returns the id from `expect_id`, or nil before that call.
----@return string?
+--- Returns the argument of `expect_id`, or nil before that call.
+---@return { id: string, identity: string? }?
 function M.expected_id() return runtime_settings.fixed "store_id" end
 
 ---@return dozor.store.Settings
 function M.settings()
   local settings = { url = M.url(), prefix = core.store_prefix, flush = core.store_flush }
-  settings.id = M.expected_id()
+  util.merge(settings, M.expected_id() or {})
   settings.timeline = runtime_settings.get "store_timeline"
   if settings.url then return settings end
   settings.path = (M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db"

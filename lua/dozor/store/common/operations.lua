@@ -10,7 +10,8 @@
 --- there are none. The engines store a value as JSON (core/vm/lib/record.c), so its maps may come back in
 --- another order.
 ---
----   store_id()                        the store's random id
+---   store_id()                        { id, identity }: the store's random id, and its IDENTITY
+---                                     (postgres/sql.lua) if the server reveals that
 ---   wall_ms()                         the server's time. Only for PostgreSQL
 ---   probe_servers()                   { timeline, login_error }: the connection's timeline, or a later one
 ---                                     on which some server of the URL has this store and accepts writes; and

@@ -533,8 +533,9 @@ function GENERATED.build_index(self, index)
   if state.is_valid then return true end
   if state.is_building then return false end
   local statement = query_sql.create_index(sql.DIALECT, self.prefix, index)
-  local outcome = state.is_present and self.session:run { { "DROP INDEX CONCURRENTLY " .. name } } or {}
-  if not outcome.sqlstate then outcome = self.session:run { { statement } } end
+  local function run_alone(text) return self.session:run { { text }, is_unguarded = true } end
+  local outcome = state.is_present and run_alone("DROP INDEX CONCURRENTLY " .. name) or {}
+  if not outcome.sqlstate then outcome = run_alone(statement) end
   if outcome.sqlstate == NOT_ALLOWED then return { statement = statement } end
   rows_or_raise(outcome)
   return true
@@ -549,7 +550,7 @@ local function jobs_of(self, batch, results)
   for place, operation in ipairs(batch) do
     local name = operation[1]
     if name == "store_id" then
-      results[place] = self.id
+      results[place] = { id = self.id, identity = self.identity }
     elseif results[place] == nil and GENERATED[name] then
       results[place] = GENERATED[name](self, operation[2])
     elseif results[place] == nil and SINGLE[name] then
@@ -785,8 +786,24 @@ end
 
 local function is_on_old_timeline(self) return self.timeline and self.timeline < self.min_timeline end
 
+--- Returns the identity of a session's store, or nil and why the server refuses to reveal it.
+local function read_identity(self, connected)
+  local outcome = connected:run { { self.settings.lease }, { expand(sql.IDENTITY, self.prefix) } }
+  if outcome.is_permanent or outcome.sqlstate == WRONG_STATE then return nil, outcome.message end
+  return rows_or_raise(outcome)[1].identity
+end
+
+--- Returns why a server with this identity must not be used, or nil.
+local function check_identity(self, identity)
+  if not identity or not self.identity or identity == self.identity then return nil end
+  local text = "PostgreSQL: refusing a copy of the store, such as a restored dump or a logical replica; "
+    .. "restart this node if it should use the copy. "
+    .. "The server and this node have different copies: %s and %s"
+  return text:format(identity, self.identity)
+end
+
 --- Opens another session, which the caller must close. Also returns the server's timeline, or 0 unless the
---- server accepts writes and has this store, and why the server has refused the connection.
+--- server accepts writes and has this store, and why the connection is refused.
 local function probe(self, server, store_id)
   local other = session.new(self.session.url, self.session.sizes_sql)
   local function read(text)
@@ -795,10 +812,14 @@ local function probe(self, server, store_id)
   ---@type boolean, any
   local is_connected, err = pcall(other.connect, other, util.merge({ connect_timeout = "2" }, server))
   if not is_connected then return other, 0, tostring(err.message or err) end
-  local ok, timeline = pcall(
-    function() return self.timeline and read(sql.STORE).id == store_id and read(sql.TIMELINE).timeline end
-  )
-  return other, ok and timeline or 0
+
+  local refusal
+  local ok, timeline = pcall(function()
+    if read(sql.STORE).id ~= store_id then return nil end
+    refusal = check_identity(self, (read_identity(self, other)))
+    return not refusal and self.timeline and read(sql.TIMELINE).timeline
+  end)
+  return other, ok and timeline or 0, refusal
 end
 
 --- Probes even the connected server, because its name or its proxy may lead to another one by now.
@@ -851,6 +872,27 @@ local function open_session(self)
   self.session:connect()
 end
 
+--- Moves on to the best of the URL's remaining servers, and raises unless the session then has the identity
+--- that this host has been using, and a timeline that is not out of date.
+local function choose_server(self, store_id)
+  local first = self.session
+  local identity, why_hidden = read_identity(self, first)
+  if why_hidden and not self.id and not self.role then
+    local text = "the server's identity cannot be read, so only leases tell the store from a copy (%s)\n"
+    io.stderr:write(text:format(why_hidden))
+  end
+  self.identity = self.identity or identity
+
+  local refusal = check_identity(self, identity)
+  if refusal then self.timeline = self.timeline and 0 end -- a copy's timeline says nothing about the store
+  if self.timeline then find_latest_server(self, store_id) end
+  if refusal and self.session == first then error({ message = refusal, fatal = false }, 0) end
+  if is_on_old_timeline(self) then
+    error({ message = common.describe_old_timeline(self.timeline, self.min_timeline), fatal = false }, 0)
+  end
+  if identity then self.session:guard_with { expand(sql.REQUIRE_IDENTITY, self.prefix), self.identity } end
+end
+
 --- Connects and checks the store. Missing tables are created only if this host has not used the store before.
 local function connect(self)
   open_session(self)
@@ -865,10 +907,7 @@ local function connect(self)
   common.check_format("PostgreSQL", store)
   common.check_id("PostgreSQL", store.id, self.id)
   learn_timeline(self)
-  if self.timeline then find_latest_server(self, store.id) end
-  if is_on_old_timeline(self) then
-    error({ message = common.describe_old_timeline(self.timeline, self.min_timeline), fatal = false }, 0)
-  end
+  choose_server(self, store.id)
   local function expand_here(text) return expand(text, self.prefix) end
   if not self.role then sequences.repair(self.session, expand_here) end
   if not self.id and not self.role then repair_function(self) end
@@ -895,6 +934,7 @@ function M.open(settings)
     role = settings.role,
     flush = settings.flush,
     id = settings.id,
+    identity = settings.identity,
     min_timeline = settings.timeline or 0,
     old_primary = settings.old_primary,
     settings = compile_all(sql.SETTINGS, expand, prefix),

@@ -251,6 +251,7 @@ function M:connect(server)
   lib.PQsetNoticeReceiver(self.connection, notice_receiver, nil)
   cancelled_wait = nil
   self.prepared = nil
+  self.guard = nil
   local rows = self:run { { "SELECT pg_backend_pid()::bigint AS pid" } }
   local is_direct = rows[1] and rows[1].pid == lib.PQbackendPID(self.connection) -- a pooler invents a pid
   self.prepared = is_direct and {} or nil
@@ -261,6 +262,12 @@ end
 
 --- False behind a pooler, where each transaction may reach another server process.
 function M:is_direct() return self.prepared ~= nil end
+
+--- A pooler can change servers without closing the connection. Behind one, every later transaction begins
+--- with this statement, unless it has `is_unguarded`. If the statement fails, the transaction has no effect,
+--- and the connection counts as lost.
+---@param statement string[]
+function M:guard_with(statement) self.guard = not self:is_direct() and statement or nil end
 
 local capacity = 0
 local values, lengths, formats ---@type ffi.cdata*, ffi.cdata*, ffi.cdata*
@@ -315,9 +322,15 @@ local function end_transaction(self)
   if lib.PQpipelineSync(self.connection) == 0 then fail(self) end
 end
 
+local function is_guarded(self, transaction) return self.guard and not transaction.is_unguarded end
+
 --- Returns the last outcome of the oldest transaction that was sent, which has `count` statements.
-local function receive_transaction(self, count)
-  local outcome
+local function receive_transaction(self, count, has_guard)
+  local outcome = has_guard and receive(self)
+  if outcome and outcome.sqlstate then
+    self:close()
+    error(failure(("the pooler may have changed servers (%s)"):format(outcome.sqlstate)), 0)
+  end
   for _ = 1, count do
     outcome = receive(self) or outcome
   end
@@ -333,6 +346,7 @@ local function receive_transaction(self, count)
 end
 
 local function send_transaction(self, transaction)
+  if is_guarded(self, transaction) then send(self, self.guard) end
   for _, statement in ipairs(transaction) do
     send(self, statement)
   end
@@ -345,7 +359,7 @@ end
 ---@return table outcome the rows of the last statement, or { message =, sqlstate =, is_permanent = }
 function M:run(transaction)
   send_transaction(self, transaction)
-  return receive_transaction(self, #transaction)
+  return receive_transaction(self, #transaction, is_guarded(self, transaction))
 end
 
 --- A statement that the server refuses to prepare is sent as text, and then fails with the same error.
@@ -393,8 +407,11 @@ function M:run_all(transactions)
   local outcomes, is_direct = {}, self:is_direct()
   if is_direct then prepare_all(self, transactions) end
   for i, transaction in ipairs(transactions) do
-    send_transaction(self, transaction)
-    if not is_direct then outcomes[i] = receive_transaction(self, #transaction) end
+    if is_direct then
+      send_transaction(self, transaction)
+    else
+      outcomes[i] = self:run(transaction)
+    end
   end
   for i = #outcomes + 1, #transactions do
     outcomes[i] = receive_transaction(self, #transactions[i])

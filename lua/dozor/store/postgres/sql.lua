@@ -153,6 +153,13 @@ M.SIZES = [[SELECT string_agg(floor(ln(pg_relation_size(oid) + 1) / ln(2))::text
   FROM pg_class WHERE relname LIKE lower('dozor_%') AND relkind IN ('r', 'i') AND pg_table_is_visible(oid)]]
 
 M.TIMELINE = "SELECT $TIMELINE_NUMBER AS timeline"
+
+--- The *identity* of the store's tables, which a standby or a physical backup shares. A dump, a logical
+--- replica and a database that was created from a template have the same id, but another identity.
+M.IDENTITY = "SELECT $IDENTITY AS identity"
+--- Fails unless the identity is $1.
+M.REQUIRE_IDENTITY = "SELECT 1 / ($IDENTITY = $1::text)::integer"
+
 M.IS_STANDBY = "SELECT pg_is_in_recovery() AS is_standby"
 
 --- The fragments for a server that refuses the functions in $TIMELINE.
@@ -222,6 +229,8 @@ M.FRAGMENTS = {
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
   NO_REQUESTS = "NOT EXISTS (SELECT FROM dozor_request q WHERE q.key = r.key OFFSET 0)",
   NOW_MS = "(SELECT (extract(epoch FROM now()) * 1000)::bigint)",
+  IDENTITY = [[(SELECT concat_ws('/', system_identifier, d.oid, 'dozor_store'::regclass::oid)
+    FROM pg_control_system(), pg_database d WHERE datname = current_database())]],
   TIMELINE = "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
   TIMELINE_NUMBER = "('x' || $TIMELINE)::bit(32)::bigint",
   FIRST_TOKEN = "(least($TIMELINE_NUMBER, 8191) - 1) << 40",

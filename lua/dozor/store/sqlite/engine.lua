@@ -187,7 +187,7 @@ end
 
 local operations = {}
 
-function operations.store_id(self) return self.id end
+function operations.store_id(self) return { id = self.id } end
 
 function operations.look_up(self, key)
   return query(self, "look_up", key)[1] or { token = 0, lease = false, desired_state = false }

@@ -501,6 +501,31 @@ a_server_that_hides_its_identity_is_used_with_one_warning() {
   [ "$(grep -c "identity cannot be read" "$work/counting.log")" = 1 ] || fail "there is not one warning"
 }
 
+# Each new login takes 3 s, which is longer than the search for a later primary waits while the host connects.
+a_probe_waits_for_a_slow_login_and_holds_up_no_scan() {
+  write probe.lua <<'LUA'
+local dozor, store = require "dozor", require "dozor.store.client"
+store.store_id()
+store.scan("list", "", "z")
+print "connected"
+while not io.open(arg[1]) do dozor.sleep(10) end
+dozor.spawn(function()
+  dozor.sleep(100)
+  store.scan("list", "", "z")
+  print "scanned"
+end)
+local found = store.probe_servers()
+print(("probed %d %s"):format(found.timeline, found.login_error))
+LUA
+  start prober "$dozor" run --store "$POSTGRES&connect_timeout=60" --store-prefix probed --store-connections 1 "$work/probe.lua" "$work/slow"
+  wait_until says prober connected || fail "it does not connect"
+  ask "ALTER SYSTEM SET pre_auth_delay = 3" && ask "SELECT pg_reload_conf()" >/dev/null
+  touch "$work/slow"
+  wait_until says prober probed
+  psql -q "$POSTGRES" -c "ALTER SYSTEM RESET pre_auth_delay" -c "SELECT pg_reload_conf()" >/dev/null
+  [ "$(tail -n 2 "$work/prober.log" | xargs)" = "scanned probed 1 nil" ] || fail "the probe has failed, or has gone first"
+}
+
 tables_that_disappear_are_not_created_again() {
   counting dropped
   ask "DROP TABLE dropped_store, dropped_record CASCADE"
@@ -808,6 +833,7 @@ run_tests \
   a_host_saves_nothing_in_a_copy_to_which_its_pooler_has_changed \
   a_running_host_refuses_restored_tables_and_a_new_host_uses_them \
   a_server_that_hides_its_identity_is_used_with_one_warning \
+  a_probe_waits_for_a_slow_login_and_holds_up_no_scan \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
   a_database_whose_encoding_cannot_hold_json_is_refused \

@@ -20,7 +20,7 @@ local M = {}
 local ROLES = {
   leases = { agents = 1 },
   scans = { agents = 1 },
-  timelines = { agents = 1 },
+  timelines = { agents = 1, idle_ms = 10000 },
   queries = { agents = 4, idle_ms = 60000 },
   listings = { agents = 2, idle_ms = 60000 },
   indexes = { agents = 1, idle_ms = 1000 },

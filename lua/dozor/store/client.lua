@@ -670,13 +670,11 @@ end
 ---@return boolean
 function M.has_timelines() return is_postgres end
 
---- Runs the operation `probe_servers` once. With a list of servers it has its own agent, because it waits for
---- each one that is down.
+--- Runs the operation `probe_servers` once. It has its own agent, because it waits for each server that is
+--- down.
 ---@return { timeline: integer, login_error: string? }
 function M.probe_servers()
-  local role = (core.store .. (os.getenv "PGHOST" or "")):find "," and "timelines" or "scans"
-  local ok, reply =
-    pcall(run_aside, role, { "probe_servers" }, role == "scans" and SCAN_MS or INSPECT_MS, "infinity")
+  local ok, reply = pcall(run_aside, "timelines", { "probe_servers" }, INSPECT_MS, "infinity")
   return ok and reply[1] or { timeline = 0, login_error = tostring(reply.message) }
 end
 

@@ -13,9 +13,10 @@
 ---   store_id()                        { id, identity }: the store's random id, and its IDENTITY
 ---                                     (postgres/sql.lua) if the server reveals that
 ---   wall_ms()                         the server's time. Only for PostgreSQL
----   probe_servers()                   { timeline, login_error }: the connection's timeline, or a later one
----                                     on which some server of the URL has this store and accepts writes; and
----                                     why no server accepts a new connection. Only for PostgreSQL
+---   probe_servers()                   { timeline, login_error }: a timeline on which some server of the URL
+---                                     has this store and accepts writes, or 0; a later one than the host's,
+---                                     if there is one. And why no server accepts a new connection. Only for
+---                                     PostgreSQL's agent with the role "timelines"
 ---   look_up(key)                      { token, lease, desired_state, last_lease }: token 0 without a record;
 ---                                     `lease` only if that lease exists, and `last_lease` also if it has
 ---                                     ended

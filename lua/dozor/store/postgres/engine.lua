@@ -809,8 +809,7 @@ local function probe(self, server, store_id)
   local function read(text)
     return rows_or_raise(other:run { { self.settings.lease }, { expand(text, self.prefix) } })[1]
   end
-  ---@type boolean, any
-  local is_connected, err = pcall(other.connect, other, util.merge({ connect_timeout = "2" }, server))
+  local is_connected, err = pcall(other.connect, other, server) ---@type boolean, any
   if not is_connected then return other, 0, tostring(err.message or err) end
 
   local refusal
@@ -822,23 +821,30 @@ local function probe(self, server, store_id)
   return other, ok and timeline or 0, refusal
 end
 
---- Probes even the connected server, because its name or its proxy may lead to another one by now.
-function GENERATED.probe_servers(self)
-  local servers, refusals = self.session:servers(), {}
+--- Runs the operation `probe_servers`, for which the engine keeps no connection. It logs in as a new agent
+--- would, because a name or a proxy may lead to another server by now.
+local function probe_servers(self)
+  self.timeline = self.min_timeline > 0 and self.min_timeline -- a host that knows none cannot read them
+  local first, latest, refusal = probe(self, nil, self.id)
+  local servers = first:is_open() and first:later_servers() or {}
+  first:close()
+
   for _, server in ipairs(servers) do
-    local other, timeline, refusal = probe(self, server, self.id)
+    if latest > self.min_timeline then break end
+    local other, timeline, its_refusal = probe(self, server, self.id)
     other:close()
-    if timeline > (self.timeline or 0) then return { timeline = timeline } end
-    refusals[#refusals + 1] = refusal
+    latest = math.max(latest, timeline)
+    refusal = its_refusal and refusal
   end
-  local is_refused = refusals[1] and #refusals == #servers
-  return { timeline = self.timeline or 0, login_error = is_refused and table.concat(refusals, "; ") or nil }
+  return { timeline = latest, login_error = refusal }
 end
 
 --- Switches to the writable server that has this store and the latest timeline. This is needed because an old
 --- primary may still accept writes after a standby was promoted, and libpq picks the first writable server.
 local function find_latest_server(self, store_id)
   for _, server in ipairs(self.session:later_servers()) do
+    -- A frozen standby must not delay the use of a good server for long.
+    if not is_on_old_timeline(self) then server.connect_timeout = "2" end
     local other, timeline = probe(self, server, store_id)
     if timeline > self.timeline then
       local previous = self.session
@@ -942,6 +948,7 @@ function M.open(settings)
     saves = {},
     suspects = {},
   }, M)
+  if self.role == "timelines" then return self end
   local ok, err = pcall(connect, self)
   if not ok and (type(err) ~= "table" or err.fatal) then error(err, 0) end
   if not ok then self.open_failure = err end
@@ -965,6 +972,7 @@ function M:commit(batch)
     if operation[1] == "enqueue" then operation.receipt = common.enqueue_receipt(operation[7]) end
   end
   self.min_timeline = math.max(self.min_timeline, batch[1].timeline or 0)
+  if self.role == "timelines" then return { probe_servers(self) } end
   local is_current = self.is_ready and not is_on_old_timeline(self)
   self.has_reconnected = false
   if is_current and pcall(apply, self, batch, results) then return results end

@@ -188,6 +188,8 @@ function M:close()
   self.connection = nil
 end
 
+function M:is_open() return lib.PQstatus(self.connection) == libpq.CONNECTION_OK end
+
 ---@alias dozor.store.Server { host: string, port: string }
 
 --- Returns the connected server.
@@ -202,14 +204,8 @@ local function is_same_server(listed, server)
   return has_same_port and (listed.host or listed.hostaddr) == server.host
 end
 
---- Returns all servers of the connection string. Each is a table of connection options.
----@return table<string, string>[]
-function M:servers()
-  local listed = servers_of(self.url_settings)
-  return listed[2] and listed or used_servers(self)
-end
-
---- Returns the servers that are listed after the connected one, which libpq has not tried.
+--- Returns the servers that are listed after the connected one, which libpq has not tried. Each is a table
+--- of connection options.
 ---@return table<string, string>[]
 function M:later_servers()
   local listed, connected, servers = used_servers(self), self:server(), {}

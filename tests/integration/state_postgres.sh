@@ -526,6 +526,24 @@ LUA
   [ "$(tail -n 2 "$work/prober.log" | xargs)" = "scanned probed 1 nil" ] || fail "the probe has failed, or has gone first"
 }
 
+a_host_without_a_lease_stops_enqueuing_when_the_store_excludes_its_version() {
+  write sender.lua <<'LUA'
+local dozor = require "dozor"
+for n = 1, math.huge do
+  dozor.enqueue(dozor.address("orders", "1"), n)
+  print("count " .. n)
+  dozor.sleep(10)
+end
+LUA
+  start sender "$dozor" run --store "$POSTGRES" --store-prefix excluded "$work/sender.lua"
+  goes_on sender || fail "it does not enqueue"
+  ask "UPDATE excluded_store SET oldest_version = '0.9'"
+  goes_on sender || fail "a version that admits the host stops it"
+  ask "UPDATE excluded_store SET oldest_version = '99.0'"
+  wait_until has_ended "$started" || fail "it keeps enqueuing"
+  expect sender "the store needs dozor 99.0 or later"
+}
+
 tables_that_disappear_are_not_created_again() {
   counting dropped
   ask "DROP TABLE dropped_store, dropped_record CASCADE"
@@ -834,6 +852,7 @@ run_tests \
   a_running_host_refuses_restored_tables_and_a_new_host_uses_them \
   a_server_that_hides_its_identity_is_used_with_one_warning \
   a_probe_waits_for_a_slow_login_and_holds_up_no_scan \
+  a_host_without_a_lease_stops_enqueuing_when_the_store_excludes_its_version \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
   a_database_whose_encoding_cannot_hold_json_is_refused \

@@ -263,6 +263,9 @@ local function keyed_transaction(self, name, page)
   for _, operation in ipairs(HAS_WATERMARK[name] and page or {}) do
     operation.watermark = self.watermarks:get(operation.key)
   end
+  for _, enqueue in ipairs(name == "enqueue" and page or NOTHING) do
+    enqueue.seen_version = self.oldest_version
+  end
   for _, read in ipairs(name == "read_history" and page or NOTHING) do
     read.max_bytes = math.floor(common.READ_BYTES / #page)
   end
@@ -367,6 +370,9 @@ end
 --- An `enqueue` that has added nothing is a repeat. If its request id has just expired, it gets no result,
 --- and is tried again.
 local function take_enqueues(self, page, rows, results)
+  if rows[1].oldest_version ~= self.oldest_version then -- the next connection checks the new value
+    error({ message = "PostgreSQL: the store's oldest_version has changed", fatal = false }, 0)
+  end
   each_position(page, rows[1].positions, function(enqueue) results[enqueue.place] = true end)
   local repeats = {}
   for _, enqueue in ipairs(page) do
@@ -925,6 +931,7 @@ local function connect(self)
     transact(self, { { expand(sql.SESSION_SETTINGS, self.prefix, { IS_LOCAL = "false" }), LOCK_TIMEOUT } })
   end
   self.id = store.id
+  self.oldest_version = store.oldest_version
   self.is_ready = true
   if self.on_connect and self.timeline then self.on_connect() end
 end

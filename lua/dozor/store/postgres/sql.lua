@@ -217,6 +217,7 @@ M.FRAGMENTS = {
     THEN set_config('client_min_messages', 'warning', $IS_LOCAL) END]],
   --- Always true. A shared row lock is written to the log, but leaves no dead row and blocks no other node.
   CONFIRM = "((SELECT count(*) FROM (SELECT FROM dozor_store FOR KEY SHARE) locked) >= 0)",
+  ADMITTED = "(SELECT oldest_version FROM dozor_store LIMIT 1)",
   MESSAGE_TABLE = "pg_class c WHERE c.oid = 'dozor_message'::regclass",
   MESSAGE_SEQUENCE = "pg_get_serial_sequence('dozor_message', 'seq')::regclass",
   LAST_DRAWN = [[CASE WHEN has_sequence_privilege($MESSAGE_SEQUENCE, 'SELECT, USAGE')
@@ -378,17 +379,18 @@ M.KEYED = {
       WHERE EXISTS (SELECT FROM dozor_record r WHERE $HELD AND r.version = n.version OFFSET 0)]],
   },
   --- Returns only the positions of new messages. `find_request` then compares and confirms the others.
+  --- It needs no lease, whose renewal would notice a new `oldest_version`, so it adds nothing after a change.
   enqueue = {
-    columns = "key:bytes id:bytes body:bytes request_id:bytes .receipt:bytes",
+    columns = "key:bytes id:bytes body:bytes request_id:bytes .receipt:bytes .seen_version:text",
     sql = [[WITH firsts AS (SELECT DISTINCT ON (key, request_id) decode('00', 'hex') || key AS ids_key, *
-        FROM $ARGUMENTS ORDER BY key, request_id, position),
+        FROM $ARGUMENTS WHERE seen_version = $ADMITTED ORDER BY key, request_id, position),
       noted AS (INSERT INTO dozor_request (key, id, expires_at, reply)
         SELECT ids_key, request_id, $NOW_MS + $KEEP_IDS_MS, receipt FROM firsts
         ON CONFLICT DO NOTHING RETURNING key, id),
       fresh AS (SELECT * FROM firsts WHERE ((ids_key, request_id) IN (SELECT key, id FROM noted)) IS TRUE),
       added AS (INSERT INTO dozor_message (receiver, sender, id, body)
         SELECT key, id, id, body FROM fresh ORDER BY position)
-      SELECT $POSITIONS FROM fresh]],
+      SELECT $POSITIONS, $ADMITTED AS oldest_version FROM fresh]],
   },
   set_desired_state = {
     columns = "key:bytes lease:integer token:integer mark:text args:bytes clears:boolean",
@@ -663,7 +665,7 @@ M.SINGLE = {
       WHERE id = $1::bigint AND timeline = $TIMELINE RETURNING id)
     SELECT id, holder, beat AS renewals, cut AS unreachable, EXISTS (SELECT FROM mine) AS renewed, server.*
       FROM (SELECT $TIMELINE_NUMBER AS timeline, $NOW_MS AS wall_ms,
-        (SELECT oldest_version FROM dozor_store LIMIT 1)) server
+        $ADMITTED AS oldest_version) server
       LEFT JOIN dozor_lease ON true ORDER BY id]],
   expire = "DELETE FROM dozor_lease WHERE id = $1::bigint AND beat = $2::bigint RETURNING id",
   leave = "DELETE FROM dozor_lease WHERE id = $1::bigint",

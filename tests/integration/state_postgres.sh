@@ -7,6 +7,7 @@ root="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"
 socket="${POSTGRES#*host=}"
 
 ask() { psql -qAt -v ON_ERROR_STOP=1 "$POSTGRES" -c "$1"; }
+returns() { [ "$(ask "$2")" = "$1" ]; }
 sessions() { ask "SELECT pid FROM pg_stat_activity WHERE application_name = 'dozor'"; }
 end_sessions() { for pid in $(sessions); do ask "SELECT pg_terminate_backend($pid)" >/dev/null; done; }
 
@@ -378,7 +379,6 @@ LUA
   port="$(free_port 3)"
   local scans="FROM pg_stat_activity WHERE usename = 'scanner' AND query ~ 'AS at|owners'"
   readyz() { curl -s "http://127.0.0.1:$((port + 2))/readyz" | grep -q "^$1"; }
-  returns() { [ "$(ask "$2")" = "$1" ]; }
   ask "$("$dozor" state schema --store-prefix scans) CREATE ROLE scanner LOGIN; GRANT dozor TO scanner" >/dev/null
   start a "$dozor" run --node "a@127.0.0.1:$port" --store "${POSTGRES/dozor@/scanner@}" \
     --store-prefix scans "$work/scanner.lua" $((port + 2))
@@ -413,6 +413,79 @@ a_url_may_list_a_standby_first() {
   kill -QUIT "$started"
   wait "$started"
   expect out "count 1"
+}
+
+write accounts.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("account", dozor.entity { cents = 0, deposit = function(self) self.cents = self.cents + 1 end })
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }
+LUA
+
+# start_pair PREFIX: starts the nodes a and b. `move_b PORT` leads b's URL to another server, as a change of DNS would.
+start_pair() {
+  local port
+  port="$(free_port 2)"
+  mkdir -p "$work/name"
+  ln -sf "$socket/.s.PGSQL.5432" "$work/name/"
+  ask "$("$dozor" state schema --store-prefix "$1")" >/dev/null
+  start a "$dozor" run --node "a@127.0.0.1:$port" --store "$POSTGRES" --store-prefix "$1" "$work/accounts.lua"
+  start b "$dozor" run --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" --store "${POSTGRES/$socket/$work/name}" \
+    --store-prefix "$1" "$work/accounts.lua"
+  node_b="$started"
+  wait_until returns 2 "SELECT count(*) FROM $1_lease WHERE beat > 3" || fail "the nodes have no leases"
+}
+move_b() {
+  ln -sf "$socket/.s.PGSQL.$1" "$work/name/.s.PGSQL.5432"
+  kill -9 $(agents_of "$node_b")
+}
+
+# The copy has the store's identity and timeline, so only the leases show that b has left.
+a_peer_that_moves_to_a_physical_copy_gets_no_children_once_its_lease_has_ended() {
+  start_pair forked
+  start_copy fork 5437
+  local fork="$started"
+  move_b 5437
+  wait_until says a "different copies" && wait_until says b "different copies" || fail "a node does not report the copy"
+  run 0 "$dozor" shell --node a <<<'for i = 1, 20 do dozor.ref("accounts", "new" .. i):deposit() end'
+  kill -QUIT "$fork"
+  wait "$fork"
+  returns 20 "SELECT count(*) FROM forked_state" || fail "an acknowledged account is not in the store"
+  ! says a "lost its lease" || fail "a has believed a report from the copy"
+}
+
+# The old primary stays up, and is the only server that a knows. b has no lease there when it reports the new timeline.
+a_peer_that_was_frozen_during_a_promotion_makes_a_node_leave_the_old_primary() {
+  start_pair frozen
+  start_copy promoted 5438 -R
+  local promoted="$started"
+  kill -STOP "$node_b"
+  wait_until says a "lease has expired" || fail "b keeps its lease"
+  psql -q "$POSTGRES&port=5438" -c "SELECT pg_promote()" >/dev/null
+  move_b 5438
+  kill -CONT "$node_b"
+  wait_until says a "has failed over from timeline 1 to 2" || fail "a stays on the old primary"
+  run 0 "$dozor" shell --node a <<<'for i = 1, 4 do pcall(function() dozor.ref("accounts", "new" .. i, 300):deposit() end) end'
+  kill -QUIT "$promoted"
+  wait "$promoted"
+  returns 0 "SELECT count(*) FROM frozen_state" || fail "a has saved on the old primary"
+}
+
+# A trigger stands for logical replication.
+a_node_on_a_replica_neither_dials_its_holders_nor_takes_a_lease() {
+  local port
+  port="$(free_port 2)"
+  ask "$("$dozor" state schema --store-prefix source) $("$dozor" state schema --store-prefix replica)
+    UPDATE replica_store SET id = (SELECT id FROM source_store);
+    CREATE FUNCTION replicate() RETURNS trigger LANGUAGE plpgsql AS
+      'BEGIN INSERT INTO replica_lease SELECT NEW.* ON CONFLICT (id) DO UPDATE SET beat = NEW.beat; RETURN NEW; END';
+    CREATE TRIGGER replicate AFTER UPDATE ON source_lease FOR EACH ROW EXECUTE FUNCTION replicate()" >/dev/null
+  start live "$dozor" run --node "live@127.0.0.1:$port" --store "$POSTGRES" --store-prefix source "$work/accounts.lua"
+  wait_until returns 1 "SELECT count(*) FROM replica_lease" || fail "the lease is not replicated"
+  start trial "$dozor" run --node "trial@127.0.0.1:$((port + 1))" --store "$POSTGRES" --store-prefix replica "$work/accounts.lua"
+  wait_until says trial "was copied from another database" || fail "the replica is not reported"
+  ! says live "node up" || fail "the node on the replica has joined the cluster"
+  ask "DROP TRIGGER replicate ON source_lease"
+  wait_until says trial "has acquired a lease" || fail "it does not run after the replication has stopped"
 }
 
 # The old primary accepts connections, but never replies, so an agent that tried it would wait for a minute. The next server
@@ -853,6 +926,9 @@ run_tests \
   a_server_that_hides_its_identity_is_used_with_one_warning \
   a_probe_waits_for_a_slow_login_and_holds_up_no_scan \
   a_host_without_a_lease_stops_enqueuing_when_the_store_excludes_its_version \
+  a_peer_that_moves_to_a_physical_copy_gets_no_children_once_its_lease_has_ended \
+  a_peer_that_was_frozen_during_a_promotion_makes_a_node_leave_the_old_primary \
+  a_node_on_a_replica_neither_dials_its_holders_nor_takes_a_lease \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
   a_database_whose_encoding_cannot_hold_json_is_refused \

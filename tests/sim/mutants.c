@@ -288,8 +288,8 @@ static const struct replacement {
     /* A node follows its own wall clock. */
     {"workflow_own_clock", "dozor.coordinator.lease_driver", "if reply and reply.wall_ms then",
      "if false then"},
-    /* A node believes a peer whose lease it has not seen advance. */
-    {"workflow_trusted_copy", "dozor.coordinator.lease", "state.verified[M.node_of(holder)] == holder",
+    /* A node believes the timeline of a peer whose lease it has not seen advance. */
+    {"workflow_trusted_copy", "dozor.coordinator.lease", "state.last_verified[M.node_of(holder)] == holder",
      "true"},
     /* The remaining mistakes are for tests/inject. A batch includes bytes that no counted operation has written. */
     {"torn_batch", "dozor.store.client", " and size == #queue.bytes", ""},

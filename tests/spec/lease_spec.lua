@@ -44,7 +44,7 @@ it("the reply to an earlier lease's renewal does not make the current one valid"
   equal({ state.valid_until, decision.give_up }, { 0, nil })
 end)
 
-it("a holder is verified once its lease has appeared or advanced, and until it restarts", function()
+it("a holder is verified once its lease has appeared or advanced, and until it restarts or has no lease", function()
   local state, round = node(1, everyone)
   local function verified()
     local list = {}
@@ -55,8 +55,35 @@ it("a holder is verified once its lease has appeared or advanced, and until it r
   equal(verified(), { false, false, false, false })
   round(500, { row(2, 7), row(3, 6), row(4, 8), row(5, 0) })
   equal(verified(), { false, false, true, true })
-  round(500, { { id = 9, holder = "n5@h:1 2 2", renewals = 0, unreachable = {} } })
+  round(500, { row(4, 8), row(5, 0), { id = 9, holder = "n5@h:1 2 2", renewals = 0, unreachable = {} } })
   equal(verified(), { false, false, true, false })
+  round(500, {})
+  equal(verified(), { false, false, false, false })
+end)
+
+it("a verification lasts while its holder has any lease, and is remembered afterwards", function()
+  local state, round = node(1, everyone)
+  local holder = row(2).holder
+  local function status() return { lease.is_verified(state, holder), lease.was_verified(state, holder) } end
+  round(0, {})
+  round(500, { row(2, 0), { id = 3, holder = holder, renewals = 0, unreachable = {} } })
+  lease.forget(state, 2)
+  equal(status(), { true, true })
+  lease.forget(state, 3)
+  equal(status(), { false, true })
+end)
+
+it("a holder with another identity is never verified, but one whose server hides it is", function()
+  local state, own = lease.new(), lease.new_holder("n1@h:1", 1, 1, "7/5/9")
+  local holders = { lease.new_holder("n2@h:1", 1, 1, "7/5/9"), lease.new_holder("n3@h:1", 1, 1, "8/5/9"), lease.new_holder("n4@h:1", 1, 1) }
+  for renewals = 0, 1 do
+    local rows = {}
+    for id, holder in ipairs(holders) do rows[id] = { id = id, holder = holder, renewals = renewals, unreachable = {} } end
+    lease.step(state, { id = false, holder = own, unreachable = {}, at = 0 }, { leases = rows }, 0, everyone)
+  end
+  for id, expected in ipairs { true, false, true } do
+    equal({ lease.is_verified(state, holders[id]), lease.was_verified(state, holders[id]) }, { expected, expected })
+  end
 end)
 
 it("a node gives up when its renewal is refused", function()

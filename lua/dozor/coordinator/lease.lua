@@ -6,8 +6,9 @@
 --- Other nodes end the lease only after they have seen its counter unchanged for EXPIRE_MS, which is longer.
 --- This is safe while all clocks run within 5% of the true rate.
 ---
---- A copy of the store has the same id and the same leases, but nobody renews them there. A holder is
---- therefore *verified* to share this node's store only once its lease has appeared or advanced in it.
+--- A copy of the store has the same id and the same leases. A holder is *verified* to share this node's store
+--- from when its lease appears or advances here until it has no lease left here. Leases advance in a logical
+--- replica too, so a holder that names another identity (store/postgres/sql.lua) is never verified.
 
 local util = require "dozor.runtime.util"
 
@@ -27,7 +28,7 @@ M.SEPARATED_MS = 2000
 
 ---@class dozor.coordinator.LeaseRow
 ---@field id integer
----@field holder string begins with the node id
+---@field holder string see `new_holder`
 ---@field renewals integer the renewal counter
 ---@field unreachable integer[] the leases whose holders this lease's holder is not connected to
 ---@field still_ms? number how long this node has seen the counter unchanged
@@ -36,7 +37,8 @@ M.SEPARATED_MS = 2000
 ---@field id? integer this node's lease
 ---@field valid_until number when the validity of this node's lease ends; 0 without a lease
 ---@field others table<integer, dozor.coordinator.LeaseRow>
----@field verified table<string, string> the last verified holder of each node id
+---@field verified table<string, string> the verified holders, by node id
+---@field last_verified table<string, string> like `verified`, but also after their leases have ended
 ---@field replied_at? number
 ---@field decide_at number the latest time for the next renewal, because a lease may have to be ended then
 ---@field separated_ms? number how long this node has been on the losing side of a partition
@@ -51,7 +53,30 @@ M.SEPARATED_MS = 2000
 ---@alias dozor.coordinator.Connected fun(holder: string): boolean
 
 ---@return dozor.coordinator.LeaseState
-function M.new() return { valid_until = 0, decide_at = math.huge, others = {}, verified = {} } end
+function M.new()
+  return { valid_until = 0, decide_at = math.huge, others = {}, verified = {}, last_verified = {} }
+end
+
+--- Returns a holder, which identifies one run of a host, and says how other nodes can dial it.
+---@param node string
+---@param incarnation integer
+---@param run integer a random number
+---@param identity? string that of the host's store
+---@return string
+function M.new_holder(node, incarnation, run, identity)
+  return ("%s %.0f %.0f"):format(node, incarnation, run) .. (identity and " " .. identity or "")
+end
+
+local function identity_of(holder) return holder and holder:match "^%S+ %S+ %S+ (%S+)" end
+
+--- Whether two holders are known to use stores with different identities.
+---@param a? string
+---@param b? string
+---@return boolean
+function M.identities_differ(a, b)
+  local first, second = identity_of(a), identity_of(b)
+  return first ~= nil and second ~= nil and first ~= second
+end
 
 --- Records that the store has accepted a new lease. The lease is not valid before its first renewal.
 function M.entered(state, id)
@@ -70,17 +95,32 @@ end
 --- Records that a renewal got no reply. No decision is due until the store replies again.
 function M.failed(state) state.decide_at = math.huge end
 
---- Removes a lease whose end a peer has reported. Returns its row, if the lease was known.
----@return dozor.coordinator.LeaseRow?
+--- Ends the verification of the holders without a lease, which may have moved to a copy of the store.
+local function end_verifications(state)
+  local has_lease = {}
+  for _, row in pairs(state.others) do
+    has_lease[row.holder] = true
+  end
+  for node, holder in pairs(state.verified) do
+    if not has_lease[holder] then state.verified[node] = nil end
+  end
+end
+
+--- Removes a lease that this node has ended.
 function M.forget(state, id)
-  local row = state.others[id]
   state.others[id] = nil
-  return row
+  end_verifications(state)
 end
 
 ---@param holder string
 ---@return boolean
 function M.is_verified(state, holder) return state.verified[M.node_of(holder)] == holder end
+
+--- Whether the holder is verified, or has been. Its later timeline then counts: after a failover, it has a
+--- lease only on the new primary, while this node may still be reading the old one.
+---@param holder string
+---@return boolean
+function M.was_verified(state, holder) return state.last_verified[M.node_of(holder)] == holder end
 
 local function sorted_others(state) return util.sorted_values(state.others, "id") end
 
@@ -118,15 +158,17 @@ local function stronger_rival(state, mine, others)
   end
 end
 
-local function update_others(state, rows, gap_ms, decision)
+local function update_others(state, own_holder, rows, gap_ms, decision)
   local others = {}
   for _, row in ipairs(rows) do
     local before = state.others[row.id]
     row.still_ms = 0
     if before and before.renewals == row.renewals then row.still_ms = before.still_ms + gap_ms end
     local has_advanced = state.replied_at and (not before or before.renewals < row.renewals)
-    if has_advanced and row.id ~= state.id and not M.is_verified(state, row.holder) then
+    local is_news = has_advanced and row.id ~= state.id and not M.is_verified(state, row.holder)
+    if is_news and not M.identities_differ(row.holder, own_holder) then
       state.verified[M.node_of(row.holder)] = row.holder
+      state.last_verified[M.node_of(row.holder)] = row.holder
       decision.has_verified = true
     end
     if row.id ~= state.id then others[row.id] = row end
@@ -135,6 +177,7 @@ local function update_others(state, rows, gap_ms, decision)
     if not others[row.id] then table.insert(decision.ended, row) end
   end
   state.others = others
+  if decision.ended[1] then end_verifications(state) end
 end
 
 --- Handles the reply to a renewal, or to a read by a node without a lease.
@@ -146,7 +189,7 @@ end
 function M.step(state, sent, reply, now, is_connected)
   local gap_ms = math.min(now - (state.replied_at or now), M.GAP_MS)
   local decision = { ended = {}, expire = {}, unreachable = {} }
-  update_others(state, reply.leases, gap_ms, decision)
+  update_others(state, sent.holder, reply.leases, gap_ms, decision)
   state.replied_at = now
   state.decide_at = math.huge
   local others = sorted_others(state)

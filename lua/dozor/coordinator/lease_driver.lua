@@ -38,6 +38,8 @@ local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
 --- before any node that is still connected would end it, so a coordinator that is stuck keeps no children.
 local STAND_IN_MS, STAND_IN_AFTER_MS = 5000, lease.RENEW_MS + 100
 local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
+local UNCONNECTED_HOLDER = "not connected to %s, which holds a lease in the same store"
+local COPIED_LEASE = "the lease of %s was copied from another database; stop any replication into this one"
 local me = peers.me
 
 ---@type "unused"|"exclusive"|"renewing"|"retiring"|"retired"
@@ -50,6 +52,8 @@ local last_read_at = -math.huge -- the send time of the last renewal that got a 
 local watched_since = -math.huge -- when this node has last lost a node, or has met an unverified one
 local unverified = {} -- holder -> { since, is_logged }, for the ready peers that are unverified
 local lost_at = {} -- node id -> when the node was lost, for the losses since `last_read_at`
+local must_read = false -- a peer has reported the end of a lease since the last renewal was sent
+local identity -- of this node's store, if it has one
 local former_holder -- this node's holder before its node id changed
 local foreign_node -- a node that has used the cluster's store, if this node uses another store
 local obstacle -- { text, since, is_logged }: why this node has no lease
@@ -67,9 +71,12 @@ M.hooks = {}
 ---@return boolean
 function M.is_exclusive() return phase == "exclusive" end
 
+local function is_on_copy(holder) return lease.identities_differ(holder, me.holder) end
+
+--- A holder on a copy of the store does not count, because a connection to it says nothing about this store.
 local function connected_peer(holder)
   for _, peer in pairs(peers.others) do
-    if peer.holder == holder and peers.is_connected(peer) then return peer end
+    if peer.holder == holder and peers.is_connected(peer) and not is_on_copy(holder) then return peer end
   end
 end
 
@@ -126,28 +133,26 @@ local function report_ended(row)
   peers.notify()
 end
 
---- Handles the end of a lease, whether it is this node's or another's.
-local function on_ended(id)
-  if id == state.id then return give_up "another node revoked the lease" end
-  local row = lease.forget(state, id)
-  if row then report_ended(row) end
-  retry_now()
-end
+local function has_lapsed() return state.valid_until > 0 and state.valid_until <= core.boot_ms() end
 
---- Handles a peer's report that a lease has ended. It may have ended only in a copy of the store.
----@param report { id: integer, reporter: string } `reporter` is the peer's holder
+--- Handles a peer's report that a lease has ended. It may have ended only in a copy of the store, so this
+--- node reads the leases. It may be unable to if its own lease has lapsed, and then believes the report.
+---@param report { id: integer }
 function M.on_reported_end(report)
-  if lease.is_verified(state, report.reporter) then on_ended(report.id) end
+  if report.id == state.id and has_lapsed() then return give_up "another node revoked the lease" end
+  must_read = true
+  tasks.wake(due)
 end
 
-local function broadcast_end(id) peers.broadcast("lease_ended", { id = id, reporter = me.holder }) end
+local function broadcast_end(id) peers.broadcast("lease_ended", { id = id }) end
 
 local function expire(row)
   if not client.lease("expire", row.id, row.renewals) then return end
   if row.holder ~= me.holder then
     log.warn("a node's lease has expired", { peer_node = lease.node_of(row.holder) })
   end
-  on_ended(row.id)
+  lease.forget(state, row.id)
+  report_ended(row)
   broadcast_end(row.id)
 end
 
@@ -195,12 +200,12 @@ local function check_store()
 end
 
 --- After a failover of the database, the old primary may still accept writes. A node that learns of a later
---- timeline, from a verified peer or from one of its own connections, must stop using the old primary.
---- Returns the latest known timeline.
+--- timeline, from one of its own connections or from a peer that it has once verified, must stop using the
+--- old primary. Returns the latest known timeline.
 local function follow_timeline()
   local latest = math.max(client.timeline(), me.timeline or 0)
   for _, peer in pairs(peers.others) do
-    if peer.timeline and lease.is_verified(state, peer.holder) then
+    if peer.timeline and lease.was_verified(state, peer.holder) then
       latest = math.max(latest, peer.timeline)
     end
   end
@@ -267,8 +272,6 @@ function M.on_store_unavailable()
     retry_now()
   end)
 end
-
-local function has_lapsed() return state.valid_until > 0 and state.valid_until <= core.boot_ms() end
 
 --- Whether the lease has lapsed, and some node that could take over the children is not connected. That may
 --- be any member of the cluster, because a node can acquire a lease after this node's last renewal.
@@ -341,7 +344,8 @@ local function find_obstacle(unreachable)
   if outage and outage.has_cost_the_lease then return NO_RECORDS end
   for _, row in ipairs(unreachable) do
     if row.holder ~= me.holder and state.others[row.id] then -- it may have expired since it was read
-      return ("not connected to %s, which holds a lease in the same store"):format(lease.node_of(row.holder))
+      local text = is_on_copy(row.holder) and COPIED_LEASE or UNCONNECTED_HOLDER
+      return text:format(lease.node_of(row.holder))
     end
   end
   local silent = greet_holders()
@@ -369,14 +373,13 @@ local function try_to_acquire(unreachable)
   return true
 end
 
---- The holder identifies this run of the host, and gives the incarnation under which other nodes can dial it.
 local function refresh_holder()
   local node = core.node()
   if me.holder and lease.node_of(me.holder) == node then return end
   if me.holder and state.id then give_up "the node id has changed" end
   former_holder = me.holder
   local incarnation = (cluster.node(node) or {}).incarnation or 0
-  me.holder = ("%s %.0f %.0f"):format(node, incarnation, core.random_id())
+  me.holder = lease.new_holder(node, incarnation, core.random_id(), identity)
   peers.announce()
 end
 
@@ -401,13 +404,17 @@ local function send_renewal(sent)
   return reply
 end
 
---- Reports each peer that keeps renewing its lease somewhere else. This node may have found routes to that
---- peer before it began to read the leases.
+--- Reports each peer that has another identity, or keeps renewing its lease somewhere else. This node may
+--- have found routes to that peer before it began to read the leases.
 local function report_copies()
   local before = unverified
   unverified = {}
   for _, peer in pairs(peers.others) do
-    if peer.is_ready and needs_verification(peer) and peers.is_connected(peer) then
+    if
+      (peer.is_ready or is_on_copy(peer.holder))
+      and needs_verification(peer)
+      and peers.is_connected(peer)
+    then
       if not before[peer.holder] then core.drop_routes_to(peer.node) end
       local seen = before[peer.holder] or { since = core.now() }
       unverified[peer.holder] = seen
@@ -456,6 +463,7 @@ end
 local function renew()
   refresh_holder()
   follow_timeline()
+  must_read = false
   local unreachable = lease.unreachable(state, is_connected)
   local sent = { id = state.id or false, holder = me.holder, unreachable = unreachable, at = core.boot_ms() }
   local reply, cause = send_renewal(sent)
@@ -488,14 +496,14 @@ end
 local function hold_renewed_lease()
   if not me.store then
     core.set_lease(0)
-    me.store = client.store_id()
+    me.store, identity = client.store_id()
     me.store_since = core.wall_ms()
     watched_since = core.now()
     tasks.start_essential(watch_for_isolation)
     if client.has_timelines() then tasks.start_essential(watch_timelines) end
   end
   local began = core.now()
-  if not renew() then tasks.wait(due, pause_ms(began)) end
+  if not renew() and not must_read then tasks.wait(due, pause_ms(began)) end
 end
 
 --- Entering an exclusive lease also ends the leases of earlier hosts.

@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local coordinator = require "dozor.routing.coordinator"
+local lease_rules = require "dozor.coordinator.lease"
 local process = require "dozor.process"
 local tasks = require "dozor.coordinator.tasks"
 local util = require "dozor.runtime.util"
@@ -224,11 +225,13 @@ end
 ---@return boolean
 function M.is_connected(profile) return profile == M.me or core.is_connected(profile.pid) end
 
---- Whether the node has a lease that this node has not seen in its own store. It may be using a copy.
+--- Whether the node may be using a copy of this node's store: it has another identity, or a lease that this
+--- node does not see in its own store.
 ---@param profile? dozor.coordinator.Profile
 ---@return boolean
 function M.is_unverified(profile)
   if not M.verified or not profile or profile == M.me then return false end
+  if lease_rules.identities_differ(profile.holder, M.me.holder) then return true end
   local has_shared_lease = profile.lease ~= nil and profile.holder ~= nil
   return has_shared_lease and M.verified[profile.node] ~= profile.holder
 end

@@ -84,11 +84,26 @@ test("the children of a dead node start at once, even if its lease ends before i
   test.equal(S.stats("rooms").children_by_node[b] > 0, true)
   local id = status_of(b).lease.id
   client.lease("leave", id)
-  coordinator.call("lease_ended", { id = id, reporter = peers.others[b].holder })
+  coordinator.call("lease_ended", { id = id })
   dozor.sleep(10)
   test.crash_node(b)
   dozor.sleep(100)
   test.equal(S.count_children("rooms").active, 20)
+end)
+
+test("a report of a lease's end is believed only by its holder, once it has lapsed", function()
+  local helper = helper_of_child()
+  local own, other = peers.me.lease, peers.list()[1].lease
+  coordinator.call("lease_ended", { id = own })
+  coordinator.call("lease_ended", { id = other })
+  test.equal({ peers.me.lease, lease_driver.exists(other) }, { own, true })
+  without_leases(function()
+    test.eventually(function() return not peers.me.is_ready end)
+    test.equal(dozor.alive(helper), true)
+    coordinator.call("lease_ended", { id = own })
+    test.equal(peers.me.lease, nil)
+    test.eventually(function() return not dozor.alive(helper) end)
+  end)
 end)
 
 test("a node without a lease waits for its new child, which the other nodes have not heard of", function()

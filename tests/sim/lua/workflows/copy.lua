@@ -1,23 +1,26 @@
 --- In some seeds of workflows.lua, the last node runs on a copy of the store, as if an operator were testing a backup. It is
 --- connected to the other nodes, whose workflows must end as they do without it. The seed, or the environment variable COPY,
---- chooses "none", "restored", or "promoted", which has a later timeline.
+--- chooses "none", "restored", "promoted", which has a later timeline, or "dumped", which also has another identity.
 
 local core = require "dozor.core"
+local client = require "dozor.store.client"
 local dozor = require "dozor"
 local log = require "dozor.log"
 local simulated = require "dozor.store.simulated"
 local test = require "dozor.test"
 local verdict = require "verdict"
 
-local KINDS = { "restored", "promoted", "none", "none", "none", "none", "none", "none" }
-local TIMELINES = { none = 1, restored = 1, promoted = 2 }
+local KINDS = { [0] = "restored", [1] = "promoted", [8] = "dumped", [9] = "promoted" } -- out of 16
+local TIMELINES = { none = 1, restored = 1, promoted = 2, dumped = 2 }
 
-local kind = os.getenv "COPY" or KINDS[core.digest { dozor.sim.seed(), "copy" } % #KINDS + 1]
-assert(TIMELINES[kind], "COPY must be none, restored or promoted")
+local kind = os.getenv "COPY" or KINDS[core.digest { dozor.sim.seed(), "copy" } % 16] or "none"
+assert(TIMELINES[kind], "COPY must be none, restored, promoted or dumped")
 
 local M = { exists = kind ~= "none" }
 
-local function report_timeline(timeline)
+local function report_server(timeline, identity)
+  local store_id = client.store_id
+  function client.store_id() return store_id(), identity end
   local lease = simulated.lease
   function simulated.lease(operation)
     local results = lease(operation)
@@ -38,13 +41,13 @@ function M.switch_to_copy()
     files[name] = files[name]:sub(1, at) .. bytes
     return true
   end
-  report_timeline(TIMELINES[kind])
+  report_server(TIMELINES[kind], kind == "dumped" and "dump" or "original")
   test.expect_crash "the step 'poll' of the workflow" -- no client cancels it in the copy
 end
 
 --- Prepares a node on the real store. Only a fault may cost it its lease.
 function M.stay_on_original()
-  report_timeline(1)
+  report_server(1, "original")
   if not verdict.is_graceful then return end
   local warn = log.warn
   function log.warn(text, fields)

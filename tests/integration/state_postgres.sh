@@ -488,6 +488,24 @@ a_node_on_a_replica_neither_dials_its_holders_nor_takes_a_lease() {
   wait_until says trial "has acquired a lease" || fail "it does not run after the replication has stopped"
 }
 
+# One login every 2 s takes at least 16 s for nine. If each node probed in every round, they would take at most 6 s.
+the_nodes_take_turns_to_probe() {
+  local port url="${POSTGRES/\/postgres\?//turns?}" before began
+  port="$(free_port 4)"
+  ask "CREATE DATABASE turns"
+  for n in 0 1 2 3; do
+    start "n$n" "$dozor" run --node "n$n@127.0.0.1:$((port + n))" --store "$url" --store-connections 1 "$work/accounts.lua"
+  done
+  POSTGRES="$url" wait_until returns 4 "SELECT count(*) FROM dozor_lease WHERE beat > 10" 2>/dev/null || fail "a node has no lease"
+  ask "ALTER SYSTEM SET log_connections = on" && ask "SELECT pg_reload_conf()" >/dev/null
+  logins() { grep -c "authorized: .*database=turns application_name=dozor" "$socket/server.log"; }
+  has_logins() { [ "$(logins)" -ge "$1" ]; }
+  before="$(logins)" began="$SECONDS"
+  wait_until has_logins $((before + 9)) || fail "no node probes"
+  ask "ALTER SYSTEM RESET log_connections" && ask "SELECT pg_reload_conf()" >/dev/null
+  [ $((SECONDS - began)) -ge 12 ] || fail "the nodes log in too often"
+}
+
 # The old primary accepts connections, but never replies, so an agent that tried it would wait for a minute. The next server
 # has the required timeline 2, but the last one has timeline 3.
 after_a_failover_the_next_agent_does_not_wait_for_the_old_primary() {
@@ -929,6 +947,7 @@ run_tests \
   a_peer_that_moves_to_a_physical_copy_gets_no_children_once_its_lease_has_ended \
   a_peer_that_was_frozen_during_a_promotion_makes_a_node_leave_the_old_primary \
   a_node_on_a_replica_neither_dials_its_holders_nor_takes_a_lease \
+  the_nodes_take_turns_to_probe \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
   a_database_whose_encoding_cannot_hold_json_is_refused \

@@ -228,16 +228,34 @@ end
 
 --- Looks for a later timeline on the servers of this node's own URL. A peer that has started on a promoted
 --- standby cannot report it, because that peer looks like one on a copy of the store.
+local function probe_servers()
+  local found = client.probe_servers()
+  note_login(found.login_error)
+  if me.timeline and found.timeline > me.timeline then
+    client.require_timeline(found.timeline)
+    follow_timeline()
+  end
+end
+
+--- Whether this node probes in a round. A login is expensive, so it takes turns with the peers that would
+--- report a later timeline to it.
+local function has_turn(round)
+  local nodes = { core.node() }
+  for _, peer in pairs(peers.others) do
+    local is_on_store = peer.holder and lease.is_verified(state, peer.holder)
+    if is_on_store and peer.is_ready and peers.is_connected(peer) then table.insert(nodes, peer.node) end
+  end
+  table.sort(nodes)
+  return nodes[round % #nodes + 1] == core.node()
+end
+
+--- The rounds are numbered by the wall clock, which follows the database's on every node.
 local function watch_timelines()
   while phase == "renewing" do
-    local began = core.now()
-    local found = client.probe_servers()
-    note_login(found.login_error)
-    if me.timeline and found.timeline > me.timeline then
-      client.require_timeline(found.timeline)
-      follow_timeline()
-    end
-    tasks.wait({}, began + TIMELINE_CHECK_MS - core.now())
+    local began, wall_ms = core.now(), core.wall_ms()
+    local round = math.floor(wall_ms / TIMELINE_CHECK_MS + 0.5) -- the timer may be early or late
+    if login_failure or has_turn(round) then probe_servers() end
+    tasks.wait({}, began + (round + 1) * TIMELINE_CHECK_MS - wall_ms - core.now())
   end
 end
 

@@ -132,10 +132,8 @@ function M.stop_everywhere(name)
   return stop
 end
 
---- Reads the last saved stop, and applies it if this node has missed it.
----@param run function see `stops.read`
-local function check_stops(registration, run)
-  local stop = stops.read(registration, run)
+--- Applies the last saved stop if this node has missed it. The first one that is read precedes the start.
+local function check_stop(registration, stop)
   if not registration.last_stop then
     registration.last_stop = stop.token
     if stop.token > 0 then peers.announce() end
@@ -156,7 +154,7 @@ local function watch_stops(registration)
     if registration.checked_lease == lease then
       tasks.wait(peers.changed)
     else
-      check_stops(registration, client.call)
+      check_stop(registration, stops.read(registration, client.call))
       registration.checked_lease = lease
       peers.notify()
     end
@@ -169,7 +167,15 @@ end
 ---@return boolean
 function M.is_registered(name)
   local registration = me.registrations[name]
-  if registration and registration.last_stop then check_stops(registration, client.try) end
+  if not registration or not registration.last_stop then return registration ~= nil end
+
+  local stop = stops.read(registration, client.try)
+  if stop then
+    check_stop(registration, stop)
+  else -- the store is down, so this start counts from when `watch_stops` can read it
+    registration.last_stop, registration.checked_lease = nil, nil
+    peers.notify()
+  end
   return me.registrations[name] ~= nil
 end
 

@@ -47,9 +47,11 @@ end
 --- Returns the last saved stop, whose token is 0 if there is none. Waits for the store.
 ---@param registration dozor.coordinator.Registration
 ---@param run function `client.call` or `client.try`
----@return dozor.coordinator.Stop
+---@return dozor.coordinator.Stop? stop nil if `client.try` has failed
 function M.read(registration, run)
-  local saved = registration.has_shared_store and run("find_request", key_of(registration.name), "token")
+  if not registration.has_shared_store then return { name = registration.name, token = 0 } end
+  local saved, err = run("find_request", key_of(registration.name), "token")
+  if err then return nil end
   return { name = registration.name, token = saved and core.unpack(saved) or 0 }
 end
 

@@ -2,6 +2,7 @@
 
 local dozor, test, H = require "dozor", require "dozor.test", require "harness"
 local client = require "dozor.store.client"
+local coordinator = require "dozor.routing.coordinator"
 local supervisor, equal = dozor.supervisor, test.equal
 
 local function spec_of(strategy)
@@ -47,6 +48,19 @@ for _, strategy in ipairs { "one_for_one", "rest_for_one" } do
     miss_stop(nodes)
     supervisor.start_shared(spec_of(strategy))
     H.settle()
-    equal(supervisor.count_children("sup").active, 3)
+    equal({ supervisor.count_children("sup").active, coordinator.call("is_registered", "sup") }, { 3, true })
+  end)
+
+  test(("a missed stop does not end a later start_shared that cannot reach the store (%s)"):format(strategy), function()
+    local nodes = H.three_nodes()
+    supervisor.start_shared(spec_of(strategy))
+    miss_stop(nodes)
+    local try = client.try
+    client.try = function() return nil, { code = "store_unavailable" } end
+    local ok, err = pcall(supervisor.start_shared, spec_of(strategy))
+    client.try = try
+    assert(ok, err)
+    H.settle()
+    equal({ supervisor.count_children("sup").active, coordinator.call("is_registered", "sup") }, { 3, true })
   end)
 end

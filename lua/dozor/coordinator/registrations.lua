@@ -123,6 +123,13 @@ end
 ---@param name string
 ---@return dozor.coordinator.Stop
 function M.stop_everywhere(name)
+  -- A host outside a cluster can reach no other node, so the stop is only its own.
+  if not core.is_clustered() then
+    local own = stops.unsaved(name)
+    M.stop(own)
+    return own
+  end
+
   local stop, done = save_stop(name), {}
   stop_on_nodes(stop, done)
   repeat

@@ -64,3 +64,15 @@ for _, strategy in ipairs { "one_for_one", "rest_for_one" } do
     equal({ supervisor.count_children("sup").active, coordinator.call("is_registered", "sup") }, { 3, true })
   end)
 end
+
+test("a node that has left the cluster stops a shared supervisor only for itself", function()
+  local nodes = H.three_nodes()
+  supervisor.start_shared(spec_of "one_for_one")
+  dozor.cluster.stop()
+  supervisor.stop "sup"
+  equal(supervisor.is_running "sup", false)
+
+  dozor.cluster.start { node_name = "node-1", host = "127.0.0.1", port = 4001, seeds = { nodes[2] } }
+  test.eventually(function() return supervisor.is_running "sup" and supervisor.count_children("sup").active == 3 end)
+  equal({ H.spread(nodes)[1], client.call("find_request", "<stop>sup", "token") }, { 0, false })
+end)

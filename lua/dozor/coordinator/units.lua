@@ -602,7 +602,7 @@ end
 --- The job `start`. If it succeeds, `started` gets the `pid` of the first process.
 ---@param started? { pid: dozor.Pid? }
 local function run_start(unit, request, started)
-  local ok, outcome, pid = pcall(claim_and_start, unit, request)
+  local ok, outcome, pid = pcall(claim_and_start, unit, request) ---@type boolean, any, dozor.Pid?
   if not ok then
     if outcome.code == "child_start_failed" then outcome.node_id = core.node() end
     outcome = { kind = "failed", cause = outcome }

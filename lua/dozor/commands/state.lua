@@ -331,7 +331,7 @@ function actions.backup(client, file)
     serve.refuse("%s has no store because none of its processes save state", core.node())
   end
   if file:sub(1, 1) ~= "/" then
-    serve.refuse("the backup path must be absolute, because the node may be on another machine")
+    serve.refuse("the backup path must be absolute, because the node writes the file")
   end
   if client.options.folder then must_share(file:match "^.*/", client.options.folder) end
   local there = uv.fs_lstat(file)

@@ -254,7 +254,9 @@ to its siblings. A child of a shared supervisor also stays stopped across node r
     most = 1,
     missing = "missing CHILD (supervisor/child)",
     summary = "start a stopped child or supervisor",
-    help = "Starts a child that was stopped, or a supervisor that gave up or was stopped.",
+    help = [[
+Starts a child that was stopped, or a supervisor that gave up or was stopped. A shared supervisor with
+independent children is the exception: restart its nodes, or call `supervisor.start_shared` on each.]],
   },
 
   {

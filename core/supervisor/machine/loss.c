@@ -102,6 +102,29 @@ void loss_worker(struct sup *s, const struct pid *pids, size_t count, const stru
 
 /* --- a node that leaves --- */
 
+static bool is_due(const struct sup_child *c)
+{
+    return c->eviction == EVICTION_DUE && c->phase == IS_RUNNING;
+}
+
+static void evict(struct sup *s, struct sup_child *c)
+{
+    c->eviction = EVICTION_STOPPING;
+    children_stop(s, c);
+}
+
+void loss_evict_if_independent(struct sup *s, struct sup_child *c)
+{
+    if (is_due(c) && s->phase == PHASE_READY && strategy_scope_of(s->spec->strategy) == SCOPE_SELF)
+        evict(s, c);
+}
+
+void loss_evict_all_independent(struct sup *s)
+{
+    for (struct sup_child *c = children_last(s); c != NULL; c = children_before(s, c))
+        loss_evict_if_independent(s, c);
+}
+
 void loss_node_leaving(struct sup *s, uint32_t node)
 {
     struct sup_node *n = map_get(&s->nodes, node);
@@ -122,25 +145,20 @@ void loss_node_leaving(struct sup *s, uint32_t node)
     find_starting(s, node, &starting);
     while ((first = list_pop_front(&starting)) != NULL)
         child_at(first)->eviction = EVICTION_DUE;
-    sup_enqueue(s, ENTRY_EVICT);
-}
 
-static void evict(struct sup *s, struct sup_child *c)
-{
-    c->eviction = EVICTION_STOPPING;
-    children_stop(s, c);
+    /* Every start belongs to an operation, so the starts in progress finish before the entry is handled. */
+    if (strategy_scope_of(s->spec->strategy) != SCOPE_SELF)
+        sup_enqueue(s, ENTRY_EVICT);
+    else
+        loss_evict_all_independent(s);
 }
 
 void loss_handle_evict(struct sup *s)
 {
     struct sup_child *first_to_restart = NULL, *last = NULL;
     for (struct sup_child *c = children_last(s); c != NULL; c = children_before(s, c)) {
-        if (c->eviction != EVICTION_DUE || c->phase != IS_RUNNING)
+        if (!is_due(c))
             continue;
-        if (strategy_scope_of(s->spec->strategy) == SCOPE_SELF) {
-            evict(s, c);
-            continue;
-        }
         if (last == NULL)
             last = c;
         if (c->spec->restart != TEMPORARY)

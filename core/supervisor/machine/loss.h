@@ -18,8 +18,13 @@ void loss_worker(struct sup *s, const struct pid *pids, size_t count, const stru
                  const uint8_t *reason, size_t len, struct list *stopped);
 void loss_handle(struct sup *s, struct sup_entry *e);
 
-/* Reports the node's children, and queues their eviction. A start in progress there finishes first. */
+/* Reports the node's children, and begins their eviction. A start in progress there finishes first. */
 void loss_node_leaving(struct sup *s, uint32_t node);
+/* Stops the child if its eviction is due and the strategy restarts children one by one. Does nothing while the
+ * supervisor is starting, because its later children may need this one. */
+void loss_evict_if_independent(struct sup *s, struct sup_child *c);
+void loss_evict_all_independent(struct sup *s);
+/* Evicts the children of one_for_all or rest_for_one. */
 void loss_handle_evict(struct sup *s);
 /* Records that a child has been stopped because its node is leaving, so that it starts on another node. */
 void loss_note_evicted(struct sup_child *c);

@@ -128,14 +128,14 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
     }
 }
 
-/* An entry waits for the current operation, except that independent children are evicted while others start. */
+/* An entry waits for the current operation, except that an evicted child is replaced while others restart. */
 static bool can_handle_next(const struct sup *s)
 {
     if (s->phase != PHASE_READY || list_empty(&s->queue))
         return false;
     enum sup_entry_type type = list_entry(s->queue.next, struct sup_entry, node)->type;
     bool is_independent_eviction =
-        (type == ENTRY_EVICT || type == ENTRY_EVICTED) && strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+        type == ENTRY_EVICTED && strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
     return s->op.kind == OP_NONE || (s->op.kind == OP_RESTART && is_independent_eviction);
 }
 
@@ -180,6 +180,7 @@ static void boot_next(struct sup *s)
     s->was_ready = true;
     report_supervisor(s, EVENT_SUPERVISOR_STARTED);
     report_action(s, SUP_READY);
+    loss_evict_all_independent(s);
 }
 
 static void boot_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
@@ -240,8 +241,10 @@ static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outc
 
 static void on_start_result(struct sup *s, struct start_result r)
 {
-    if (r.child)
-        outcome_of(s, r.child, r.outcome, r.failure);
+    if (r.child == NULL)
+        return;
+    outcome_of(s, r.child, r.outcome, r.failure);
+    loss_evict_if_independent(s, r.child);
 }
 
 /* Queues the exit of a child. Until the exit is handled, the child's status shows the expected outcome. */

@@ -191,7 +191,7 @@ enum sup_entry_type {
     ENTRY_RETRY, /* applies to whichever child has this id when the entry is handled */
     ENTRY_NODE_LOSS,
     ENTRY_WORKER_LOSS,
-    ENTRY_EVICT,   /* stops the children whose eviction is due */
+    ENTRY_EVICT,   /* stops a group whose eviction is due */
     ENTRY_EVICTED, /* like NODE_LOSS, for one child that has been stopped */
     ENTRY_NODE_UP,
     ENTRY_GIVE_UP, /* a local supervisor has exceeded its restart intensity and stops all its children */

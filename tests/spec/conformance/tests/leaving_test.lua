@@ -11,11 +11,11 @@ local function child(id, options, fields)
   return spec
 end
 
---- Starts the spec as a tree that tolerates no restart. Returns two nodes that run neither the test nor the root.
+--- Starts the spec as a tree that by default tolerates no restart. Returns two nodes that run neither the test nor the root.
 local function start_tree(start, spec)
   local nodes = { test.start_node(), test.start_node(), test.start_node() }
   spec.auto_shutdown = spec.auto_shutdown or "any_significant" -- makes a shared supervisor a tree under any strategy
-  spec.restart_intensity = { max_restarts = 0 }
+  spec.restart_intensity = spec.restart_intensity or { max_restarts = 0 }
   start(spec)
   local root = dozor.node_of(dozor.global.whereis "sup")
   for i, node in ipairs(nodes) do
@@ -138,6 +138,29 @@ H.both("a start in progress finishes, and the child then stops gracefully", func
   H.journal()
   leave(node)
   equal({ journal_after(4000), has_left(node) }, { "+a -a +a", true })
+end)
+
+for _, strategy in ipairs { "one_for_one", "one_for_all", "rest_for_one" } do
+  H.both(("a child that is restarting when its node leaves stops gracefully (%s)"):format(strategy), function(start)
+    local node = start_tree(start, { strategy = strategy, children = {}, restart_intensity = { max_restarts = 1 } })
+    supervisor.start_child("sup", child("a", { init_ms = 2000, stop_ms = 7000 }, { node_selector = { node = node } }))
+    test.expect_crash "killed"
+    dozor.kill(H.pid "a")
+    equal(journal_after(1000), "+a")
+    leave(node)
+    equal({ journal_after(9000), has_left(node) }, { "+a -a", true })
+  end)
+end
+
+H.both("one_for_one stops a child while another one is slow to start elsewhere", function(start)
+  local node, other = start_tree(start, { children = { child("a", { stop_ms = 7000 }) } })
+  put(node, "a")
+  local slow = child("z", { init_ms = 30000 }, { start_timeout_ms = 60000, node_selector = { node = other } })
+  dozor.spawn(supervisor.start_child, { "sup", slow })
+  dozor.sleep(100)
+  leave(node)
+  equal({ journal_after(8000), has_left(node) }, { "-a", true })
+  equal(journal_after(23000), "+z +a")
 end)
 
 H.both("terminate_child takes over the stop of a child that is leaving", function(start)

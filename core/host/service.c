@@ -225,17 +225,6 @@ static int supervisors(struct service_parts *host, struct service_request *q)
     return pids ? OK : ERR_NOMEM;
 }
 
-static int remote_children(struct service_parts *host, struct service_request *q)
-{
-    struct pid *pids;
-    uint32_t count = cluster_remote_children(host->cluster->cluster, &pids);
-    build_array(&q->reply, count);
-    for (uint32_t i = 0; i < count; i++)
-        build_pid_of(&q->reply, &q->t->rt->nodes, pids[i]);
-    mem_free(pids);
-    return OK;
-}
-
 static int add_hook(struct service_parts *host, struct service_request *q)
 {
     enum shutdown_step step = SHUTDOWN_HOOKS;
@@ -244,12 +233,12 @@ static int add_hook(struct service_parts *host, struct service_request *q)
     if (read_string(&q->value, &stage, &len) == OK) {
         if (ascii_equals(stage, len, "units")) {
             step = SHUTDOWN_UNITS;
-        } else if (ascii_equals(stage, len, "handover")) {
-            step = SHUTDOWN_HANDOVER;
+        } else if (ascii_equals(stage, len, "remote")) {
+            step = SHUTDOWN_REMOTE;
         } else if (ascii_equals(stage, len, "last")) {
             step = SHUTDOWN_LAST;
         } else {
-            q->why = "the stage of a shutdown hook must be nil, \"units\", \"handover\" or \"last\"";
+            q->why = "the stage of a shutdown hook must be nil, \"units\", \"remote\" or \"last\"";
             return ERR_ARGUMENT;
         }
     }
@@ -418,7 +407,6 @@ static void dispatch(struct service_parts *host, struct thread *t, const struct 
         [REQ_DRAIN] = drain,
         [REQ_RUNNING] = running,
         [REQ_DUMP] = dump,
-        [REQ_REMOTE_CHILDREN] = remote_children,
     };
     bool known = m->code < sizeof handlers / sizeof handlers[0] && handlers[m->code];
     struct service_request q = {.t = t,

@@ -50,7 +50,7 @@ static int append_hook(struct host_shutdown *s, struct pid pid, enum shutdown_st
 
 int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step)
 {
-    ASSERT(step == SHUTDOWN_HOOKS || step == SHUTDOWN_UNITS || step == SHUTDOWN_HANDOVER ||
+    ASSERT(step == SHUTDOWN_HOOKS || step == SHUTDOWN_UNITS || step == SHUTDOWN_REMOTE ||
            step == SHUTDOWN_LAST);
     pthread_mutex_lock(&s->lock);
     int err = append_hook(s, pid, step);
@@ -251,6 +251,7 @@ static void on_remote_children_stopped(struct thread *t, void *arg)
  * the release of the store, because the children need the lease until they have stopped. */
 static void await_remote_children(struct host_shutdown *s, struct thread *t)
 {
+    run_internal_hooks(s, t);
     if (s->rounds > 0 || s->cluster->state == CLUSTER_OFF)
         return;
     s->waiting++;
@@ -318,7 +319,6 @@ static const struct {
     [SHUTDOWN_SERVERS] = {"draining the servers", 70, drain_servers, cut_off_servers},
     [SHUTDOWN_UNITS] = {"handing children over to other nodes", 80, run_internal_hooks, leave_running},
     [SHUTDOWN_SUPERVISORS] = {"stopping the supervisors", 88, stop_supervisor, kill_supervisors},
-    [SHUTDOWN_HANDOVER] = {"waiting for busy children of other nodes", 89, run_internal_hooks, leave_running},
     [SHUTDOWN_REMOTE] = {"waiting for other nodes to stop their children", 90, await_remote_children,
                          leave_running},
     [SHUTDOWN_LAST] = {"releasing the store", 92, run_internal_hooks, leave_running},

@@ -33,8 +33,7 @@ enum shutdown_step {
     SHUTDOWN_SERVERS,     /* all servers finish the requests that they have accepted */
     SHUTDOWN_UNITS,       /* internal hooks registered for the "units" stage, run concurrently */
     SHUTDOWN_SUPERVISORS, /* root supervisors, in reverse start order */
-    SHUTDOWN_HANDOVER,    /* internal hooks registered for the "handover" stage, run concurrently */
-    SHUTDOWN_REMOTE,      /* the supervisors of other nodes stop their children here */
+    SHUTDOWN_REMOTE,      /* the "remote" hooks run, and other nodes' supervisors stop their children here */
     SHUTDOWN_LAST,        /* internal hooks registered for the "last" stage, run concurrently */
     SHUTDOWN_CLUSTER,     /* the node leaves its cluster */
     SHUTDOWN_PROCESSES,   /* all other processes are stopped concurrently */
@@ -105,7 +104,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
  * shutdown is already over. */
 bool host_shutdown_abort(struct host_shutdown *s, struct thread *t);
 bool host_shutdown_begun(struct host_shutdown *s);
-/* Registers a hook process for `step`, which is SHUTDOWN_HOOKS, _UNITS, _HANDOVER or _LAST. In that step the process
+/* Registers a hook process for `step`, which is SHUTDOWN_HOOKS, _UNITS, _REMOTE or _LAST. In that step the process
  * receives { type = "shutdown" }, and the shutdown waits for the process to exit. Fails with ERR_NOMEM or
  * ERR_TOOLARGE, or with ERR_SHUTDOWN for an internal hook whose step has already begun. */
 int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step);

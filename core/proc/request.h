@@ -53,8 +53,6 @@ enum request {
     /* { path=, token= } -> nil, after the older instances of the children at or below the path have exited */
     REQ_SUPERSEDE = 48,
     REQ_CLUSTER_DIAL = 49, /* { id, incarnation } -> nil */
-    /* nil -> list of pids of the children here whose supervisors are on other nodes */
-    REQ_REMOTE_CHILDREN = 50,
 
     /* Requests to rt->events. */
     /* Publishes an event. Sent as a NOTICE, or as a request whose reply is nil. data: a map with `type` and

@@ -161,6 +161,7 @@ static void supervisor_delete(struct supervisor *s)
 {
     starts_forget_early(s);
     map_fini(&s->choices);
+    map_fini_with(&s->preparations, mem_free);
     if (s->sup)
         sup_delete(s->sup);
     buf_fini(&s->path);
@@ -238,6 +239,7 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     s->is_remote_child = spawn->flags & SPAWN_REMOTE_CHILD;
     s->is_dynamic = spawn->flags & SPAWN_DYNAMIC;
     map_init(&s->choices);
+    map_init(&s->preparations);
     s->tick_ms = s->armed_ms = TIME_INFINITY;
     list_init(&s->requests);
     buf_init(&s->path);

@@ -148,6 +148,66 @@ static bool waits_for_caller(const struct supervisor *s, const struct msg *m)
     return !pid_is_none(pid) && ((c && c->status == CHILD_STOPPING) || is_starting(s, pid));
 }
 
+/* --- preparing the children on a node that leaves --- */
+
+/* A PREPARE whose reply is outstanding. */
+struct preparation {
+    uint32_t node;
+    uint32_t count;
+    struct pid pids[];
+};
+
+/* Calls the leaving node's coordinator (lua/dozor/coordinator/coordinator_process.lua). If the node has none,
+ * the call fails, which also ends the preparation. */
+static void prepare(struct thread *t, struct supervisor *s, const struct sup_prepare *a)
+{
+    static const char name[] = "$coordinator";
+    struct rt *rt = t->rt;
+    uint64_t ref = rt_next_ref(rt);
+    struct preparation *p = alloc_must(sizeof *p + a->count * sizeof *p->pids);
+    p->node = a->node;
+    p->count = a->count;
+    memcpy(p->pids, a->pids, a->count * sizeof *p->pids);
+    map_put_must(&s->preparations, ref, p);
+
+    struct build b = BUILD_EMPTY;
+    build_array(&b, 2);
+    build_cstring(&b, "prepare_remote_children");
+    build_array(&b, a->count);
+    for (uint32_t i = 0; i < a->count; i++)
+        build_pid_of(&b, &rt->nodes, a->pids[i]);
+    struct msg *m = msg_from_build(MSG_CALL, &b);
+
+    int err = ERR_NOMEM;
+    if (m) {
+        const char *node = nodes_get(&rt->nodes, a->node)->id;
+        m->from = supervisor_pid(s);
+        m->ref = ref;
+        err = rt->ports.wire_named(rt->ports.remote, t, node, strlen(node), name, sizeof name - 1, &m);
+    }
+    if (err)
+        proc_send_error(t, PID_NONE, supervisor_pid(s), ref, err, NULL);
+    msg_free(m);
+}
+
+static void end_preparation(struct supervisor *s, uint64_t ref, uint64_t now)
+{
+    struct preparation *p = map_get(&s->preparations, ref);
+    map_remove(&s->preparations, ref);
+    sup_prepared(s->sup, now, p->pids, p->count);
+    mem_free(p);
+}
+
+static void end_preparations_on(struct supervisor *s, uint32_t node, uint64_t now)
+{
+    uint32_t it = 0;
+    uint64_t ref;
+    void *p;
+    while (map_next(&s->preparations, &it, &ref, &p))
+        if (((const struct preparation *)p)->node == node)
+            end_preparation(s, ref, now);
+}
+
 /* --- performing actions --- */
 
 static void become_ready(struct thread *t, struct supervisor *s)
@@ -222,6 +282,9 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         break;
     case SUP_CANCEL:
         starts_cancel(t, s, &a->as.cancel);
+        break;
+    case SUP_PREPARE:
+        prepare(t, s, &a->as.prepare);
         break;
     case SUP_STOP:
         if (!sup_is_local_supervisor(s->sup))
@@ -529,6 +592,8 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
     case MSG_REPLY:
         if (s->leases_ref != 0 && m->ref == s->leases_ref)
             sup_resume_starts(s->sup, now);
+        else if (map_get(&s->preparations, m->ref))
+            end_preparation(s, m->ref, now);
         else if (!choice_on_reply(t, s, m))
             starts_on_reply(t, s, m);
         break;
@@ -550,6 +615,7 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
     case MSG_NODE_LOST:
         starts_await_remote_children(t, s, (uint32_t)m->ref);
         sup_node_lost(s->sup, now, (uint32_t)m->ref);
+        end_preparations_on(s, (uint32_t)m->ref, now);
         break;
     case MSG_NOTICE:
         if (m->code == REQ_TICK && m->ref != 0)

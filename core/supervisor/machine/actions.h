@@ -67,7 +67,8 @@ enum sup_action_type {
     SUP_SELECT, /* run the selector function, then call sup_selected */
     SUP_PROBE,  /* ask a node whether it can start the child (as.start), then call sup_probed */
     SUP_START,
-    SUP_CANCEL, /* a SELECT or START is no longer needed: abort the selector function or the init */
+    SUP_CANCEL,  /* a SELECT or START is no longer needed: abort the selector function or the init */
+    SUP_PREPARE, /* ask a leaving node to let processes finish their calls, then call sup_prepared */
     SUP_STOP,
     SUP_KILL,  /* the process has not exited within its shutdown_timeout_ms */
     SUP_TIMER, /* call sup_tick at the given time; replaces the previous timer */
@@ -135,6 +136,12 @@ struct sup_start {
     bool fresh;       /* restart_child requested this start, so a changed behaviour file is reloaded */
     bool has_generated_id;
     bool is_dynamic; /* the child is neither listed in the spec nor an always-on unit */
+};
+
+struct sup_prepare {
+    uint32_t node;
+    const struct pid *pids;
+    uint32_t count;
 };
 
 struct sup_stop_action {
@@ -215,6 +222,7 @@ struct sup_action {
         struct sup_select select;
         struct sup_start start;
         struct sup_cancel cancel;
+        struct sup_prepare prepare;
         struct sup_stop_action stop; /* for STOP and KILL */
         uint64_t deadline_ms;        /* for TIMER; TIME_INFINITY if no timer is needed */
         struct sup_reply reply;

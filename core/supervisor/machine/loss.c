@@ -1,5 +1,6 @@
 #include "supervisor/machine/loss.h"
 
+#include "base/alloc.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/place.h"
 #include "supervisor/machine/report.h"
@@ -102,9 +103,38 @@ void loss_worker(struct sup *s, const struct pid *pids, size_t count, const stru
 
 /* --- a node that leaves --- */
 
-static bool is_due(const struct sup_child *c)
+static bool runs_with(const struct sup_child *c, enum child_eviction eviction)
 {
-    return c->eviction == EVICTION_DUE && c->phase == IS_RUNNING;
+    return c->eviction == eviction && c->phase == IS_RUNNING;
+}
+
+static bool has_independent_children(const struct sup *s)
+{
+    return strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+}
+
+static void prepare_child(struct sup *s, struct sup_child *c)
+{
+    struct pid *pid = report_own(s, alloc_must(sizeof *pid));
+    *pid = c->pid;
+    c->eviction = EVICTION_PREPARING;
+    report_action(s, SUP_PREPARE)->as.prepare = (struct sup_prepare){c->at.node, pid, 1};
+}
+
+/* Prepares the members on one node together, because a busy one may need the others to finish its calls. */
+static void prepare_group(struct sup *s, struct sup_node *n)
+{
+    struct pid *pids = report_own(s, zalloc_must(n->count, sizeof *pids));
+    uint32_t count = 0;
+    list_each(&n->children, it)
+    {
+        struct sup_child *c = child_at(it);
+        if (!runs_with(c, EVICTION_ANNOUNCED))
+            continue;
+        c->eviction = EVICTION_PREPARING;
+        pids[count++] = c->pid;
+    }
+    report_action(s, SUP_PREPARE)->as.prepare = (struct sup_prepare){n->node, pids, count};
 }
 
 static void evict(struct sup *s, struct sup_child *c)
@@ -115,8 +145,8 @@ static void evict(struct sup *s, struct sup_child *c)
 
 void loss_evict_if_independent(struct sup *s, struct sup_child *c)
 {
-    if (is_due(c) && s->phase == PHASE_READY && strategy_scope_of(s->spec->strategy) == SCOPE_SELF)
-        evict(s, c);
+    if (runs_with(c, EVICTION_ANNOUNCED) && s->phase == PHASE_READY && has_independent_children(s))
+        prepare_child(s, c);
 }
 
 void loss_evict_all_independent(struct sup *s)
@@ -138,26 +168,43 @@ void loss_node_leaving(struct sup *s, uint32_t node)
     list_each(&n->children, it)
     {
         if (child_at(it)->eviction == EVICTION_NONE)
-            child_at(it)->eviction = EVICTION_DUE;
+            child_at(it)->eviction = EVICTION_ANNOUNCED;
     }
 
     list_init(&starting);
     find_starting(s, node, &starting);
     while ((first = list_pop_front(&starting)) != NULL)
-        child_at(first)->eviction = EVICTION_DUE;
+        child_at(first)->eviction = EVICTION_ANNOUNCED;
 
     /* Every start belongs to an operation, so the starts in progress finish before the entry is handled. */
-    if (strategy_scope_of(s->spec->strategy) != SCOPE_SELF)
+    if (!has_independent_children(s))
         sup_enqueue(s, ENTRY_EVICT);
     else
         loss_evict_all_independent(s);
+}
+
+void loss_prepared(struct sup *s, const struct pid *pids, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct sup_child *c = children_by_pid(s, pids[i]);
+        if (c == NULL || !runs_with(c, EVICTION_PREPARING))
+            continue;
+        if (has_independent_children(s))
+            evict(s, c);
+        else
+            c->eviction = EVICTION_DUE;
+    }
+    if (!has_independent_children(s))
+        sup_enqueue(s, ENTRY_EVICT);
 }
 
 void loss_handle_evict(struct sup *s)
 {
     struct sup_child *first_to_restart = NULL, *last = NULL;
     for (struct sup_child *c = children_last(s); c != NULL; c = children_before(s, c)) {
-        if (!is_due(c))
+        if (runs_with(c, EVICTION_ANNOUNCED))
+            prepare_group(s, children_node(s, c->at.node));
+        if (!runs_with(c, EVICTION_DUE))
             continue;
         if (last == NULL)
             last = c;
@@ -247,7 +294,7 @@ void loss_handle(struct sup *s, struct sup_entry *e)
             return;
     }
     struct sup_child *first = child_at(e->lost.next);
-    if (strategy_scope_of(s->spec->strategy) == SCOPE_SELF) {
+    if (has_independent_children(s)) {
         restart_all(s, &e->lost, node_loss);
         return;
     }

@@ -2,9 +2,10 @@
  * event.
  * Owns:    the queue entries for losses and evictions, and the EVICT operation.
  *
- * The children of a node that announces its departure are *evicted*: stopped, and then replaced as if the node
- * were lost. one_for_all and rest_for_one do that in one group restart. The other strategies stop the children
- * concurrently and outside any operation, and replace each one as soon as it has exited. */
+ * The children of a node that announces its departure are *evicted*: prepared by that node (proc/handover.h),
+ * stopped, and then replaced as if the node were lost. one_for_all and rest_for_one wait until all children
+ * there are prepared, and then do one group restart. The other strategies prepare and stop each child on its
+ * own and outside any operation, and queue its replacement as soon as it has exited. */
 #ifndef SUPERVISOR_MACHINE_LOSS_H
 #define SUPERVISOR_MACHINE_LOSS_H
 
@@ -20,10 +21,11 @@ void loss_handle(struct sup *s, struct sup_entry *e);
 
 /* Reports the node's children, and begins their eviction. A start in progress there finishes first. */
 void loss_node_leaving(struct sup *s, uint32_t node);
-/* Stops the child if its eviction is due and the strategy restarts children one by one. Does nothing while the
- * supervisor is starting, because its later children may need this one. */
+/* Begins the child's eviction if its node is leaving and the strategy restarts children one by one. Does
+ * nothing while the supervisor is starting, because its later children may need this one. */
 void loss_evict_if_independent(struct sup *s, struct sup_child *c);
 void loss_evict_all_independent(struct sup *s);
+void loss_prepared(struct sup *s, const struct pid *pids, uint32_t count);
 /* Evicts the children of one_for_all or rest_for_one. */
 void loss_handle_evict(struct sup *s);
 /* Records that a child has been stopped because its node is leaving, so that it starts on another node. */

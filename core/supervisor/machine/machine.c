@@ -273,7 +273,7 @@ static void evicted(struct sup *s, struct sup_child *c)
 
 static void stopped_by_group(struct sup *s, struct sup_child *c)
 {
-    if (c->eviction == EVICTION_DUE)
+    if (c->eviction != EVICTION_NONE)
         loss_note_evicted(c);
     restart_stopped(s, c);
 }
@@ -572,6 +572,14 @@ void sup_node_leaving(struct sup *s, uint64_t now_ms, uint32_t node)
     if (!enter(s, now_ms) || s->phase == PHASE_STOPPING)
         return;
     loss_node_leaving(s, node);
+    pump(s);
+}
+
+void sup_prepared(struct sup *s, uint64_t now_ms, const struct pid *pids, uint32_t count)
+{
+    if (!enter(s, now_ms) || s->phase == PHASE_STOPPING)
+        return;
+    loss_prepared(s, pids, count);
     pump(s);
 }
 

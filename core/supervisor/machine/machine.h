@@ -112,6 +112,8 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
 void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node);
 /* Reports that a node is about to leave, and refuses further starts. Its children are evicted (see loss.h). */
 void sup_node_leaving(struct sup *s, uint64_t now_ms, uint32_t node);
+/* Reports that a PREPARE has ended, even if it has failed. */
+void sup_prepared(struct sup *s, uint64_t now_ms, const struct pid *pids, uint32_t count);
 /* Call before sup_node_lost if the children on that node may still be running. If the supervisor has a child
  * there, returns true, and no child starts until sup_resume_starts. */
 bool sup_hold_starts(struct sup *s, uint32_t node);

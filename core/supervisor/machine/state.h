@@ -52,6 +52,8 @@ enum stop_reason {
 /* Whether the child's current process, or its start, is on a node that is leaving (see loss.h). */
 enum child_eviction {
     EVICTION_NONE,
+    EVICTION_ANNOUNCED,
+    EVICTION_PREPARING, /* a PREPARE is outstanding */
     EVICTION_DUE,
     EVICTION_STOPPING, /* the process is being stopped for that reason alone */
 };
@@ -191,7 +193,7 @@ enum sup_entry_type {
     ENTRY_RETRY, /* applies to whichever child has this id when the entry is handled */
     ENTRY_NODE_LOSS,
     ENTRY_WORKER_LOSS,
-    ENTRY_EVICT,   /* stops a group whose eviction is due */
+    ENTRY_EVICT,   /* takes the next step in the eviction of a group */
     ENTRY_EVICTED, /* like NODE_LOSS, for one child that has been stopped */
     ENTRY_NODE_UP,
     ENTRY_GIVE_UP, /* a local supervisor has exceeded its restart intensity and stops all its children */

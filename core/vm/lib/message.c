@@ -526,7 +526,6 @@ static const struct {
     REQUEST(PIN_OF, "request"),
     REQUEST(STAYS_STOPPED, "request"),
     REQUEST(HAND_OVER, "request"),
-    REQUEST(REMOTE_CHILDREN, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),
     REQUEST(CLUSTER_STOP, "cluster.stop"),
     REQUEST(CLUSTER_NODES, "cluster.nodes"),

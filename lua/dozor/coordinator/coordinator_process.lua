@@ -376,12 +376,17 @@ local function announce_stopping()
   peers.announce()
 end
 
---- Prepares the handover of the remote children: this node's children of other nodes' supervisors. Those
---- supervisors stop them in the next step of the shutdown.
-local function prepare_remote_children(deadline)
+--- Until when this node waits for busy remote children. It is nil before that step of the shutdown.
+local remote_deadline
+
+--- Prepares the handover of remote children: this node's children of another node's supervisor. That
+--- supervisor calls this when the node has announced its departure, and stops them after the reply.
+---@param pids dozor.Pid[] one independent child, or the members of a group
+function waiting.prepare_remote_children(pids)
+  if not remote_deadline then return end
   local prepared = {}
-  tasks.each(core_request.call(core.system(), core_request.REMOTE_CHILDREN), function(pid)
-    local child, is_ready = handover.prepare(pid, deadline, true)
+  tasks.each(pids, function(pid)
+    local child, is_ready = handover.prepare(pid, remote_deadline, true)
     table.insert(prepared, child)
     if not is_ready then handover.report_interruption { process = pid } end
   end)
@@ -485,7 +490,7 @@ local function start()
   events.on_event(function(event) errors.contain(on_event, event) end, { types = types })
   at_shutdown(nil, announce_stopping)
   at_shutdown("units", evacuate)
-  at_shutdown("handover", prepare_remote_children)
+  at_shutdown("remote", function(deadline) remote_deadline = deadline end)
   at_shutdown("last", end_lease)
   tasks.start(function()
     peers.greet_all()

@@ -8,7 +8,13 @@ return {
     dozor.call("journal", "+" .. id)
     return { id = id, options = options }
   end,
-  handle_call = function(_, state) return true, state end,
+  handle_call = function(request, state) -- a table makes it wait for `ms`, and then call `needs`
+    if type(request) == "table" then
+      dozor.sleep(request.ms)
+      if request.needs then dozor.call(request.needs, "work") end
+    end
+    return true, state
+  end,
   handle_cast = function(ms) -- finishes its work after that time
     dozor.sleep(ms)
     dozor.exit "normal"

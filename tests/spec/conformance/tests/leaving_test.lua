@@ -184,6 +184,60 @@ H.both("the node kills a child that outlasts the host's timeout, and logs that",
   assert(core.sim_logged():find "before its node had to leave, and was killed child=sup/a")
 end)
 
+-- ------------------------------------------------------------------------------------------ busy children --
+
+--- Calls the child's address in the background. The returned table receives `ok` when the call has ended.
+local function call_in_background(id, work)
+  local result = {}
+  dozor.spawn(function() result.ok = pcall(dozor.call, dozor.address("sup", id), work, 30000) end)
+  dozor.sleep(10)
+  return result
+end
+
+--- Like start_tree. Only a node that runs a coordinator waits for busy children, so this starts one on each.
+local function start_with_coordinators(start, spec)
+  local node = start_tree(start, spec)
+  supervisor.start_shared { name = "other", children = { child("o", {}, { node_selector = { node = node }, restart = "temporary" }) } }
+  supervisor.terminate_child("other", "o")
+  return node
+end
+
+H.both("a busy child delays neither its siblings nor the children of another supervisor", function(start)
+  local busy = child("b", {}, { shutdown_timeout_ms = 1000 })
+  local node = start_with_coordinators(start, { children = { child("a", { stop_ms = 9000 }), busy, child "q" } })
+  put(node, "a b q")
+  local pinned = { node_selector = { node = node } }
+  local other = supervisor.start { strategy = "one_for_all", children = { child("x", { stop_ms = 2000 }, pinned) } }
+  H.journal()
+  local call = call_in_background("b", { ms = 15000 })
+  leave(node)
+  equal(journal_after(1000), "-q +q")
+  equal(journal_after(9000), "-x -a +a")
+  equal({ journal_after(6000), call.ok, has_left(node), #failures() }, { "-b +b", true, true, 2 })
+  supervisor.stop(other)
+end)
+
+H.both("a group keeps running until its busy member has finished its call", function(start)
+  local children = { child("a", {}, { shutdown_timeout_ms = 1000 }), child "b", child "c" }
+  local node = start_with_coordinators(start, { strategy = "one_for_all", children = children })
+  put(node, "a b")
+  local call = call_in_background("a", { ms = 5000, needs = dozor.address("sup", "c") })
+  leave(node)
+  equal(journal_after(4000), "")
+  equal({ journal_after(2000), call.ok, has_left(node) }, { "-c -b -a +a +b +c", true, true })
+end)
+
+H.both("a busy child is replaced if its node is lost while it leaves", function(start)
+  local node = start_with_coordinators(start, { children = { child "a" } })
+  put(node, "a")
+  call_in_background("a", { ms = 15000 })
+  leave(node)
+  dozor.sleep(1000)
+  test.crash_node(node)
+  H.settle()
+  equal({ H.journal(), failures() }, { "+a", { { node, { "a" } } } })
+end)
+
 -- ------------------------------------------------------------------------------------------ several nodes --
 
 H.both("two nodes that leave together cause one group restart", function(start)

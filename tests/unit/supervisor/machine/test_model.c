@@ -88,6 +88,7 @@ static void stop_in_reverse(struct model *m, bool simple)
         info = c;
         if (!child_has_process(info))
             continue;
+        assert_int_equal(c->eviction, EVICTION_NONE); /* no child is left behind on a leaving node */
         size_t len = (size_t)snprintf(line, sizeof line, "%s ", info->id);
         memmove(expected + len, expected, strlen(expected) + 1);
         memcpy(expected, line, len);

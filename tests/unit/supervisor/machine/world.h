@@ -68,6 +68,9 @@ struct world {
     struct pid stops[WORLD_PROCS];
     uint32_t stop_count;
     uint32_t stop_next;
+    struct pid preparing[WORLD_PROCS]; /* the processes of all PREPARE actions, in order */
+    uint32_t prepare_count;
+    uint32_t prepare_next;
     uint64_t asked; /* token of the last SELECT */
     struct sup_nodes port;
     struct candidate nodes[WORLD_NODES];
@@ -269,6 +272,10 @@ static inline void world_drain(struct world *w)
         case SUP_CANCEL:
             world_cancel(w, a->as.cancel.token);
             break;
+        case SUP_PREPARE:
+            for (uint32_t i = 0; i < a->as.prepare.count; i++)
+                w->preparing[w->prepare_count++] = a->as.prepare.pids[i];
+            break;
         case SUP_STOP:
             world_take_stop(w, &a->as.stop);
             break;
@@ -373,6 +380,12 @@ static inline bool world_step(struct world *w)
                    : w->lacking >> s->node & 1 ? ERR_NOBEHAVIOR
                                                : world_scripted(w, s->id);
         world_answer_start(w, s, s->cancelled ? ERR_SHUTDOWN : code, refused);
+        return true;
+    }
+    if (w->prepare_next < w->prepare_count) {
+        sup_prepared(w->sup, w->now, &w->preparing[w->prepare_next], w->prepare_count - w->prepare_next);
+        w->prepare_next = w->prepare_count;
+        world_drain(w);
         return true;
     }
     return false;

@@ -37,8 +37,10 @@ end
 local function decode_json(text)
   local ok, result = pcall(core.json_decode_trusted, text)
   if ok then return result end
-  if type(result) ~= "table" or result.code ~= "bad_argument" then error(result, 0) end
-  return text
+  local code = type(result) == "table" and result.code
+  if code == "bad_argument" then return text end
+  -- `overloaded` would tell the caller that the statement has not been executed.
+  error(code == "overloaded" and core.make_error("too_large", result.message) or result, 0)
 end
 
 local NUMBER, EXACT, JSON = { decode = tonumber }, { decode = exact_number }, { decode = decode_json }

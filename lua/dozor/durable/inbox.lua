@@ -172,6 +172,11 @@ local function deliverable(activation, ready)
   return ready
 end
 
+--- Whether a retry queue can run now. That of a suspect needs the node's slot (suspects.lua).
+local function may_run(activation, retry_queue)
+  return not parking.is_suspect(retry_queue[1]) or suspects.try_slot(activation, retry_queue[1])
+end
+
 --- Replaces the activation's page with a new one. Waits for the store.
 ---@param activation dozor.durable.Activation
 ---@param time number the current time
@@ -190,9 +195,14 @@ function M.read(activation, time)
     inbox.rest_at = earliest_of(inbox.fresh)
     add_hidden_retries(activation, inbox, time, last_of)
   end
+  for i = #inbox.retries, 1, -1 do
+    if not may_run(activation, inbox.retries[i]) then table.remove(inbox.retries, i) end
+  end
+  local has_retries = inbox.fresh[1] ~= nil or inbox.retries[1] ~= nil
+
   local ready = deliverable(activation, page.ready)
   add_ready(activation, inbox, ready, last_of)
-  inbox.must_read = #ready == PAGE or page.retries[1] ~= nil
+  inbox.must_read = #ready == PAGE or has_retries
   inbox.suspect_seq = activation.inbox and activation.inbox.suspect_seq
   if inbox.suspect_seq == NEVER then inbox.suspect_seq = last_seq_of(inbox.fresh) end
   activation.inbox = inbox
@@ -373,6 +383,7 @@ end
 function M.handle_retry(activation)
   local inbox = assert(activation.inbox)
   local retry_queue = table.remove(inbox.retries, 1)
+  if not may_run(activation, retry_queue) then return end -- its slot has ended since the read
   local last = retry_queue[#retry_queue]
   inbox.fresh = table.move(inbox.fresh, inbox.next, #inbox.fresh, #retry_queue + 1, retry_queue)
   inbox.next = 1

@@ -1,6 +1,7 @@
 --- suspects_test.lua - messages that are interrupted again and again take turns. Run: dozor test tests/durable
 
 local dozor = require "dozor"
+local client = require "dozor.store.client"
 local test = require "dozor.test"
 local W = require "workflows"
 
@@ -8,11 +9,13 @@ local ORDERS = 20
 
 --- Starts orders that expire after 100 ms unless they are paid. `work(id, attempt)` runs in each attempt of a payment.
 --- Returns a function that kills every order that is handling a payment, as a crash of the host would.
-local function start_orders(work)
-  local Order, in_progress = { status = "new" }, {}
+local function start_orders(work, fields)
+  local Order, in_progress = { status = "new", notes = 0 }, {}
   function Order:open() dozor.set_alarm("expire", 100) end
   function Order:expire() self.status = self.status == "new" and "expired" or self.status end
   function Order:get() return self.status end
+  function Order:note() self.notes = self.notes + 1 end
+  function Order:count_notes() return self.notes end
   local attempts = {}
   function Order:pay()
     local id = dozor.child_id()
@@ -23,7 +26,7 @@ local function start_orders(work)
     self.status = self.status == "new" and "paid" or self.status
   end
   local entity = dozor.entity(Order, { backoff = { first_ms = 1000, max_ms = 1000 } })
-  W.start_shared("orders", entity, { idle_timeout_ms = W.DAY_MS, restart_intensity = { max_restarts = 1000 } })
+  W.start_shared("orders", entity, { idle_timeout_ms = fields and fields.idle_timeout_ms or W.DAY_MS, restart_intensity = { max_restarts = 1000 } })
   return function()
     local victims = in_progress
     in_progress = {}
@@ -92,4 +95,37 @@ test("a suspect whose handler waits, or is quick, holds the others up only brief
   test.eventually(function() return began[ORDERS] end)
   test.equal(began[ORDERS] - began[1] < 1500, true)
   test.equal(count_paid(), ORDERS)
+end)
+
+--- Starts orders whose payments are suspects, and whose slots take half a minute in all.
+local function start_many_suspects(count, fields)
+  local crash = start_orders(function(_, attempt) dozor.sleep(attempt <= 3 and "infinity" or 1000) end, fields)
+  for i = 1, count do dozor.queue("orders", "o" .. i):pay() end
+  for _ = 1, 3 do
+    dozor.sleep(8000)
+    crash()
+  end
+  dozor.sleep(3000)
+end
+
+test("a child that waits for its slot answers calls, and handles its casts before a stop", function()
+  start_many_suspects(150)
+  local waiting = 0
+  for i = 1, 150 do
+    waiting = waiting + (dozor.ref("orders", "o" .. i, 2000):get() == "new" and 1 or 0)
+    dozor.cast(dozor.address("orders", "o" .. i), "note")
+  end
+  test.equal(waiting > 50, true)
+  dozor.sleep(100)
+  dozor.supervisor.stop "orders"
+
+  W.start_again "orders"
+  dozor.sleep(200000)
+  for i = 1, 150 do test.equal({ W.ref("o" .. i):get(), W.ref("o" .. i):count_notes() }, { "paid", 1 }) end
+end)
+
+test("a child that falls asleep while it waits for its slot still gets its message", function()
+  start_many_suspects(150, { idle_timeout_ms = 100 })
+  dozor.sleep(60000)
+  for i = 1, 150 do test.equal(client.call("count_messages", "orders/o" .. i), 0) end
 end)

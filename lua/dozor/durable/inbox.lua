@@ -173,8 +173,8 @@ local function deliverable(activation, ready)
 end
 
 --- Whether a retry queue can run now. That of a suspect needs the node's slot (suspects.lua).
-local function may_run(activation, retry_queue)
-  return not parking.is_suspect(retry_queue[1]) or suspects.try_slot(activation, retry_queue[1])
+local function may_run(activation, retry_queue, mode)
+  return not parking.is_suspect(retry_queue[1]) or suspects.try_slot(activation, retry_queue[1], mode)
 end
 
 --- Replaces the activation's page with a new one. Waits for the store.
@@ -196,7 +196,7 @@ function M.read(activation, time)
     add_hidden_retries(activation, inbox, time, last_of)
   end
   for i = #inbox.retries, 1, -1 do
-    if not may_run(activation, inbox.retries[i]) then table.remove(inbox.retries, i) end
+    if not may_run(activation, inbox.retries[i], "check") then table.remove(inbox.retries, i) end
   end
   local has_retries = inbox.fresh[1] ~= nil or inbox.retries[1] ~= nil
 
@@ -383,7 +383,7 @@ end
 function M.handle_retry(activation)
   local inbox = assert(activation.inbox)
   local retry_queue = table.remove(inbox.retries, 1)
-  if not may_run(activation, retry_queue) then return end -- its slot has ended since the read
+  if not may_run(activation, retry_queue, "take") then return end -- another suspect has begun since the read
   local last = retry_queue[#retry_queue]
   inbox.fresh = table.move(inbox.fresh, inbox.next, #inbox.fresh, #retry_queue + 1, retry_queue)
   inbox.next = 1

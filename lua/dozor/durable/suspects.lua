@@ -20,6 +20,8 @@ local DELIVER = core.constants().ACTIVATION_DELIVER
 --- runs out of attempts, and has nothing left to lose afterwards. The *rank* is the index in this list. The
 --- lowest rank goes first, because the guilty message is interrupted most often.
 local SLOTS_MS = { 200, 800, 2000, 200 }
+--- If a woken waiter has not taken the free slot by then, the next one is woken too.
+local INVITATION_MS = 50
 
 -- -------------------------------------------------------------------------------------------- the process --
 
@@ -30,25 +32,43 @@ function server.init()
   for rank = 1, #SLOTS_MS do
     queues[rank] = { first = 1, last = 0 }
   end
-  return { queues = queues, waiters = {} }
+  return { queues = queues, waiters = {}, invited = {}, invitations = 0 }
 end
 
 --- Gives the slot to a request, and returns the `ref` that ends it.
 local function begin_slot(state, request)
   if state.ref then process.demonitor(state.ref) end
   state.holder, state.ref = request.pid, process.monitor(request.pid)
+  state.invited[request.pid] = nil
   process.send_after(SLOTS_MS[request.rank], core.self(), { ref = state.ref })
   return state.ref
 end
 
+--- Removes the next waiter that is still running. The scan starts a child again if it has gone to sleep.
 local function take_waiter(state)
   for _, queue in ipairs(state.queues) do
-    local waiter = queue[queue.first]
-    if waiter then
+    while queue[queue.first] do
+      local waiter = queue[queue.first]
       queue[queue.first], state.waiters[waiter.pid] = nil, nil
       queue.first = queue.first + 1
-      return waiter
+      if process.alive(waiter.pid) then return waiter end
     end
+  end
+end
+
+--- Offers the free slot to the next waiter. The slot is not reserved for one that must be woken, because that
+--- process may be busy for longer than the slot lasts.
+local function offer_slot(state)
+  local waiter = take_waiter(state)
+  if not waiter then
+    state.invited = {} -- without a queue, any process may take the slot
+  elseif waiter.from then
+    process.reply(waiter.from, begin_slot(state, waiter))
+  else
+    state.invited[waiter.pid] = true
+    state.invitations = state.invitations + 1
+    core.notify_activation(waiter.pid, DELIVER)
+    process.send_after(INVITATION_MS, core.self(), { invitation = state.invitations })
   end
 end
 
@@ -56,36 +76,41 @@ local function end_slot(state, ref)
   if ref ~= state.ref then return false end
   process.demonitor(ref)
   state.holder, state.ref = nil, nil
-
-  local waiter = take_waiter(state)
-  if waiter and waiter.from then
-    process.reply(waiter.from, begin_slot(state, waiter))
-  elseif waiter then
-    begin_slot(state, waiter)
-    core.notify_activation(waiter.pid, DELIVER)
-  end
+  offer_slot(state)
   return true
 end
 
---- Handles { rank, pid, waits }. If the slot is free, or is that process's already, its time begins now, and
---- the reply is the `ref` that ends it. Otherwise the process joins the queue. It then gets that reply later
---- if it `waits`; if not, it gets false now and a wakeup later.
+local function may_take_slot(state, pid)
+  if state.holder then return state.holder == pid end
+  return state.invited[pid] or next(state.waiters) == nil
+end
+
+--- Handles { rank, pid, mode }. If the process may have the slot, the reply is true for the mode "check", and
+--- otherwise the `ref` of a slot that begins now. If it may not, it joins the queue. In the mode "wait" it
+--- then gets its `ref` later; in the others, it gets false now and a wakeup later.
 function server.handle_call(request, state, from)
   if request.ref then return end_slot(state, request.ref) end
-  if not state.holder or state.holder == request.pid then return begin_slot(state, request) end
+  if may_take_slot(state, request.pid) then return request.mode == "check" or begin_slot(state, request) end
 
   if not state.waiters[request.pid] then
     local queue = state.queues[request.rank]
     queue.last = queue.last + 1
     queue[queue.last], state.waiters[request.pid] = request, request
+    state.invited[request.pid] = nil
   end
-  if not request.waits then return false end
+  if request.mode ~= "wait" then return false end
   state.waiters[request.pid].from = from
   return process.NOREPLY
 end
 
---- Handles the monitor or the timer of a slot.
-function server.handle_info(message, state) end_slot(state, message.ref) end
+--- Handles the monitor or the timer of a slot, and the timer of an invitation.
+function server.handle_info(message, state)
+  if message.ref then
+    end_slot(state, message.ref)
+  elseif message.invitation == state.invitations and not state.holder then
+    offer_slot(state)
+  end
+end
 
 -- ---------------------------------------------------------------------------------------- for activations --
 
@@ -95,9 +120,9 @@ local function call_server(request)
   return process.call(pid, request, "infinity")
 end
 
-local function request_slot(activation, message, waits)
+local function request_slot(activation, message, mode)
   commit.commit_finished_turns(activation)
-  local request = { rank = math.min(message.attempts - 1, #SLOTS_MS), pid = core.self(), waits = waits }
+  local request = { rank = math.min(message.attempts - 1, #SLOTS_MS), pid = core.self(), mode = mode }
   while true do
     local ok, ref = pcall(call_server, request)
     if ok then return ref end
@@ -105,18 +130,19 @@ local function request_slot(activation, message, waits)
   end
 end
 
---- Whether the process has the slot. If not, it gets a wakeup when its slot begins, and is free until then.
+--- Whether the process may have the slot now. If not, it gets a wakeup when its turn has come.
 ---@param activation dozor.durable.Activation
 ---@param message dozor.durable.Message has had at least two attempts
+---@param mode "check"|"take" "take" also begins the slot, so the message must run at once
 ---@return boolean
-function M.try_slot(activation, message) return request_slot(activation, message, false) ~= false end
+function M.try_slot(activation, message, mode) return request_slot(activation, message, mode) ~= false end
 
 --- Waits for the slot, runs `handle(activation, message)`, and commits it.
 ---@param activation dozor.durable.Activation
 ---@param message dozor.durable.Message has had at least two attempts
 ---@param handle function
 function M.handle_in_slot(activation, message, handle)
-  local ref = request_slot(activation, message, true)
+  local ref = request_slot(activation, message, "wait")
   handle(activation, message)
   commit.commit_finished_turns(activation)
   pcall(process.call, NAME, { ref = ref }) -- a cast would be held back until the next commit

@@ -9,12 +9,15 @@ local ORDERS = 20
 
 --- Starts orders that expire after 100 ms unless they are paid. `work(id, attempt)` runs in each attempt of a payment.
 --- Returns a function that kills every order that is handling a payment, as a crash of the host would.
-local function start_orders(work, fields)
+local function start_orders(work, options)
+  options = options or {}
+  local backoff_ms = options.backoff_ms or 1000
   local Order, in_progress = { status = "new", notes = 0 }, {}
   function Order:open() dozor.set_alarm("expire", 100) end
   function Order:expire() self.status = self.status == "new" and "expired" or self.status end
   function Order:get() return self.status end
   function Order:note() self.notes = self.notes + 1 end
+  function Order:linger(ms) dozor.sleep(ms) end
   function Order:count_notes() return self.notes end
   local attempts = {}
   function Order:pay()
@@ -25,8 +28,8 @@ local function start_orders(work, fields)
     in_progress[id] = nil
     self.status = self.status == "new" and "paid" or self.status
   end
-  local entity = dozor.entity(Order, { backoff = { first_ms = 1000, max_ms = 1000 } })
-  W.start_shared("orders", entity, { idle_timeout_ms = fields and fields.idle_timeout_ms or W.DAY_MS, restart_intensity = { max_restarts = 1000 } })
+  local entity = dozor.entity(Order, { backoff = { first_ms = backoff_ms, max_ms = backoff_ms } })
+  W.start_shared("orders", entity, { idle_timeout_ms = options.idle_timeout_ms or W.DAY_MS, restart_intensity = { max_restarts = 1000 } })
   return function()
     local victims = in_progress
     in_progress = {}
@@ -98,8 +101,8 @@ test("a suspect whose handler waits, or is quick, holds the others up only brief
 end)
 
 --- Starts orders whose payments are suspects, and whose slots take half a minute in all.
-local function start_many_suspects(count, fields)
-  local crash = start_orders(function(_, attempt) dozor.sleep(attempt <= 3 and "infinity" or 1000) end, fields)
+local function start_many_suspects(count, options)
+  local crash = start_orders(function(_, attempt) dozor.sleep(attempt <= 3 and "infinity" or 1000) end, options)
   for i = 1, count do dozor.queue("orders", "o" .. i):pay() end
   for _ = 1, 3 do
     dozor.sleep(8000)
@@ -128,4 +131,30 @@ test("a child that falls asleep while it waits for its slot still gets its messa
   start_many_suspects(150, { idle_timeout_ms = 100 })
   dozor.sleep(60000)
   for i = 1, 150 do test.equal(client.call("count_messages", "orders/o" .. i), 0) end
+end)
+
+test("the suspects of children that are always busy still get their slots", function()
+  local count, waiting = 0, 0
+  local crash = start_orders(function(_, attempt)
+    waiting = waiting + 1
+    if attempt <= 3 then dozor.sleep "infinity" end
+    count = count + 1
+  end, { backoff_ms = 3000 })
+  for i = 1, 10 do dozor.queue("orders", "o" .. i):pay() end
+  for round = 1, 3 do
+    test.eventually(function() return waiting == 10 * round end)
+    crash()
+  end
+
+  -- Each child gets as much other work as it can do, in messages that take longer than a slot.
+  for i = 1, 10 do
+    dozor.spawn(function()
+      dozor.sleep(29 * i)
+      while true do
+        dozor.queue("orders", "o" .. i):linger(300)
+        dozor.sleep(300)
+      end
+    end)
+  end
+  test.eventually(function() return count == 10 end, 20000)
 end)

@@ -56,7 +56,7 @@ static int read_text(lua_State *L)
     if (err)
         return vm_raise(L, err, "%s", why ? why : err_text(err));
 
-    /* What a connection's handler decodes counts as its client's input. */
+    /* JSON that a connection's handler decodes counts as its client's input. */
     struct vm *vm = vm_state(L);
     err = memory_admit(L, vm, c->bytes.data, c->bytes.len, vm->current ? vm->current->parent : PID_NONE);
     if (err)

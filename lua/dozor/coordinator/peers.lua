@@ -131,8 +131,8 @@ local function outgoing_profile(is_greeting)
   profile.registrations = {}
   for name, registration in pairs(M.me.registrations) do
     local sent = util.merge({}, registration)
-    sent.order = nil
-    sent.children = (is_greeting or not registration.is_announced) and util.set_of(registration.order) or nil
+    sent.order, sent.children = nil, nil
+    if is_greeting or not registration.is_announced then sent.children = util.set_of(registration.order) end
     profile.registrations[name] = sent
   end
   return profile

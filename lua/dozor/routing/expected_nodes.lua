@@ -39,7 +39,9 @@ end
 ---@return number
 function M.shared_wait_ms()
   if of_test() then return math.max(of_test().deadline - core.now(), 0) end
-  return expects_others() and core.now() - timed_out_at > WAIT_MS and WAIT_MS or 0
+  local has_just_timed_out = core.now() - timed_out_at <= WAIT_MS
+  if has_just_timed_out or not expects_others() then return 0 end
+  return WAIT_MS
 end
 
 --- Returns how long `supervisor.start` may still wait, in milliseconds. The first call waits for the host.

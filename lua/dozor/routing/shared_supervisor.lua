@@ -70,8 +70,9 @@ end
 local FOLLOWS_ROOT = util.set_of { "local", "local_first", "round_robin" }
 
 local function selects_root(spec)
-  local first = spec.children and spec.children[1]
-  return not FOLLOWS_ROOT[spec.node_selector or first and first.node_selector or "local_first"]
+  local first = spec.children and spec.children[1] or {}
+  local selector = spec.node_selector or first.node_selector
+  return selector ~= nil and not FOLLOWS_ROOT[selector]
 end
 
 local function registration_of(spec, name, kind, supervisor)
@@ -283,10 +284,11 @@ end
 
 --- Returns the statistics of a tree without a process, given those of its local supervisors.
 local function paused_stats(shared, of_local)
+  local default_strategy = shared.has_template and "simple_one_for_one" or "one_for_one"
   return {
     id = of_local.id,
     path = of_local.path,
-    strategy = shared.strategy or shared.has_template and "simple_one_for_one" or "one_for_one",
+    strategy = shared.strategy or default_strategy,
     child_count = 0,
     children_by_node = {},
     children_by_status = {},

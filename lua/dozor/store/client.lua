@@ -493,7 +493,8 @@ local LOCKED = "a record is locked by another database session"
 --- Returns why the database has refused one operation of a batch, or nil if the value is its result.
 local function refusal_of(name, value)
   if type(value) == "table" then return value.refused_because end
-  return value == operations.LOCKED and operations.WRITES[name] and LOCKED or nil
+  if value == operations.LOCKED and operations.WRITES[name] then return LOCKED end
+  return nil
 end
 
 --- Repeats an operation until the database accepts it, and returns its result.

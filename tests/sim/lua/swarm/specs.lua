@@ -1,5 +1,6 @@
 --- The supervisors of swarm.lua, as this node's version of the service defines them. n1 has the newest specs.
 
+local core = require "dozor.core"
 local dozor = require "dozor"
 local mix = require "swarm.mix"
 local peers = require "dozor.coordinator.peers"
@@ -101,7 +102,9 @@ local function start_season()
   dozor.sleep(math.random(15000))
   remember("season", "stopping")
   S.stop "season"
-  remember("season", "stopped")
+
+  -- A node that is shutting down may have left the cluster already. It then reaches no node that runs the supervisor.
+  if not core.is_stopping() then remember("season", "stopped") end
 end
 
 function M.start()

@@ -11,6 +11,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <spawn.h>
+#include <sys/epoll.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -194,6 +195,18 @@ static int call_callback(lua_State *L, int nargs, int nresults, int flags)
     return results;
 }
 
+/* can_poll(fd) -> false if epoll refuses the descriptor, as it does a regular file or /dev/null */
+static int can_poll(lua_State *L)
+{
+    int fd = luaL_checkint(L, 1);
+    int probe = epoll_create1(EPOLL_CLOEXEC);
+    bool is_refused = epoll_ctl(probe, EPOLL_CTL_ADD, fd, &(struct epoll_event){0}) != 0 && errno == EPERM;
+    if (probe >= 0)
+        close(probe);
+    lua_pushboolean(L, !is_refused);
+    return 1;
+}
+
 /* --- requests --- */
 
 /* uv_requests() -> the number of libuv requests in progress on this worker */
@@ -345,13 +358,10 @@ static int program_path(lua_State *L)
 }
 
 const luaL_Reg lib_uv[] = {
-    {"open_uv", open_uv},
-    {"uv_own", uv_own},
-    {"uv_requests", uv_requests},
-    {"agent_spawn", agent_spawn},
-    {"agent_stop", agent_stop},
-    {"program_path", program_path},
-    {NULL, NULL},
+    {"open_uv", open_uv},           {"uv_own", uv_own},
+    {"uv_requests", uv_requests},   {"can_poll", can_poll},
+    {"agent_spawn", agent_spawn},   {"agent_stop", agent_stop},
+    {"program_path", program_path}, {NULL, NULL},
 };
 
 /* --- closing the Lua state --- */

@@ -1246,6 +1246,11 @@ function core.open_uv(run, on_orphan, threads) end
 ---@return any ...
 function core.uv_own(...) end
 
+---False for a descriptor that an event loop cannot watch, such as a regular file or /dev/null.
+---@param fd integer
+---@return boolean
+function core.can_poll(fd) end
+
 ---The number of libuv requests in progress on this worker.
 ---@return integer
 function core.uv_requests() end

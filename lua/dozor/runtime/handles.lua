@@ -190,19 +190,11 @@ local FOR_FILE = { read_start = "a file cannot be read as a stream; use fs_read"
 local FOR_LISTENER = { listen = "the handle is already listening", connect = "the handle is listening" }
 local IS_GUARDED = util.set_of { "open", "read_start", "listen", "connect" }
 
---- False for a descriptor that the event loop cannot watch, such as a file or /dev/null.
-local function can_poll(fd)
-  if (luv.guess_handle(fd) or "file") ~= "file" then return true end
-  local probe, _, code = luv.new_poll(fd)
-  if probe then luv.close(probe) end
-  return code ~= "EPERM"
-end
-
 --- Guards an operation on a stream against what the stream's earlier operations have ruled out.
 local function unless_refused(operation, fn)
   local function note(stream, fd, ok, ...)
     if ok and operation == "listen" then refusals[stream] = FOR_LISTENER end
-    if ok and operation == "open" and not can_poll(fd) then refusals[stream] = FOR_FILE end
+    if ok and operation == "open" and not core.can_poll(fd) then refusals[stream] = FOR_FILE end
     return ok, ...
   end
   return function(stream, ...)

@@ -632,8 +632,9 @@ function supervisor.ensure(spec, args) end
 ---supervisor's processes is running on any reachable node. Stopping a supervisor that has already stopped has
 ---no effect. If `sup` is a process but not a supervisor, this function raises `supervisor_not_found` and
 ---leaves the process running. Waits. For a shared supervisor, it also waits for the store, and until each
----unreachable node has lost its lease. Such a node stops the supervisor when it returns. A later
----`start_shared` starts the supervisor again; call it on every node that should take part.
+---unreachable node has lost its lease. Such a node stops the supervisor when it returns. If no reachable
+---node has started the supervisor, its name is unknown, and the call has no effect. A later `start_shared`
+---starts the supervisor again; call it on every node that should take part.
 ---@param sup dozor.Dest
 ---@param reason? any
 function supervisor.stop(sup, reason) end

@@ -401,7 +401,10 @@ local function wait_until_ready(program, ready)
   local is_ready = false
   while not is_ready and not program.ended do
     local ok, found = pcall(dozor.await, function(done)
-      program.on_end = function() done(ready.exit and program.ended.exit_code == ready.exit) end
+      program.on_end = function()
+        local has_finished = ready.exit ~= nil and program.ended.exit_code == ready.exit
+        done(has_finished)
+      end
       if ready.line then
         program.on_line = function(line)
           if line:find(ready.line) then done(true) end

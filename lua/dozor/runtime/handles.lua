@@ -227,7 +227,8 @@ local function wrap(name, fn)
   local operation = name:gsub("^tcp_", ""):gsub("^pipe_", "")
   if IS_GUARDED[operation] then fn = unless_refused(operation, fn) end
   if NEEDS_OPEN[verb] then fn = unless_closed(verb, fn) end
-  if name:find "start" or name:find "again" or name:find "due_in" or name == "now" then
+  local reads_clock = name:find "start" or name:find "again" or name:find "due_in" or name == "now"
+  if reads_clock then
     return function(...)
       luv.update_time() -- libuv's cached time does not advance during a turn, and is reset after a callback
       return notify_watcher(fn(own(...)))

@@ -24,6 +24,9 @@
 #include "vm/process/lib_timer.h"
 #include "vm/process/start.h"
 
+#define COORDINATOR_NAME "$coordinator" /* lua/dozor/routing/coordinator.lua starts this process */
+#define HANDOVER_NAME    "$handover"    /* its body is lua/dozor/boot/remote_children.lua */
+
 #define RESTART_MS        1000u /* the pause before a failed resident process starts again */
 #define EXIT_INTERRUPTED  130
 #define JOIN_MIN_MS       2000u       /* the least time that the workers get to stop */
@@ -480,6 +483,35 @@ static void script_failed(void *ctx, const char *what, const char *traceback)
     host_log_failure(ctx, what, traceback);
 }
 
+static struct pid find_coordinator(struct rt *rt)
+{
+    return rt_whereis_local(rt, COORDINATOR_NAME, strlen(COORDINATOR_NAME));
+}
+
+/* Names the process here, because a supervisor may call it before it has run. */
+static int start_handover(void *ctx, uint64_t time_left_ms)
+{
+    struct host *host = ctx;
+    struct build b = BUILD_EMPTY;
+    struct pid pid;
+    int worker = 0;
+    build_array(&b, 1);
+    build_int(&b, (int64_t)time_left_ms);
+    int err = build_done(&b);
+    err = err ? err : host_spawn_apart(host, &worker, "@handover", RANK_SERVICE, b.buf, &pid);
+    build_fini(&b);
+    return err ? err
+               : names_register(&host->rt.names, &host->rt.table, HANDOVER_NAME, strlen(HANDOVER_NAME), pid,
+                                NULL);
+}
+
+static int call_handover(struct thread *t, uint32_t node, struct msg **take)
+{
+    const struct ports *ports = &t->rt->ports;
+    const char *id = nodes_get(&t->rt->nodes, node)->id;
+    return ports->wire_named(ports->remote, t, id, strlen(id), HANDOVER_NAME, strlen(HANDOVER_NAME), take);
+}
+
 /* The cluster is created first, because supervisors use it to place their children. */
 static int init_services(struct host *host)
 {
@@ -492,6 +524,8 @@ static int init_services(struct host *host)
     cluster_fill_place(host->cluster.cluster, &ports);
     ports.root_gave_up = host_shutdown_look;
     ports.root_ctx = &host->shutdown;
+    ports.prepare = call_handover;
+    ports.coordinator = find_coordinator;
     driver_init(&host->driver, &host->rt, &ports);
     requests_init(&host->requests);
     host->cluster.rt = &host->rt;
@@ -509,6 +543,7 @@ static int init_services(struct host *host)
         .listeners = &host->listeners,
         .timeout_ms = host->settings.shutdown_timeout_ms,
         .ctx = host,
+        .start_handover = start_handover,
         .finished = finished,
         .script_failed = script_failed,
     };

@@ -233,12 +233,10 @@ static int add_hook(struct service_parts *host, struct service_request *q)
     if (read_string(&q->value, &stage, &len) == OK) {
         if (ascii_equals(stage, len, "units")) {
             step = SHUTDOWN_UNITS;
-        } else if (ascii_equals(stage, len, "remote")) {
-            step = SHUTDOWN_REMOTE;
         } else if (ascii_equals(stage, len, "last")) {
             step = SHUTDOWN_LAST;
         } else {
-            q->why = "the stage of a shutdown hook must be nil, \"units\", \"remote\" or \"last\"";
+            q->why = "the stage of a shutdown hook must be nil, \"units\" or \"last\"";
             return ERR_ARGUMENT;
         }
     }

@@ -50,8 +50,7 @@ static int append_hook(struct host_shutdown *s, struct pid pid, enum shutdown_st
 
 int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step)
 {
-    ASSERT(step == SHUTDOWN_HOOKS || step == SHUTDOWN_UNITS || step == SHUTDOWN_REMOTE ||
-           step == SHUTDOWN_LAST);
+    ASSERT(step == SHUTDOWN_HOOKS || step == SHUTDOWN_UNITS || step == SHUTDOWN_LAST);
     pthread_mutex_lock(&s->lock);
     int err = append_hook(s, pid, step);
     pthread_mutex_unlock(&s->lock);
@@ -242,6 +241,20 @@ static void kill_supervisors(struct host_shutdown *s, struct thread *t)
 
 /* --- the cluster and the other processes --- */
 
+/* Announces that the node leaves, so that the supervisors of other nodes stop their children here while the
+ * local supervisors stop theirs. They first call the handover process, which lets busy children finish. */
+static void announce_departure(struct host_shutdown *s, struct thread *t)
+{
+    struct pid *children;
+    bool has_children = cluster_remote_children(s->cluster->cluster, &children) > 0;
+    mem_free(children);
+
+    int err = has_children ? s->start_handover(s->ctx, time_left_ms(s, t)) : OK;
+    if (err)
+        log_error(t->rt->log, "cannot let busy children finish their calls", "cause", err_text(err), NULL);
+    cluster_begin_leaving(s->cluster->cluster);
+}
+
 static void on_remote_children_stopped(struct thread *t, void *arg)
 {
     count_done(arg, t);
@@ -251,7 +264,6 @@ static void on_remote_children_stopped(struct thread *t, void *arg)
  * the release of the store, because the children need the lease until they have stopped. */
 static void await_remote_children(struct host_shutdown *s, struct thread *t)
 {
-    run_internal_hooks(s, t);
     if (s->rounds > 0 || s->cluster->state == CLUSTER_OFF)
         return;
     s->waiting++;
@@ -318,6 +330,7 @@ static const struct {
     [SHUTDOWN_HOOKS] = {"running the shutdown hooks", 60, run_user_hook, kill_user_hook},
     [SHUTDOWN_SERVERS] = {"draining the servers", 70, drain_servers, cut_off_servers},
     [SHUTDOWN_UNITS] = {"handing children over to other nodes", 80, run_internal_hooks, leave_running},
+    [SHUTDOWN_DEPARTURE] = {"announcing the departure", 88, announce_departure, leave_running},
     [SHUTDOWN_SUPERVISORS] = {"stopping the supervisors", 88, stop_supervisor, kill_supervisors},
     [SHUTDOWN_REMOTE] = {"waiting for other nodes to stop their children", 90, await_remote_children,
                          leave_running},

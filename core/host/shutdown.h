@@ -32,8 +32,9 @@ enum shutdown_step {
     SHUTDOWN_HOOKS,       /* the user's hooks, one after another */
     SHUTDOWN_SERVERS,     /* all servers finish the requests that they have accepted */
     SHUTDOWN_UNITS,       /* internal hooks registered for the "units" stage, run concurrently */
+    SHUTDOWN_DEPARTURE,   /* other nodes' supervisors begin to stop their children here; does not wait */
     SHUTDOWN_SUPERVISORS, /* root supervisors, in reverse start order */
-    SHUTDOWN_REMOTE,      /* the "remote" hooks run, and other nodes' supervisors stop their children here */
+    SHUTDOWN_REMOTE,      /* waits until the children of other nodes' supervisors have stopped too */
     SHUTDOWN_LAST,        /* internal hooks registered for the "last" stage, run concurrently */
     SHUTDOWN_CLUSTER,     /* the node leaves its cluster */
     SHUTDOWN_PROCESSES,   /* all other processes are stopped concurrently */
@@ -59,7 +60,9 @@ struct host_shutdown {
     struct host_cluster *cluster;
     struct listeners *listeners;
     uint64_t timeout_ms; /* the total time limit for all steps */
-    void *ctx;           /* passed to the two callbacks below */
+    void *ctx;           /* passed to the callbacks below */
+    /* Starts the process that prepares the children of other nodes' supervisors for their stop. */
+    int (*start_handover)(void *ctx, uint64_t time_left_ms);
     /* Called when everything except the threads has stopped. */
     void (*finished)(void *ctx, int exit_code);
     /* Called when the script has failed, to log the error regardless of the log level. */
@@ -104,7 +107,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
  * shutdown is already over. */
 bool host_shutdown_abort(struct host_shutdown *s, struct thread *t);
 bool host_shutdown_begun(struct host_shutdown *s);
-/* Registers a hook process for `step`, which is SHUTDOWN_HOOKS, _UNITS, _REMOTE or _LAST. In that step the process
+/* Registers a hook process for `step`, which is SHUTDOWN_HOOKS, _UNITS or _LAST. In that step the process
  * receives { type = "shutdown" }, and the shutdown waits for the process to exit. Fails with ERR_NOMEM or
  * ERR_TOOLARGE, or with ERR_SHUTDOWN for an internal hook whose step has already begun. */
 int host_shutdown_add_hook(struct host_shutdown *s, struct pid pid, enum shutdown_step step);

@@ -157,11 +157,9 @@ struct preparation {
     struct pid pids[];
 };
 
-/* Calls the leaving node's coordinator (lua/dozor/coordinator/coordinator_process.lua). If the node has none,
- * the call fails, which also ends the preparation. */
+/* Calls the leaving node. If the call fails, as it does outside a shutdown, that also ends the preparation. */
 static void prepare(struct thread *t, struct supervisor *s, const struct sup_prepare *a)
 {
-    static const char name[] = "$coordinator";
     struct rt *rt = t->rt;
     uint64_t ref = rt_next_ref(rt);
     struct preparation *p = alloc_must(sizeof *p + a->count * sizeof *p->pids);
@@ -171,8 +169,6 @@ static void prepare(struct thread *t, struct supervisor *s, const struct sup_pre
     map_put_must(&s->preparations, ref, p);
 
     struct build b = BUILD_EMPTY;
-    build_array(&b, 2);
-    build_cstring(&b, "prepare_remote_children");
     build_array(&b, a->count);
     for (uint32_t i = 0; i < a->count; i++)
         build_pid_of(&b, &rt->nodes, a->pids[i]);
@@ -180,10 +176,9 @@ static void prepare(struct thread *t, struct supervisor *s, const struct sup_pre
 
     int err = ERR_NOMEM;
     if (m) {
-        const char *node = nodes_get(&rt->nodes, a->node)->id;
         m->from = supervisor_pid(s);
         m->ref = ref;
-        err = rt->ports.wire_named(rt->ports.remote, t, node, strlen(node), name, sizeof name - 1, &m);
+        err = s->driver->ports.prepare ? s->driver->ports.prepare(t, a->node, &m) : ERR_NOPROC;
     }
     if (err)
         proc_send_error(t, PID_NONE, supervisor_pid(s), ref, err, NULL);

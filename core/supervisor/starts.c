@@ -457,8 +457,7 @@ static bool is_declined(const uint8_t *error, size_t len)
     return false;
 }
 
-/* Calls the node's coordinator (lua/dozor/coordinator/coordinator_process.lua), which replies when every node
- * that still has a lease is connected. */
+/* Calls the node's coordinator, which replies when every node that still has a lease is connected. */
 static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid coordinator)
 {
     static const uint8_t operation[] = "\x91\xb1"
@@ -477,9 +476,9 @@ static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid
 
 void starts_await_remote_children(struct thread *t, struct supervisor *s, uint32_t node)
 {
-    static const char name[] = "$coordinator";
+    const struct place_ports *ports = &s->driver->ports;
     bool has_remote_children = s->guarded && lease_is_needed(t->rt);
-    struct pid coordinator = has_remote_children ? rt_whereis_local(t->rt, name, sizeof name - 1) : PID_NONE;
+    struct pid coordinator = has_remote_children && ports->coordinator ? ports->coordinator(t->rt) : PID_NONE;
     if (!pid_is_none(coordinator) && sup_hold_starts(s->sup, node))
         await_lost_leases(t, s, coordinator);
 }

@@ -31,6 +31,7 @@ local NUMBERS = {
 --- Strings that have no table of their own: the group, the file, and a pattern that captures them.
 local STRINGS = {
   { "process", "core/host/events.h", '#define EVENTS_NAME +"(.-)"' },
+  { "process", "core/host/host.c", '#define %u+_NAME +"(%$.-)"' },
   { "process", "core/vm/hooks/activity.c", '"(%$starting[^"%% ]*)' },
   { "process", "lua/dozor/commands/profile.lua", 'node = node, name = "(.-)"' },
   { "process", "lua/dozor/groups.lua", 'local NAME = "(.-)"' },

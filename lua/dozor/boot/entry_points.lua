@@ -117,6 +117,9 @@ return function(internals)
   --- Runs one of the coordinator's tasks.
   function internals.task() require("dozor.coordinator.tasks").run() end
 
+  --- Lets the children of other nodes' supervisors finish their calls during a shutdown.
+  function internals.handover(time_left_ms) require("dozor.boot.remote_children").run(time_left_ms) end
+
   --- Routes a worker's messages to addresses.
   function internals.router() require("dozor.routing.router").run() end
 

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local cluster = require "dozor.cluster"
+local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
 local delivery = require "dozor.coordinator.delivery"
 local directory = require "dozor.coordinator.directory"
@@ -13,7 +14,6 @@ local errors = require "dozor.runtime.errors"
 local events = require "dozor.events"
 local expiry = require "dozor.coordinator.expiry"
 local failures = require "dozor.coordinator.failures"
-local handover = require "dozor.coordinator.handover"
 local lease_driver = require "dozor.coordinator.lease_driver"
 local log = require "dozor.log"
 local losses = require "dozor.coordinator.losses"
@@ -352,20 +352,13 @@ end
 
 -- ----------------------------------------------------------------------------------------------- shutdown --
 
---- The fraction of a shutdown step's time that is spent waiting for busy children. The rest is for stopping
---- them.
-local WAIT_FRACTION = 0.8
-
---- How long a remote child that is ready to move holds its messages back, unless its supervisor stops it.
-local HOLD_MS = 500
-
 --- Runs `fn(deadline)` at a stage of the host's shutdown, which waits until `fn` returns. See
 --- core/host/shutdown.h.
 local function at_shutdown(stage, fn)
   tasks.start(function()
     if not pcall(core_request.call, core.system(), core_request.ON_SHUTDOWN, stage) then return end
     local time_left_ms = process.receive().time_left_ms or 0
-    local ok, err = pcall(fn, core.now() + WAIT_FRACTION * time_left_ms)
+    local ok, err = pcall(fn, core.now() + coordinator.WAIT_FRACTION * time_left_ms)
     if not ok then log.error("a shutdown step failed", { cause = tostring(err) }) end
     core.exit "normal" -- the host waits for this process to end
   end)
@@ -374,30 +367,6 @@ end
 local function announce_stopping()
   me.is_stopping = true
   peers.announce()
-end
-
---- Until when this node waits for busy remote children. It is nil before that step of the shutdown.
-local remote_deadline
-
---- Prepares the handover of remote children: this node's children of another node's supervisor. That
---- supervisor calls this when the node has announced its departure, and stops them after the reply.
----@param pids dozor.Pid[] one independent child, or the members of a group
-function waiting.prepare_remote_children(pids)
-  if not remote_deadline then return end
-  local prepared = {}
-  tasks.each(pids, function(pid)
-    local child, is_ready = handover.prepare(pid, remote_deadline, true)
-    table.insert(prepared, child)
-    if not is_ready then handover.report_interruption { process = pid } end
-  end)
-
-  -- A supervisor may stop other children first, and their `terminate` may need the ones here.
-  tasks.start(function()
-    process.sleep(HOLD_MS)
-    for _, child in ipairs(prepared) do
-      handover.cancel(child)
-    end
-  end)
 end
 
 local function evacuate(deadline)
@@ -490,7 +459,6 @@ local function start()
   events.on_event(function(event) errors.contain(on_event, event) end, { types = types })
   at_shutdown(nil, announce_stopping)
   at_shutdown("units", evacuate)
-  at_shutdown("remote", function(deadline) remote_deadline = deadline end)
   at_shutdown("last", end_lease)
   tasks.start(function()
     peers.greet_all()

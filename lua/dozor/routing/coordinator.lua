@@ -12,6 +12,10 @@ local M = { NAME = "$coordinator" }
 --- A unit that was just woken waits at least this long for its first message before it may sleep.
 M.FIRST_MESSAGE_MS = 1000
 
+--- The fraction of a shutdown step's time that is spent waiting for busy children. The rest is for stopping
+--- them.
+M.WAIT_FRACTION = 0.8
+
 --- Whether this node has a coordinator. It has none until it shares a supervisor, uses an address or starts
 --- a durable process.
 ---@return boolean

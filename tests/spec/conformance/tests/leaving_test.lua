@@ -184,6 +184,17 @@ H.both("the node kills a child that outlasts the host's timeout, and logs that",
   assert(core.sim_logged():find "before its node had to leave, and was killed child=sup/a")
 end)
 
+H.both("a slow supervisor on the leaving node does not shorten the timeout of a remote child", function(start)
+  local node = start_tree(start, { children = { child("a", { stop_ms = 12000 }) } })
+  put(node, "a")
+  local slow = child("own", { stop_ms = 14000 }, { node_selector = { node = node } })
+  dozor.spawn("starter", { { children = { slow } } }, { node = node })
+  H.journal()
+  leave(node)
+  equal(journal_after(13000), "-a +a")
+  equal({ journal_after(2000), has_left(node) }, { "-own", true })
+end)
+
 -- ------------------------------------------------------------------------------------------ busy children --
 
 --- Calls the child's address in the background. The returned table receives `ok` when the call has ended.
@@ -194,17 +205,9 @@ local function call_in_background(id, work)
   return result
 end
 
---- Like start_tree. Only a node that runs a coordinator waits for busy children, so this starts one on each.
-local function start_with_coordinators(start, spec)
-  local node = start_tree(start, spec)
-  supervisor.start_shared { name = "other", children = { child("o", {}, { node_selector = { node = node }, restart = "temporary" }) } }
-  supervisor.terminate_child("other", "o")
-  return node
-end
-
 H.both("a busy child delays neither its siblings nor the children of another supervisor", function(start)
   local busy = child("b", {}, { shutdown_timeout_ms = 1000 })
-  local node = start_with_coordinators(start, { children = { child("a", { stop_ms = 9000 }), busy, child "q" } })
+  local node = start_tree(start, { children = { child("a", { stop_ms = 9000 }), busy, child "q" } })
   put(node, "a b q")
   local pinned = { node_selector = { node = node } }
   local other = supervisor.start { strategy = "one_for_all", children = { child("x", { stop_ms = 2000 }, pinned) } }
@@ -219,7 +222,7 @@ end)
 
 H.both("a group keeps running until its busy member has finished its call", function(start)
   local children = { child("a", {}, { shutdown_timeout_ms = 1000 }), child "b", child "c" }
-  local node = start_with_coordinators(start, { strategy = "one_for_all", children = children })
+  local node = start_tree(start, { strategy = "one_for_all", children = children })
   put(node, "a b")
   local call = call_in_background("a", { ms = 5000, needs = dozor.address("sup", "c") })
   leave(node)
@@ -228,7 +231,7 @@ H.both("a group keeps running until its busy member has finished its call", func
 end)
 
 H.both("a busy child is replaced if its node is lost while it leaves", function(start)
-  local node = start_with_coordinators(start, { children = { child "a" } })
+  local node = start_tree(start, { children = { child "a" } })
   put(node, "a")
   call_in_background("a", { ms = 15000 })
   leave(node)

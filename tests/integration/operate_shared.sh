@@ -111,6 +111,11 @@ shared_supervisor_is_shown_and_managed_as_one_across_nodes() {
   run 0 "$dozor" stop jobs
   expect out "jobs  stopped on all nodes"
   run 2 "$dozor" call jobs/j-2 0
+  for word in jobs jobs/j-2; do
+    run 2 "$dozor" start "$word"
+    expect err "$word is not running: the shared supervisor \`jobs\` has stopped"
+    expect err "restart its nodes, or call supervisor.start_shared on each"
+  done
 }
 
 waits_deadlocks_and_log_lines_name_the_child() {

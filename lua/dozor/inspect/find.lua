@@ -239,11 +239,15 @@ local function refuse_ended(word)
     serve.refuse(form, word, above, text.quoted(above), M.hint(word))
   end
   for _, reply in ipairs((nodes.query("departed", { word = word, limit = 0 }))) do
-    local ended = reply.value.ended
+    local ended, withdrawn = reply.value.ended, reply.value.withdrawn
     if ended and not M.maybe(ended.path) then
       local form = "%s is not running: supervisor `%s` %s; try dozor %s %s"
       local verb = ended.gave_up and "gave up" or "has exited"
       serve.refuse(form, word, ended.path, verb, ended.again and "start" or "why", text.quoted(ended.path))
+    elseif withdrawn and not M.maybe(withdrawn) then
+      local form = "%s is not running: the shared supervisor `%s` has stopped, and no node has kept "
+        .. "its spec; to start it again, restart its nodes, or call supervisor.start_shared on each"
+      serve.refuse(form, word, withdrawn)
     end
   end
 end

@@ -33,6 +33,11 @@ end
 ---@param name string
 function M.withdraw(name) settings.set("shared:" .. name, false) end
 
+--- Whether this node has run the supervisor, and no longer does.
+---@param name string
+---@return boolean
+function M.is_withdrawn(name) return settings.get("shared:" .. name) == false end
+
 ---@param name string the supervisor
 ---@return dozor.routing.SharedSpec?
 function M.get(name) return settings.get("shared:" .. name) or nil end

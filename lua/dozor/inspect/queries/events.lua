@@ -3,7 +3,9 @@
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local common = require "dozor.inspect.queries.common"
+local last_id = require("dozor.runtime.path").last
 local root_of = require("dozor.runtime.path").root_of
+local shared_specs = require "dozor.routing.shared_specs"
 local supervisors = require "dozor.inspect.queries.supervisors"
 local timeline = require "dozor.control.timeline"
 local util = require "dozor.runtime.util"
@@ -61,18 +63,20 @@ function M.past(args)
 end
 
 --- Returns the history of a name that no longer exists: the exit record of its root supervisor, and the
---- events of the children that match the name.
+--- events of the children that match the name. `withdrawn` is its root, if that is a shared supervisor that
+--- has stopped on this node.
 ---@param args { word: string, limit: integer }
 function M.departed(args)
   local events, word = {}, args.word
-  local ended = supervisors.ended(word:match "^[^/]+" or word)
+  local root = word:match "^[^/]+" or word
+  local ended, withdrawn = supervisors.ended(root), shared_specs.is_withdrawn(last_id(root)) and root or nil
   for _, past in ipairs(common.history(PAST_TYPES)) do
     if past.child_id == word or past.path == word or past.supervisor_id == word then
       events[#events + 1] = past
     end
   end
   if not ended and #events > 0 then ended = supervisors.ended(root_of(events[#events].path)) end
-  return { events = util.last(events, args.limit), ended = ended }
+  return { events = util.last(events, args.limit), ended = ended, withdrawn = withdrawn }
 end
 
 --- Returns this node's crash events for the given processes.

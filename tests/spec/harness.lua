@@ -12,7 +12,8 @@ local expect = require "expect"
 local wait = require "support.wait"
 
 local LIMIT_MS = 60000 -- longer than a wait, whose error says more
-local SETTLE_MS = 3000
+-- How long a test's processes may take to exit. On real threads, that depends on the machine's load.
+local SETTLE_MS = require("dozor.core").simulated and 3000 or nil
 
 local M = {}
 

@@ -600,8 +600,12 @@ store.store_id()
 store.scan("list", "", "z")
 print "connected"
 while not io.open(arg[1]) do dozor.sleep(10) end
+local function is_probing()
+  local prober = dozor.whereis "$store/timelines"
+  return prober and dozor.info(prober).handled > 0
+end
 dozor.spawn(function()
-  dozor.sleep(100)
+  while not is_probing() do dozor.sleep(10) end
   store.scan("list", "", "z")
   print "scanned"
 end)

@@ -621,6 +621,23 @@ LUA
   [ "$(tail -n 2 "$work/prober.log" | xargs)" = "scanned probed 1 nil" ] || fail "the probe has failed, or has gone first"
 }
 
+# The decoded result takes 17 MB, which would fit into an empty worker. The code `overloaded` would invite a retry.
+a_committed_statement_whose_result_does_not_fit_into_memory_raises_too_large() {
+  write large.lua <<'LUA'
+local dozor = require "dozor"
+local query, db = dozor.behaviors.get("postgres").query, dozor.spawn("postgres", { { url = arg[1] } })
+query(db, "CREATE TABLE large (id int)")
+Ballast = {}
+for i = 1, 20 do Ballast[i] = ("x"):rep(2 ^ 20) .. i end
+local _, err = pcall(query, db, "INSERT INTO large VALUES (1) RETURNING ('[' || repeat('[],', 250000) || '1]')::json")
+print("raised " .. tostring(err.code))
+dozor.stop(db)
+LUA
+  run 0 "$dozor" run --worker-memory-mb 32 "$work/large.lua" "$POSTGRES"
+  expect out "raised too_large"
+  returns 1 "SELECT count(*) FROM large" || fail "the statement was not committed once"
+}
+
 a_host_without_a_lease_stops_enqueuing_when_the_store_excludes_its_version() {
   write sender.lua <<'LUA'
 local dozor = require "dozor"
@@ -947,6 +964,7 @@ run_tests \
   a_running_host_refuses_restored_tables_and_a_new_host_uses_them \
   a_server_that_hides_its_identity_is_used_with_one_warning \
   a_probe_waits_for_a_slow_login_and_holds_up_no_scan \
+  a_committed_statement_whose_result_does_not_fit_into_memory_raises_too_large \
   a_host_without_a_lease_stops_enqueuing_when_the_store_excludes_its_version \
   a_peer_that_moves_to_a_physical_copy_gets_no_children_once_its_lease_has_ended \
   a_peer_that_was_frozen_during_a_promotion_makes_a_node_leave_the_old_primary \

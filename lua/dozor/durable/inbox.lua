@@ -172,11 +172,6 @@ local function deliverable(activation, ready)
   return ready
 end
 
---- Whether a retry queue can run now. That of a suspect needs the node's slot (suspects.lua).
-local function may_run(activation, retry_queue, mode)
-  return not parking.is_suspect(retry_queue[1]) or suspects.try_slot(activation, retry_queue[1], mode)
-end
-
 --- Replaces the activation's page with a new one. Waits for the store.
 ---@param activation dozor.durable.Activation
 ---@param time number the current time
@@ -195,14 +190,11 @@ function M.read(activation, time)
     inbox.rest_at = earliest_of(inbox.fresh)
     add_hidden_retries(activation, inbox, time, last_of)
   end
-  for i = #inbox.retries, 1, -1 do
-    if not may_run(activation, inbox.retries[i], "check") then table.remove(inbox.retries, i) end
-  end
-  local has_retries = inbox.fresh[1] ~= nil or inbox.retries[1] ~= nil
+  local has_fresh_retries = inbox.fresh[1] ~= nil
 
   local ready = deliverable(activation, page.ready)
   add_ready(activation, inbox, ready, last_of)
-  inbox.must_read = #ready == PAGE or has_retries
+  inbox.must_read = #ready == PAGE or has_fresh_retries
   inbox.suspect_seq = activation.inbox and activation.inbox.suspect_seq
   if inbox.suspect_seq == NEVER then inbox.suspect_seq = last_seq_of(inbox.fresh) end
   activation.inbox = inbox
@@ -324,17 +316,12 @@ local function run_turn(activation, message)
   commit.end_turn(activation, core.NOREPLY)
 end
 
-local function handle(activation, message)
-  if parking.is_suspect(message) then return suspects.handle_in_slot(activation, message, run_turn) end
-  return run_turn(activation, message)
-end
-
 --- Handles the page's next fresh message.
 ---@param activation dozor.durable.Activation
 function M.handle_fresh(activation)
   local inbox = assert(activation.inbox)
   inbox.next = inbox.next + 1
-  handle(activation, inbox.fresh[inbox.next - 1])
+  run_turn(activation, inbox.fresh[inbox.next - 1])
 end
 
 --- Returns the oldest interrupted message in the first page of failed retry queues that has one.
@@ -357,8 +344,7 @@ local function handle_interrupted(activation)
   local oldest = find_interrupted(activation, operations.LONG_AGO_MS)
   if not oldest then return false end
   activation.inbox = activation.inbox or new_inbox(-NEVER, true)
-  handle(activation, oldest)
-  return true
+  return suspects.take_turn(activation, oldest, "wait", function() run_turn(activation, oldest) end)
 end
 
 --- Handles all interrupted and fresh messages that have been committed so far. Waits for the store.
@@ -380,15 +366,18 @@ end
 
 --- Handles the page's earliest retry. The messages behind it are then fresh, and come next.
 ---@param activation dozor.durable.Activation
+---@return boolean has_run false if it is a suspect that must wait, in which case it only leaves the page
 function M.handle_retry(activation)
   local inbox = assert(activation.inbox)
   local retry_queue = table.remove(inbox.retries, 1)
-  if not may_run(activation, retry_queue, "take") then return end -- another suspect has begun since the read
-  local last = retry_queue[#retry_queue]
-  inbox.fresh = table.move(inbox.fresh, inbox.next, #inbox.fresh, #retry_queue + 1, retry_queue)
-  inbox.next = 1
-  if last.successor then inbox.rest_at = math.min(inbox.rest_at, last.successor.due_at) end
-  M.handle_fresh(activation)
+  return suspects.take_turn(activation, retry_queue[1], "skip", function()
+    local last = retry_queue[#retry_queue]
+    inbox.fresh = table.move(inbox.fresh, inbox.next, #inbox.fresh, #retry_queue + 1, retry_queue)
+    inbox.next = 1
+    inbox.must_read = true -- more retries may be due than the page had room for
+    if last.successor then inbox.rest_at = math.min(inbox.rest_at, last.successor.due_at) end
+    M.handle_fresh(activation)
+  end)
 end
 
 --- Applies an edit to the activation's messages. Returns false if there was nothing to change.

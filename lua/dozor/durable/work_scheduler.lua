@@ -111,8 +111,7 @@ local function step(activation, scheduler)
   end
   if is_alarm then fire(activation, scheduler, choice) end
   if choice ~= true then return "end" end
-  inbox.handle_retry(activation)
-  scheduler.cutoff = nil
+  if inbox.handle_retry(activation) then scheduler.cutoff = nil end
   return "turn"
 end
 

@@ -2,6 +2,7 @@
 
 local dozor = require "dozor"
 local client = require "dozor.store.client"
+local message_body = require "dozor.store.common.message_body"
 local test = require "dozor.test"
 local W = require "workflows"
 
@@ -100,7 +101,7 @@ test("a suspect whose handler waits, or is quick, holds the others up only brief
   test.equal(count_paid(), ORDERS)
 end)
 
---- Starts orders whose payments are suspects, and whose slots take half a minute in all.
+--- Starts orders whose payments are suspects, and each of which uses up its slot.
 local function start_many_suspects(count, options)
   local crash = start_orders(function(_, attempt) dozor.sleep(attempt <= 3 and "infinity" or 1000) end, options)
   for i = 1, count do dozor.queue("orders", "o" .. i):pay() end
@@ -157,4 +158,142 @@ test("the suspects of children that are always busy still get their slots", func
     end)
   end
   test.eventually(function() return count == 10 end, 20000)
+end)
+
+test("the suspects of children that calls keep busy do not hold each other up", function()
+  local count, waiting = 0, 0
+  local crash = start_orders(function(_, attempt)
+    waiting = waiting + 1
+    if attempt <= 3 then dozor.sleep "infinity" end
+    dozor.sleep(20)
+    count = count + 1
+  end, { backoff_ms = 3000 })
+  for i = 1, 50 do dozor.queue("orders", "o" .. i):pay() end
+  for round = 1, 3 do
+    test.eventually(function() return waiting == 50 * round end)
+    crash()
+  end
+
+  for i = 1, 150 do
+    dozor.spawn(function()
+      dozor.sleep(7 * i)
+      while true do dozor.ref("orders", "o" .. i % 50 + 1):linger(1000) end
+    end)
+  end
+  test.eventually(function() return count == 50 end, 20000)
+end)
+
+--- Starts the workflow "flows/w", and enqueues a signal that is interrupted until it is a suspect. Returns a function that calls
+--- the workflow with a second signal, and returns its result.
+local function start_suspect_workflow()
+  local decode, attempts = message_body.decode, 0
+  function message_body.decode(...)
+    if dozor.child_id() == "w" then
+      attempts = attempts + 1
+      if attempts <= 3 then dozor.kill(dozor.self()) end
+    end
+    return decode(...)
+  end
+  W.start_shared("flows", dozor.workflow {
+    signals = { word = true },
+    backoff = { first_ms = 1000, max_ms = 1000 },
+    run = function(flow) return flow.wait "word" .. " " .. flow.wait "word" end,
+  }, { restart_intensity = { max_restarts = 1000 } })
+
+  local workflow = dozor.ref("flows", "w", "infinity")
+  workflow:start()
+  dozor.queue("flows", "w"):word "queued"
+  test.eventually(function() return attempts == 3 end)
+  dozor.sleep(2500) -- its retry is due, and has found the slot taken
+  test.equal(attempts, 3)
+  return function()
+    workflow:word "called"
+    return workflow:await().workflow.result
+  end
+end
+
+test("a suspect that a workflow's called signal waits for gets the next slot", function()
+  start_many_suspects(70)
+  local signal = start_suspect_workflow()
+  local began = dozor.now()
+  test.equal(signal(), "queued called")
+  test.equal(dozor.now() - began < 400, true)
+end)
+
+test("if $suspects is killed, the waiting suspects still run, and so does one that a call waits for", function()
+  start_many_suspects(70)
+  local signal, result = start_suspect_workflow(), nil
+  dozor.spawn(function() result = signal() end)
+  dozor.sleep(10)
+  local killed = dozor.whereis "$suspects"
+  test.equal(result, nil)
+  dozor.kill(killed)
+
+  test.equal(test.eventually(function() return result end), "queued called")
+  dozor.sleep(12000)
+  for i = 1, 70 do test.equal(W.ref("o" .. i):get(), "paid") end
+  test.equal(dozor.whereis "$suspects" ~= killed, true)
+end)
+
+local CHILDREN = 40
+
+--- Starts a second node whose children each have a suspect that takes a second. Returns when some have begun, and most are waiting.
+--- The results are that node, and the attempts that the suspects have had.
+local function suspects_on_second_node()
+  local node = test.start_node()
+  local blocked, counts, attempts = {}, {}, {}
+  dozor.spawn({
+    init = function() return {} end,
+    handle_call = function(attempt)
+      counts[attempt.id] = (counts[attempt.id] or 0) + 1
+      table.insert(counts[attempt.id] <= 3 and blocked or attempts, attempt)
+      return counts[attempt.id] <= 3 and "infinity" or 1000
+    end,
+  }, {}, { global = "observer" })
+  dozor.supervisor.start_shared {
+    name = "spread",
+    child_template = { behavior = "suspect" },
+    node_selector = { node = node },
+    restart_intensity = { max_restarts = 1000 },
+  }
+  dozor.sleep(2000)
+
+  for i = 1, CHILDREN do dozor.enqueue(dozor.address("spread", "s" .. i), {}) end
+  for round = 1, 3 do
+    test.eventually(function() return #blocked == round * CHILDREN end, 60000)
+    for i = #blocked - CHILDREN + 1, #blocked do dozor.kill(blocked[i].pid) end
+  end
+  test.eventually(function() return attempts[3] end, 60000)
+  return node, attempts
+end
+
+--- Waits until each message has been handled once. Checks that no two attempts have begun in one slot, and returns their number by node.
+local function await_turns(attempts)
+  dozor.sleep(20000)
+  for i = 1, CHILDREN do test.equal(dozor.call(dozor.address("spread", "s" .. i), "count"), 1) end
+
+  local last_at, by_node = {}, {}
+  for _, attempt in ipairs(attempts) do
+    local node = dozor.node_of(attempt.pid)
+    local incarnation = attempt.pid:match "^.*/%d+" -- a node that has returned has a new slot and a new clock
+    test.equal(attempt.at - (last_at[incarnation] or -math.huge) > 150, true)
+    last_at[incarnation], by_node[node] = attempt.at, (by_node[node] or 0) + 1
+  end
+  return by_node
+end
+
+test("a waiting suspect moves with its child, and takes its turn on the new node", function()
+  local node, attempts = suspects_on_second_node()
+  for i = 1, CHILDREN, 2 do dozor.spawn(dozor.supervisor.restart_child, { "spread", "s" .. i, dozor.node() }) end
+  local by_node = await_turns(attempts)
+  test.equal({ #attempts, by_node[node] >= CHILDREN / 2, by_node[dozor.node()] >= CHILDREN / 4 }, { CHILDREN, true, true })
+end)
+
+test("the waiting suspects of a node that crashes and returns still take turns", function()
+  local node, attempts = suspects_on_second_node()
+  test.crash_node(node)
+  local before = #attempts
+  test.equal(test.start_node(), node)
+  local by_node = await_turns(attempts)
+  test.equal({ before < CHILDREN / 2, by_node[node] >= CHILDREN }, { true, true })
 end)

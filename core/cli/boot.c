@@ -45,23 +45,40 @@ static int write_cluster(struct buf *out, const struct up_settings *up, size_t n
     return err;
 }
 
+static void write_list(struct build *b, const char *key, const struct term_copy *list)
+{
+    build_key(b, key);
+    if (list && list->data)
+        build_raw(b, list->data, list->len);
+    else
+        build_array(b, 0);
+}
+
+static void write_start(struct build *b, const struct up_settings *up, size_t node)
+{
+    build_key(b, "start");
+    build_map(b, 4 + (up->path != NULL));
+    if (up->path)
+        build_kstring(b, "path", up->path);
+    build_kint(b, "index", (int64_t)node + 1);
+    write_list(b, "shared_supervisors", &up->shared_supervisors);
+    write_list(b, "supervisors", node == 0 ? &up->supervisors : NULL);
+    write_list(b, "own_supervisors", &up->nodes[node].supervisors);
+}
+
 int boot_write(struct buf *out, const struct up_settings *up, size_t node)
 {
     struct build b;
     struct buf cluster;
-    bool starts = node == 0 && up->supervisors.data;
     bool has_url = strstr(up->host.store, "://") != NULL;
     buf_init(&cluster);
     int err = write_cluster(&cluster, up, node);
     if (!err) {
         build_init(&b, out);
-        build_map(&b, 2 + starts + (up->shared_supervisors.data != NULL) + has_url);
+        build_map(&b, 3 + has_url);
         build_kraw(&b, "cluster", cluster.data, cluster.len);
         write_nodes(&b, up);
-        if (starts)
-            build_kraw(&b, "supervisors", up->supervisors.data, up->supervisors.len);
-        if (up->shared_supervisors.data)
-            build_kraw(&b, "shared_supervisors", up->shared_supervisors.data, up->shared_supervisors.len);
+        write_start(&b, up, node);
         if (has_url)
             build_kstring(&b, "store", up->host.store);
         err = build_done(&b);
@@ -101,8 +118,7 @@ static int check(struct boot *boot)
         return err;
     bool whole = find_field(boot, "cluster", &boot->cluster, &boot->cluster_len) &&
                  find_field(boot, "nodes", &boot->nodes, &boot->nodes_len);
-    find_field(boot, "supervisors", &boot->supervisors, &boot->supervisors_len);
-    find_field(boot, "shared_supervisors", &boot->shared_supervisors, &boot->shared_supervisors_len);
+    find_field(boot, "start", &boot->start, &boot->start_len);
     if (read_find(boot->bytes.data, boot->bytes.len, "store", &store))
         whole = whole && read_string(&store, &boot->store, &boot->store_len) == OK;
     return whole ? OK : ERR_FORMAT;
@@ -133,28 +149,16 @@ void boot_fini(struct boot *boot)
 
 /* --- the node's side: starting --- */
 
-/* The behaviours "@store" and "@boot" are defined in lua/dozor/boot/entry_points.lua. */
-int boot_open_store(struct dz_host *host)
+/* The behaviour "@boot" is defined in lua/dozor/boot/entry_points.lua. */
+int boot_without_script(struct dz_host *host)
 {
     struct spawn s = {
-        .what = SPAWN_BEHAVIOR, .flags = SPAWN_HIDDEN, .name = {"@store", 6}, .timeout_ms = TIME_FOREVER};
+        .what = SPAWN_BEHAVIOR, .flags = SPAWN_HIDDEN, .name = {"@boot", 5}, .timeout_ms = TIME_FOREVER};
     return api_request_spawn(host, &s, NULL, NULL, NULL);
-}
-
-int boot_begin(const struct boot *boot, struct dz_host *host)
-{
-    struct spawn s = {.what = SPAWN_BEHAVIOR,
-                      .flags = SPAWN_HIDDEN,
-                      .name = {"@boot", 5},
-                      .args = boot->supervisors,
-                      .args_len = boot->supervisors_len,
-                      .timeout_ms = TIME_FOREVER};
-    return boot->supervisors ? api_request_spawn(host, &s, NULL, NULL, NULL) : OK;
 }
 
 void boot_share(const struct boot *boot, struct vm_shared *shared)
 {
     shared->configured_nodes = (struct str){(const char *)boot->nodes, boot->nodes_len};
-    shared->shared_supervisors =
-        (struct str){(const char *)boot->shared_supervisors, boot->shared_supervisors_len};
+    shared->configured_start = (struct str){(const char *)boot->start, boot->start_len};
 }

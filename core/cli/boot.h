@@ -1,10 +1,11 @@
 /* boot.h - the boot message, which `dozor up` sends through a pipe to each node that it starts. The message
- * contains the node's cluster settings and the supervisors that the first node starts.
+ * contains the node's cluster settings and the supervisors that it starts.
  * Owns:    the bytes read.
  * Threads: the main thread.
  * Fails:   ERR_FORMAT, ERR_IO, ERR_NOMEM.
- * Form: one map { cluster = config map, nodes = list of ids, supervisors = list of specs,
- *                 shared_supervisors = list of specs and names, store = URL of a database }.
+ * Form: one map { cluster = config map, nodes = list of ids, start = map, store = URL of a database }.
+ * `start` is for lua/dozor/routing/start_order.lua: { path = the config's file, index = the node's position in
+ * `nodes`, and the lists shared_supervisors, supervisors (empty except on the first node), own_supervisors }.
  * The URL may contain a password. It is passed in this message because a command line is visible to all
  * users. */
 #ifndef CLI_BOOT_H
@@ -24,10 +25,8 @@ struct boot {
     size_t cluster_len;
     const uint8_t *nodes;
     size_t nodes_len;
-    const uint8_t *supervisors;
-    size_t supervisors_len;
-    const uint8_t *shared_supervisors;
-    size_t shared_supervisors_len;
+    const uint8_t *start;
+    size_t start_len;
     const char *store; /* NULL: the command line names the store */
     size_t store_len;
 };
@@ -39,13 +38,10 @@ int boot_take(struct boot *boot, struct buf *bytes);
 void boot_fini(struct boot *boot);
 /* Encodes the boot message for one node; called by the launcher. All nodes are listed as `seeds`. */
 int boot_write(struct buf *out, const struct up_settings *up, size_t node);
-/* Makes the nodes and the shared supervisors known to a host that has not started. `boot` must outlive it. */
+/* Makes the nodes and the supervisors known to a host that has not started. `boot` must outlive it. */
 void boot_share(const struct boot *boot, struct vm_shared *shared);
-/* Spawns a process that starts the supervisors one after another. If a supervisor fails to start, the host
- * stops with exit code 1. */
-int boot_begin(const struct boot *boot, struct dz_host *host);
-/* For a node without a script: opens its store, and calls supervisor.start_shared for each spec in the config's
- * `shared_supervisors` list. */
-int boot_open_store(struct dz_host *host);
+/* For a node without a script: spawns a process that opens the store and starts the config's supervisors, as
+ * a script's process does before it runs the script. */
+int boot_without_script(struct dz_host *host);
 
 #endif

@@ -42,7 +42,7 @@ static int check_behavior(const char *path, const struct buf *problems)
 /* The location that error messages name: a file, and optionally one spec in that file. */
 struct place {
     const char *path;
-    char spec[48];
+    char spec[64];
     const struct selector_names *selectors; /* the selectors that the spec may name */
 };
 
@@ -69,24 +69,6 @@ static int check_spec(struct place *p, enum sup_role role, const uint8_t *data, 
         return 0;
     sup_spec_check_as(role, p->selectors, data, len, print_spec_error, p);
     return EXIT_FAILED;
-}
-
-static int check_specs(struct place p, const struct term_copy *specs)
-{
-    struct read r;
-    uint32_t count = 0;
-    int code = 0;
-    read_init(&r, specs->data, specs->len);
-    if (!specs->data || read_array(&r, &count))
-        return 0;
-    for (uint32_t i = 0; i < count; i++) {
-        const uint8_t *data;
-        size_t len;
-        snprintf(p.spec, sizeof p.spec, "supervisors[%u]: ", i + 1);
-        if (read_skip(&r, &data, &len) == OK)
-            code |= check_spec(&p, ROLE_PLAIN, data, len);
-    }
-    return code;
 }
 
 static void print_config_error(void *ctx, const struct field_error *error)
@@ -156,9 +138,11 @@ static bool node_has_spec(const char *path, const struct up_settings *up, const 
     return found;
 }
 
-static int check_shared_name(struct place *p, const struct up_settings *up, const char *name, size_t len)
+/* Checks that the nodes from `first` to before `end` have a spec file with this name. */
+static int check_spec_name(struct place *p, const struct up_settings *up, size_t first, size_t end,
+                           const char *name, size_t len)
 {
-    for (size_t i = 0; i < up->node_count; i++)
+    for (size_t i = first; i < end && i < up->node_count; i++)
         if (!node_has_spec(p->path, up, &up->nodes[i], name, len))
             return cli_fail(EXIT_FAILED,
                             "%s: %scannot find %.*s.lua in the behaviour directories of nodes[%zu]", p->path,
@@ -185,24 +169,53 @@ static int check_shared_spec(struct place *p, const struct up_settings *up, cons
     return EXIT_FAILED;
 }
 
-static int check_shared(struct place p, const struct up_settings *up)
+/* Returns true if the entry of a list of supervisors names its spec, with or without arguments. */
+static bool read_spec_name(struct read entry, const char **name, size_t *len)
+{
+    struct read list = entry;
+    uint32_t count;
+    if (read_array(&list, &count) == OK && count > 0)
+        entry = list;
+    return read_string(&entry, name, len) == OK;
+}
+
+/* Checks a list of supervisors that the nodes from `first` to before `end` start. */
+static int check_list(struct place p, const struct up_settings *up, const char *field,
+                      const struct term_copy *list, size_t first, size_t end)
 {
     struct read r;
     uint32_t count = 0;
     int code = 0;
-    read_init(&r, up->shared_supervisors.data, up->shared_supervisors.len);
-    if (!up->shared_supervisors.data || read_array(&r, &count))
+    read_init(&r, list->data, list->len);
+    if (!list->data || read_array(&r, &count))
         return 0;
+
     for (uint32_t i = 0; i < count; i++) {
         struct read entry = r;
         const uint8_t *data;
         const char *name;
         size_t len, name_len;
-        snprintf(p.spec, sizeof p.spec, "shared_supervisors[%u]: ", i + 1);
+        snprintf(p.spec, sizeof p.spec, "%s[%u]: ", field, i + 1);
         if (read_skip(&r, &data, &len) != OK)
             break;
-        code |= read_string(&entry, &name, &name_len) == OK ? check_shared_name(&p, up, name, name_len)
-                                                            : check_shared_spec(&p, up, data, len);
+        if (read_spec_name(entry, &name, &name_len))
+            code |= check_spec_name(&p, up, first, end, name, name_len);
+        else if (list == &up->shared_supervisors)
+            code |= check_shared_spec(&p, up, data, len);
+        else
+            code |= check_spec(&p, ROLE_PLAIN, data, len);
+    }
+    return code;
+}
+
+static int check_lists(struct place p, const struct up_settings *up)
+{
+    char field[40];
+    int code = check_list(p, up, "supervisors", &up->supervisors, 0, 1);
+    code |= check_list(p, up, "shared_supervisors", &up->shared_supervisors, 0, up->node_count);
+    for (size_t i = 0; i < up->node_count; i++) {
+        snprintf(field, sizeof field, "nodes[%u].supervisors", (unsigned)i + 1);
+        code |= check_list(p, up, field, &up->nodes[i].supervisors, i, i + 1);
     }
     return code;
 }
@@ -222,8 +235,7 @@ static int check_with_plugins(const char *path, const struct up_settings *up)
             code = cli_fail(EXIT_FAILED, "%s: plugins[%zu]: %s: %s", path, i + 1, up->plugins.items[i], why);
     }
     struct place p = {.path = path, .selectors = &host->core.driver.selectors.names};
-    code |= check_specs(p, &up->supervisors);
-    code |= check_shared(p, up);
+    code |= check_lists(p, up);
     host_free_at_exit(host);
     return code;
 }

@@ -21,6 +21,39 @@ static int check_id(struct fields *x, const struct read *r, void *target)
     return port ? OK : fields_fail(x, ERR_NODEID, "'%.200s': the port must be from 1 to 65535", id);
 }
 
+/* True for a spec, a name, or a list that begins with a name. A list with a nil in it arrives as a map. */
+static bool is_supervisor_entry(struct read r)
+{
+    struct value entry;
+    uint32_t count;
+    if (read_peek(&r, &entry))
+        return false;
+    if (entry.type != TERM_ARRAY)
+        return entry.type == TERM_STRING || entry.type == TERM_MAP;
+    return read_array(&r, &count) == OK && count > 0 && read_peek(&r, &entry) == OK &&
+           entry.type == TERM_STRING;
+}
+
+static int check_supervisors(struct fields *x, const struct read *r, void *target)
+{
+    uint32_t count;
+    struct read list = *r;
+    (void)target;
+    if (read_array(&list, &count))
+        return fields_wrong(x, r, "a list of supervisor specs or spec names");
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (!is_supervisor_entry(list)) {
+            size_t mark = fields_enter_index(x, i + 1);
+            int err = fields_wrong(x, &list, "a supervisor spec or a spec name, or { name, arguments... }");
+            fields_leave(x, mark);
+            return err;
+        }
+        read_skip(&list, NULL, NULL);
+    }
+    return OK;
+}
+
 #define NODE(member) offsetof(struct up_node, member)
 static const struct field node_fields[] = {
     {"id", FIELD_STRING, .at = NODE(id), .check = check_id},
@@ -29,6 +62,7 @@ static const struct field node_fields[] = {
     {"attributes", FIELD_TERM, .at = NODE(attributes), .check = fields_check_map},
     {"behaviors", FIELD_STRINGS, .at = NODE(behaviors)},
     {"restart", FIELD_BOOL, .at = NODE(restart)},
+    {"supervisors", FIELD_TERM, .at = NODE(supervisors), .check = check_supervisors},
 };
 #define NODE_FIELDS (sizeof node_fields / sizeof node_fields[0])
 
@@ -96,34 +130,6 @@ static int read_cluster_part(struct fields *x, struct read *r, void *target)
     return cluster_settings_read_part(&((struct up_settings *)target)->cluster, x, r);
 }
 
-static int check_supervisors(struct fields *x, const struct read *r, void *target)
-{
-    uint32_t count;
-    struct read copy = *r;
-    (void)target;
-    return read_array(&copy, &count) ? fields_wrong(x, r, "a list of supervisor specs") : OK;
-}
-
-static int check_shared_supervisors(struct fields *x, const struct read *r, void *target)
-{
-    uint32_t count;
-    struct read list = *r;
-    (void)target;
-    if (read_array(&list, &count))
-        return fields_wrong(x, r, "a list of supervisor specs or spec names");
-    for (uint32_t i = 0; i < count; i++) {
-        struct value entry;
-        if (read_peek(&list, &entry) || (entry.type != TERM_STRING && entry.type != TERM_MAP)) {
-            size_t mark = fields_enter_index(x, i + 1);
-            int err = fields_wrong(x, &list, "a supervisor spec or a spec name");
-            fields_leave(x, mark);
-            return err;
-        }
-        read_skip(&list, NULL, NULL);
-    }
-    return OK;
-}
-
 #define UP(member) offsetof(struct up_settings, member)
 static const struct field up_fields[] = {
     {"cluster", FIELD_OWN, .read = read_cluster_part},
@@ -131,7 +137,7 @@ static const struct field up_fields[] = {
     {"plugins", FIELD_STRINGS, .at = UP(plugins)},
     {"nodes", FIELD_OWN, .read = read_nodes},
     {"supervisors", FIELD_TERM, .at = UP(supervisors), .check = check_supervisors},
-    {"shared_supervisors", FIELD_TERM, .at = UP(shared_supervisors), .check = check_shared_supervisors},
+    {"shared_supervisors", FIELD_TERM, .at = UP(shared_supervisors), .check = check_supervisors},
     {"host", FIELD_OWN, .read = read_host},
 };
 #define UP_FIELDS (sizeof up_fields / sizeof up_fields[0])
@@ -224,6 +230,7 @@ static int resolve_list(const char *config_path, struct string_list *paths)
 
 int up_settings_resolve(struct up_settings *s, const char *config_path)
 {
+    s->path = config_path;
     int err = resolve_list(config_path, &s->behaviors);
     err = err ? err : resolve_list(config_path, &s->plugins);
     err = err ? err : resolve(config_path, &s->cluster.tls_cert);

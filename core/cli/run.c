@@ -467,13 +467,11 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
     if (!code && !stops && script) {
         err = dz_host_run_script(run->host, script, argc, (const char *const *)argv);
         code = err ? cli_fail(EXIT_FAILED, "%s: %s", script, dz_error_text(err)) : 0;
-    } else if (!code && !stops && (err = boot_open_store(run->host)) != OK) {
+    } else if (!code && !stops && (err = boot_without_script(run->host)) != OK) {
         code = cli_fail(EXIT_FAILED, "%s", dz_error_text(err));
     }
     if (code)
         dz_host_shutdown(run->host, code);
-    else if (!stops && (err = boot_begin(&run->boot, run->host)) != OK)
-        dz_host_shutdown(run->host, cli_fail(EXIT_FAILED, "%s", dz_error_text(err)));
     run_loop_until(run, &run->is_finished);
     notify_close(&run->notify);
     control_close(&run->control);

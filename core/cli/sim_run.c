@@ -402,9 +402,7 @@ static void joined(void *ctx, int err, const dz_reader *value)
                                  (const char *const *)n->config->args.items);
     if (err)
         sim_run_fail(n->run, "%s: cannot run %s: %s", n->config->id, n->config->script, err_text(err));
-    else if (!n->config->script && (err = boot_open_store(n->host)) != OK)
-        sim_run_fail(n->run, "%s: cannot open the store: %s", n->config->id, err_text(err));
-    else if ((err = boot_begin(&n->boot, n->host)) != OK)
+    else if (!n->config->script && (err = boot_without_script(n->host)) != OK)
         sim_run_fail(n->run, "%s: cannot start the supervisors: %s", n->config->id, err_text(err));
 }
 

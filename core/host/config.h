@@ -97,6 +97,7 @@ struct up_node {
     struct string_list args;      /* the script's arguments */
     struct term_copy attributes;  /* take precedence over the cluster-wide attributes */
     struct string_list behaviors; /* additional behaviour directories */
+    struct term_copy supervisors; /* the node's own; see `supervisors` of struct up_settings */
     bool restart;
 };
 
@@ -107,8 +108,10 @@ struct up_settings {
     struct string_list plugins;
     struct up_node *nodes;
     size_t node_count;
-    struct term_copy supervisors;        /* a list of specs, or empty */
-    struct term_copy shared_supervisors; /* a list of specs and names of specs, or empty */
+    /* Two lists, or empty. An entry is a spec, a spec's name, or a list of that name and its arguments. */
+    struct term_copy supervisors;
+    struct term_copy shared_supervisors;
+    const char *path;   /* the config's file, borrowed by up_settings_resolve; NULL before that call */
     uint32_t old_names; /* the fields that were given by an old name, as a set of base/renamed.h */
 };
 

@@ -200,8 +200,8 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "store_prefix");
     push_term(L, vm->shared->configured_nodes);
     lua_setfield(L, -2, "configured_nodes");
-    push_term(L, vm->shared->shared_supervisors);
-    lua_setfield(L, -2, "shared_supervisors");
+    push_term(L, vm->shared->configured_start);
+    lua_setfield(L, -2, "configured_start");
     lua_pushnumber(L, (lua_Number)vm->shared->expect_nodes);
     lua_setfield(L, -2, "expect_nodes");
     lua_pushstring(L, vm->shared->agent);

@@ -88,15 +88,36 @@ function M.on_event(handler, opts)
   end
 end
 
-M.ASSUMED_READY_MS = 2000
+local ASSUMED_READY_MS = 2000
+local script -- the script's pid, in its own Lua state
 
-local function was_assumed_ready() return core.now() >= (settings.get "assumed_ready_at" or math.huge) end
+--- Whether the script has run for long enough to count as ready, unless it states otherwise.
+---@return boolean
+function M.is_assumed_ready() return core.now() >= (settings.get "assumed_ready_at" or math.huge) end
 
---- Records when a script that states nothing first counts as ready, because `set_ready` cannot wait to ask.
+--- Changes when a script that has begun, and states nothing, first counts as ready.
 ---@param delay_ms? number by default ASSUMED_READY_MS
 function M.assume_ready(delay_ms)
-  if was_assumed_ready() then return end
-  settings.set("assumed_ready_at", core.now() + (delay_ms or M.ASSUMED_READY_MS))
+  if not settings.get "assumed_ready_at" or M.is_assumed_ready() then return end
+  settings.set("assumed_ready_at", core.now() + (delay_ms or ASSUMED_READY_MS))
+end
+
+--- Makes the calling process the script, which counts as ready after ASSUMED_READY_MS.
+function M.begin_script()
+  script = core.self()
+  settings.set("assumed_ready_at", core.now() + ASSUMED_READY_MS)
+end
+
+--- Like `pcall`, for `supervisor.start`. A script's time in it does not count towards ASSUMED_READY_MS.
+---@return boolean ok
+---@return any result
+function M.pcall_as_starting(fn, ...)
+  if core.self() ~= script then return pcall(fn, ...) end
+  local left_ms = math.min(settings.get "assumed_ready_at" - core.now(), ASSUMED_READY_MS)
+  M.assume_ready(math.huge)
+  local ok, result = pcall(fn, ...)
+  M.assume_ready(left_ms)
+  return ok, result
 end
 
 --- States whether the node is ready; see health/node.lua.
@@ -105,7 +126,7 @@ end
 function M.set_ready(is_ready, reason)
   if type(is_ready) ~= "boolean" then check.fail("is_ready", "true or false", is_ready) end
   if reason ~= nil then check.text("reason", reason) end
-  local before = settings.get "readiness" or { has_been_ready = was_assumed_ready() }
+  local before = settings.get "readiness" or { has_been_ready = M.is_assumed_ready() }
   if before.is_ready == is_ready and before.reason == reason then return end
   local stated = { is_ready = is_ready, reason = reason, has_been_ready = is_ready or before.has_been_ready }
   stated.since = before.is_ready == is_ready and before.since or core.wall_ms()

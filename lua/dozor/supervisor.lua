@@ -26,23 +26,6 @@ local function is_child_spec(value)
   return false
 end
 
---- Returns the spec that is registered under this name; nil if it exists only in another Lua state.
-local function named_spec(name, args)
-  local found = behaviors.get(name)
-  if found == nil then
-    if behaviors.has(name) then return nil end
-    behaviors.not_found(name)
-  end
-  local spec = found
-  if type(found) == "function" then
-    spec = behaviors.evaluate(name, found, unpack(args, 1, table.maxn(args)))
-  end
-  if behaviors.is_spec(spec) then return spec end
-  local text = "'%s' is not a supervisor spec: a spec is a table with children or child_template, "
-    .. "or a function that returns one"
-  errors.raise("invalid_spec", text:format(name), { field = "", name = name })
-end
-
 -- ----------------------------------------------------------------------------------------------- requests --
 
 -- A supervisor handles one request at a time. So while it is waiting for a child to start or exit, that child
@@ -134,6 +117,12 @@ local function query_children(sup, code, value)
   error(reply, 0)
 end
 
+local function spawn_root(spec)
+  if core.is_clustered() then require("dozor.routing.expected_nodes").await(spec) end
+  core.spawn_supervisor(spec, core.own_path() ~= nil)
+  return core.result()
+end
+
 --- Starts a supervisor that is not linked to the caller, and waits until all of its children have started.
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
@@ -142,7 +131,7 @@ function M.start(spec, args)
   local name
   if type(spec) == "string" then
     if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
-    local found = named_spec(spec, args or {})
+    local found = specs.named(spec, args or {})
     if not found then return process.spawn(spec, args, { timeout_ms = "infinity" }) end
     spec, name = found, spec
   end
@@ -154,9 +143,7 @@ function M.start(spec, args)
     local text = "the name %s is already in use by a shared supervisor (supervisor.start_shared)"
     errors.raise("name_taken", text:format(spec.name), { name = spec.name })
   end
-  if core.is_clustered() then require("dozor.routing.expected_nodes").await(spec) end
-  core.spawn_supervisor(spec, core.own_path() ~= nil)
-  local ok, reply = pcall(core.result)
+  local ok, reply = events.pcall_as_starting(spawn_root, spec)
   local is_taken = not ok and reply.code == "name_taken" and reply.name == spec.name
   if is_taken and core.node_of(reply.owner) ~= core.node() then
     reply.message = reply.message
@@ -175,7 +162,7 @@ function M.start_shared(spec, args)
   local name
   if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
   if type(spec) == "string" then
-    local found = named_spec(spec, args or {})
+    local found = specs.named(spec, args or {})
     if not found then
       check.fail("spec", "the name of a spec that is defined in a file or registered on this worker", spec)
     end

@@ -33,6 +33,7 @@ dz_test(integration/state_postgres LABELS release_only COST 100 COMMAND ${with_p
 dz_test(integration/migrate_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/migrate.sh ${dozor})
 dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/queue_postgres.sh ${dozor})
 dz_test(integration/cold_start LABELS release_only COST 50 COMMAND bash ${here}/cold_start.sh ${dozor})
+dz_test(integration/start_order LABELS release_only COST 20 COMMAND bash ${here}/start_order.sh ${dozor})
 dz_test(integration/start_shared LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
 dz_test(integration/health LABELS release_only COST 100 ENVIRONMENT no_proxy=*
   COMMAND ${with_postgres} ${dozor} run --workers 1 ${PROJECT_SOURCE_DIR}/tests/health/run.lua)

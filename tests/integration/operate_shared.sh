@@ -393,7 +393,7 @@ LUA
   run 0 "$dozor" sim --runs 2 --time-ms 5000 "$work/checked.lua"
   write wrong.lua <<<"return { nodes = { { id = 'a@127.0.0.1:$(free_port)' } }, shared_supervisors = { 'room_s' } }"
   run 1 "$dozor" up "$work/wrong.lua"
-  expect err "shared_supervisors[1] of the cluster config"
+  expect err "wrong.lua: shared_supervisors[1]: behavior_not_found"
 }
 
 the_names_of_0_3_work_with_a_warning() {

@@ -151,9 +151,10 @@ struct vm_shared {
     uint32_t store_connections; /* 0 counts as 1 */
     uint64_t shutdown_timeout_ms;
     const char *store_prefix; /* the value of the host option; NULL: not set */
-    /* Two lists of the cluster config, as terms that outlive the host. `s` is NULL without such a list. */
+    /* `nodes` and `start` of the boot message (cli/boot.h), as terms that outlive the host. `s` is NULL
+     * without a cluster config. */
     struct str configured_nodes;
-    struct str shared_supervisors;
+    struct str configured_start;
     uint64_t expect_nodes; /* the host's option; 0 if it is not set */
     const char *agent;     /* the program that provides the `agent` command; NULL: `dozor` on the PATH */
     /* If not NULL: the JIT is off, the time is read from struct env, luv has no event loop, and runaway code

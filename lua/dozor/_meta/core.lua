@@ -27,7 +27,7 @@
 ---@field shutdown_timeout_ms integer the time limit of the host's shutdown
 ---@field expect_nodes integer the host option `expect_nodes`, or 0
 ---@field configured_nodes? string the node ids of the cluster config, serialized as by `pack`
----@field shared_supervisors? string that list of the cluster config, serialized as by `pack`
+---@field configured_start? string `start` of the boot message (core/cli/boot.h), serialized as by `pack`
 ---@field agent? string the program that provides the `agent` command; if nil, `dozor` on the PATH
 local core = {}
 

@@ -863,11 +863,17 @@ function Flow.queue(supervisor, id) end
 ---@field host? table host options for all nodes, such as `{ log_level = "warn" }`
 ---@field behaviors? string[] more directories to search for behaviours
 ---@field plugins? string[] shared libraries that every node loads before any supervisor or script starts
----Specs or spec names. Every node passes these to `supervisor.start_shared` before running its script.
----@field shared_supervisors? (dozor.SupervisorSpec|string)[]
----Specs that the first node passes to `supervisor.start`, in order. If a child is pinned to one of `nodes`,
----its supervisor waits for that node without a time limit.
----@field supervisors? dozor.SupervisorSpec[]
+---Every node passes these to `supervisor.start_shared`, in order. A node starts these first, then
+---`supervisors`, then its own, and then its script. It is not ready until all its supervisors have started.
+---Waiting for nodes or for the store holds up the next list only until 10 s after the node's start.
+---@field shared_supervisors? dozor.SupervisorEntry[]
+---The first node passes these to `supervisor.start`, in order. If a child is pinned to one of `nodes`, its
+---supervisor and the later ones of the list wait for that node without a time limit.
+---@field supervisors? dozor.SupervisorEntry[]
+
+---A supervisor in a cluster config: a spec, the name of a behaviour file that returns one, or
+---`{ name, arguments... }` for a file that returns a function.
+---@alias dozor.SupervisorEntry dozor.SupervisorSpec|string|any[]
 
 ---One node of a cluster config.
 ---@class dozor.UpNode
@@ -877,6 +883,9 @@ function Flow.queue(supervisor, id) end
 ---@field attributes? table takes precedence over `cluster.attributes`
 ---@field behaviors? string[] more behaviour directories for this node
 ---@field restart? boolean if true, `dozor up` restarts the node when it dies
+---Like the config's `supervisors`, but for this node. A supervisor's name is cluster-wide, so a spec that
+---runs on several nodes needs a different name on each, or none.
+---@field supervisors? dozor.SupervisorEntry[]
 
 ---@alias dozor.EventType
 ---| "supervisor_started" A supervisor has started. Fields: `ref`, `pid`.

@@ -75,17 +75,13 @@ local function start_sim_checks()
   if core.sim_is_deploying() ~= nil then require("dozor.testing.upgrade_records").check() end
 end
 
---- Starts the supervisors that the cluster config lists for every node. An invalid spec shuts down the host.
----@return boolean ok
-local function start_configured()
-  for i, spec in ipairs(core.shared_supervisors and core.unpack(core.shared_supervisors) or {}) do
-    local ok, err = pcall(require("dozor.supervisor").start_shared, spec)
-    if not ok then
-      core.shutdown(1, ("shared_supervisors[%d] of the cluster config: %s"):format(i, tostring(err)))
-      return false
-    end
-  end
-  return true
+--- Opens the store, and starts the supervisors of the cluster config.
+---@return boolean may_go_on false if the node is shutting down
+local function prepare_node(has_script)
+  open_store()
+  start_sim_checks()
+  if not core.configured_start then return true end
+  return require("dozor.routing.start_order").run(require "dozor.supervisor", has_script)
 end
 
 ---@param internals table<string, function> receives the function of each process "@name", by name
@@ -95,20 +91,18 @@ return function(internals)
     require("dozor.runtime.settings").publish_script_settings()
     local chunk, err = load_script(script)
     if not chunk then error(err, 0) end
-    open_store()
-    start_sim_checks()
-    if not start_configured() then return end
-    require("dozor.events").assume_ready()
+    if not prepare_node(true) then return end
+    require("dozor.events").begin_script()
     warn_if_only_a_definition(chunk(...))
     require("dozor.events").assume_ready(0)
     wait_for_handles()
   end
 
   --- Prepares a node that has no script.
-  function internals.store()
-    open_store()
-    start_sim_checks()
-    start_configured()
+  function internals.boot()
+    if not prepare_node(false) then return end
+    require("dozor.events").begin_script() -- an empty one
+    require("dozor.events").assume_ready(0)
   end
 
   --- Holds the node's lease and its records.
@@ -137,15 +131,6 @@ return function(internals)
   --- Uses addresses and shared supervisors on behalf of C code.
   function internals.gateway()
     require("dozor.routing.gateway").run(require "dozor.supervisor", require "dozor.query")
-  end
-
-  --- Starts the `supervisors` of a cluster config, one after another.
-  function internals.boot(...)
-    for _, spec in ipairs { ... } do
-      require("dozor.routing.expected_nodes").await_pinned(spec)
-      local ok, err = pcall(require("dozor.supervisor").start, spec)
-      if not ok then return core.shutdown(1, "a supervisor failed to start: " .. tostring(err)) end
-    end
   end
 
   --- Serves one connection to the control socket.

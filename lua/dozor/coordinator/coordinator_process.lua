@@ -307,6 +307,7 @@ function immediate.status()
   local status = { lease = lease_driver.status(), registrations = {}, refused = registrations.refused }
   status.scan_outage = me.scan_outage
   status.starting_ms = registrations.starting_ms()
+  status.starting_configured = registrations.starting_configured()
   for name, registration in pairs(me.registrations) do
     status.registrations[name] = {
       kind = registration.kind,

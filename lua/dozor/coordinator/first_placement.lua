@@ -57,12 +57,12 @@ function M.finish(registration)
   peers.announce()
 end
 
---- Begins the wait of a new registration, if it needs one.
+--- Begins the wait of a new registration, if it needs one. A `waits_until` that it has already is a limit.
 ---@param registration dozor.coordinator.Registration
 function M.begin(registration)
   local wait_ms = registration.order[1] and expected_nodes.shared_wait_ms() or 0
   registration.first_placement = wait_ms > 0 and "waiting" or "over"
-  registration.waits_until = core.now() + wait_ms
+  registration.waits_until = math.min(core.now() + wait_ms, registration.waits_until or math.huge)
 end
 
 --- Ends this node's wait when the nodes are complete or the time is up. Runs as a task.

@@ -28,6 +28,8 @@ local VERIFY_MS = 1000
 ---@field keep_ids_ms? integer
 ---@field first_placement? dozor.coordinator.FirstPlacement
 ---@field waits_until number when that placement stops waiting, on the node's clock of `core.now`
+---@field start_deadline? number only for a config's supervisor; see `start_deadline` in expected_nodes.lua
+---@field is_starting? boolean a config's supervisor, until each listed child runs or has failed once
 ---@field strategy? string
 ---@field auto_shutdown? string
 ---@field rebalance? boolean

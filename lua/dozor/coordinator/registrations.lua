@@ -21,6 +21,7 @@ local shared_specs = require "dozor.routing.shared_specs"
 local stops = require "dozor.coordinator.stops"
 local tasks = require "dozor.coordinator.tasks"
 local units = require "dozor.coordinator.units"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -302,10 +303,9 @@ local function spec_error_in(err)
   end
 end
 
---- Starts the static units, and waits until each runs or has failed once. If a start has raised
---- `invalid_spec`, returns that error.
-local function start_static(registration)
-  local deadline = math.max(core.now(), registration.waits_until) + START_MS
+--- Starts the static units, and waits until each runs or has failed once, or until the deadline. If a start
+--- has raised `invalid_spec`, returns that error.
+local function start_static(registration, deadline)
   local ids = registration.kind == "units" and registration.order or { false } -- false is the whole tree
   local left, done, spec_error = #ids, {}, nil
   for _, id in ipairs(ids) do
@@ -325,9 +325,49 @@ local function start_static(registration)
   if left > 0 then tasks.wait(done, deadline - core.now()) end
   first_placement.finish(registration)
   while not (me.is_ready and registration.last_stop) and core.now() < deadline do
+    if me.registrations[registration.name] ~= registration then break end
     tasks.wait(peers.changed, deadline - core.now())
   end
   return spec_error
+end
+
+--- Runs `start_static`, and stops the supervisor if its spec is invalid. Raises that error, or a conflict.
+local function start_children(registration, deadline)
+  if not M.is_starting_shared() then began_at = core.now() end
+  starting = starting + 1
+  local spec_error = start_static(registration, deadline)
+  starting = starting - 1
+  started_at = core.now()
+
+  if M.refused[registration.name] then error(M.refused[registration.name], 0) end
+  if not spec_error then return end
+  M.stop(stops.unsaved(registration.name))
+  error(spec_error, 0)
+end
+
+--- Starts the children of a config's supervisor, however long they take. If the node has no lease at or after
+--- its `start_deadline`, returns early, and the start continues when the store works.
+local function start_configured(registration)
+  local is_awaited, failure = true, nil
+  registration.is_starting = true
+  tasks.start(function()
+    while not me.is_ready and me.registrations[registration.name] == registration do
+      tasks.wait(peers.changed)
+    end
+    local ok, err = pcall(start_children, registration, math.huge)
+    registration.is_starting = nil
+    peers.notify()
+    if not ok and not is_awaited then error(err, 0) end
+    failure = not ok and err
+  end)
+
+  while registration.is_starting do
+    local left_ms = registration.start_deadline - core.now()
+    if left_ms <= 0 and not me.is_ready then break end
+    tasks.wait(peers.changed, left_ms > 0 and left_ms or nil)
+  end
+  is_awaited = false
+  if failure then error(failure, 0) end
 end
 
 --- Adds a supervisor to this node's profile, and starts its static units. Returns false if the node has
@@ -337,7 +377,8 @@ end
 function M.start_shared(registration)
   first_placement.begin(registration)
   if me.registrations[registration.name] then return false end
-  lease_driver.await_holders(START_MS) -- another node may have a conflicting registration
+  local holders_ms = registration.start_deadline and registration.start_deadline - core.now() or START_MS
+  lease_driver.await_holders(holders_ms) -- another node may have a conflicting registration
   if me.registrations[registration.name] then return false end
   check_rivals(registration) -- a rival that is cut off during the greeting is forgotten, but keeps running
   greet_owner(registration.name)
@@ -358,15 +399,20 @@ function M.start_shared(registration)
     tasks.start(mover.keep_balanced, registration)
   end
   tasks.start(first_placement.watch, registration)
-  if not M.is_starting_shared() then began_at = core.now() end
-  starting = starting + 1
-  local spec_error = start_static(registration)
-  starting = starting - 1
-  started_at = core.now()
-  if M.refused[registration.name] then error(M.refused[registration.name], 0) end
-  if not spec_error then return true end
-  M.stop(stops.unsaved(registration.name))
-  error(spec_error, 0)
+  if registration.start_deadline then
+    start_configured(registration)
+  else
+    start_children(registration, math.max(core.now(), registration.waits_until) + START_MS)
+  end
+  return true
+end
+
+--- Returns the name of a config's supervisor whose children have not started yet, or nil.
+---@return string?
+function M.starting_configured()
+  for _, name in ipairs(util.sorted_keys(me.registrations)) do
+    if me.registrations[name].is_starting then return name end
+  end
 end
 
 --- Whether a `start_shared` is in progress, or has finished so recently that the script may go on to another

@@ -10,6 +10,7 @@ local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local queries = require "dozor.inspect.queries.summary"
 local reports = require "dozor.health.report"
+local settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local text = require "dozor.control.text"
 
@@ -29,12 +30,10 @@ local REPLY_MS, READY_POLL_MS = 500, 100
 --- Returns the problems that keep this node from serving.
 ---@return dozor.health.Problem[]
 function M.unready_problems()
-  local problems = {}
-  node_checks.check_readiness(
-    checks.adder(problems, core.node()),
-    text.short(core.node()),
-    queries.readiness()
-  )
+  local problems, facts = {}, queries.readiness()
+  node_checks.check_readiness(checks.adder(problems, core.node()), text.short(core.node()), facts)
+  if not problems[1] and not facts.has_been_ready then settings.set("has_been_ready", true) end
+
   checks.sort(problems)
   for _, problem in ipairs(problems) do
     assert(checks.BY_CODE[problem.code].is_unready, "a readiness check must make its node unready")

@@ -11,7 +11,6 @@ local M = {}
 
 M.STARTING_MS = 60000 -- a start that takes longer needs a person
 
-local ASSUMED_READY_MS = require("dozor.events").ASSUMED_READY_MS
 local STUCK_MS = 60000
 local LONG_MAILBOX, OVERLOADED_MAILBOX = 10000, 100000
 local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/vm.c measures the live heap from this size on
@@ -21,12 +20,12 @@ local NO_POOL_NAME = require("dozor.runtime.pool_names").NONE
 -- ---------------------------------------------------------------------------------------------- readiness --
 
 --- Returns why the script is not ready, or nil. One that states nothing and never returns is assumed to be
---- ready ASSUMED_READY_MS after its start, and soon after its last `supervisor.start_shared`.
+--- ready soon after its start (events.lua), and soon after its last `supervisor.start_shared`.
 local function script_obstacle(facts)
   local stated = facts.stated_readiness
   if stated and stated.is_ready then return nil end
   if stated then return "is not ready: " .. text.line(stated.reason or "the script says so", 160) end
-  local may_be_starting = facts.uptime_ms < ASSUMED_READY_MS or facts.coordinator.starting_ms
+  local may_be_starting = not facts.is_assumed_ready or facts.coordinator.starting_ms
   if facts.script_runs and may_be_starting then
     return "is not ready: the script is still starting the service"
   end
@@ -39,6 +38,16 @@ local function check_script(add, node, facts)
   local is_start = starting_ms < M.STARTING_MS and not (stated and stated.has_been_ready)
   local since = stated and stated.since or facts.started_at + facts.uptime_ms - starting_ms
   add(is_start and "node_starting" or "node_not_ready", node, cause, "dozor logs", since)
+end
+
+--- Reports a supervisor of the cluster config that has not started. Returns true if there is one.
+local function check_configured(add, node, facts)
+  local waiting_for = facts.coordinator.starting_configured or facts.unstarted_entry
+  if not waiting_for then return false end
+  local code = facts.uptime_ms < M.STARTING_MS and "node_starting" or "node_not_ready"
+  local cause = ("is not ready: %s of the config has not started yet"):format(waiting_for)
+  add(code, node, cause, "dozor logs", facts.started_at)
+  return true
 end
 
 local function check_store(add, node, facts)
@@ -103,7 +112,10 @@ function M.check_readiness(add, node, facts)
   for _, root in ipairs(facts.missed_roots) do
     if not root.is_dynamic then check_ended_root(add, node, root) end
   end
-  check_script(add, node, facts)
+  if facts.is_coordinator_silent and not facts.has_been_ready then
+    add("node_starting", node, "is not ready: its lease is not known yet", "dozor logs", facts.started_at)
+  end
+  if not check_configured(add, node, facts) then check_script(add, node, facts) end
 end
 
 -- ------------------------------------------------------------------------------------------- other checks --

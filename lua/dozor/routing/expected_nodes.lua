@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local log = require "dozor.log"
 local process = require "dozor.process"
+local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
@@ -44,13 +45,20 @@ function M.shared_wait_ms()
   return WAIT_MS
 end
 
+--- Returns the time, as in `core.now`, at which this node's start stops waiting for nodes and for the store.
+--- The first call waits for the host.
+---@return number
+function M.start_deadline()
+  deadline = deadline or WAIT_MS - request.call(core.system(), request.STATS_HOST).uptime_ms + core.now()
+  return deadline
+end
+
 --- Returns how long `supervisor.start` may still wait, in milliseconds. The first call waits for the host.
 ---@return number
 function M.time_left()
   if of_test() then return math.max(of_test().deadline - core.now(), 0) end
   if not expects_others() then return 0 end
-  deadline = deadline or WAIT_MS - cluster.nodes()[1].uptime_ms + core.now()
-  return math.max(deadline - core.now(), 0)
+  return math.max(M.start_deadline() - core.now(), 0)
 end
 
 --- Describes the expected nodes that are not among `nodes`, or returns nil if there are none.
@@ -123,7 +131,7 @@ local function await(need, timeout_ms)
   end, timeout_ms)
   if unsubscribe then unsubscribe() end
   if not ok and err.code ~= "timeout" then error(err, 0) end
-  return missing_for(need)
+  return not ok and missing_for(need) or nil
 end
 
 --- Waits for the nodes that the spec's listed children need, while there is time left.
@@ -136,19 +144,31 @@ function M.await(spec)
   end
 end
 
---- Waits, without a time limit, for the config's nodes to which the spec's children are pinned.
----@param spec table|string a spec, or its name
-function M.await_pinned(spec)
-  if not missing_for(true) then return end
-  local name = type(spec) == "table" and spec.name or nil
-  for _, need in ipairs(needs_of { children = { { supervisor = spec } } }) do
-    local has_warned = false
-    while is_configured[need] and await(need, WAIT_MS) do
+--- Returns when the first placement of a config's shared supervisor must end at the latest. The start's
+--- deadline does not apply if slow children have used the time up and all nodes are connected, because those
+--- nodes are about to start the same supervisor.
+---@param start_deadline number
+---@return number?
+function M.placement_deadline(start_deadline)
+  if core.now() < start_deadline or missing_for(true) then return start_deadline end
+end
+
+--- Waits for the config's nodes to which the spec's children are pinned. Returns false if one of them is
+--- still missing at `until_ms`.
+---@param spec table
+---@param until_ms number a time as in `core.now`, or math.huge
+---@return boolean
+function M.await_pinned(spec, until_ms)
+  if not missing_for(true) then return true end
+  for _, need in ipairs(needs_of(spec)) do
+    local timeout_ms = until_ms == math.huge and "infinity" or math.max(until_ms - core.now(), 0)
+    if is_configured[need] and await(need, timeout_ms) then
       local text = "a child is pinned to a missing node; its supervisor will start when that node is up"
-      if not has_warned then log.warn(text, { supervisor = name, missing = need }) end
-      has_warned = true
+      log.warn(text, { supervisor = spec.name, missing = need })
+      return false
     end
   end
+  return true
 end
 
 return M

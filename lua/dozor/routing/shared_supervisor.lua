@@ -165,8 +165,9 @@ end
 --- See `supervisor.start_shared`.
 ---@param given table
 ---@param spec_name? string the name under which the spec is registered
+---@param start_deadline? number for a config's supervisor: when to stop waiting for nodes and for the store
 ---@return string name
-function M.start_shared(given, spec_name)
+function M.start_shared(given, spec_name, start_deadline)
   local spec = specs.prepare(given, spec_name)
   local name = spec.name
   if name == nil then
@@ -186,7 +187,10 @@ function M.start_shared(given, spec_name)
   if kind ~= "units" then default_to_per_child(spec) end
   core.spawn_local_supervisor(spec, coordinator_pid, kind)
   local supervisor = core.result()
-  local ok, is_new = pcall(coordinator.call, "start_shared", registration_of(spec, name, kind, supervisor))
+  local registration = registration_of(spec, name, kind, supervisor)
+  registration.start_deadline = start_deadline
+  registration.waits_until = start_deadline and expected_nodes.placement_deadline(start_deadline)
+  local ok, is_new = pcall(coordinator.call, "start_shared", registration)
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
   if not ok then error(is_new, 0) end
   if is_new and spec.child_template then shared_specs.set_template_args(name, spec.child_template.args) end

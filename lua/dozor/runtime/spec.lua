@@ -57,6 +57,34 @@ local function behavior_value(table_) return behaviors.name_of(table_) or core.b
 
 local MAX_LEVELS = 64
 
+-- -------------------------------------------------------------------------------------------------- names --
+
+--- Raises `invalid_spec` for a name that stands for something else.
+---@param name string
+function M.fail_not_a_spec(name)
+  local text = "'%s' is not a supervisor spec: a spec is a table with children or child_template, "
+    .. "or a function that returns one"
+  errors.raise("invalid_spec", text:format(name), { field = "", name = name })
+end
+
+--- Returns the spec that is registered under this name; nil if it exists only in another Lua state.
+---@param name string
+---@param args any[] for a spec that is a function
+---@return table?
+function M.named(name, args)
+  local found = behaviors.get(name)
+  if found == nil then
+    if behaviors.has(name) then return nil end
+    behaviors.not_found(name)
+  end
+  local spec = found
+  if type(found) == "function" then
+    spec = behaviors.evaluate(name, found, unpack(args, 1, table.maxn(args)))
+  end
+  if not behaviors.is_spec(spec) then M.fail_not_a_spec(name) end
+  return spec
+end
+
 -- ------------------------------------------------------------------------------------------------- cycles --
 
 local walk

@@ -62,12 +62,14 @@ static void each_node_gets_its_own_config_and_only_the_first_gets_supervisors(vo
     expect_text(cluster, "seeds = {\"a@127.0.0.1:1001\", \"b@127.0.0.1:1002\"}");
     term_print(boot.nodes, boot.nodes_len, nodes, sizeof nodes);
     assert_string_equal(nodes, "{\"a@127.0.0.1:1001\", \"b@127.0.0.1:1002\"}");
-    assert_non_null(boot.supervisors);
+    term_print(boot.start, boot.start_len, cluster, sizeof cluster);
+    expect_text(cluster, "children");
     boot_fini(&boot);
     told(1, &boot, cluster, sizeof cluster);
     expect_text(cluster, "node_name = \"b\"");
     expect_text(cluster, "zone = \"b\"");
-    assert_null(boot.supervisors);
+    term_print(boot.start, boot.start_len, cluster, sizeof cluster);
+    assert_null(strstr(cluster, "children"));
     boot_fini(&boot);
     up_settings_fini(&up);
 }
@@ -113,26 +115,25 @@ static bool the_last_runs(struct hosted *f)
     return !dz_process_is_none(dz_host_find_process(f->host, "two"));
 }
 
+static void start_with(struct hosted *f, struct boot *boot, const char *message)
+{
+    assert_int_equal(read_text(boot, message), 0);
+    boot_share(boot, &f->host->core.vm_shared);
+    assert_int_equal(dz_host_start(f->host), 0);
+    assert_int_equal(boot_without_script(f->host), 0);
+}
+
 static void the_supervisors_start_one_after_another(void **state)
 {
     struct hosted *f = *state;
     struct boot boot;
-    assert_int_equal(read_text(&boot,
-                               "{ cluster = {}, nodes = { \"local@127.0.0.1:0\" }, supervisors = {"
-                               "  { name = \"one\", children = {} }, { name = \"two\", children = {} } } }"),
-                     0);
-    boot_begin(&boot, f->host);
+    start_with(f, &boot,
+               "{ cluster = {}, nodes = { \"local@127.0.0.1:0\" }, start = { supervisors = {"
+               "  { name = \"one\", children = {} }, { name = \"two\", children = {} } } } }");
     hosted_until(f, the_last_runs);
     assert_false(dz_process_is_none(dz_host_find_process(f->host, "one")));
-    boot_fini(&boot);
-}
-
-static void boot_without_supervisors_does_nothing(void **state)
-{
-    struct hosted *f = *state;
-    struct boot boot;
-    assert_int_equal(read_text(&boot, "{ cluster = {}, nodes = { \"other@127.0.0.1:1\" } }"), 0);
-    boot_begin(&boot, f->host);
+    dz_host_shutdown(f->host, 0);
+    assert_int_equal(dz_host_wait(f->host), 0);
     boot_fini(&boot);
 }
 
@@ -140,13 +141,12 @@ static void failed_supervisor_start_exits_with_code_one(void **state)
 {
     struct hosted *f = *state;
     struct boot boot;
-    assert_int_equal(
-        read_text(&boot, "{ cluster = {}, nodes = {}, supervisors = { { name = \"one\", children = {} },"
-                         "  { children = { { id = \"c\", behavior = \"nobody knows it\" } } } } }"),
-        0);
-    boot_begin(&boot, f->host);
+    start_with(f, &boot,
+               "{ cluster = {}, nodes = {}, start = { path = \"c.lua\", supervisors = {"
+               "  { name = \"one\", children = {} },"
+               "  { children = { { id = \"c\", behavior = \"nobody knows it\" } } } } } }");
     assert_int_equal(dz_host_wait(f->host), 1);
-    expect_text(hosted_log(f), "dozor: a supervisor failed to start: behavior_not_found: ");
+    expect_text(hosted_log(f), "dozor: c.lua: supervisors[2]: behavior_not_found: ");
     expect_text(f->logged, "nobody knows it");
     boot_fini(&boot);
 }
@@ -162,14 +162,10 @@ static void waiting_for_a_missing_node_is_logged_once(void **state)
 {
     struct hosted *f = *state;
     struct boot boot;
-    assert_int_equal(read_text(&boot,
-                               "{ cluster = {}, nodes = { \"local@127.0.0.1:0\", \"late@127.0.0.1:1\" },"
-                               "  supervisors = { { children = { { id = \"c\", behavior = \"cache\","
-                               "    node_selector = { node = \"late@127.0.0.1:1\" } } } } } }"),
-                     0);
-    boot_share(&boot, &f->host->core.vm_shared);
-    assert_int_equal(dz_host_start(f->host), 0);
-    boot_begin(&boot, f->host);
+    start_with(f, &boot,
+               "{ cluster = {}, nodes = { \"local@127.0.0.1:0\", \"late@127.0.0.1:1\" },"
+               "  start = { supervisors = { { children = { { id = \"c\", behavior = \"cache\","
+               "    node_selector = { node = \"late@127.0.0.1:1\" } } } } } } }");
     hosted_sync(f);
     assert_null(strstr(hosted_log(f), "pinned to a"));
     hosted_until(f, has_warned);
@@ -190,9 +186,10 @@ int main(void)
         cmocka_unit_test(explicit_seeds_are_preserved),
         cmocka_unit_test(malformed_boot_data_is_rejected),
         cmocka_unit_test(a_descriptor_that_cannot_be_read_is_an_error),
-        HOSTED(the_supervisors_start_one_after_another),
-        HOSTED(boot_without_supervisors_does_nothing),
-        HOSTED(failed_supervisor_start_exits_with_code_one),
+        cmocka_unit_test_setup_teardown(the_supervisors_start_one_after_another, hosted_setup_new,
+                                        hosted_teardown),
+        cmocka_unit_test_setup_teardown(failed_supervisor_start_exits_with_code_one, hosted_setup_new,
+                                        hosted_teardown),
         cmocka_unit_test_setup_teardown(waiting_for_a_missing_node_is_logged_once, hosted_setup_new,
                                         hosted_teardown),
     };

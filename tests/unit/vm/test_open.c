@@ -22,7 +22,7 @@ static void every_primitive_that_the_library_calls_exists(void **state)
     machine_run(
         m,
         "local calls, settings = 0, { simulated = true, script_dir = true, store = true, agent = true,\n"
-        "  store_prefix = true, shared_supervisors = true, configured_nodes = true,\n"
+        "  store_prefix = true, configured_start = true, configured_nodes = true,\n"
         "  next = true, prepare = true,\n"
         "  record_to_json = true, record_from_json = true } -- only the agent has these two\n"
         "for module, source in pairs(SOURCES) do\n"

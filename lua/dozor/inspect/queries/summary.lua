@@ -63,15 +63,20 @@ end
 ---@param host? table the reply to STATS_HOST
 function M.readiness(host)
   host = host or request.call(core.system(), request.STATS_HOST)
+  local status = shared_view.status()
   local found = {
     uptime_ms = host.uptime_ms,
     started_at = core.wall_ms() - host.uptime_ms,
     script_runs = host.script_runs,
+    is_assumed_ready = require("dozor.events").is_assumed_ready(),
+    has_been_ready = settings.get "has_been_ready",
+    unstarted_entry = require("dozor.routing.start_order").first_unstarted(),
     stated_readiness = settings.get "readiness",
     is_shutdown_announced = host.is_shutdown_announced,
     awaits_seeds = host.cluster.awaits_seeds,
     is_draining = (require("dozor.cluster").node(core.node()) or {}).status == "draining",
-    coordinator = shared_view.status() or {},
+    coordinator = status or {},
+    is_coordinator_silent = not status and require("dozor.routing.coordinator").runs(),
     missed_roots = supervisors.missed_roots(),
     store_error = common.store_error(),
   }

@@ -1,0 +1,175 @@
+#!/usr/bin/env bash
+# start_order.sh DOZOR - the order in which a node starts the supervisors of its config and its script, and when it is ready.
+dozor="$1"
+# shellcheck source=tests/integration/lib.sh
+source "$(dirname "$0")/lib.sh"
+export XDG_RUNTIME_DIR="$work"
+
+# `step` reports the second in which its init ends.
+write behaviors/step.lua <<'LUA'
+local dozor = require "dozor"
+return { init = function(label, ms)
+  if ms == "until the stop" then
+    dozor.await(function(done)
+      dozor.on_shutdown(done)
+      print("began " .. label)
+    end)
+  else
+    print("began " .. label)
+    dozor.sleep(ms or 0)
+  end
+  print(("started %s on %s at %d."):format(label, dozor.node():sub(1, 1), dozor.cluster.nodes()[1].uptime_ms / 1000))
+  return {}
+end }
+LUA
+write behaviors/one.lua <<'LUA'
+return function(label, ms, name, node)
+  local child = { id = "step", behavior = "step", args = { label, ms }, start_timeout_ms = 600000 }
+  return { name = name, node_selector = node and { node = node }, children = { child } }
+end
+LUA
+write behaviors/plain.lua <<<'return { children = { { id = "step", behavior = "step", args = { "plain" } } } }'
+write main.lua <<<'require("dozor").behaviors.get("step").init "script"'
+
+# config FIELDS [NODE_A] [NODE_B]: a config of two nodes, whose ids are in `a` and `b`.
+config() {
+  local port
+  port=$(free_port 2)
+  write cluster.lua <<LUA
+local a, b = "a@127.0.0.1:$port", "b@127.0.0.1:$((port + 1))"
+return { nodes = { { id = a, ${2:-} }, { id = b, ${3:-} } }, $1 }
+LUA
+}
+
+simulate() { run "${1:-0}" "$dozor" sim --seed 1 --faults none --trace --time-ms 40000 --calm-ms 1000 "$work/cluster.lua"; }
+
+# steps NODE EXPECTED
+steps() {
+  local found
+  found=$(sed -n "s/.*started \(.*\) on $1 at \([0-9]*\)\..*/\1@\2/p" "$work/out.log" | xargs)
+  [ "$found" = "$2" ] || fail "$1 has started '$found' instead of '$2'"
+}
+
+the_lists_start_in_order_however_slow_their_children_are() {
+  config "shared_supervisors = { { 'one', 'shared', 25000, 'shared', a } }, supervisors = { { 'one', 'first', 2000 }, 'plain' }" \
+    "script = 'main.lua', supervisors = { { 'one', 'own', 3000 } }" "supervisors = { { 'one', 'other' } }"
+  simulate
+  steps a "shared@25 first@27 plain@27 own@30 script@30"
+  steps b "other@25"
+  run 0 "$dozor" check "$work/cluster.lua"
+}
+
+a_missing_pinned_node_holds_up_its_list_but_the_rest_for_only_10_s() {
+  config "cluster = { seeds = { 'z@127.0.0.1:9' } }, host = { store = 'memory' },
+    supervisors = { { 'one', 'first' }, { 'one', 'pinned', nil, nil, b }, { 'one', 'later' } }" \
+    "script = 'main.lua', supervisors = { { 'one', 'own' } }"
+  simulate
+  steps a "first@0 own@10 script@10"
+}
+
+a_list_continues_when_its_pinned_node_arrives() {
+  write joins.lua <<'LUA'
+local dozor = require "dozor"
+dozor.sleep(15500)
+local port = tonumber(dozor.node():match "%d+$")
+dozor.cluster.stop()
+dozor.cluster.start { node_name = "b", host = "127.0.0.1", port = port, seeds = { arg[1] } }
+LUA
+  config "cluster = { seeds = { 'z@127.0.0.1:9' } }, host = { store = 'memory' },
+    supervisors = { { 'one', 'pinned', nil, nil, b }, { 'one', 'later' } }" "script = 'main.lua'" "script = 'joins.lua', args = { a }"
+  simulate
+  steps a "script@10 later@15"
+  steps b "pinned@15"
+}
+
+shared_supervisors_wait_for_a_late_node_for_10_s_in_all() {
+  write behaviors/late.lua <<'LUA'
+local dozor = require "dozor"
+return function(name)
+  if dozor.node():find "^b" then dozor.sleep(30000) end
+  dozor.sleep(3000)
+  return dozor.behaviors.get "one"(name, nil, name)
+end
+LUA
+  config "shared_supervisors = { { 'late', 'x' }, { 'one', 'y', nil, 'y' } }, supervisors = { 'plain' }" "script = 'main.lua'"
+  simulate
+  steps a "x@10 y@10 plain@10 script@10"
+}
+
+the_script_runs_without_the_store_and_the_node_is_not_ready() {
+  config "host = { store = 'postgresql://127.0.0.1:$(free_port)/none' }, supervisors = { 'plain' },
+    shared_supervisors = { { 'one', 'x', nil, 'x' }, { 'one', 'y', nil, 'y' }, { 'one', 'z', nil, 'z' } }" "script = 'main.lua'"
+  start up "$dozor" up "$work/cluster.lua"
+  wait_until says up "started script" || fail "the script has not run"
+  expect up "started plain"
+  timeout 30 "$dozor" status >"$work/out.log"
+  expect out "x of the config has not started yet"
+}
+
+errors_name_the_file_and_the_field() {
+  config "" "" "supervisors = { 'plain', { 7 } }"
+  run 1 "$dozor" up "$work/cluster.lua"
+  expect err "cluster.lua: invalid_config: nodes[2].supervisors[2]: expected a supervisor spec or a spec name, or { name, arguments... }"
+
+  config "" "script = 'main.lua', supervisors = { 'plain', { 'none', 1 } }"
+  run 1 "$dozor" check "$work/cluster.lua"
+  expect err "cluster.lua: nodes[1].supervisors[2]: "
+  run 1 "$dozor" up "$work/cluster.lua"
+  expect err "cluster.lua: nodes[1].supervisors[2]: behavior_not_found"
+  ! says out "started script" || fail "the script has run"
+
+  write registers.lua <<<'require("dozor").behaviors.register("mine", { init = function() return {} end })'
+  config "supervisors = { { children = { { id = 'x', behavior = 'mine' } } } }" "script = 'registers.lua'"
+  run 1 "$dozor" up "$work/cluster.lua"
+  expect err "cannot use a name that it registers"
+
+  config "" "supervisors = { { 'one', 'x', 2000 }, { 'one', 'x', nil, 'same' } }" "supervisors = { { 'one', 'x', nil, 'same' } }"
+  simulate 1
+  expect err "nodes[1].supervisors[2]: name_taken"
+  expect err "a name of its own"
+}
+
+has_started_twice() { [ "$(grep -c "started plain on b" "$work/up.log")" = 2 ]; }
+
+every_node_can_run_the_same_unnamed_spec() {
+  config "" "supervisors = { 'plain' }" "supervisors = { 'plain' }"
+  start up "$dozor" up "$work/cluster.lua"
+  wait_until says up "started plain on a" || fail "a has not started its supervisor"
+  wait_until says up "started plain on b" || fail "b has not started its supervisor"
+  run 0 "$dozor" tree
+  [ "$(grep -c "step  *running" "$work/out.log")" = 2 ] || fail "the tree does not show both supervisors"
+  cp "$work/out.log" "$work/tree.log"
+  run 0 "$dozor" restart "$(grep -m 1 ' on b' "$work/tree.log" | cut -d ' ' -f 1)/step"
+  wait_until has_started_twice || fail "the child on b has not restarted"
+}
+
+# stops_while_starting FIELDS
+stops_while_starting() {
+  local metrics code=0
+  metrics=$(free_port 2)
+  config "host = { metrics = '127.0.0.1:$metrics' }, $1" "script = 'main.lua', supervisors = { 'plain' }"
+  start up "$dozor" up "$work/cluster.lua"
+
+  wait_until says up "began slow" || fail "the child has not begun to start"
+  wait_until curl -s --noproxy '*' -o "$work/ready.log" "127.0.0.1:$metrics/readyz" || fail "no reply from /readyz"
+  expect ready "of the config has not started yet"
+
+  kill "$started"
+  wait "$started" || code=$?
+  [ "$code" = 0 ] || fail "exit code $code"
+  ! grep -Eq "^.a.*(started plain|started script|error|exceeded|dozor:)" "$work/up.log" || fail "the stop was not graceful"
+}
+
+a_node_is_not_ready_while_its_supervisors_start_and_can_stop_gracefully() {
+  stops_while_starting "supervisors = { { 'one', 'slow', 500000 } }"
+  stops_while_starting "shared_supervisors = { { 'one', 'slow', 'until the stop', 'slow', a } }"
+}
+
+run_tests the_lists_start_in_order_however_slow_their_children_are \
+  a_missing_pinned_node_holds_up_its_list_but_the_rest_for_only_10_s \
+  a_list_continues_when_its_pinned_node_arrives \
+  shared_supervisors_wait_for_a_late_node_for_10_s_in_all \
+  the_script_runs_without_the_store_and_the_node_is_not_ready \
+  errors_name_the_file_and_the_field \
+  every_node_can_run_the_same_unnamed_spec \
+  a_node_is_not_ready_while_its_supervisors_start_and_can_stop_gracefully

@@ -96,6 +96,56 @@ LUA
   steps a "x@10 y@10 plain@10 script@10"
 }
 
+the_first_placement_waits_for_a_behaviour_only_while_a_script_is_starting() {
+  write registers.lua <<'LUA'
+local dozor = require "dozor"
+if arg[2] then dozor.set_ready(false) end
+dozor.sleep(tonumber(arg[1]))
+dozor.behaviors.register("job", { init = function(...) return dozor.behaviors.get("step").init(...) end })
+if dozor.node():find "^b" then return end
+local function job(id) return { id = id, behavior = "job", args = { id } } end
+dozor.supervisor.start { node_selector = "round_robin", children = { job "x", job "y" } }
+LUA
+  local first="script = 'registers.lua', args = { '0' }"
+  config "" "$first" "script = 'registers.lua', args = { '1500' }"
+  simulate
+  steps b "y@1"
+  config "" "$first" "script = 'registers.lua', args = { '5500', 'not ready' }"
+  simulate
+  steps b "y@5"
+  config "" "$first" "script = 'registers.lua', args = { '30000' }"
+  simulate
+  steps a "x@2 y@2"
+  config "" "$first" "script = 'registers.lua', args = { '30000', 'not ready' }"
+  simulate
+  steps a "x@10 y@10"
+  expect out "missing=b@"
+  config "" "$first"
+  simulate
+  steps a "x@0 y@0"
+}
+
+a_script_is_not_ready_while_it_starts_a_supervisor() {
+  write starts.lua <<'LUA'
+local dozor = require "dozor"
+local function report()
+  local problem = require("dozor.health.monitor").unready_problems()[1]
+  print(("started %s on a at %d."):format(problem and problem.code or "ready", dozor.cluster.nodes()[1].uptime_ms / 1000))
+end
+dozor.spawn(function()
+  for _, ms in ipairs { 1500, 3000, 2000, 1000 } do
+    dozor.sleep(ms)
+    report()
+  end
+end)
+dozor.supervisor.start("one", { "slow", 5000 })
+dozor.sleep("infinity")
+LUA
+  config "supervisors = { { 'one', 'listed', 3000 } }" "script = 'starts.lua'"
+  simulate
+  steps a "listed@3 node_starting@4 node_starting@7 slow@8 node_starting@9 ready@10"
+}
+
 the_script_runs_without_the_store_and_the_node_is_not_ready() {
   config "host = { store = 'postgresql://127.0.0.1:$(free_port)/none' }, supervisors = { 'plain' },
     shared_supervisors = { { 'one', 'x', nil, 'x' }, { 'one', 'y', nil, 'y' }, { 'one', 'z', nil, 'z' } }" "script = 'main.lua'"
@@ -169,6 +219,8 @@ run_tests the_lists_start_in_order_however_slow_their_children_are \
   a_missing_pinned_node_holds_up_its_list_but_the_rest_for_only_10_s \
   a_list_continues_when_its_pinned_node_arrives \
   shared_supervisors_wait_for_a_late_node_for_10_s_in_all \
+  the_first_placement_waits_for_a_behaviour_only_while_a_script_is_starting \
+  a_script_is_not_ready_while_it_starts_a_supervisor \
   the_script_runs_without_the_store_and_the_node_is_not_ready \
   errors_name_the_file_and_the_field \
   every_node_can_run_the_same_unnamed_spec \

@@ -133,6 +133,11 @@ return function(internals)
     require("dozor.routing.gateway").run(require "dozor.supervisor", require "dozor.query")
   end
 
+  --- Lets another node wait until this node's script has registered some behaviours.
+  function internals.await_behaviors(names)
+    require("dozor.routing.expected_nodes").reply_when_registered(names)
+  end
+
   --- Serves one connection to the control socket.
   function internals.control(fd) pcall(require("dozor.control.serve").serve, fd) end
 

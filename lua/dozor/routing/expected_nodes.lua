@@ -3,17 +3,21 @@
 --- `expect_nodes` nodes.
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local cluster = require "dozor.cluster"
+local events = require "dozor.events"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
+local spawn = require "dozor.runtime.spawn"
 local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
 local WAIT_MS = 10000
+local SCRIPT_POLL_MS = 20
 
 local configured = core.configured_nodes and core.unpack(core.configured_nodes) or {}
 local is_configured = util.set_of(configured)
@@ -92,12 +96,17 @@ end
 
 -- --------------------------------------------------------------------------------------- supervisor.start --
 
+---@param entry dozor.runtime.SpecEntry
+local function need_of(entry)
+  return M.needed_by(entry.child.node_selector or entry.spec.node_selector or "local_first")
+end
+
 --- Returns the distinct results of `needed_by` for the listed children, at any depth.
 local function needs_of(spec)
   local needs, is_known = {}, { [false] = true }
   specs.each_child(spec, function(entry)
     if entry.is_template then return end
-    local need = M.needed_by(entry.child.node_selector or entry.spec.node_selector or "local_first")
+    local need = need_of(entry)
     if type(entry.definition) == "function" then need = need or true end -- its children are not known yet
     if not is_known[need] then needs[#needs + 1] = need end
     is_known[need] = true
@@ -134,13 +143,72 @@ local function await(need, timeout_ms)
   return not ok and missing_for(need) or nil
 end
 
---- Waits for the nodes that the spec's listed children need, while there is time left.
+--- Returns the names of the behaviours and specs that the listed children may need on another node.
+local function names_needed_on(node, spec)
+  local names = {}
+  specs.each_child(spec, function(entry)
+    local name = entry.child.behavior or entry.child.supervisor
+    if entry.is_template or type(name) ~= "string" then return end
+
+    -- A local child of a nested supervisor runs wherever that supervisor does.
+    while entry.parent and not need_of(entry) do
+      entry = entry.parent
+    end
+    local need = need_of(entry)
+    if need == true or need == node or need == node:match "^[^@]*" then names[name] = true end
+  end)
+  return util.sorted_keys(names)
+end
+
+local function is_script_starting()
+  if not request.call(core.system(), request.STATS_HOST).script_runs then return false end
+  local stated = settings.get "readiness"
+  if stated then return not (stated.is_ready or stated.has_been_ready) end
+  return not events.is_assumed_ready()
+end
+
+--- The body of the process "@await_behaviors". Replies to one call when this node has the behaviours, or its
+--- script is no longer starting. Gives up well after the caller has.
+---@param names string[]
+function M.reply_when_registered(names)
+  local until_ms, call = core.now() + 2 * WAIT_MS, process.receive(WAIT_MS)
+  if not call then return end
+  for _, name in ipairs(names) do
+    while not behaviors.has(name) and is_script_starting() do
+      if core.now() >= until_ms then return end
+      process.sleep(SCRIPT_POLL_MS)
+    end
+  end
+  process.reply(call.from, true)
+end
+
+--- Waits while a node's script may be about to register a behaviour of the spec. Returns false after the
+--- timeout. A node that is lost meanwhile is not waited for.
+local function await_behaviors(node, spec)
+  local names = names_needed_on(node, spec)
+  if not names[1] then return true end
+  local ok, result = pcall(function()
+    local pid = spawn.hidden("@await_behaviors", { names }, { node = node, timeout_ms = M.time_left() })
+    return pid and process.call(pid, true, M.time_left())
+  end)
+  if ok then return result end
+  return result.code ~= "timeout"
+end
+
+--- Waits for the nodes that the spec's listed children need, and for their behaviours, while there is time
+--- left.
 ---@param spec table
 function M.await(spec)
-  if M.time_left() == 0 or not missing_for(true) then return end
-  for _, need in ipairs(needs_of(spec)) do
-    local missing = await(need, M.time_left())
+  if M.time_left() == 0 then return end
+  local needs = needs_of(spec)
+  for _, need in ipairs(needs) do
+    local missing = missing_for(need) and await(need, M.time_left())
     if missing then return M.note_timeout(spec.name, missing) end
+  end
+
+  if not needs[1] or of_test() then return end -- the other nodes of a test run no script
+  for _, node in ipairs(nodes_up()) do
+    if node ~= core.node() and not await_behaviors(node, spec) then return M.note_timeout(spec.name, node) end
   end
 end
 

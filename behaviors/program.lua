@@ -12,6 +12,10 @@
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
 ---
+--- A relative cwd is relative to the cluster config, or else to the script. A program such as "./migrate" is
+--- relative to cwd. Without cwd, it is looked for beside the config or script first, and it runs in the
+--- host's working directory.
+---
 --- The dozor process ends when the external program exits. The process's exit reason is `normal` if the exit
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
 --- "transient", the program is therefore restarted only if it failed.
@@ -32,6 +36,9 @@
 ---
 --- The program does not inherit PGPASSWORD, OTEL_EXPORTER_OTLP_*HEADERS or DOZOR_*, which may contain the
 --- node's secrets; `env` can set them. A line of output is cut after 8192 bytes, and marked "[truncated]".
+---
+--- On the simulated clock nothing is run, and neither the program nor cwd has to exist. The child is ready at
+--- once, has no pid in its status, and ignores signals. It runs until it is stopped, except with ready.exit.
 ---
 ---     call "status"                              -> { pid = 4711, uptime_ms = 12000 }
 ---     call { op = "signal", signal = "sighup" }  -> true
@@ -55,6 +62,7 @@ local MAX_LINE_BYTES = 8192
 local READ_BYTES = 65536 -- the size of libuv's read buffer
 local LAST_READS = 8 -- enough reads to empty a pipe after the program has exited
 local RETRY_MS = 50
+local IS_SIMULATED = dozor.sim.seed() ~= nil
 
 --- A shell script that starts a guard and then execs the program. This process holds the other end of the
 --- guard's descriptor 3, and the guard kills the process group when that end closes. The program does not
@@ -119,7 +127,12 @@ end
 
 --- Checks the options before anything is started.
 local function check_all(o)
-  if o.cwd ~= nil and not is_directory(o.cwd) then check.fail("cwd", "an existing directory", o.cwd) end
+  local command = o.command
+  if type(command) ~= "string" and (type(command) ~= "table" or type(command[1]) ~= "string") then
+    check.fail("command", "a list that starts with the program name, or a shell command", command)
+  end
+  local is_valid_cwd = o.cwd == nil or type(o.cwd) == "string" and (IS_SIMULATED or is_directory(o.cwd))
+  if not is_valid_cwd then check.fail("cwd", "an existing directory", o.cwd) end
   if o.env ~= nil and type(o.env) ~= "table" then
     check.fail("env", "a table of environment variables", o.env)
   end
@@ -152,11 +165,22 @@ local function is_program(name, options)
   return found
 end
 
+--- Returns the path of a program that is given relative to the config or script, if it is there.
+local function beside_project(name, options)
+  if options.cwd or not name:find "^[^/]+/" then return nil end
+  local path = dozor.resolve_path(name)
+  return is_executable(path) and path or nil
+end
+
 --- Makes a simple command replace its shell, so that the program gets the signals. bash does this by itself,
 --- but dash does not.
 local function script_of(command, options)
-  local name = not command:find "[;&|()\n]" and command:match "^%S+"
-  if name and is_program(name, options) then return "exec " .. command end
+  local name, rest = command:match "^([^%s;&|()]+)(.*)$"
+  if not name then return command end
+  local path = beside_project(name, options)
+  if path then command = "'" .. path:gsub("'", "'\\''") .. "'" .. rest end
+  local is_simple = not rest:find "[;&|()\n]"
+  if is_simple and (path or is_program(name, options)) then return "exec " .. command end
   return command
 end
 
@@ -179,17 +203,14 @@ end
 local function command_of(options)
   local command = options.command
   if type(command) == "string" then return { "/bin/sh", "-c", script_of(command, options) } end
-  if type(command) ~= "table" or type(command[1]) ~= "string" then
-    check.fail("command", "a list that starts with the program name, or a shell command", command)
-  end
+  local name = beside_project(command[1], options) or command[1]
   -- After the start, the only symptom of a missing program would be an exit code.
-  if not is_program(command[1], options) then
-    check.fail("command[1]", "an existing executable", command[1])
-  end
+  if not is_program(name, options) then check.fail("command[1]", "an existing executable", command[1]) end
   local list = {}
   for i, word in ipairs(command) do
     list[i] = text_of(word)
   end
+  list[1] = name
   return list
 end
 
@@ -317,7 +338,9 @@ local function start(options)
 end
 
 --- Kills the rest of the program's process group.
-local function kill_group(program) dozor.uv.kill(-program.pid, "sigkill") end
+local function kill_group(program)
+  if not IS_SIMULATED then dozor.uv.kill(-program.pid, "sigkill") end
+end
 
 --- Returns the pid of a process's parent, if the process is alive and in the group.
 local function parent_of(pid, group)
@@ -423,13 +446,24 @@ end
 
 -- ---------------------------------------------------------------------------------------------- behaviour --
 
+--- Returns the state of a program that is not run. It has no pid.
+local function simulate(ready)
+  if ready and ready.http then address_of(ready) end -- raises for a malformed URL
+  if ready and ready.exit then dozor.send(dozor.self(), "program_ended") end
+  local ended = ready and ready.exit and { exit_code = ready.exit }
+  return { started = dozor.now(), ended = ended, success_code = ended and ready.exit }
+end
+
 function M.init(options)
   check_names(options)
   local o = { stop_signal = "sigterm", log_level = "info" }
   for name, value in pairs(options or {}) do
     o[name] = value
   end
+  if type(o.cwd) == "string" and o.cwd ~= "" then o.cwd = dozor.resolve_path(o.cwd) end
   check_all(o)
+  if IS_SIMULATED then return simulate(o.ready) end
+
   local program = start(o)
   if o.ready then
     local ok, err = pcall(wait_until_ready, program, o.ready)
@@ -445,6 +479,7 @@ end
 function M.handle_call(msg, program)
   if msg == "status" then return { pid = program.pid, uptime_ms = dozor.now() - program.started } end
   if type(msg) == "table" and msg.op == "signal" and is_signal(msg.signal) then
+    if IS_SIMULATED then return true end
     local ok, err = dozor.uv.kill(program.pid, msg.signal)
     return ok == 0 or err
   end
@@ -485,7 +520,7 @@ end
 
 --- Waits for the whole process group. Whoever stops this process enforces the time limit.
 function M.terminate(_, program)
-  if not program.ended then
+  if not program.ended and not IS_SIMULATED then
     dozor.await(function(done)
       program.on_end = done
       dozor.uv.kill(program.pid, program.stop_signal)
@@ -498,7 +533,7 @@ end
 -- ------------------------------------------------------------------------------------------------ clients --
 
 ---@param program dozor.Dest
----@return { pid: integer, uptime_ms: number }
+---@return { pid: integer?, uptime_ms: number }
 function M.status(program) return dozor.call(program, "status") end
 
 --- Sends the program a signal.

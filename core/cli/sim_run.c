@@ -214,11 +214,18 @@ static void skew_wall_clock(void *ctx, int64_t offset_ms)
     ((struct sim_node *)ctx)->own.wall_offset_ms = (uint64_t)offset_ms;
 }
 
-static void power(void *ctx, uint32_t host, bool on)
+static void power(void *ctx, uint32_t host, bool on, struct str attributes)
 {
     struct sim_run *run = ((struct sim_node *)ctx)->run;
-    if (host > 0 && host < run->options.up->node_count)
-        *(on ? &run->switched_on : &run->switched_off) |= UINT64_C(1) << host;
+    if (host == 0 || host >= run->options.up->node_count)
+        return;
+    *(on ? &run->switched_on : &run->switched_off) |= UINT64_C(1) << host;
+
+    struct term_copy *copy = &run->attributes[host];
+    mem_free(copy->data);
+    *copy = (struct term_copy){NULL, attributes.len};
+    if (attributes.len)
+        copy->data = memcpy(zalloc_must(1, attributes.len), attributes.s, attributes.len);
 }
 
 static bool is_alone(void *ctx)
@@ -409,8 +416,11 @@ static void joined(void *ctx, int err, const dz_reader *value)
 static int make_boot(struct sim_node *n)
 {
     struct buf bytes;
+    struct up_settings up = *n->up;
+    if (n->run->attributes[n->index].data)
+        up.cluster.attributes = n->run->attributes[n->index];
     buf_init(&bytes);
-    int err = boot_write(&bytes, n->up, (size_t)n->index);
+    int err = boot_write(&bytes, &up, (size_t)n->index);
     err = err ? err : boot_take(&n->boot, &bytes);
     buf_fini(&bytes);
     return err;
@@ -839,6 +849,8 @@ int sim_run_alone(const struct sim_options *options)
     run.nodes[0] = sim_node_new(&run, 0);
     go_on(&run, SIM_ALONE, FOREVER_MS);
     string_list_fini(&run.plugins);
+    for (size_t i = 0; i < SIM_HOSTS_MAX; i++)
+        mem_free(run.attributes[i].data);
     return run.failed ? 1 : run.nodes[0]->exit_code;
 }
 

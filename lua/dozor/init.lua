@@ -35,6 +35,17 @@ function M.shutdown(code)
   core.shutdown(code)
 end
 
+--- Resolves a relative path against the directory of the cluster config, or else of the script.
+---@param path string
+---@return string
+function M.resolve_path(path)
+  check.text("path", path)
+  if path:find "^/" then return path end
+  local config = core.configured_start and core.unpack(core.configured_start).path
+  local directory = config and (config:match "^(.*)/" or ".") or core.script_dir or "."
+  return directory .. "/" .. path
+end
+
 --- These modules and functions are loaded on first use, because most workers never need them.
 local LAZY = {
   crypto = function() return require "dozor.crypto" end,

@@ -156,13 +156,20 @@ end
 
 --- Starts another node, and waits until it has joined the cluster. The new node has the same behaviours, and
 --- runs every shared supervisor that the test starts, earlier or later. It is stopped when the test ends.
+---@param options? { attributes?: table<string, any> }
 ---@return string node_id
-function M.start_node()
+function M.start_node(options)
+  local attributes = check.options("options", options, { "attributes" }).attributes
+  if attributes ~= nil and (type(attributes) ~= "table" or attributes[1] ~= nil) then
+    check.fail("options.attributes", 'a table such as { role = "edge" }', attributes)
+  end
+  local packed = attributes and next(attributes) and core.pack(attributes, "options.attributes")
+
   need_simulator()
   join()
   for number = 2, 8 do
     if not record(number) then
-      core.sim_power(number - 1, true)
+      core.sim_power(number - 1, true, packed)
       M.eventually(function() return record(number) and record(number).status == "up" end)
       local runner = package.loaded["dozor.testing.runner"]
       if runner then runner.start_shared_on(record(number).id) end

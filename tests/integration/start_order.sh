@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # start_order.sh DOZOR - the order in which a node starts the supervisors of its config and its script, and when it is ready.
-dozor="$1"
+dozor="$(realpath "$1")"
 # shellcheck source=tests/integration/lib.sh
 source "$(dirname "$0")/lib.sh"
 export XDG_RUNTIME_DIR="$work"
@@ -193,6 +193,23 @@ every_node_can_run_the_same_unnamed_spec() {
   wait_until has_started_twice || fail "the child on b has not restarted"
 }
 
+a_program_is_relative_to_the_config() {
+  write "it's here/bin/tool" <<<$'#!/bin/sh\necho "tool $1 in ${PWD##*/}."'
+  chmod +x "$work/it's here/bin/tool"
+  write scripts/stop.lua <<<'require("dozor").shutdown()'
+  write "it's here/cluster.lua" <<LUA
+local function tool(id, command, cwd)
+  return { id = id, behavior = "program", restart = "transient", args = { { command = command, cwd = cwd, ready = { exit = 0 } } } }
+end
+return { nodes = { { id = "a@127.0.0.1:$(free_port)", script = "../scripts/stop.lua" } }, supervisors = { { children = {
+  tool("1", { "./tool", "1" }, "bin"), tool("2", { "bin/tool", "2" }), tool("3", "./bin/tool 3"), tool("4", "bin/tool 4; true"),
+} } } }
+LUA
+  cd "$work/scripts" || fail "no directory"
+  run 0 "$dozor" up "../it's here/cluster.lua"
+  for line in "1 in bin" "2 in scripts" "3 in scripts" "4 in scripts"; do expect err "tool $line."; done
+}
+
 # stops_while_starting FIELDS
 stops_while_starting() {
   local metrics code=0
@@ -224,4 +241,5 @@ run_tests the_lists_start_in_order_however_slow_their_children_are \
   the_script_runs_without_the_store_and_the_node_is_not_ready \
   errors_name_the_file_and_the_field \
   every_node_can_run_the_same_unnamed_spec \
+  a_program_is_relative_to_the_config \
   a_node_is_not_ready_while_its_supervisors_start_and_can_stop_gracefully

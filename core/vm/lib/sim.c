@@ -89,12 +89,15 @@ static int sim_note(lua_State *L)
     return 0;
 }
 
-/* sim_power(host, on): starts or crashes a node. Works only under `dozor test`. */
+/* sim_power(host, on, attributes): starts or crashes a node. Works only under `dozor test`. */
 static int sim_power(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
+    size_t len;
+    const char *attributes = luaL_optlstring(L, 3, "", &len);
     if (s && s->power)
-        s->power(s->ctx, (uint32_t)luaL_checknumber(L, 1), lua_toboolean(L, 2));
+        s->power(s->ctx, (uint32_t)luaL_checknumber(L, 1), lua_toboolean(L, 2),
+                 (struct str){attributes, len});
     return 0;
 }
 

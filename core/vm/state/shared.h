@@ -74,8 +74,9 @@ struct vm_simulation {
     uint64_t (*true_wall_ms)(void *ctx);
     /* Sets that offset for this host, until it restarts. */
     void (*skew_wall_clock)(void *ctx, int64_t offset_ms);
-    /* Starts or crashes another node once the calling process yields. NULL except in `dozor test`. */
-    void (*power)(void *ctx, uint32_t host, bool on);
+    /* Starts or crashes another node once the calling process yields. `attributes` is an encoded map for a
+     * node that starts, or empty; it is copied. NULL except in `dozor test`. */
+    void (*power)(void *ctx, uint32_t host, bool on, struct str attributes);
     /* Whether no other node is running or about to start. NULL except in `dozor test`. */
     bool (*is_alone)(void *ctx);
     /* Sets the wall clocks of all nodes to this Unix time, or with 0 takes back all such changes. NULL except

@@ -1329,7 +1329,8 @@ function core.sim_note(text) end
 ---Starts or crashes another node when this process next yields. Only under `dozor test`.
 ---@param host integer counted from 0
 ---@param is_on boolean
-function core.sim_power(host, is_on) end
+---@param attributes? string those of a node that starts, serialized as by `pack`
+function core.sim_power(host, is_on, attributes) end
 
 ---Sets the wall clocks of all nodes. Only under `dozor test` with a simulated clock.
 ---@param ms integer Unix ms; 0 takes back all such changes

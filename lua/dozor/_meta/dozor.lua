@@ -71,6 +71,12 @@ function dozor.node_of(pid) end
 ---@return string
 function dozor.node() end
 
+---Resolves a relative path against the directory of the cluster config, or without a config, of the script.
+---An absolute path is returned as it is. The file need not exist.
+---@param path string
+---@return string
+function dozor.resolve_path(path) end
+
 ---Sends a message, which the receiver gets in `handle_info` or from `receive`. A message to a process that
 ---does not exist is dropped. If the receiver is on this host, the message is already in the receiver's
 ---mailbox when `send` returns.

@@ -51,8 +51,9 @@ function test.read_json(name) end
 
 ---Starts another node with the same behaviours and plug-ins, and waits until the new node has joined the
 ---cluster. A test can start at most 7 nodes. Not available with `--real-time`. Waits.
+---@param options? { attributes?: table<string, any> } the node's attributes, for selectors
 ---@return string node_id
-function test.start_node() end
+function test.start_node(options) end
 
 ---Crashes a node, as if it had lost power. Returns when the test's node has marked the crashed node as down.
 ---Waits.

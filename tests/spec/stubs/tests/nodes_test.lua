@@ -39,3 +39,15 @@ test("without a handler a request is an error that names test.http", function()
   test.raises("test.http(", dozor.http.request, "https://api.example/")
   test.equal(on(test.start_node(), { "request", "https://api.example/" }).result.code, "not_in_simulation")
 end)
+
+test("a node has the attributes that it was started with", function()
+  local edge = test.start_node { attributes = { role = "edge" } }
+  test.equal(dozor.cluster.node(edge).attributes, { role = "edge" })
+  test.crash_node(edge)
+  test.equal(dozor.cluster.node(test.start_node()).attributes or {}, {})
+
+  for field, options in pairs { role = { role = "edge" }, ["options.attributes"] = { attributes = "edge" } } do
+    local ok, err = pcall(test.start_node, options)
+    assert(not ok and tostring(err):find(field, 1, true), tostring(err))
+  end
+end)

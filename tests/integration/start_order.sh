@@ -168,6 +168,10 @@ errors_name_the_file_and_the_field() {
   expect err "cluster.lua: nodes[1].supervisors[2]: behavior_not_found"
   ! says out "started script" || fail "the script has run"
 
+  config "" "supervisors = { { name = 'same', children = {} } }" "supervisors = { 'plain', { name = 'same', children = {} } }"
+  run 1 "$dozor" check "$work/cluster.lua"
+  expect err "nodes[2].supervisors[2]: the name 'same' is already used in nodes[1].supervisors"
+
   write registers.lua <<<'require("dozor").behaviors.register("mine", { init = function() return {} end })'
   config "supervisors = { { children = { { id = 'x', behavior = 'mine' } } } }" "script = 'registers.lua'"
   run 1 "$dozor" up "$work/cluster.lua"

@@ -84,6 +84,8 @@ static struct candidate own_candidate(const struct view *v)
         .draining = view_is_draining(v),
         .process_count = processes,
         .placed_since = own_pending(v, processes),
+        .attributes = v->attributes,
+        .attributes_len = v->attributes_len,
     };
 }
 
@@ -97,6 +99,8 @@ static struct candidate candidate_of(const struct node *n)
         .process_count = (uint32_t)n->stats.processes,
         .placed_since = n->placed_since,
         .down = !node_is_met(n),
+        .attributes = n->attributes,
+        .attributes_len = n->attributes_len,
     };
 }
 

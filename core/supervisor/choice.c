@@ -22,14 +22,23 @@ struct choice {
     struct sup_blob functions;   /* the functions in the request, released after the reply */
     struct child_spec *own_spec; /* read from `with` */
     char *child_id;
-    struct candidate *nodes; /* owned by this struct, including the ids */
+    struct candidate *nodes; /* owned by this struct, including the ids and attributes */
     size_t count;
+    struct term_copy where; /* a copy, because the child may be removed while its selector runs */
 };
 
 static struct selector_query query_of(const struct choice *c)
 {
-    return (struct selector_query){
-        .nodes = c->nodes, .count = c->count, .child_id = c->child_id, .excluded = SUP_NO_NODE};
+    return (struct selector_query){.nodes = c->nodes,
+                                   .count = c->count,
+                                   .child_id = c->child_id,
+                                   .excluded = SUP_NO_NODE,
+                                   .where = c->where};
+}
+
+static uint8_t *copy_term(const uint8_t *data, size_t len)
+{
+    return data ? memcpy(alloc_must(len), data, len) : NULL;
 }
 
 static void choice_delete(struct thread *t, struct supervisor *s, struct choice *c)
@@ -37,8 +46,11 @@ static void choice_delete(struct thread *t, struct supervisor *s, struct choice 
     const struct ports *ports = &t->rt->ports;
     if (c->functions.len > 0 && ports->release)
         ports->release(ports->ctx, t, supervisor_pid(s), c->functions.data, c->functions.len);
-    for (size_t i = 0; i < c->count; i++)
+    for (size_t i = 0; i < c->count; i++) {
         mem_free((void *)(uintptr_t)c->nodes[i].id);
+        mem_free((void *)(uintptr_t)c->nodes[i].attributes);
+    }
+    mem_free(c->where.data);
     mem_free(c->nodes);
     mem_free(c->child_id);
     child_spec_delete(c->own_spec);
@@ -51,17 +63,25 @@ static void choice_delete(struct thread *t, struct supervisor *s, struct choice 
 static void reply_failure(struct thread *t, struct supervisor *s, const struct choice *c, int code,
                           const char *cause)
 {
+    char unmatched[SELECTOR_CAUSE_MAX];
+    struct selector_query q = query_of(c);
+    bool is_unmatched = code == ERR_NONODE && selector_is_unmatched(&q, unmatched);
+    if (is_unmatched)
+        cause = unmatched;
+
     char message[STARTS_SELECTION_MAX + 2 * FIELD_MAX_NAME + 80];
     struct build b = BUILD_EMPTY;
-    snprintf(message, sizeof message, "%s%s%s (supervisor %s, child %s)", err_text(code), cause ? ": " : "",
-             cause ? cause : "", s->id, c->child_id);
-    build_map(&b, cause ? 5 : 4);
+    snprintf(message, sizeof message, "%s%s%s (supervisor %s, child %s)", is_unmatched ? "" : err_text(code),
+             cause && !is_unmatched ? ": " : "", cause ? cause : "", s->id, c->child_id);
+    build_map(&b, (cause ? 5 : 4) + is_unmatched);
     build_kstring(&b, "code", err_name(code));
     build_kstring(&b, "message", message);
     build_kstring(&b, "supervisor_id", s->id);
     build_kstring(&b, "child_id", c->child_id);
     if (cause)
         build_kstring(&b, "cause", cause);
+    if (is_unmatched)
+        build_kbool(&b, "unmatched", true);
     proc_send_built_error(t, supervisor_pid(s), c->from, c->ref, code, &b);
 }
 
@@ -121,6 +141,7 @@ static bool read_nodes(struct supervisor *s, struct choice *c, const struct msg 
             if (strcmp(known[i].id, copy) == 0)
                 *node = known[i];
         node->id = copy;
+        node->attributes = copy_term(node->attributes, node->attributes_len);
         node->connected = true;
         node->draining = node->down = false;
     }
@@ -166,16 +187,23 @@ static const struct dz_selector *selector_of(const struct sup_spec *spec, const 
     return sup_spec_selector(tree, &tree->children[0]);
 }
 
-static bool find_origin(const struct choice *c, const struct msg *m, size_t *at)
+static bool find_origin(const struct selector_query *q, const struct msg *m, size_t *at)
 {
     const char *id;
     size_t len;
     if (!read_find_string(m->data, m->len, "origin", &id, &len))
         return false;
-    for (*at = 0; *at < c->count; ++*at)
-        if (ascii_equals(id, len, c->nodes[*at].id))
-            return true;
+    for (*at = 0; *at < q->count; ++*at)
+        if (ascii_equals(id, len, q->nodes[*at].id))
+            return selector_fits(q, *at);
     return false;
+}
+
+/* True if the selector begins with the supervisor's own node, which a unit does not have yet. */
+static bool is_relative(const struct sup_spec *spec, enum selector_kind kind)
+{
+    bool follows_root = spec->role == ROLE_TREE_UNIT && (kind == SELECT_LOCAL || kind == SELECT_ROUND_ROBIN);
+    return kind == SELECT_LOCAL_FIRST || follows_root;
 }
 
 /* Either replies immediately, or starts the selector function and returns true. */
@@ -183,13 +211,14 @@ static bool choose(struct thread *t, struct supervisor *s, struct choice *c, con
                    const struct dz_selector *selector)
 {
     static const struct dz_selector by_hash = {.kind = SELECT_HASH};
+    c->where = (struct term_copy){copy_term(selector->where.data, selector->where.len), selector->where.len};
     struct selector_query q = query_of(c);
     const char *cause = NULL;
     size_t at = 0;
     int verdict = OK;
-    if (selector->kind != SELECT_LOCAL_FIRST)
+    if (!is_relative(s->sup->spec, selector->kind))
         verdict = selector_choose(selector, &q, &s->sup->round_robin, sup_random(s->sup), &at, &cause);
-    else if (!find_origin(c, m, &at))
+    else if (!find_origin(&q, m, &at))
         verdict = selector_choose(&by_hash, &q, NULL, 0, &at, &cause);
     if (verdict != SELECTOR_MUST_CALL) {
         reply_verdict(t, s, c, verdict, at, cause);

@@ -161,20 +161,26 @@ static bool enter(struct sup *s, uint64_t now_ms)
 
 /* --- start --- */
 
-static void boot_next(struct sup *s)
+/* Starts the next child. With `is_blocked`, the remaining children wait, as they do in a group restart. */
+static void boot_next(struct sup *s, bool is_blocked)
 {
     const struct sup_spec *spec = s->spec;
-    if (s->op.boot_index < spec->child_count && !sup_is_local_supervisor(s)) {
+    while (s->op.boot_index < spec->child_count && !sup_is_local_supervisor(s)) {
         const struct child_spec *child = &spec->children[s->op.boot_index++];
         struct sup_child *c = children_add(s, child->id, child);
         if (c == NULL) {
             shutdown_boot_failed(s, NULL, &(struct sup_failure){.code = ERR_NOMEM});
             return;
         }
-        children_set_status(s, c, CHILD_STARTING);
-        place_launch(s, c, PLACE_SELECT);
-        return;
+        if (!is_blocked) {
+            children_set_status(s, c, CHILD_STARTING);
+            place_launch(s, c, PLACE_SELECT);
+            return;
+        }
+        children_set_phase(s, c, IS_IN_GROUP);
+        children_set_status(s, c, CHILD_RESTARTING);
     }
+
     sup_op_end(s);
     s->phase = PHASE_READY;
     s->was_ready = true;
@@ -186,8 +192,11 @@ static void boot_next(struct sup *s)
 static void boot_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                          const struct sup_failure *failure)
 {
-    if (outcome == OUTCOME_UP)
-        boot_next(s);
+    bool is_pending = outcome == OUTCOME_NO_NODE && failure->unmatched;
+    if (is_pending)
+        restart_wait_for_node(s, c, failure);
+    if (outcome == OUTCOME_UP || is_pending)
+        boot_next(s, restart_blocks_group(s, c));
     else
         shutdown_boot_failed(s, c, outcome == OUTCOME_BROKEN ? report_broken_off() : failure);
 }
@@ -198,7 +207,7 @@ void sup_start(struct sup *s, uint64_t now_ms)
     ASSERT(s->phase == PHASE_NEW);
     s->phase = PHASE_BOOTING;
     sup_op_begin(s, OP_BOOT);
-    boot_next(s);
+    boot_next(s, false);
     pump(s);
 }
 

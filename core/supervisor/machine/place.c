@@ -229,11 +229,21 @@ static void build_function(struct build *b, const char *function_at)
     build_kstring(b, "field", function_at);
 }
 
+static bool names_node(const struct sup *s, const struct dz_selector *selector, uint64_t node_hash)
+{
+    const struct candidate *nodes;
+    size_t count = s->candidates->get(s->candidates, &nodes);
+    for (size_t i = 0; i < count; i++)
+        if (selector_names_node(selector, nodes[i].id) && hash_id(nodes[i].id) == node_hash)
+            return true;
+    return false;
+}
+
 enum place_pin place_pin_of(const struct sup *s, const struct sup_child *c, bool has_local_state)
 {
     const struct dz_selector *selector = sup_spec_selector(s->spec, c->spec);
     const struct child_place *place = child_has_process(c) ? &c->at : &c->target;
-    if (selector->kind == SELECT_NODE && hash_id(selector->name) == place->node_hash)
+    if (names_node(s, selector, place->node_hash))
         return PIN_TO_NODE;
     bool stays =
         has_local_state ? selector->kind == SELECT_LOCAL_FIRST : c->pinned_to != 0 || c->spec->function_at;
@@ -246,11 +256,14 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
                                         const struct selector_query *q, int code, const char *text,
                                         const uint8_t *term, size_t len)
 {
-    char nodes[NODES_TEXT];
+    char nodes[NODES_TEXT], unmatched[SELECTOR_CAUSE_MAX];
     struct build b = BUILD_EMPTY;
     bool stays = code == ERR_SPEC;
-    bool pinned = child_has_process(c) && place_pin_of(s, c, false) != PIN_NONE;
+    bool is_unmatched = term == NULL && selector_is_unmatched(q, unmatched);
     selector_explain(q, nodes, sizeof nodes);
+    /* This reads the candidates again, so `q` is no longer valid. */
+    bool pinned = child_has_process(c) && place_pin_of(s, c, false) != PIN_NONE;
+
     build_map(&b, (stays ? 4 : 2) + pinned);
     build_kstring(&b, "nodes", nodes);
     if (stays)
@@ -260,9 +273,9 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
     if (term != NULL)
         build_kraw(&b, "cause", term, len);
     else
-        build_kstring(&b, "cause", text);
+        build_kstring(&b, "cause", is_unmatched ? unmatched : text);
     struct sup_failure *failure = report_own(s, zalloc_must(1, sizeof *failure));
-    *failure = (struct sup_failure){.code = code, .own = true};
+    *failure = (struct sup_failure){.code = code, .own = true, .unmatched = is_unmatched};
     if (build_done(&b) == OK)
         failure->detail = report_own(s, buf_detach(b.buf, &failure->detail_len));
     build_fini(&b);
@@ -307,6 +320,9 @@ struct selector_query place_query(const struct sup *s, const struct sup_child *c
                                .declined = declines->set,
                                .pinned_to = c->pinned_to,
                                .local_only = c->spec->function_at != NULL};
+    bool has_named_node = s->op.kind == OP_RESTART_CHILD && s->op.child == c && s->op.target.to != 0;
+    if (!has_named_node)
+        q.where = sup_spec_selector(s->spec, c->spec)->where;
     q.count = s->candidates->get(s->candidates, &q.nodes);
     return q;
 }

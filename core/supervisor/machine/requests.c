@@ -14,11 +14,6 @@
 #include "supervisor/machine/restart.h"
 #include "supervisor/machine/target.h"
 
-static bool keeps_group_waiting(const struct sup *s, const struct sup_child *c)
-{
-    return child_will_restart(c) && strategy_scope_of(s->spec->strategy) != SCOPE_SELF;
-}
-
 /* Ends the operation. If the child was blocking a group restart, that restart resumes at the child `next`. */
 static void end_request(struct sup *s, struct sup_child *next)
 {
@@ -52,7 +47,7 @@ void requests_target_found(struct sup *s, struct start_result r)
         report_ok(s, s->op.requester);
         sup_op_end(s);
     } else {
-        s->op.resume = keeps_group_waiting(s, c);
+        s->op.resume = restart_blocks_group(s, c);
         s->op.was_active = c->status != CHILD_STOPPED;
         if (!children_stop_for_op(s, c))
             requests_start_again(s, c);
@@ -315,7 +310,7 @@ void requests_handle_terminate(struct sup *s, struct sup_entry *e)
     }
     sup_op_begin(s, OP_TERMINATE_CHILD);
     s->op.child = c;
-    s->op.resume = keeps_group_waiting(s, c);
+    s->op.resume = restart_blocks_group(s, c);
     c->stop_reason = e->type == ENTRY_STOP_CHILD ? STOP_AND_HOLD : STOP_AND_REMOVE;
     c->stop_requester = e->requester;
     if (e->term.data != NULL)
@@ -356,7 +351,7 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
     }
     if (outcome == OUTCOME_BROKEN)
         children_end_terminate(s, c);
-    end_request(s, next);
+    end_request(s, restart_blocks_group(s, c) ? c : next);
 }
 
 void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,

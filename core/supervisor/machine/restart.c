@@ -14,6 +14,12 @@ static enum strategy_scope scope_of(const struct sup *s)
     return strategy_scope_of(s->spec->strategy);
 }
 
+bool restart_blocks_group(const struct sup *s, const struct sup_child *c)
+{
+    bool awaits_match = c->phase == IS_UNPLACED && sup_spec_selector(s->spec, c->spec)->where.data != NULL;
+    return scope_of(s) != SCOPE_SELF && (child_will_restart(c) || awaits_match);
+}
+
 static uint64_t next_delay(struct sup *s, struct sup_child *c)
 {
     if (c->spec->backoff.first_ms == 0)
@@ -215,6 +221,12 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
     }
     c->has_failed_on_target = true;
     report_logged_error(s, SUP_ERROR_RESTART_FAILED, c, &c->failure);
+    if (c->spec->restart == TEMPORARY) { /* its first start was put off, and it gets no second one */
+        stay_ended(s, c);
+        shutdown_check_auto(s, c->spec, true);
+        return;
+    }
+
     uint64_t delay_ms = next_delay(s, c);
     /* As in OTP, an immediate retry is counted when it is taken from the queue. A delayed retry is counted
      * now, so the supervisor gives up without waiting for the delay. */
@@ -267,6 +279,7 @@ static bool launch_next(struct sup *s)
     if (!unplaced)
         children_set_status(s, c, CHILD_RESTARTING);
     s->op.under_way += c->unit == NULL;
+    s->op.resume |= restart_blocks_group(s, c);
     place_launch(s, c, unplaced && !c->superseded ? PLACE_SELECT : PLACE_SAME_NODE);
     return true;
 }
@@ -296,7 +309,9 @@ void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
         return;
     if (s->op.serial && launch_next(s))
         return;
-    if (s->op.under_way == 0)
+    if (s->op.under_way == 0 && s->op.resume)
+        restart_resume_group(s, children_first(s));
+    else if (s->op.under_way == 0)
         sup_op_end(s);
 }
 
@@ -308,7 +323,7 @@ static void join_group(struct sup *s, struct sup_child *c)
     if (c->phase == IS_HELD)
         return;
     children_forget_plans(s, c);
-    if (c->spec->restart == TEMPORARY) {
+    if (c->spec->restart == TEMPORARY && c->ever_started) {
         report_child_stopped(s, c);
         children_remove(s, c);
         return;
@@ -321,8 +336,7 @@ static void start_step(struct sup *s)
 {
     struct sup_child *c;
     while ((c = s->op.cursor) != NULL) {
-        /* A child that is waiting for its restart blocks the children after it. */
-        if (child_will_restart(c))
+        if (restart_blocks_group(s, c))
             break;
         s->op.cursor = children_next(s, c);
         if (c->phase != IS_IN_GROUP)
@@ -402,17 +416,17 @@ void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
                            const struct sup_failure *failure)
 {
     ASSERT(s->op.starting);
-    if (outcome == OUTCOME_FAILED) {
-        bool blocks = !failure->superseded;
+    if (outcome == OUTCOME_FAILED)
         failed_attempt(s, c, failure);
-        if (blocks && s->op.kind == OP_RESTART_GROUP)
-            sup_op_end(s);
-        if (blocks)
-            return;
-    }
-    if (outcome == OUTCOME_NO_NODE)
+    else if (outcome == OUTCOME_NO_NODE)
         restart_wait_for_node(s, c, failure);
     else if (outcome == OUTCOME_BROKEN)
         children_end_terminate(s, c);
-    start_step(s);
+
+    if (s->op.kind != OP_RESTART_GROUP) /* the supervisor has begun to stop */
+        return;
+    if (restart_blocks_group(s, c))
+        sup_op_end(s);
+    else
+        start_step(s);
 }

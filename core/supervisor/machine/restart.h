@@ -4,12 +4,15 @@
  *
  * A child that fails to start prevents a group restart from finishing. While that child waits for its next
  * attempt, the later children stay in the IS_IN_GROUP state. Meanwhile, the supervisor can run other
- * operations. The next attempt begins a new group restart, which includes the later children. */
+ * operations. The next attempt begins a new group restart, which includes the later children. A pending
+ * child whose selector has a `where` holds the later children back too. They start as soon as it runs. */
 #ifndef SUPERVISOR_MACHINE_RESTART_H
 #define SUPERVISOR_MACHINE_RESTART_H
 
 #include "supervisor/machine/state.h"
 
+/* True if the strategy keeps the children after this one from starting until it runs. */
+bool restart_blocks_group(const struct sup *s, const struct sup_child *c);
 void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how);
 /* Counts a restart of the child. A child that exceeds its own restart limit is paused: *delay_ms is raised to
  * at least the length of the pause. Returns false if the supervisor's limit is exceeded; the supervisor then

@@ -6,6 +6,8 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/hash.h"
+#include "term/read.h"
+#include "term/term.h"
 
 #define NOBODY SIZE_MAX
 
@@ -22,11 +24,110 @@ static bool lacks_state(const struct selector_query *q, const struct candidate *
     return q->pinned_to != 0 && q->pinned_to != (c->local ? SELECTOR_HERE : hash_fnv64(c->id, strlen(c->id)));
 }
 
+static bool is_available(const struct selector_query *q, const struct candidate *c)
+{
+    return c->connected && !c->draining && c->node != q->excluded;
+}
+
+/* --- where --- */
+
+/* One entry of `where`. */
+struct attribute {
+    char key[FIELD_MAX_NAME + 1];
+    const uint8_t *value;
+    size_t value_len;
+};
+
+/* Returns a reader for next_attribute. */
+static struct read attributes_of(const struct selector_query *q)
+{
+    struct read r = {NULL, NULL};
+    if (q->where.data != NULL) {
+        read_init(&r, q->where.data, q->where.len);
+        read_map(&r, &(uint32_t){0});
+    }
+    return r;
+}
+
+static bool next_attribute(struct read *r, struct attribute *out)
+{
+    const char *key;
+    size_t len;
+    if (read_at_end(r) || read_string(r, &key, &len) != OK)
+        return false;
+    ASSERT(len < sizeof out->key);
+    memcpy(out->key, key, len);
+    out->key[len] = '\0';
+    return read_skip(r, &out->value, &out->value_len) == OK;
+}
+
+/* Compares values and not bytes, because a number has several encodings. */
+static bool has_attribute(const struct candidate *c, const struct attribute *a)
+{
+    struct read wanted, actual;
+    struct value x, y;
+    double m, n;
+    if (c->attributes == NULL || !read_find(c->attributes, c->attributes_len, a->key, &actual))
+        return false;
+
+    read_init(&wanted, a->value, a->value_len);
+    if (read_number(&wanted, &m) == OK)
+        return read_number(&actual, &n) == OK && m == n;
+    if (read_next(&wanted, &x) != OK || read_next(&actual, &y) != OK || x.type != y.type)
+        return false;
+    if (x.type == TERM_BOOL)
+        return x.as.boolean == y.as.boolean;
+    return x.as.str.len == y.as.str.len && memcmp(x.as.str.bytes, y.as.str.bytes, x.as.str.len) == 0;
+}
+
+static bool matches(const struct selector_query *q, const struct candidate *c)
+{
+    struct attribute a;
+    for (struct read r = attributes_of(q); next_attribute(&r, &a);)
+        if (!has_attribute(c, &a))
+            return false;
+    return true;
+}
+
+static bool any_node_has(const struct selector_query *q, const struct attribute *a)
+{
+    for (size_t i = 0; i < q->count; i++)
+        if (is_available(q, &q->nodes[i]) && has_attribute(&q->nodes[i], a))
+            return true;
+    return false;
+}
+
+/* Returns false if there is no attribute to name. */
+static bool name_attributes(const struct selector_query *q, bool only_missing, char cause[SELECTOR_CAUSE_MAX])
+{
+    char value[SELECTOR_CAUSE_MAX];
+    struct attribute a;
+    size_t len = 0;
+    for (struct read r = attributes_of(q); len < SELECTOR_CAUSE_MAX && next_attribute(&r, &a);) {
+        if (only_missing && any_node_has(q, &a))
+            continue;
+        term_print(a.value, a.value_len, value, sizeof value);
+        len += (size_t)snprintf(cause + len, SELECTOR_CAUSE_MAX - len, "%s %s = %s",
+                                len ? " and" : "no available node has", a.key, value);
+    }
+    return len > 0;
+}
+
+bool selector_is_unmatched(const struct selector_query *q, char cause[SELECTOR_CAUSE_MAX])
+{
+    for (size_t i = 0; i < q->count; i++)
+        if (is_available(q, &q->nodes[i]) && matches(q, &q->nodes[i]))
+            return false;
+    return name_attributes(q, true, cause) || name_attributes(q, false, cause);
+}
+
+/* --- choosing --- */
+
 bool selector_fits(const struct selector_query *q, size_t i)
 {
     const struct candidate *c = &q->nodes[i];
-    return c->connected && !c->draining && c->node != q->excluded && (c->local || !q->local_only) &&
-           !has_declined(q, c) && !lacks_state(q, c);
+    return is_available(q, c) && (c->local || !q->local_only) && !has_declined(q, c) && !lacks_state(q, c) &&
+           matches(q, c);
 }
 
 static size_t local_node(const struct selector_query *q)
@@ -67,12 +168,28 @@ static size_t least_loaded(const struct selector_query *q)
     return best;
 }
 
-static size_t find_id(const struct selector_query *q, const char *id)
+static bool is_id_or_name(const char *text, const char *id)
 {
-    for (size_t i = 0; i < q->count; i++)
-        if (strcmp(q->nodes[i].id, id) == 0)
-            return i;
-    return NOBODY;
+    size_t len = strlen(text);
+    return strncmp(id, text, len) == 0 && (id[len] == '\0' || id[len] == '@');
+}
+
+bool selector_names_node(const struct dz_selector *selector, const char *id)
+{
+    return selector->kind == SELECT_NODE && is_id_or_name(selector->name, id);
+}
+
+/* Several nodes can have one name, for example after a node has returned at another address. One that fits
+ * takes precedence. */
+static size_t find_node(const struct selector_query *q, const char *id_or_name)
+{
+    size_t found = NOBODY;
+    for (size_t i = q->count; i-- > 0;) {
+        bool is_worse = found != NOBODY && selector_fits(q, found) && !selector_fits(q, i);
+        if (is_id_or_name(id_or_name, q->nodes[i].id) && !is_worse)
+            found = i;
+    }
+    return found;
 }
 
 static const char stays_here[] =
@@ -83,6 +200,8 @@ static const char *why_not(const struct selector_query *q, size_t i)
     const struct candidate *c = &q->nodes[i];
     if (selector_fits(q, i))
         return "the selector did not choose this node";
+    if (!matches(q, c))
+        return "the node does not have the attributes";
     if (c->down)
         return "the node is down";
     if (!c->connected)
@@ -108,7 +227,7 @@ static int verdict(size_t found, const char *cause_if_none, size_t *chosen, cons
 
 static int choose_node(const struct selector_query *q, const char *id, size_t *chosen, const char **cause)
 {
-    size_t i = find_id(q, id);
+    size_t i = find_node(q, id);
     if (i == NOBODY)
         return verdict(NOBODY, "the node is unknown", chosen, cause);
     if (selector_fits(q, i))
@@ -171,6 +290,9 @@ int selector_choose(const struct dz_selector *selector, const struct selector_qu
                     uint64_t random, size_t *chosen, const char **cause)
 {
     const char *none = "no connected node is accepting new processes";
+    if (query->local_only && query->where.data != NULL && !matches(query, &query->nodes[0]))
+        none = stays_here;
+
     switch (selector->kind) {
     case SELECT_LOCAL_FIRST:
         return verdict(local_first(query), none, chosen, cause);

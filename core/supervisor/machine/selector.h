@@ -17,7 +17,7 @@ enum selector_kind {
     SELECT_LEAST_LOADED,
     SELECT_RANDOM,
     SELECT_HASH,
-    SELECT_NODE,     /* `name` is the node id */
+    SELECT_NODE,     /* `name` is the node's id or name */
     SELECT_NAMED,    /* `name` identifies a registered selector function */
     SELECT_FUNCTION, /* `function` is the selector function */
 };
@@ -37,6 +37,8 @@ struct dz_selector {
     enum selector_kind kind;
     char *name;
     struct sup_function function;
+    /* The attributes that a node must have, as a map of scalars. If it is set, the other fields describe `by`. */
+    struct term_copy where;
 };
 
 /* A node as a selector sees it. In a list of candidates, the local node comes first, followed by the other
@@ -47,9 +49,11 @@ struct candidate {
     bool local;
     bool connected; /* always true for the local node */
     bool draining;
-    uint32_t process_count; /* as last reported by the node */
-    uint32_t placed_since;  /* processes placed on the node since that report */
-    bool down;              /* the node is lost, not merely unresponsive; such nodes are listed last */
+    uint32_t process_count;    /* as last reported by the node */
+    uint32_t placed_since;     /* processes placed on the node since that report */
+    bool down;                 /* the node is lost, not merely unresponsive; such nodes are listed last */
+    const uint8_t *attributes; /* a map term, or NULL */
+    size_t attributes_len;
 };
 
 /* The interface through which the state machine gets the list of nodes. */
@@ -73,6 +77,7 @@ struct selector_query {
     const char *child_id;            /* for SELECT_HASH */
     uint32_t excluded;               /* index of a node that must not be chosen, or SUP_NO_NODE */
     const struct node_set *declined; /* nodes that cannot run this child; may be NULL */
+    struct term_copy where;          /* borrowed from the selector; empty if any node will do */
     /* hash_fnv64 of the only node that has the child's saved state, or 0 if not pinned. */
     uint64_t pinned_to;
     bool local_only; /* the spec contains functions, so only this host can run the child */
@@ -83,6 +88,14 @@ struct selector_query {
 uint64_t selector_score(uint64_t key_hash, uint64_t node_hash);
 /* True if nodes[i] is eligible to run the child. */
 bool selector_fits(const struct selector_query *query, size_t i);
+
+/* True if the selector is { node = ... } with the id or the name of the node `id`. */
+bool selector_names_node(const struct dz_selector *selector, const char *id);
+
+#define SELECTOR_CAUSE_MAX 256u
+/* Returns true if `where` leaves none of the nodes that accept processes. `cause` then names the attributes
+ * that none of them has, or all attributes if only their combination is missing. */
+bool selector_is_unmatched(const struct selector_query *query, char cause[SELECTOR_CAUSE_MAX]);
 
 /* An additional return value of selector_choose. */
 #define SELECTOR_MUST_CALL 1 /* a selector function must choose; see selector_check_result */

@@ -17,7 +17,13 @@
 struct spec_reader {
     struct fields fields;
     const struct selector_names *selectors;
+    enum sup_role role; /* of the supervisor whose fields or children are being read */
 };
+
+static struct spec_reader *reader_of(struct fields *x)
+{
+    return container_of(x, struct spec_reader, fields);
+}
 
 static struct fields *begin_reading(struct spec_reader *reader, const struct selector_names *selectors,
                                     struct field_error *error)
@@ -26,6 +32,7 @@ static struct fields *begin_reading(struct spec_reader *reader, const struct sel
     fields_init(x, error, ERR_SPEC, "");
     x->whole = "spec";
     reader->selectors = selectors;
+    reader->role = ROLE_PLAIN;
     return x;
 }
 
@@ -76,6 +83,24 @@ static int copy_source(struct fields *x, struct read r, uint8_t **out, size_t *l
 
 static const char both_selectors[] = "node and selector are mutually exclusive";
 
+static enum selector_kind default_selector(enum sup_role role)
+{
+    return role == ROLE_UNITS ? SELECT_HASH : SELECT_LOCAL_FIRST;
+}
+
+static bool is_node_id_or_name(const char *text, size_t len)
+{
+    char id[NODE_ID_MAX];
+    if (len >= NODE_ID_MAX || memchr(text, 0, len) != NULL)
+        return false;
+    if (memchr(text, '@', len) != NULL)
+        return memchr(text, ':', len) != NULL;
+
+    /* A name is valid if it can be part of an id. */
+    snprintf(id, sizeof id, "%.*s@host:1", (int)len, text);
+    return node_id_parse(id, strlen(id), NULL, NULL, NULL, NULL) == OK;
+}
+
 static int selector_node(struct fields *x, struct read *r, void *target)
 {
     struct dz_selector *s = target;
@@ -84,9 +109,8 @@ static int selector_node(struct fields *x, struct read *r, void *target)
     struct read copy = *r;
     if (s->name != NULL)
         return fields_fail(x, ERR_SPEC, both_selectors);
-    if (read_string(&copy, &text, &len) != OK || len >= NODE_ID_MAX || memchr(text, '@', len) == NULL ||
-        memchr(text, ':', len) == NULL)
-        return fields_wrong(x, r, "a node id \"name@host:port\"");
+    if (read_string(&copy, &text, &len) != OK || !is_node_id_or_name(text, len))
+        return fields_wrong(x, r, "a node's name, or a node id \"name@host:port\"");
     s->kind = SELECT_NODE;
     s->name = mem_strndup(text, len);
     *r = copy;
@@ -103,10 +127,78 @@ static int selector_named(struct fields *x, struct read *r, void *target)
     return fields_value(x, r, &name, s);
 }
 
+static int check_attribute(struct fields *x, struct read *r)
+{
+    char key[FIELD_MAX_NAME + 1];
+    const char *text;
+    size_t len;
+    struct value v;
+    const struct read at_key = *r;
+    if (read_string(r, &text, &len) != OK || len > FIELD_MAX_NAME || memchr(text, 0, len) != NULL)
+        return fields_wrong(x, &at_key, "the name of an attribute as a key");
+
+    snprintf(key, sizeof key, "%.*s", (int)len, text);
+    if (read_number(r, &(double){0}) == OK)
+        return OK;
+    if (read_peek(r, &v) == OK && (v.type == TERM_STRING || v.type == TERM_BOOL))
+        return read_next(r, &v);
+    size_t mark = fields_enter(x, key);
+    int err = fields_wrong(x, r, "a string, a number or a boolean");
+    fields_leave(x, mark);
+    return err;
+}
+
+static int selector_where(struct fields *x, struct read *r, void *target)
+{
+    struct dz_selector *s = target;
+    const struct read given = *r;
+    uint32_t count;
+    if (read_map(r, &count) != OK || count == 0)
+        return fields_wrong(x, &given, "a table of one or more attributes, such as { role = \"core\" }");
+
+    int err = OK;
+    while (err == OK && count-- > 0)
+        err = check_attribute(x, r);
+    return err ? err : copy_source(x, given, &s->where.data, &s->where.len);
+}
+
+static int read_selector(struct fields *x, struct read *r, void *target);
+
+static int selector_by(struct fields *x, struct read *r, void *target)
+{
+    struct dz_selector *s = target;
+    struct value v;
+    if (s->name != NULL)
+        return fields_fail(x, ERR_SPEC, "this field is valid only with where, and not with node or selector");
+    if (read_peek(r, &v) != OK || (v.type != TERM_STRING && v.type != TERM_FUNCTION))
+        return fields_wrong(x, r, "the name of a selector, such as \"least_loaded\"");
+    return read_selector(x, r, s);
+}
+
+enum { GIVEN_NODE_OR_NAME = 1, GIVEN_WHERE = 2, GIVEN_BY = 4 };
+
 static const struct field selector_fields[] = {
-    {"node", FIELD_OWN, .read = selector_node},
-    {"selector", FIELD_OWN, .read = selector_named}, /* 0.3's form, which is looked up only when used */
+    {"node", FIELD_OWN, .mark = GIVEN_NODE_OR_NAME, .read = selector_node},
+    /* 0.3's form, which is looked up only when used */
+    {"selector", FIELD_OWN, .mark = GIVEN_NODE_OR_NAME, .read = selector_named},
+    {"where", FIELD_OWN, .mark = GIVEN_WHERE, .read = selector_where},
+    {"by", FIELD_OWN, .mark = GIVEN_BY, .read = selector_by},
 };
+
+static int read_selector_table(struct fields *x, struct read *r, struct dz_selector *s)
+{
+    uint32_t given;
+    s->kind = default_selector(reader_of(x)->role);
+    int err = fields_read(x, r, selector_fields, COUNT(selector_fields), s, &given);
+    if (err != OK)
+        return err;
+
+    if ((given & GIVEN_BY) && !(given & GIVEN_WHERE))
+        return fields_fail(x, ERR_SPEC, "by requires where; without it, write node_selector = \"NAME\"");
+    if ((given & GIVEN_WHERE) && (given & GIVEN_NODE_OR_NAME))
+        return fields_fail(x, ERR_SPEC, "where cannot be combined with node or selector; use by = \"NAME\"");
+    return OK;
+}
 
 static int wrong_selector(struct fields *x, const struct read *r, const struct selector_names *registered)
 {
@@ -119,7 +211,8 @@ static int wrong_selector(struct fields *x, const struct read *r, const struct s
     if (registered && registered->print)
         registered->print(registered->ctx, &names);
     snprintf(expected, sizeof expected,
-             "%.*sthe name of a selector that is already registered, { node = id } or a function",
+             "%.*sthe name of a selector that is already registered, { node = id }, { where = attributes } "
+             "or a function",
              (int)names.len, names.len ? (const char *)names.data : "");
     buf_fini(&names);
     return fields_wrong(x, r, expected);
@@ -127,7 +220,7 @@ static int wrong_selector(struct fields *x, const struct read *r, const struct s
 
 static int read_selector(struct fields *x, struct read *r, void *target)
 {
-    const struct selector_names *registered = container_of(x, struct spec_reader, fields)->selectors;
+    const struct selector_names *registered = reader_of(x)->selectors;
     const struct read given = *r;
     struct dz_selector *s = target;
     struct value head;
@@ -144,7 +237,7 @@ static int read_selector(struct fields *x, struct read *r, void *target)
     if (read_peek(r, &head) != OK)
         return wrong_selector(x, r, registered);
     if (head.type == TERM_MAP && head.as.count > 0)
-        return fields_read(x, r, selector_fields, COUNT(selector_fields), s, NULL);
+        return read_selector_table(x, r, s);
     if (head.type == TERM_STRING && registered) {
         int err = selector_named(x, r, s);
         if (err || registered->has(registered->ctx, s->name))
@@ -307,14 +400,28 @@ static int check_unit_selector(struct fields *x, const struct sup_spec *spec,
     return OK;
 }
 
+/* These selectors choose another node each time, so rebalancing would move children for no reason. */
+static int check_rebalance(struct fields *x, const struct sup_spec *spec, const struct dz_selector *selector,
+                           const char *field)
+{
+    char message[200];
+    enum selector_kind kind = selector->kind;
+    if (!spec->rebalance ||
+        (kind != SELECT_RANDOM && kind != SELECT_ROUND_ROBIN && kind != SELECT_LEAST_LOADED))
+        return OK;
+    snprintf(message, sizeof message,
+             "rebalance = true cannot be used with \"%s\", which may choose another node each time; "
+             "use \"hash\", { node = id } or a selector of your own",
+             selector_builtins[kind]);
+    return fail_at(x, field, message);
+}
+
 static int check_own_selector(struct fields *x, const struct child_spec *c, const struct sup_spec *parent)
 {
     if (!(c->given & GIVEN_SELECTOR))
         return OK;
-    if (parent->rebalance && c->selector.kind != SELECT_HASH && c->selector.kind != SELECT_NODE)
-        return fail_at(x, "node_selector",
-                       "rebalance = true requires the selector \"hash\" or { node = id }");
-    return check_unit_selector(x, parent, &c->selector);
+    int err = check_rebalance(x, parent, &c->selector, "node_selector");
+    return err ? err : check_unit_selector(x, parent, &c->selector);
 }
 
 static int check_child(struct fields *x, const struct child_spec *c, const struct sup_spec *parent,
@@ -367,6 +474,7 @@ static void child_fini(struct child_spec *c)
     mem_free(c->name);
     mem_free(c->global_name);
     mem_free(c->selector.name);
+    mem_free(c->selector.where.data);
     mem_free(c->function_at);
 }
 
@@ -401,6 +509,7 @@ int child_spec_read(struct child_spec **out, const struct sup_spec *parent, cons
     struct read r;
     ASSERT(parent->strategy != SIMPLE_ONE_FOR_ONE);
     struct fields *x = begin_reading(&reader, parent->selectors, error);
+    reader.role = parent->role;
     struct child_spec *c = mem_alloc(sizeof *c + len);
     if (c == NULL)
         return fields_no_memory(x);
@@ -484,7 +593,7 @@ static int read_rebalance(struct fields *x, struct read *r, void *target)
     return read_shared_field(x, r, s, &flag, &s->rebalance);
 }
 
-enum { GIVEN_STRATEGY = 1, GIVEN_DEFAULT_SELECTOR = 2, GIVEN_IDLE_TIMEOUT = 4, GIVEN_MAX_CHILDREN = 8 };
+enum { GIVEN_STRATEGY = 1, GIVEN_IDLE_TIMEOUT = 2, GIVEN_MAX_CHILDREN = 4 };
 
 static const char *const strategies[] = {"one_for_one", "one_for_all", "rest_for_one", "simple_one_for_one",
                                          NULL};
@@ -505,7 +614,7 @@ static int read_intensity(struct fields *x, struct read *r, void *target)
 
 static const struct field supervisor_fields[] = {
     {"strategy", FIELD_WORD, AT(strategy), .mark = GIVEN_STRATEGY, .words = strategies},
-    {"node_selector", FIELD_OWN, AT(selector), .mark = GIVEN_DEFAULT_SELECTOR, .read = read_selector},
+    {"node_selector", FIELD_OWN, AT(selector), .read = read_selector},
     {"children", .type = FIELD_LATER},
     {"child_template", .type = FIELD_LATER},
     {"restart_intensity", FIELD_OWN, .read = read_intensity},
@@ -527,10 +636,9 @@ static int complete_shared(struct fields *x, struct sup_spec *s, uint32_t given,
     if (!has_template && (given & (GIVEN_IDLE_TIMEOUT | GIVEN_MAX_CHILDREN)))
         return fail_at(x, given & GIVEN_IDLE_TIMEOUT ? "idle_timeout_ms" : "max_children",
                        "this field requires a child_template");
-    if (s->rebalance && (given & GIVEN_DEFAULT_SELECTOR) && s->selector.kind != SELECT_HASH)
-        return fail_at(x, "rebalance", "this field requires node_selector = \"hash\"");
-    if (s->role != ROLE_UNITS)
-        return OK;
+    int err = check_rebalance(x, s, &s->selector, "rebalance");
+    if (err != OK || s->role != ROLE_UNITS)
+        return err;
     if (strategy_scope_of(s->strategy) != SCOPE_SELF)
         return fail_at(
             x, "strategy",
@@ -539,8 +647,6 @@ static int complete_shared(struct fields *x, struct sup_spec *s, uint32_t given,
     if (s->auto_shutdown != AUTO_NEVER)
         return fail_at(x, "auto_shutdown",
                        "must be \"never\" when supervisor.start_shared runs the children independently");
-    if (!(given & GIVEN_DEFAULT_SELECTOR))
-        s->selector.kind = SELECT_HASH;
     if (s->per_child == PER_CHILD_IF_DURABLE)
         s->per_child = PER_CHILD_ALWAYS;
     return check_unit_selector(x, s, &s->selector);
@@ -700,7 +806,12 @@ static int read_supervisor(struct fields *x, struct read *r, enum sup_role role,
     s->role = role;
     s->max_restarts = 3;
     s->within_ms = 5000;
+    s->selector.kind = default_selector(role);
+
+    enum sup_role outer_role = reader_of(x)->role;
+    reader_of(x)->role = role;
     int err = read_into(x, r, s);
+    reader_of(x)->role = outer_role;
     x->child_id = outer_id;
     x->child_id_len = outer_len;
     if (err != OK)
@@ -797,6 +908,7 @@ void sup_spec_delete(struct sup_spec *s)
     smap_fini(&s->by_id);
     child_spec_delete(s->child_template);
     mem_free(s->selector.name);
+    mem_free(s->selector.where.data);
     mem_free(s->name);
     mem_free(s->function_at);
     mem_free(s->source);

@@ -248,7 +248,7 @@ struct sup_op {
     bool starting;             /* RESTART_GROUP: stopping is complete, and starting has begun */
     uint64_t delay_ms;         /* RESTART_GROUP: the delay between stopping and starting */
     struct sup_target target;  /* RESTART_CHILD */
-    bool resume;               /* when done, resume the group restart that this child was blocking */
+    bool resume;               /* when done, resume the group restart that a child was blocking */
     bool was_active;           /* RESTART_CHILD: the child was not stopped before the request */
     struct list todo;          /* RESTART: the children to start */
     uint32_t under_way;        /* RESTART: the number of starts in progress */

@@ -399,7 +399,11 @@ function Flow.queue(supervisor, id) end
 ---Uses rendezvous hashing of the child's id. When a node joins or leaves, only the children that hash to that
 ---node are affected.
 ---| "hash"
----| { node: string } the node with this id
+---| { node: string } the node with this id or name
+---Keeps the nodes whose attributes equal those in `where`, and lets the selector `by` choose among them. The
+---default of `by` is "hash" for independent shared children, and otherwise "local_first".
+---A child without a matching node is `pending`, even when its supervisor starts.
+---| { where: table<string, string|number|boolean>, by?: string }
 ---| string the name of a selector from `dozor.selectors.register` or from a plug-in
 ---| { selector: string } the form of such a name in 0.3; it is not checked until a child is placed
 ---| fun(nodes: dozor.NodeRecord[], child_id: string): string? returns a node's id; runs on this host only
@@ -486,7 +490,7 @@ function Flow.queue(supervisor, id) end
 ---that is repeated later may be handled again. Valid only for `supervisor.start_shared`.
 ---@field keep_ids_ms? integer
 ---Redistributes the children across the nodes 10 s after the set of nodes last changed. Valid only for
----`supervisor.start_shared`.
+---`supervisor.start_shared`, and with any selector but "random", "round_robin" and "least_loaded".
 ---@field rebalance? boolean
 
 ---The state of a child. The fields from `is_stopped_manually` onwards are returned only by
@@ -498,7 +502,7 @@ function Flow.queue(supervisor, id) end
 ---@field status "running"|"starting"|"restarting"|"stopping"|"stopped"|"pending"
 ---@field restart_count integer how many times the child's process has been replaced, for any reason
 ---@field started_at? integer ms since 1970
----@field spec dozor.ChildSpec
+---@field spec? dozor.ChildSpec absent only for a pending child of a shared supervisor
 ---Numbers separated by dots, which are compared like version numbers. A newer process of the same child
 ---always has a greater epoch.
 ---@field epoch? string

@@ -11,12 +11,14 @@ local M = {}
 
 local FOLD = 50
 
+local function because(cause) return cause and ": " .. text.line(text.cause(cause), 80) or "" end
+
 local function show(out, trees, tree, indent)
   for _, child in ipairs(tree.children) do
     local below = trees[child_path(tree.path, child.id)]
     local node = child.node ~= tree.node and text.place(child) or ""
     local restarts = child.restarts > 0 and ", restarted " .. text.plural(child.restarts, "time") or ""
-    out("%s%s  %s%s%s\n", indent, text.name(child.id), child.status, node, restarts)
+    out("%s%s  %s%s%s%s\n", indent, text.name(child.id), child.status, node, restarts, because(child.cause))
     if below then show(out, trees, below, indent .. "  ") end
   end
   if tree.count > #tree.children then
@@ -30,7 +32,8 @@ local function show(out, trees, tree, indent)
   local rest = { shared_view.sleeping_text(all) }
   local unnamed = all.stopped - #all.stopped_ids
   rest[#rest + 1] = unnamed > 0 and text.number(unnamed) .. " more stopped" or nil
-  rest[#rest + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" or nil
+  local cause = all.first_missing and all.first_missing.cause
+  rest[#rest + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" .. because(cause) or nil
   if #rest > 0 then out("%s... %s\n", indent, table.concat(rest, ", ")) end
 end
 

@@ -276,6 +276,7 @@ end
 waiting.rebalance = mover.rebalance
 waiting.missing = scan.missing
 waiting.failing = scan.failing
+immediate.unmatched = scan.unmatched
 immediate.retry_starts = record_edits.retry_starts
 
 immediate.expect_messages = scan.expect_work

@@ -86,20 +86,22 @@ local function select_by_hash(nodes, request)
   return core.rendezvous(request.id or request.name, untried)
 end
 
---- Returns the node on which a tree's selector would place the first child, if that is one of the nodes.
-local function select_root(registration, nodes)
+--- Returns the node on which a tree's selector would place the first child. If there is none, the root runs
+--- on any node, and its children are pending. A drain must not stop them, so it leaves the tree in place.
+local function select_root(registration, nodes, request)
   local query = { id = registration.order[1] or registration.name, nodes = nodes }
-  local ok, node = pcall(core_request.call, registration.supervisor, core_request.SELECT_NODE, query)
-  return ok and node
+  local ok, result = pcall(core_request.call, registration.supervisor, core_request.SELECT_NODE, query)
+  if ok then return result end
+  if result.unmatched and request.cause == "drain" then return nil, result end
+  return select_by_hash(nodes, request)
 end
 
 --- Returns the node that the unit's selector picks, or nil and the selector's error.
 local function select_among(nodes, request)
   if request.to or #nodes == 0 then return nodes[1] end
   local registration = me.registrations[request.name]
-  if not request.id then
-    return registration.selects_root and select_root(registration, nodes) or select_by_hash(nodes, request)
-  end
+  if not request.id and registration.selects_root then return select_root(registration, nodes, request) end
+  if not request.id then return select_by_hash(nodes, request) end
   local child = registration.children[request.id] or registration.template
   if child and child.is_hashed then return select_by_hash(nodes, request) end
   local query = { id = request.id, nodes = nodes, origin = request.origin }

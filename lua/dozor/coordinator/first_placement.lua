@@ -6,7 +6,6 @@ local core = require "dozor.core"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local peers = require "dozor.coordinator.peers"
 local tasks = require "dozor.coordinator.tasks"
-local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -45,7 +44,9 @@ end
 function M.obstacle(registration, id)
   local need = not id or registration.children[id].needs_nodes
   local nodes = need and missing(registration)
-  if not nodes or util.contains(peers.nodes_with(registration.name, is_ready), need) then return nil end
+  if not nodes or expected_nodes.is_among(need, peers.nodes_with(registration.name, is_ready)) then
+    return nil
+  end
   return { code = "no_available_node", message = "the cluster is starting; waiting for " .. nodes }
 end
 

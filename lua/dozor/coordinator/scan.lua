@@ -511,6 +511,21 @@ function M.missing()
   return missing
 end
 
+--- Returns the children that this node cannot start because no node matches their `where`, by id.
+---@param name string the supervisor's name
+---@return table<string, { cause: dozor.Error, retry_in_ms: number? }>
+function M.unmatched(name)
+  local found = {}
+  for _, keys in ipairs { M.unstarted, backoffs } do
+    for key in pairs(keys) do
+      local supervisor, id = unit_of(key)
+      local failure = supervisor == name and id and M.failure(key)
+      if failure and type(failure.cause) == "table" and failure.cause.unmatched then found[id] = failure end
+    end
+  end
+  return found
+end
+
 --- Returns why the unit's last start has failed.
 ---@param key string
 ---@return { cause: any, retry_in_ms: number? }?

@@ -20,7 +20,6 @@ local WAIT_MS = 10000
 local SCRIPT_POLL_MS = 20
 
 local configured = core.configured_nodes and core.unpack(core.configured_nodes) or {}
-local is_configured = util.set_of(configured)
 local deadline
 local timed_out_at = -math.huge
 
@@ -78,12 +77,23 @@ function M.missing(nodes)
   return ("%d of %d nodes"):format(core.expect_nodes - #nodes, core.expect_nodes)
 end
 
---- Returns what a selector must wait for: true for all nodes, the id of one node, or false for nothing.
+--- Returns what a selector must wait for: true for all nodes, a node's id or name, or false for nothing.
 ---@param selector dozor.Selector
 ---@return boolean|string
 function M.needed_by(selector)
   if type(selector) == "table" and selector.node then return selector.node end
   return selector ~= "local" and selector ~= "local_first"
+end
+
+--- Whether a result of `needed_by` is the id or the name of one of the nodes.
+---@param need boolean|string
+---@param nodes string[]
+---@return boolean
+function M.is_among(need, nodes)
+  for _, node in ipairs(nodes) do
+    if need == node or need == node:match "^[^@]*" then return true end
+  end
+  return false
 end
 
 ---@param supervisor? string
@@ -124,7 +134,7 @@ end
 
 local function missing_for(need)
   local nodes = nodes_up()
-  if need ~= true and util.contains(nodes, need) then return nil end
+  if M.is_among(need, nodes) then return nil end
   return M.missing(nodes)
 end
 
@@ -155,7 +165,7 @@ local function names_needed_on(node, spec)
       entry = entry.parent
     end
     local need = need_of(entry)
-    if need == true or need == node or need == node:match "^[^@]*" then names[name] = true end
+    if need == true or M.is_among(need, { node }) then names[name] = true end
   end)
   return util.sorted_keys(names)
 end
@@ -230,7 +240,7 @@ function M.await_pinned(spec, until_ms)
   if not missing_for(true) then return true end
   for _, need in ipairs(needs_of(spec)) do
     local timeout_ms = until_ms == math.huge and "infinity" or math.max(until_ms - core.now(), 0)
-    if is_configured[need] and await(need, timeout_ms) then
+    if M.is_among(need, configured) and await(need, timeout_ms) then
       local text = "a child is pinned to a missing node; its supervisor will start when that node is up"
       log.warn(text, { supervisor = spec.name, missing = need })
       return false

@@ -234,20 +234,45 @@ local function call_each(shared, code, value)
   return call_supervisors(shared, function(supervisor) return core_request.call(supervisor, code, value) end)
 end
 
---- Returns the children of all local supervisors. They are sorted by id, because units have no start order.
+--- Returns the records of the children that wait for a node with the right attributes, by id. No local
+--- supervisor has such a child, so only the coordinators that are trying to start it know of it.
+---@return table<string, dozor.ChildRecord>
+local function pending_children(shared)
+  local function query(supervisor)
+    return process.call(coordinator.pid(core.node_of(supervisor)), { "unmatched", shared.name }, "infinity")
+  end
+  local pending = {}
+  for _, failures in ipairs(call_supervisors(shared, query)) do
+    for id, failure in pairs(failures) do
+      pending[id] = { id = id, status = "pending", restart_count = 0, last_failure = failure.cause }
+    end
+  end
+  return pending
+end
+
+--- Returns the children of all local supervisors, and the pending ones. They are sorted by id, because units
+--- have no start order.
 ---@param children_of fun(supervisor: dozor.Pid): dozor.ChildRecord[]
+---@param status? string the status by which `children_of` filters
 ---@return dozor.ChildRecord[]
-function M.children(shared, children_of)
+function M.children(shared, children_of, status)
   local all = {}
+  local pending = (status or "pending") == "pending" and pending_children(shared) or {}
   for _, children in ipairs(call_supervisors(shared, children_of)) do
     util.append(all, children)
   end
+  for _, child in ipairs(all) do
+    pending[child.id] = nil -- it has started meanwhile
+  end
+  util.append(all, util.sorted_values(pending, "id"))
   table.sort(all, function(a, b) return a.id < b.id end)
   return all
 end
 
 ---@return dozor.ChildRecord?
-function M.child(shared, id) return call_each(shared, core_request.CHILD, id)[1] end
+function M.child(shared, id)
+  return call_each(shared, core_request.CHILD, id)[1] or pending_children(shared)[id]
+end
 
 function M.count_children(shared)
   local total = { specs = 0, active = 0, supervisors = 0, workers = 0 }

@@ -12,9 +12,16 @@ local root_of = require("dozor.runtime.path").root_of
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
 local supervisor = require "dozor.supervisor"
+local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 
 local M = {}
+
+--- Returns why a child is pending. The list of children does not include that.
+local function cause_of(sup, id)
+  local child = supervisor.child(sup, id)
+  return child and child.last_failure and text.cause(child.last_failure)
+end
 
 --- Lists the supervisors of this node, each with at most `args.fold` of its children.
 function M.trees_of(args)
@@ -36,6 +43,7 @@ function M.trees_of(args)
     for _, child in ipairs(supervisor.children(pid, { limit = args.fold })) do
       tree.children[#tree.children + 1] =
         { id = child.id, status = child.status, node = child.node_id, restarts = child.restart_count }
+      tree.children[#tree.children].cause = child.status == "pending" and cause_of(pid, child.id) or nil
     end
     trees[#trees + 1] = tree
   end)

@@ -5,9 +5,11 @@
  *   - child_started and child_stopped alternate for each child, and no child is still reported as running when the supervisor
  *     exits;
  *   - after EXIT no process is alive, and the only further actions are replies;
+ *   - a child with a `where` starts only on a matching node, and no child waits in a group without a reason;
  *   - the supervisor exits exactly when it exceeds its restart intensity. */
 #include "world.h"
 #include "base/hash.h"
+#include "supervisor/machine/restart.h"
 
 #define STEPS        400
 #define REQUESTS_MAX (STEPS + 8)
@@ -254,6 +256,22 @@ static void check_records(struct model *m)
     assert_int_equal(w->sup->active, live);
 }
 
+/* Only this node has the attribute that the children named "core..." need. */
+#define CORE_NODE 2u
+
+static void check_placement(struct model *m)
+{
+    struct sup *s = m->w->sup;
+    bool is_waiting = false, is_blocked = s->op.kind != OP_NONE;
+    for (const struct sup_child *c = children_first(s); c; c = children_next(s, c)) {
+        if (strncmp(c->id, "core", 4) == 0 && child_has_process(c))
+            assert_int_equal(c->at.node, CORE_NODE);
+        is_waiting |= c->phase == IS_IN_GROUP;
+        is_blocked |= restart_blocks_group(s, c);
+    }
+    assert_true(is_blocked || !is_waiting);
+}
+
 static void play(const char *spec, uint64_t seed, bool simple)
 {
     struct model *m = calloc(1, sizeof *m);
@@ -261,13 +279,18 @@ static void play(const char *spec, uint64_t seed, bool simple)
     m->random = seed;
     m->w = world_new(spec);
     m->w->node_count = 3;
+    m->w->nodes[CORE_NODE].attributes = (const uint8_t *)"\x81\xa1k\x01";
+    m->w->nodes[CORE_NODE].attributes_len = 4;
+    m->w->nodes[CORE_NODE].connected = strstr(spec, "where") == NULL || seed % 2 == 0;
     world_start(m->w);
     count_answers(m);
     for (int i = 0; i < STEPS && !m->w->exited; i++) {
         one_event(m, simple);
         count_answers(m);
-        if (!m->w->exited)
+        if (!m->w->exited) {
             check_records(m);
+            check_placement(m);
+        }
     }
     if (!m->w->exited)
         stop_in_reverse(m, simple);
@@ -316,6 +339,24 @@ static void rest_for_one_satisfies_the_model_invariants(void **state)
     (void)state;
     play_strategy("rest_for_one", "{ max_restarts = inf }");
     play_strategy("rest_for_one", "{ max_restarts = 5, within_ms = 1000 }");
+}
+
+#define CORE ", node_selector = { where = { k = 1 } }"
+
+static void children_with_a_where_satisfy_the_model_invariants(void **state)
+{
+    (void)state;
+    static const char *const strategies[] = {"one_for_one", "one_for_all", "rest_for_one"};
+    static const char children[] = ON("a", "") ", " ON("core1", CORE ", restart = \"temporary\"") ", " ON(
+        "b", ", restart = \"temporary\"") ", " ON("core2", CORE) ", " ON("c",
+                                                                         ", backoff = { first_ms = 50 }");
+    char spec[1024];
+    for (uint64_t seed = 1; seed <= 600; seed++) {
+        snprintf(spec, sizeof spec,
+                 "{ strategy = \"%s\", restart_intensity = { max_restarts = inf }, children = { %s } }",
+                 strategies[seed % 3], children);
+        play(spec, seed, false);
+    }
 }
 
 static void simple_one_for_one_satisfies_the_model_invariants(void **state)
@@ -373,6 +414,7 @@ int main(void)
         cmocka_unit_test(one_for_one_satisfies_the_model_invariants),
         cmocka_unit_test(one_for_all_satisfies_the_model_invariants),
         cmocka_unit_test(rest_for_one_satisfies_the_model_invariants),
+        cmocka_unit_test(children_with_a_where_satisfy_the_model_invariants),
         cmocka_unit_test(simple_one_for_one_satisfies_the_model_invariants),
         cmocka_unit_test(auto_shutdown_satisfies_the_model_invariants),
         cmocka_unit_test(the_supervisor_ends_exactly_when_the_window_is_exceeded),

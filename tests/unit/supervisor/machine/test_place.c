@@ -45,6 +45,90 @@ static void first_start_fails_if_no_node_is_available(void **state)
     world_delete(w);
 }
 
+#define CORE ", node_selector = { where = { role = \"core\" } }"
+
+static void make_core(struct world *w, uint32_t node)
+{
+    static const uint8_t attributes[] = "\x82\xa4role\xa4"
+                                        "core\xa4rack\xcb\x40\0\0\0\0\0\0\0"; /* rack = 2.0 */
+    w->nodes[node].attributes = attributes;
+    w->nodes[node].attributes_len = sizeof attributes - 1;
+}
+
+static void core_node_joins(struct world *w)
+{
+    make_core(w, w->node_count++);
+    sup_node_up(w->sup, w->now);
+    world_run(w);
+}
+
+static void child_without_a_matching_node_is_pending_at_the_start(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster("{ children = { " ON("p", CORE) ", " ON("q", "") " } }", 1);
+    assert_int_equal(children_find(w->sup, "p", 1)->status, CHILD_PENDING);
+    assert_non_null(world_find(w, "q"));
+    core_node_joins(w);
+    world_expect(w, "start p@1\ntimer off\n+ started p\n");
+    world_delete(w);
+}
+
+static void ordered_children_wait_for_one_without_a_matching_node(void **state)
+{
+    (void)state;
+    struct world *w =
+        world_cluster("{ strategy = \"rest_for_one\", children = { " ON("a", "") ", " ON("p", CORE) ", " ON(
+                          "t", ", restart = \"temporary\"") ", " ON("z", "") " } }",
+                      1);
+    world_crash(w, "a");
+    assert_non_null(world_find(w, "a"));
+    assert_null(world_find(w, "z"));
+    world_forget(w);
+    core_node_joins(w);
+    world_expect(w, "start p@1\ntimer off\n+ started p\nstart t@0\n+ started t\nstart z@0\n+ started z\n");
+    world_lose_node(w, 1);
+    assert_null(world_find(w, "z"));
+    world_terminate_child(w, 1, "p");
+    assert_non_null(world_find(w, "z"));
+    world_delete(w);
+}
+
+static void pending_temporary_child_gets_one_start(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster("{ strategy = \"one_for_all\", children = { " ON(
+                                        "t", CORE ", restart = \"temporary\"") ", " ON("z", "") " } }",
+                                    1);
+    world_fail(w, "t", 1);
+    core_node_joins(w);
+    assert_null(children_find(w->sup, "t", 1));
+    assert_non_null(world_find(w, "z"));
+    world_delete(w);
+}
+
+static void cause_names_the_attributes_that_no_node_has(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster("{}", 2);
+    make_core(w, 1);
+    world_start_child(w, 1,
+                      ON("p", ", node_selector = { where = { role = \"core\", site = \"x\", rack = 3 } }"));
+    world_expect(w, "reply 1 no_available_node no available node has site = \"x\" and rack = 3\n");
+    world_start_child(w, 2, ON("p", ", node_selector = { where = { role = \"core\", rack = 2 } }"));
+    world_expect(w, "start p@1\n+ started p\nreply 2 ok p\n");
+    world_delete(w);
+}
+
+static void selector_takes_the_whole_name_of_a_node(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster("{}", 2);
+    w->nodes[0].id = "bb@h:1";
+    world_start_child(w, 1, AT("p", "b", ""));
+    world_expect(w, "start p@1\n+ started p\nreply 1 ok p\n");
+    world_delete(w);
+}
+
 static void first_start_skips_a_draining_node(void **state)
 {
     (void)state;
@@ -307,6 +391,11 @@ int main(void)
         cmocka_unit_test(crashed_child_restarts_on_its_node_or_selects_another_if_refused),
         cmocka_unit_test(child_without_a_node_is_pending_and_retried_with_backoff),
         cmocka_unit_test(first_start_fails_if_no_node_is_available),
+        cmocka_unit_test(child_without_a_matching_node_is_pending_at_the_start),
+        cmocka_unit_test(ordered_children_wait_for_one_without_a_matching_node),
+        cmocka_unit_test(pending_temporary_child_gets_one_start),
+        cmocka_unit_test(cause_names_the_attributes_that_no_node_has),
+        cmocka_unit_test(selector_takes_the_whole_name_of_a_node),
         cmocka_unit_test(first_start_skips_a_draining_node),
         cmocka_unit_test(function_child_pinned_to_another_node_is_an_invalid_spec),
         cmocka_unit_test(selector_function_is_called_and_its_result_validated),

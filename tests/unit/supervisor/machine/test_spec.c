@@ -109,7 +109,7 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
     expect_error("{ node_selector = { selector = \"mine\", node = \"b@h:2\" } }", ERR_SPEC,
                  "node_selector.node", "mutually exclusive");
     expect_error("{ node_selector = \"nearest\" }", ERR_SPEC, "node_selector", "local_first");
-    expect_error("{ node_selector = { node = \"nowhere\" } }", ERR_SPEC, "node_selector.node",
+    expect_error("{ node_selector = { node = \"no where\" } }", ERR_SPEC, "node_selector.node",
                  "name@host:port");
     expect_error("{ name = \"<a>\" }", ERR_SPEC, "name", "does not begin with");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", name = \"<a\" } } }", ERR_SPEC,
@@ -482,7 +482,7 @@ static void invalid_selector_error_lists_the_valid_forms(void **state)
     expect_error("{ node_selector = 7 }", ERR_SPEC, "node_selector", "or a function");
     expect_error("{ node_selector = table }", ERR_SPEC, "node_selector", "or a function");
     expect_error("{ node_selector = { nod = \"b@h:2\" } }", ERR_SPEC, "node_selector.nod", "'node'");
-    expect_error("{ node_selector = { node = \"b\" } }", ERR_SPEC, "node_selector.node", "name@host:port");
+    expect_error("{ node_selector = { node = \"b b\" } }", ERR_SPEC, "node_selector.node", "name@host:port");
     expect_error("{ node_selector = { node = \"b@h\" } }", ERR_SPEC, "node_selector.node", "name@host:port");
     expect_error("{ node_selector = { node = 5 } }", ERR_SPEC, "node_selector.node", "name@host:port");
     expect_error("{ node_selector = { selector = \"\" } }", ERR_SPEC, "node_selector.selector",

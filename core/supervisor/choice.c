@@ -24,6 +24,7 @@ struct choice {
     char *child_id;
     struct candidate *nodes; /* owned by this struct, including the ids and attributes */
     size_t count;
+    struct node_set *failed;
     struct term_copy where; /* a copy, because the child may be removed while its selector runs */
 };
 
@@ -33,6 +34,7 @@ static struct selector_query query_of(const struct choice *c)
                                    .count = c->count,
                                    .child_id = c->child_id,
                                    .excluded = SUP_NO_NODE,
+                                   .failed = c->failed,
                                    .where = c->where};
 }
 
@@ -50,6 +52,7 @@ static void choice_delete(struct thread *t, struct supervisor *s, struct choice 
         mem_free((void *)(uintptr_t)c->nodes[i].id);
         mem_free((void *)(uintptr_t)c->nodes[i].attributes);
     }
+    mem_free(c->failed);
     mem_free(c->where.data);
     mem_free(c->nodes);
     mem_free(c->child_id);
@@ -149,6 +152,20 @@ static bool read_nodes(struct supervisor *s, struct choice *c, const struct msg 
     return true;
 }
 
+static void read_failed(struct choice *c, const struct msg *m)
+{
+    struct read r;
+    const char *id;
+    size_t len;
+    uint32_t count;
+    if (!read_find(m->data, m->len, "failed", &r) || read_array(&r, &count) != OK)
+        return;
+    while (count-- > 0 && read_string(&r, &id, &len) == OK)
+        for (size_t i = 0; i < c->count; i++)
+            if (ascii_equals(id, len, c->nodes[i].id))
+                c->failed = node_set_append(c->failed, c->nodes[i].node);
+}
+
 /* Returns the child's spec. On failure, replies with the error and returns NULL. */
 static const struct child_spec *find_spec(struct thread *t, struct supervisor *s, struct choice *c,
                                           const struct msg *m)
@@ -211,6 +228,8 @@ static bool choose(struct thread *t, struct supervisor *s, struct choice *c, con
                    const struct dz_selector *selector)
 {
     static const struct dz_selector by_hash = {.kind = SELECT_HASH};
+    if (read_field_is_true(m->data, m->len, "by_hash"))
+        selector = &by_hash;
     c->where = (struct term_copy){copy_term(selector->where.data, selector->where.len), selector->where.len};
     struct selector_query q = query_of(c);
     const char *cause = NULL;
@@ -242,6 +261,7 @@ void choice_request(struct thread *t, struct supervisor *s, const struct msg *m)
     c->functions = requests_functions_in(m->data, m->len);
     if (read_find_string(m->data, m->len, "id", &id, &len) && len <= FIELD_MAX_NAME && read_nodes(s, c, m)) {
         c->child_id = strndup_must(id, len);
+        read_failed(c, m);
         spec = find_spec(t, s, c, m);
     } else {
         proc_send_error(t, supervisor_pid(s), c->from, c->ref, ERR_ARGUMENT,

@@ -65,7 +65,6 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
 {
     uint64_t timeout_ms = c->target.local ? c->spec->start_local_ms : c->spec->start_remote_ms;
     n->starting++;
-    c->has_failed_on_target = false;
     c->eviction = EVICTION_NONE;
     children_set_phase(s, c, IS_STARTING);
     set_deadline(s, c, timeout_ms);
@@ -337,18 +336,6 @@ int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, 
     return selector_check_result(q, i < q->count ? q->nodes[i].id : "?", at, cause);
 }
 
-/* `hash` and `least_loaded` would choose the same node at every attempt. They therefore skip the node on which
- * the last attempt has failed, unless no other node fits. */
-static void avoid_failed_node(const struct sup *s, const struct sup_child *c, struct selector_query *q)
-{
-    enum selector_kind kind = sup_spec_selector(s->spec, c->spec)->kind;
-    if (!c->has_failed_on_target || (kind != SELECT_HASH && kind != SELECT_LEAST_LOADED))
-        return;
-    for (size_t i = 0; i < q->count; i++)
-        if (selector_fits(q, i) && q->nodes[i].node != c->target.node)
-            q->excluded = c->target.node;
-}
-
 struct start_result place_select(struct sup *s)
 {
     struct sup_child *c = list_entry(list_pop_front(&s->selecting), struct sup_child, todo);
@@ -359,7 +346,7 @@ struct start_result place_select(struct sup *s)
      * another. */
     bool found = s->op.kind == OP_RESTART_CHILD;
     if (!found)
-        avoid_failed_node(s, c, &q);
+        q.failed = c->failed;
     int verdict = found ? place_check_node(&q, s->op.target.found, &at, &cause) : ERR_NONODE;
     if (verdict != OK && !(found && s->op.target.to != 0))
         verdict = selector_choose(sup_spec_selector(s->spec, c->spec), &q, &s->round_robin, sup_random(s),
@@ -424,6 +411,8 @@ struct start_result place_started(struct sup *s, uint64_t token, const struct su
     children_attach(s, c, started);
     children_set_status(s, c, CHILD_RUNNING);
     sup_blob_clear(&c->failure);
+    mem_free(c->failed);
+    c->failed = NULL;
     if (!c->too_old) /* keep the declines, because this node's code may prove too old as well */
         sup_declines_clear(&c->declines);
     return (struct start_result){c, OUTCOME_UP, NULL};

@@ -219,7 +219,7 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
         stay_ended(s, c);
         return;
     }
-    c->has_failed_on_target = true;
+    c->failed = node_set_append(c->failed, c->target.node);
     report_logged_error(s, SUP_ERROR_RESTART_FAILED, c, &c->failure);
     if (c->spec->restart == TEMPORARY) { /* its first start was put off, and it gets no second one */
         stay_ended(s, c);

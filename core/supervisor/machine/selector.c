@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/alloc.h"
 #include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -10,6 +11,18 @@
 #include "term/term.h"
 
 #define NOBODY SIZE_MAX
+
+struct node_set *node_set_append(struct node_set *set, uint32_t node)
+{
+    uint32_t count = set ? set->count : 0;
+    struct node_set *longer = zalloc_must(1, sizeof *set + (count + 1) * sizeof set->nodes[0]);
+    for (uint32_t i = 0; i < count; i++)
+        if (set->nodes[i] != node)
+            longer->nodes[longer->count++] = set->nodes[i];
+    longer->nodes[longer->count++] = node;
+    mem_free(set);
+    return longer;
+}
 
 static bool has_declined(const struct selector_query *q, const struct candidate *c)
 {
@@ -154,13 +167,34 @@ static size_t nth_fitting(const struct selector_query *q, uint64_t n)
     return NOBODY;
 }
 
+/* Returns 0 if the child has not failed on nodes[i], and otherwise a number that is higher for a later failure. */
+static uint32_t failure_rank(const struct selector_query *q, size_t i)
+{
+    for (uint32_t k = 0; q->failed != NULL && k < q->failed->count; k++)
+        if (q->failed->nodes[k] == q->nodes[i].node)
+            return k + 1;
+    return 0;
+}
+
+/* Whether nodes[i] replaces the best node so far. `hash` and `least_loaded` would choose the same node at
+ * every attempt, so failures outweigh their own preference, and the nodes take turns. */
+static bool is_better(const struct selector_query *q, size_t i, size_t best, bool is_preferred)
+{
+    if (!selector_fits(q, i))
+        return false;
+    if (best == NOBODY)
+        return true;
+    uint32_t rank = failure_rank(q, i), best_rank = failure_rank(q, best);
+    return rank == best_rank ? is_preferred : rank < best_rank;
+}
+
 static size_t least_loaded(const struct selector_query *q)
 {
     size_t best = NOBODY;
     uint64_t best_load = UINT64_MAX;
     for (size_t i = 0; i < q->count; i++) {
         uint64_t load = (uint64_t)q->nodes[i].process_count + q->nodes[i].placed_since;
-        if (selector_fits(q, i) && load < best_load) {
+        if (is_better(q, i, best, load < best_load)) {
             best = i;
             best_load = load;
         }
@@ -272,7 +306,7 @@ static size_t highest_score(const struct selector_query *q)
     uint64_t best_score = 0, key = hash_fnv64(q->child_id, strlen(q->child_id));
     for (size_t i = 0; i < q->count; i++) {
         uint64_t score = selector_score(key, hash_fnv64(q->nodes[i].id, strlen(q->nodes[i].id)));
-        if (selector_fits(q, i) && (best == NOBODY || score > best_score)) {
+        if (is_better(q, i, best, score > best_score)) {
             best = i;
             best_score = score;
         }

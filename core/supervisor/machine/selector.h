@@ -71,13 +71,19 @@ struct node_set {
     uint32_t nodes[]; /* node indexes */
 };
 
+/* Appends the node to the set, which may be NULL, or moves it to the end. Returns the set, which the caller
+ * frees with mem_free. */
+struct node_set *node_set_append(struct node_set *set, uint32_t node);
+
 struct selector_query {
     const struct candidate *nodes;
     size_t count;
     const char *child_id;            /* for SELECT_HASH */
     uint32_t excluded;               /* index of a node that must not be chosen, or SUP_NO_NODE */
     const struct node_set *declined; /* nodes that cannot run this child; may be NULL */
-    struct term_copy where;          /* borrowed from the selector; empty if any node will do */
+    /* The nodes on which the child has failed to start since it last ran, with the latest last; may be NULL. */
+    const struct node_set *failed;
+    struct term_copy where; /* borrowed from the selector; empty if any node will do */
     /* hash_fnv64 of the only node that has the child's saved state, or 0 if not pinned. */
     uint64_t pinned_to;
     bool local_only; /* the spec contains functions, so only this host can run the child */

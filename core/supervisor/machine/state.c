@@ -57,18 +57,11 @@ void sup_reason_failure(struct sup_blob *b, const struct sup_failure *failure)
 
 void sup_declines_add(struct declines *d, uint32_t node, const struct sup_failure *failure)
 {
-    uint32_t count = d->set ? d->set->count : 0;
-    struct node_set *set = alloc_must(sizeof *set + (count + 1) * sizeof set->nodes[0]);
-    if (count > 0) {
-        memcpy(set->nodes, d->set->nodes, count * sizeof set->nodes[0]);
-    } else {
+    if (d->set == NULL) {
         d->code = failure->code;
         sup_reason_failure(&d->detail, failure);
     }
-    set->nodes[count] = node;
-    set->count = count + 1;
-    mem_free(d->set);
-    d->set = set;
+    d->set = node_set_append(d->set, node);
 }
 
 void sup_declines_clear(struct declines *d)

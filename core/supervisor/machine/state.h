@@ -153,14 +153,14 @@ struct sup_child {
     uint32_t refusals;              /* number of times that a node has refused the child since place_launch */
 
     struct declines declines;
-    uint64_t pinned_to; /* as in selector_query */
+    struct node_set *failed; /* as in selector_query */
+    uint64_t pinned_to;      /* as in selector_query */
 
     /* The child's saved state is too new for the code on its last node, so that node is avoided. */
     bool too_old;
-    bool end_reported;         /* the outcome of the last exit has already been reported in an event */
-    bool lost;                 /* the last exit was caused by the loss of the child's node */
-    bool has_failed_on_target; /* the last restart has failed, and no node has been chosen since */
-    bool superseded; /* a newer copy is running elsewhere; the start is retried on the child's old node */
+    bool end_reported; /* the outcome of the last exit has already been reported in an event */
+    bool lost;         /* the last exit was caused by the loss of the child's node */
+    bool superseded;   /* a newer copy is running elsewhere; the start is retried on the child's old node */
     uint32_t backoff_step;
     uint32_t unplaced_step; /* backoff step while pending; 0 until child_pending has been reported */
     /* Backoff step while `superseded` or `too_old` is set; not reset by a short run. */

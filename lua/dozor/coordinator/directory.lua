@@ -80,17 +80,30 @@ local function candidates(request, excluded, includes_stopping)
   end)
 end
 
---- Chooses a node by hash. That would always be the same node, so those on which `init` has failed go last.
+local function failed_nodes(request) return failures.nodes_of(units.key(request.name, request.id)) end
+
+--- Has the local supervisor run a selector. Returns true and the node, or false and the error.
+local function call_selector(request, query)
+  local supervisor = me.registrations[request.name].supervisor
+  query.failed = failed_nodes(request)
+  return pcall(core_request.call, supervisor, core_request.SELECT_NODE, query)
+end
+
+--- Chooses a node by hash. The local supervisor is needed only to avoid the nodes on which `init` has failed.
 local function select_by_hash(nodes, request)
-  local untried = failures.untried(units.key(request.name, request.id), nodes)
-  return core.rendezvous(request.id or request.name, untried)
+  local id = request.id or request.name
+  if me.registrations[request.name] and failed_nodes(request) then
+    local ok, node = call_selector(request, { id = id, nodes = nodes, by_hash = true })
+    if ok then return node end
+  end
+  return core.rendezvous(id, nodes)
 end
 
 --- Returns the node on which a tree's selector would place the first child. If there is none, the root runs
 --- on any node, and its children are pending. A drain must not stop them, so it leaves the tree in place.
 local function select_root(registration, nodes, request)
   local query = { id = registration.order[1] or registration.name, nodes = nodes }
-  local ok, result = pcall(core_request.call, registration.supervisor, core_request.SELECT_NODE, query)
+  local ok, result = call_selector(request, query)
   if ok then return result end
   if result.unmatched and request.cause == "drain" then return nil, result end
   return select_by_hash(nodes, request)
@@ -106,7 +119,7 @@ local function select_among(nodes, request)
   if child and child.is_hashed then return select_by_hash(nodes, request) end
   local query = { id = request.id, nodes = nodes, origin = request.origin }
   if not child then query.with = request.with end
-  local ok, result = pcall(core_request.call, registration.supervisor, core_request.SELECT_NODE, query)
+  local ok, result = call_selector(request, query)
   if ok then return result end
   if result.code == "invalid_spec" then error(result, 0) end
   return nil, result

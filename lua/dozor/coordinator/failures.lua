@@ -23,7 +23,7 @@ local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 ---@field cause? any the cause of the last failure, if it is known
 ---@field since number when this node saw the first failure, in milliseconds since 1970
 ---@field last_at number when this node saw the last failure, on the clock of `core.now`
----@field nodes table<string, true> the nodes on which `init` has failed; see `untried`
+---@field nodes string[] see `nodes_of`
 ---@field token? integer of the record, at the first report after that
 
 local entries = {} ---@type table<string, dozor.coordinator.Failure>
@@ -36,6 +36,13 @@ local function remove(path)
   entry_count = entry_count - 1
 end
 
+local function move_to_end(nodes, node)
+  for i = #nodes, 1, -1 do
+    if nodes[i] == node then table.remove(nodes, i) end
+  end
+  table.insert(nodes, node)
+end
+
 --- Updates or creates the entry for a failure, and returns it. No more than MAX_ENTRIES entries are stored.
 local function note(path, cause)
   local entry = entries[path] or { path = path, count = 0, since = core.wall_ms(), nodes = {} }
@@ -44,7 +51,7 @@ local function note(path, cause)
     entry_count = entry_count + 1
   end
   entry.cause = cause or entry.cause
-  if type(cause) == "table" and cause.node_id then entry.nodes[cause.node_id] = true end
+  if type(cause) == "table" and cause.node_id then move_to_end(entry.nodes, cause.node_id) end
   entry.last_at = core.now()
   entry.token = nil
   return entry
@@ -95,20 +102,12 @@ end
 ---@return dozor.coordinator.Failure?
 function M.start_of(path) return entries[path] end
 
---- Returns those of the nodes on which the unit has not failed to start. When it has failed on all of them,
---- each gets another attempt.
+--- Returns the nodes on which the unit's `init` has failed, with the latest last, or nil if there are none.
 ---@param path string
----@param nodes string[]
----@return string[]
-function M.untried(path, nodes)
-  local entry, untried = entries[path], {}
-  if not entry then return nodes end
-  for _, node in ipairs(nodes) do
-    if not entry.nodes[node] then table.insert(untried, node) end
-  end
-  if untried[1] then return untried end
-  entry.nodes = {}
-  return nodes
+---@return string[]?
+function M.nodes_of(path)
+  local entry = entries[path]
+  return entry and entry.nodes[1] and entry.nodes
 end
 
 --- Whether the failure is resolved, by a success or a stop. False while the store is unavailable. A child

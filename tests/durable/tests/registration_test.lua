@@ -106,6 +106,17 @@ test("after init has failed on one node, hash chooses another", function()
   test.equal(failed > 0, true)
 end)
 
+test("after init has failed on one node, least_loaded chooses another", function()
+  test.expect_crash "this machine lacks a file"
+  local b = test.start_node()
+  for _ = 1, 100 do dozor.spawn(dozor.sleep, { 60000 }) end -- so that the other node is the least loaded
+  S.start_shared { name = "rooms", node_selector = "least_loaded", child_template = { behavior = "picky", args = { b } } }
+  dozor.sleep(1000) -- simulated time, in which the other node's profile arrives
+  local room = dozor.address("rooms", "r")
+  test.equal(pcall(dozor.call, room, "node"), false)
+  test.equal(dozor.call(room, "node"), dozor.node())
+end)
+
 test("a request that times out because no node has a lease says so", function()
   on(test.start_node(), "supervisor.start_shared", { name = "other", children = {} }) -- so that leases need renewals
   require("dozor.routing.shared_supervisor").start_shared { name = "rooms", child_template = { behavior = "room" } } -- only here

@@ -36,6 +36,24 @@ static void a_replacement_whose_init_fails_tries_another_node_if_there_is_one(vo
     }
 }
 
+static void a_replacement_tries_every_node_before_it_tries_one_again(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster(
+        "{ node_selector = \"hash\", restart_intensity = { max_restarts = 9 }, children = { " ON("a",
+                                                                                                 "") " } }",
+        4);
+    sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5);
+    world_run(w);
+
+    world_fail(w, "a", 3);
+    world_lose_node(w, 1);
+    assert_int_equal(w->start_count, 6);
+    assert_int_equal(1 << w->starts[2].node | 1 << w->starts[3].node | 1 << w->starts[4].node, 1 | 4 | 8);
+    assert_int_equal(w->starts[5].node, w->starts[2].node);
+    world_delete(w);
+}
+
 static void held_starts_begin_only_when_they_are_resumed(void **state)
 {
     (void)state;
@@ -342,6 +360,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(children_placed_by_round_robin_move_when_their_node_is_lost),
         cmocka_unit_test(a_replacement_whose_init_fails_tries_another_node_if_there_is_one),
+        cmocka_unit_test(a_replacement_tries_every_node_before_it_tries_one_again),
         cmocka_unit_test(held_starts_begin_only_when_they_are_resumed),
         cmocka_unit_test(temporary_children_of_a_lost_node_are_dropped),
         cmocka_unit_test(losing_a_temporary_significant_child_triggers_auto_shutdown),

@@ -319,6 +319,8 @@ struct selector_query place_query(const struct sup *s, const struct sup_child *c
                                .declined = declines->set,
                                .pinned_to = c->pinned_to,
                                .local_only = c->spec->function_at != NULL};
+    q.is_excluded_leaving = c->eviction != EVICTION_NONE && c->excluded == c->at.node;
+
     bool has_named_node = s->op.kind == OP_RESTART_CHILD && s->op.child == c && s->op.target.to != 0;
     if (!has_named_node)
         q.where = sup_spec_selector(s->spec, c->spec)->where;

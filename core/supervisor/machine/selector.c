@@ -241,7 +241,7 @@ static const char *why_not(const struct selector_query *q, size_t i)
     if (!c->connected)
         return "the node is not connected";
     if (c->node == q->excluded)
-        return "the node is excluded";
+        return q->is_excluded_leaving ? "the node is leaving" : "the node is excluded";
     if (c->draining)
         return "the node is draining";
     if (has_declined(q, c))

@@ -54,6 +54,17 @@ static void a_replacement_tries_every_node_before_it_tries_one_again(void **stat
     world_delete(w);
 }
 
+static void cause_of_a_pinned_child_says_that_its_node_is_leaving(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster("{ children = { " AT("p", "b@h:2", "") " } }", 2);
+    sup_node_leaving(w->sup, w->now, 1);
+    world_run(w);
+    buf_append_u8(&w->trace, 0);
+    assert_non_null(strstr((const char *)w->trace.data, "+ pending p: the node is leaving\n"));
+    world_delete(w);
+}
+
 static void held_starts_begin_only_when_they_are_resumed(void **state)
 {
     (void)state;
@@ -361,6 +372,7 @@ int main(void)
         cmocka_unit_test(children_placed_by_round_robin_move_when_their_node_is_lost),
         cmocka_unit_test(a_replacement_whose_init_fails_tries_another_node_if_there_is_one),
         cmocka_unit_test(a_replacement_tries_every_node_before_it_tries_one_again),
+        cmocka_unit_test(cause_of_a_pinned_child_says_that_its_node_is_leaving),
         cmocka_unit_test(held_starts_begin_only_when_they_are_resumed),
         cmocka_unit_test(temporary_children_of_a_lost_node_are_dropped),
         cmocka_unit_test(losing_a_temporary_significant_child_triggers_auto_shutdown),

@@ -108,11 +108,6 @@ static bool runs_with(const struct sup_child *c, enum child_eviction eviction)
     return c->eviction == eviction && c->phase == IS_RUNNING;
 }
 
-static bool has_independent_children(const struct sup *s)
-{
-    return strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
-}
-
 static void prepare_child(struct sup *s, struct sup_child *c)
 {
     struct pid *pid = report_own(s, alloc_must(sizeof *pid));
@@ -145,7 +140,7 @@ static void evict(struct sup *s, struct sup_child *c)
 
 void loss_evict_if_independent(struct sup *s, struct sup_child *c)
 {
-    if (runs_with(c, EVICTION_ANNOUNCED) && s->phase == PHASE_READY && has_independent_children(s))
+    if (runs_with(c, EVICTION_ANNOUNCED) && s->phase == PHASE_READY && sup_has_independent_children(s))
         prepare_child(s, c);
 }
 
@@ -177,7 +172,7 @@ void loss_node_leaving(struct sup *s, uint32_t node)
         child_at(first)->eviction = EVICTION_ANNOUNCED;
 
     /* Every start belongs to an operation, so the starts in progress finish before the entry is handled. */
-    if (!has_independent_children(s))
+    if (!sup_has_independent_children(s))
         sup_enqueue(s, ENTRY_EVICT);
     else
         loss_evict_all_independent(s);
@@ -189,12 +184,12 @@ void loss_prepared(struct sup *s, const struct pid *pids, uint32_t count)
         struct sup_child *c = children_by_pid(s, pids[i]);
         if (c == NULL || !runs_with(c, EVICTION_PREPARING))
             continue;
-        if (has_independent_children(s))
+        if (sup_has_independent_children(s))
             evict(s, c);
         else
             c->eviction = EVICTION_DUE;
     }
-    if (!has_independent_children(s))
+    if (!sup_has_independent_children(s))
         sup_enqueue(s, ENTRY_EVICT);
 }
 
@@ -294,7 +289,7 @@ void loss_handle(struct sup *s, struct sup_entry *e)
             return;
     }
     struct sup_child *first = child_at(e->lost.next);
-    if (has_independent_children(s)) {
+    if (sup_has_independent_children(s)) {
         restart_all(s, &e->lost, node_loss);
         return;
     }

@@ -134,8 +134,7 @@ static bool can_handle_next(const struct sup *s)
     if (s->phase != PHASE_READY || list_empty(&s->queue))
         return false;
     enum sup_entry_type type = list_entry(s->queue.next, struct sup_entry, node)->type;
-    bool is_independent_eviction =
-        type == ENTRY_EVICTED && strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+    bool is_independent_eviction = type == ENTRY_EVICTED && sup_has_independent_children(s);
     return s->op.kind == OP_NONE || (s->op.kind == OP_RESTART && is_independent_eviction);
 }
 

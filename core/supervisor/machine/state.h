@@ -325,12 +325,16 @@ static inline bool sup_is_local_supervisor(const struct sup *s)
 {
     return sup_spec_is_local_supervisor(s->spec);
 }
+static inline bool sup_has_independent_children(const struct sup *s)
+{
+    return strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+}
 /* True if the child has a restart limit of its own. */
 static inline bool sup_counts_alone(const struct sup *s, const struct sup_child *c)
 {
     if (s->spec->per_child != PER_CHILD_IF_DURABLE)
         return s->spec->per_child == PER_CHILD_ALWAYS;
-    return c->durable && strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+    return c->durable && sup_has_independent_children(s);
 }
 struct sup_entry *sup_enqueue(struct sup *s, enum sup_entry_type type);
 void sup_enqueue_retry(struct sup *s, const struct sup_child *c);

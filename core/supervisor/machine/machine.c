@@ -252,6 +252,9 @@ static void on_start_result(struct sup *s, struct start_result r)
     if (r.child == NULL)
         return;
     outcome_of(s, r.child, r.outcome, r.failure);
+
+    /* The outcome may have removed the child. It is freed only after all actions have been taken, and it is not
+     * running, so it is not evicted. */
     loss_evict_if_independent(s, r.child);
 }
 

@@ -105,6 +105,7 @@ children_start_without_a_missing_node() {
   run 0 "$dozor" up "$work/partial.lua"
   expect out "placed on aab"
   expect err "missing=c@127.0.0.1"
+  expect err "is connected, but has not started the supervisor"
   wait_until 20 says a "placed on aaa" || fail "the children have not started"
   expect a 'missing="1 of 2 nodes"'
 }

@@ -96,12 +96,29 @@ function M.is_among(need, nodes)
   return false
 end
 
+local function nodes_up()
+  local nodes = {}
+  for _, node in ipairs(cluster.nodes()) do
+    if node.status ~= "suspect" then nodes[#nodes + 1] = node.id end
+  end
+  return nodes
+end
+
+--- Logs the end of a wait. Waits for the host.
 ---@param supervisor? string
----@param missing string
+---@param missing string the result of `missing`
 function M.note_timeout(supervisor, missing)
   timed_out_at = core.now()
   local text = "some expected nodes are missing; placing the children without them"
-  log.warn(text, { supervisor = supervisor, missing = missing })
+  local is_up, causes = util.set_of(nodes_up()), {}
+  for node in missing:gmatch "[^, ]+" do
+    local cause = node .. " is connected, but has not started the supervisor or has no lease"
+    if is_up[node] then table.insert(causes, cause) end
+  end
+  log.warn(
+    text,
+    { supervisor = supervisor, missing = missing, cause = causes[1] and table.concat(causes, "; ") }
+  )
 end
 
 -- --------------------------------------------------------------------------------------- supervisor.start --
@@ -122,14 +139,6 @@ local function needs_of(spec)
     is_known[need] = true
   end)
   return needs
-end
-
-local function nodes_up()
-  local nodes = {}
-  for _, node in ipairs(cluster.nodes()) do
-    if node.status ~= "suspect" then nodes[#nodes + 1] = node.id end
-  end
-  return nodes
 end
 
 local function missing_for(need)

@@ -1,12 +1,14 @@
 # The command line, which is the program's only; a library so that its files can be tested.
 dz_layer(cli
   SOURCES
+    attributes.c
     boot.c
     check.c
     cli.c
     config_up.c
     fatal.c
     launcher.c
+    node_config.c
     notify.c
     openapi.c
     run.c

@@ -1,6 +1,7 @@
 #include "cli/boot.h"
 
-#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -11,7 +12,7 @@
 #include "term/read.h"
 #include "vm/state/shared.h"
 
-/* --- the launcher's side --- */
+/* --- writing --- */
 
 static void write_nodes(struct build *b, const struct up_settings *up)
 {
@@ -54,12 +55,22 @@ static void write_list(struct build *b, const char *key, const struct term_copy 
         build_array(b, 0);
 }
 
+/* Symbolic links are not resolved, because a deployment may point one at a new release. */
+static void write_paths(struct build *b, const char *path)
+{
+    char dir[PATH_MAX], absolute[2 * PATH_MAX];
+    bool is_relative = *path != '/' && getcwd(dir, sizeof dir);
+    snprintf(absolute, sizeof absolute, "%s/%s", is_relative ? dir : "", path);
+    build_kstring(b, "path", path);
+    build_kstring(b, "absolute_path", is_relative ? absolute : path);
+}
+
 static void write_start(struct build *b, const struct up_settings *up, size_t node)
 {
     build_key(b, "start");
-    build_map(b, 4 + (up->path != NULL));
+    build_map(b, up->path ? 6 : 4);
     if (up->path)
-        build_kstring(b, "path", up->path);
+        write_paths(b, up->path);
     build_kint(b, "index", (int64_t)node + 1);
     write_list(b, "shared_supervisors", &up->shared_supervisors);
     write_list(b, "supervisors", node == 0 ? &up->supervisors : NULL);
@@ -70,39 +81,21 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node)
 {
     struct build b;
     struct buf cluster;
-    bool has_url = strstr(up->host.store, "://") != NULL;
     buf_init(&cluster);
     int err = write_cluster(&cluster, up, node);
     if (!err) {
         build_init(&b, out);
-        build_map(&b, 3 + has_url);
+        build_map(&b, 3);
         build_kraw(&b, "cluster", cluster.data, cluster.len);
         write_nodes(&b, up);
         write_start(&b, up, node);
-        if (has_url)
-            build_kstring(&b, "store", up->host.store);
         err = build_done(&b);
     }
     buf_fini(&cluster);
     return err;
 }
 
-/* --- the node's side: reading --- */
-
-static int read_all(struct buf *out, int fd)
-{
-    for (;;) {
-        int err = buf_reserve(out, 4096);
-        if (err)
-            return err;
-        ssize_t n = read(fd, out->data + out->len, 4096);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n <= 0)
-            return n == 0 ? OK : ERR_IO;
-        out->len += (size_t)n;
-    }
-}
+/* --- reading --- */
 
 static bool find_field(const struct boot *boot, const char *key, const uint8_t **data, size_t *len)
 {
@@ -112,26 +105,13 @@ static bool find_field(const struct boot *boot, const char *key, const uint8_t *
 
 static int check(struct boot *boot)
 {
-    struct read store;
     int err = term_check(boot->bytes.data, boot->bytes.len, 0);
     if (err)
         return err;
     bool whole = find_field(boot, "cluster", &boot->cluster, &boot->cluster_len) &&
                  find_field(boot, "nodes", &boot->nodes, &boot->nodes_len);
     find_field(boot, "start", &boot->start, &boot->start_len);
-    if (read_find(boot->bytes.data, boot->bytes.len, "store", &store))
-        whole = whole && read_string(&store, &boot->store, &boot->store_len) == OK;
     return whole ? OK : ERR_FORMAT;
-}
-
-int boot_read(struct boot *boot, int fd)
-{
-    memset(boot, 0, sizeof *boot);
-    buf_init(&boot->bytes);
-    boot->bytes.limit = TERM_MAX_BYTES;
-    int err = read_all(&boot->bytes, fd);
-    close(fd);
-    return err ? err : check(boot);
 }
 
 int boot_take(struct boot *boot, struct buf *bytes)
@@ -147,7 +127,7 @@ void boot_fini(struct boot *boot)
     buf_fini(&boot->bytes);
 }
 
-/* --- the node's side: starting --- */
+/* --- starting --- */
 
 /* The behaviour "@boot" is defined in lua/dozor/boot/entry_points.lua. */
 int boot_without_script(struct dz_host *host)

@@ -1,6 +1,8 @@
 /* check.c - `dozor check`: validates a behaviour, a supervisor spec or a cluster config without starting it.
  * Threads: the main thread.
  * Fails:   problems are reported on stderr, and the exit code is 1. */
+#include "cli/check.h"
+
 #include <errno.h>
 #include <fnmatch.h>
 #include <fts.h>
@@ -14,6 +16,7 @@
 #include "base/err.h"
 #include "base/near.h"
 #include "cli/cli.h"
+#include "cli/node_config.h"
 #include "supervisor/machine/spec.h"
 #include "term/read.h"
 #include "vm/eval.h"
@@ -99,7 +102,7 @@ static int check_dirs(const char *path, const char *field, const struct string_l
     return code;
 }
 
-static int check_files(const char *path, const struct up_settings *up)
+int cli_check_files(const char *path, const struct up_settings *up, const struct up_node *only)
 {
     char field[48];
     int code = check_dirs(path, "behaviors", &up->behaviors);
@@ -107,6 +110,8 @@ static int check_files(const char *path, const struct up_settings *up)
     code |= check_there(path, "cluster.tls.key", up->cluster.tls_key, false);
     code |= check_there(path, "cluster.tls.ca", up->cluster.tls_ca, false);
     for (size_t i = 0; i < up->node_count; i++) {
+        if (only && only != &up->nodes[i])
+            continue;
         snprintf(field, sizeof field, "nodes[%zu].script", i + 1);
         code |= check_there(path, field, up->nodes[i].script, false);
         snprintf(field, sizeof field, "nodes[%zu].behaviors", i + 1);
@@ -221,7 +226,7 @@ static int check_lists(struct place p, const struct up_settings *up)
 }
 
 /* Checks the plug-ins and the specs. The plug-ins register their selectors with a host that never starts. */
-static int check_with_plugins(const char *path, const struct up_settings *up)
+int cli_check_supervisors(const char *path, const struct up_settings *up)
 {
     struct host_settings settings;
     dz_host *host;
@@ -247,8 +252,9 @@ static int check_config(const char *path, const struct buf *value)
     int code = err ? EXIT_FAILED : 0;
     if ((err = up_settings_resolve(&up, path)) != OK)
         code = cli_fail(EXIT_FAILED, "%s", err_text(err));
-    code |= check_with_plugins(path, &up);
-    code |= check_files(path, &up);
+    code = code ? code : node_config_check(path, &up, NULL, SECRET_ADVISED);
+    code |= cli_check_supervisors(path, &up);
+    code |= cli_check_files(path, &up, NULL);
     cli_warn_old_names(path, up.old_names);
     up_settings_fini(&up);
     return code ? code : good(path, "cluster config");

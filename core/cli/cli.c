@@ -21,6 +21,7 @@
 #include "vm/eval.h"
 
 #define MAX_NAMES  64u
+#define SECRET_MAX 4096
 #define PREFIX     "DOZOR_"
 #define PREFIX_LEN (sizeof PREFIX - 1)
 
@@ -57,6 +58,40 @@ int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t 
     return OK;
 }
 
+/* Returns the reason why the file's contents are not a valid secret, or NULL. errno must still be that of the
+ * read. */
+static const char *check_secret(FILE *f, const char *secret, size_t len)
+{
+    if (!f || ferror(f))
+        return strerror(errno);
+    if (len > SECRET_MAX)
+        return "the secret is longer than 4096 bytes";
+    if (len == 0)
+        return "the file is empty";
+    return memchr(secret, 0, len) ? "the file contains a NUL byte; the secret must be text" : NULL;
+}
+
+int cli_read_secret(char **out, const char *path, struct buf *why)
+{
+    char secret[SECRET_MAX + 1];
+    FILE *f = fopen(path, "rb");
+    size_t len = f ? fread(secret, 1, sizeof secret, f) : 0;
+    bool is_whole = !f || getc(f) == EOF;
+    while (is_whole && len > 0 && (secret[len - 1] == '\n' || secret[len - 1] == '\r'))
+        len--;
+    const char *bad = check_secret(f, secret, len);
+    if (f)
+        fclose(f);
+    if (bad) {
+        buf_printf(why, "%s: %s", path, bad);
+    } else {
+        mem_free(*out);
+        *out = mem_strndup(secret, len);
+    }
+    explicit_bzero(secret, sizeof secret);
+    return bad ? ERR_CONFIG : *out ? OK : ERR_NOMEM;
+}
+
 bool cli_is_directory(const char *path)
 {
     struct stat st;
@@ -80,6 +115,12 @@ void cli_directory_of(const char *path, char *out, size_t size)
         snprintf(out, size, ".");
 }
 
+/* Returns the option at this position of a list, or NULL at the end of the list. */
+static const struct cli_option *option_at(const struct cli_option *o)
+{
+    return o && !o->name ? o->more : o;
+}
+
 static void print_option(const char *name, const char *value, const char *help)
 {
     char left[48];
@@ -91,7 +132,7 @@ void cli_help(const struct cli_command *command)
 {
     char name[32];
     printf("usage: dozor %s\n\n%s\n\n", command->usage, command->help);
-    for (const struct cli_option *o = command->options; o && o->name; o++)
+    for (const struct cli_option *o = option_at(command->options); o; o = option_at(o + 1))
         if (o->help)
             print_option(o->name, o->value, o->help);
     for (size_t i = 0; command->host_options && i < HOST_FIELDS; i++)
@@ -115,7 +156,7 @@ static const char *find_name(const char *const *names, const char *word)
 
 static const struct cli_option *find_option(const struct cli_command *command, const char *word)
 {
-    for (const struct cli_option *o = command->options; o && o->name; o++)
+    for (const struct cli_option *o = option_at(command->options); o; o = option_at(o + 1))
         if (is_named(word, o->name))
             return o;
     return NULL;
@@ -146,7 +187,7 @@ static void add_name(struct listed *listed, const char *name)
 static void list_options(struct listed *listed, const struct cli_command *command)
 {
     memset(listed, 0, sizeof *listed);
-    for (const struct cli_option *o = command->options; o && o->name; o++)
+    for (const struct cli_option *o = option_at(command->options); o; o = option_at(o + 1))
         if (o->help)
             add_name(listed, o->name);
     for (size_t i = 0; command->host_options && i < HOST_FIELDS; i++)
@@ -238,14 +279,15 @@ const char *cli_variable(const char *option, char name[static CLI_VARIABLE_MAX])
 }
 
 /* Empty elements are skipped, so that "$DOZOR_PLUGIN:new.so" is valid even if the variable was unset. */
-static int parse_path_list(const struct cli_option *o, void *ctx, const char *variable, const char *value)
+static int parse_list(const struct cli_option *o, void *ctx, const char *variable, const char *value)
 {
     char *rest, *copy = mem_strndup(value, strlen(value));
     int code = 0;
     if (!copy)
         return cli_fail(EXIT_FAILED, "%s", err_text(ERR_NOMEM));
-    for (char *path = strtok_r(copy, ":", &rest); path && !code; path = strtok_r(NULL, ":", &rest))
-        code = parse_option(o, ctx, variable, path);
+    for (char *item = strtok_r(copy, o->separator, &rest); item && !code;
+         item = strtok_r(NULL, o->separator, &rest))
+        code = parse_option(o, ctx, variable, item);
     mem_free(copy);
     return code;
 }
@@ -271,8 +313,8 @@ static int parse_variable(const struct cli_command *command, const char *option,
         return parse_host_option(host, option, variable, value);
     if (!o->value)
         return parse_flag(o, ctx, variable, value);
-    if (find_name(command->path_lists, option))
-        return parse_path_list(o, ctx, variable, value);
+    if (o->separator)
+        return parse_list(o, ctx, variable, value);
     return parse_option(o, ctx, variable, value);
 }
 
@@ -403,10 +445,20 @@ static int check_plugins(const char *path, const struct string_list *plugins)
     return 0;
 }
 
+int cli_parse_config(const char *path, const char *hint, struct up_settings *up, const uint8_t *data,
+                     size_t len)
+{
+    struct field_error error;
+    int err = up_settings_read(up, data, len, &error);
+    if (err)
+        return cli_fail(EXIT_FAILED, "%s: %s: %s%s", path, err_name(err), error.message, hint);
+    err = up_settings_resolve(up, path);
+    return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
+}
+
 int cli_read_config(const char *path, const char *hint, struct up_settings *up, struct buf *value)
 {
     struct buf message;
-    struct field_error error;
     enum eval_kind kind;
     buf_init(&message);
     int err = eval_file(path, &kind, value, &message);
@@ -415,14 +467,11 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
     else if (kind != EVAL_CONFIG)
         err = cli_fail(ERR_CONFIG, "%s: the file does not return a cluster config%s", path,
                        kind == EVAL_SCRIPT && !*hint ? "; use `dozor run` to run a script" : hint);
-    else if ((err = up_settings_read(up, value->data, value->len, &error)) != OK)
-        cli_fail(0, "%s: %s: %s%s", path, err_name(err), error.message, hint);
-    else if ((err = up_settings_resolve(up, path)) != OK)
-        cli_fail(0, "%s", err_text(err));
-    else
-        cli_warn_old_names(path, up->old_names);
     buf_fini(&message);
-    return err ? EXIT_FAILED : check_plugins(path, &up->plugins);
+    if (err || cli_parse_config(path, hint, up, value->data, value->len))
+        return EXIT_FAILED;
+    cli_warn_old_names(path, up->old_names);
+    return check_plugins(path, &up->plugins);
 }
 
 int cli_run_lua(const char *module, const struct build *b)

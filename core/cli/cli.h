@@ -26,6 +26,8 @@ struct cli_option {
      * and otherwise a uint64_t from `least` to `most`. */
     size_t offset;
     uint64_t least, most;
+    const char *separator;         /* if not NULL, the option's variable is a list with this separator */
+    const struct cli_option *more; /* in the last entry, which has no name: the list continues with these */
 };
 
 struct cli_command {
@@ -39,8 +41,6 @@ struct cli_command {
     bool host_options;   /* the command also accepts the host options */
     /* Each option that the help lists can also come from a variable: --log-level from DOZOR_LOG_LEVEL. */
     bool reads_variables;
-    /* The options whose variable is a list of paths, separated by colons. Ends with NULL; may be NULL. */
-    const char *const *path_lists;
     /* If not NULL, the first positional argument is a script, and the words after it are its arguments, even
      * if they look like options. These options are refused there, unless they follow "--". Ends with NULL. */
     const char *const *refused_after_script;
@@ -67,6 +67,9 @@ const char *cli_option_name(const struct field *f, char out[static 32]);
 int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why);
 /* Appends an option's value to `dirs`. Fails with ERR_CONFIG, and sets `why`, unless it is a directory. */
 int cli_parse_directory(struct string_list *dirs, const char *value, struct buf *why);
+/* Replaces *out with the secret in a file: its contents without trailing newlines. Fails with ERR_CONFIG, and
+ * sets `why`. */
+int cli_read_secret(char **out, const char *path, struct buf *why);
 bool cli_is_directory(const char *path);
 /* Writes the directory of a file's path. It is "." for a bare name or NULL. */
 void cli_directory_of(const char *path, char *out, size_t size);
@@ -93,6 +96,9 @@ int cli_fail(int code, const char *format, ...) __attribute__((format(printf, 2,
  * config in `value`. The caller frees both, even after a failure. Errors are printed on stderr, followed by
  * `hint`. Returns 0 or EXIT_FAILED. */
 int cli_read_config(const char *path, const char *hint, struct up_settings *up, struct buf *value);
+/* Like cli_read_config, for a config that has already been evaluated. */
+int cli_parse_config(const char *path, const char *hint, struct up_settings *up, const uint8_t *data,
+                     size_t len);
 /* Calls the `main` function of a module in lua/dozor/cli. The function receives the value that the builder
  * `b` has written. Returns the module's exit code. */
 int cli_run_lua(const char *module, const struct build *b);

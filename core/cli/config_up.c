@@ -55,6 +55,14 @@ static int check_supervisors(struct fields *x, const struct read *r, void *targe
     return OK;
 }
 
+static int check_host(struct fields *x, const struct read *r, void *target)
+{
+    struct host_settings unused;
+    struct read copy = *r;
+    (void)target;
+    return host_settings_read(&unused, x, &copy);
+}
+
 #define NODE(member) offsetof(struct up_node, member)
 static const struct field node_fields[] = {
     {"id", FIELD_STRING, .at = NODE(id), .check = check_id},
@@ -64,6 +72,7 @@ static const struct field node_fields[] = {
     {"behaviors", FIELD_STRINGS, .at = NODE(behaviors)},
     {"restart", FIELD_BOOL, .at = NODE(restart)},
     {"supervisors", FIELD_TERM, .at = NODE(supervisors), .check = check_supervisors},
+    {"host", FIELD_TERM, .at = NODE(host), .check = check_host},
 };
 #define NODE_FIELDS (sizeof node_fields / sizeof node_fields[0])
 
@@ -125,10 +134,14 @@ static int read_host(struct fields *x, struct read *r, void *target)
     return host_settings_read(&((struct up_settings *)target)->host, x, r);
 }
 
-/* The common settings are incomplete without a node id, so they are validated later, by check_nodes. */
+/* The common settings are incomplete without a node id, so they are validated later (node_config.h). */
 static int read_cluster_part(struct fields *x, struct read *r, void *target)
 {
-    return cluster_settings_read_part(&((struct up_settings *)target)->cluster, x, r);
+    struct cluster_settings *s = &((struct up_settings *)target)->cluster;
+    int err = cluster_settings_read_part(s, x, r);
+    if (!err && s->secret && s->secret_file)
+        return fields_fail(x, ERR_CONFIG, "secret and secret_file are mutually exclusive; set only one");
+    return err;
 }
 
 #define UP(member) offsetof(struct up_settings, member)
@@ -192,18 +205,13 @@ static int check_own_names(struct fields *x, const struct up_settings *s, size_t
     return OK;
 }
 
-/* Validates the complete cluster settings of each node before any node starts. */
-static int check_nodes(struct fields *x, struct up_settings *s)
+static int check_nodes(struct fields *x, const struct up_settings *s)
 {
     int err = OK;
     for (size_t i = 0; i < s->node_count && !err; i++) {
-        err = cluster_settings_set_id(&s->cluster, s->nodes[i].id, x->error);
         size_t list = fields_enter(x, "nodes");
         fields_enter_index(x, (uint32_t)i + 1);
-        if (!err)
-            err = cluster_settings_check(&s->cluster, x);
-        if (!err)
-            err = check_own_names(x, s, i);
+        err = check_own_names(x, s, i);
         fields_leave(x, list);
     }
     return err;
@@ -288,6 +296,7 @@ int up_settings_resolve(struct up_settings *s, const char *config_path)
     err = err ? err : resolve(config_path, &s->cluster.tls_cert);
     err = err ? err : resolve(config_path, &s->cluster.tls_key);
     err = err ? err : resolve(config_path, &s->cluster.tls_ca);
+    err = err ? err : resolve(config_path, &s->cluster.secret_file);
     for (size_t i = 0; i < s->node_count && !err; i++) {
         err = resolve(config_path, &s->nodes[i].script);
         err = err ? err : resolve_list(config_path, &s->nodes[i].behaviors);

@@ -1,5 +1,8 @@
 /* launcher.h - validates the config of `dozor up` and passes the config to lua/dozor/cli/up.lua, which runs
- * the nodes.
+ * the nodes. Each node is a `dozor up --node` that gets the evaluated config in a message. The message is the
+ * map { config = the config's value, options = the launcher's host options }. After a restart, the last good
+ * value of the config follows, of which only the supervisors are used. A command line would show a password
+ * in these to all users.
  * Threads: the main thread.
  * Fails:   with exit code 1 if the config is invalid or a node cannot be started. */
 #ifndef CLI_LAUNCHER_H
@@ -7,10 +10,15 @@
 
 #include "cli/cli.h"
 
-#define LAUNCHER_SLACK_MS 5000u /* a node that exceeds its shutdown_timeout_ms by this much is killed */
-
-/* Runs `program` for each node of the config at `path`, until the first node ends or a signal stops the
- * cluster. Returns the exit code. The options in `host` take precedence over those in the config. */
+/* Runs `program` for each node of the config at `path`, until the cluster ends or a signal stops it.
+ * Returns the exit code. The options in `host` take precedence over those in the config. */
 int launcher_run(const char *program, const char *path, const struct cli_host *host);
+/* For the node `id`: reads the launcher's message from `fd`, which it closes. Fills `up`, which must be zeroed, and
+ * replaces `options`. Returns 0 or EXIT_FAILED. */
+int launcher_read(int fd, const char *path, const char *id, struct up_settings *up,
+                  struct string_list *options);
+/* For the process that the launcher starts before a restart: evaluates the config again, and writes its value
+ * to the file `fd` if it is valid. Returns 0 or EXIT_FAILED. */
+int launcher_evaluate(int fd, const char *path);
 
 #endif

@@ -1,4 +1,4 @@
-/* run.c - `dozor run`: runs one host, from parsing its options to returning its exit code.
+/* run.c - `dozor run`, and each node of `dozor up`: runs one host, from parsing its options to returning its exit code.
  * Owns:    the host, and the main thread's loop with its signal handles.
  * Threads: the main thread.
  * Fails:   with exit code 2 after a usage error, and 1 if the host cannot be started. */
@@ -15,16 +15,16 @@
 #include "api/control.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "cli/attributes.h"
 #include "cli/boot.h"
 #include "cli/cli.h"
 #include "api/host.h"
-#include "cli/launcher.h"
 #include "cli/notify.h"
+#include "cli/run.h"
 #include "cli/signals.h"
 #include "api/values.h"
 #include "sched/dump.h"
 
-#define SECRET_MAX            4096
 #define SHUTDOWN_DELAY_MAX_MS 3600000u
 
 enum stop {
@@ -34,17 +34,8 @@ enum stop {
 };
 
 struct run {
-    struct cli_host host_options;
-    struct string_list behaviors;
-    struct string_list plugins;
-    struct cluster_settings cluster;
-    const char *config_path; /* the cluster config, if `dozor up` has started this node */
+    struct run_settings *settings;
     bool joins;
-    bool keep;
-    bool watch;
-    int boot_fd; /* the pipe with the boot message, or -1 */
-    int life_fd; /* a pipe that the launcher closes to stop this host, or -1 */
-    uint64_t shutdown_delay_ms;
     enum stop stop;
     struct boot boot;
     dz_host *host;
@@ -65,30 +56,30 @@ struct run {
 
 static int parse_node(void *ctx, const char *value, struct buf *why)
 {
-    struct run *run = ctx;
+    struct run_settings *s = ctx;
     struct field_error error;
-    int err = cluster_settings_set_id(&run->cluster, value, &error);
+    int err = cluster_settings_set_id(&s->cluster, value, &error);
     if (err)
         buf_printf(why, "%s", error.message + strlen(error.field) + 2); /* skips the prefix "node: " */
-    run->joins = true;
+    s->node = value;
     return err;
 }
 
 static int parse_listen(void *ctx, const char *value, struct buf *why)
 {
-    struct run *run = ctx;
+    struct run_settings *s = ctx;
     if (!config_is_host_and_port(value)) {
         buf_printf(why, "expected HOST:PORT, got '%s'", value);
         return ERR_CONFIG;
     }
-    mem_free(run->cluster.listen);
-    run->cluster.listen = mem_strndup(value, strlen(value));
-    return run->cluster.listen ? OK : ERR_NOMEM;
+    mem_free(s->cluster.listen);
+    s->cluster.listen = mem_strndup(value, strlen(value));
+    return s->cluster.listen ? OK : ERR_NOMEM;
 }
 
 static int parse_seeds(void *ctx, const char *value, struct buf *why)
 {
-    struct run *run = ctx;
+    struct run_settings *s = ctx;
     while (*value) {
         size_t len = strcspn(value, ",");
         const char *reason = "";
@@ -96,7 +87,7 @@ static int parse_seeds(void *ctx, const char *value, struct buf *why)
             buf_printf(why, "'%.*s' is not a valid node id (name@host:port): %s", (int)len, value, reason);
             return ERR_NODEID;
         }
-        int err = string_list_push(&run->cluster.seeds, value, len);
+        int err = string_list_push(&s->cluster.seeds, value, len);
         if (err)
             return err;
         value += len + (value[len] == ',');
@@ -104,94 +95,47 @@ static int parse_seeds(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
-/* Returns the reason why the file's contents are not a valid secret, or NULL. errno must still be that of the
- * read. */
-static const char *check_secret(FILE *f, const char *secret, size_t len)
-{
-    if (!f || ferror(f))
-        return strerror(errno);
-    if (len > SECRET_MAX)
-        return "the secret is longer than 4096 bytes";
-    if (len == 0)
-        return "the file is empty";
-    return memchr(secret, 0, len) ? "the file contains a NUL byte; the secret must be text" : NULL;
-}
-
-/* The secret is the file's contents without trailing newlines. */
-static int read_secret(char **out, const char *value, struct buf *why)
-{
-    char secret[SECRET_MAX + 1];
-    FILE *f = fopen(value, "rb");
-    size_t len = f ? fread(secret, 1, sizeof secret, f) : 0;
-    bool is_whole = !f || getc(f) == EOF;
-    while (is_whole && len > 0 && (secret[len - 1] == '\n' || secret[len - 1] == '\r'))
-        len--;
-    const char *bad = check_secret(f, secret, len);
-    if (f)
-        fclose(f);
-    if (bad) {
-        buf_printf(why, "%s: %s", value, bad);
-    } else {
-        mem_free(*out);
-        *out = mem_strndup(secret, len);
-    }
-    explicit_bzero(secret, sizeof secret);
-    return bad ? ERR_CONFIG : *out ? OK : ERR_NOMEM;
-}
-
 static int parse_secret_file(void *ctx, const char *value, struct buf *why)
 {
-    return read_secret(&((struct run *)ctx)->cluster.secret, value, why);
+    return cli_read_secret(&((struct run_settings *)ctx)->cluster.secret, value, why);
 }
 
 static int parse_accepted_secret_file(void *ctx, const char *value, struct buf *why)
 {
-    return read_secret(&((struct run *)ctx)->cluster.accepted_secret, value, why);
+    return cli_read_secret(&((struct run_settings *)ctx)->cluster.accepted_secret, value, why);
 }
 
 static int parse_behaviors(void *ctx, const char *value, struct buf *why)
 {
-    return cli_parse_directory(&((struct run *)ctx)->behaviors, value, why);
+    return cli_parse_directory(&((struct run_settings *)ctx)->behaviors, value, why);
 }
 
 static int parse_plugin(void *ctx, const char *value, struct buf *why)
 {
-    struct run *run = ctx;
+    struct run_settings *s = ctx;
     (void)why;
-    return string_list_push(&run->plugins, value, strlen(value));
+    return string_list_push(&s->plugins, value, strlen(value));
 }
 
-static int parse_boot_fd(void *ctx, const char *value, struct buf *why)
+static int parse_attribute(void *ctx, const char *value, struct buf *why)
 {
-    struct run *run = ctx;
-    (void)why;
-    run->boot_fd = atoi(value);
-    run->life_fd = run->boot_fd + 1;
-    return OK;
-}
-
-static int parse_boot_config(void *ctx, const char *value, struct buf *why)
-{
-    struct run *run = ctx;
-    (void)why;
-    run->config_path = value;
-    return OK;
+    return attributes_set(&((struct run_settings *)ctx)->cluster.attributes, value, why);
 }
 
 static int parse_watcher_fd(void *ctx, const char *value, struct buf *why)
 {
-    struct run *run = ctx;
+    struct run_settings *s = ctx;
     (void)why;
-    run->life_fd = atoi(value);
+    s->life_fd = atoi(value);
     return OK;
 }
 
-static const struct cli_option run_options[] = {
-    {"--node", "NAME@HOST:PORT", "join a cluster with this node id before running the script",
-     .take = parse_node},
+const struct cli_option run_common_options[] = {
     {"--listen", "HOST:PORT", "listen on this address instead of the one in the node id",
      .take = parse_listen},
     {"--seeds", "ID,ID", "nodes to contact when joining the cluster", .take = parse_seeds},
+    {"--attribute", "KEY=VALUE", "give the node an attribute, for selectors (may be repeated)",
+     .take = parse_attribute, .separator = ","},
     {"--secret-file", "FILE",
      "read the cluster secret from this file (at least 32 bytes, except on loopback)",
      .take = parse_secret_file},
@@ -199,20 +143,24 @@ static const struct cli_option run_options[] = {
      "also accept nodes that use this secret, while the secret is being changed",
      .take = parse_accepted_secret_file},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)",
-     .take = parse_behaviors},
+     .take = parse_behaviors, .separator = ":"},
     {"--plugin", "FILE.so", "load a plug-in with C behaviours and selectors (may be repeated)",
-     .take = parse_plugin},
+     .take = parse_plugin, .separator = ":"},
     {"--keep", NULL, "keep running after the last supervisor gives up, instead of exiting with code 1",
-     .offset = offsetof(struct run, keep)},
-    {"--watch", NULL, "restart when a .lua file under the script's directory changes",
-     .offset = offsetof(struct run, watch)},
+     .offset = offsetof(struct run_settings, keep)},
+    {"--watch", NULL, "restart when a .lua file under the directory of the script or config changes",
+     .offset = offsetof(struct run_settings, watch)},
     {"--shutdown-delay-ms", "N",
      "after a signal, fail /readyz but keep serving this long before the shutdown (default 0)",
-     .offset = offsetof(struct run, shutdown_delay_ms), .most = SHUTDOWN_DELAY_MAX_MS},
-    {"--boot-fd", "N", NULL, .take = parse_boot_fd},            /* used by `dozor up`; see boot.h */
-    {"--boot-config", "FILE", NULL, .take = parse_boot_config}, /* used by `dozor up` */
-    {"--watcher-fd", "N", NULL, .take = parse_watcher_fd},      /* used by lua/dozor/cli/watch.lua */
+     .offset = offsetof(struct run_settings, shutdown_delay_ms), .most = SHUTDOWN_DELAY_MAX_MS},
+    {"--watcher-fd", "N", NULL, .take = parse_watcher_fd}, /* used by lua/dozor/cli/watch.lua */
     {0},
+};
+
+static const struct cli_option run_options[] = {
+    {"--node", "NAME@HOST:PORT", "join a cluster with this node id before running the script",
+     .take = parse_node},
+    {.more = run_common_options},
 };
 
 /* --- the host --- */
@@ -232,22 +180,22 @@ static int add_dir(struct run *run, const char *dir, const char *name)
 static int add_dirs(struct run *run, const char *script)
 {
     char dir[4096];
-    cli_directory_of(script ? script : run->config_path, dir, sizeof dir);
+    cli_directory_of(script ? script : run->settings->config_path, dir, sizeof dir);
     bool is_elsewhere = strcmp(dir, ".") != 0;
     int err = host_set_script_dir(&run->host->core, dir);
     err = err ? err : add_dir(run, dir, "behaviors");
-    if (!err && is_elsewhere && !run->config_path)
+    if (!err && is_elsewhere && !run->settings->config_path)
         err = add_dir(run, "behaviors", "");
-    for (size_t i = 0; i < run->behaviors.count && !err; i++)
-        err = behaviors_add_dir(&run->host->core.behaviors, run->behaviors.items[i]);
-    if (!err && is_elsewhere && run->config_path)
+    for (size_t i = 0; i < run->settings->behaviors.count && !err; i++)
+        err = behaviors_add_dir(&run->host->core.behaviors, run->settings->behaviors.items[i]);
+    if (!err && is_elsewhere && run->settings->config_path)
         err = add_dir(run, "behaviors", "");
     return err;
 }
 
 static int make_host(struct run *run, const char *script)
 {
-    struct host_settings *settings = &run->host_options.settings;
+    struct host_settings *settings = &run->settings->host.settings;
     /* This path refers to the running executable even after the file has been replaced on disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
     /* A subprocess must not inherit the node's id, or a password in the store's URL. */
@@ -257,16 +205,16 @@ static int make_host(struct run *run, const char *script)
     unsetenv(HOST_READ_KEY_VARIABLE);
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
-    run->host->core.shutdown.keep = run->keep;
+    run->host->core.shutdown.keep = run->settings->keep;
     boot_share(&run->boot, &run->host->core.vm_shared);
     err = add_dirs(run, script);
     if (err)
         return cli_fail(EXIT_FAILED, "%s", dz_error_text(err));
-    for (size_t i = 0; i < run->plugins.count; i++) {
+    for (size_t i = 0; i < run->settings->plugins.count; i++) {
         char *why = NULL;
-        err = dz_host_load_plugin(run->host, run->plugins.items[i], &why);
+        err = dz_host_load_plugin(run->host, run->settings->plugins.items[i], &why);
         if (err) {
-            cli_fail(0, "%s: %s", run->plugins.items[i], why ? why : dz_error_text(err));
+            cli_fail(0, "%s: %s", run->settings->plugins.items[i], why ? why : dz_error_text(err));
             free(why);
             return EXIT_FAILED;
         }
@@ -300,7 +248,7 @@ static int cluster_config(struct run *run, dz_builder *config)
         dz_builder_copy(config, &reader);
         return dz_builder_error(config);
     }
-    return cluster_settings_write(&run->cluster, &config->buf);
+    return cluster_settings_write(&run->settings->cluster, &config->buf);
 }
 
 /* --- the main thread's loop --- */
@@ -349,16 +297,16 @@ static void stop_host_after_delay(void *ctx)
     struct run *run = ctx;
     struct host *host = &run->host->core;
     char delay_ms[24];
-    if (!run->shutdown_delay_ms || run->stop != STOP_NONE || host_shutdown_begun(&host->shutdown)) {
+    if (!run->settings->shutdown_delay_ms || run->stop != STOP_NONE || host_shutdown_begun(&host->shutdown)) {
         stop_host(run);
         return;
     }
     run->stop = STOP_DELAYED;
     atomic_store(&host->shutdown.is_announced, true);
-    snprintf(delay_ms, sizeof delay_ms, "%" PRIu64, run->shutdown_delay_ms);
+    snprintf(delay_ms, sizeof delay_ms, "%" PRIu64, run->settings->shutdown_delay_ms);
     log_info(&host->log, "shutting down after a delay; the node is no longer ready, but keeps serving",
              LOG_NUMBER("delay_ms", delay_ms), NULL);
-    uv_timer_start(&run->delay, on_delay_passed, run->shutdown_delay_ms, 0);
+    uv_timer_start(&run->delay, on_delay_passed, run->settings->shutdown_delay_ms, 0);
 }
 
 /* The launcher has closed its end of the pipe, either to request a stop or because it has exited. SIGALRM
@@ -375,9 +323,9 @@ static void on_launcher(uv_poll_t *poll, int status, int events)
 
 static void watch_launcher(struct run *run)
 {
-    if (run->life_fd < 0)
+    if (run->settings->life_fd < 0)
         return;
-    uv_poll_init(&run->loop, &run->life, run->life_fd);
+    uv_poll_init(&run->loop, &run->life, run->settings->life_fd);
     run->life.data = run;
     uv_poll_start(&run->life, UV_READABLE | UV_DISCONNECT, on_launcher);
 }
@@ -390,7 +338,7 @@ static int open_loop(struct run *run)
     uv_async_init(&run->loop, &run->wake, on_wake);
     uv_timer_init(&run->loop, &run->delay);
     run->delay.data = run;
-    run->signals.delay_ms = run->shutdown_delay_ms;
+    run->signals.delay_ms = run->settings->shutdown_delay_ms;
     run->signals.stop = stop_host_after_delay;
     run->signals.end_at_once = end_host;
     run->signals.ctx = run;
@@ -484,8 +432,8 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
 
 static int run_script(struct run *run, const char *script, int argc, char **argv)
 {
-    if (run->life_fd >= 0)
-        fcntl(run->life_fd, F_SETFD, FD_CLOEXEC);
+    if (run->settings->life_fd >= 0)
+        fcntl(run->settings->life_fd, F_SETFD, FD_CLOEXEC);
     int code = make_host(run, script);
     if (!code)
         code = open_loop(run);
@@ -496,54 +444,63 @@ static int run_script(struct run *run, const char *script, int argc, char **argv
     return code;
 }
 
-/* Makes this process the launcher of a host that gets the same arguments. */
-static int run_watcher(const char *script, int argc, char **argv)
+int run_watcher(const char *command, const char *path, int argc, char **argv)
 {
     char dir[4096];
     struct build b = BUILD_EMPTY;
-    cli_directory_of(script, dir, sizeof dir);
-    build_map(&b, 2);
+    cli_directory_of(path, dir, sizeof dir);
+    build_map(&b, 3);
+    build_kstring(&b, "command", command);
     build_kstring(&b, "directory", dir);
     build_key(&b, "args");
-    build_array(&b, (uint32_t)argc);
-    for (int i = 0; i < argc; i++)
-        build_cstring(&b, argv[i]);
+    string_list_write(&b, &(struct string_list){argv, (size_t)argc});
     int code = cli_run_lua("dozor.cli.watch", &b);
     build_fini(&b);
     return code;
 }
 
-/* Reads the launcher's boot message. */
-static int follow_launcher(struct run *run)
+int run_node(struct run_settings *s, const char *script, int argc, char **argv)
 {
-    if (boot_read(&run->boot, run->boot_fd))
-        return cli_fail(EXIT_FAILED, "cannot read the node's configuration from the launcher");
-    if (run->boot.store)
-        snprintf(run->host_options.settings.store, STORE_MAX, "%.*s", (int)run->boot.store_len,
-                 run->boot.store);
-    run->joins = true;
-    return 0;
+    struct run run = {.settings = s, .joins = s->node != NULL};
+    int err = s->boot.len ? boot_take(&run.boot, &s->boot) : OK;
+    int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : run_script(&run, script, argc, argv);
+    bool is_held_up = run.host && atomic_load(&run.host->core.rt.is_held_up);
+    host_free_at_exit(run.host);
+    boot_fini(&run.boot);
+    if (is_held_up) { /* exit() would join libuv's threads, which may be blocked in a DNS lookup */
+        fflush(NULL);
+        _exit(code < 0 ? 0 : code);
+    }
+    return code;
 }
 
-static void run_fini(struct run *run)
+void run_settings_init(struct run_settings *s)
 {
-    host_free_at_exit(run->host);
-    boot_fini(&run->boot);
-    string_list_fini(&run->host_options.given);
-    string_list_fini(&run->behaviors);
-    string_list_fini(&run->plugins);
-    cluster_settings_fini(&run->cluster);
+    *s = (struct run_settings){.life_fd = -1, .launcher_fd = -1};
+    host_settings_init(&s->host.settings);
+    cluster_settings_init(&s->cluster);
+    buf_init(&s->boot);
+}
+
+void run_settings_fini(struct run_settings *s)
+{
+    string_list_fini(&s->host.given);
+    string_list_fini(&s->behaviors);
+    string_list_fini(&s->plugins);
+    cluster_settings_fini(&s->cluster);
+    buf_fini(&s->boot);
 }
 
 /* Cluster options require --node. A script that joins by itself passes these settings to cluster.start. */
-static int check_joins(const struct run *run)
+static int check_joins(const struct run_settings *s)
 {
-    const char *option = run->cluster.seeds.count       ? "--seeds"
-                         : run->cluster.listen          ? "--listen"
-                         : run->cluster.secret          ? "--secret-file"
-                         : run->cluster.accepted_secret ? "--accepted-secret-file"
-                                                        : NULL;
-    if (!option || run->joins)
+    const char *option = s->cluster.seeds.count       ? "--seeds"
+                         : s->cluster.listen          ? "--listen"
+                         : s->cluster.attributes.data ? "--attribute"
+                         : s->cluster.secret          ? "--secret-file"
+                         : s->cluster.accepted_secret ? "--accepted-secret-file"
+                                                      : NULL;
+    if (!option || s->node)
         return 0;
     char variable[CLI_VARIABLE_MAX];
     if (cli_variable(option, variable))
@@ -554,37 +511,25 @@ static int check_joins(const struct run *run)
 
 static int run_main(int argc, char **argv)
 {
-    struct run run;
+    struct run_settings s;
     int first = 0;
-    memset(&run, 0, sizeof run);
-    run.boot_fd = -1;
-    run.life_fd = -1;
-    host_settings_init(&run.host_options.settings);
-    cluster_settings_init(&run.cluster);
-    int code = cli_parse(&cli_run, argc, argv, &run, &run.host_options, &first);
-    if (!code && run.life_fd < 0) /* otherwise the launcher has printed the warnings */
+    run_settings_init(&s);
+    int code = cli_parse(&cli_run, argc, argv, &s, &s.host, &first);
+    if (!code && s.life_fd < 0) /* otherwise the watcher has printed the warnings */
         cli_warn_misspelt_variables(&cli_run);
-    if (!code && run.boot_fd >= 0)
-        code = follow_launcher(&run);
     if (!code)
-        code = check_joins(&run);
-    if (!code && first == argc && run.boot_fd < 0)
+        code = check_joins(&s);
+    if (!code && first == argc)
         code = cli_fail(EXIT_USAGE, "missing script; usage: dozor %s", cli_run.usage);
-    if (!code && first < argc && access(argv[first], R_OK) != 0)
+    if (!code && access(argv[first], R_OK) != 0)
         code = cli_fail(EXIT_FAILED, "%s: %s", argv[first], strerror(errno));
-    if (!code && run.watch && run.life_fd < 0)
-        code = run_watcher(argv[first], argc, argv);
+
+    if (!code && s.watch && s.life_fd < 0)
+        code = run_watcher("run", argv[first], argc, argv);
     else if (!code)
-        code = first < argc ? run_script(&run, argv[first], argc - first - 1, argv + first + 1)
-                            : run_script(&run, NULL, 0, NULL);
-    bool is_held_up = run.host && atomic_load(&run.host->core.rt.is_held_up);
-    run_fini(&run);
-    code = code < 0 ? 0 : code;
-    if (is_held_up) { /* exit() would join libuv's threads, which may be blocked in a DNS lookup */
-        fflush(NULL);
-        _exit(code);
-    }
-    return code;
+        code = run_node(&s, argv[first], argc - first - 1, argv + first + 1);
+    run_settings_fini(&s);
+    return code < 0 ? 0 : code;
 }
 
 const struct cli_command cli_run = {
@@ -599,11 +544,12 @@ const struct cli_command cli_run = {
         "the script name; arguments after the script name are passed to the script as `...` and `arg`.\n"
         "--store, --node and --seeds are refused there, unless they follow `--`, which is not passed on.\n"
         "An option that is not given is read from its environment variable, such as DOZOR_LOG_LEVEL for\n"
-        "--log-level. A flag's variable is true or false. Separate several paths with colons.",
+        "--log-level. A flag's variable is true or false. Separate several paths with colons, and\n"
+        "several attributes with commas. An attribute's value is a string, unless it is true, false or a\n"
+        "number in its shortest form, such as 3 or 0.5. In double quotes, it is always a string.",
     .options = run_options,
     .host_options = true,
     .reads_variables = true,
-    .path_lists = (const char *const[]){"--behaviors", "--plugin", NULL},
     .refused_after_script = (const char *const[]){"--store", "--node", "--seeds", NULL},
     .main = run_main,
 };

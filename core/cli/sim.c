@@ -14,6 +14,7 @@
 #include "base/ascii.h"
 #include "base/err.h"
 #include "cli/cli.h"
+#include "cli/node_config.h"
 #include "cli/sim_run.h"
 #include "term/build.h"
 
@@ -168,6 +169,7 @@ static int read_nodes(const struct sim *sim, const char *path, struct up_setting
     int code = sim->nodes ? make_config(path, sim->nodes, up)
                           : cli_read_config(path, "; use --nodes N to run a script on N nodes", up, &value);
     buf_fini(&value);
+    code = code ? code : node_config_check(path, up, NULL, SECRET_OPTIONAL);
     if (code)
         return code;
     if (up->node_count > SIM_HOSTS_MAX)

@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "cli/node_config.h"
 #include "cli/startup.h"
 
 #define SETTLED_MS   20000u
@@ -144,23 +145,15 @@ static void note(void *ctx, const char *text, size_t len)
     sim_trace_note(&n->run->trace, "%s: %.*s", n->config->id, (int)(len < 900 ? len : 900), text);
 }
 
-/* Returns the store that the config names. The default is a shared database, so that a process can load its
- * state on any node. */
-static const char *store_of(const struct sim_run *run)
+static bool has_database(const struct sim_run *run, int host)
 {
-    const char *given = run->options.up->host.store;
-    return *given ? given : DATABASE;
+    return run->database_users >> host & 1u;
 }
 
-static bool has_database(const struct sim_run *run)
-{
-    return strstr(store_of(run), "://") != NULL;
-}
-
-/* Each host has its own disks, unless the store is a shared database. */
+/* Each host has its own disks, except that all users of the database have those of the first one. */
 static struct sim_disk *disk_of(struct sim_run *run, int host, enum vm_file file)
 {
-    int machine = has_database(run) ? 0 : host;
+    int machine = has_database(run, host) ? __builtin_ctzll(run->database_users) : host;
     struct sim_disk *files[] = {[VM_FILE_STORE] = &run->disks[machine],
                                 [VM_FILE_LEASES] = &run->leases[machine],
                                 [VM_FILE_DEATHS] = &run->deaths[machine],
@@ -357,10 +350,11 @@ static void finished(void *ctx)
 
 static int make_host(struct sim_node *n)
 {
-    struct host_settings settings;
+    struct host_settings settings, configured;
+    node_config_host(&configured, n->up, n->config);
     struct host_drive drive = {
         .env = sim_env_of(&n->own),
-        .log = sim_env_log(&n->own, (enum log_level)n->up->host.log_level),
+        .log = sim_env_log(&n->own, (enum log_level)configured.log_level),
         .network = &network,
         .network_ctx = n,
         .simulation = &n->simulation,
@@ -369,12 +363,12 @@ static int make_host(struct sim_node *n)
         drive.log = (struct log){.sink = capture_line, .ctx = n, .level = LOG_INFO};
     host_settings_init(&settings);
     settings.workers = WORKERS;
-    settings.shutdown_timeout_ms = n->up->host.shutdown_timeout_ms;
-    settings.store_flush = n->up->host.store_flush;
-    settings.store_connections = n->up->host.store_connections;
-    if (!settings.store_connections && n->run->options.swarm && has_database(n->run))
+    settings.shutdown_timeout_ms = configured.shutdown_timeout_ms;
+    settings.store_flush = configured.store_flush;
+    settings.store_connections = configured.store_connections;
+    if (!settings.store_connections && n->run->options.swarm && has_database(n->run, n->index))
         settings.store_connections = 1 + n->run->options.seed % SWARM_CONNECTIONS;
-    snprintf(settings.store, sizeof settings.store, "%s", store_of(n->run));
+    snprintf(settings.store, sizeof settings.store, "%s", *configured.store ? configured.store : DATABASE);
     int err = host_new_with(&n->host, &settings, &drive);
     if (err)
         return err;
@@ -583,7 +577,7 @@ static void begin_faults(struct sim_run *run)
     unsigned kinds = run->options.kinds;
     if (run->options.up->node_count == 1)
         kinds &= ~SIM_PAIR_FAULTS;
-    if (!has_database(run))
+    if (!run->database_users)
         kinds &= ~(1u << SIM_HANG);
     struct sim_world world = {.ctx = run,
                               .hosts = (unsigned)run->options.up->node_count,
@@ -827,6 +821,18 @@ uint64_t sim_run_ms(const struct sim_options *options)
     return options->storm_ms + options->calm_ms + SETTLED_MS;
 }
 
+/* A node's default store is a shared database, so that a process can load its state on any node. */
+static void find_database_users(struct sim_run *run)
+{
+    const struct up_settings *up = run->options.up;
+    for (size_t i = 0; i < up->node_count; i++) {
+        struct host_settings host;
+        node_config_host(&host, up, &up->nodes[i]);
+        if (!*host.store || strstr(host.store, "://"))
+            run->database_users |= UINT64_C(1) << i;
+    }
+}
+
 static void begin(struct sim_run *run, const struct sim_options *options)
 {
     startup_allow_descriptors(RLIM_INFINITY); /* a crashed host keeps those of its event loops */
@@ -836,6 +842,7 @@ static void begin(struct sim_run *run, const struct sim_options *options)
     sim_trace_init(&run->trace, options->trace, &run->now_ns);
     run->net = sim_net_new(&run->rand, &run->now_ns);
     crashes_init(&run->crashes);
+    find_database_users(run);
     begin_faults(run);
 }
 

@@ -68,7 +68,8 @@ struct sim_run {
     struct sim_faults faults;
     char fault_names[128];                 /* see vm_simulation.faults */
     struct sim_node *nodes[SIM_HOSTS_MAX]; /* NULL: the node is down */
-    struct sim_disk disks[SIM_HOSTS_MAX];  /* with a shared database, all hosts use element 0 */
+    uint64_t database_users;               /* a bit mask of the hosts whose store is the shared database */
+    struct sim_disk disks[SIM_HOSTS_MAX];  /* the users of the database share the element of the first one */
     struct sim_disk leases[SIM_HOSTS_MAX]; /* indexed like `disks` */
     struct sim_disk deaths[SIM_HOSTS_MAX]; /* indexed like `disks` */
     struct sim_disk wills[SIM_HOSTS_MAX];  /* one for each host */

@@ -304,8 +304,10 @@ static const struct field cluster_fields[] = {
      .most = HOUR_MS},
     {"attributes", FIELD_TERM, .at = CLUSTER(attributes), .check = fields_check_map},
     {"tls", FIELD_TABLE, .table = tls_fields, .table_count = 3, .check = check_tls},
+    {"secret_file", FIELD_STRING, .at = CLUSTER(secret_file)},
 };
 #define CLUSTER_FIELDS (sizeof cluster_fields / sizeof cluster_fields[0])
+#define START_FIELDS   (CLUSTER_FIELDS - 1) /* cluster.start takes no secret_file */
 
 void cluster_settings_init(struct cluster_settings *s)
 {
@@ -427,7 +429,7 @@ int cluster_settings_read(struct cluster_settings *s, const uint8_t *data, size_
     struct read r;
     fields_init(&x, error, ERR_CONFIG, path);
     read_init(&r, data, len);
-    int err = cluster_settings_read_part(s, &x, &r);
+    int err = fields_read(&x, &r, cluster_fields, START_FIELDS, s, NULL);
     return err ? err : cluster_settings_check(s, &x);
 }
 
@@ -452,6 +454,6 @@ int cluster_settings_write(const struct cluster_settings *s, struct buf *out)
 {
     struct build b;
     build_init(&b, out);
-    fields_write(&b, cluster_fields, CLUSTER_FIELDS, s);
+    fields_write(&b, cluster_fields, START_FIELDS, s);
     return build_done(&b);
 }

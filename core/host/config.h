@@ -70,6 +70,7 @@ struct cluster_settings {
     char *tls_cert;
     char *tls_key;
     char *tls_ca;
+    char *secret_file; /* only in a cluster config; the command line reads it into `secret` */
 };
 
 void cluster_settings_init(struct cluster_settings *s);
@@ -99,6 +100,7 @@ struct up_node {
     struct string_list behaviors; /* additional behaviour directories */
     struct term_copy supervisors; /* the node's own; see `supervisors` of struct up_settings */
     bool restart;
+    struct term_copy host; /* a valid map of host options that override the config's, or empty */
 };
 
 struct up_settings {
@@ -116,9 +118,11 @@ struct up_settings {
 };
 
 void up_settings_fini(struct up_settings *s);
-/* Resolves the relative paths of scripts, behaviours, plug-ins and TLS files against the config's directory. */
+/* Resolves the relative paths of scripts, behaviours, plug-ins, TLS files and the secret's file against the
+ * config's directory. */
 int up_settings_resolve(struct up_settings *s, const char *config_path);
-/* Reads the table that a cluster config file returns. `s` is zeroed or uninitialised memory. */
+/* Reads the table that a cluster config file returns. `s` is zeroed or uninitialised memory. The rules that
+ * involve several cluster settings are not checked, because options may still override those. */
 int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct field_error *error);
 /* Reads the settings and reports every error through `on_error`. Returns the code of the first error. */
 int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, field_report on_error,

@@ -38,7 +38,7 @@ local wait_until = require("support.wait").wait_until
 wait_until(function() return dozor.global.whereis("napper") end)
 '
 
-processes_of() { pgrep -f -- "--behaviors $work/behaviors" || true; }
+processes_of() { pgrep -f -- "--node .* $work/up.lua" || true; }
 none_left() { [ -z "$(processes_of)" ]; }
 
 first_node_gets_the_arguments_and_sets_the_exit_code() {
@@ -162,7 +162,189 @@ LUA
   uses "$((port + 2))" --store "postgresql://app:s3cret@127.0.0.1:$((port + 2))/shop"
 }
 
+# stop PID CODE: stops a launcher or a node gracefully, and checks its exit code.
+stop() {
+  local code=0
+  kill "$1"
+  wait "$1" || code=$?
+  [ "$code" -eq "$2" ] || fail "exit code $code"
+}
+
+one_node_runs_in_this_process_with_the_options_of_run() {
+  local port
+  port="$(free_port 2)"
+  write secret <<<0123456789abcdef0123456789abcdef
+  write main.lua <<'LUA'
+local dozor = require "dozor"
+require("support.wait").wait_until(function() return #dozor.cluster.nodes() == 2 end)
+for _, node in ipairs(dozor.cluster.nodes()) do print(node.name, node.attributes.zone, node.attributes.rack == 3) end
+print("pid", io.open("/proc/self/stat"):read "*n", "store", os.getenv "DOZOR_STORE", ...)
+dozor.shutdown(5)
+LUA
+  write up.lua <<LUA
+local file = io.open("$work/evaluations", "a")
+file:write(os.getenv "DOZOR_NODE" or "-")
+file:close()
+return {
+  cluster = { secret_file = "secret" },
+  host = { workers = 1 },
+  nodes = {
+    { id = "a@127.0.0.1:$port", attributes = { zone = "eu" } },
+    { id = "b@127.0.0.1:$((port + 1))", script = "main.lua", args = { "one" } },
+  },
+}
+LUA
+  start a env DOZOR_NODE=a DOZOR_ATTRIBUTE=rack=3,row=1 DOZOR_SECRET_FILE="$work/secret" "$dozor" up "$work/up.lua"
+  local a="$started" code=0
+  wait_until test -s "$work/evaluations" || fail "a did not start"
+  start b env DOZOR_STORE=memory "$dozor" up --node b --attribute zone=us "$work/up.lua"
+  wait "$started" || code=$?
+  [ "$code" -eq 5 ] || fail "exit code $code"
+  expect b "a	eu	true"
+  expect b "b	us	false"
+  expect b "pid	$started	store	nil	one"
+  [ "$(cat "$work/evaluations")" = a- ] || fail "the config was not evaluated once for each node"
+  stop "$a" 0
+
+  run 2 "$dozor" up --listen 127.0.0.1:1 "$work/up.lua"
+  expect err "--listen is an option of a single node and requires --node NAME"
+}
+
+run_gives_its_node_attributes() {
+  write main.lua <<<'local d = require "dozor" print(d.cluster.node(d.node()).attributes.rack + 1) d.shutdown(0)'
+  run 0 "$dozor" run --node "a@127.0.0.1:$(free_port)" --attribute rack=41 "$work/main.lua"
+  expect out 42
+  run 2 "$dozor" run --attribute rack=41 "$work/main.lua"
+  expect err "--attribute is a cluster option and requires --node"
+}
+
+restart_takes_only_the_supervisors_and_keeps_the_last_good_ones() {
+  local port
+  port="$(free_port)"
+  write behaviors/sayer.lua <<'LUA'
+local dozor = require "dozor"
+return { init = function(word)
+  print(("%s in %s, process %d"):format(word, dozor.cluster.node(dozor.node()).attributes.zone,
+    io.open("/proc/self/stat"):read "*n"))
+  io.stdout:flush()
+  return {}
+end }
+LUA
+  edit() { # WORD STRATEGY
+    write up.lua <<LUA
+local file = io.open("$work/reads", "a")
+file:write "x"
+file:close()
+return {
+  host = { workers = 1 },
+  nodes = { { id = "a@127.0.0.1:$port", restart = true, attributes = { zone = "$1" },
+              supervisors = { { children = { { id = "s", behavior = "sayer", args = { "own $1 one" } } } } } } },
+  supervisors = { { strategy = "$2", children = { { id = "s", behavior = "sayer", args = { "$1" } } } } },
+}
+LUA
+  }
+  has_started() { [ "$(grep -c "$1 in first" "$work/up.log")" -eq "$2" ]; }
+  restarts_with() { # WORD COUNT
+    kill -9 "$(grep -o 'in first, process [0-9]*' "$work/up.log" | tail -1 | grep -o '[0-9]*$')"
+    wait_until has_started "$@" || fail "the node has not started $2 times with $1"
+  }
+  edit first one_for_one
+  start up "$dozor" up "$work/up.lua"
+  wait_until has_started first 1 || fail "it did not start"
+  [ "$(cat "$work/reads")" = x ] || fail "the config was not evaluated once"
+
+  edit second one_for_one
+  restarts_with second 1
+  wait_until has_started "own second one" 1 || fail "the node has not taken its own new supervisors"
+  ! says up "last good" || fail "a valid config was refused"
+  edit third one_for_none
+  restarts_with second 2
+  expect up "supervisors[1]: "
+  expect up "keeps the last good supervisors"
+  write up.lua <<<'os.exit(0) return {}'
+  restarts_with second 3
+
+  write up.lua <<<"io.open('$work/hangs', 'w'):close() while true do end return {}"
+  kill -9 "$(processes_of)"
+  wait_until test -e "$work/hangs" || fail "the config was not evaluated again"
+  stop "$started" 0
+}
+
+# stages: a config whose only node is named by $STAGE, and whose script opens the store when the file `go` exists.
+stages() {
+  local port
+  port="$(free_port 2)"
+  rm -rf "$work/dozor-state"
+  write behaviors/count.lua <<<'return { durable = { "n" }, init = function() return { n = 0 } end }'
+  write main.lua <<LUA
+io.stdout:setvbuf "line"
+print "waiting"
+require("support.wait").wait_until(function() return io.open "$work/go" end)
+require("dozor").supervisor.start_shared { name = "counts", children = { { id = "a", behavior = "count" } } }
+print "serving"
+LUA
+  write up.lua <<LUA
+local ids = { live = "live@127.0.0.1:$port", trial = "trial@127.0.0.1:$((port + 1))" }
+return { host = { workers = 1 }, nodes = { { id = ids[os.getenv "STAGE"], script = "main.lua" } } }
+LUA
+}
+
+store_of_another_launch_is_refused_until_that_has_crashed() {
+  stages
+  touch "$work/go"
+  start live env STAGE=live "$dozor" up --node live "$work/up.lua"
+  wait_until says live serving || fail "it did not start"
+  for option in "" --node=trial; do
+    run 1 env STAGE=trial "$dozor" up $option "$work/up.lua"
+    expect err "up.lua: $work/dozor-state/up.db: the store is in use by the running node live@"
+    ! says out waiting || fail "a node has started"
+  done
+
+  kill -9 "$started" $(pgrep -P "$started")
+  start trial env STAGE=trial "$dozor" up "$work/up.lua"
+  wait_until says trial serving || fail "a crashed launch keeps its store"
+  stop "$started" 0
+}
+
+only_one_of_two_simultaneous_launches_gets_the_store() {
+  stages
+  rm -f "$work/go"
+  for stage in live trial; do
+    start "$stage" env STAGE="$stage" "$dozor" up "$work/up.lua"
+    wait_until says "$stage" waiting || fail "$stage did not start"
+  done
+  touch "$work/go"
+  one_says() { says live "$1" || says trial "$1"; }
+  wait_until one_says "the store is in use by the running node" || fail "neither is refused"
+  wait_until one_says serving || fail "both are refused"
+  ! one_says "node up" || fail "they have joined"
+}
+
+check_and_sim_accept_a_config_whose_secret_comes_later() {
+  write main.lua <<<'assert(require("dozor.core").shutdown_timeout_ms == tonumber((...)))'
+  write up.lua <<'LUA'
+return {
+  host = { shutdown_timeout_ms = 7000 },
+  nodes = {
+    { id = "a@203.0.113.1:4369", script = "main.lua", args = { "7000" } },
+    { id = "b@203.0.113.2:4369", script = "main.lua", args = { "8000" }, host = { shutdown_timeout_ms = 8000 } },
+  },
+}
+LUA
+  run 0 "$dozor" check "$work/up.lua"
+  expect err "warning: nodes[1] needs a secret"
+  run 0 "$dozor" sim --seed 1 --faults none --time-ms 100 --calm-ms 100 "$work/up.lua"
+  run 1 "$dozor" up "$work/up.lua"
+  expect err "nodes[1].id: cannot listen on 203.0.113.1"
+}
+
 run_tests \
+  one_node_runs_in_this_process_with_the_options_of_run \
+  run_gives_its_node_attributes \
+  restart_takes_only_the_supervisors_and_keeps_the_last_good_ones \
+  store_of_another_launch_is_refused_until_that_has_crashed \
+  only_one_of_two_simultaneous_launches_gets_the_store \
+  check_and_sim_accept_a_config_whose_secret_comes_later \
   the_url_of_the_store_is_on_no_command_line_of_a_node \
   first_node_gets_the_arguments_and_sets_the_exit_code \
   error_in_the_first_script_stops_all_nodes_with_1 \

@@ -568,6 +568,8 @@ function Flow.queue(supervisor, id) end
 ---@field listen? string the "host:port" to listen on, if different from the address that other nodes use
 ---@field seeds? string[] the ids of the nodes to contact first; they need not be up yet
 ---@field secret? string authenticates and encrypts connections; at least 32 bytes, except on loopback
+---Only in a cluster config, instead of `secret`: a file that is read as with `--secret-file`.
+---@field secret_file? string
 ---@field accepted_secret? string a second secret that other nodes may use, while `secret` is being changed
 ---@field strict_versions? boolean refuses to run a behaviour whose file differs between the nodes
 ---@field heartbeat_interval_ms? number default 500
@@ -859,7 +861,7 @@ function Flow.queue(supervisor, id) end
 ---@field log_level? "debug"|"info"|"warn"|"error"|false
 
 ---A *cluster config*: the table that a file for `dozor up` or `dozor sim` returns. The paths of its
----scripts, behaviours, plug-ins, store and TLS files are relative to that file.
+---scripts, behaviours, plug-ins, store, secret and TLS files are relative to that file.
 ---@class dozor.UpConfig
 ---@field nodes dozor.UpNode[]
 ---The cluster settings that all nodes share. Each node's name and address come from its `id`.
@@ -886,10 +888,13 @@ function Flow.queue(supervisor, id) end
 ---@field args? string[] the script's arguments
 ---@field attributes? table takes precedence over `cluster.attributes`
 ---@field behaviors? string[] more behaviour directories for this node
----@field restart? boolean if true, `dozor up` restarts the node when it dies
 ---Like the config's `supervisors`, but for this node. A supervisor's name is cluster-wide, so a spec that
 ---runs on several nodes needs a different name on each, or none.
 ---@field supervisors? dozor.SupervisorEntry[]
+---@field host? table host options for this node; each one overrides that of the config's `host`
+---If true, `dozor up` restarts the node when it dies. It has no effect with `--node`, where a service manager
+---does that.
+---@field restart? boolean
 
 ---@alias dozor.EventType
 ---| "supervisor_started" A supervisor has started. Fields: `ref`, `pid`.

@@ -4,7 +4,6 @@
 
 local buffer = require "string.buffer"
 local ffi = require "ffi"
-local node_command = require "dozor.cli.node_command"
 local uv = require "luv"
 
 ffi.cdef [[
@@ -22,6 +21,7 @@ local RESTART_MS, RESTART_MAX_MS = 200, 10000 -- the restart delay doubles while
 local YOUNG_MS = 5000
 local LINE_BYTES = 1024 * 1024 -- a longer line is split
 local READER_MS = 1000 -- after a signal, how long to wait for our remaining output to be read
+local EVALUATE_MS = 10000 -- how long a restart waits for the config to be evaluated again
 local RETRY_MS = 10
 local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- the same values as in core/cli/signals.h
 local PIPE_BYTES = 4096 -- a writable pipe accepts this many bytes without blocking
@@ -30,18 +30,19 @@ local MFD_CLOEXEC = 1
 local FAILED, INTERRUPTED, SIGHUP, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 13, 1, 2
 
 ---@class dozor.Launched
----@field index integer the position in the config; the cluster stops when the first node exits for good
 ---@field id string
 ---@field restarts boolean
----@field boot string the path of the file that contains the node's boot message
----@field words string[] the node's command-line arguments
+---@field stop_ms integer the node is killed if it takes longer to stop
+---@field evaluator? any a luv process handle, while the config is being evaluated for a restart
 ---@field process? any a luv process handle, while the node is running
----@field timer any a luv timer for the restart delay or the stop timeout
+---@field timer any a luv timer for the restart delay, the evaluation or the stop timeout
 ---@field streams? table[] the node's stdout and stderr
 ---@field delay_ms? integer
 
-local nodes, program, stop_ms ---@type dozor.Launched[], string, integer
+local nodes, plan ---@type dozor.Launched[], dozor.cli.UpPlan
+local leader ---@type dozor.Launched? the first node, if the cluster ends with it
 local exit_code, stopping, signalled
+local first_failure ---@type integer? the first nonzero exit code of a node that was not restarted
 local stop_all
 
 -- ------------------------------------------------------------------------------------------------- output --
@@ -159,6 +160,50 @@ local function new_stream(node, sink)
   return stream
 end
 
+-- --------------------------------------------------------------------------------------------- the config --
+
+--- Returns the descriptor of a new anonymous file with these contents, positioned at its start.
+local function anonymous_file(bytes)
+  local fd = ffi.C.memfd_create("config", MFD_CLOEXEC)
+  assert(fd >= 0 and uv.fs_write(fd, bytes, 0) == #bytes, "cannot write the config to a temporary file")
+  return fd
+end
+
+local latest_config = "" -- the encoded value of the last good evaluation after the launch
+
+--- Evaluates the config again, and keeps the result if it is valid. Then calls `done`, unless the cluster
+--- is stopping. Another OS process does the work, because a config may hang or exit.
+local function evaluate_again(node, done)
+  local result, output = anonymous_file "", new_stream(node, sinks[STDERR])
+  local function finish(is_valid)
+    local size = uv.fs_fstat(result).size
+    output.finish()
+    if is_valid and size > 0 then
+      latest_config = uv.fs_read(result, size, 0)
+    elseif not stopping then
+      print_error("cannot use %s; node %s keeps the last good supervisors", plan.path, node.id)
+    end
+    uv.fs_close(result)
+    if not stopping then done() end
+  end
+
+  local args = { "up", "--evaluate-fd", "3", "--", plan.path }
+  local options = { args = args, stdio = { nil, nil, output.pipe, result }, detached = true }
+  node.streams = { output }
+  node.evaluator = uv.spawn(plan.program, options, function(status, signal)
+    node.evaluator:close()
+    node.evaluator = nil
+    if not stopping then node.timer:stop() end
+    finish(status == 0 and signal == 0)
+  end)
+  if not node.evaluator then return finish(false) end
+  output.resume()
+  node.timer:start(EVALUATE_MS, 0, function()
+    print_error("%s has not returned within %d s", plan.path, EVALUATE_MS / 1000)
+    node.evaluator:kill "sigkill"
+  end)
+end
+
 -- ------------------------------------------------------------------------------------------------- a node --
 
 local start
@@ -167,7 +212,7 @@ local function print_end(node, pid, status, signal)
   if signal ~= 0 then
     local name = ffi.string(ffi.C.strsignal(signal))
     print_error("node %s (process %d) was terminated by signal %d (%s)", node.id, pid, signal, name)
-  elseif status ~= 0 or not stopping and node.index ~= 1 then
+  elseif status ~= 0 or not stopping and node ~= leader then
     print_error("node %s (process %d) exited with code %d", node.id, pid, status)
   end
 end
@@ -186,7 +231,17 @@ local function start_again(node)
     node.delay_ms = RESTART_MS
   end
   print_error("restarting node %s", node.id)
-  node.timer:start(node.delay_ms, 0, function() start(node) end)
+  node.timer:start(node.delay_ms, 0, function()
+    evaluate_again(node, function() start(node) end)
+  end)
+end
+
+--- True if some node is running, or is about to be restarted.
+local function has_nodes_left()
+  for _, node in ipairs(nodes) do
+    if node.process or node.timer:is_active() then return true end
+  end
+  return false
 end
 
 local function on_end(node, pid, status, signal)
@@ -197,26 +252,29 @@ local function on_end(node, pid, status, signal)
     stream.finish()
   end
   print_end(node, pid, status, signal)
-  local code = signal ~= 0 and 128 + signal or status
-  local ends_all = node.index == 1 and (not node.restarts or code == 0)
-  if node.index == 1 and (ends_all or stopping) then exit_code = exit_code or code end
   request_stop(node)
-  if ends_all or stopping then return stop_all() end
-  if node.restarts then start_again(node) end
+
+  local code = signal ~= 0 and 128 + signal or status
+  local is_done = node == leader and code == 0
+  if node.restarts and not is_done and not stopping then return start_again(node) end
+  if node == leader then exit_code = exit_code or code end
+  if code ~= 0 then first_failure = first_failure or code end
+  if node == leader or stopping or not has_nodes_left() then stop_all() end
 end
 
 --- Starts a node in its own session, so that Ctrl-C reaches only this process, which stops the nodes in turn.
 function start(node)
-  local boot = uv.fs_open(node.boot, "r", 0)
+  local message = anonymous_file(plan.message .. latest_config)
+  local args = { "up", "--launcher-fd", "3", "--node", node.id, "--", plan.path }
   node.life = uv.new_pipe(false)
   node.streams = { new_stream(node, sinks[STDOUT]), new_stream(node, sinks[STDERR]) }
   node.started_ms = uv.now()
-  local stdio = { nil, node.streams[1].pipe, node.streams[2].pipe, boot, node.life }
+  local stdio = { nil, node.streams[1].pipe, node.streams[2].pipe, message, node.life }
   local process, pid
   local function on_exit(status, signal) on_end(node, pid, status, signal) end
-  process, pid = uv.spawn(program, { args = node.words, stdio = stdio, detached = true }, on_exit)
+  process, pid = uv.spawn(plan.program, { args = args, stdio = stdio, detached = true }, on_exit)
   node.process = process
-  uv.fs_close(boot)
+  uv.fs_close(message)
   if node.process then return resume_reading() end
   print_error("cannot start node %s: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
   exit_code = exit_code or FAILED
@@ -252,16 +310,19 @@ end
 function stop_all()
   stopping = true
   for _, node in ipairs(nodes) do
+    if not node.process then node.timer:stop() end
+    if node.evaluator then node.evaluator:kill "sigkill" end
+  end
+  for _, node in ipairs(nodes) do
     if node.process then
       if node.timer:is_active() then return end -- this node is already stopping
       request_stop(node)
-      node.timer:start(stop_ms, 0, function()
+      node.timer:start(node.stop_ms, 0, function()
         print_error("node %s did not stop in time and was killed", node.id)
         node.process:kill "sigkill"
       end)
       return
     end
-    node.timer:stop()
   end
   if not handles.closed then
     handles.closed = true
@@ -290,6 +351,7 @@ local function watch_signals()
       count = count + 1
       if count == 1 then
         signalled, first_ms = true, uv.now()
+        first_failure = nil -- the cluster has outlived the earlier failures
         stop_all()
       elseif count == 2 and uv.now() - first_ms < TWIN_MS then
         limit:start(TWIN_LIMIT_MS, 0, kill_all)
@@ -302,36 +364,24 @@ end
 
 -- --------------------------------------------------------------------------------------------------- main --
 
---- Writes a boot message to an anonymous file. Returns a path that can be reopened at each restart.
-local function boot_file(message)
-  local fd = ffi.C.memfd_create("boot", MFD_CLOEXEC)
-  assert(fd >= 0 and uv.fs_write(fd, message) == #message, "cannot write a node's boot message")
-  return "/proc/self/fd/" .. fd
-end
-
 ---@class dozor.cli.UpPlan
 ---@field program string
 ---@field path string the path of the config file
 ---@field config table the value that the config file returns
----@field options string[] the host options on the command line: "--workers", "2", ...
----@field boots string[] each node's boot message (core/cli/boot.h)
----@field stop_ms integer a node that takes longer to stop is killed
+---@field message string the first part of each node's message (core/cli/launcher.h)
+---@field stop_ms integer[] for each node, how long it may take to stop
 
---- Runs the cluster until its first node exits or a signal stops it.
----@param plan dozor.cli.UpPlan
+--- Runs the cluster until its leader or its last node exits, or a signal stops it.
+---@param up_plan dozor.cli.UpPlan
 ---@return integer exit_code
-function M.main(plan)
-  nodes, program, stop_ms = {}, plan.program, plan.stop_ms
+function M.main(up_plan)
+  nodes, plan = {}, up_plan
   for index, node in ipairs(plan.config.nodes) do
-    nodes[index] = {
-      index = index,
-      id = node.id,
-      restarts = node.restart == true,
-      boot = boot_file(plan.boots[index]),
-      words = node_command.words(plan, index),
-      timer = uv.new_timer(),
-    }
+    nodes[index] =
+      { id = node.id, restarts = node.restart == true, stop_ms = plan.stop_ms[index], timer = uv.new_timer() }
   end
+  if plan.config.nodes[1].script or next(plan.config.supervisors or {}) then leader = nodes[1] end
+
   retry = uv.new_timer()
   share_reader()
   watch_signals()
@@ -339,7 +389,7 @@ function M.main(plan)
     if not stopping then start(node) end
   end
   uv.run()
-  return exit_code or 0
+  return exit_code or first_failure or 0
 end
 
 return M

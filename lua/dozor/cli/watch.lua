@@ -167,11 +167,11 @@ end
 
 --- Runs until a signal arrives. Returns the exit code of the host that the signal stopped, or 0 if there was
 --- none.
----@param plan { directory: string, args: string[] } the script's directory, and the arguments of `dozor run`
+---@param plan { directory: string, command: "run"|"up", args: string[] } what to watch, and what to run
 ---@return integer exit_code
 function M.main(plan)
   program = assert(uv.exepath())
-  args = { "run", "--watcher-fd", "3", unpack(plan.args) }
+  args = { plan.command, "--watcher-fd", "3", unpack(plan.args) }
   watch_signals()
   watch_files(plan.directory, restart)
   start()

@@ -13,6 +13,7 @@ local M = {}
 ---@field url? string the URL, if the store is a PostgreSQL database
 ---@field path? string the path, if the store is an SQLite file
 ---@field shared? boolean other nodes use the same file
+---@field user? dozor.store.User this node, if the file is shared
 ---@field path_without_node? string the file that this host would have outside a cluster
 ---@field prefix? string the prefix of the table names
 ---@field flush? boolean flush each commit, so that it survives a power failure and not only a crash
@@ -79,7 +80,12 @@ function M.settings()
   if settings.url then return settings end
   settings.path = (M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db"
   settings.shared = M.shared()
-  if not settings.shared then settings.path_without_node = M.directory() .. "/" .. script_name() .. ".db" end
+  if not settings.shared then
+    settings.path_without_node = M.directory() .. "/" .. script_name() .. ".db"
+  elseif core.is_clustered() then
+    settings.user =
+      { id = core.node(), listed = core.configured_nodes and core.unpack(core.configured_nodes) or {} }
+  end
   return settings
 end
 

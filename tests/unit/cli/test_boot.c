@@ -1,4 +1,4 @@
-/* test_boot.c - the settings that a launched node receives through its pipe, and what the first node then starts. */
+/* test_boot.c - the settings that a node of a config gets, and what the first node then starts. */
 #include "hosted.h"
 
 #include "cli/boot.h"
@@ -14,16 +14,12 @@ static void read_up(const char *text)
     buf_fini(&term);
 }
 
-/* Passes the bytes to boot_read through a pipe, as the launcher does. */
 static int read_bytes(struct boot *boot, const void *data, size_t len)
 {
-    int fds[2];
-    assert_int_equal(pipe(fds), 0);
-    assert_int_equal(write(fds[1], data, len), (ssize_t)len);
-    close(fds[1]);
-    int err = boot_read(boot, fds[0]);
-    assert_int_equal(fcntl(fds[0], F_GETFD), -1); /* boot_read has closed it */
-    return err;
+    struct buf bytes;
+    buf_init(&bytes);
+    assert_int_equal(buf_append(&bytes, data, len), 0);
+    return boot_take(boot, &bytes);
 }
 
 static int read_text(struct boot *boot, const char *text)
@@ -102,14 +98,6 @@ static void malformed_boot_data_is_rejected(void **state)
     boot_fini(&boot);
 }
 
-static void a_descriptor_that_cannot_be_read_is_an_error(void **state)
-{
-    struct boot boot;
-    (void)state;
-    assert_int_equal(boot_read(&boot, open("/", O_RDONLY | O_CLOEXEC)), ERR_IO);
-    boot_fini(&boot);
-}
-
 static bool the_last_runs(struct hosted *f)
 {
     return !dz_process_is_none(dz_host_find_process(f->host, "two"));
@@ -185,7 +173,6 @@ int main(void)
         cmocka_unit_test(each_node_gets_its_own_config_and_only_the_first_gets_supervisors),
         cmocka_unit_test(explicit_seeds_are_preserved),
         cmocka_unit_test(malformed_boot_data_is_rejected),
-        cmocka_unit_test(a_descriptor_that_cannot_be_read_is_an_error),
         cmocka_unit_test_setup_teardown(the_supervisors_start_one_after_another, hosted_setup_new,
                                         hosted_teardown),
         cmocka_unit_test_setup_teardown(failed_supervisor_start_exits_with_code_one, hosted_setup_new,

@@ -134,14 +134,12 @@ static void wrong_types_are_reported_with_their_path(void **state)
     refuses("{ host = { workers = -1 } }", ERR_CONFIG, "host.workers", "an integer");
 }
 
-static void node_settings_are_validated_before_any_node_starts(void **state)
+static void host_of_a_node_and_secret_file_are_validated(void **state)
 {
     (void)state;
-    refuses("{ nodes = { { id = \"a@127.0.0.1:9\" }, { id = \"b@10.0.0.1:9\" } } }", ERR_CONFIG, "nodes[2]",
-            "secret");
-    refuses("{ cluster = { suspect_after_ms = 900, down_after_ms = 300 }, nodes = { { id = \"a@127.0.0.1:9\" "
-            "} } }",
-            ERR_CONFIG, "nodes[1]", "suspect_after_ms");
+    refuses("{ nodes = { { id = \"a@127.0.0.1:9\", host = { worker = 1 } } } }", ERR_CONFIG,
+            "nodes[1].host.worker", "did you mean 'workers'?");
+    refuses("{ cluster = { secret = \"s\", secret_file = \"f\" } }", ERR_CONFIG, "cluster", "set only one");
 }
 
 static void at_most_sixty_four_nodes_are_launched(void **state)
@@ -168,7 +166,7 @@ int main(void)
         cmocka_unit_test(each_node_needs_a_unique_id_with_a_port),
         cmocka_unit_test(unknown_keys_are_reported_with_their_path),
         cmocka_unit_test(wrong_types_are_reported_with_their_path),
-        cmocka_unit_test(node_settings_are_validated_before_any_node_starts),
+        cmocka_unit_test(host_of_a_node_and_secret_file_are_validated),
         cmocka_unit_test(at_most_sixty_four_nodes_are_launched),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -3,7 +3,6 @@
 
 #include <signal.h>
 #include "files.h"
-#include "cli/boot.h"
 #include "cli/cli.h"
 #include "cli/launcher.h"
 
@@ -40,6 +39,7 @@ static int launch(struct counted *l, const char *nodes)
     char config[1024], program[sizeof l->files.dir + 16];
     snprintf(program, sizeof program, "%s/program", l->files.dir);
     snprintf(config, sizeof config, "return { nodes = { %s }, %s }", nodes, l->more);
+    files_write(&l->files, "main.lua", "");
     files_write(&l->files, "cluster.lua", config);
     capture_begin(&l->captured);
     int code = launcher_run(program, l->files.path, &l->host);
@@ -47,21 +47,23 @@ static int launch(struct counted *l, const char *nodes)
     return code;
 }
 
-/* Runs the launcher. Every node executes the shell code `program`, in which $name is the name of the node's script. */
+/* Runs the launcher. Every node executes the shell code `program`, in which $name is the node's name. */
 static int run(struct counted *l, const char *nodes, const char *program)
 {
     char text[2048];
-    snprintf(text, sizeof text,
-             "#!/bin/bash\ncd %s\ncat <&3 >\"boot.$$\"\nname=\"${@: -1}\"\nname=\"${name##*/}\"\n%s\n",
-             l->files.dir, program);
+    snprintf(
+        text, sizeof text,
+        "#!/bin/bash\ncd %s\n[ $2 = --launcher-fd ] || exit 1\ncat <&3 >\"message.$$\"\nname=${5%%@*}\n%s\n",
+        l->files.dir, program);
     files_write(&l->files, "program", text);
     assert_int_equal(chmod(l->files.path, 0700), 0);
     return launch(l, nodes);
 }
 
-#define A "{ id = \"a@127.0.0.1:1001\", script = \"a\" }"
-#define B "{ id = \"b@127.0.0.1:1002\", script = \"b\" }"
-#define C "{ id = \"c@127.0.0.1:1003\", script = \"c\" }"
+#define A       "{ id = \"a@127.0.0.1:1001\", script = \"main.lua\" }"
+#define PLAIN_A "{ id = \"a@127.0.0.1:1001\" }"
+#define B       "{ id = \"b@127.0.0.1:1002\" }"
+#define C       "{ id = \"c@127.0.0.1:1003\" }"
 /* Waits for the launcher's stop request, which is the closing of a pipe. */
 #define UNTIL_ASKED "read -r <&4; "
 /* Waits until the file exists. The nodes use files to synchronize with each other. */
@@ -91,50 +93,71 @@ static void overlong_line_is_split(void **state)
     assert_int_equal(bytes, 2500000);
 }
 
-static void command_line_contains_options_directories_script_and_arguments(void **state)
+static void each_node_receives_the_config_and_the_options_in_a_message(void **state)
 {
     struct counted *l = *state;
-    char expected[1024];
+    struct up_settings up = {0};
+    struct string_list options = {0};
     assert_int_equal(string_list_push(&l->host.given, "--workers", 9), 0);
     assert_int_equal(string_list_push(&l->host.given, "2", 1), 0);
-    assert_int_equal(run(l,
-                         "{ id = \"a@127.0.0.1:1001\", script = \"m.lua\", args = { \"x y\" }, behaviors = { "
-                         "\"b\", \"/c\" } }",
-                         "printf '%s|' \"$@\""),
+    l->more = "host = { max_turn_ms = 86400000 }";
+    assert_int_equal(run(l, A, "mv message.$$ message; echo \"$@\""), 0);
+    expect_text(l->captured.out, "[a] up --launcher-fd 3 --node a@127.0.0.1:1001 -- ");
+
+    int fd = open(files_path(&l->files, "message"), O_RDONLY | O_CLOEXEC);
+    assert_int_equal(launcher_read(fd, "dir/cluster.lua", "a@127.0.0.1:1001", &up, &options), 0);
+    assert_string_equal(up.nodes[0].script, "dir/main.lua");
+    assert_int_equal(up.host.max_turn_ms, 86400000);
+    assert_int_equal(options.count, 2);
+    assert_string_equal(options.items[1], "2");
+    up_settings_fini(&up);
+    string_list_fini(&options);
+}
+
+static void malformed_message_is_rejected(void **state)
+{
+    struct counted *l = *state;
+    struct up_settings up = {0};
+    struct string_list options = {0};
+    files_write(&l->files, "message", "nonsense");
+    const char *paths[] = {l->files.path, "/"};
+    for (size_t i = 0; i < 2; i++) {
+        capture_begin(&l->captured);
+        int code = launcher_read(open(paths[i], O_RDONLY | O_CLOEXEC), "cluster.lua", "a@127.0.0.1:1001", &up,
+                                 &options);
+        capture_end(&l->captured);
+        assert_int_equal(code, EXIT_FAILED);
+        expect_text(l->captured.err, "cannot read the node's configuration from the launcher");
+    }
+}
+
+/* Waits until the launcher has reaped node a, which has written its process id to the file a.done. */
+#define A_EXITS(code) "if [ $name = a ]; then echo $$ >a.pid; mv a.pid a.done; exit " code "; fi\n"
+#define AFTER_A       AWAIT("a.done") "while kill -0 $(<a.done) 2>&-; do sleep 0.01; done; "
+
+static void cluster_outlives_a_first_node_that_runs_nothing_of_its_own(void **state)
+{
+    struct counted *l = *state;
+    l->more = "supervisors = {}";
+    int code = run(l, PLAIN_A "," B,
+                   A_EXITS("3") AFTER_A "read -r -t 0.2 <&4; [ $? -gt 128 ] && echo left running; exit 4");
+    assert_int_equal(code, 3);
+    assert_string_equal(l->captured.out, "[b] left running\n");
+}
+
+static void cluster_ends_with_a_first_node_that_runs_the_supervisors(void **state)
+{
+    struct counted *l = *state;
+    l->more = "supervisors = { { children = {} } }";
+    assert_int_equal(run(l, PLAIN_A "," B, A_EXITS("3") UNTIL_ASKED "echo stopped"), 3);
+    assert_string_equal(l->captured.out, "[b] stopped\n");
+}
+
+static void signal_after_the_loss_of_a_node_is_a_clean_stop(void **state)
+{
+    struct counted *l = *state;
+    assert_int_equal(run(l, PLAIN_A "," B, A_EXITS("3") AFTER_A "kill -TERM $PPID; " UNTIL_ASKED "exit 0"),
                      0);
-    snprintf(
-        expected, sizeof expected,
-        "[a] run|--boot-fd|3|--store|shared:%s/dozor-state/cluster|--workers|2|--boot-config|%s/cluster.lua|"
-        "--behaviors|%s/b|--behaviors|/c|--|%s/m.lua|x y|\n",
-        l->files.dir, l->files.dir, l->files.dir, l->files.dir);
-    assert_string_equal(l->captured.out, expected);
-}
-
-static void command_line_overrides_the_config_and_each_node_gets_its_own_port(void **state)
-{
-    struct counted *l = *state;
-    l->more = "host = { workers = 1, max_turn_ms = 86400000, store = 'memory', metrics = '[::1]:9000', "
-              "dashboard = 'localhost:0' }";
-    assert_int_equal(string_list_push(&l->host.given, "--workers", 9), 0);
-    assert_int_equal(string_list_push(&l->host.given, "2", 1), 0);
-    assert_int_equal(run(l, A "," B, "echo \"$@\"; touch $name; " AWAIT("b")), 0);
-    expect_text(l->captured.out, "[a] run --boot-fd 3 --dashboard localhost:0 --max-turn-ms 86400000 "
-                                 "--metrics [::1]:9000 --store memory --workers 2 --boot-config ");
-    expect_text(l->captured.out, "[b] run --boot-fd 3 --dashboard localhost:0 --max-turn-ms 86400000 "
-                                 "--metrics [::1]:9001 ");
-}
-
-static void each_node_receives_its_config_through_the_pipe(void **state)
-{
-    struct counted *l = *state;
-    struct boot boot;
-    const char *s;
-    size_t len;
-    assert_int_equal(run(l, A, "mv boot.$$ boot"), 0);
-    assert_int_equal(boot_read(&boot, open(files_path(&l->files, "boot"), O_RDONLY | O_CLOEXEC)), 0);
-    assert_true(read_find_string(boot.cluster, boot.cluster_len, "node_name", &s, &len));
-    assert_int_equal(len, 1);
-    boot_fini(&boot);
 }
 
 static void exit_of_the_first_node_stops_the_others_gracefully(void **state)
@@ -177,7 +200,7 @@ static void node_is_restarted_if_configured(void **state)
 {
     struct counted *l = *state;
     int code =
-        run(l, A ", { id = \"b@127.0.0.1:1002\", script = \"b\", restart = true }",
+        run(l, A ", { id = \"b@127.0.0.1:1002\", restart = true }",
             "if [ $name = a ]; then " AWAIT("b.again") "exit 0; fi\n"
                                                        "if [ -e b.once ]; then : >b.again; " UNTIL_ASKED
                                                        "exit 0; fi\n"
@@ -191,7 +214,7 @@ static void subprocess_of_a_node_does_not_delay_its_restart(void **state)
 {
     struct counted *l = *state;
     int code =
-        run(l, A ", { id = \"b@127.0.0.1:1002\", script = \"b\", restart = true }",
+        run(l, A ", { id = \"b@127.0.0.1:1002\", restart = true }",
             "if [ $name = a ]; then " AWAIT(
                 "again") "cat again; : >over; exit 0; fi\n"
                          "if [ -e once ]; then echo back >new; mv new again; " UNTIL_ASKED "exit 0; fi\n"
@@ -207,7 +230,7 @@ static void subprocess_of_a_node_does_not_delay_its_restart(void **state)
 static void first_node_is_also_restarted_if_configured(void **state)
 {
     struct counted *l = *state;
-    int code = run(l, "{ id = \"a@127.0.0.1:1001\", script = \"a\", restart = true }",
+    int code = run(l, "{ id = \"a@127.0.0.1:1001\", script = \"main.lua\", restart = true }",
                    "[ -e a.once ] && exit 0; : >a.once; exit 4");
     assert_int_equal(code, 0);
     expect_text(l->captured.err, "exited with code 4");
@@ -254,9 +277,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(each_output_line_is_prefixed_with_the_node_name),
         TEST(overlong_line_is_split),
-        TEST(command_line_contains_options_directories_script_and_arguments),
-        TEST(command_line_overrides_the_config_and_each_node_gets_its_own_port),
-        TEST(each_node_receives_its_config_through_the_pipe),
+        TEST(each_node_receives_the_config_and_the_options_in_a_message),
+        TEST(malformed_message_is_rejected),
+        TEST(cluster_outlives_a_first_node_that_runs_nothing_of_its_own),
+        TEST(cluster_ends_with_a_first_node_that_runs_the_supervisors),
+        TEST(signal_after_the_loss_of_a_node_is_a_clean_stop),
         TEST(exit_of_the_first_node_stops_the_others_gracefully),
         TEST(node_crash_is_reported_and_the_others_keep_running),
         TEST(exit_code_or_signal_of_a_node_is_reported),

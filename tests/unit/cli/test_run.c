@@ -2,7 +2,6 @@
 #include "command.h"
 
 #include <sys/wait.h>
-#include "cli/boot.h"
 #include "term/build.h"
 
 static int setup(void **state)
@@ -38,7 +37,7 @@ static void omitted_or_missing_script_is_an_error(void **state)
     expect_text(c->captured.err, "nowhere.lua: No such file or directory");
     expect_run(c, "--help", 0);
     expect_text(c->captured.out, "usage: dozor run");
-    assert_null(strstr(c->captured.out, "--boot-fd"));
+    assert_null(strstr(c->captured.out, "--watcher-fd"));
 }
 
 static void invalid_options_are_named_in_the_error(void **state)
@@ -155,76 +154,6 @@ static void signal_runs_the_hooks_and_exits_with_zero(void **state)
     }
 }
 
-#define BOOT_FD 60 /* the next descriptor is the pipe that signals the launcher's exit */
-
-/* Runs the command in a child process, with this process acting as its launcher. */
-static int run_booted(struct command *c, const struct buf *bytes, const char *line, bool launcher_ends)
-{
-    char whole[512], said[128];
-    int fds[2], life[2], status = 0;
-    assert_int_equal(pipe(fds), 0);
-    assert_int_equal(pipe(life), 0);
-    assert_int_equal(write(fds[1], bytes->data, bytes->len), (ssize_t)bytes->len);
-    close(fds[1]);
-    pid_t child = fork();
-    if (child == 0) {
-        dup2(fds[0], BOOT_FD);
-        dup2(life[0], BOOT_FD + 1);
-        close(life[1]);
-        snprintf(whole, sizeof whole, "--log-level off --boot-fd %d %s", BOOT_FD, line);
-        int code = command_run(c, whole);
-        int out = open(files_path(&c->files, "out"), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-        dprintf(out, "%s%s", c->captured.out, c->captured.err);
-        _exit(code);
-    }
-    close(fds[0]);
-    close(life[0]);
-    if (launcher_ends)
-        close(life[1]);
-    assert_int_equal(waitpid(child, &status, 0), child);
-    if (!launcher_ends)
-        close(life[1]);
-    assert_true(WIFEXITED(status));
-    int in = open(files_path(&c->files, "out"), O_RDONLY | O_CLOEXEC);
-    snprintf(c->captured.out, sizeof c->captured.out, "%s", files_all_of(in, said, sizeof said));
-    close(in);
-    return WEXITSTATUS(status);
-}
-
-static void launched_node_reads_its_config_from_the_pipe(void **state)
-{
-    struct command *c = *state;
-    struct up_settings up;
-    struct field_error error;
-    struct buf bytes, config;
-    struct build b;
-    char id[64], said[80];
-    snprintf(id, sizeof id, "booted@127.0.0.1:%u", reserved_port());
-    buf_init(&bytes);
-    buf_init(&config);
-    build_init(&b, &config);
-    build_map(&b, 1);
-    build_key(&b, "nodes");
-    build_array(&b, 1);
-    build_map(&b, 1);
-    build_kstring(&b, "id", id);
-    assert_int_equal(up_settings_read(&up, config.data, config.len, &error), 0);
-    assert_int_equal(boot_write(&bytes, &up, 0), 0);
-    script(c, "local d = require 'dozor' io.stdout:setvbuf('no') print(d.node()) d.shutdown(5)");
-    assert_int_equal(run_booted(c, &bytes, "~/main.lua", false), 5);
-    snprintf(said, sizeof said, "%s\n", id);
-    assert_string_equal(c->captured.out, said);
-    script(c, "require('dozor').sleep('infinity')");
-    assert_int_equal(run_booted(c, &bytes, "~/main.lua", true), 0);
-    buf_clear(&bytes);
-    buf_printf(&bytes, "nonsense");
-    assert_int_equal(run_booted(c, &bytes, "~/main.lua", false), EXIT_FAILED);
-    expect_text(c->captured.out, "cannot read the node's configuration from the launcher");
-    up_settings_fini(&up);
-    buf_fini(&bytes);
-    buf_fini(&config);
-}
-
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, command_teardown)
 
 int main(void)
@@ -238,7 +167,6 @@ int main(void)
         TEST(node_joins_the_cluster_before_the_script_runs),
         TEST(behaviours_beside_the_script_and_in_given_directories_are_found),
         TEST(signal_runs_the_hooks_and_exits_with_zero),
-        TEST(launched_node_reads_its_config_from_the_pipe),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

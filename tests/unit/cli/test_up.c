@@ -14,8 +14,8 @@ static void usage_errors_are_reported(void **state)
     expect_text(c->captured.err, "missing config");
     expect_run(c, "a.lua b.lua", EXIT_USAGE);
     expect_text(c->captured.err, "unexpected argument 'b.lua'; usage: dozor up");
-    expect_run(c, "--node a@127.0.0.1:1 a.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "unknown option --node");
+    expect_run(c, "--keep a.lua", EXIT_USAGE);
+    expect_text(c->captured.err, "--keep is an option of a single node and requires --node NAME");
     expect_run(c, "--help", 0);
     expect_text(c->captured.out, "usage: dozor up");
 }
@@ -29,6 +29,14 @@ static void invalid_config_starts_nothing(void **state)
     expect_run(c, "~/up.lua", EXIT_FAILED);
     expect_text(c->captured.err, "up.lua: invalid_config: ");
     expect_text(c->captured.err, "did you mean 'script'?");
+    files_write(&c->files, "up.lua",
+                "return { nodes = { { id = 'a@127.0.0.1:1', script = 'x' }, { id = 'b@127.0.0.1:2', script = "
+                "'y' } } }");
+    expect_run(c, "~/up.lua", EXIT_FAILED);
+    expect_text(c->captured.err, "up.lua: nodes[1].script: ");
+    expect_run(c, "--node b ~/up.lua", EXIT_FAILED);
+    expect_text(c->captured.err, "up.lua: nodes[2].script: ");
+    assert_null(strstr(c->captured.err, "nodes[1]"));
     files_write(&c->files, "up.lua", "error('boom') return {}");
     expect_run(c, "~/up.lua", EXIT_FAILED);
     expect_text(c->captured.err, "up.lua:1: boom");
@@ -72,7 +80,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(invalid_config_starts_nothing, setup, command_teardown),
         cmocka_unit_test_setup_teardown(a_cluster_runs_until_its_first_node_ends, setup, command_teardown),
     };
-    if (argc > 1 && strcmp(argv[1], cli_run.name) == 0)
-        return cli_run.main(argc - 2, argv + 2);
+    if (argc > 1 && strcmp(argv[1], cli_up.name) == 0)
+        return cli_up.main(argc - 2, argv + 2);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,8 @@
 --- changed the files. This module runs outside a host. Every function raises { message =, fatal = }.
 ---
 --- NAME.db contains the records, NAME.db-wal the latest commits, and NAME.db-leases the leases. NAME.db.lock
---- is locked while the store is in use. NAME.db.turn is the write lock of the nodes that share the store.
+--- is locked while the store is in use. NAME.db.turn is the write lock of the nodes that share the store,
+--- and NAME.db.nodes lists them (users.lua).
 ---
 --- SQLite applies a write-ahead log to any database file with the matching name, even to a backup that was
 --- copied there after a power failure. To detect that, a database that is opened without a log gets a random
@@ -13,6 +14,7 @@ local ffi = require "ffi"
 local operations = require "dozor.store.common.operations"
 local posix = require "dozor.store.common.posix"
 local sqlite = require "dozor.store.sqlite.engine"
+local users = require "dozor.store.sqlite.users"
 local uv = require "luv"
 
 local C = ffi.C
@@ -285,6 +287,14 @@ function M.open(settings)
   watch(store, path .. ".lock", uv.fs_fstat(store.lock))
   local turn = settings.shared and create(path .. ".turn") or nil
   if turn then watch(store, path .. ".turn", uv.fs_fstat(turn)) end
+  if settings.user then
+    local refusal = users.add(
+      create(path .. ".nodes"),
+      settings,
+      function(fn) return in_turn(turn, path, fn) end
+    )
+    if refusal then fail(true, "%s", refusal) end
+  end
   local db = in_turn(turn, path, open_records, store, settings)
   local engine, is_open = {}, true
 

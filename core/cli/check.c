@@ -239,6 +239,13 @@ int cli_check_supervisors(const char *path, const struct up_settings *up)
         if (plugin_load(host, up->plugins.items[i], &why))
             code = cli_fail(EXIT_FAILED, "%s: plugins[%zu]: %s: %s", path, i + 1, up->plugins.items[i], why);
     }
+    char dir[4096], beside[sizeof dir + sizeof "/behaviors"];
+    cli_directory_of(path, dir, sizeof dir);
+    snprintf(beside, sizeof beside, "%s/behaviors", dir);
+    err = behaviors_add_dir(&host->core.behaviors, beside);
+    for (size_t i = 0; i < up->behaviors.count && !err; i++)
+        err = behaviors_add_dir(&host->core.behaviors, up->behaviors.items[i]);
+    code |= err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
     struct place p = {.path = path, .selectors = &host->core.driver.selectors.names};
     code |= check_lists(p, up);
     host_free_at_exit(host);

@@ -279,6 +279,13 @@ static bool has_behavior(void *ctx, const char *name, size_t len)
            behaviors_find(&host->behaviors, name, len, &found) != ERR_NOBEHAVIOR;
 }
 
+static bool has_selector_file(void *behaviors, const char *name, size_t len)
+{
+    const struct behavior *found;
+    return behaviors_find(behaviors, name, len, &found) == OK &&
+           behaviors_is_loaded_file(behaviors, name, len);
+}
+
 static uint32_t thread_count(void *ctx)
 {
     struct host *host = ctx;
@@ -527,6 +534,8 @@ static int init_services(struct host *host)
     ports.prepare = call_handover;
     ports.coordinator = find_coordinator;
     driver_init(&host->driver, &host->rt, &ports);
+    host->driver.selectors.has_file = has_selector_file;
+    host->driver.selectors.file_ctx = &host->behaviors;
     requests_init(&host->requests);
     host->cluster.rt = &host->rt;
     host->cluster.log_to = &host->log_to;

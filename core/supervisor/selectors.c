@@ -6,7 +6,8 @@
 
 static bool has_name(void *ctx, const char *name)
 {
-    return selectors_find(ctx, name, strlen(name), &(struct sup_function){0});
+    return selectors_find(ctx, name, strlen(name), &(struct sup_function){0}) ||
+           selectors_has_file(ctx, name);
 }
 
 static void print_names(void *ctx, struct buf *out)
@@ -24,6 +25,7 @@ static void print_names(void *ctx, struct buf *out)
 void selectors_init(struct selectors *s)
 {
     s->names = (struct selector_names){has_name, print_names, s};
+    s->has_file = NULL;
     pthread_mutex_init(&s->lock, NULL);
     smap_init(&s->by_name);
 }
@@ -75,4 +77,9 @@ bool selectors_find(struct selectors *s, const char *name, size_t len, struct su
         *out = *present;
     pthread_mutex_unlock(&s->lock);
     return present != NULL;
+}
+
+bool selectors_has_file(struct selectors *s, const char *name)
+{
+    return s->has_file && s->has_file(s->file_ctx, name, strlen(name));
 }

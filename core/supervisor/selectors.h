@@ -1,4 +1,4 @@
-/* selectors.h - selector functions registered by name.
+/* selectors.h - the selectors that a spec can name: registered functions, and files among the behaviours.
  * Owns:    the names. Each function belongs to the Lua state (or to the embedder) that registered it.
  * Threads: any; the table is protected by a lock.
  * Fails:   ERR_EXIST when the name is built in or taken by another function, ERR_NOMEM. */
@@ -15,6 +15,9 @@ struct selectors {
     pthread_mutex_t lock;
     struct smap by_name;
     struct selector_names names;
+    /* True if the host's behaviours include a file with this name. NULL unless set after selectors_init. */
+    bool (*has_file)(void *ctx, const char *name, size_t len);
+    void *file_ctx;
 };
 
 void selectors_init(struct selectors *s);
@@ -23,5 +26,7 @@ void selectors_fini(struct selectors *s);
 int selectors_register(struct selectors *s, const char *name, size_t len,
                        const struct sup_function *function);
 bool selectors_find(struct selectors *s, const char *name, size_t len, struct sup_function *out);
+/* May read the file. A registered selector of the same name takes precedence. */
+bool selectors_has_file(struct selectors *s, const char *name);
 
 #endif

@@ -290,8 +290,9 @@ void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_canc
 
 /* --- selector functions --- */
 
-/* Encodes the arguments of a selector function: [nodes, child_id]. */
-static int put_select_args(struct supervisor *s, struct buf *buf, const struct selector_query *q)
+/* Encodes the arguments of a selector function: [nodes, child_id], and then `file` unless it is NULL. */
+static int put_select_args(struct supervisor *s, struct buf *buf, const struct selector_query *q,
+                           const char *file)
 {
     const struct place_ports *ports = &s->driver->ports;
     struct build b;
@@ -299,7 +300,7 @@ static int put_select_args(struct supervisor *s, struct buf *buf, const struct s
     for (size_t i = 0; i < q->count; i++)
         count += selector_fits(q, i);
     build_init(&b, buf);
-    build_array(&b, 2);
+    build_array(&b, file ? 3 : 2);
     build_array(&b, count);
     for (size_t i = 0; i < q->count; i++) {
         if (!selector_fits(q, i) || ports->node_record(ports->ctx, &b, q->nodes[i].id))
@@ -308,19 +309,24 @@ static int put_select_args(struct supervisor *s, struct buf *buf, const struct s
         build_kstring(&b, "id", q->nodes[i].id);
     }
     build_cstring(&b, q->child_id);
+    if (file)
+        build_cstring(&b, file);
     return build_done(&b);
 }
 
-static int send_select(struct thread *t, struct supervisor *s, const struct sup_function *f,
+/* Runs `f`, or the function that `file` returns if that is not NULL. A file always runs on the first worker,
+ * so that a selector which keeps a counter sees every call. "@selector" is in boot/entry_points.lua. */
+static int send_select(struct thread *t, struct supervisor *s, const struct sup_function *f, const char *file,
                        const struct selector_query *q, uint64_t token, struct pid *helper)
 {
     struct buf function, args;
     buf_init(&function);
     buf_init(&args);
-    int err = put_function(&function, f);
-    err = err ? err : put_select_args(s, &args, q);
+    int err = file ? OK : put_function(&function, f);
+    err = err ? err : put_select_args(s, &args, q, file);
     struct spawn spawn = {.what = SPAWN_START,
                           .flags = SPAWN_HIDDEN,
+                          .name = str_of(file ? "@selector" : NULL),
                           .function = function.data,
                           .function_len = function.len,
                           .args = args.data,
@@ -331,7 +337,7 @@ static int send_select(struct thread *t, struct supervisor *s, const struct sup_
     if (m) {
         m->from = supervisor_pid(s);
         m->ref = token;
-        err = spawn_send(t, f->worker, &m, helper);
+        err = spawn_send(t, file ? THREAD_WORKER : f->worker, &m, helper);
         msg_free(m);
     }
     buf_fini(&function);
@@ -344,12 +350,16 @@ struct pid starts_run_selector(struct thread *t, struct supervisor *s, const str
 {
     struct sup_function f = selector->function;
     struct pid helper = PID_NONE;
-    const char *name = selector->name;
-    if (selector->kind == SELECT_NAMED && !selectors_find(&s->driver->selectors, name, strlen(name), &f)) {
+    struct selectors *selectors = &s->driver->selectors;
+    const char *name = selector->name, *file = NULL;
+    if (selector->kind == SELECT_NAMED && !selectors_find(selectors, name, strlen(name), &f))
+        file = name;
+
+    if (file && !selectors_has_file(selectors, file)) {
         char why[FIELD_MAX_NAME + 80];
         snprintf(why, sizeof why, "no selector \"%s\" is registered on the supervisor's node", name);
         fail_unsent(t, s, token, ERR_NONODE, why);
-    } else if (send_select(t, s, &f, query, token, &helper)) {
+    } else if (send_select(t, s, &f, file, query, token, &helper)) {
         fail_unsent(t, s, token, ERR_NOMEM, NULL);
     }
     return helper;

@@ -708,6 +708,33 @@ describe("selectors", function()
     supervisor.stop(sup)
   end)
 
+  it("a spec can name a file that returns the selector", function()
+    local sup = supervisor.start { node_selector = "picks_by_id", children = { { id = "first", behavior = "worker" } } }
+    equal(supervisor.child(sup, "first").node_id, dozor.node())
+    local function cause_for(id)
+      return raises("no_available_node", supervisor.start_child, sup, { id = id, behavior = "worker" }).cause
+    end
+    contains(cause_for "raises", "picks_by_id.lua:7: no site for raises")
+    contains(cause_for "waits", "did not return within 1 s")
+    contains(cause_for "count", "call 4")
+    supervisor.stop(sup)
+  end)
+
+  it("a registered selector takes precedence over a file", function()
+    dozor.selectors.register("victim", function(nodes) return nodes[1].id end)
+    supervisor.stop(supervisor.start { node_selector = "victim", children = { { id = "a", behavior = "worker" } } })
+  end)
+
+  it("a name that is not the file of a selector is reported", function()
+    local function start(code, selector)
+      return raises(code, supervisor.start, { node_selector = selector, children = { { id = "a", behavior = "worker" } } })
+    end
+    contains(start("invalid_spec", "picks_by_di").message, "the name of a registered selector or of its file")
+    equal(start("invalid_spec", "dozor/tcp_server").field, "node_selector")
+    contains(start("no_available_node", "counter").cause, "counter.lua returns a table, but the file of a selector must")
+    contains(start("no_available_node", "unloadable").cause, "'unloadable' failed to load")
+  end)
+
   it("every built-in selector finds the only node", function()
     for _, selector in ipairs { "local_first", "local", "round_robin", "least_loaded", "random", { node = dozor.node() } } do
       local sup = supervisor.start { children = { { id = "a", behavior = "worker", node_selector = selector } } }

@@ -211,7 +211,7 @@ static int wrong_selector(struct fields *x, const struct read *r, const struct s
     if (registered && registered->print)
         registered->print(registered->ctx, &names);
     snprintf(expected, sizeof expected,
-             "%.*sthe name of a selector that is already registered, { node = id }, { where = attributes } "
+             "%.*sthe name of a registered selector or of its file, { node = id }, { where = attributes } "
              "or a function",
              (int)names.len, names.len ? (const char *)names.data : "");
     buf_fini(&names);

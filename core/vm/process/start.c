@@ -186,7 +186,7 @@ static int apply(lua_State *L, struct vm *vm, struct co *co, const struct spawn 
 static void push_function(lua_State *L, struct vm *vm, struct co *co, const struct spawn *s)
 {
     const uint8_t *bytes;
-    if (s->what == SPAWN_BEHAVIOR) {
+    if (s->name.len > 0 && s->name.s[0] == '@') {
         lua_rawgeti(L, LUA_REGISTRYINDEX, vm->internals);
         lua_pushlstring(L, s->name.s + 1, s->name.len - 1);
         lua_rawget(L, -2);

@@ -750,10 +750,11 @@ function supervisor.list() end
 local selectors = {}
 
 ---Registers a function that specs on this node can use as `node_selector = name`. Register it on every node,
----before the supervisor starts: an unknown name is an `invalid_spec`. The specs in a cluster config do not
----wait for the scripts, so their selectors must come from `plugins`. The function runs as a process on this
----worker, and must return the id of one of `nodes` within 1 s. Otherwise, the child fails to start with
----`no_available_node`. Raises `bad_argument` if a built-in or another registered selector has the name.
+---before the supervisor starts: an unknown name is an `invalid_spec`. A selector can also be a file among the
+---behaviours that returns the function. The specs in a cluster config do not wait for the scripts, so their
+---selectors must be files or come from `plugins`. The function runs as a process on this worker, and must
+---return the id of one of `nodes` within 1 s. Otherwise, the child fails to start with `no_available_node`.
+---Raises `bad_argument` if a built-in or another registered selector has the name.
 ---@param name string
 ---@param fn fun(nodes: dozor.NodeRecord[], child_id: string): string?
 function selectors.register(name, fn) end

@@ -404,7 +404,7 @@ function Flow.queue(supervisor, id) end
 ---default of `by` is "hash" for independent shared children, and otherwise "local_first".
 ---A child without a matching node is `pending`, even when its supervisor starts.
 ---| { where: table<string, string|number|boolean>, by?: string }
----| string the name of a selector from `dozor.selectors.register` or from a plug-in
+---| string the name of a registered selector, or else of a file among the behaviours that returns one
 ---| { selector: string } the form of such a name in 0.3; it is not checked until a child is placed
 ---| fun(nodes: dozor.NodeRecord[], child_id: string): string? returns a node's id; runs on this host only
 

@@ -138,6 +138,11 @@ return function(internals)
     require("dozor.routing.expected_nodes").reply_when_registered(names)
   end
 
+  --- Runs the selector that a file among the behaviours returns (core/supervisor/starts.c).
+  function internals.selector(nodes, child_id, name)
+    return require("dozor.runtime.behaviors").selector(name)(nodes, child_id)
+  end
+
   --- Serves one connection to the control socket.
   function internals.control(fd) pcall(require("dozor.control.serve").serve, fd) end
 

@@ -102,6 +102,33 @@ local function kind_of(value)
   return "module"
 end
 
+--- Returns the field of a function at any depth in `value`, such as "supervisors[1].node_selector".
+local function find_function(value, field, seen)
+  if type(value) == "function" then return field end
+  if type(value) ~= "table" or seen[value] then return nil end
+  seen[value] = true
+
+  for key, inner in pairs(value) do
+    local step = (type(key) == "string" and ".%s" or "[%s]"):format(tostring(key))
+    local found = find_function(inner, field .. step, seen)
+    if found then return found end
+  end
+end
+
+local SELECTOR_ADVICE = "return it from a file among the behaviours, such as behaviors/by_site.lua, "
+  .. 'and write %s = "by_site"'
+local OTHER_ADVICE = "put the code into a file among the behaviours, and refer to that file by its name"
+
+--- Returns an error message if a config contains a function, which could not reach the nodes.
+local function refuse_functions(path, config)
+  local field = find_function(config, "", {})
+  if not field then return nil end
+
+  local selector = field:match "%.(node_selector)$" or field:match "%.node_selector%.(by)$"
+  local advice = selector and SELECTOR_ADVICE:format(selector) or OTHER_ADVICE
+  return ("%s: %s: a config is data, and cannot contain a function; %s"):format(path, field:sub(2), advice)
+end
+
 --- Returns the error messages for a behaviour's table, and prints its warnings.
 local function problems_of(path, value)
   local problems = {}
@@ -131,7 +158,11 @@ function M.file(path, text)
   local ok, value = xpcall(setfenv(chunk, globals), trace_in_file, ("/" .. path):match "/([^/]*)%.lua$")
   if not ok then return nil, value end
   local kind = kind_of(value)
-  if kind == "config" then return kind, value end
+  if kind == "config" then
+    local refusal = refuse_functions(path, value)
+    if refusal then return nil, refusal end
+    return kind, value
+  end
   if kind == "module" then return kind end
   if written() then return nil, written() end
   if kind == "function" then return kind end

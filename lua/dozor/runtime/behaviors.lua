@@ -173,7 +173,8 @@ end
 --- A message handler for xpcall that converts the error to an exit reason.
 local function reason_of(err) return (errors.reason(err, debug.traceback(nil, 2), false)) end
 
-local NO_RETURN_VALUE = "%s did not return a value; the file must end by returning the behaviour table"
+local NO_RETURN_VALUE = "%s did not return a value; the file must end by returning the behaviour table, "
+  .. "or the function of a spec or a selector"
 
 ---@param location? string for an error whose message has none
 local function load_failed(name, path, err, location)
@@ -357,6 +358,19 @@ function M.evaluate(name, fn, ...)
   if ok then return value end
   local text = ("the function '%s' raised an error: %s"):format(name, tostring(value.message or value.code))
   errors.raise("init_failed", text, { behavior = name, reason = value })
+end
+
+--- Returns the selector function of the file with this name. Raises if the file returns anything else.
+---@param name string
+---@return function
+function M.selector(name)
+  local ok, value = pcall(M.get, name) ---@type boolean, any
+  if not ok then error(value.message or value, 0) end -- the supervisor would report only an error's code
+  if type(value) == "function" then return value end
+
+  local _, _, path = core.behavior_find(name)
+  local text = "%s returns a %s, but the file of a selector must return function(nodes, child_id)"
+  error(text:format(path, type(value)), 0)
 end
 
 -- ------------------------------------------------------------------------------------------------- public --

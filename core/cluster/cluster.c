@@ -132,13 +132,35 @@ static bool takes_from_others(void *ctx, const struct spawn *s)
 }
 
 /* Sends { type, node_id, incarnation, reason } to the event hub. */
-static void emit_event(struct cluster *c, const char *type, const struct membership_action *action)
+#define LOST_ROOTS_MAX 64u
+
+/* Adds the root of the key's path to a string_list. If memory runs out, the root is only left unreported. */
+static void note_root(void *list, const struct place_key *key)
+{
+    struct string_list *roots = list;
+    const char *slash = memchr(key->path, '/', key->path_len);
+    size_t len = slash ? (size_t)(slash - key->path) : key->path_len;
+    for (size_t i = 0; i < roots->count; i++)
+        if (ascii_equals(key->path, len, roots->items[i]))
+            return;
+    if (roots->count < LOST_ROOTS_MAX)
+        (void)string_list_push(roots, key->path, len);
+}
+
+/* `roots` is NULL, or lists the supervision trees that had a supervisor on a lost node. */
+static void emit_event(struct cluster *c, const char *type, const struct membership_action *action,
+                       const struct string_list *roots)
 {
     struct build b = BUILD_EMPTY;
     if (pid_is_none(c->rt->events))
         return;
-    buf_reserve_must(b.buf, EVENT_ROOM);
-    build_map(&b, 4);
+    size_t root_count = roots ? roots->count : 0;
+    buf_reserve_must(b.buf, EVENT_ROOM + root_count * (PLACEMENT_PATH_MAX + 16));
+    build_map(&b, 4 + (root_count > 0));
+    if (root_count > 0) {
+        build_key(&b, "roots");
+        string_list_write(&b, roots);
+    }
     build_kstring(&b, "type", type);
     build_kstring(&b, "node_id", action->node->id);
     build_kint(&b, "incarnation", (int64_t)action->incarnation);
@@ -183,7 +205,7 @@ static void came_up(struct cluster *c, const struct membership_action *action)
     build_cstring(&b, n->id);
     system_process_notify_all(c->system, REQ_NODE_UP, n->index, b.buf->data, b.buf->len);
     build_fini(&b);
-    emit_event(c, "node_up", action);
+    emit_event(c, "node_up", action, NULL);
     if (c->callbacks.node_up)
         c->callbacks.node_up(c->callbacks.ctx, n->index, n->id, action->reason);
 }
@@ -207,14 +229,19 @@ static void lost(struct cluster *c, const struct membership_action *action)
         log_info(c->rt->log, "node lost", "peer_node", n->id, "reason", action->reason, NULL);
     if (action->verdict)
         exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->stats.returns);
+
+    struct string_list roots = {NULL, 0};
+    globals_each_root_on(&c->globals, index, note_root, &roots);
+    placement_each_supervised_by(&c->placement, index, note_root, &roots);
     globals_node_lost(&c->globals, index, action->peer);
     remote_starts_node_lost(&c->remote_starts, index);
     start_server_node_lost(&c->served, index);
     sessions_announce_loss(&c->sessions, index, action->given_up);
-    if (!action->announce)
-        return;
-    emit_event(c, "node_down", action);
-    if (c->callbacks.node_down)
+
+    if (action->announce)
+        emit_event(c, "node_down", action, &roots);
+    string_list_fini(&roots);
+    if (action->announce && c->callbacks.node_down)
         c->callbacks.node_down(c->callbacks.ctx, index, n->id, action->reason);
 }
 

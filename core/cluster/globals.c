@@ -306,6 +306,22 @@ static void forget_node(struct globals *g, uint32_t index)
 
 /* --- lists --- */
 
+void globals_each_root_on(struct globals *g, uint32_t index,
+                          void (*visit)(void *ctx, const struct place_key *key), void *ctx)
+{
+    uint32_t it = 0;
+    const char *name;
+    void *value;
+    globals_hold(g);
+    while (smap_next(&g->registrations.names, &it, &name, &value)) {
+        const struct registration_entry *e = of_node(g, value, index);
+        const struct place_key *place = e ? &e->registration.place : NULL;
+        if (place && place->path && !memchr(place->path, '/', place->path_len))
+            visit(ctx, place);
+    }
+    globals_release(g);
+}
+
 /* Owners that have just exited cannot be skipped, because the size of the map is written first. */
 void globals_build(struct globals *g, struct build *b)
 {

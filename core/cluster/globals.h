@@ -69,6 +69,9 @@ uint32_t globals_export(struct globals *g, uint32_t *it, uint32_t max, struct bu
 /* Merges one registration that another node wrote with globals_export. Errors: ERR_FORMAT, ERR_NOMEM. */
 int globals_merge(struct globals *g, struct read *r);
 
+/* Calls `visit` for each named root supervisor on that node. `visit` must not use the names. */
+void globals_each_root_on(struct globals *g, uint32_t index,
+                          void (*visit)(void *ctx, const struct place_key *key), void *ctx);
 /* Call when a node is lost. Releases the names of that node's processes, and stops waiting for replies from
  * the node. */
 void globals_node_lost(struct globals *g, uint32_t index, uint64_t peer);

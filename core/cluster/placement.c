@@ -524,6 +524,18 @@ void placement_each(struct placement *p, void (*visit)(void *ctx, const struct p
     pthread_mutex_unlock(&p->lock);
 }
 
+void placement_each_supervised_by(struct placement *p, uint32_t node,
+                                  void (*visit)(void *ctx, const struct place_key *key), void *ctx)
+{
+    uint32_t it = 0;
+    const struct copy *c = NULL;
+    pthread_mutex_lock(&p->lock);
+    while (next_copy(p, &it, &c))
+        if (c->by == node)
+            visit(ctx, &(struct place_key){c->place->path, c->place->len, c->epoch, c->epoch_len});
+    pthread_mutex_unlock(&p->lock);
+}
+
 uint32_t placement_of_others(struct placement *p, struct pid **pids)
 {
     uint32_t it = 0;

@@ -106,6 +106,9 @@ int placement_record_remote(struct placement *p, const struct place_key *key);
 uint64_t placement_next_root(struct placement *p, const char *path, size_t len, uint32_t node);
 /* Calls `visit` for every live copy that is not an orphan. `visit` must not use the table. */
 void placement_each(struct placement *p, void (*visit)(void *ctx, const struct place_key *key), void *ctx);
+/* Like placement_each, for the live copies whose supervisor is or was on that other node. */
+void placement_each_supervised_by(struct placement *p, uint32_t node,
+                                  void (*visit)(void *ctx, const struct place_key *key), void *ctx);
 /* Lists all live copies whose supervisor, or any supervisor above it, runs on another node. Returns the
  * number of copies. The caller must free *pids. */
 uint32_t placement_of_others(struct placement *p, struct pid **pids);

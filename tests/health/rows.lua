@@ -361,6 +361,27 @@ row "node_lost" {
 
 row "node_lost: it returns" { ignores_command = true, cure = function() test.start_node() end }
 
+row "node_lost: with its supervisors" {
+  needs = "nodes",
+  shows = { "^b$", "; the children of idle, sup_%d+ were lost with their supervisor", "^dozor nodes forget b$" },
+  cause = function(w)
+    w.start("a", [[join()
+      dozor.spawn(function()
+        repeat dozor.sleep(10) until #dozor.cluster.nodes() == 2
+        local inner = { children = { { id = "d", behavior = "dozor/cache", node_selector = { node = A } } } }
+        local function last(nodes) return nodes[#nodes].id end
+        dozor.supervisor.start { name = "kept", node_selector = last, children = { { id = "inner", supervisor = inner } } }
+        dozor.global.register("placed", dozor.self())
+        dozor.sleep "infinity"
+      end)]])
+    w.start("b", [[join(A)
+      repeat dozor.sleep(10) until dozor.global.whereis "placed"
+      dozor.supervisor.start { name = "idle", children = {} }
+      dozor.supervisor.start { children = { { id = "d", behavior = "dozor/cache", node_selector = { node = A } } } }]])
+    w.b.kill()
+  end,
+}
+
 row "node_not_responding" {
   severity = "degraded", ready = true, needs = "nodes",
   shows = { "^b$", "^is not responding", "^dozor nodes$" },

@@ -918,7 +918,8 @@ function Flow.queue(supervisor, id) end
 ---| "node_failure_detected"
 ---| "node_up" A node has joined, or is reachable again. Fields: `node_id`, `incarnation`, `reason`.
 ---A node has left or is lost. Fields: `node_id`, `incarnation`, `reason`. The reason is "goodbye" if the node
----has left gracefully, and "failed" if it has exited with an error.
+---has left gracefully, and "failed" if it has exited with an error. If the node was known to run supervisors,
+---`roots` lists the paths of up to 64 of their root supervisors.
 ---| "node_down"
 ---| "mailbox_overflow" A full mailbox has dropped messages. Fields: `pid`, `messages`, `bytes`, `dropped`.
 ---A child is refusing calls that it cannot answer in time. Fields: `pid`, `process_name`.

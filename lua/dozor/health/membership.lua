@@ -1,10 +1,23 @@
 --- membership.lua - the checks for nodes that are lost, missing or not responding, or whose code differs.
 
 local nodes = require "dozor.control.nodes"
+local root_label = require("dozor.runtime.path").root_label
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 
 local M = {}
+
+--- Names the root supervisors that were lost with a node, or returns "".
+local function lost_roots_text(lost)
+  local labels = {}
+  for _, root in ipairs(lost.roots) do
+    labels[root_label(root)] = true
+  end
+  if not next(labels) then return "" end
+
+  local names = text.line(table.concat(util.sorted_keys(labels), ", "), 80)
+  return ("; the children of %s were lost with their supervisor, whose failover needs a store"):format(names)
+end
 
 local function check_lost(add, lost, expected)
   local what = (lost.reason == "failed" and "exited with an error at " or "lost at ") .. text.clock(lost.at)
@@ -14,7 +27,7 @@ local function check_lost(add, lost, expected)
   end
   local name = text.short(lost.node)
   local next_command = expected > 0 and "dozor nodes" or "dozor nodes forget " .. text.quoted(name)
-  add("node_lost", name, what, next_command, lost.at)
+  add("node_lost", name, what .. lost_roots_text(lost), next_command, lost.at)
 end
 
 local function check_count(add, expected)
@@ -41,6 +54,7 @@ local function check_unresponsive(add, seen, is_lost)
   local process = pid == "0" and "it" or "its process " .. pid
   local what = ("is not responding; %s is %s"):format(process, state)
   local code = is_lost[name] and "node_lost" or "node_not_responding"
+  if is_lost[name] then what = what .. lost_roots_text(is_lost[name]) end
   add(code, text.short(name), what, next_command, last_heartbeat(name))
   return name
 end
@@ -64,6 +78,7 @@ local function merge_losses(replies)
       known.moved_ms = math.max(known.moved_ms, lost.moved_ms)
       known.at = math.min(known.at, lost.at)
       known.more = known.more or lost.more
+      known.roots = util.append(util.append({}, known.roots), lost.roots)
       known.is_replaced = known.is_replaced and lost.is_replaced
     else
       by_node[lost.node] = util.merge({}, lost) -- a copy, because the same replies are summed again later
@@ -124,7 +139,7 @@ function M.check(add, replies, silent, unresponsive)
   local absent, expected = {}, expected_nodes(replies)
   local losses, is_lost = M.losses(replies), {}
   for _, lost in ipairs(losses) do
-    is_lost[lost.node] = true
+    is_lost[lost.node] = lost
   end
   for _, line in ipairs(unresponsive) do
     local name = check_unresponsive(add, line, is_lost)

@@ -9,6 +9,7 @@ local M = {}
 ---@field up_at number when the node last came up, in Unix ms; 0 if that event has been dropped
 ---@field reason string that of the event `node_down`
 ---@field is_replaced boolean
+---@field roots? string[] the paths of the root supervisors whose trees had a supervisor on the node
 ---@field moved? integer set by queries/node.lua, like the next two
 ---@field moved_ms? number
 ---@field more? boolean
@@ -43,7 +44,7 @@ function M.find(events, is_forgotten)
     local life = lives[event.node_id]
     local is_loss = life.last == position and event.type == "node_down" and not life.has_left
     if is_loss and not is_forgotten(event) then
-      local loss = { node = event.node_id, at = event.timestamp, reason = event.reason }
+      local loss = { node = event.node_id, at = event.timestamp, reason = event.reason, roots = event.roots }
       loss.up_at = life.up_at or 0
       loss.is_replaced = growth_after(position, lives) > replaced
       if loss.is_replaced then replaced = replaced + 1 end

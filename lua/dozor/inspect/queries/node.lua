@@ -5,6 +5,7 @@ local common = require "dozor.inspect.queries.common"
 local coordinator = require "dozor.routing.coordinator"
 local losses = require "dozor.inspect.losses"
 local nodes = require "dozor.control.nodes"
+local path = require "dozor.runtime.path"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
@@ -40,6 +41,19 @@ local function moved_from(loss)
   return unpack(found)
 end
 
+--- Returns the root supervisors that were lost with the node, and that no other node has started since.
+---@param loss dozor.inspect.Loss
+local function missing_roots(loss)
+  local missing, registrations = {}, loss.roots and shared_view.registrations()
+  for _, root in ipairs(loss.roots or {}) do
+    local name = path.last(root)
+    local home = name:match "^sup_%d+@([^#]*)" -- the id of an unnamed supervisor includes its node
+    local is_elsewhere = home and home ~= loss.node or registrations[name] or core.global_whereis(name)
+    if not is_elsewhere then missing[#missing + 1] = root end
+  end
+  return missing
+end
+
 local function is_forgotten(event) return settings.get("forgotten " .. event.node_id) == event.timestamp end
 
 --- Lists the nodes that this node has lost, and that have neither returned nor been forgotten. One that
@@ -50,6 +64,7 @@ function M.lost_nodes()
   for _, loss in ipairs(list) do
     if not loss.is_replaced or loss.at > core.wall_ms() - common.DAY_MS then
       loss.moved, loss.moved_ms, loss.more = moved_from(loss)
+      loss.roots = missing_roots(loss)
       table.insert(reported, loss)
     end
   end

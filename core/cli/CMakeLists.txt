@@ -4,6 +4,7 @@ dz_layer(cli
     attributes.c
     boot.c
     check.c
+    check_config.c
     cli.c
     config_up.c
     fatal.c

@@ -1,4 +1,4 @@
-/* check.h - the parts of `dozor check` that `dozor up` uses too.
+/* check.h - the part of `dozor check` that `dozor up` uses too.
  * Threads: the main thread.
  * Fails:   problems are reported on stderr. */
 #ifndef CLI_CHECK_H
@@ -9,7 +9,5 @@
 /* Reports each script, directory and TLS file of the config that cannot be read. If `only` is not NULL, the
  * files of the other nodes are skipped. Returns 0 or EXIT_FAILED. */
 int cli_check_files(const char *path, const struct up_settings *up, const struct up_node *only);
-/* Reports the errors that `dozor check` finds in the config's supervisors. Returns 0 or EXIT_FAILED. */
-int cli_check_supervisors(const char *path, const struct up_settings *up);
 
 #endif

@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "cli/check.h"
+#include "cli/check_config.h"
 #include "cli/node_config.h"
 
 /* Builds the list of how long to wait for each node to stop. */
@@ -34,6 +35,11 @@ static void build_message(struct build *b, const struct buf *config, const struc
     build_fini(&message);
 }
 
+static int check_supervisors(const char *path, const struct up_settings *up, const struct buf *config)
+{
+    return check_config_supervisors(&(struct config_check){path, config, up, .is_start = true});
+}
+
 int launcher_run(const char *program, const char *path, const struct cli_host *host)
 {
     struct up_settings up = {0};
@@ -43,6 +49,7 @@ int launcher_run(const char *program, const char *path, const struct cli_host *h
     int code = cli_read_config(path, "", &up, &config);
     code = code ? code : node_config_check_launch(path, &up, &host->given);
     code = code ? code : cli_check_files(path, &up, NULL);
+    code = code ? code : check_supervisors(path, &up, &config);
     if (!code) {
         if (isatty(STDERR_FILENO)) /* the nodes write to pipes, but their output ends up on a terminal */
             setenv("CLICOLOR_FORCE", "1", 0);
@@ -157,7 +164,7 @@ int launcher_evaluate(int fd, const char *path)
     buf_init(&config);
     fcntl(fd, F_SETFD, FD_CLOEXEC);
     int code = cli_read_config(path, "", &up, &config);
-    code = code ? code : cli_check_supervisors(path, &up);
+    code = code ? code : check_supervisors(path, &up, &config);
     if (!code && write(fd, config.data, config.len) != (ssize_t)config.len)
         code = cli_fail(EXIT_FAILED, "cannot pass the config to the launcher");
     buf_fini(&config);

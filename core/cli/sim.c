@@ -13,6 +13,7 @@
 
 #include "base/ascii.h"
 #include "base/err.h"
+#include "cli/check_config.h"
 #include "cli/cli.h"
 #include "cli/node_config.h"
 #include "cli/sim_run.h"
@@ -168,8 +169,11 @@ static int read_nodes(const struct sim *sim, const char *path, struct up_setting
     buf_init(&value);
     int code = sim->nodes ? make_config(path, sim->nodes, up)
                           : cli_read_config(path, "; use --nodes N to run a script on N nodes", up, &value);
-    buf_fini(&value);
     code = code ? code : node_config_check(path, up, NULL, SECRET_OPTIONAL);
+    if (!code && !sim->nodes && !sim->here) /* a run's process relies on the check by its parent */
+        code = check_config_supervisors(
+            &(struct config_check){path, &value, up, .is_start = true, .directories = sim->behaviors});
+    buf_fini(&value);
     if (code)
         return code;
     if (up->node_count > SIM_HOSTS_MAX)

@@ -8,6 +8,7 @@
 #include "base/ascii.h"
 #include "base/err.h"
 #include "cli/check.h"
+#include "cli/check_config.h"
 #include "cli/launcher.h"
 #include "cli/node_config.h"
 
@@ -75,9 +76,13 @@ static int run_one(struct run_settings *s, const char *path, int argc, char **ar
     buf_init(&value);
     int code = s->launcher_fd >= 0 ? launcher_read(s->launcher_fd, path, s->node, &up, &s->host.given)
                                    : cli_read_config(path, "", &up, &value);
-    buf_fini(&value);
     code = code ? code : node_config_apply(s, path, &up, &node);
     code = code ? code : cli_check_files(path, &up, node);
+    if (!code && s->launcher_fd < 0) /* otherwise the launcher has checked them */
+        code = check_config_supervisors(&(struct config_check){path, &value, &up, .is_start = true,
+                                                               .only = node, .plugins = &s->plugins,
+                                                               .directories = s->behaviors});
+    buf_fini(&value);
     code = code ? code : run_node(s, node->script, (int)node->args.count, node->args.items);
     up_settings_fini(&up);
     return code;

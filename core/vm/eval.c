@@ -12,6 +12,7 @@
 #include "base/metrics.h"
 #include "sched/sched.h"
 #include "term/read.h"
+#include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
 #include "vm/lib/record.h"
 #include "vm/state/lib.h"
@@ -30,6 +31,7 @@ struct reader {
     struct vm_shared shared;
     char dir[PATH_MAX];     /* used as the script's directory */
     lua_CFunction function; /* runs in the Lua state, with this struct as its argument */
+    const char *module;
     const char *path;
     const char *text;
     size_t len;
@@ -78,6 +80,22 @@ static int read_value(lua_State *L)
     r->kind = kind_of(lua_tostring(L, -2));
     r->err = ERR_MESSAGE;
     encode_value(L, -1, "value", kinds[r->kind].flags, r->out);
+    r->err = OK;
+    return 0;
+}
+
+/* Calls `main` of the module r->module with the term in r->text, and encodes the result into r->out. */
+static int call_module(lua_State *L)
+{
+    struct reader *r = lua_touserdata(L, 1);
+    r->err = ERR_MESSAGE;
+    lua_getglobal(L, "require");
+    lua_pushstring(L, r->module);
+    lua_call(L, 1, 1);
+    lua_getfield(L, -1, "main");
+    decode_value(L, (const uint8_t *)r->text, r->len, 0);
+    lua_call(L, 1, 1);
+    encode_value(L, -1, "value", ENCODE_FUNCTIONS, r->out);
     r->err = OK;
     return 0;
 }
@@ -158,14 +176,15 @@ static int add_behaviors(struct reader *r)
     return err ? err : behaviors_add_dir(&r->behaviors, "behaviors");
 }
 
-static int evaluate(lua_CFunction function, const char *path, const char *text, size_t len,
-                    enum eval_kind *kind, struct buf *out, struct buf *message)
+static int evaluate(lua_CFunction function, const char *module, const char *path, const char *text,
+                    size_t len, enum eval_kind *kind, struct buf *out, struct buf *message)
 {
     struct reader *r = mem_zalloc(1, sizeof *r);
     if (!r)
         return ERR_NOMEM;
     find_project(path, r->dir);
     r->function = function;
+    r->module = module;
     r->path = path;
     r->text = text;
     r->len = len;
@@ -198,12 +217,19 @@ static int evaluate(lua_CFunction function, const char *path, const char *text, 
 
 int eval_text(const char *code, size_t len, struct buf *out, struct buf *message)
 {
-    return evaluate(read_value, NULL, code, len, NULL, out, message);
+    return evaluate(read_value, NULL, NULL, code, len, NULL, out, message);
 }
 
 int eval_function(lua_CFunction function, struct buf *message)
 {
-    return evaluate(function, NULL, NULL, 0, NULL, NULL, message);
+    return evaluate(function, NULL, NULL, NULL, 0, NULL, NULL, message);
+}
+
+int eval_module(const char *module, const char *path, const struct buf *argument, struct buf *out,
+                struct buf *message)
+{
+    return evaluate(call_module, module, path, (const char *)argument->data, argument->len, NULL, out,
+                    message);
 }
 
 static int read_file(const char *path, struct buf *text)
@@ -227,7 +253,7 @@ int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct bu
     if (err)
         buf_printf(message, "%s: cannot read the file", path);
     else
-        err = evaluate(read_value, path, (const char *)text.data, text.len, kind, out, message);
+        err = evaluate(read_value, NULL, path, (const char *)text.data, text.len, kind, out, message);
     buf_fini(&text);
     return err;
 }

@@ -31,6 +31,10 @@ struct lua_State;
 int eval_function(int (*function)(struct lua_State *L), struct buf *message);
 
 int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct buf *message);
+/* Calls `main` of an embedded module in a Lua state like the one that evaluates the file `path`. `argument` is
+ * a term, and `out` receives the result, whose function references belong to no Lua state. */
+int eval_module(const char *module, const char *path, const struct buf *argument, struct buf *out,
+                struct buf *message);
 
 /* Runs the function `main` of an embedded module with these string arguments. *code receives the function's
  * result, or 0. The module can use `luv` and the parts of dozor that need no host.

@@ -74,6 +74,21 @@ end
 --- True if the source does not end in `return`. No statement may follow a `return`, so we try to append one.
 local function is_script(text) return loadstring(text:gsub("^#", "--#") .. "\nlocal _\n") ~= nil end
 
+--- Returns the name of a table that a file without `return` gives callbacks. A script may do that too, but it
+--- is not among the behaviours, and it uses the table.
+local function unreturned_behavior(path, text)
+  local code = text:gsub("%-%-[^\n]*", "")
+  local name = code:match "function%s+([%w_]+)[.:]handle_%l+%s*%("
+  if ("/" .. path):find "/behaviors/[^/]*$" or path:find "behaviors/[^/]+/init%.lua$" then
+    return name or code:match "function%s+([%w_]+)[.:]init%s*%("
+  end
+  if not name then return nil end
+
+  local rest = code:gsub("function%s+" .. name .. "[.:]", ""):gsub("local%s+" .. name .. "%s*=", "")
+  rest = rest:gsub("%f[%w_]" .. name .. "%.[%w_]+%s*=", "")
+  return not rest:find("%f[%w_]" .. name .. "%f[^%w_]") and name or nil
+end
+
 local SPEC = { "children", "child_template" }
 local HANDLERS = { "handle_call", "handle_cast", "handle_info" }
 
@@ -126,7 +141,8 @@ local function refuse_functions(path, config)
 
   local selector = field:match "%.(node_selector)$" or field:match "%.node_selector%.(by)$"
   local advice = selector and SELECTOR_ADVICE:format(selector) or OTHER_ADVICE
-  return ("%s: %s: a config is data, and cannot contain a function; %s"):format(path, field:sub(2), advice)
+  local text = "%s: %s: a function cannot be sent to the nodes, because a config is data; %s"
+  return text:format(path, field:sub(2), advice)
 end
 
 --- Returns the error messages for a behaviour's table, and prints its warnings.
@@ -140,6 +156,19 @@ local function problems_of(path, value)
   return problems
 end
 
+--- Warns of each behaviour in a spec whose name is nearly that of a known one. Without a config, it is not
+--- known what scripts and plug-ins will register.
+local function warn_of_misspelt_names(path, value)
+  spec.each_child(value, function(entry)
+    local key = entry.child.supervisor and "supervisor" or "behavior"
+    local name = entry.child[key]
+    local hint = type(name) == "string" and not behaviors.has(name) and behaviors.hint(name) or ""
+    if hint == "" then return end
+    local text = "dozor: %s: warning: %s.%s: there is no behaviour '%s'%s\n"
+    io.stderr:write(text:format(path, entry.field, key, name, hint))
+  end, function() end)
+end
+
 --- Loads a file. Returns its kind ("script", "config", "behavior", "function", "spec" or "module") and its
 --- value, or nil and an error. A script is not run. For a behaviour, the value is the list of its errors.
 ---@param path string
@@ -149,7 +178,11 @@ end
 function M.file(path, text)
   local chunk, err = loadfile(path)
   if not chunk then return nil, err end
-  if is_script(text) then return "script" end
+  if is_script(text) then
+    local name = unreturned_behavior(path, text)
+    if not name then return "script" end
+    return nil, ("%s: the file defines a behaviour, but does not end with `return %s`"):format(path, name)
+  end
   local globals, written = environment()
   local function trace_in_file(raised)
     if getmetatable(raised) == errors.META then raised.where = raised.where or path end -- after a tail call
@@ -164,11 +197,14 @@ function M.file(path, text)
     return kind, value
   end
   if kind == "module" then return kind end
-  if written() then return nil, written() end
+  if written() then
+    return nil, written() .. (kind == "behavior" and "; " .. behaviors.SHARED_LOCALS or "")
+  end
   if kind == "function" then return kind end
   if kind == "behavior" then return kind, problems_of(path, value) end
   ok, value = pcall(spec.prepare, value)
   if not ok then return nil, ("%s: %s"):format(path, tostring(value)) end
+  warn_of_misspelt_names(path, value)
   return kind, value
 end
 

@@ -107,6 +107,27 @@ local function fail_missing_init(what, behavior)
   fail_invalid(what, "init must be a function, got no value" .. hint, "init", "a function", "no value")
 end
 
+local PARAMETERS = {
+  init = "...",
+  handle_call = "message, state",
+  handle_cast = "message, state",
+  handle_info = "message, state",
+  terminate = "reason, state",
+}
+
+--- True if the callback was defined with a colon, and so would get its first argument as `self`. One
+--- without other parameters is accepted, because it works.
+local function is_method(callback)
+  if type(callback) ~= "function" or debug.getlocal(callback, 1) ~= "self" then return false end
+  return debug.getinfo(callback, "u").nparams > 1
+end
+
+local function fail_method(what, name)
+  local text = "%s is defined with a colon, but callbacks get no `self`; write `function M.%s(%s)`, "
+    .. "or end the file of a class with `return dozor.entity(Class)`"
+  fail_invalid(what, text:format(name, name, PARAMETERS[name]), name, "a function without self", "a method")
+end
+
 local function check_backoff(what, policy) backoff.check(what .. ": backoff", policy) end
 
 --- Calls `report` with an error for each problem in a behaviour table.
@@ -132,6 +153,9 @@ function M.check_behavior(what, behavior, report)
       try(wrong_type, field, "a " .. wanted, value)
     end
   end
+  for _, name in ipairs(CALLBACKS) do
+    if is_method(behavior[name]) then try(fail_method, name) end
+  end
   if type(behavior.backoff) == "table" then try(check_backoff, behavior.backoff) end
   if behavior.init == nil then try(fail_missing_init, behavior) end
   if behavior.durable ~= nil or behavior.indexes ~= nil or M.has_history(behavior) then
@@ -152,6 +176,9 @@ local function check_definition(name, value)
   check_behavior(("behaviour '%s'"):format(name), value)
 end
 
+M.SHARED_LOCALS = "a `local` at the top of the file is shared by all processes of a worker, "
+  .. "so keep a process's data in the state that init returns"
+
 --- The environment of a behaviour's file, which forbids new globals and changes to the standard ones. A
 --- variable whose `local` was forgotten would be shared by all processes of the worker.
 local function environment(overrides, is_built_in)
@@ -162,8 +189,8 @@ local function environment(overrides, is_built_in)
         error(("assignment to the standard global '%s' in a behaviour (missing 'local'?)"):format(key), 2)
       end
       if rawget(_G, key) == nil then
-        local text = "assignment to undeclared global '%s' in a behaviour (missing 'local'?)"
-        error(text:format(tostring(key)), 2)
+        local text = "assignment to undeclared global '%s' in a behaviour (missing 'local'?); %s"
+        error(text:format(tostring(key), M.SHARED_LOCALS), 2)
       end
       rawset(_G, key, value)
     end,
@@ -360,6 +387,8 @@ function M.evaluate(name, fn, ...)
   errors.raise("init_failed", text, { behavior = name, reason = value })
 end
 
+M.NOT_A_SELECTOR = "%s returns a %s, but the file of a selector must return function(nodes, child_id)"
+
 --- Returns the selector function of the file with this name. Raises if the file returns anything else.
 ---@param name string
 ---@return function
@@ -369,8 +398,7 @@ function M.selector(name)
   if type(value) == "function" then return value end
 
   local _, _, path = core.behavior_find(name)
-  local text = "%s returns a %s, but the file of a selector must return function(nodes, child_id)"
-  error(text:format(path, type(value)), 0)
+  error(M.NOT_A_SELECTOR:format(path, type(value)), 0)
 end
 
 -- ------------------------------------------------------------------------------------------------- public --

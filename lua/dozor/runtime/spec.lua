@@ -158,11 +158,11 @@ local function check_cycles(spec, name) walk(spec, "", nil, { name }, name and {
 ---@field is_template? boolean the child is a `child_template`, or is nested in one
 ---@field definition? table|function the child's behaviour or supervisor spec, if this worker can load it
 
-local function definition_of(child)
+local function definition_of(child, get)
   local named = child.supervisor or child.behavior
   if type(named) == "table" then return named end
   if type(named) ~= "string" then return nil end
-  local ok, found = pcall(behaviors.get, named)
+  local ok, found = pcall(get or behaviors.get, named)
   return ok and found or nil
 end
 
@@ -177,17 +177,18 @@ end
 --- Spec functions are not evaluated, and malformed parts are left for the core to report.
 ---@param spec table
 ---@param visit_child fun(entry: dozor.runtime.SpecEntry)
+---@param get? fun(name: string): any replaces `behaviors.get`
 ---@param parent? dozor.runtime.SpecEntry
-function M.each_child(spec, visit_child, parent)
+function M.each_child(spec, visit_child, get, parent)
   local prefix = parent and parent.field .. ".supervisor." or ""
   local function enter(child, field, is_template)
     if type(child) ~= "table" then return end
-    local inner = definition_of(child)
+    local inner = definition_of(child, get)
     local entry = { child = child, spec = spec, field = prefix .. field, parent = parent, definition = inner }
     entry.is_template = is_template or parent and parent.is_template
     visit_child(entry)
     if behaviors.is_spec(inner) and not is_enclosing(inner, parent) then
-      M.each_child(inner --[[@as table]], visit_child, entry)
+      M.each_child(inner --[[@as table]], visit_child, get, entry)
     end
   end
   for i, child in ipairs(type(spec.children) == "table" and spec.children or {}) do

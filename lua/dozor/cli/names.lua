@@ -1,0 +1,384 @@
+--- names.lua - resolves the names in a cluster config before any node starts: specs, behaviours, selectors
+--- and nodes. It runs in a short-lived OS process, where core/cli/check_config.c then validates the fields.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local node_files = require "dozor.cli.node_files"
+local shared_supervisor = require "dozor.routing.shared_supervisor"
+local specs = require "dozor.runtime.spec"
+local spelling = require "dozor.runtime.spelling"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+---@class dozor.cli.NamesRequest
+---@field path string the config's file
+---@field config table may be malformed, which the core reports
+---@field is_start boolean false under `dozor check`
+---@field only? integer the position of the only node that is about to start
+---@field attributes? table that node's, including those of its options
+---@field seeds string[]
+---@field directories string[] of behaviours, in addition to the config's
+---@field has_plugins boolean
+---@field c_behaviors string[]
+---@field selectors string[] the built-in ones, and those of the plug-ins
+
+---@class dozor.cli.SpecScope where a spec is, and what is known about its supervisor
+---@field place string begins the name of each field, such as "supervisors[1]: children[2].supervisor."
+---@field readers dozor.cli.Node[] the nodes that may read the spec
+---@field hosts? dozor.cli.Node[] the nodes that may run the supervisor, if it is nested in its parent's spec
+---@field scripted dozor.cli.Node[] the nodes whose scripts may have run by then
+---@field is_shared? boolean
+---@field is_template? boolean the supervisor starts only on demand
+---@field is_nested? boolean the spec is a child's, so one node that can read it is enough
+---@field enclosing table<string, boolean> by path, the files that have led to the spec
+
+---@alias dozor.cli.Severity
+---| "error"
+---| "doubt" # fails `dozor check`, but a cluster may start, because its other children can run
+---| "warning"
+
+local request ---@type dozor.cli.NamesRequest
+local nodes ---@type dozor.cli.Node[]
+local is_open -- nodes that the config does not list may join
+local result = { specs = {} }
+local deferred = {} -- the checks that wait until all files are loaded, because a file may register names
+
+local list = node_files.list
+
+local function filter(all, is_wanted)
+  local some = {}
+  for _, item in ipairs(all) do
+    if is_wanted(item) then some[#some + 1] = item end
+  end
+  return some
+end
+
+local function has_script(node) return node.script ~= nil end
+
+---@param severity dozor.cli.Severity
+local function report(severity, field, text)
+  if request.is_start and severity ~= "error" then return end -- the nodes log these if they come true
+  local label = severity == "warning" and "warning: " or ""
+  io.stderr:write(("dozor: %s: %s%s: %s\n"):format(request.path, label, field, text))
+  if severity ~= "warning" then result.has_failed = true end
+end
+
+local function quoted(names) return '"' .. table.concat(names, '", "') .. '"' end
+
+-- -------------------------------------------------------------------------------------------------- nodes --
+
+local function find_node(wanted, field)
+  local found = filter(nodes, function(node) return node.id == wanted or node.name == wanted end)
+  if #found > 0 then return found end
+
+  local known, is_id = {}, wanted:find "@"
+  for i, node in ipairs(nodes) do
+    known[i] = is_id and node.id or node.name
+  end
+  local hint = spelling.hint(wanted, known)
+  local text = ("the config has no node '%s'; its nodes are %s%s"):format(wanted, quoted(known), hint)
+  report(is_open and "warning" or is_id and "doubt" or "error", field, text)
+  return found
+end
+
+local function shown(value) return type(value) == "string" and ("%q"):format(value) or tostring(value) end
+
+--- Describes what the nodes have for one entry of a `where`. Also returns true for a probable misspelling.
+local function describe_attribute(key, wanted)
+  local keys, values = {}, {}
+  for _, node in ipairs(nodes) do
+    util.merge(keys, node.attributes)
+    if node.attributes[key] ~= nil then values[shown(node.attributes[key])] = node.attributes[key] end
+  end
+  if values[shown(wanted)] ~= nil then return "", false end
+
+  local function is_text(value) return type(value) == "string" end
+  if not next(values) then
+    local hint = spelling.hint(key, filter(util.sorted_keys(keys), is_text))
+    return ("; no node has the attribute '%s'%s"):format(key, hint), hint ~= ""
+  end
+  local known, texts = util.sorted_keys(values), {}
+  for _, value in pairs(values) do
+    texts[#texts + 1] = tostring(value)
+  end
+  local hint = spelling.hint(tostring(wanted), texts)
+  return ("; the values of '%s' are %s%s"):format(key, table.concat(known, ", "), hint), hint ~= ""
+end
+
+local function match_nodes(where, field)
+  local keys = {}
+  for key in pairs(where) do
+    if type(key) ~= "string" then return nodes end
+    keys[#keys + 1] = key
+  end
+  local found = filter(nodes, function(node)
+    return #filter(keys, function(key) return node.attributes[key] ~= where[key] end) == 0
+  end)
+  if #found > 0 then return found end
+
+  table.sort(keys)
+  local wanted, details, is_misspelt = {}, "", false
+  for i, key in ipairs(keys) do
+    local detail, is_near = describe_attribute(key, where[key])
+    wanted[i] = key .. " = " .. shown(where[key])
+    details, is_misspelt = details .. detail, is_misspelt or is_near
+  end
+  local text = ("no node of the config has %s%s"):format(table.concat(wanted, " and "), details)
+  report(is_open and "warning" or is_misspelt and "error" or "doubt", field, text)
+  return found
+end
+
+-- -------------------------------------------------------------------------------------------------- files --
+
+local SCRIPT_IS_LATE = "; a config's supervisors start before the script, "
+  .. "so they cannot use a name that it registers"
+
+---@class dozor.cli.Use one use of a name
+---@field name string
+---@field field string
+---@field kind "spec"|"selector"|"behaviour"
+---@field nodes dozor.cli.Node[] the nodes that may need the name
+---@field scripted dozor.cli.Node[] the nodes whose scripts may register it in time
+---@field needs_all? boolean each of `nodes` needs it; otherwise one is enough
+
+---@param use dozor.cli.Use
+---@param missing dozor.cli.Node[] the nodes on this machine that have no file with the name
+local function report_unknown(use, missing)
+  local name, node, known = use.name, missing[1], node_files.names(missing)
+  local text = "%s: there is no %s '%s' on %s; searched %s"
+  text = text:format("behavior_not_found", use.kind, name, node.name, table.concat(node.directories, ", "))
+  if use.kind == "selector" then
+    if node_files.registered_selectors[name] then return end
+    text = "invalid_spec: expected %s or the name of a file in %s on %s, got %q"
+    text = text:format(quoted(request.selectors), table.concat(node.directories, ", "), node.name, name)
+    util.append(known, request.selectors)
+  elseif behaviors.has(name) and not node_files.is_found(name) then
+    return -- built in, or registered by another file
+  elseif use.kind == "behaviour" then
+    util.append(util.append(known, core.behavior_names()), request.c_behaviors)
+  end
+
+  local hint = spelling.hint(name, known)
+  local may_be_elsewhere = #missing < #use.nodes and not use.needs_all and hint == ""
+  if #use.scripted > 0 then
+    report("warning", use.field, ("%s%s (a script may register it)"):format(text, hint))
+  else
+    if hint == "" and node.script then hint = SCRIPT_IS_LATE end
+    report(may_be_elsewhere and "warning" or "error", use.field, text .. hint)
+  end
+end
+
+--- Calls `visit` with the value of each distinct file that has the name, and a function that evaluates it.
+---@param use dozor.cli.Use
+---@param visit fun(value: any, path: string, holders: dozor.cli.Node[], evaluate: function)
+local function resolve(use, visit)
+  local holders, paths, missing = {}, {}, {}
+  for _, node in ipairs(use.nodes) do
+    local path = node.is_here and node_files.find(node, use.name)
+    if path and not holders[path] then paths[#paths + 1] = path end
+    if path then
+      holders[path] = util.append(holders[path] or {}, { node })
+    elseif node.is_here then
+      missing[#missing + 1] = node
+    end
+  end
+  if #missing > 0 and (use.needs_all or #paths == 0) then
+    deferred[#deferred + 1] = function() report_unknown(use, missing) end
+  end
+
+  for _, path in ipairs(paths) do
+    local node = holders[path][1]
+    local function outcome(ok, value, is_certain)
+      if ok then return value end
+      if not is_certain or #use.scripted > 0 then
+        report("warning", use.field, ("'%s' is not checked: %s"):format(use.name, value))
+      else
+        report(use.kind == "behaviour" and "doubt" or "error", use.field, value)
+      end
+    end
+    local function evaluate(fn, args)
+      local function call() return behaviors.evaluate(use.name, fn, unpack(args, 1, table.maxn(args))) end
+      return outcome(node_files.attempt(node, function() return call() or false end))
+    end
+    local value = outcome(node_files.load(node, use.name, path))
+    if value ~= nil then visit(value, path, holders[path], evaluate) end
+  end
+end
+
+-- -------------------------------------------------------------------------------------------------- specs --
+
+---@param scope dozor.cli.SpecScope
+local function check_selector_name(name, field, scope)
+  if type(name) ~= "string" or util.set_of(request.selectors)[name] then return end
+  local use = { name = name, field = field, kind = "selector", nodes = scope.readers }
+  use.scripted, use.needs_all = scope.scripted, not scope.is_nested
+  resolve(use, function(value, path)
+    if type(value) ~= "function" then
+      report("error", field, behaviors.NOT_A_SELECTOR:format(path, type(value)))
+    end
+  end)
+end
+
+--- Checks a selector, and returns the listed nodes that it can choose.
+---@param scope dozor.cli.SpecScope
+local function check_selector(selector, field, scope)
+  if selector == "local" then return scope.readers end
+  if type(selector) ~= "table" then
+    check_selector_name(selector, field, scope)
+    return nodes
+  end
+  check_selector_name(selector.by, field .. ".by", scope)
+  if type(selector.node) == "string" then return find_node(selector.node, field .. ".node") end
+  return type(selector.where) == "table" and match_nodes(selector.where, field .. ".where") or nodes
+end
+
+local check_spec, walk
+
+--- Checks what a child names. `hosts` are the nodes that can run it, and `is_placed` is true if its selector
+--- may prefer another node to its supervisor's.
+---@param scope dozor.cli.SpecScope
+local function check_child(child, field, scope, hosts, is_placed)
+  local inner = util.merge({}, scope)
+  inner.is_template = scope.is_template or field:find "child_template$"
+
+  -- Only the start of a local child precedes every script.
+  local may_follow_script = inner.is_template or scope.is_shared
+  local scripted = filter(filter(hosts, has_script), function(node)
+    return may_follow_script or is_placed and #filter(scope.readers, function(n) return n ~= node end) > 0
+  end)
+  if #scope.scripted > 0 then scripted = scope.scripted end
+
+  if type(child.supervisor) == "table" then
+    inner.place, inner.hosts = field .. ".supervisor.", hosts
+    return walk(child.supervisor, inner)
+  end
+  local key = child.supervisor and "supervisor" or "behavior"
+  local name = child[key]
+  if type(name) ~= "string" or util.set_of(request.c_behaviors)[name] then return end
+
+  local use =
+    { name = name, field = field .. "." .. key, kind = "behaviour", nodes = hosts, scripted = scripted }
+  resolve(use, function(value, path, holders, evaluate)
+    if type(value) == "function" then
+      -- A template's arguments are not known yet, and a function may end its own recursion.
+      if field:find "child_template$" or scope.enclosing[path] then return end
+      value = evaluate(value, list(child.args))
+      if value == nil then return end
+    elseif key == "behavior" and not behaviors.is_spec(value) then
+      local ok, err = pcall(behaviors.assert_behavior, path, value)
+      return ok or report("doubt", use.field, err.message)
+    elseif scope.enclosing[path] then
+      return inner.is_template
+        or report("error", use.field, "these specs start each other in a cycle: " .. name)
+    end
+    inner.readers, inner.hosts, inner.scripted, inner.is_nested = holders, nil, scripted, true
+    check_spec(value, use.field, inner, path)
+  end)
+end
+
+---@param scope dozor.cli.SpecScope
+function walk(spec, scope)
+  local own = spec.node_selector
+  local default = own == "local" and scope.hosts or check_selector(own, scope.place .. "node_selector", scope)
+  local function enter(child, field)
+    if type(child) ~= "table" then return end
+    local selector, hosts = child.node_selector or own or "local", default
+    if child.node_selector == "local" and scope.hosts then
+      hosts = scope.hosts
+    elseif child.node_selector then
+      hosts = check_selector(selector, field .. ".node_selector", scope)
+    end
+    check_child(child, field, scope, hosts, selector ~= "local" and selector ~= "local_first")
+  end
+
+  for i, child in ipairs(list(spec.children)) do
+    enter(child, ("%schildren[%d]"):format(scope.place, i))
+  end
+  enter(spec.child_template, scope.place .. "child_template")
+end
+
+--- Checks a spec that is in the config, or that the file `path` has returned.
+---@param outer dozor.cli.SpecScope
+function check_spec(given, field, outer, path)
+  if path and not behaviors.is_spec(given) then
+    local text =
+      "invalid_spec: %s must return a table with children or child_template, or a function that does"
+    return report("error", field, text:format(path))
+  end
+  field = path and ("%s (%s)"):format(field, path) or field
+  local ok, spec = pcall(specs.prepare, given)
+  if not ok then return report("error", field, "invalid_spec: " .. tostring(spec.message or spec)) end
+
+  local scope = util.merge({}, outer)
+  scope.place, scope.enclosing = field .. ": ", util.merge({ [path or ""] = true }, outer.enclosing)
+  walk(spec, scope)
+
+  local role = "plain"
+  if scope.is_shared and not scope.is_nested then
+    role = shared_supervisor.kind_of(spec)
+    local is_valid, err = pcall(shared_supervisor.check_spec, spec, node_files.loaded)
+    if not is_valid then report("error", field, "invalid_spec: " .. tostring(err.message or err)) end
+  end
+  table.insert(result.specs, { field = field, role = role, spec = spec })
+end
+
+--- Checks a list of supervisors, each of which all of `starters` start.
+local function check_list(entries, field, starters, is_shared)
+  starters = filter(starters, function(node) return node.is_starting end)
+  if #starters == 0 then return end
+  local scope = { place = "", readers = starters, scripted = {}, is_shared = is_shared, enclosing = {} }
+
+  for i, entry in ipairs(list(entries)) do
+    local at = ("%s[%d]"):format(field, i)
+    if type(entry) == "string" then entry = { entry } end
+    if type(entry) == "table" and type(entry[1]) == "string" then
+      local use =
+        { name = entry[1], field = at, kind = "spec", nodes = starters, scripted = {}, needs_all = true }
+      resolve(use, function(value, path, holders, evaluate)
+        if type(value) == "function" then value = evaluate(value, { unpack(entry, 2, table.maxn(entry)) }) end
+        if value ~= nil then
+          check_spec(value, at, util.merge(util.merge({}, scope), { readers = holders }), path)
+        end
+      end)
+    elseif type(entry) == "table" and entry[1] == nil then
+      check_spec(entry, at, scope)
+    end
+  end
+end
+
+local function address_of(id) return (id:gsub("^[^@]*@", "")) end
+
+--- True if nodes that the config does not list are expected. A config with one node may describe only itself.
+local function expects_others(config)
+  local expected = list(config.host).expect_nodes
+  local is_listed = {}
+  for _, node in ipairs(nodes) do
+    is_listed[address_of(node.id)] = true
+  end
+  local function is_unlisted(seed) return not is_listed[address_of(seed)] end
+  local has_other_seeds = #filter(request.seeds, is_unlisted) > 0
+  return #nodes == 1 or has_other_seeds or type(expected) == "number" and expected > #nodes
+end
+
+--- Prints the problems on stderr, and returns the specs whose fields remain to be validated.
+---@param given dozor.cli.NamesRequest
+---@return { has_failed: true?, specs: { field: string, role: "plain"|"units"|"tree", spec: table }[] }
+function M.main(given)
+  request = given
+  nodes = node_files.open(request)
+  local config = request.config
+  is_open = expects_others(config)
+
+  check_list(config.shared_supervisors, "shared_supervisors", nodes, true)
+  check_list(config.supervisors, "supervisors", { nodes[1] })
+  for i, node in ipairs(nodes) do
+    check_list(node.supervisors, ("nodes[%d].supervisors"):format(i), { node })
+  end
+  for _, check in ipairs(deferred) do
+    check()
+  end
+  return result
+end
+
+return M

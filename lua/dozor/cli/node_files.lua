@@ -1,0 +1,228 @@
+--- node_files.lua - finds and runs the files of a config's nodes as each node would, but without a host. It
+--- changes standard functions, so its Lua state serves only names.lua.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local dozor = require "dozor"
+local util = require "dozor.runtime.util"
+local uv = require "luv"
+require "dozor.cli.config" -- makes the functions that need a host raise an error
+
+local M = {}
+
+---@class dozor.cli.Node
+---@field id string
+---@field name string
+---@field attributes table
+---@field script? string
+---@field args string[]
+---@field supervisors any
+---@field max_turn_ms? number
+---@field home string where `require` searches first
+---@field directories string[] of behaviours, in search order
+---@field is_starting boolean false for the other nodes under `dozor up --node`
+---@field is_here boolean this machine has the node's files
+
+local DEFAULT_TURN_MS = 10000
+local HOOK_INSTRUCTIONS = 100000
+
+--- Parts of the errors of dozor's functions that need a host or a process.
+local NEEDS_HOST = { "needs a running host", "without a host", "must be called from a process" }
+--- Parts of the errors about a name that a plug-in, or another directory of the node, may provide.
+local NEEDS_NAME = { "' not found:", "there is no behaviour" }
+
+local request ---@type dozor.cli.NamesRequest
+local current ---@type dozor.cli.Node the node whose code is running
+local lacks_input -- that code has asked for a variable or a file that this machine does not have
+local base_path = package.path
+local outcomes = {} -- by path: the results of M.attempt
+local path_by_name = {} -- the first file that was loaded under each name
+
+M.registered_selectors = {} -- by the loaded files, as a set
+
+--- Returns the value if it is a table, and otherwise an empty one.
+function M.list(value) return type(value) == "table" and value or {} end
+local list = M.list
+
+-- -------------------------------------------------------------------------------------------------- nodes --
+
+local function directory_of(path) return path:match "^(.*)/" or "." end
+
+local function beside_config(path)
+  if path:find "^/" then return path end
+  return (request.path:match "^.*/" or "") .. path
+end
+
+local function exists(path) return uv.fs_stat(path) ~= nil end
+
+--- Returns a node's directories in the order of core/cli/run.c, and whether its own ones are all present.
+local function directories_of(given, script, is_starting)
+  local all, is_complete = {}, not script or exists(script)
+  if script then all[1] = (script:match "^.*/" or "") .. "behaviors" end
+  util.append(util.append(all, is_starting and request.directories or {}), { beside_config "behaviors" })
+  for _, folders in ipairs { list(request.config.behaviors), list(given.behaviors) } do
+    for _, folder in ipairs(folders) do
+      all[#all + 1] = beside_config(tostring(folder))
+      is_complete = is_complete and exists(all[#all])
+    end
+  end
+  all[#all + 1] = "behaviors"
+
+  local distinct, seen = {}, {}
+  for _, directory in ipairs(all) do
+    if not seen[directory] then distinct[#distinct + 1] = directory end
+    seen[directory] = true
+  end
+  return distinct, is_complete
+end
+
+local function host_of(node) return tostring(list(node).id):match "@(.*):" end
+
+local function node_of(given, index)
+  local id, only = tostring(given.id), request.only
+  local script = type(given.script) == "string" and beside_config(given.script) or nil
+  local is_starting = not only or index == only
+  local directories, is_complete = directories_of(given, script, is_starting)
+  return {
+    id = id,
+    name = id:match "^[^@]*",
+    attributes = index == only and request.attributes
+      or list(given.attributes or list(request.config.cluster).attributes),
+    script = script,
+    args = list(given.args),
+    supervisors = given.supervisors,
+    max_turn_ms = tonumber(list(given.host).max_turn_ms or list(request.config.host).max_turn_ms),
+    home = directory_of(script or request.path),
+    directories = directories,
+    is_starting = is_starting,
+    is_here = is_starting or is_complete and host_of(given) == host_of(request.config.nodes[only]),
+  }
+end
+
+local function noting_absence(fn)
+  local function note(value, ...)
+    lacks_input = lacks_input or value == nil
+    return value, ...
+  end
+  return function(...) return note(fn(...)) end
+end
+
+--- Prepares this Lua state, and returns the config's nodes.
+---@param given dozor.cli.NamesRequest
+---@return dozor.cli.Node[]
+function M.open(given)
+  request = given
+  jit.off() -- compiled code would not run the hook that ends a loop
+  ---@diagnostic disable: duplicate-set-field
+  function dozor.node() return current.id end
+  function dozor.selectors.register(name) M.registered_selectors[name] = true end
+  function _G.os.exit() error("os.exit was called", 2) end
+  ---@diagnostic enable: duplicate-set-field
+  if not request.is_start then -- the nodes may get another environment than `dozor check` has
+    _G.os.getenv, _G.io.open = noting_absence(os.getenv), noting_absence(io.open)
+  end
+
+  local nodes = {}
+  for i, node in ipairs(list(request.config.nodes)) do
+    nodes[i] = node_of(list(node), i)
+  end
+  return nodes
+end
+
+-- -------------------------------------------------------------------------------------------------- files --
+
+--- Returns the path of the node's file with this name, if it has one.
+---@param node dozor.cli.Node
+---@param name string
+---@return string?
+function M.find(node, name)
+  for _, directory in ipairs(node.directories) do
+    for _, form in ipairs { "%s/%s.lua", "%s/%s/init.lua" } do
+      if exists(form:format(directory, name)) then return form:format(directory, name) end
+    end
+  end
+end
+
+--- Returns the names of the files in the nodes' directories.
+---@param nodes dozor.cli.Node[]
+---@return string[]
+function M.names(nodes)
+  local names = {}
+  for _, node in ipairs(nodes) do
+    for _, directory in ipairs(node.directories) do
+      local entries = uv.fs_scandir(directory)
+      for file in entries and uv.fs_scandir_next or next, entries or {} do
+        names[#names + 1] = file:gsub("%.lua$", "")
+      end
+    end
+  end
+  return names
+end
+
+--- True if some node has a file with this name, and it has been loaded.
+function M.is_found(name) return path_by_name[name] ~= nil end
+
+--- Returns what the file with this name has returned, if it has been loaded. Runs no code.
+function M.loaded(name)
+  local outcome = outcomes[path_by_name[name]]
+  return outcome and outcome[1] and outcome[2] or nil
+end
+
+local function mentions(text, parts)
+  for _, part in ipairs(parts) do
+    if text:find(part, 1, true) then return true end
+  end
+  return false
+end
+
+--- Runs code for a node, and ends it when the node's watchdog would. Returns true and its result. After an
+--- error, returns false, the message, and whether the node would certainly get that error too.
+---@param node dozor.cli.Node
+---@param fn function
+---@return boolean ok, any result, boolean? is_certain
+function M.attempt(node, fn)
+  current, lacks_input = node, false
+  package.path = ("%s/?.lua;%s/?/init.lua;%s"):format(node.home, node.home, base_path)
+  _G.arg = node.script and { [0] = node.script, unpack(node.args) }
+
+  local limit_ms = node.max_turn_ms or DEFAULT_TURN_MS
+  local deadline = os.clock() + limit_ms / 1000
+  local function end_loop()
+    local is_users = debug.getinfo(2, "S").source:find "^@"
+    if is_users and limit_ms > 0 and os.clock() > deadline then
+      error(("still running after %d ms (max_turn_ms)"):format(limit_ms), 2)
+    end
+  end
+  debug.sethook(end_loop, "", HOOK_INSTRUCTIONS)
+  local ok, value = pcall(fn) ---@type boolean, any
+  debug.sethook()
+  if ok then return true, value end
+
+  local text = tostring(type(value) == "table" and value.message or value)
+  local has_more_names = request.has_plugins or node.script or #node.directories > 2
+  local is_uncertain = lacks_input
+    or mentions(text, NEEDS_HOST)
+    or has_more_names and mentions(text, NEEDS_NAME)
+  return false, text, not is_uncertain
+end
+
+--- Runs a node's file, unless it has already run. Returns what M.attempt does.
+---@param node dozor.cli.Node
+---@param name string
+---@param path string
+---@return boolean ok, any result, boolean? is_certain
+function M.load(node, name, path)
+  local function run()
+    -- Other files can get a registered one without running it again. Two nodes may differ in their files.
+    if core.behavior_register_file(name, path) then return behaviors.get(name) end
+    local file = assert(io.open(path))
+    local source = file:read "*a"
+    file:close()
+    return behaviors.compile(name, source, path)
+  end
+  path_by_name[name] = path_by_name[name] or path
+  outcomes[path] = outcomes[path] or { M.attempt(node, run) }
+  return unpack(outcomes[path], 1, 3)
+end
+
+return M

@@ -1,0 +1,243 @@
+#!/usr/bin/env bash
+# check.sh DOZOR - the names in a cluster config are resolved before any node starts.
+dozor="$1"
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+cd "$work" || exit 1
+port="$(free_port 2)"
+
+# project: a new folder with a behaviour, a spec function and a selector.
+project() {
+  rm -rf app
+  write app/behaviors/meter.lua <<<'return { init = function(id) print("started", id, require("dozor").node()) return {} end }'
+  write app/behaviors/collectors.lua <<<'return function(site)
+    return { children = { { id = assert(site, "no site"), behavior = "meter", args = { site } } } }
+  end'
+  write app/behaviors/by_site.lua <<<'return function(nodes, id)
+    for _, node in ipairs(nodes) do if node.attributes.site == id then return node.id end end
+  end'
+}
+
+# config FIELDS [FIELDS OF NORTH] [FIELDS OF SOUTH]
+config() {
+  write app/cluster.lua <<LUA
+io.stderr:write "the config is evaluated\n"
+local function one(child) child.id = "x" return { name = "one", children = { child } } end
+local function placed(selector) return one { behavior = "meter", node_selector = selector } end
+return {
+  nodes = {
+    { id = "north@127.0.0.1:$port", attributes = { role = "core", site = "north" }, ${2:-} },
+    { id = "south@127.0.0.1:$((port + 1))", attributes = { role = "edge", site = "south" }, ${3:-} },
+  },
+  $1
+}
+LUA
+}
+
+# refused TEXT...: every command reports the texts once, and starts no node.
+refused() {
+  local command text
+  for command in check up "up --node north" "sim --runs 2"; do
+    # shellcheck disable=SC2086 # the command has several words
+    run 1 "$dozor" $command app/cluster.lua
+    for text in "app/cluster.lua: " "$@"; do expect err "$text"; done
+    [ "$(grep -c 'is evaluated' err.log)" = 1 ] || fail "$command does not evaluate the config once"
+    if [ -s out.log ] || [ -e app/dozor-state ]; then fail "$command has started something"; fi
+  done
+}
+
+accepted() {
+  run 0 "$dozor" check app/cluster.lua
+  if [ $# = 0 ]; then ! says err "dozor:" || fail "there is a warning"; else expect err "warning: $1"; fi
+}
+
+# starts TEXT OPTION...: `dozor up` gets as far as printing the text.
+starts() {
+  start up "$dozor" up --workers 1 "${@:2}" app/cluster.lua
+  wait_until says up "$1" || fail "the config does not start"
+  kill "$started"
+  wait "$started" || true
+}
+
+a_selector_file_places_the_children_of_every_kind_of_supervisor() {
+  local kind
+  project
+  write app/behaviors/sites.lua <<<'return function(name, strategy, selector)
+    local function child(site) return { id = site, behavior = "meter", args = { name .. "/" .. site } } end
+    return { name = name, strategy = strategy, node_selector = selector, children = { child "south", child "north" } }
+  end'
+  config 'supervisors = { { "sites", "plain", "one_for_one", "by_site" } },
+    shared_supervisors = {
+      { "sites", "units", "one_for_one", "by_site" },
+      { "sites", "tree", "rest_for_one", "by_site" },
+      { name = "by", node_selector = { where = { role = "edge" }, by = "by_site" },
+        children = { { id = "south", behavior = "meter", args = { "by/south" } } } },
+    }'
+  accepted
+  run 0 "$dozor" sim --runs 1 app/cluster.lua
+  start up "$dozor" up --workers 2 app/cluster.lua
+  for kind in {plain,units,tree}/{north,south} by/south; do
+    wait_until says up "started	$kind	${kind#*/}@" || fail "$kind does not start on its node"
+  done
+}
+
+a_function_in_a_config_is_refused() {
+  project
+  config 'shared_supervisors = { placed(function() end) }'
+  refused "shared_supervisors[1].children[1].node_selector: " 'write node_selector = "by_site"'
+  config 'supervisors = { placed { where = { role = "core" }, by = print } }'
+  refused "node_selector.by: " 'write by = "by_site"'
+  config '' 'supervisors = { one { start = print } }'
+  refused "nodes[1].supervisors[1].children[1].start: a function cannot be sent to the nodes"
+}
+
+misspelt_names_are_refused_with_a_suggestion() {
+  project
+  config 'shared_supervisors = { { "colectors", "north" } }'
+  refused "shared_supervisors[1]: behavior_not_found" "did you mean 'collectors'?"
+  config 'supervisors = { one { supervisor = { children = { { id = "y", behavior = "metre" } } } } }'
+  refused "supervisors[1]: children[1].supervisor.children[1].behavior: " "did you mean 'meter'?"
+  config 'shared_supervisors = { { name = "t", child_template = { behavior = "porgram" } } }'
+  refused "child_template.behavior: " "did you mean 'program'?"
+  config '' 'supervisors = { placed "by_stie" }'
+  refused "nodes[1].supervisors[1]: children[1].node_selector: " '"round_robin"' "did you mean 'by_site'?"
+  config 'supervisors = { placed { where = { role = "core" }, by = "least_laoded" } }'
+  refused "node_selector.by: " "did you mean 'least_loaded'?"
+  config 'supervisors = { placed { node = "suoth" } }'
+  refused "node_selector.node: " '"north", "south"' "did you mean 'south'?"
+  config 'supervisors = { placed { where = { role = "cor" } } }'
+  refused "node_selector.where: no node of the config has role = \"cor\"" "did you mean 'core'?"
+}
+
+named_specs_are_evaluated_and_validated() {
+  project
+  config '' 'supervisors = { "collectors" }'
+  refused "nodes[1].supervisors[1]: " "no site"
+  config 'supervisors = { one { supervisor = "collectors", args = { 5 } } }'
+  refused "children[1].supervisor (app/behaviors/collectors.lua): invalid_spec: children[1].id"
+  config 'shared_supervisors = { { "collectors", "north" } }'
+  refused "requires a name"
+  config 'supervisors = { "meter" }'
+  refused "meter.lua must return a table with children"
+  write app/behaviors/again.lua <<<'return { children = { { id = "x", supervisor = "again" } } }'
+  config 'supervisors = { "again" }'
+  refused "in a cycle"
+}
+
+a_bad_selector_file_is_refused() {
+  project
+  config 'host = { max_turn_ms = 1500 }, supervisors = { placed "by_site" }'
+  write app/behaviors/by_site.lua <<<'return {}'
+  refused "by_site.lua returns a table, but the file of a selector must return function(nodes, child_id)"
+  write app/behaviors/by_site.lua <<<'error "no map"'
+  refused "by_site.lua:1: no map"
+  write app/behaviors/by_site.lua <<<'while true do end'
+  run 1 "$dozor" up app/cluster.lua
+  expect err "by_site.lua:1: still running after 1500 ms"
+}
+
+a_script_can_register_a_name_only_after_the_local_children_have_started() {
+  project
+  write app/main.lua <<<'local dozor = require "dozor"
+    dozor.behaviors.register("late", { init = function() print "the late one runs" return {} end })'
+  config 'supervisors = { one { behavior = "late" } }' 'script = "main.lua"'
+  refused "there is no behaviour 'late'"
+  config 'shared_supervisors = { one { behavior = "late" } }' 'script = "main.lua"'
+  accepted "shared_supervisors[1]: children[1].behavior: "
+  config 'supervisors = { { child_template = { behavior = "late" } }, { "collectors", "north" } }' 'script = "main.lua"'
+  accepted "supervisors[1]: child_template.behavior: "
+  starts "started	north"
+}
+
+a_node_that_the_config_does_not_list_may_join_later() {
+  project
+  config 'supervisors = { placed { where = { role = "core", site = "south" } }, { "collectors", "north" } }'
+  run 1 "$dozor" check app/cluster.lua
+  expect err 'no node of the config has role = "core" and site = "south"'
+  starts "started	north"
+  write app/cluster.lua <<LUA
+return { nodes = { { id = "pod@127.0.0.1:$port" } }, shared_supervisors = { { name = "s", children = {
+  { id = "x", behavior = "elsewhere", node_selector = { where = { role = "gpu" } } },
+  { id = "y", behavior = "meter", node_selector = { node = "pod2" } } } } } }
+LUA
+  accepted "shared_supervisors[1]: children[2].node_selector.node: "
+}
+
+a_spec_may_need_its_node_a_host_or_the_environment() {
+  project
+  write app/behaviors/own.lua <<<'local dozor = require "dozor"
+    dozor.selectors.register("first", function(nodes) return nodes[1].id end)
+    dozor.behaviors.register("inline", { init = function() return {} end })
+    return function()
+      local ids = { north = "n", south = "s" }
+      return { children = { { id = ids[dozor.node():match "%l+"], behavior = "inline", node_selector = "first" } } }
+    end'
+  config '' 'supervisors = { "own" }' 'supervisors = { "own" }'
+  accepted
+  write app/behaviors/hosted.lua <<<'return function() require("dozor").cluster.nodes() return { children = {} } end'
+  config 'supervisors = { "hosted", "own", { "collectors", "north" } }'
+  accepted "supervisors[1]: 'hosted' is not checked"
+  starts "started	north"
+  write app/behaviors/keyed.lua <<<'return function() return { name = assert(os.getenv "CHECK_KEY", "no key"), children = {} } end'
+  config 'supervisors = { "keyed" }'
+  accepted "supervisors[1]: 'keyed' is not checked"
+  run 1 "$dozor" up app/cluster.lua
+  expect err "no key"
+}
+
+one_node_does_not_need_the_files_of_the_others() {
+  project
+  config 'shared_supervisors = { one { behavior = "sensor" } }' \
+    'supervisors = { { "collectors", "north" } }' 'behaviors = { "edge" }, supervisors = { "sensors" }'
+  write app/edge/sensor.lua <<<'return { init = print }'
+  write app/edge/sensors.lua <<<'return { children = {} }'
+  accepted
+  rm -r app/edge
+  config 'supervisors = { { child_template = { behavior = "sensor", node_selector = "hash" } } }' \
+    'supervisors = { { "collectors", "north" } }' 'behaviors = { "edge" }, supervisors = { "sensors" }'
+  starts "started	north" --node north --expect-nodes 1
+}
+
+the_check_leaves_no_output_of_the_files() {
+  project
+  write app/behaviors/loud.lua <<<'print "loading" return { children = { { id = "x", behavior = "meter", args = { "x" } } } }'
+  config 'supervisors = { "loud" }'
+  starts "started	x"
+  [ "$(grep -c loading up.log)" = 1 ] || fail "the check has printed the file's output"
+}
+
+common_mistakes_in_a_behaviour_are_named() {
+  project
+  write app/behaviors/colon.lua <<<'local M = {}
+    function M:init() return {} end
+    function M:handle_call(message) return self.count end
+    return M'
+  write app/main.lua <<<'require("dozor").spawn "colon"'
+  run 1 "$dozor" run app/main.lua
+  expect err "handle_call is defined with a colon, but callbacks get no \`self\`; write \`function M.handle_call(message, state)\`"
+
+  write app/room.lua <<<'local Room = {} Room.durable = true function Room.handle_call() end'
+  write app/behaviors/hall.lua <<<'local M = {} function M.init() return M end'
+  write app/inline.lua <<<'local M = { init = print } function M.handle_call() end require("dozor").spawn(M)'
+  write app/behaviors/agent.lua <<<'user = "Ann" return { init = print }'
+  write app/behaviors/top.lua <<<'return { node_selector = "by_site", children = { { id = "x", behavior = "metre" } } }'
+  run 1 "$dozor" check app
+  expect err "room.lua: the file defines a behaviour, but does not end with \`return Room\`"
+  expect err "hall.lua: the file defines a behaviour"
+  expect out "inline.lua: ok (script"
+  expect err "a \`local\` at the top of the file is shared by all processes of a worker"
+  expect err "top.lua: warning: children[1].behavior: there is no behaviour 'metre'; did you mean 'meter'?"
+  expect out "top.lua: ok (supervisor spec)"
+}
+
+run_tests \
+  a_selector_file_places_the_children_of_every_kind_of_supervisor \
+  a_function_in_a_config_is_refused \
+  misspelt_names_are_refused_with_a_suggestion \
+  named_specs_are_evaluated_and_validated \
+  a_bad_selector_file_is_refused \
+  a_script_can_register_a_name_only_after_the_local_children_have_started \
+  a_node_that_the_config_does_not_list_may_join_later \
+  a_spec_may_need_its_node_a_host_or_the_environment \
+  one_node_does_not_need_the_files_of_the_others \
+  the_check_leaves_no_output_of_the_files \
+  common_mistakes_in_a_behaviour_are_named

@@ -61,15 +61,20 @@ write [[.SH FILES
 .I /etc/dozor/NAME/main.lua
 What the service
 .B dozor@NAME
-runs.
+runs by default.
 .TP
 .I /etc/dozor/NAME/options
 Sets the options of its
 .B dozor run
 as variables, one to a line, such as DOZOR_WORKERS=2.
+With the lines
+.B DOZOR_COMMAND=up \-\-node a
+and
+.BR DOZOR_FILE=cluster.lua ,
+the service runs the node a of that config instead.
 .SH EXAMPLE
 .EX
-dozor new shop && cd shop && dozor test && dozor run main.lua
+dozor new shop && cd shop && dozor test && dozor up cluster.lua
 .EE
 .SH SEE ALSO
 .BR systemctl (1),

@@ -11,14 +11,15 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 docs="$(cd "$(dirname "${BASH_SOURCE[0]}")/../../docs" && pwd)"
 build="$(realpath "$build")"
 
-# The page with free ports in the place of its own.
+# Prints a file with free ports in the place of its own. Consecutive ports stay so, because a config may count from the first.
 with_free_ports() {
-  local port text
-  text="$(cat "$1")"
-  for port in $(grep -oE '\b(70[0-9]{2}|80[0-9]{2})\b' "$1" | sort -u); do
-    text="$(sed "s/\b$port\b/$(free_port)/g" <<<"$text")"
+  local tens first digit
+  for tens in $(grep -oE '\b(70[0-9]{2}|80[0-9]{2}|946[0-9])\b' "$1" | cut -c1-3 | sort -u); do
+    ! grep -qF "\\b${tens}0" "$folder.ports" || continue
+    first="$(free_port 10)"
+    for digit in {0..9}; do printf '%s\n' "s/\\b$tens$digit\\b/$((first + digit))/g"; done >>"$folder.ports"
   done
-  echo "$text"
+  sed -f "$folder.ports" "$1"
 }
 
 # C programs find the library as if it was installed.
@@ -57,6 +58,10 @@ check() { # check COMMAND EXPECTED
   fi || fail "\$ $1
 does not print:
 $2"
+  if [[ "$1" =~ ^dozor\ new\ ([a-z]+)$ ]]; then # the project's config gets the same ports as the page
+    local config="${BASH_REMATCH[1]}/cluster.lua"
+    with_free_ports "$config" >"$work/cluster.lua" && mv "$work/cluster.lua" "$config"
+  fi
 }
 
 begin_file() {
@@ -82,7 +87,7 @@ check_page() {
   local line kind="" file="" command="" expected=""
   local folder
   folder="$(mktemp -d "$work/XXX")/$(basename "$1" .md)"
-  mkdir "$folder" && cd "$folder" || exit 1
+  mkdir "$folder" && touch "$folder.ports" && cd "$folder" || exit 1
   XDG_RUNTIME_DIR="$(mktemp -d "$work/XXX")" # hides other nodes, including those of the previous page that are still stopping
   export XDG_RUNTIME_DIR
   ! grep -q '^```c$' "$1" || install_library

@@ -32,24 +32,28 @@ inside sh -ec 'man dozor | grep -q "dozor new NAME"'
 inside bash -ec 'source /usr/share/bash-completion/completions/dozor
   COMP_WORDS=(dozor ne) COMP_CWORD=1 && _dozor && [ "${COMPREPLY[*]}" = new ]
   COMP_WORDS=(dozor test --fi) COMP_CWORD=2 && _dozor && [ "${COMPREPLY[*]}" = --filter ]'
-inside sh -ec 'cd /tmp && dozor new shop && cd shop && dozor check main.lua cluster.lua behaviors/*.lua && dozor test'
+inside sh -ec 'cd /tmp && dozor new shop && cd shop && dozor check cluster.lua behaviors/*.lua && dozor test'
 inside sh -ec 'diff -r /usr/share/dozor/lua/dozor/_meta /tmp/shop/dozor-types'
 inside test ! -e /usr/share/dozor/lua/dozor/_meta/core.lua
 
-step "the service, under a systemd of its own"
-inside sh -ec 'mkdir -p /etc/dozor && cp -r /tmp/shop /etc/dozor/shop && cp -r /tmp/shop /opt/shop && cp /tmp/shop/shop.service /etc/systemd/system
-  sed -i s/8080/8081/ /opt/shop/main.lua'
+step "the project's unit, and the package's with a config and with a script, under a systemd of its own"
+inside sh -ec 'mkdir -p /etc/shop /etc/dozor/script && cp -r /tmp/shop /etc/dozor/shop && cp -r /tmp/shop /opt/shop
+  cp /tmp/shop/shop.service /etc/systemd/system && od -An -N16 -tx1 /dev/urandom | tr -d " " >/etc/shop/secret
+  sed -i "s/8080/8081/; s/9464/9465/" /opt/shop/cluster.lua
+  printf "%s\n" "DOZOR_COMMAND=up --node b" DOZOR_FILE=cluster.lua NODES=b@127.0.0.1:4370 >/etc/dozor/shop/options
+  echo "require(\"dozor\").supervisor.start { children = { { id = \"a\", behavior = \"cache\" } } }" >/etc/dozor/script/main.lua'
 inside systemd-analyze verify dozor@shop.service shop.service
-inside systemctl enable dozor@shop shop
+inside systemctl enable dozor@shop dozor@script shop
 systemd-nspawn --private-network --quiet --register=no --keep-unit --boot --directory="$root" >"$work/boot.log" 2>&1 </dev/null &
 container=$!
 booted() { nsenter --target "$(pgrep -P "$container")" --all /usr/bin/env -i PATH=/usr/bin:/bin "$@"; }
+are_active() { [ "$(booted systemctl is-active dozor@shop dozor@script shop 2>/dev/null | grep -cx active)" = 3 ]; }
 for _ in $(seq 100); do
-  if booted systemctl is-active --quiet dozor@shop shop 2>/dev/null; then break; fi
+  if are_active; then break; fi
   sleep 0.3
 done
-booted systemctl is-active dozor@shop shop || { booted journalctl --no-pager -u dozor@shop -u shop; exit 1; }
-[ "$(booted dozor status | grep -c "^healthy")" = 2 ] || { booted dozor status; exit 1; }
+are_active || { booted journalctl --no-pager -u 'dozor@*' -u shop; exit 1; }
+[ "$(booted dozor status | grep -c "^healthy")" = 3 ] || { booted dozor status; exit 1; }
 stop_container
 
 step "the C library"

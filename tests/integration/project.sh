@@ -3,14 +3,19 @@
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 declarations="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../../lua/dozor/_meta")"
+packaged_unit="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../../packaging/dozor@.service")"
 cd "$work" || exit 1
 
 a_new_project_is_valid_and_its_tests_pass() {
   run 0 "$dozor" new shop
   cd shop || exit 1
-  run 0 "$dozor" check main.lua cluster.lua behaviors/*.lua tests/*.lua
+  run 0 "$dozor" check cluster.lua behaviors/*.lua tests/*.lua
   run 0 "$dozor" test
   expect out "4 passed, 0 failed"
+  run 0 "$dozor" sim --runs 3 cluster.lua
+  expect out "3 seeds, 0 failed"
+  NODES=a run 1 "$dozor" check cluster.lua
+  expect err "NODES: expected NAME@HOST:PORT, got 'a'"
   grep -q '^ExecStart=dozor ' shop.service || fail "its service names a build, which ProtectHome may hide"
   grep -qx 'LimitNOFILE=65536' shop.service || fail "its service has systemd's default limit of open files"
   grep -qx dozor-state/ .dockerignore || fail "its image would begin with what was saved here"
@@ -67,14 +72,13 @@ invalid_name_and_existing_directory_are_rejected() {
   run 2 "$dozor" new one two
 }
 
-# Another one, on ports that nobody has.
+# Creates another project, on free ports. $web, $node and $metrics are those of its first node.
 enter_project() {
-  local web node
-  web="$(free_port 3)" node="$(free_port 3)"
+  web="$(free_port 3)" node="$(free_port 3)" metrics="$(free_port 3)"
   run 0 "$dozor" new "$1"
   cd "$1" || exit 1
-  sed -i "s/8080/$web/" main.lua cluster.lua
-  sed -i "s/14401/$node/" cluster.lua
+  sed -i "s/\b8080\b/$web/; s/\b9464\b/$metrics/; s/:\(7001\|4369\)/:$node/; s/:7002/:$((node + 1))/; s/:7003/:$((node + 2))/" \
+    cluster.lua Dockerfile "$1.service"
   url="localhost:$web" second_url="localhost:$((web + 1))"
 }
 
@@ -82,10 +86,11 @@ greets() { curl -s "$url/news?visitor=Ann" | grep -q "Hello ANN, you are visitor
 visit() { curl -s -w '%{http_code}' -H "$2" "$url/news?visitor=$1"; }
 post() { curl -s -w '%{http_code}' --json "$1" "$url/news"; }
 answers() { [ "$(curl -s -o /dev/null -w '%{http_code}' "$url/$1")" = "$2" ]; }
+stop_last() { kill -TERM "$started" && wait "$started" || fail "exit code $?"; }
 
 new_project_survives_a_crash_and_runs_until_stopped() {
   enter_project single
-  start shop "$dozor" run main.lua
+  NODES="a@127.0.0.1:$node" start shop "$dozor" up --node a cluster.lua
   wait_until 10 greets 1 || fail "nobody greets"
   greets 2 || fail "visitors are not counted"
   answers favicon.ico 404 || fail "a file name is taken for a page"
@@ -103,8 +108,7 @@ new_project_survives_a_crash_and_runs_until_stopped() {
     [[ "$(post "$body")" == *'"field":"visitor"'*400 ]] || fail "the field of $body is not named"
   done
   [[ "$(curl -s "$url/favicon.ico")" == *'"code":"no_such_page"'* ]] || fail "the error of an invalid page has no code"
-  kill -TERM "$started"
-  wait "$started" || fail "exit code $?"
+  stop_last
 }
 
 new_project_runs_on_three_nodes() {
@@ -113,8 +117,56 @@ new_project_runs_on_three_nodes() {
   wait_until 10 answers favicon.ico 404 || fail "the first node does not serve"
   url="$second_url" wait_until 10 answers favicon.ico 404 || fail "the second node does not serve"
   greets 1 && url="$second_url" greets 2 || fail "the nodes do not share the page"
-  kill -TERM "$started"
+  stop_last
+}
+
+# Runs a unit's command with the unit's variables, followed by those of an options file. tests/package.sh uses a real systemd.
+start_unit() { # start_unit UNIT [VARIABLE=VALUE...]
+  local unit variables command
+  unit="$(sed "s|%S|$PWD/state|g; s|%t|$PWD/run|g; s|%[in]|unit|g" "$1")"
+  read -ra variables <<<"$(sed -n 's/^Environment=//p' <<<"$unit" | xargs)"
+  command="$(sed -n 's/^ExecStart=dozor //p' <<<"$unit")"
+  mkdir -p state/dozor run/credentials/unit
+  printf '%032d' 7 >run/credentials/unit/secret
+  start unit env "${variables[@]}" "${@:2}" bash -c "exec \"\$0\" $command" "$dozor"
+}
+
+the_units_run_the_config_and_keep_its_state() {
+  local count
+  enter_project served
+  for count in 1 2; do
+    start_unit served.service
+    wait_until 10 curl -sf -o /dev/null "127.0.0.1:$metrics/readyz" || fail "the project's unit is not ready"
+    greets "$count" || fail "the project's unit does not count visit $count"
+    stop_last
+  done
+  [ ! -e dozor-state ] || fail "the state is not in the unit's directory"
+
+  start_unit "$packaged_unit" "DOZOR_COMMAND=up --node b" DOZOR_FILE=cluster.lua "NODES=b@127.0.0.1:$node"
+  wait_until 10 greets 1 || fail "the packaged unit does not run the config"
+  ! says unit "unknown variable" || fail "the unit's variables cause a warning"
+  stop_last
+}
+
+the_packaged_unit_runs_a_script_by_default() {
+  write scripted/main.lua <<<'print "the script has run"'
+  cd scripted || exit 1
+  start_unit "$packaged_unit"
   wait "$started" || fail "exit code $?"
+  expect unit "the script has run"
+}
+
+# tests/image.sh builds and runs the image.
+the_dockerfile_runs_the_config() {
+  local variables arguments
+  enter_project contained
+  read -ra variables <<<"$(sed -n 's/0\.0\.0\.0/127.0.0.1/; s/^ENV //p' Dockerfile)"
+  read -ra arguments <<<"$(sed -n 's/^CMD //p' Dockerfile | tr -d '[]",')"
+  start container env "${variables[@]}" "$dozor" "${arguments[@]}"
+  wait_until 10 greets 1 || fail "nobody greets"
+  run 0 "$dozor" status
+  [ -d dozor-state ] || fail "the state is not on the volume"
+  stop_last
 }
 
 a_failing_test_shows_the_line_and_both_values() {
@@ -493,6 +545,9 @@ run_tests \
   invalid_name_and_existing_directory_are_rejected \
   new_project_survives_a_crash_and_runs_until_stopped \
   new_project_runs_on_three_nodes \
+  the_units_run_the_config_and_keep_its_state \
+  the_packaged_unit_runs_a_script_by_default \
+  the_dockerfile_runs_the_config \
   a_failing_test_shows_the_line_and_both_values \
   test_can_start_and_crash_other_nodes \
   a_node_gets_its_lease_whenever_the_test_starts_it \

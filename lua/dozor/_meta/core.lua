@@ -953,7 +953,7 @@ function core.make_error(code, message, fields) end
 function core.raise(text) end
 
 ---The contents of a file that is compiled into the program, by its name in embed.lua.
----@param name string such as "new/main.lua"
+---@param name string such as "new/cluster.lua"
 ---@return string?
 function core.embedded(name) end
 

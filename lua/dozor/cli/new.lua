@@ -7,11 +7,11 @@ local uv = require "luv"
 --- Each entry is a template's name, followed by its name in the project if that differs.
 local FILES = {
   { "README.md" },
-  { "main.lua" },
   { "cluster.lua" },
   { "behaviors/page.lua" },
   { "behaviors/pages.lua" },
   { "behaviors/web.lua" },
+  { "behaviors/web_server.lua" },
   { "tests/page_test.lua" },
   { "luarc.json", ".luarc.json" },
   { "gitignore", ".gitignore" },
@@ -27,9 +27,9 @@ local FOLDER_MODE = 493 -- rwxr-xr-x
 local NEXT = [[
 Created @NAME@. Next steps:
   cd @PATH@
-  @DOZOR@ run main.lua      run one node; press Ctrl-C to stop it
   @DOZOR@ test              run the tests
-  @DOZOR@ up cluster.lua    run three nodes on this machine]]
+  @DOZOR@ up cluster.lua    run three nodes on this machine; press Ctrl-C to stop them
+  curl 'localhost:8080/news?visitor=Ann']]
 
 --- Without /proc the program's path is unknown.
 local PROGRAM = uv.exepath() or "/usr/bin/dozor"

@@ -4,5 +4,6 @@
 # Build the base image from dozor's unpacked release archive: docker build -t dozor /opt/dozor
 FROM dozor
 COPY . /app
-ENV HTTP_HOST=0.0.0.0
-CMD ["run", "main.lua"]
+# By default, a container is a cluster of one node. kubernetes.yaml overrides NODES and the node's name.
+ENV NODES=a@127.0.0.1:4369 HTTP_HOST=0.0.0.0
+CMD ["up", "--node", "a", "cluster.lua"]

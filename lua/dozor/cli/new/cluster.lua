@@ -1,15 +1,25 @@
---- cluster.lua - @NAME@ on three nodes, all on this machine. Run: dozor up cluster.lua
+--- cluster.lua - the nodes of @NAME@ and their supervisors. The same file runs on a laptop and in production.
+---   dozor up cluster.lua             runs all nodes on this machine
+---   dozor up --node a cluster.lua    runs one node, on its own machine
 
-local FIRST_NODE_PORT, FIRST_HTTP_PORT = 14401, 8080
+-- On several machines, set NODES to the same list on each, such as "a@10.0.0.1:4369 b@10.0.0.2:4369".
+local ids = os.getenv "NODES" or "a@127.0.0.1:7001 b@127.0.0.1:7002 c@127.0.0.1:7003"
+local http_host = os.getenv "HTTP_HOST" or "127.0.0.1" -- use 0.0.0.0 to accept remote connections
 
 local nodes = {}
-for i, name in ipairs { "a", "b", "c" } do
-  nodes[i] = {
-    id = ("%s@127.0.0.1:%d"):format(name, FIRST_NODE_PORT + i - 1),
-    script = "main.lua",
-    args = { tostring(FIRST_HTTP_PORT + i - 1) },
-    restart = true, -- restart a node if it dies
-  }
+for id in ids:gmatch "%S+" do
+  local address = id:match "@(.+):" or error(("NODES: expected NAME@HOST:PORT, got '%s'"):format(id))
+  local offset = address == "127.0.0.1" and #nodes or 0 -- nodes on one machine need different ports
+  table.insert(nodes, {
+    id = id,
+    supervisors = { { "web_server", http_host, 8080 + offset } }, -- each node runs its own web server
+    host = { metrics = address .. ":" .. 9464 + offset }, -- serves /metrics, and /readyz for a load balancer
+    restart = true, -- if `dozor up` runs all nodes, it restarts one that dies
+  })
 end
 
-return { nodes = nodes }
+return {
+  nodes = nodes,
+  -- The pages are spread across all nodes. If a node is lost, its pages restart on the remaining nodes.
+  shared_supervisors = { "pages" },
+}

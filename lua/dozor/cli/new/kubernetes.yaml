@@ -34,7 +34,7 @@ spec:
       containers:
         - name: dozor
           image: registry.example.com/@LABEL@:1
-          args: [run, main.lua]
+          args: [up, --node, "$(POD_NAME)", cluster.lua]
           env:
             - name: POD_NAME
               valueFrom:
@@ -45,7 +45,7 @@ spec:
             - name: DOZOR_STORE
               valueFrom:
                 secretKeyRef: { name: "@LABEL@", key: store }
-            - { name: DOZOR_NODE, value: "$(POD_NAME)@$(POD_IP):4369" }
+            - { name: NODES, value: "$(POD_NAME)@$(POD_IP):4369" } # the config lists only this pod; the store finds the others
             - { name: DOZOR_SECRET_FILE, value: /run/secrets/dozor/cluster-secret }
             - { name: DOZOR_EXPECT_NODES, value: "3" }
             - { name: DOZOR_METRICS, value: "0.0.0.0:9464" }

@@ -562,7 +562,8 @@ nodes_lists_the_members_and_their_status() {
   local c
   c=$(cat "$work/out.log")
   run 0 "$dozor" nodes
-  [ "$(grep -cE "^[abc]@127.0.0.1:[0-9]+ +up +[0-9]+ +[0-9]+ [KM]iB" "$work/out.log")" = 3 ] || fail "three nodes are not listed"
+  [ "$(grep -cE "^[abc]@127.0.0.1:[0-9]+ +up +[0-9]+ +[0-9]+ +[0-9]+ [KM]iB" "$work/out.log")" = 3 ] || fail "three nodes are not listed"
+  [ "$(awk '/^c@/ { print $3 }' "$work/out.log")" = "$c" ] || fail "the OS pid of c is not $c"
   expect out "  $("$dozor" --version | cut -d ' ' -f 2)  "
   kill -STOP "$c"
   "$dozor" nodes --json --node a >"$work/out.log"

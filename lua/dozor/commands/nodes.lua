@@ -31,6 +31,7 @@ local function collect()
   end
   for _, reply in ipairs(replies) do
     local node, found = record(reply.node, "up"), reply.value
+    node.os_pid = found.os_pid
     node.processes = found.processes
     node.memory_bytes = found.memory_bytes
     node.uptime_ms = found.uptime_ms
@@ -75,11 +76,12 @@ function M.nodes(client)
   if action then refuse("unexpected argument '%s'; usage: dozor nodes [forget NODE]", action) end
   local list = collect()
   if client.options.json then return client.json(list) end
-  local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME", "VERSION", "LEASE" } }
+  local rows = { { "NODE", "STATUS", "OS PID", "PROCESSES", "MEMORY", "UPTIME", "VERSION", "LEASE" } }
   for _, node in ipairs(list) do
     rows[#rows + 1] = {
       node.id,
       node.status,
+      node.os_pid and tostring(node.os_pid) or "-",
       node.processes and text.number(node.processes) or "-",
       node.memory_bytes and text.bytes(node.memory_bytes) or "-",
       node.uptime_ms and text.duration(node.uptime_ms) or "-",
@@ -88,7 +90,7 @@ function M.nodes(client)
       node.detail,
     }
   end
-  client.out(text.columns(rows, { [3] = true, [4] = true, [5] = true }))
+  client.out(text.columns(rows, { [3] = true, [4] = true, [5] = true, [6] = true }))
 end
 
 return M

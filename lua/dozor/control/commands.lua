@@ -114,6 +114,7 @@ again. Dismiss it if the node should serve without it. `dozor start` can still s
 Lists the nodes of the cluster, including those that were lost. The status is up, draining, suspect
 (its heartbeats are missing), silent (it did not reply to this command in time), refused or down. The lease
 is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.
+OS PID is the id of the node's OS process, on its own machine.
   nodes forget NODE      dismisses a lost node, so that `dozor status` stops reporting it]],
   },
 

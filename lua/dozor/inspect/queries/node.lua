@@ -9,6 +9,7 @@ local path = require "dozor.runtime.path"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
+local uv = require "dozor.uv"
 
 local M = {}
 
@@ -101,6 +102,7 @@ end
 function M.node()
   local host = request.call(core.system(), request.STATS_HOST)
   return {
+    os_pid = uv.os_getpid(),
     processes = host.processes,
     memory_bytes = host.memory_bytes,
     uptime_ms = host.uptime_ms,

@@ -66,6 +66,10 @@ add_library(accounts_plugin MODULE ${PROJECT_SOURCE_DIR}/examples/plugin/account
 target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
 dz_test(integration/plugin LABELS first_tier COMMAND bash ${here}/plugin.sh ${dozor} $<TARGET_FILE:accounts_plugin>)
 
+add_library(factory_parser MODULE ${PROJECT_SOURCE_DIR}/examples/factory/parser.c)
+target_include_directories(factory_parser PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
+dz_test(example/factory LABELS release_only COST 50 COMMAND bash ${here}/factory.sh ${dozor} $<TARGET_FILE:factory_parser>)
+
 foreach(plugin sensor server)
   add_library(gateway_${plugin} MODULE ${PROJECT_SOURCE_DIR}/examples/gateway/${plugin}.c)
   target_include_directories(gateway_${plugin} PRIVATE ${PROJECT_SOURCE_DIR}/core/include)

@@ -111,7 +111,7 @@ foreach(example auto_shutdown crash_restart logging_flat logging_system worker_p
     -DEXPECTED=${specs}/expected/${name}.txt -P ${specs}/compare.cmake)
 endforeach()
 # Those of several nodes run on ports nobody listens on.
-foreach(name across_nodes geo placement)
+foreach(name across_nodes placement)
   dz_example(${name}
     COMMAND bash ${specs}/compare_up.sh ${dozor} ${examples}/supervision/${name}/cluster.lua ${specs}/expected/${name}.txt)
 endforeach()

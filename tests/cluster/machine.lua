@@ -39,17 +39,19 @@ local count = 0
 
 ---@param name string
 ---@param folder string the directory for the machine's log
-function M.new(name, folder)
+---@param ip? string the machine's address, outside 10.0.0.0/12; by default, one is chosen
+function M.new(name, folder, ip)
   count = count + 1
   local script = [[
     ip netns add $NS && ip link add $NS type veth peer name eth0 netns $NS &&
-    ip address add $NET.1/24 dev $NS && ip link set $NS up &&
-    ip -n $NS address add $NET.2/24 dev eth0 && ip -n $NS link set eth0 up && ip -n $NS link set lo up &&
-    ip -n $NS route add default via $NET.1]]
+    ip address add $ROUTER peer $IP dev $NS && ip link set $NS up &&
+    ip -n $NS address add $IP peer $ROUTER dev eth0 && ip -n $NS link set eth0 up && ip -n $NS link set lo up &&
+    ip -n $NS route add default via $ROUTER]]
   local namespace, net = "m" .. count, ("10.%d.%d"):format(count / 256, count % 256)
-  M.shell("%s", (script:gsub("%$(%u+)", { NS = namespace, NET = net })))
+  ip = ip or net .. ".2"
+  M.shell("%s", (script:gsub("%$(%u+)", { NS = namespace, IP = ip, ROUTER = net .. ".1" })))
   local log = ("%s/%s.log"):format(folder, name)
-  return setmetatable({ name = name, namespace = namespace, ip = net .. ".2", log = log }, M)
+  return setmetatable({ name = name, namespace = namespace, ip = ip, log = log }, M)
 end
 
 --- Starts the machine's program. `exit_code` is set when it has ended.

@@ -377,7 +377,7 @@ static int check_secret(const struct cluster_settings *s, struct fields *x)
     if (!s->secret)
         return fields_fail(x, ERR_CONFIG,
                            "'%s' is not a loopback address, so listening on it requires a secret, tls "
-                           "certificates or insecure = true",
+                           "certificates or insecure = true; give a secret with --secret-file",
                            where);
     if (strlen(s->secret) < SECRET_MIN)
         return fields_fail(x, ERR_CONFIG,

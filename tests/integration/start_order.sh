@@ -236,6 +236,22 @@ a_node_is_not_ready_while_its_supervisors_start_and_can_stop_gracefully() {
   stops_while_starting "shared_supervisors = { { 'one', 'slow', 'until the stop', 'slow', a } }"
 }
 
+# is_ready_alone FIELDS
+is_ready_alone() {
+  local metrics
+  metrics=$(free_port)
+  config "$1" "" "host = { metrics = '127.0.0.1:$metrics' }"
+  start b "$dozor" up --node b "$work/cluster.lua"
+  wait_until curl -sf --noproxy '*' -o "$work/ready.log" "127.0.0.1:$metrics/readyz" || fail "the node is never ready"
+  kill "$started"
+  wait "$started" || fail "the node has failed"
+}
+
+any_node_of_a_config_becomes_ready_without_the_first() {
+  is_ready_alone "host = { store = 'alone' }"
+  is_ready_alone "host = { store = 'alone' }, shared_supervisors = { { name = 'jobs', child_template = { behavior = 'step' } } }"
+}
+
 run_tests the_lists_start_in_order_however_slow_their_children_are \
   a_missing_pinned_node_holds_up_its_list_but_the_rest_for_only_10_s \
   a_list_continues_when_its_pinned_node_arrives \
@@ -246,4 +262,5 @@ run_tests the_lists_start_in_order_however_slow_their_children_are \
   errors_name_the_file_and_the_field \
   every_node_can_run_the_same_unnamed_spec \
   a_program_is_relative_to_the_config \
+  any_node_of_a_config_becomes_ready_without_the_first \
   a_node_is_not_ready_while_its_supervisors_start_and_can_stop_gracefully

@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local checks = require "dozor.health.checks"
 local client = require "dozor.store.client"
+local expected_nodes = require "dozor.routing.expected_nodes"
 local shared_view = require "dozor.inspect.shared_view"
 local sql = require "dozor.inspect.sql"
 local text = require "dozor.control.text"
@@ -90,13 +91,24 @@ local function check_ended_root(add, node, root)
   add(root.is_dynamic and "children_down" or "supervisor_failed", root.path, cause, command, root.at)
 end
 
+--- Whether the node has reached another, or may serve alone. No node of a config depends on the first one. It
+--- gets a lease only after it has reached all others that have one, and without a store it waits for a time.
+local function has_joined(facts)
+  if not facts.awaits_seeds then return true end
+  if not facts.is_one_of_listed then return false end
+
+  local lease = facts.coordinator.lease
+  if lease and lease.is_shared and lease.state ~= "none" then return lease.last_valid_at ~= nil end
+  return facts.uptime_ms >= expected_nodes.WAIT_MS
+end
+
 --- Runs the checks that make a node unready. They need only the facts of the query `readiness`.
 ---@param add dozor.health.Add
 ---@param node string the node's name
 ---@param facts table
 function M.check_readiness(add, node, facts)
   if facts.is_shutdown_announced then add("node_stopping", node, "is shutting down", "dozor nodes") end
-  if facts.awaits_seeds then
+  if not has_joined(facts) then
     local cause = "has not joined the cluster: no seed node has been reached"
     add("node_not_joined", node, cause, "dozor logs", facts.started_at)
   end

@@ -17,9 +17,11 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local WAIT_MS = 10000
+M.WAIT_MS = WAIT_MS
 local SCRIPT_POLL_MS = 20
 
 local configured = core.configured_nodes and core.unpack(core.configured_nodes) or {}
+M.IS_ONE_OF_LISTED = #configured > 1
 local deadline
 local timed_out_at = -math.huge
 

@@ -74,6 +74,7 @@ function M.readiness(host)
     stated_readiness = settings.get "readiness",
     is_shutdown_announced = host.is_shutdown_announced,
     awaits_seeds = host.cluster.awaits_seeds,
+    is_one_of_listed = require("dozor.routing.expected_nodes").IS_ONE_OF_LISTED,
     is_draining = (require("dozor.cluster").node(core.node()) or {}).status == "draining",
     coordinator = status or {},
     is_coordinator_silent = not status and require("dozor.routing.coordinator").runs(),

@@ -184,6 +184,53 @@ a_spec_may_need_its_node_a_host_or_the_environment() {
   expect err "no key"
 }
 
+a_spec_may_rely_on_what_has_run_before_it() {
+  project
+  write app/vendor/sites.lua <<<'return "north"'
+  write app/behaviors/vendored.lua <<<'package.path = "app/vendor/?.lua;" .. package.path
+    return function() return { children = { { id = "x", behavior = "meter", args = { (require "sites") } } } } end'
+  config 'supervisors = { "vendored" }'
+  accepted
+
+  write app/behaviors/wrapped.lua <<<'return function()
+    assert(pcall(require("dozor").cluster.nodes), "no cluster")
+    return { children = {} }
+  end'
+  config 'supervisors = { "wrapped" }'
+  accepted "supervisors[1]: 'wrapped' is not checked"
+
+  write app/behaviors/setup.lua <<<'return { init = function()
+    require("dozor").behaviors.register("late", { init = function() print "the late one runs" return {} end })
+    io.open("app/token", "w"):close()
+    return {}
+  end }'
+  write app/behaviors/reader.lua <<<'assert(io.open "app/token") return { children = {} }'
+  config 'supervisors = { "reader" }'
+  run 1 "$dozor" up app/cluster.lua
+  ! says err "[north]" || fail "a node has started, although nothing could write the file"
+  config 'supervisors = { one { behavior = "setup" }, "reader", { children = { { id = "y", behavior = "late" } } } }'
+  accepted "supervisors[3]: children[1].behavior: "
+  starts "the late one runs"
+}
+
+nodes_may_have_different_modules_with_the_same_name() {
+  local site
+  project
+  for site in north south; do
+    write "app/$site/main.lua" <<<''
+    write "app/$site/site.lua" <<<"return { $site = true }"
+    write "app/$site/behaviors/own.lua" <<<"assert(require('site').$site) return { children = {} }"
+  done
+  config '' 'script = "north/main.lua", supervisors = { "own" }' 'script = "south/main.lua", supervisors = { "own" }'
+  accepted
+}
+
+another_node_may_get_an_attribute_from_its_options() {
+  project
+  config 'supervisors = { placed { where = { rack = "rack2" } }, { "collectors", "north" } }'
+  starts "started	north" --node north --attribute rack=rack1 --expect-nodes 1
+}
+
 one_node_does_not_need_the_files_of_the_others() {
   project
   config 'shared_supervisors = { one { behavior = "sensor" } }' \
@@ -238,6 +285,9 @@ run_tests \
   a_script_can_register_a_name_only_after_the_local_children_have_started \
   a_node_that_the_config_does_not_list_may_join_later \
   a_spec_may_need_its_node_a_host_or_the_environment \
+  a_spec_may_rely_on_what_has_run_before_it \
+  nodes_may_have_different_modules_with_the_same_name \
+  another_node_may_get_an_attribute_from_its_options \
   one_node_does_not_need_the_files_of_the_others \
   the_check_leaves_no_output_of_the_files \
   common_mistakes_in_a_behaviour_are_named

@@ -27,8 +27,13 @@ local PURE = {
 local REFUSAL = "dozor.%s needs a running host, so it cannot be called while a file is being checked or read "
   .. "as a cluster config"
 
+M.has_refused = false -- a function that needs a host has been called, even if the caller has caught the error
+
 local function refuse(name)
-  return function() error(REFUSAL:format(name), 2) end
+  return function()
+    M.has_refused = true
+    error(REFUSAL:format(name), 2)
+  end
 end
 
 --- Replaces each function that needs a host with one that raises an error. Other values stay readable.

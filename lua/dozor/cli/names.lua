@@ -106,6 +106,17 @@ local function describe_attribute(key, wanted)
   return ("; the values of '%s' are %s%s"):format(key, table.concat(known, ", "), hint), hint ~= ""
 end
 
+--- True if an option has given the starting node an attribute. The other nodes may then have unknown ones.
+local function has_attribute_options()
+  local config = request.config
+  local configured =
+    list(list(list(config.nodes)[request.only]).attributes or list(config.cluster).attributes)
+  for key, value in pairs(request.attributes or {}) do
+    if configured[key] ~= value then return true end
+  end
+  return false
+end
+
 local function match_nodes(where, field)
   local keys = {}
   for key in pairs(where) do
@@ -125,7 +136,11 @@ local function match_nodes(where, field)
     details, is_misspelt = details .. detail, is_misspelt or is_near
   end
   local text = ("no node of the config has %s%s"):format(table.concat(wanted, " and "), details)
-  report(is_open and "warning" or is_misspelt and "error" or "doubt", field, text)
+  report(
+    is_open and "warning" or is_misspelt and not has_attribute_options() and "error" or "doubt",
+    field,
+    text
+  )
   return found
 end
 
@@ -163,6 +178,8 @@ local function report_unknown(use, missing)
   local may_be_elsewhere = #missing < #use.nodes and not use.needs_all and hint == ""
   if #use.scripted > 0 then
     report("warning", use.field, ("%s%s (a script may register it)"):format(text, hint))
+  elseif node_files.may_register() then
+    report("warning", use.field, ("%s%s (an earlier child may register it)"):format(text, hint))
   else
     if hint == "" and node.script then hint = SCRIPT_IS_LATE end
     report(may_be_elsewhere and "warning" or "error", use.field, text .. hint)
@@ -344,6 +361,7 @@ local function check_list(entries, field, starters, is_shared)
     elseif type(entry) == "table" and entry[1] == nil then
       check_spec(entry, at, scope)
     end
+    node_files.has_children = true
   end
 end
 

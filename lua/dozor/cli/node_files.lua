@@ -6,7 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local dozor = require "dozor"
 local util = require "dozor.runtime.util"
 local uv = require "luv"
-require "dozor.cli.config" -- makes the functions that need a host raise an error
+local config = require "dozor.cli.config" -- makes the functions that need a host raise an error
 
 local M = {}
 
@@ -26,19 +26,19 @@ local M = {}
 local DEFAULT_TURN_MS = 10000
 local HOOK_INSTRUCTIONS = 100000
 
---- Parts of the errors of dozor's functions that need a host or a process.
-local NEEDS_HOST = { "needs a running host", "without a host", "must be called from a process" }
+--- Parts of the errors of the functions that need a process, and that config.lua does not replace.
+local NEEDS_HOST = { "without a host", "must be called from a process" }
 --- Parts of the errors about a name that a plug-in, or another directory of the node, may provide.
 local NEEDS_NAME = { "' not found:", "there is no behaviour" }
 
 local request ---@type dozor.cli.NamesRequest
 local current ---@type dozor.cli.Node the node whose code is running
 local lacks_input -- that code has asked for a variable or a file that this machine does not have
-local base_path = package.path
 local outcomes = {} -- by path: the results of M.attempt
 local path_by_name = {} -- the first file that was loaded under each name
 
 M.registered_selectors = {} -- by the loaded files, as a set
+M.has_children = false -- an earlier supervisor would be running, and its children may have written files
 
 --- Returns the value if it is a table, and otherwise an empty one.
 function M.list(value) return type(value) == "table" and value or {} end
@@ -99,9 +99,12 @@ local function node_of(given, index)
   }
 end
 
+--- Wraps a function that returns nil for a missing input. The nodes may get another environment than
+--- `dozor check` has. At a start they get this one, but a child may still create a file.
 local function noting_absence(fn)
+  local is_file = fn == io.open
   local function note(value, ...)
-    lacks_input = lacks_input or value == nil
+    if value == nil and (not request.is_start or is_file and M.has_children) then lacks_input = true end
     return value, ...
   end
   return function(...) return note(fn(...)) end
@@ -118,9 +121,7 @@ function M.open(given)
   function dozor.selectors.register(name) M.registered_selectors[name] = true end
   function _G.os.exit() error("os.exit was called", 2) end
   ---@diagnostic enable: duplicate-set-field
-  if not request.is_start then -- the nodes may get another environment than `dozor check` has
-    _G.os.getenv, _G.io.open = noting_absence(os.getenv), noting_absence(io.open)
-  end
+  _G.os.getenv, _G.io.open = noting_absence(os.getenv), noting_absence(io.open)
 
   local nodes = {}
   for i, node in ipairs(list(request.config.nodes)) do
@@ -175,14 +176,41 @@ local function mentions(text, parts)
   return false
 end
 
+local function source_of(path)
+  local file = assert(io.open(path))
+  return file:read "*a", file:close()
+end
+
+--- True if a loaded file or module has a call that registers a name, which a child may make after its start.
+function M.may_register()
+  local paths = util.sorted_keys(outcomes)
+  for name in pairs(package.loaded) do
+    paths[#paths + 1] = package.searchpath(name, package.path)
+  end
+  for _, path in ipairs(paths) do
+    local ok, source = pcall(source_of, path)
+    if ok and mentions(source or "", { "behaviors.register", "selectors.register" }) then return true end
+  end
+  return false
+end
+
+--- Makes `require` prefer the modules in this directory, also to loaded ones that have the same names.
+local function enter_home(home)
+  local patterns = ("%s/?.lua;%s/?/init.lua"):format(home, home)
+  package.path = patterns .. ";" .. package.path
+  for name in pairs(current and package.loaded or {}) do
+    if package.searchpath(name, patterns) then package.loaded[name] = nil end
+  end
+end
+
 --- Runs code for a node, and ends it when the node's watchdog would. Returns true and its result. After an
 --- error, returns false, the message, and whether the node would certainly get that error too.
 ---@param node dozor.cli.Node
 ---@param fn function
 ---@return boolean ok, any result, boolean? is_certain
 function M.attempt(node, fn)
-  current, lacks_input = node, false
-  package.path = ("%s/?.lua;%s/?/init.lua;%s"):format(node.home, node.home, base_path)
+  if not current or current.home ~= node.home then enter_home(node.home) end
+  current, lacks_input, config.has_refused = node, false, false
   _G.arg = node.script and { [0] = node.script, unpack(node.args) }
 
   local limit_ms = node.max_turn_ms or DEFAULT_TURN_MS
@@ -201,6 +229,7 @@ function M.attempt(node, fn)
   local text = tostring(type(value) == "table" and value.message or value)
   local has_more_names = request.has_plugins or node.script or #node.directories > 2
   local is_uncertain = lacks_input
+    or config.has_refused
     or mentions(text, NEEDS_HOST)
     or has_more_names and mentions(text, NEEDS_NAME)
   return false, text, not is_uncertain
@@ -215,10 +244,7 @@ function M.load(node, name, path)
   local function run()
     -- Other files can get a registered one without running it again. Two nodes may differ in their files.
     if core.behavior_register_file(name, path) then return behaviors.get(name) end
-    local file = assert(io.open(path))
-    local source = file:read "*a"
-    file:close()
-    return behaviors.compile(name, source, path)
+    return behaviors.compile(name, source_of(path), path)
   end
   path_by_name[name] = path_by_name[name] or path
   outcomes[path] = outcomes[path] or { M.attempt(node, run) }

@@ -1,9 +1,11 @@
 #include "cli/check_config.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -166,10 +168,15 @@ static int check_with_plugins(const struct config_check *check)
 int check_config_supervisors(const struct config_check *check)
 {
     fflush(NULL);
-    pid_t child = fork();
+    pid_t parent = getpid(), child = fork();
     if (child < 0)
         return cli_fail(EXIT_FAILED, "%s: cannot start the check: %s", check->path, strerror(errno));
     if (child == 0) {
+        /* The check ends with the command, which a signal may terminate at any time. */
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        if (getppid() != parent)
+            _exit(EXIT_FAILED);
+
         /* The input and the output belong to the nodes, which load the same files. */
         if (check->is_start && !(freopen("/dev/null", "r", stdin) && freopen("/dev/null", "w", stdout)))
             exit(cli_fail(EXIT_FAILED, "/dev/null: %s", strerror(errno)));

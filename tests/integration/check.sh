@@ -231,6 +231,19 @@ another_node_may_get_an_attribute_from_its_options() {
   starts "started	north" --node north --attribute rack=rack1 --expect-nodes 1
 }
 
+the_check_ends_with_the_command() {
+  project
+  write app/behaviors/stuck.lua <<<'local file = io.open("checker", "w")
+    file:write(io.open("/proc/self/stat"):read "*n"):close()
+    while true do end'
+  config 'host = { max_turn_ms = 600000 }, supervisors = { "stuck" }'
+  start up "$dozor" up app/cluster.lua
+  wait_until test -s checker || fail "the check has not begun"
+  kill "$started"
+  has_ended() { ! grep -qs '^State:.[RS]' "/proc/$(cat checker)/status"; }
+  wait_until has_ended || { kill "$(cat checker)"; fail "the check is still running"; }
+}
+
 one_node_does_not_need_the_files_of_the_others() {
   project
   config 'shared_supervisors = { one { behavior = "sensor" } }' \
@@ -288,6 +301,7 @@ run_tests \
   a_spec_may_rely_on_what_has_run_before_it \
   nodes_may_have_different_modules_with_the_same_name \
   another_node_may_get_an_attribute_from_its_options \
+  the_check_ends_with_the_command \
   one_node_does_not_need_the_files_of_the_others \
   the_check_leaves_no_output_of_the_files \
   common_mistakes_in_a_behaviour_are_named

@@ -144,8 +144,11 @@ static int check_spec_file(const char *path, const struct buf *value)
 {
     struct spec_file file = {path, "supervisor spec"};
     struct selector_names selectors = {.has = may_be_registered, .ctx = &file};
-    bool is_valid = accepts(ROLE_UNITS, &selectors, value) || accepts(ROLE_TREE, &selectors, value) ||
-                    !sup_spec_check_as(ROLE_PLAIN, &selectors, value->data, value->len, print_config_error,
+    /* Only a named spec can be shared. As a tree, it is not blamed for having those fields. */
+    enum sup_role role =
+        read_find(value->data, value->len, "name", &(struct read){0}) ? ROLE_TREE : ROLE_PLAIN;
+    bool is_valid = accepts(ROLE_UNITS, &selectors, value) || accepts(ROLE_PLAIN, &selectors, value) ||
+                    !sup_spec_check_as(role, &selectors, value->data, value->len, print_config_error,
                                        (void *)(uintptr_t)path);
     return is_valid ? good(path, file.verdict) : EXIT_FAILED;
 }

@@ -244,6 +244,12 @@ the_check_ends_with_the_command() {
   wait_until has_ended || { kill "$(cat checker)"; fail "the check is still running"; }
 }
 
+a_spec_file_that_may_be_shared_gets_the_real_error() {
+  write top.lua <<<'return { name = "top", rebalance = true, node_selector = "random", children = {} }'
+  run 1 "$dozor" check top.lua
+  expect err 'rebalance = true cannot be used with "random"'
+}
+
 one_node_does_not_need_the_files_of_the_others() {
   project
   config 'shared_supervisors = { one { behavior = "sensor" } }' \
@@ -302,6 +308,7 @@ run_tests \
   nodes_may_have_different_modules_with_the_same_name \
   another_node_may_get_an_attribute_from_its_options \
   the_check_ends_with_the_command \
+  a_spec_file_that_may_be_shared_gets_the_real_error \
   one_node_does_not_need_the_files_of_the_others \
   the_check_leaves_no_output_of_the_files \
   common_mistakes_in_a_behaviour_are_named

@@ -210,6 +210,19 @@ LUA
   expect err "--listen is an option of a single node and requires --node NAME"
 }
 
+one_node_without_a_script_exits_when_its_last_supervisor_gives_up() {
+  write behaviors/crasher.lua <<<'local dozor = require "dozor"
+    return { init = function() dozor.send(dozor.self(), "go") return {} end, handle_info = error }'
+  write up.lua <<LUA
+return { nodes = { { id = "a@127.0.0.1:$(free_port)" } }, supervisors = { { children = { { id = "c", behavior = "crasher" } } } } }
+LUA
+  run 1 "$dozor" up --node a "$work/up.lua"
+  expect err "supervisor is giving up"
+  start up "$dozor" up --node a --keep "$work/up.lua"
+  wait_until says up "supervisor is giving up" || fail "it did not give up"
+  stop "$started" 0
+}
+
 run_gives_its_node_attributes() {
   write main.lua <<<'local d = require "dozor" print(d.cluster.node(d.node()).attributes.rack + 1) d.shutdown(0)'
   run 0 "$dozor" run --node "a@127.0.0.1:$(free_port)" --attribute rack=41 "$work/main.lua"
@@ -340,6 +353,7 @@ LUA
 
 run_tests \
   one_node_runs_in_this_process_with_the_options_of_run \
+  one_node_without_a_script_exits_when_its_last_supervisor_gives_up \
   run_gives_its_node_attributes \
   restart_takes_only_the_supervisors_and_keeps_the_last_good_ones \
   store_of_another_launch_is_refused_until_that_has_crashed \

@@ -222,6 +222,12 @@ static int check_address(const struct start *s, const char *field, const char *a
     char host[NODE_ID_MAX];
     if (!*address || is_on_this_machine(address))
         return 0;
+    if (!s->is_launched)
+        return cli_fail(EXIT_FAILED,
+                        "%s: %s: cannot listen on %s, which is not an address of this machine; run this node "
+                        "on its own machine, or listen on a local address, such as 0.0.0.0%s",
+                        s->path, field, host_of(address, host),
+                        address == s->node->id ? " with --listen" : "");
     return cli_fail(
         EXIT_FAILED,
         "%s: %s: cannot listen on %s, which is not an address of this machine. `dozor up` runs all "
@@ -234,9 +240,17 @@ static int check_addresses(const struct start *s, const struct host_settings *ho
     char field[48];
     const char *listen = s->up->cluster.listen;
     snprintf(field, sizeof field, "nodes[%zu].id", number_of(s));
-    int code = listen ? check_address(s, "cluster.listen", listen) : check_address(s, field, s->node->id);
+    const char *listen_field = s->is_launched ? "cluster.listen" : "cluster.listen or --listen";
+    int code = listen ? check_address(s, listen_field, listen) : check_address(s, field, s->node->id);
     code = code ? code : check_address(s, source_of(s, "metrics", field), host->metrics);
     return code ? code : check_address(s, source_of(s, "dashboard", field), host->dashboard);
+}
+
+int node_config_check_addresses(const struct run_settings *s, const struct up_settings *up,
+                                const struct up_node *node)
+{
+    return check_addresses(&(struct start){s->config_path, up, node, &s->host.given, .is_launched = false},
+                           &s->host.settings);
 }
 
 /* Nodes with separate stores would each run their own copy of every shared child. */

@@ -29,5 +29,8 @@ int node_config_check_launch(const char *path, struct up_settings *up, const str
  * Sets *node to that node. */
 int node_config_apply(struct run_settings *s, const char *path, struct up_settings *up,
                       const struct up_node **node);
+/* After node_config_apply, checks that this machine has the addresses on which the node will listen. */
+int node_config_check_addresses(const struct run_settings *s, const struct up_settings *up,
+                                const struct up_node *node);
 
 #endif

@@ -78,10 +78,13 @@ static int run_one(struct run_settings *s, const char *path, int argc, char **ar
                                    : cli_read_config(path, "", &up, &value);
     code = code ? code : node_config_apply(s, path, &up, &node);
     code = code ? code : cli_check_files(path, &up, node);
-    if (!code && s->launcher_fd < 0) /* otherwise the launcher has checked them */
-        code = check_config_supervisors(&(struct config_check){path, &value, &up, .is_start = true,
-                                                               .only = node, .plugins = &s->plugins,
-                                                               .directories = s->behaviors});
+    if (!code && s->launcher_fd < 0) { /* otherwise the launcher has checked these */
+        code = node_config_check_addresses(s, &up, node);
+        code = code ? code
+                    : check_config_supervisors(&(struct config_check){path, &value, &up, .is_start = true,
+                                                                      .only = node, .plugins = &s->plugins,
+                                                                      .directories = s->behaviors});
+    }
     buf_fini(&value);
     code = code ? code : run_node(s, node->script, (int)node->args.count, node->args.items);
     up_settings_fini(&up);

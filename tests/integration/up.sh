@@ -223,6 +223,18 @@ LUA
   stop "$started" 0
 }
 
+one_node_refuses_an_address_of_another_machine() {
+  write up.lua <<LUA
+return { cluster = { insecure = true }, nodes = {
+  { id = "a@203.0.113.1:4369" }, { id = "b@127.0.0.1:$(free_port)", host = { metrics = "203.0.113.2:9100" } },
+} }
+LUA
+  run 1 "$dozor" up --node a "$work/up.lua"
+  expect err "up.lua: nodes[1].id: cannot listen on 203.0.113.1"
+  run 1 "$dozor" up --node b "$work/up.lua"
+  expect err "up.lua: nodes[2].host.metrics: cannot listen on 203.0.113.2"
+}
+
 run_gives_its_node_attributes() {
   write main.lua <<<'local d = require "dozor" print(d.cluster.node(d.node()).attributes.rack + 1) d.shutdown(0)'
   run 0 "$dozor" run --node "a@127.0.0.1:$(free_port)" --attribute rack=41 "$work/main.lua"
@@ -354,6 +366,7 @@ LUA
 run_tests \
   one_node_runs_in_this_process_with_the_options_of_run \
   one_node_without_a_script_exits_when_its_last_supervisor_gives_up \
+  one_node_refuses_an_address_of_another_machine \
   run_gives_its_node_attributes \
   restart_takes_only_the_supervisors_and_keeps_the_last_good_ones \
   store_of_another_launch_is_refused_until_that_has_crashed \

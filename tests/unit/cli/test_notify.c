@@ -1,4 +1,4 @@
-/* test_notify.c - the notifications that `dozor run` sends to a service manager, and their timing. */
+/* test_notify.c - the notifications that a node sends to a service manager, and their timing. */
 #include "command.h"
 #include "waiting.h"
 
@@ -53,7 +53,8 @@ static void run_under(struct command *c, const char *script, const char *until, 
     files_write(&c->files, "main.lua", script);
     manager_open(m, c->files.dir, until);
     assert_int_equal(pthread_create(&thread, NULL, manager_main, m), 0);
-    expect_run(c, "--log-level error ~/main.lua", 0);
+    expect_run(
+        c, c->what == &cli_up ? "--log-level error --node a ~/main.lua" : "--log-level error ~/main.lua", 0);
     pthread_join(thread, NULL);
     close(m->fd);
 }
@@ -110,6 +111,25 @@ static void waiting_for_readiness_does_not_keep_the_host_running(void **state)
     assert_string_equal(m.heard, " STOPPING=1");
 }
 
+static void a_node_of_a_config_is_ready_when_its_supervisors_have_started(void **state)
+{
+    struct command *c = *state;
+    struct manager m;
+    char config[200];
+    snprintf(config, sizeof config,
+             "return { nodes = { { id = 'a@127.0.0.1:%u' } }, behaviors = { '.' },\n"
+             "  supervisors = { { children = { { id = 's', behavior = 'slow' } } } } }",
+             (unsigned)reserved_port());
+    files_write(&c->files, "slow.lua",
+                "return { init = function() require('dozor').sleep(300) print 'started' return {} end }");
+    c->what = &cli_up;
+
+    /* An early READY=1 would bring the SIGTERM that cancels the child's start. */
+    run_under(c, config, "READY=1", &m);
+    assert_string_equal(m.heard, " READY=1 STOPPING=1");
+    expect_text(c->captured.out, "started");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -123,6 +143,8 @@ int main(void)
                                         command_teardown),
         cmocka_unit_test_setup_teardown(script_is_reported_ready_when_it_says_so, setup, command_teardown),
         cmocka_unit_test_setup_teardown(waiting_for_readiness_does_not_keep_the_host_running, setup,
+                                        command_teardown),
+        cmocka_unit_test_setup_teardown(a_node_of_a_config_is_ready_when_its_supervisors_have_started, setup,
                                         command_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

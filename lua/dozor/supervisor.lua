@@ -105,14 +105,14 @@ local function as_any_shared(sup)
   if found then return module, found end
 end
 
---- Like `call_supervisor`, for a query about children. Returns nil for a shared tree that is waiting for its
---- restart, and so has none.
+--- Like `call_supervisor`, for a query about children. For a shared tree that is waiting for its restart or
+--- for a node, returns nil and the results of `shared_supervisor.pending_children`.
 local function query_children(sup, code, value)
   local ok, reply = pcall(call_supervisor, sup, code, value)
   if ok then return reply end
   if reply.code == "supervisor_not_found" then
     local shared, found = as_any_shared(sup)
-    if shared and shared.is_paused(found) then return nil end
+    if shared and shared.is_paused(found) then return nil, shared.pending_children(found) end
   end
   error(reply, 0)
 end
@@ -405,8 +405,12 @@ function M.children(sup, opts)
   end
   repeat
     local limit = math.min(left, PAGE)
-    local page = query_children(sup, request.CHILDREN, { after = after, limit = limit, status = opts.status })
-      or {}
+    local query = { after = after, limit = limit, status = opts.status }
+    local page, _, pending = query_children(sup, request.CHILDREN, query)
+    if not page then
+      local is_wanted = (opts.status or "pending") == "pending"
+      page = is_wanted and table.move(pending, after + 1, math.min(#pending, after + limit), 1, {}) or {}
+    end
     util.append(all, page)
     after, left = after + limit, left - limit
   until #page < PAGE or left == 0
@@ -420,11 +424,12 @@ end
 function M.child(sup, id)
   check_id(id)
   local shared, found = as_shared(sup)
-  local child
+  local child, pending
   if shared then
     child = shared.child(found, id)
   else
-    child = query_children(sup, request.CHILD, id)
+    child, pending = query_children(sup, request.CHILD, id)
+    if pending then child = pending[id] end
   end
   return diagnostics.keep_old_name(child, "held", "is_stopped_manually")
 end

@@ -183,6 +183,34 @@ errors_name_the_file_and_the_field() {
   expect err "a name of its own"
 }
 
+is_tree_on_b() { timeout 30 "$dozor" tree | grep -q "^tree  rest_for_one on b"; }
+
+a_tree_and_a_child_are_pending_until_a_matching_node_starts() {
+  local cause='no available node has role = "core"'
+  local on_core="node_selector = { where = { role = 'core' } }, children = { { id = 'x', behavior = 'step', args = { 'x' } } }"
+  config "shared_supervisors = { { name = 'tree', strategy = 'rest_for_one', $on_core }, { name = 'each', $on_core } }" \
+    "script = 'main.lua'" "attributes = { role = 'core' }"
+  start a "$dozor" up --node a "$work/cluster.lua"
+  wait_until says a "started script" || fail "the script has not run"
+  ! says a " error " || fail "a pending child was logged as an error"
+
+  timeout 30 "$dozor" status >"$work/out.log"
+  expect out "is pending: $cause"
+  expect out "1 pending: $cause"
+  for path in "" tree; do
+    run 0 "$dozor" tree ${path:+"$path"}
+    expect out "x  pending: $cause"
+  done
+  for path in tree tree/x each/x; do
+    run 0 "$dozor" why "$path"
+    expect out "  pending"
+    expect out "$cause"
+  done
+
+  start b "$dozor" up --node b "$work/cluster.lua"
+  wait_until is_tree_on_b || fail "the root does not run on b"
+}
+
 has_started_twice() { [ "$(grep -c "started plain on b" "$work/up.log")" = 2 ]; }
 
 every_node_can_run_the_same_unnamed_spec() {
@@ -260,6 +288,7 @@ run_tests the_lists_start_in_order_however_slow_their_children_are \
   a_script_is_not_ready_while_it_starts_a_supervisor \
   the_script_runs_without_the_store_and_the_node_is_not_ready \
   errors_name_the_file_and_the_field \
+  a_tree_and_a_child_are_pending_until_a_matching_node_starts \
   every_node_can_run_the_same_unnamed_spec \
   a_program_is_relative_to_the_config \
   any_node_of_a_config_becomes_ready_without_the_first \

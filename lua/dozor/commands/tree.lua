@@ -5,6 +5,7 @@ local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
 local serve = require "dozor.control.serve"
 local shared_view = require "dozor.inspect.shared_view"
+local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
 
 local M = {}
@@ -33,7 +34,7 @@ local function show(out, trees, tree, indent)
   local unnamed = all.stopped - #all.stopped_ids
   rest[#rest + 1] = unnamed > 0 and text.number(unnamed) .. " more stopped" or nil
   local cause = all.first_missing and all.first_missing.cause
-  rest[#rest + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" .. because(cause) or nil
+  rest[#rest + 1] = all.unlisted > 0 and shared_view.missing_text(all, all.unlisted) .. because(cause) or nil
   if #rest > 0 then out("%s... %s\n", indent, table.concat(rest, ", ")) end
 end
 
@@ -47,11 +48,22 @@ local function place_of(root)
     .. (#names > 0 and ", shared by " .. table.concat(names, ", ") or "")
 end
 
+--- Returns the entry of a shared tree that waits for a matching node, and so has no process to report it.
+---@param all dozor.inspect.Shared
+local function pending_tree(all)
+  local children, cause = {}, all.first_missing.cause.cause
+  for i, child in ipairs(supervisor.children(all.name)) do
+    children[i] = { id = child.id, status = child.status, restarts = 0, cause = cause }
+  end
+  local strategy = supervisor.stats(all.name).strategy
+  return { path = all.path, strategy = strategy, count = #children, children = children, shared = all }
+end
+
 ---@param client dozor.control.Client
 function M.tree(client)
   local target = client.words[1] and find.one(client.words[1], client.options.node)
   local only = target and target.path
-  if target and not target.inner then
+  if target and not target.inner and not shared_view.is_pending_tree(target) then
     local what = "is not a supervisor"
     if target.unit and not target.pid then what = "is not running" end
     serve.refuse("%s %s; see dozor why %s", only, what, text.quoted(only))
@@ -61,6 +73,10 @@ function M.tree(client)
   local list, all_shared = shared_view.merge_trees(replies, FOLD)
   for _, tree in ipairs(list) do
     trees[tree.path] = tree
+  end
+  for _, all in ipairs(all_shared) do
+    local is_pending = all.is_tree and shared_view.missing_status(all) == "pending"
+    if is_pending then trees[all.path] = trees[all.path] or pending_tree(all) end
   end
   for path, tree in pairs(trees) do
     local is_root = path == only

@@ -265,7 +265,7 @@ local function states_of(stats, all)
   end
   table.sort(states)
   if all then
-    states[#states + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" or nil
+    states[#states + 1] = all.unlisted > 0 and shared_view.missing_text(all, all.unlisted) or nil
     states[#states + 1] = all.stopped > 0 and text.number(all.stopped) .. " stopped" or nil
     states[#states + 1] = shared_view.sleeping_text(all)
   end
@@ -287,7 +287,7 @@ local function print_supervisor(out, target)
     out("  %s is %s    dozor why %s\n", last_id(path), status, text.quoted(path))
   end
   local missing = target.shared and target.shared.first_missing
-  if missing then refer(missing.path, "missing") end
+  if missing then refer(missing.path, shared_view.missing_status(target.shared)) end
   for _, status in ipairs { "pending", "restarting" } do
     for _, sup in ipairs(supervisors) do
       for _, child in ipairs(supervisor.children(sup, { status = status, limit = SHOWN })) do
@@ -374,10 +374,18 @@ local function slow_sql_of(target)
   return nodes.concat_replies((nodes.query("slow_pools", pid, process.node_of(pid))))[1]
 end
 
+--- Returns the pending tree that lists the child with this path. The tree's cause is also the child's.
+local function pending_tree_of(path)
+  local root, id = path:match "^([^/]+)/([^/]+)"
+  local tree = root and find.maybe(root)
+  if not tree or not shared_view.is_pending_tree(tree) then return nil end
+  return supervisor.child(tree.unit.name, last_id(root .. "/" .. id)) and tree
+end
+
 ---@param client dozor.control.Client
 function M.why(client)
   if client.options.test then return require("dozor.commands.why_test").write_test(client) end
-  local found = find.maybe(client.words[1], client.options.node)
+  local found = find.maybe(client.words[1], client.options.node) or pending_tree_of(client.words[1])
   if not found and print_departed(client, client.words[1]) then return 0 end
   if not found then refuse_unknown_receiver(client.words[1]) end
   -- A copy of the target, to which the results are added. find.one raises the "not found" error.

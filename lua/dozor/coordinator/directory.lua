@@ -100,12 +100,13 @@ local function select_by_hash(nodes, request)
 end
 
 --- Returns the node on which a tree's selector would place the first child. If there is none, the root runs
---- on any node, and its children are pending. A drain must not stop them, so it leaves the tree in place.
+--- on any node, except in a drain. If no child could run either, it waits for a node that matches its
+--- `where`, because the loss of the root's node restarts the whole tree.
 local function select_root(registration, nodes, request)
   local query = { id = registration.order[1] or registration.name, nodes = nodes }
   local ok, result = call_selector(request, query)
   if ok then return result end
-  if result.unmatched and request.cause == "drain" then return nil, result end
+  if result.unmatched and (registration.needs_match or request.cause == "drain") then return nil, result end
   return select_by_hash(nodes, request)
 end
 

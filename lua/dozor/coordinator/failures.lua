@@ -65,7 +65,9 @@ local function log_start(path, cause)
     log_window_began = core.now()
   end
   log_lines = log_lines + 1
-  if log_lines <= MAX_LOG_LINES then
+  if log_lines <= MAX_LOG_LINES and errors.is_unmatched(cause) then
+    log.warn("child is waiting for a node to run on", { child = path, cause = cause.cause })
+  elseif log_lines <= MAX_LOG_LINES then
     log.error("a child failed to start", { child = path, cause = errors.reason_text(cause) })
   elseif log_lines == MAX_LOG_LINES + 1 then
     log.error "more children failed to start; further failures are not logged for 5 s (see dozor status)"

@@ -14,6 +14,7 @@ local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local delivery = require "dozor.coordinator.delivery"
 local directory = require "dozor.coordinator.directory"
+local errors = require "dozor.runtime.errors"
 local failures = require "dozor.coordinator.failures"
 local lease_driver = require "dozor.coordinator.lease_driver"
 local operations = require "dozor.store.common.operations"
@@ -511,16 +512,20 @@ function M.missing()
   return missing
 end
 
---- Returns the children that this node cannot start because no node matches their `where`, by id.
+--- Returns the children that this node cannot start because no node matches their `where`, or their tree's.
 ---@param name string the supervisor's name
----@return table<string, { cause: dozor.Error, retry_in_ms: number? }>
+---@return dozor.ChildRecord[]
 function M.unmatched(name)
   local found = {}
   for _, keys in ipairs { M.unstarted, backoffs } do
     for key in pairs(keys) do
       local supervisor, id = unit_of(key)
-      local failure = supervisor == name and id and M.failure(key)
-      if failure and type(failure.cause) == "table" and failure.cause.unmatched then found[id] = failure end
+      local cause = supervisor == name and me.registrations[name] and M.failure(key).cause
+      if errors.is_unmatched(cause) then
+        for _, child_id in ipairs(id and { id } or me.registrations[name].order) do
+          table.insert(found, { id = child_id, status = "pending", restart_count = 0, last_failure = cause })
+        end
+      end
     end
   end
   return found

@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local command = require("dozor.health.checks").command
+local errors = require "dozor.runtime.errors"
 local nodes = require "dozor.control.nodes"
 local recurrence = require "dozor.inspect.recurrence"
 local root_label = require("dozor.runtime.path").root_label
@@ -83,7 +84,8 @@ local function check_tree(add, all, awaits_start)
   elseif not tree then
     local cause = all.first_missing and all.first_missing.cause
     local detail = cause and ": " .. text.line(text.cause(cause), 80) or ""
-    add("tree_down", all.path, "is not running" .. detail, next_command)
+    local what = shared_view.missing_status(all) == "pending" and "is pending" or "is not running"
+    add("tree_down", all.path, what .. detail, next_command)
   elseif tree.status ~= "running" then
     add("tree_down", all.path, "is " .. tree.status, next_command)
   end
@@ -96,7 +98,7 @@ local function check_shared(add, all, is_starting)
   if all.is_tree then return check_tree(add, all, awaits_start) end
   if all.missing > 0 and not awaits_start then
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
-    local what = ("%s missing: %s"):format(text.number(all.missing), cause)
+    local what = ("%s: %s"):format(shared_view.missing_text(all, all.missing), cause)
     add("children_down", all.path, what, command("why", first.path))
   end
   for _, id in ipairs(all.stopped_ids) do
@@ -108,6 +110,7 @@ end
 local function check_failing(add, failure)
   local cause = failure.cause ~= nil and ": " .. text.line(text.cause(failure.cause), 80) or ""
   local line = ("its start has failed %s%s"):format(text.plural(failure.count, "time"), cause)
+  if errors.is_unmatched(failure.cause) then line = "is pending" .. cause end
   add("start_failing", failure.path, line, command("why", failure.path), failure.since)
 end
 

@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local coordinator = require "dozor.routing.coordinator"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
+local errors = require "dozor.runtime.errors"
 local handover = require "dozor.coordinator.handover"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
@@ -192,6 +193,7 @@ local function absent_status(unit, replied)
   if unit.store_error then return "unknown" end
   if unit.is_claimed then return replied[unit.holder] and "starting" or "unreachable" end
   if unit.desired_state == "stopped" then return "stopped" end
+  if unit.failure and errors.is_unmatched(unit.failure.cause) then return "pending" end
   if unit.desired_state == "always" or unit.is_listed and not unit.is_temporary then return "missing" end
   if not unit.has_template and not unit.is_listed then return nil end
   if unit.failure then return "failing" end
@@ -215,6 +217,12 @@ end
 --- True if the child has no process, and the next message would start one.
 ---@param child dozor.ChildRecord
 function M.is_at_rest(child) return child.status == "sleeping" or child.status == "absent" end
+
+--- True if the target is a shared tree that waits for a node that matches its `where`.
+---@param target dozor.inspect.Target
+function M.is_pending_tree(target)
+  return target.unit ~= nil and not target.unit.id and target.child.status == "pending"
+end
 
 --- Merges the nodes' failing starts by path, because several nodes may have tried the same one.
 ---@param replies { value: { shared: table } }[]
@@ -330,6 +338,16 @@ function M.merge_trees(replies, fold)
   end
   return list, shared
 end
+
+--- Returns "pending" if `first_missing` waits for a node that matches its `where`, and otherwise "missing".
+---@param all dozor.inspect.Shared
+function M.missing_status(all)
+  return all.first_missing and errors.is_unmatched(all.first_missing.cause) and "pending" or "missing"
+end
+
+--- Returns "3 missing" or "3 pending".
+---@param all dozor.inspect.Shared
+function M.missing_text(all, count) return text.number(count) .. " " .. M.missing_status(all) end
 
 --- Returns "12 sleeping" or "at least 950 sleeping", or nil if the count is zero.
 ---@param all dozor.inspect.Shared

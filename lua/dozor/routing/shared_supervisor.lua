@@ -70,10 +70,24 @@ end
 --- These selectors put a tree's first child on the root's node, whichever that is.
 local FOLLOWS_ROOT = util.set_of { "local", "local_first", "round_robin" }
 
-local function selects_root(spec)
+local function root_selector(spec)
   local first = spec.children and spec.children[1] or {}
   local selector = spec.node_selector or first.node_selector
-  return selector ~= nil and not FOLLOWS_ROOT[selector]
+  return not FOLLOWS_ROOT[selector] and selector or nil
+end
+
+local function where_of(selector) return type(selector) == "table" and selector.where or {} end
+
+--- Whether no child of a tree can start unless some node matches the `where` of the root's selector.
+local function needs_match(spec)
+  for _, child in ipairs(spec.children or {}) do
+    local required = where_of(child.node_selector or spec.node_selector)
+    for key, value in pairs(where_of(root_selector(spec))) do
+      if required[key] ~= value then return false end
+    end
+    if not is_independent(spec) then break end -- the later children wait for this one
+  end
+  return true
 end
 
 local function registration_of(spec, name, kind, supervisor)
@@ -95,7 +109,8 @@ local function registration_of(spec, name, kind, supervisor)
   registration.strategy = spec.strategy
   registration.auto_shutdown = spec.auto_shutdown
   registration.rebalance = spec.rebalance
-  registration.selects_root = kind == "tree" and selects_root(spec)
+  registration.selects_root = kind == "tree" and root_selector(spec) ~= nil
+  registration.needs_match = registration.selects_root and needs_match(spec)
   return registration
 end
 
@@ -242,20 +257,22 @@ local function call_each(shared, code, value)
   return call_supervisors(shared, function(supervisor) return core_request.call(supervisor, code, value) end)
 end
 
---- Returns the records of the children that wait for a node with the right attributes, by id. No local
+--- Returns the records of the children that wait for a node with the right attributes, or whose tree does. No
 --- supervisor has such a child, so only the coordinators that are trying to start it know of it.
----@return table<string, dozor.ChildRecord>
-local function pending_children(shared)
+---@return table<string, dozor.ChildRecord> by_id
+---@return dozor.ChildRecord[] list for a tree, in start order
+function M.pending_children(shared)
   local function query(supervisor)
     return process.call(coordinator.pid(core.node_of(supervisor)), { "unmatched", shared.name }, "infinity")
   end
-  local pending = {}
-  for _, failures in ipairs(call_supervisors(shared, query)) do
-    for id, failure in pairs(failures) do
-      pending[id] = { id = id, status = "pending", restart_count = 0, last_failure = failure.cause }
+  local by_id, list = {}, {}
+  for _, children in ipairs(call_supervisors(shared, query)) do
+    for _, child in ipairs(children) do
+      if not by_id[child.id] then table.insert(list, child) end
+      by_id[child.id] = child
     end
   end
-  return pending
+  return by_id, list
 end
 
 --- Returns the children of all local supervisors, and the pending ones. They are sorted by id, because units
@@ -265,7 +282,7 @@ end
 ---@return dozor.ChildRecord[]
 function M.children(shared, children_of, status)
   local all = {}
-  local pending = (status or "pending") == "pending" and pending_children(shared) or {}
+  local pending = (status or "pending") == "pending" and M.pending_children(shared) or {}
   for _, children in ipairs(call_supervisors(shared, children_of)) do
     util.append(all, children)
   end
@@ -279,7 +296,7 @@ end
 
 ---@return dozor.ChildRecord?
 function M.child(shared, id)
-  return call_each(shared, core_request.CHILD, id)[1] or pending_children(shared)[id]
+  return call_each(shared, core_request.CHILD, id)[1] or M.pending_children(shared)[id]
 end
 
 function M.count_children(shared)

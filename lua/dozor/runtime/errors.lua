@@ -35,6 +35,11 @@ function M.as_refusal(err)
   return util.merge({ message = (code:gsub("_", " ")) }, err)
 end
 
+--- Whether the cause of a failed placement is that no node matches a `where`. Such a child is pending.
+---@param cause any
+---@return boolean
+function M.is_unmatched(cause) return type(cause) == "table" and cause.unmatched == true end
+
 --- Formats an exit reason, followed by its chain of causes. For example, the cause of a supervisor's exit is
 --- the failure of its child.
 local function reason_text(reason)

@@ -152,6 +152,31 @@ test("the root of a tree runs on a matching node, and stays there in a drain", f
   test.equal(node_of "x", c)
 end)
 
+for _, by in ipairs { "local_first", "local" } do
+  test("a tree waits for a matching node, so that its root runs on no other, by " .. by, function()
+    start_node(3)
+    tree { node_selector = { where = { test_node = 2 }, by = by }, children = { kid "y", kid "x" } }
+    for _, lose in ipairs { test.crash_node, shut_down } do
+      await_pending("y", NO_SECOND)
+      test.equal(dozor.global.whereis "top", nil)
+      test.equal(S.children("top", { after = 1 })[1].id, "x")
+      test.equal(S.children("top", { status = "running" }), {})
+
+      local b = start_node(2)
+      test.eventually(function() return node_of "x" == b and dozor.global.whereis "top" end, 60000)
+      test.equal(dozor.node_of(dozor.global.whereis "top"), b)
+      lose(b)
+    end
+    await_pending("x", NO_SECOND)
+  end)
+end
+
+test("a tree does not wait for a matching node if its first child needs none", function()
+  tree { node_selector = ON_SECOND, children = { kid("free", "local_first"), kid "x" } }
+  await_on("free", dozor.node())
+  await_pending("x", NO_SECOND)
+end)
+
 test("rebalance = true spreads children over the matching nodes", function()
   local b = start_node(2)
   shared { rebalance = true, node_selector = { where = { is_extra = true } }, child_template = { behavior = "room" } }

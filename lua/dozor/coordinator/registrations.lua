@@ -395,9 +395,7 @@ function M.start_shared(registration)
   scan.wake()
   if registration.kind == "units" then tasks.start(indexes.build, registration) end
   if registration.template and registration.template.keep_ms then tasks.start(expiry.watch, registration) end
-  if registration.rebalance and registration.kind == "units" then
-    tasks.start(mover.keep_balanced, registration)
-  end
+  if registration.rebalance then tasks.start(mover.keep_balanced, registration) end
   tasks.start(first_placement.watch, registration)
   if registration.start_deadline then
     start_configured(registration)

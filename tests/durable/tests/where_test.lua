@@ -186,6 +186,12 @@ test("rebalance = true spreads children over the matching nodes", function()
   test.equal(S.stats("top").children_by_node[dozor.node()], nil)
 end)
 
+test("rebalance = true moves a tree to the node that its selector picks", function()
+  tree { rebalance = true, node_selector = ON_SECOND, children = { kid("free", "local_first") } }
+  await_on("free", dozor.node())
+  await_on("free", start_node(2))
+end)
+
 test("rebalance = true is refused for the selectors that do not repeat their choice", function()
   for _, by in ipairs { "random", "round_robin", "least_loaded" } do
     local _, err = pcall(shared, { rebalance = true, node_selector = { where = { a = 1 }, by = by }, children = {} })

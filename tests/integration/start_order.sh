@@ -5,7 +5,8 @@ dozor="$(realpath "$1")"
 source "$(dirname "$0")/lib.sh"
 export XDG_RUNTIME_DIR="$work"
 
-# `step` reports the second in which its init ends.
+# `step` reports the second in which its init ends. It adds 100 ms, because the 10 s count from the host's start,
+# and a node's uptime from the slightly later start of its cluster.
 write behaviors/step.lua <<'LUA'
 local dozor = require "dozor"
 return { init = function(label, ms)
@@ -18,7 +19,7 @@ return { init = function(label, ms)
     print("began " .. label)
     dozor.sleep(ms or 0)
   end
-  print(("started %s on %s at %d."):format(label, dozor.node():sub(1, 1), dozor.cluster.nodes()[1].uptime_ms / 1000))
+  print(("started %s on %s at %d."):format(label, dozor.node():sub(1, 1), (dozor.cluster.nodes()[1].uptime_ms + 100) / 1000))
   return {}
 end }
 LUA

@@ -157,6 +157,38 @@ the_script_runs_without_the_store_and_the_node_is_not_ready() {
   expect out "x of the config has not started yet"
 }
 
+# The leases are in a file of their own, so the node has a lease while it cannot write a record.
+the_script_runs_while_the_store_is_locked_and_a_late_failure_ends_the_node() {
+  local locker code=0
+  write behaviors/entity.lua <<<'return require("dozor").entity { state = { n = 0 }, ops = {} }'
+  write behaviors/nested.lua <<<'return function() return { children = { { id = "e", behavior = "entity" } } } end'
+  write idles.lua <<<'print "started script" require("dozor").receive()'
+  write locks.lua <<'LUA'
+local db = require("dozor.store.sqlite.engine").open { path = arg[1] }
+db:each_row("BEGIN IMMEDIATE", error)
+print "locked"
+require("dozor").receive()
+LUA
+  write locked.lua <<LUA
+return { nodes = { { id = "a@127.0.0.1:$(free_port)", script = "idles.lua" } },
+  shared_supervisors = { { name = "x", children = { { id = "k", behavior = "nested" } } } } }
+LUA
+  run 1 "$dozor" up "$work/locked.lua"
+  expect err "must fail over by itself"
+
+  start locker "$dozor" run "$work/locks.lua" "$work/dozor-state/locked.db"
+  locker=$started
+  wait_until says locker locked || fail "the store is not locked"
+  start up "$dozor" up "$work/locked.lua"
+  wait_until says up "started script" || fail "the script has not run"
+
+  kill "$locker"
+  wait_until gone "$started" || fail "the node runs on without its supervisor"
+  wait "$started" || code=$?
+  [ "$code" = 1 ] || fail "exit code $code"
+  expect up "shared supervisor x: invalid_spec"
+}
+
 errors_name_the_file_and_the_field() {
   config "" "" "supervisors = { 'plain', { 7 } }"
   run 1 "$dozor" up "$work/cluster.lua"
@@ -288,6 +320,7 @@ run_tests the_lists_start_in_order_however_slow_their_children_are \
   the_first_placement_waits_for_a_behaviour_only_while_a_script_is_starting \
   a_script_is_not_ready_while_it_starts_a_supervisor \
   the_script_runs_without_the_store_and_the_node_is_not_ready \
+  the_script_runs_while_the_store_is_locked_and_a_late_failure_ends_the_node \
   errors_name_the_file_and_the_field \
   a_tree_and_a_child_are_pending_until_a_matching_node_starts \
   every_node_can_run_the_same_unnamed_spec \

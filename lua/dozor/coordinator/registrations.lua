@@ -6,6 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local directory = require "dozor.coordinator.directory"
+local errors = require "dozor.runtime.errors"
 local expiry = require "dozor.coordinator.expiry"
 local failures = require "dozor.coordinator.failures"
 local first_placement = require "dozor.coordinator.first_placement"
@@ -345,8 +346,9 @@ local function start_children(registration, deadline)
   error(spec_error, 0)
 end
 
---- Starts the children of a config's supervisor, however long they take. If the node has no lease at or after
---- its `start_deadline`, returns early, and the start continues when the store works.
+--- Starts the children of a config's supervisor, however long they take. If the node cannot use the store at
+--- or after its `start_deadline`, returns early, and the start continues when the store works. A failure then
+--- shuts the node down, as it would have earlier.
 local function start_configured(registration)
   local is_awaited, failure = true, nil
   registration.is_starting = true
@@ -357,13 +359,15 @@ local function start_configured(registration)
     local ok, err = pcall(start_children, registration, math.huge)
     registration.is_starting = nil
     peers.notify()
-    if not ok and not is_awaited then error(err, 0) end
+    if not ok and not is_awaited and not core.is_stopping() then
+      core.shutdown(1, ("shared supervisor %s: %s"):format(registration.name, errors.text(err)))
+    end
     failure = not ok and err
   end)
 
   while registration.is_starting do
     local left_ms = registration.start_deadline - core.now()
-    if left_ms <= 0 and not me.is_ready then break end
+    if left_ms <= 0 and not peers.can_serve(me) then break end
     tasks.wait(peers.changed, left_ms > 0 and left_ms or nil)
   end
   is_awaited = false

@@ -1,7 +1,7 @@
 local dozor = require "dozor"
 local supervisor = dozor.supervisor
 
-expect_crashes { "the starter dies", "no luck", "not yet" }
+expect_crashes { "the starter dies", "no luck", "not yet", "no driver for this disk" }
 
 --- A behaviour that writes "start X" and "stop X" into `trace`.
 local function traced(trace, name, extra)

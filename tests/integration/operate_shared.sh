@@ -386,7 +386,7 @@ LUA
   check 1 '{ "rooms", 7 }'
   expect err "shared_supervisors[2]: expected a supervisor spec or a spec name"
   check 1 '{ "room_s", { children = {} }, { name = "x", node_selector = "local", children = {} } }'
-  expect err "shared_supervisors[1]: cannot find room_s.lua"
+  expect err "shared_supervisors[1]: behavior_not_found: there is no spec 'room_s'"
   expect err "shared_supervisors[2]: invalid_spec: name"
   expect err "shared_supervisors[3]: invalid_spec: node_selector"
   check 0 '{ "rooms", { name = "one", children = { { id = "x", behavior = "tally", node_selector = { node = "b@127.0.0.1:2" } } } } }'

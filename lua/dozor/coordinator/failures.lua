@@ -65,8 +65,10 @@ local function log_start(path, cause)
     log_window_began = core.now()
   end
   log_lines = log_lines + 1
-  if log_lines <= MAX_LOG_LINES and errors.is_unmatched(cause) then
-    log.warn("child is waiting for a node to run on", { child = path, cause = cause.cause })
+  local lacks_node = type(cause) == "table" and cause.code == "no_available_node"
+  if log_lines <= MAX_LOG_LINES and lacks_node then
+    local text = errors.reason_text(cause.cause or cause)
+    log.warn("child is waiting for a node to run on", { child = path, cause = text })
   elseif log_lines <= MAX_LOG_LINES then
     log.error("a child failed to start", { child = path, cause = errors.reason_text(cause) })
   elseif log_lines == MAX_LOG_LINES + 1 then

@@ -178,14 +178,9 @@ function M.check_added_child(shared, child)
   end)
 end
 
-local NO_NAME = "supervisor.start_shared requires a name, which identifies the supervisor on all nodes"
-
 --- Raises the errors of `start_shared` that the core does not find. Needs no host.
 ---@param get fun(name: string): any returns a behaviour or a spec
-function M.check_spec(spec, get)
-  if spec.name == nil then invalid("name", NO_NAME) end
-  specs.each_child(spec, check_child, get)
-end
+function M.check_spec(spec, get) specs.each_child(spec, check_child, get) end
 
 --- See `supervisor.start_shared`.
 ---@param given table
@@ -195,7 +190,9 @@ end
 function M.start_shared(given, spec_name, start_deadline)
   local spec = specs.prepare(given, spec_name)
   local name = spec.name
-  if name == nil then invalid("name", NO_NAME) end
+  if name == nil then
+    invalid("name", "supervisor.start_shared requires a name, which identifies the supervisor on all nodes")
+  end
   ---@cast name string
   if coordinator.runs() and coordinator.call("is_registered", name) then return name end
   if core.is_clustered() and not client.shared() then

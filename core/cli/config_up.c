@@ -156,67 +156,6 @@ static const struct field up_fields[] = {
 };
 #define UP_FIELDS (sizeof up_fields / sizeof up_fields[0])
 
-/* Reads the next entry of a list of supervisors, and returns true if it is a spec with a name. */
-static bool read_entry_name(struct read *list, struct str *name)
-{
-    const uint8_t *data;
-    size_t len;
-    return read_skip(list, &data, &len) == OK && read_find_string(data, len, "name", &name->s, &name->len);
-}
-
-static uint32_t open_list(struct read *r, const struct term_copy *list)
-{
-    uint32_t count;
-    read_init(r, list->data, list->len);
-    return list->data && read_array(r, &count) == OK ? count : 0;
-}
-
-static bool lists_name(const struct term_copy *list, struct str name)
-{
-    struct read r;
-    struct str other;
-    for (uint32_t left = open_list(&r, list); left > 0; left--)
-        if (read_entry_name(&r, &other) && other.len == name.len && memcmp(other.s, name.s, name.len) == 0)
-            return true;
-    return false;
-}
-
-/* Refuses a name in the supervisors of two nodes. Nodes that have not met yet would both start it. */
-static int check_own_names(struct fields *x, const struct up_settings *s, size_t node)
-{
-    struct read r;
-    struct str name;
-    uint32_t count = open_list(&r, &s->nodes[node].supervisors);
-    for (uint32_t i = 0; i < count; i++) {
-        if (!read_entry_name(&r, &name))
-            continue;
-        for (size_t other = 0; other < node; other++) {
-            if (!lists_name(&s->nodes[other].supervisors, name))
-                continue;
-            fields_enter(x, "supervisors");
-            fields_enter_index(x, i + 1);
-            return fields_fail(
-                x, ERR_CONFIG,
-                "the name '%.*s' is already used in nodes[%zu].supervisors; a supervisor's name "
-                "is cluster-wide, so give it another on each node, or omit the name",
-                name.len < 100 ? (int)name.len : 100, name.s, other + 1);
-        }
-    }
-    return OK;
-}
-
-static int check_nodes(struct fields *x, const struct up_settings *s)
-{
-    int err = OK;
-    for (size_t i = 0; i < s->node_count && !err; i++) {
-        size_t list = fields_enter(x, "nodes");
-        fields_enter_index(x, (uint32_t)i + 1);
-        err = check_own_names(x, s, i);
-        fields_leave(x, list);
-    }
-    return err;
-}
-
 static int read_up(struct fields *x, struct read *r, struct up_settings *s)
 {
     memset(s, 0, sizeof *s);
@@ -235,7 +174,7 @@ static int read_up(struct fields *x, struct read *r, struct up_settings *s)
             x, ERR_CONFIG,
             "nodes is missing: a cluster config is a table like "
             "{ cluster = {...}, nodes = { { id = \"a@127.0.0.1:4369\", script = \"main.lua\" } } }");
-    return check_nodes(x, s);
+    return OK;
 }
 
 int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct field_error *error)

@@ -295,7 +295,21 @@ common_mistakes_in_a_behaviour_are_named() {
   expect out "top.lua: ok (supervisor spec)"
 }
 
+two_supervisors_cannot_have_one_name() {
+  project
+  write app/behaviors/front.lua <<<'return function() return { name = "one", children = {} } end'
+  config 'shared_supervisors = { one { behavior = "meter" }, "front" }'
+  refused "shared_supervisors[2]: the name 'one' is already used in shared_supervisors[1]"
+  config 'shared_supervisors = { "front" }, supervisors = { one { behavior = "meter" } }'
+  refused " supervisors[1]: the name 'one' is already used in shared_supervisors[1]"
+  config '' 'supervisors = { { "front", 80 } }' 'supervisors = { { "front", 81 } }'
+  refused "nodes[2].supervisors[1]: the name 'one' is already used in nodes[1].supervisors[1]"
+  write app/behaviors/front.lua <<<'return { name = require("dozor").node():match "%l+", children = {} }'
+  accepted
+}
+
 run_tests \
+  two_supervisors_cannot_have_one_name \
   a_selector_file_places_the_children_of_every_kind_of_supervisor \
   a_function_in_a_config_is_refused \
   misspelt_names_are_refused_with_a_suggestion \

@@ -210,7 +210,9 @@ errors_name_the_file_and_the_field() {
   run 1 "$dozor" up "$work/cluster.lua"
   expect err "cannot use a name that it registers"
 
-  config "" "supervisors = { { 'one', 'x', 2000 }, { 'one', 'x', nil, 'same' } }" "supervisors = { { 'one', 'x', nil, 'same' } }"
+  # The check cannot know the name of a spec that needs a host.
+  write behaviors/hosted.lua <<<'return function() require("dozor").cluster.nodes() return { name = "same", children = {} } end'
+  config "" "supervisors = { { 'one', 'x', 2000 }, 'hosted' }" "supervisors = { { 'one', 'x', nil, 'same' } }"
   simulate 1
   expect err "nodes[1].supervisors[2]: name_taken"
   expect err "a name of its own"

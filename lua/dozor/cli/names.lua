@@ -365,6 +365,45 @@ local function check_list(entries, field, starters, is_shared)
   end
 end
 
+--- Returns the name of the supervisor that an entry starts on a node, if this machine can tell.
+local function supervisor_name(entry, node)
+  if type(entry) == "string" then entry = { entry } end
+  local name = list(entry)[1]
+  if type(name) ~= "string" then return list(entry).name end
+
+  local path = node.is_here and node_files.find(node, name)
+  if not path then return nil end
+  local ok, spec = node_files.load_for(node, name, path)
+  if ok and type(spec) == "function" then
+    local make = spec
+    ok, spec = node_files.attempt(node, function() return make(unpack(entry, 2, table.maxn(entry))) end)
+  end
+  return ok and list(spec).name or nil
+end
+
+--- Refuses a name that two entries use, including those of nodes that do not start here.
+local function check_names_are_unique(config)
+  local owners = {}
+  local function claim(entries, field, node)
+    for i, entry in ipairs(list(entries)) do
+      local at, name = ("%s[%d]"):format(field, i), supervisor_name(entry, node)
+      if owners[name] then
+        local text = "the name '%s' is already used in %s; a supervisor's name is cluster-wide, "
+          .. "so give each another name, or omit the name of one that is not shared"
+        report("error", at, text:format(name, owners[name]))
+      elseif type(name) == "string" then
+        owners[name] = at
+      end
+    end
+  end
+
+  claim(config.shared_supervisors, "shared_supervisors", nodes[request.only or 1])
+  claim(config.supervisors, "supervisors", nodes[1])
+  for i, node in ipairs(nodes) do
+    claim(node.supervisors, ("nodes[%d].supervisors"):format(i), node)
+  end
+end
+
 local function address_of(id) return (id:gsub("^[^@]*@", "")) end
 
 --- True if nodes that the config does not list are expected. A config with one node may describe only itself.
@@ -396,6 +435,7 @@ function M.main(given)
   for _, check in ipairs(deferred) do
     check()
   end
+  if nodes[1] and not result.has_failed then check_names_are_unique(config) end
   return result
 end
 

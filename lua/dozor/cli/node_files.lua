@@ -35,6 +35,7 @@ local request ---@type dozor.cli.NamesRequest
 local current ---@type dozor.cli.Node the node whose code is running
 local lacks_input -- that code has asked for a variable or a file that this machine does not have
 local outcomes = {} -- by path: the results of M.attempt
+local loaders = {} -- by path: the node for which the file has run
 local path_by_name = {} -- the first file that was loaded under each name
 
 M.registered_selectors = {} -- by the loaded files, as a set
@@ -247,8 +248,19 @@ function M.load(node, name, path)
     return behaviors.compile(name, source_of(path), path)
   end
   path_by_name[name] = path_by_name[name] or path
+  loaders[path] = loaders[path] or node
   outcomes[path] = outcomes[path] or { M.attempt(node, run) }
   return unpack(outcomes[path], 1, 3)
+end
+
+--- Like M.load, but runs the file again if it has run for another node, because its value may depend on that.
+---@param node dozor.cli.Node
+---@param name string
+---@param path string
+---@return boolean ok, any result, boolean? is_certain
+function M.load_for(node, name, path)
+  if (loaders[path] or node) == node then return M.load(node, name, path) end
+  return M.attempt(node, function() return behaviors.compile(name, source_of(path), path) end)
 end
 
 return M

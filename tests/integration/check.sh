@@ -308,7 +308,16 @@ two_supervisors_cannot_have_one_name() {
   accepted
 }
 
+an_entry_has_no_named_keys() {
+  project
+  config 'supervisors = { { "collectors", "north", port = 80 } }'
+  refused "supervisors[1]: unknown key 'port'" '{ "collectors", { port = 80 } }'
+  config '' 'supervisors = { { "collectors", args = { "north" } } }'
+  refused "nodes[1].supervisors[1]: unknown key 'args'"
+}
+
 run_tests \
+  an_entry_has_no_named_keys \
   two_supervisors_cannot_have_one_name \
   a_selector_file_places_the_children_of_every_kind_of_supervisor \
   a_function_in_a_config_is_refused \

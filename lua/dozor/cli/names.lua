@@ -340,6 +340,14 @@ function check_spec(given, field, outer, path)
   table.insert(result.specs, { field = field, role = role, spec = spec })
 end
 
+--- Refuses the named keys of an entry `{ name, arguments... }`, which its spec would never receive.
+local function check_arguments(entry, field)
+  local text = "unknown key '%s'; the arguments of a spec follow its name, as in { %q, 80 } or { %q, { port = 80 } }"
+  for key in pairs(entry) do
+    if type(key) ~= "number" then report("error", field, text:format(key, entry[1], entry[1])) end
+  end
+end
+
 --- Checks a list of supervisors, each of which all of `starters` start.
 local function check_list(entries, field, starters, is_shared)
   starters = filter(starters, function(node) return node.is_starting end)
@@ -350,6 +358,7 @@ local function check_list(entries, field, starters, is_shared)
     local at = ("%s[%d]"):format(field, i)
     if type(entry) == "string" then entry = { entry } end
     if type(entry) == "table" and type(entry[1]) == "string" then
+      check_arguments(entry, at)
       local use =
         { name = entry[1], field = at, kind = "spec", nodes = starters, scripted = {}, needs_all = true }
       resolve(use, function(value, path, holders, evaluate)

@@ -9,11 +9,13 @@ local http_host = os.getenv "HTTP_HOST" or "127.0.0.1" -- use 0.0.0.0 to accept 
 local nodes = {}
 for id in ids:gmatch "%S+" do
   local address = id:match "@(.+):" or error(("NODES: expected NAME@HOST:PORT, got '%s'"):format(id))
-  local offset = address == "127.0.0.1" and #nodes or 0 -- nodes on one machine need different ports
+  local is_local = address == "127.0.0.1" or address == "localhost"
+  local offset = is_local and #nodes or 0 -- nodes on one machine need different ports
+  local ip = address:match "^[%d.]+$" or address:match "^%[.+%]$" or http_host -- metrics need an IP address
   table.insert(nodes, {
     id = id,
     supervisors = { { "web_server", http_host, 8080 + offset } }, -- each node runs its own web server
-    host = { metrics = address .. ":" .. 9464 + offset }, -- serves /metrics, and /readyz for a load balancer
+    host = { metrics = ip .. ":" .. 9464 + offset }, -- serves /metrics, and /readyz for a load balancer
     restart = true, -- if `dozor up` runs all nodes, it restarts one that dies
   })
 end

@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/near.h"
 #include "host/config.h"
 #include "proc/pid.h"
 #include "proc/spawn.h"
@@ -102,6 +103,29 @@ static int check_node(struct fields *x, const struct up_settings *s, size_t inde
     return OK;
 }
 
+/* Refuses a key that resembles no field of a node, because it is probably meant as an attribute. */
+static int check_node_keys(struct fields *x, struct read r)
+{
+    const char *names[NODE_FIELDS], *key;
+    size_t len;
+    uint32_t count;
+    if (read_map(&r, &count))
+        return OK;
+    for (size_t i = 0; i < NODE_FIELDS; i++)
+        names[i] = node_fields[i].name;
+
+    while (count-- > 0 && read_string(&r, &key, &len) == OK && read_skip(&r, NULL, NULL) == OK) {
+        int shown = len < 40 ? (int)len : 40;
+        if (!near_name(key, len, names, NODE_FIELDS, 0) && !near_misspelt(key, len, names, NODE_FIELDS))
+            return fields_fail(
+                x, ERR_CONFIG,
+                "unknown key '%.*s'; the valid keys are id, script, args, attributes, behaviors, "
+                "restart, supervisors, host; for an attribute, write attributes = { %.*s = ... }",
+                shown, key, shown, key);
+    }
+    return OK;
+}
+
 static int read_nodes(struct fields *x, struct read *r, void *target)
 {
     struct up_settings *s = target;
@@ -119,7 +143,9 @@ static int read_nodes(struct fields *x, struct read *r, void *target)
         struct read node = *r;
         size_t mark = fields_enter_index(x, i + 1);
         s->node_count++;
-        int one = fields_read(x, r, node_fields, NODE_FIELDS, &s->nodes[i], NULL);
+        int one = check_node_keys(x, node);
+        if (!one)
+            one = fields_read(x, r, node_fields, NODE_FIELDS, &s->nodes[i], NULL);
         if (!one)
             one = check_node(x, s, i);
         goes_on = !one || fields_go_on(x, r, &node);

@@ -77,12 +77,19 @@ void node_config_override(struct host_settings *host, const struct string_list *
     }
 }
 
+/* Returns the last value of an option, or NULL. */
+static const char *option_value(const struct string_list *options, const char *name)
+{
+    const char *value = NULL;
+    for (size_t i = 0; i + 1 < options->count; i += 2)
+        if (strcmp(options->items[i] + strlen("--"), name) == 0)
+            value = options->items[i + 1];
+    return value;
+}
+
 static bool has_option(const struct string_list *options, const char *name)
 {
-    for (size_t i = 0; i < options->count; i += 2)
-        if (strcmp(options->items[i] + strlen("--"), name) == 0)
-            return true;
-    return false;
+    return option_value(options, name) != NULL;
 }
 
 /* One node that is about to start. */
@@ -105,10 +112,22 @@ static bool has_own(const struct start *s, const char *name)
     return s->node->host.data && read_find(s->node->host.data, s->node->host.len, name, &unused);
 }
 
-/* Returns the option or the field that has set a host option, for an error message. */
+/* True if the option's value is that of its environment variable, whose name `variable` receives. */
+static bool is_from_variable(const struct start *s, const char *name, char variable[static CLI_VARIABLE_MAX])
+{
+    char option[48];
+    snprintf(option, sizeof option, "--%s", name);
+    const char *value = cli_variable(option, variable), *given = option_value(s->options, name);
+    return value && given && strcmp(value, given) == 0;
+}
+
+/* Returns the option, the variable or the field that has set a host option, for an error message. */
 static const char *source_of(const struct start *s, const char *name, char out[static 48])
 {
-    if (has_option(s->options, name))
+    char variable[CLI_VARIABLE_MAX];
+    if (is_from_variable(s, name, variable))
+        snprintf(out, 48, "%.47s", variable);
+    else if (has_option(s->options, name))
         snprintf(out, 48, "--%s", name);
     else if (has_own(s, name))
         snprintf(out, 48, "nodes[%zu].host.%s", number_of(s), name);
@@ -264,15 +283,21 @@ static int check_store_is_reachable(const struct start *s, const char *store)
         !shared_count)
         return 0;
 
+    /* A mistyped URL is taken as a directory, and what precedes its '@' or follows a '=' may be a password. */
+    const char *path = strncmp(store, SHARED_FILE, strlen(SHARED_FILE)) ? store : store + strlen(SHARED_FILE);
+    const char *at = strrchr(path, '@'), *shown = at ? at : path;
+    int shown_len = (int)strcspn(shown, "=");
+
     for (size_t i = 0; i < s->up->node_count; i++) {
         const char *id = s->up->nodes[i].id;
         if (!is_same_machine(s->node->id, id) && !is_on_this_machine(id))
-            return cli_fail(
-                EXIT_FAILED,
-                "%s: %s: shared_supervisors need a store that all nodes can reach, but only this "
-                "machine can see this one, and %s is on another machine; set host.store, --store or "
-                "DOZOR_STORE to a postgresql:// URL",
-                s->path, source_of(s, "store", source), id);
+            return cli_fail(EXIT_FAILED,
+                            "%s: %s: shared_supervisors need a store that all nodes can reach, but only this "
+                            "machine can see this one ('%s%.*s', %s), and %s is on another machine; set "
+                            "host.store, --store or "
+                            "DOZOR_STORE to a postgresql:// URL",
+                            s->path, source_of(s, "store", source), at ? "..." : "", shown_len, shown,
+                            path == store ? "in memory" : "in a local directory", id);
     }
     return 0;
 }

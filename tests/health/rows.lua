@@ -363,7 +363,7 @@ row "node_lost: it returns" { ignores_command = true, cure = function() test.sta
 
 row "node_lost: with its supervisors" {
   needs = "nodes",
-  shows = { "^b$", "; the children of idle, sup_%d+ were lost with their supervisor", "^dozor nodes forget b$" },
+  shows = { "^b$", "; the children of idle, sup_%d+ were lost with their supervisor, which was not shared", "^dozor nodes forget b$" },
   cause = function(w)
     w.start("a", [[join()
       dozor.spawn(function()

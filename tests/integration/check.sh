@@ -316,7 +316,32 @@ an_entry_has_no_named_keys() {
   refused "nodes[1].supervisors[1]: unknown key 'args'"
 }
 
+a_misplaced_key_or_suffix_gets_the_right_form() {
+  project
+  config 'supervisors = { placed { role = "core" } }'
+  refused 'write { where = { role = "core" } }'
+  ! says err "did you mean" || fail "the attribute is also taken for a misspelt key"
+  config '' 'role = "core"'
+  refused "nodes[1]: unknown key 'role'" "attributes = { role = ... }"
+  config 'supervisors = { "collectors.lua" }'
+  refused "omit '.lua', and write 'collectors'"
+  cd app || exit 1
+  run 1 "$dozor" check ./cluster.lua
+  expect err "searched ./behaviors; "
+}
+
+a_refused_store_is_shown_with_its_source() {
+  project
+  write app/cluster.lua <<<"return { nodes = { { id = 'a@127.0.0.1:$port' }, { id = 'b@192.0.2.1:$port' } },
+    cluster = { insecure = true }, shared_supervisors = { { name = 's', children = {} } } }"
+  DOZOR_STORE=app@db/shop run 1 "$dozor" up --node a app/cluster.lua
+  expect err "DOZOR_STORE: shared_supervisors need a store"
+  expect err "'...@db/shop/cluster', in a local directory"
+}
+
 run_tests \
+  a_refused_store_is_shown_with_its_source \
+  a_misplaced_key_or_suffix_gets_the_right_form \
   an_entry_has_no_named_keys \
   two_supervisors_cannot_have_one_name \
   a_selector_file_places_the_children_of_every_kind_of_supervisor \

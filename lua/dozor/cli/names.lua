@@ -175,6 +175,8 @@ local function report_unknown(use, missing)
   end
 
   local hint = spelling.hint(name, known)
+  local stem = name:match "^(.+)%.lua$"
+  if stem then hint = ("; omit '.lua', and write '%s'"):format(stem) end
   local may_be_elsewhere = #missing < #use.nodes and not use.needs_all and hint == ""
   if #use.scripted > 0 then
     report("warning", use.field, ("%s%s (a script may register it)"):format(text, hint))
@@ -237,6 +239,21 @@ local function check_selector_name(name, field, scope)
   end)
 end
 
+local SELECTOR_KEYS = { "node", "selector", "where", "by" }
+
+--- Refuses the attributes that are written directly in a selector's table.
+local function check_selector_keys(selector, field)
+  local text = "unknown key '%s'; to choose nodes by an attribute, write { where = { %s = %s } }"
+  for key, value in pairs(selector) do
+    local is_attribute = #filter(nodes, function(node) return node.attributes[key] ~= nil end) > 0
+    local is_unknown = type(key) == "string" and not util.set_of(SELECTOR_KEYS)[key]
+    if is_unknown and (is_attribute or not spelling.meant(key, SELECTOR_KEYS)) then
+      report("error", field, text:format(key, key, shown(value)))
+      selector[key] = nil -- the core would report it again, as a misspelt key
+    end
+  end
+end
+
 --- Checks a selector, and returns the listed nodes that it can choose.
 ---@param scope dozor.cli.SpecScope
 local function check_selector(selector, field, scope)
@@ -245,6 +262,7 @@ local function check_selector(selector, field, scope)
     check_selector_name(selector, field, scope)
     return nodes
   end
+  check_selector_keys(selector, field)
   check_selector_name(selector.by, field .. ".by", scope)
   if type(selector.node) == "string" then return find_node(selector.node, field .. ".node") end
   return type(selector.where) == "table" and match_nodes(selector.where, field .. ".where") or nodes
@@ -342,7 +360,8 @@ end
 
 --- Refuses the named keys of an entry `{ name, arguments... }`, which its spec would never receive.
 local function check_arguments(entry, field)
-  local text = "unknown key '%s'; the arguments of a spec follow its name, as in { %q, 80 } or { %q, { port = 80 } }"
+  local text =
+    "unknown key '%s'; the arguments of a spec follow its name, as in { %q, 80 } or { %q, { port = 80 } }"
   for key in pairs(entry) do
     if type(key) ~= "number" then report("error", field, text:format(key, entry[1], entry[1])) end
   end

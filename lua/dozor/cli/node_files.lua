@@ -20,6 +20,7 @@ local M = {}
 ---@field max_turn_ms? number
 ---@field home string where `require` searches first
 ---@field directories string[] of behaviours, in search order
+---@field has_own_directories boolean the config or an option has added some
 ---@field is_starting boolean false for the other nodes under `dozor up --node`
 ---@field is_here boolean this machine has the node's files
 
@@ -67,14 +68,16 @@ local function directories_of(given, script, is_starting)
       is_complete = is_complete and exists(all[#all])
     end
   end
+  local has_own_directories = #all > (script and 2 or 1)
   all[#all + 1] = "behaviors"
 
   local distinct, seen = {}, {}
   for _, directory in ipairs(all) do
-    if not seen[directory] then distinct[#distinct + 1] = directory end
-    seen[directory] = true
+    local real = uv.fs_realpath(directory) or directory:gsub("^%./", "")
+    if not seen[real] then distinct[#distinct + 1] = directory end
+    seen[real] = true
   end
-  return distinct, is_complete
+  return distinct, is_complete, has_own_directories
 end
 
 local function host_of(node) return tostring(list(node).id):match "@(.*):" end
@@ -83,7 +86,7 @@ local function node_of(given, index)
   local id, only = tostring(given.id), request.only
   local script = type(given.script) == "string" and beside_config(given.script) or nil
   local is_starting = not only or index == only
-  local directories, is_complete = directories_of(given, script, is_starting)
+  local directories, is_complete, has_own_directories = directories_of(given, script, is_starting)
   return {
     id = id,
     name = id:match "^[^@]*",
@@ -95,6 +98,7 @@ local function node_of(given, index)
     max_turn_ms = tonumber(list(given.host).max_turn_ms or list(request.config.host).max_turn_ms),
     home = directory_of(script or request.path),
     directories = directories,
+    has_own_directories = has_own_directories,
     is_starting = is_starting,
     is_here = is_starting or is_complete and host_of(given) == host_of(request.config.nodes[only]),
   }
@@ -228,7 +232,7 @@ function M.attempt(node, fn)
   if ok then return true, value end
 
   local text = tostring(type(value) == "table" and value.message or value)
-  local has_more_names = request.has_plugins or node.script or #node.directories > 2
+  local has_more_names = request.has_plugins or node.script or node.has_own_directories
   local is_uncertain = lacks_input
     or config.has_refused
     or mentions(text, NEEDS_HOST)

@@ -16,7 +16,7 @@ local function lost_roots_text(lost)
   if not next(labels) then return "" end
 
   local names = text.line(table.concat(util.sorted_keys(labels), ", "), 80)
-  return ("; the children of %s were lost with their supervisor, whose failover needs a store"):format(names)
+  return ("; the children of %s were lost with their supervisor, which was not shared"):format(names)
 end
 
 local function check_lost(add, lost, expected)

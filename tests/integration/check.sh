@@ -339,7 +339,16 @@ a_refused_store_is_shown_with_its_source() {
   expect err "'...@db/shop/cluster', in a local directory"
 }
 
+the_behaviour_of_a_server_is_resolved() {
+  project
+  config 'supervisors = { one { behavior = "http_server", args = { { port = 0, behavior = "metre" } } } }'
+  refused "children[1].args[1].behavior: " "did you mean 'meter'?"
+  config 'supervisors = { one { behavior = "pool", args = { { behavior = "meter" } } } }'
+  accepted
+}
+
 run_tests \
+  the_behaviour_of_a_server_is_resolved \
   a_refused_store_is_shown_with_its_source \
   a_misplaced_key_or_suffix_gets_the_right_form \
   an_entry_has_no_named_keys \

@@ -268,6 +268,8 @@ local function check_selector(selector, field, scope)
   return type(selector.where) == "table" and match_nodes(selector.where, field .. ".where") or nodes
 end
 
+local RUNS_BEHAVIOR = util.set_of { "http_server", "tcp_server", "pool" }
+
 local check_spec, walk
 
 --- Checks what a child names. `hosts` are the nodes that can run it, and `is_placed` is true if its selector
@@ -291,6 +293,14 @@ local function check_child(child, field, scope, hosts, is_placed)
   local key = child.supervisor and "supervisor" or "behavior"
   local name = child[key]
   if type(name) ~= "string" or util.set_of(request.c_behaviors)[name] then return end
+
+  -- A server or a pool runs the behaviour that its options name. A server needs it only for a connection.
+  local options = list(list(child.args)[1])
+  if key == "behavior" and RUNS_BEHAVIOR[name] and type(options.behavior) == "string" then
+    local later = util.merge({}, scope)
+    if name ~= "pool" then later.scripted = filter(hosts, has_script) end
+    check_child({ behavior = options.behavior }, field .. ".args[1]", later, hosts, is_placed)
+  end
 
   local use =
     { name = name, field = field .. "." .. key, kind = "behaviour", nodes = hosts, scripted = scripted }

@@ -347,7 +347,18 @@ the_behaviour_of_a_server_is_resolved() {
   accepted
 }
 
+a_selector_that_raises_fails_a_simulation() {
+  project
+  config 'shared_supervisors = { placed "by_site" }'
+  write app/behaviors/by_site.lua <<<'return function(nodes) return nodes[1].id end'
+  run 0 "$dozor" sim --runs 1 app/cluster.lua
+  write app/behaviors/by_site.lua <<<'return function() error "no map" end'
+  run 1 "$dozor" sim --runs 1 app/cluster.lua
+  says out "by_site.lua:1: no map" || expect err "by_site.lua:1: no map"
+}
+
 run_tests \
+  a_selector_that_raises_fails_a_simulation \
   the_behaviour_of_a_server_is_resolved \
   a_refused_store_is_shown_with_its_source \
   a_misplaced_key_or_suffix_gets_the_right_form \

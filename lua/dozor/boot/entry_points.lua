@@ -140,7 +140,14 @@ return function(internals)
 
   --- Runs the selector that a file among the behaviours returns (core/supervisor/starts.c).
   function internals.selector(nodes, child_id, name)
-    return require("dozor.runtime.behaviors").selector(name)(nodes, child_id)
+    local function select_node() return require("dozor.runtime.behaviors").selector(name)(nodes, child_id) end
+    if not core.sim_phase() then return select_node() end
+
+    -- The error only leaves the child pending, so `dozor sim` would not see it.
+    local ok, result = pcall(select_node)
+    if ok then return result end
+    core.count_crash(result, ("the selector '%s' has failed for %s: %s"):format(name, child_id, result))
+    error(result, 0)
   end
 
   --- Serves one connection to the control socket.

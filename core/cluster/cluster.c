@@ -196,11 +196,21 @@ static void changed(struct cluster *c, const struct membership_action *a)
     routes_set_suspect(&c->routes, n->index, n->status == NODE_SUSPECT);
 }
 
+static bool is_loopback_id(const char *id)
+{
+    return strstr(id, "@127.") || strstr(id, "@localhost:") || strstr(id, "@[::1]:");
+}
+
 static void came_up(struct cluster *c, const struct membership_action *action)
 {
     struct node *n = action->node;
     struct build b = BUILD_EMPTY;
     log_info(c->rt->log, "node up", "peer_node", n->id, "reason", action->reason, NULL);
+    if (is_loopback_id(c->membership.self) && !is_loopback_id(n->id))
+        log_warn(c->rt->log,
+                 "this node's id has a loopback address; a peer on another machine cannot connect to it",
+                 "peer_node", n->id, NULL);
+
     buf_reserve_must(b.buf, NODE_ID_MAX + 8);
     build_cstring(&b, n->id);
     system_process_notify_all(c->system, REQ_NODE_UP, n->index, b.buf->data, b.buf->len);

@@ -402,6 +402,20 @@ row "nodes_missing" {
   cure = function(w) w.start("b", "join(A)") end,
 }
 
+row "node_on_loopback" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^a$", "^has a loopback address in its id, so b@192.0.2.1:%d+, on another machine", "^dozor nodes$" },
+  cause = function(w)
+    w.start("a", "join()", "--expect-nodes", "1")
+    w.start("b", [[local port = tonumber(B:match "%d+$")
+      dozor.cluster.start { node_name = "b", host = "192.0.2.1", port = port, listen = "127.0.0.1:" .. port, seeds = { A } }]])
+  end,
+  cure = function(w)
+    assert(w.a.output:find "this node's id has a loopback address", "the node has not logged it")
+    w.b.handle:kill "sigterm"
+  end,
+}
+
 row "node_not_joined" {
   severity = "degraded", ready = false, needs = "nodes",
   shows = { "^a$", "no seed node has been reached", "^dozor logs$" },

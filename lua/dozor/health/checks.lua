@@ -26,6 +26,7 @@ M.ALL = {
   { code = "node_not_responding", severity = "degraded" },
   { code = "node_lost", severity = "degraded" },
   { code = "nodes_missing", severity = "degraded" },
+  { code = "node_on_loopback", severity = "degraded" },
   { code = "node_not_joined", severity = "degraded", is_unready = true },
   { code = "store_locked", severity = "degraded" },
   { code = "store_unavailable", severity = "degraded", is_unready = true },

@@ -153,6 +153,13 @@ local function check_database(add, node, facts)
   end
 end
 
+local function check_id(add, node, peer)
+  if not peer then return end
+  local form = "has a loopback address in its id, so %s, on another machine, cannot connect to it; "
+    .. "restart it with an address that the other nodes can reach"
+  add("node_on_loopback", node, form:format(peer), "dozor nodes")
+end
+
 local function check_workers(add, node, facts)
   for _, turn in ipairs(facts.long_turns) do
     local form = "has been blocking a worker on %s for %s; other processes on that worker are waiting"
@@ -260,6 +267,7 @@ end
 function M.check(add, node, facts)
   M.check_readiness(add, node, facts)
   check_database(add, node, facts)
+  check_id(add, node, facts.peer_beyond_loopback)
   check_workers(add, node, facts)
   check_servers(add, node, facts.servers)
   check_heap(add, node, facts.heap)

@@ -171,6 +171,32 @@ local function code_hashes()
   return hashes
 end
 
+local function is_loopback(host)
+  return host == "localhost" or host:find "^127%.[%d.]+$" or host:find "^%[?::1%]?$"
+end
+
+--- Compares a host with this machine's addresses and name, because a DNS lookup could take long.
+local function is_this_machine(host)
+  local uv = require "luv"
+  for _, addresses in pairs(uv.interface_addresses()) do
+    for _, address in ipairs(addresses) do
+      if address.ip == host:match "[^][]+" then return true end
+    end
+  end
+  return host:match "^[^.]*" == uv.os_gethostname():match "^[^.]*"
+end
+
+--- If this node's id is a loopback address, returns a peer on another machine, which cannot connect to that.
+local function peer_beyond_loopback()
+  local cluster = require "dozor.cluster"
+  if core.simulated or cluster.status() ~= "running" then return nil end
+  if not is_loopback(core.node():match "@(.*):") then return nil end
+  for _, peer in ipairs(cluster.nodes()) do
+    local is_remote = not is_loopback(peer.host) and not is_this_machine(peer.host)
+    if is_remote and peer.status ~= "down" then return peer.id end
+  end
+end
+
 --- Returns the part of `summary` that needs neither the store nor another node.
 function M.local_summary(host)
   host = host or request.call(core.system(), request.STATS_HOST)
@@ -179,6 +205,7 @@ function M.local_summary(host)
     found[field] = host[field]
   end
   found.certificates = host.cluster.certificates
+  found.peer_beyond_loopback = peer_beyond_loopback()
   found.heap = fullest_heap(host.workers)
   found.code_hashes = code_hashes()
   if not add_supervisors(found) then

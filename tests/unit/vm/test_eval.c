@@ -122,8 +122,8 @@ static void functions_are_references_in_specs_and_refused_in_configs(void **stat
     struct result r = eval("return { children = { { start = print, behavior = { init = print } } } }");
     assert_int_equal(r.err, 0);
     assert_non_null(strstr(r.value, "start = "));
-    refuses("return { nodes = { { start = print } } }", ERR_MESSAGE,
-            "value.nodes[1].start: a function cannot be sent");
+    refuses("return { nodes = { { start = print } } }", ERR_SCRIPT,
+            "nodes[1].start: a function cannot be sent to the nodes");
 }
 
 static void unencodable_value_is_reported_with_its_path(void **state)

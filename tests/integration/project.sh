@@ -2,6 +2,7 @@
 # project.sh DOZOR - a project as a new user meets it: made, checked, run, tested, on one node and on three.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+export XDG_RUNTIME_DIR="$work" # otherwise a command would also find the nodes of other tests
 declarations="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../../lua/dozor/_meta")"
 packaged_unit="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../../packaging/dozor@.service")"
 cd "$work" || exit 1

@@ -114,7 +114,7 @@ as_container() { # as_container POD ARGUMENT...: becomes dozor, with the pod's u
 enter_container() { # enter_container POD: runs as process 1 of the pod's namespaces
   local target volume mode arguments mounts name value
   mapfile -t arguments < <(spec "$1" '.containers[0].args[]')
-  while IFS== read -r name value; do arguments=("${arguments[@]//"\$($name)"/"$value"}"); done <"pods/$1/environment"
+  while IFS='=' read -r name value; do arguments=("${arguments[@]//"\$($name)"/"$value"}"); done <"pods/$1/environment"
   mounts="$(spec "$1" '.containers[0].volumeMounts[] | [.mountPath, .name, if .readOnly then "ro" else "rw" end] | @tsv')"
   while read -r target _; do mkdir -p "$target"; done <<<"$mounts"
   for target in $(findmnt -rno TARGET | grep -vE '^/(proc|sys|dev|run/netns)(/|$)'); do

@@ -21,7 +21,9 @@ in_every_host() {
 # plugin.sh checks plugin/cluster.lua, which needs its compiled plug-in.
 every_example_passes_the_check_from_another_directory() {
   local files
-  mapfile -t files < <(find "$root/examples" "$root/behaviors" -name '*.lua' ! -path '*/plugin/cluster.lua' ! -path '*/embed/greeter.lua')
+  # The configs that need a built plug-in are checked by their examples' tests.
+  mapfile -t files < <(find "$root/examples" "$root/behaviors" -name '*.lua' ! -path '*/plugin/cluster.lua' ! -path '*/factory/cluster.lua' \
+    ! -path '*/embed/greeter.lua')
   run 0 "$dozor" check "${files[@]}"
   expect out "webhooks/behaviors/customer.lua: ok (behaviour)"
 }

@@ -255,10 +255,11 @@ shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it() {
 }
 
 start_project_with_delay() { # start_project_with_delay NAME DELAY_MS
-  port=$(free_port 2)
-  export XDG_RUNTIME_DIR="$work"
+  port=$(free_port 3)
+  export XDG_RUNTIME_DIR="$work" NODES="a@127.0.0.1:$((port + 2))"
   run 0 "$dozor" new "$work/$1"
-  start shop "$dozor" run --metrics "127.0.0.1:$((port + 1))" --shutdown-delay-ms "$2" "$work/$1/main.lua" "$port"
+  sed -i "s/\b8080\b/$port/" "$work/$1/cluster.lua"
+  start shop "$dozor" up --node a --metrics "127.0.0.1:$((port + 1))" --shutdown-delay-ms "$2" "$work/$1/cluster.lua"
   node=$started
   wait_until 20 answers "$((port + 1))/readyz" 200 || fail "it is not ready"
 }

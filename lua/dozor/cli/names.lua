@@ -311,11 +311,12 @@ local function check_child(child, field, scope, hosts, is_placed)
       value = evaluate(value, list(child.args))
       if value == nil then return end
     elseif key == "behavior" and not behaviors.is_spec(value) then
-      local ok, err = pcall(behaviors.assert_behavior, path, value)
-      return ok or report("doubt", use.field, err.message)
+      local ok, err = pcall(behaviors.assert_behavior, path, value) ---@type boolean, any
+      if not ok then report("doubt", use.field, err.message) end
+      return
     elseif scope.enclosing[path] then
-      return inner.is_template
-        or report("error", use.field, "these specs start each other in a cycle: " .. name)
+      if inner.is_template then return end -- its children start only on demand
+      return report("error", use.field, "these specs start each other in a cycle: " .. name)
     end
     inner.readers, inner.hosts, inner.scripted, inner.is_nested = holders, nil, scripted, true
     check_spec(value, use.field, inner, path)
@@ -362,7 +363,7 @@ function check_spec(given, field, outer, path)
   local role = "plain"
   if scope.is_shared and not scope.is_nested then
     role = shared_supervisor.kind_of(spec)
-    local is_valid, err = pcall(shared_supervisor.check_spec, spec, node_files.loaded)
+    local is_valid, err = pcall(shared_supervisor.check_spec, spec, node_files.loaded) ---@type boolean, any
     if not is_valid then report("error", field, "invalid_spec: " .. tostring(err.message or err)) end
   end
   table.insert(result.specs, { field = field, role = role, spec = spec })

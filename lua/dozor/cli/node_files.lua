@@ -254,7 +254,8 @@ function M.load(node, name, path)
   path_by_name[name] = path_by_name[name] or path
   loaders[path] = loaders[path] or node
   outcomes[path] = outcomes[path] or { M.attempt(node, run) }
-  return unpack(outcomes[path], 1, 3)
+  local outcome = outcomes[path]
+  return outcome[1], outcome[2], outcome[3]
 end
 
 --- Like M.load, but runs the file again if it has run for another node, because its value may depend on that.

@@ -360,7 +360,7 @@ local function start_configured(registration)
     registration.is_starting = nil
     peers.notify()
     if not ok and not is_awaited and not core.is_stopping() then
-      core.shutdown(1, ("shared supervisor %s: %s"):format(registration.name, errors.text(err)))
+      core.shutdown(1, ("shared supervisor %s: %s"):format(registration.name, errors.reason_text(err)))
     end
     failure = not ok and err
   end)

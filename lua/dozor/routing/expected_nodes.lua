@@ -173,7 +173,7 @@ local function names_needed_on(node, spec)
 
     -- A local child of a nested supervisor runs wherever that supervisor does.
     while entry.parent and not need_of(entry) do
-      entry = entry.parent
+      entry = assert(entry.parent)
     end
     local need = need_of(entry)
     if need == true or M.is_among(need, { node }) then names[name] = true end

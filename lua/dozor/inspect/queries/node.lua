@@ -45,7 +45,7 @@ end
 --- Returns the root supervisors that were lost with the node, and that no other node has started since.
 ---@param loss dozor.inspect.Loss
 local function missing_roots(loss)
-  local missing, registrations = {}, loss.roots and shared_view.registrations()
+  local missing, registrations = {}, loss.roots and shared_view.registrations() or {}
   for _, root in ipairs(loss.roots or {}) do
     local name = path.last(root)
     local home = name:match "^sup_%d+@([^#]*)" -- the id of an unnamed supervisor includes its node

@@ -164,6 +164,7 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
         [GATEWAY_CHILDREN] = "children",
         [GATEWAY_CHILD] = "child",
         [GATEWAY_STATS] = "stats",
+        [GATEWAY_UPDATE] = "update",
         [GATEWAY_QUERY] = "query",
         [GATEWAY_COUNT] = "count",
     };

@@ -23,6 +23,7 @@ enum gateway_operation {
     GATEWAY_CHILDREN,
     GATEWAY_CHILD,
     GATEWAY_STATS,
+    GATEWAY_UPDATE,
     GATEWAY_QUERY,
     GATEWAY_COUNT,
 };

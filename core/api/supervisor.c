@@ -38,6 +38,8 @@ static enum gateway_operation operation_of(uint16_t code)
         return GATEWAY_TERMINATE_CHILD;
     case REQ_RESTART_CHILD:
         return GATEWAY_RESTART_CHILD;
+    case REQ_UPDATE:
+        return GATEWAY_UPDATE;
     case REQ_CHILDREN:
         return GATEWAY_CHILDREN;
     case REQ_CHILD:
@@ -84,6 +86,25 @@ int dz_host_start_child(dz_host *host, dz_process supervisor, const dz_builder *
     if (!child)
         return api_request_refuse(done, ctx, ERR_NOMEM);
     return request_supervisor(host, supervisor, REQ_START_CHILD, child, done, ctx);
+}
+
+int dz_host_update_supervisor(dz_host *host, dz_process root, const dz_builder *spec, dz_done done, void *ctx)
+{
+    int err = spec ? api_request_check(host, spec, done, ctx) : ERR_NOMEM;
+    if (err)
+        return api_request_refuse(done, ctx, err);
+    if (gateway_supervisor_name(host, root))
+        return request_supervisor(host, root, REQ_UPDATE, spec, done, ctx);
+
+    struct dz_builder request;
+    builder_init(&request);
+    dz_builder_map(&request, 1);
+    dz_builder_string(&request, "spec");
+    dz_reader value = dz_builder_read(spec);
+    dz_builder_copy(&request, &value);
+    err = request_supervisor(host, root, REQ_UPDATE, &request, done, ctx);
+    builder_fini(&request);
+    return err;
 }
 
 int dz_host_terminate_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)

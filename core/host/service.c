@@ -371,6 +371,17 @@ static int drain(struct service_parts *host, struct service_request *q)
     return OK;
 }
 
+static int protect_supervisors(struct service_parts *host, struct service_request *q)
+{
+    bool on;
+    q->why = "expected true or false from a process of this node";
+    if (read_bool(&q->value, &on) || !nodes_is_self(&q->t->rt->nodes, q->from.node))
+        return ERR_ARGUMENT;
+    driver_protect(host->driver, q->from, on);
+    build_nil(&q->reply);
+    return OK;
+}
+
 static int running(struct service_parts *host, struct service_request *q)
 {
     ranking_running(host->sched, &q->reply);
@@ -405,6 +416,7 @@ static void dispatch(struct service_parts *host, struct thread *t, const struct 
         [REQ_DRAIN] = drain,
         [REQ_RUNNING] = running,
         [REQ_DUMP] = dump,
+        [REQ_PROTECT_SUPERVISORS] = protect_supervisors,
     };
     bool known = m->code < sizeof handlers / sizeof handlers[0] && handlers[m->code];
     struct service_request q = {.t = t,

@@ -643,6 +643,15 @@ DZ_API dz_process dz_host_supervisor(dz_host *host, const char *name);
  * child_start_failed or another error of supervisor.start_child. */
 DZ_API int dz_host_start_child(dz_host *host, dz_process supervisor, const dz_builder *child, dz_done done,
                                void *ctx);
+/* Gives a running root supervisor a new spec, as dozor.supervisor.update does. Only the children whose spec has
+ * changed restart, with the siblings that the strategy takes along. `spec` is a map; with a handle from
+ * dz_host_supervisor, it may also be the name of a spec file. For a shared supervisor, this changes only this
+ * node's share. The reply is nil. It is sent 500 ms after the update's last start, or at once if nothing has
+ * started. If a child fails to start or crashes before then, the supervisor returns to its old spec, and the
+ * request fails with child_start_failed or another error of supervisor.start. It fails with invalid_spec if the
+ * change is refused, and with bad_argument if the supervisor is not a root. */
+DZ_API int dz_host_update_supervisor(dz_host *host, dz_process root, const dz_builder *spec, dz_done done,
+                                     void *ctx);
 /* Stops a child, on whichever node it is running, and removes it from the supervisor. The child's saved state
  * is not deleted. The reply is nil. The request fails with child_not_found. */
 DZ_API int dz_host_terminate_child(dz_host *host, dz_process supervisor, const char *id, dz_done done,

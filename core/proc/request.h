@@ -22,6 +22,7 @@ enum request {
     REQ_PIN_CHILD = 12, /* id -> nil: records that the child's saved state exists only on its current node */
     REQ_STAYS_STOPPED = 13, /* id -> true if the child is not running and no start is scheduled */
     REQ_PIN_OF = 14,        /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
+    REQ_UPDATE = 15,        /* { spec=, ... } -> nil or a list of changes: see sup_update_request */
 
     /* A request to a Lua or C process: { mode =, root = } -> bool; see handover.h. */
     REQ_HAND_OVER = 31,
@@ -52,7 +53,8 @@ enum request {
     REQ_DUMP = 47,
     /* { path=, token= } -> nil, after the older instances of the children at or below the path have exited */
     REQ_SUPERSEDE = 48,
-    REQ_CLUSTER_DIAL = 49, /* { id, incarnation } -> nil */
+    REQ_CLUSTER_DIAL = 49,        /* { id, incarnation } -> nil */
+    REQ_PROTECT_SUPERVISORS = 50, /* bool -> nil: see driver_protect; `from` must be on this node */
 
     /* Requests to rt->events. */
     /* Publishes an event. Sent as a NOTICE, or as a request whose reply is nil. data: a map with `type` and

@@ -41,6 +41,8 @@ enum spawn_flag {
     SPAWN_REMOTE_CHILD = 4096, /* used with SPAWN_GUARDED: sets ROLE_REMOTE_CHILD */
     SPAWN_SERVICE = 8192,
     SPAWN_ESSENTIAL = 16384,
+    /* An update starts the child. If it is a supervisor, its children without a node are pending. */
+    SPAWN_BY_UPDATE = 32768,
 };
 
 static inline enum rank spawn_rank(uint32_t flags)

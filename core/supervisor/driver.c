@@ -37,6 +37,7 @@ void driver_init(struct driver *d, struct rt *rt, const struct place_ports *port
     atomic_init(&d->next_id, 1);
     atomic_init(&d->gave_up, false);
     d->child_failed = false;
+    d->protector = PID_NONE;
 }
 
 void driver_fini(struct driver *d)
@@ -233,6 +234,7 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     if (!s)
         return NULL;
     s->driver = d;
+    s->is_tree_unit = (*spec)->role == ROLE_TREE_UNIT;
     s->starter = m->from;
     s->coordinator = spawn->coordinator;
     s->guarded = spawn->flags & SPAWN_GUARDED;
@@ -257,7 +259,8 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
                                   .wall_ms = env_wall_ms(d->rt->env),
                                   .tokens = &d->rt->next_ref,
                                   .nodes = &d->nodes,
-                                  .is_shared = s->guarded};
+                                  .is_shared = s->guarded,
+                                  .is_by_update = spawn->flags & SPAWN_BY_UPDATE};
     sup_new(&s->sup, spec, &options);
     return s;
 }
@@ -352,7 +355,7 @@ static void add_to_list(void *ctx, struct thread *t, const struct system_process
     if (n->ops != &supervisor_ops ||
         (l->roots && atomic_load_explicit(&n->proc.slot->parent, memory_order_relaxed)))
         return;
-    if (!l->roots && ((const struct supervisor *)n->data)->sup->spec->role == ROLE_TREE_UNIT)
+    if (!l->roots && ((const struct supervisor *)n->data)->is_tree_unit)
         return;
     if (l->count < l->cap)
         l->out[l->count] = n->proc.pid;
@@ -390,6 +393,12 @@ bool driver_child_path(struct driver *d, struct pid pid, struct buf *out)
     struct thread foreign = {.rt = d->rt, .index = THREAD_FOREIGN};
     system_process_each(&foreign, search_children, &search);
     return search.found;
+}
+
+void driver_protect(struct driver *d, struct pid by, bool is_on)
+{
+    if (is_on || pid_eq(d->protector, by))
+        d->protector = is_on ? by : PID_NONE;
 }
 
 bool driver_child_failed(const struct driver *d)

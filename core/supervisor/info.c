@@ -56,33 +56,6 @@ static void put_epoch(struct build *b, const struct supervisor *s, uint64_t root
 
 /* --- queries --- */
 
-/* Copies a spec for display. Functions and behaviour tables are replaced by the strings "function" and
- * "table". */
-static void copy_plain(struct build *b, struct read *r)
-{
-    struct value v;
-    struct read head = *r;
-    if (read_next(r, &v))
-        return;
-    switch (v.type) {
-    case TERM_ARRAY:
-        build_array(b, v.as.count);
-        for (uint32_t i = 0; i < v.as.count; i++)
-            copy_plain(b, r);
-        break;
-    case TERM_MAP:
-        build_map(b, v.as.count);
-        for (uint32_t i = 0; i < 2 * v.as.count; i++)
-            copy_plain(b, r);
-        break;
-    case TERM_FUNCTION:
-        build_cstring(b, v.as.str.bytes[12] == 't' ? "table" : "function");
-        break;
-    default:
-        build_raw(b, head.at, (size_t)(r->at - head.at));
-    }
-}
-
 /* Returns the number of fields that put_history writes. */
 static uint32_t count_history(const struct sup_child *c)
 {
@@ -117,7 +90,7 @@ static void put_child(struct build *b, const struct supervisor *s, const struct 
     build_kint(b, "started_at", (int64_t)child_started_at(s->sup, c));
     build_key(b, "spec");
     read_init(&r, c->spec->source, c->spec->source_len);
-    copy_plain(b, &r);
+    spec_copy_plain(b, &r);
     build_key(b, "epoch");
     put_epoch(b, s, c->unit ? c->unit->root_epoch : 0, c->epoch);
     if (history)
@@ -288,7 +261,7 @@ static void put_stats(struct build *b, const struct supervisor *s)
     if (selects) {
         read_init(&selector, spec->source + spec->selector_at, spec->source_len - spec->selector_at);
         build_key(b, "node_selector");
-        copy_plain(b, &selector);
+        spec_copy_plain(b, &selector);
     }
     build_kstring(b, "id", s->id);
     put_path(b, &s->path, NULL);

@@ -53,6 +53,12 @@ static void send_reply(struct thread *t, struct rt *rt, struct pid by, const str
         send_failure(t, by, r, q);
         return;
     }
+    if (r->value) {
+        int err = proc_send_reply(t, by, q->from, q->ref, r->value, r->value_len);
+        if (err)
+            proc_send_error(t, by, q->from, q->ref, err, NULL);
+        return;
+    }
     buf_reserve_must(b.buf, REPLY_ROOM);
     if (!r->has_pid) {
         build_nil(&b);
@@ -120,7 +126,7 @@ static void release_callers(struct thread *t, struct supervisor *s, struct pid c
         struct pending_request *q = list_entry(it, struct pending_request, open);
         if (!q->ref || !pid_eq(branch_of(s, q->from), child))
             continue;
-        if (q->code == REQ_START_CHILD || q->code == REQ_RESTART_CHILD)
+        if (q->code == REQ_START_CHILD || q->code == REQ_RESTART_CHILD || q->code == REQ_UPDATE)
             refuse_to_wait(t, s, q->from, q->ref);
         else
             proc_send_reply(t, supervisor_pid(s), q->from, q->ref, NULL, 0);
@@ -203,6 +209,75 @@ static void end_preparations_on(struct supervisor *s, uint32_t node, uint64_t no
             end_preparation(s, ref, now);
 }
 
+/* --- updates --- */
+
+static void update_nested(struct thread *t, struct supervisor *s, const struct sup_nested_update *a)
+{
+    struct msg *m = a->term ? msg_new_copy(MSG_REQUEST, a->term, a->len) : NULL;
+    int err = ERR_NOMEM;
+    if (m) {
+        m->code = REQ_UPDATE;
+        m->from = supervisor_pid(s);
+        m->to = a->pid;
+        m->ref = a->token;
+        err = proc_send(t, &m);
+    }
+    if (err)
+        proc_send_error(t, PID_NONE, supervisor_pid(s), a->token, err, NULL);
+    msg_free(m);
+}
+
+/* Appends the pids in the request's `outdated` to `out`. */
+static int read_outdated(const struct supervisor *s, const struct msg *m, struct buf *out)
+{
+    struct read r;
+    struct pid pid;
+    uint32_t count = 0;
+    int err = OK;
+    if (read_find(m->data, m->len, "outdated", &r))
+        read_array(&r, &count);
+    while (!err && count-- > 0) {
+        struct read next = r;
+        /* A pid of a node that this one does not know is not a child's. */
+        if (read_pid_of(&next, &s->driver->rt->nodes, &pid) != OK)
+            pid = PID_NONE;
+        read_skip(&r, NULL, NULL);
+        err = buf_append(out, &pid, sizeof pid);
+    }
+    return err;
+}
+
+static void on_update(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
+{
+    bool is_root = pid_is_none(s->process->proc.parent) && !sup_is_local_supervisor(s->sup);
+    if (!is_root && !read_field_is_true(m->data, m->len, "is_internal")) {
+        proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
+                        "only a root supervisor can be updated; change this supervisor's part of its root's "
+                        "spec, and pass the root's pid or name");
+        return;
+    }
+
+    struct buf path, pids;
+    buf_init(&path);
+    buf_init(&pids);
+    int err = read_outdated(s, m, &pids);
+    err = err ? err : info_append_path(&path, &s->path, NULL);
+    err = err ? err : buf_append_u8(&path, 0);
+    struct sup_update_request request = {m->data, m->len, (const struct pid *)(const void *)pids.data,
+                                         pids.len / sizeof(struct pid), (const char *)path.data};
+    if (err)
+        proc_send_error(t, supervisor_pid(s), m->from, m->ref, err, NULL);
+    else
+        sup_update(s->sup, now, save_request(s, m), &request);
+    buf_fini(&path);
+    buf_fini(&pids);
+}
+
+static bool is_protected(const struct driver *d)
+{
+    return !pid_is_none(d->protector) && table_find(&d->rt->table, d->protector) != NULL;
+}
+
 /* --- performing actions --- */
 
 static void become_ready(struct thread *t, struct supervisor *s)
@@ -280,6 +355,9 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         break;
     case SUP_PREPARE:
         prepare(t, s, &a->as.prepare);
+        break;
+    case SUP_UPDATE_NESTED:
+        update_nested(t, s, &a->as.nested);
         break;
     case SUP_STOP:
         if (!sup_is_local_supervisor(s->sup))
@@ -472,6 +550,10 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         refuse_to_wait(t, s, m->from, m->ref);
         return;
     }
+    if (m->code == REQ_UPDATE) {
+        on_update(t, s, m, now);
+        return;
+    }
     if (m->code == REQ_START_CHILD) {
         sup_start_child(s->sup, now, save_request(s, m), m->data, m->len);
         return;
@@ -490,6 +572,8 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     read_find_string(m->data, m->len, "node", &node, &node_len);
     if (read_find(m->data, m->len, "dry_run", &(struct read){0}))
         sup_check_restart(s->sup, now, save_request(s, m), id, len);
+    else if (read_field_is_true(m->data, m->len, "keeps_code"))
+        sup_restart_unit(s->sup, now, save_request(s, m), id, len);
     else
         sup_restart_child(s->sup, now, save_request(s, m), id, len, node, node_len);
 }
@@ -580,6 +664,7 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
     uint64_t now = supervisor_now(s);
     const char *id;
     size_t len;
+    sup_protect(s->sup, is_protected(s->driver));
     switch (m->kind) {
     case MSG_REQUEST:
         on_request(t, s, m, now);

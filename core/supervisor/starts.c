@@ -162,6 +162,8 @@ static uint32_t flags_of(const struct supervisor *s, const struct sup_start *sta
         flags |= SPAWN_GUARDED;
     if (start->fresh)
         flags |= SPAWN_FRESH;
+    if (start->is_by_update)
+        flags |= SPAWN_BY_UPDATE;
     if (start->spec->own_worker)
         flags |= SPAWN_OWN_WORKER;
     if (start->has_generated_id)
@@ -431,7 +433,7 @@ static void taken_by_child(struct supervisor *s, uint64_t token, struct pid pid)
  * child. */
 static bool returns_process(const struct sup_child *c)
 {
-    return c->spec->kind == CHILD_FUNCTION;
+    return c->has_start_function;
 }
 
 /* If the start failed because the function returned a process that already has a supervisor, returns that
@@ -635,6 +637,9 @@ void starts_on_reply(struct thread *t, struct supervisor *s, const struct msg *m
         break;
     case WAITS_FOR_SELECTOR:
         on_selected(s, m);
+        break;
+    case WAITS_FOR_NESTED:
+        sup_nested_replied(s->sup, supervisor_now(s), m->ref, failed, m->data, m->len);
         break;
     case WAITS_FOR_PROBE:
         sup_probed(s->sup, supervisor_now(s), m->ref,

@@ -38,6 +38,8 @@ struct supervisor {
     bool guarded;
     bool is_remote_child; /* the supervisor was started with SPAWN_REMOTE_CHILD */
     bool is_dynamic;      /* the supervisor was started with SPAWN_DYNAMIC */
+    bool
+        is_tree_unit; /* the spec has ROLE_TREE_UNIT; other threads must not read the spec, which an update replaces */
     bool ready;
     bool gave_up;        /* the supervisor exceeded its restart intensity */
     bool child_failed;   /* see struct sup_exit */

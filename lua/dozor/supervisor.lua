@@ -80,7 +80,7 @@ local function is_here(sup)
 end
 
 local function fail_not_sendable(err)
-  local field = tostring(err.path):gsub("^argument%.?", "")
+  local field = tostring(err.path):gsub("^argument%.?", ""):gsub("^spec%.", "")
   local text = ": functions and behaviour tables cannot be sent to another node; use a behaviour name"
   errors.raise("invalid_spec", field .. text, { field = field })
 end
@@ -110,7 +110,7 @@ end
 local function query_children(sup, code, value)
   local ok, reply = pcall(call_supervisor, sup, code, value)
   if ok then return reply end
-  if reply.code == "supervisor_not_found" then
+  if reply.code == "supervisor_not_found" or reply.code == "call_failed" then -- it may have exited for a move
     local shared, found = as_any_shared(sup)
     if shared and shared.is_paused(found) then return nil, shared.pending_children(found) end
   end
@@ -154,11 +154,8 @@ function M.start(spec, args)
   return reply
 end
 
---- Shares a supervisor among all nodes that start its name. See `supervisor.start_shared` in _meta/dozor.lua.
----@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
----@param args? any[] for a registered spec that is a function
----@return string name
-function M.start_shared(spec, args)
+--- Returns the spec as a table, and its name if it was given by name.
+local function resolve_spec(spec, args)
   local name
   if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
   if type(spec) == "string" then
@@ -171,6 +168,16 @@ function M.start_shared(spec, args)
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
+  return spec, name
+end
+
+--- Shares a supervisor among all nodes that start its name. See `supervisor.start_shared` in _meta/dozor.lua.
+---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
+---@param args? any[] for a registered spec that is a function
+---@return string name
+function M.start_shared(spec, args)
+  local name
+  spec, name = resolve_spec(spec, args)
   events.assume_ready(math.huge)
   local ok, result = pcall(require("dozor.routing.shared_supervisor").start_shared, spec, name)
   events.assume_ready()
@@ -198,6 +205,22 @@ function M.stop(sup, reason)
     if found then return require("dozor.routing.shared_supervisor").stop(found) end
   end
   process.stop(sup, reason, "infinity")
+end
+
+--- Gives a running root supervisor a new spec. See `supervisor.update` in _meta/dozor.lua.
+---@param root dozor.Dest
+---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
+---@param args? any[] for a registered spec that is a function
+function M.update(root, spec, args)
+  local name
+  spec, name = resolve_spec(spec, args)
+  if as_any_shared(root) then return require("dozor.routing.shared_update").run(root, spec, name) end
+
+  local here = root ~= nil and is_here(root)
+  local ok, err = pcall(call_supervisor, root, request.UPDATE, { spec = specs.prepare(spec, name) }, here)
+  if ok then return end
+  if not here and type(err) == "table" and err.code == "bad_message" then fail_not_sendable(err) end
+  error(err, 0)
 end
 
 local function check_child(sup, child)

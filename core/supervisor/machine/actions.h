@@ -68,8 +68,9 @@ enum sup_action_type {
     SUP_SELECT, /* run the selector function, then call sup_selected */
     SUP_PROBE,  /* ask a node whether it can start the child (as.start), then call sup_probed */
     SUP_START,
-    SUP_CANCEL,  /* a SELECT or START is no longer needed: abort the selector function or the init */
-    SUP_PREPARE, /* ask a leaving node to let processes finish their calls, then call sup_prepared */
+    SUP_CANCEL,        /* a SELECT or START is no longer needed: abort the selector function or the init */
+    SUP_PREPARE,       /* ask a leaving node to let processes finish their calls, then call sup_prepared */
+    SUP_UPDATE_NESTED, /* send an update to a child that is a supervisor, then call sup_nested_replied */
     SUP_STOP,
     SUP_KILL,  /* the process has not exited within its shutdown_timeout_ms */
     SUP_TIMER, /* call sup_tick at the given time; replaces the previous timer */
@@ -133,8 +134,9 @@ struct sup_start {
     uint64_t root_epoch;
     const uint8_t *grant; /* see spawn.grant; NULL except for a unit's first process */
     size_t grant_len;
-    uint32_t attempt; /* 0 for the child's first process */
-    bool fresh;       /* restart_child requested this start, so a changed behaviour file is reloaded */
+    uint32_t attempt;  /* 0 for the child's first process */
+    bool fresh;        /* restart_child requested this start, so a changed behaviour file is reloaded */
+    bool is_by_update; /* see sup_options */
     bool has_generated_id;
     bool is_dynamic; /* the child is neither listed in the spec nor an always-on unit */
 };
@@ -143,6 +145,13 @@ struct sup_prepare {
     uint32_t node;
     const struct pid *pids;
     uint32_t count;
+};
+
+struct sup_nested_update {
+    uint64_t token;
+    struct pid pid;
+    const uint8_t *term; /* the request, as for sup_update; NULL if memory has run out */
+    size_t len;
 };
 
 struct sup_stop_action {
@@ -169,6 +178,8 @@ struct sup_reply {
     const char *child_id; /* for start_child and restart_child: the supplied or generated id */
     const uint8_t *error; /* if `code` is not 0, the complete error table as one encoded term */
     size_t error_len;
+    const uint8_t *value; /* the reply to an update, as one encoded term; otherwise NULL */
+    size_t value_len;
 };
 
 struct sup_release {
@@ -224,6 +235,7 @@ struct sup_action {
         struct sup_start start;
         struct sup_cancel cancel;
         struct sup_prepare prepare;
+        struct sup_nested_update nested;
         struct sup_stop_action stop; /* for STOP and KILL */
         uint64_t deadline_ms;        /* for TIMER; TIME_INFINITY if no timer is needed */
         struct sup_reply reply;

@@ -112,3 +112,28 @@ int args_read(struct fields *x, struct read *r, uint8_t **out, size_t *len)
     buf_fini(&buf);
     return err;
 }
+
+/* Returns the length of the array, and leaves `r` at its first element. */
+static uint32_t open_array(struct read *r, const uint8_t *data, size_t len)
+{
+    uint32_t count = 0;
+    read_init(r, data, len);
+    read_array(r, &count);
+    return count;
+}
+
+uint8_t *args_replace_base(const uint8_t *joined, size_t *len, const uint8_t *old, size_t old_len,
+                           const uint8_t *base, size_t base_len)
+{
+    struct read own, first;
+    uint32_t old_count = open_array(&own, old, old_len), count = open_array(&own, joined, *len);
+    for (uint32_t i = 0; i < old_count; i++)
+        read_skip(&own, NULL, NULL);
+
+    struct build b = BUILD_EMPTY;
+    buf_reserve_must(b.buf, base_len + *len + 8);
+    build_array(&b, open_array(&first, base, base_len) + count - old_count);
+    build_raw(&b, first.at, (size_t)(first.end - first.at));
+    build_raw(&b, own.at, (size_t)(own.end - own.at));
+    return buf_detach(b.buf, len);
+}

@@ -61,7 +61,7 @@ static const char *check_totals(const struct sup *s, const struct tally *t)
     INVARIANT(t->active == s->active && on_nodes == s->active);
     INVARIANT(t->supervisors == s->supervisors);
     INVARIANT(t->tokens == s->by_token.count && t->starts == starts);
-    INVARIANT(t->timers + heap_holds(&s->target_timer) == s->timers.count);
+    INVARIANT(t->timers + heap_holds(&s->target_timer) + heap_holds(&s->update.timer) == s->timers.count);
     return NULL;
 }
 
@@ -92,6 +92,9 @@ const char *sup_check(struct sup *s)
     INVARIANT(!is_free || list_empty(&s->queue));
     INVARIANT(is_free || s->phase != PHASE_READY || !sup_is_local_supervisor(s));
     INVARIANT((s->op.target.token != 0) == heap_holds(&s->target_timer));
+    INVARIANT(s->op.kind == OP_UPDATE || (s->update.nested == NULL && !heap_holds(&s->update.timer)));
+    INVARIANT(s->op.kind != OP_UPDATE || s->op.waiting != NULL || s->update.nested != NULL ||
+              heap_holds(&s->update.timer) || s->by_token.count > 0 || s->by_status[CHILD_STOPPING] > 0);
     INVARIANT(s->phase != PHASE_ENDED || s->child_count == 0);
     s->check_credit += CHECK_CHILDREN_PER_STEP;
     if (s->check_credit < s->child_count)

@@ -196,6 +196,20 @@ static void set(struct sup *s, struct sup_child *c, enum child_phase phase, enum
     c->status = status;
 }
 
+void children_set_spec(struct sup *s, struct sup_child *c, const struct child_spec *spec)
+{
+    if (is_active(c->phase, c->status))
+        s->significant_active += (uint32_t)spec->significant - (uint32_t)c->spec->significant;
+    c->spec = spec;
+}
+
+void children_move_last(struct sup *s, struct sup_child *c)
+{
+    list_remove(&c->order);
+    list_push_back(&s->children, &c->order);
+    c->seq = s->next_seq++;
+}
+
 void children_set_status(struct sup *s, struct sup_child *c, enum sup_status status)
 {
     set(s, c, c->phase, status);
@@ -238,8 +252,9 @@ void children_attach(struct sup *s, struct sup_child *c, const struct sup_starte
         c->at.worker = started->worker;
         c->started_ms = s->now_ms;
     }
-    if (c->spec->kind != CHILD_SUPERVISOR && started->is_supervisor != c->is_supervisor) {
-        c->is_supervisor = started->is_supervisor;
+    bool is_supervisor = c->spec->kind == CHILD_SUPERVISOR || started->is_supervisor;
+    if (is_supervisor != c->is_supervisor) {
+        c->is_supervisor = is_supervisor;
         s->supervisors += c->is_supervisor ? 1u : -1u;
     }
     ASSERT(children_by_pid(s, started->pid) == NULL);

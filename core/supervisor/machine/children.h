@@ -67,6 +67,9 @@ static inline bool child_will_restart(const struct sup_child *c)
 {
     return c->phase == IS_DELAYED || c->phase == IS_RETRYING;
 }
+void children_set_spec(struct sup *s, struct sup_child *c, const struct child_spec *spec);
+/* Makes the child the last in the start order. */
+void children_move_last(struct sup *s, struct sup_child *c);
 void children_set_phase(struct sup *s, struct sup_child *c, enum child_phase phase);
 void children_set_status(struct sup *s, struct sup_child *c, enum sup_status status);
 /* Records the child's new process in the indexes and counters. */

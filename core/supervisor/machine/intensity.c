@@ -20,6 +20,16 @@ void intensity_fini(struct intensity *in)
     memset(in, 0, sizeof *in);
 }
 
+void intensity_change(struct intensity *in, uint32_t max_restarts, uint64_t within_ms)
+{
+    in->max_restarts = max_restarts;
+    in->within_ms = within_ms;
+    if (in->count <= max_restarts)
+        return;
+    in->first = (in->first + in->count - max_restarts) % in->cap;
+    in->count = max_restarts;
+}
+
 static uint64_t nth(const struct intensity *in, uint32_t n)
 {
     return in->times[(in->first + n) % in->cap];

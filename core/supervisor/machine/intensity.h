@@ -25,6 +25,8 @@ struct intensity {
 
 void intensity_init(struct intensity *in, uint32_t max_restarts, uint64_t within_ms);
 void intensity_fini(struct intensity *in);
+/* Sets a new limit. The restarts that were counted so far still count. */
+void intensity_change(struct intensity *in, uint32_t max_restarts, uint64_t within_ms);
 
 /* Counts one restart at `now_ms` (monotonic, never decreasing). Returns true if the restart is allowed. At
  * most max_restarts restarts, including this one, are allowed within the last within_ms. */

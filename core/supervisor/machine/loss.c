@@ -150,6 +150,19 @@ void loss_evict_all_independent(struct sup *s)
         loss_evict_if_independent(s, c);
 }
 
+void loss_resume_evictions(struct sup *s)
+{
+    bool is_any_waiting = false;
+    for (struct sup_child *c = children_last(s); c != NULL; c = children_before(s, c)) {
+        if (runs_with(c, EVICTION_DUE) && sup_has_independent_children(s))
+            evict(s, c);
+        loss_evict_if_independent(s, c);
+        is_any_waiting |= runs_with(c, EVICTION_ANNOUNCED);
+    }
+    if (is_any_waiting)
+        sup_enqueue(s, ENTRY_EVICT);
+}
+
 void loss_node_leaving(struct sup *s, uint32_t node)
 {
     struct sup_node *n = map_get(&s->nodes, node);

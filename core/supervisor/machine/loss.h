@@ -25,6 +25,8 @@ void loss_node_leaving(struct sup *s, uint32_t node);
  * nothing while the supervisor is starting, because its later children may need this one. */
 void loss_evict_if_independent(struct sup *s, struct sup_child *c);
 void loss_evict_all_independent(struct sup *s);
+/* Continues the evictions after an update, which may have changed the strategy. */
+void loss_resume_evictions(struct sup *s);
 void loss_prepared(struct sup *s, const struct pid *pids, uint32_t count);
 /* Evicts the children of one_for_all or rest_for_one. */
 void loss_handle_evict(struct sup *s);

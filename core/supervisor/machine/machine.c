@@ -14,6 +14,7 @@
 #include "supervisor/machine/shutdown.h"
 #include "supervisor/machine/target.h"
 #include "supervisor/machine/units.h"
+#include "supervisor/machine/update.h"
 
 /* --- creation and deletion --- */
 
@@ -21,10 +22,11 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
 {
     struct sup *s = zalloc_must(1, sizeof *s);
     s->id = strndup_must(options->id, strlen(options->id));
-    s->spec = *spec;
+    s->spec = s->update.specs = *spec;
     *spec = NULL;
     s->random = options->seed;
     s->is_shared = options->is_shared;
+    s->is_by_update = options->is_by_update;
     s->now_ms = s->born_ms = options->now_ms;
     s->born_wall_ms = options->wall_ms;
     s->announced_deadline = TIME_INFINITY;
@@ -42,6 +44,8 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
     map_init(&s->nodes);
     heap_init(&s->timers);
     heap_node_init(&s->target_timer);
+    heap_node_init(&s->update.timer);
+    smap_init(&s->update.ended);
     intensity_init(&s->intensity, s->spec->max_restarts, s->spec->within_ms);
     *out = s;
 }
@@ -72,7 +76,7 @@ void sup_delete(struct sup *s)
     sup_blob_clear(&s->start_error);
     report_free_actions(s);
     mem_free(s->actions);
-    sup_spec_delete(s->spec);
+    update_fini(s);
     mem_free(s->id);
     mem_free(s);
 }
@@ -100,6 +104,9 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
             units_handle_restart(s, e);
         else
             requests_handle_restart(s, e);
+        break;
+    case ENTRY_UPDATE:
+        update_begin(s, e);
         break;
     case ENTRY_EXIT:
         e->child->queued = NULL;
@@ -141,6 +148,7 @@ static bool can_handle_next(const struct sup *s)
 /* Called at the end of every event. Handles queued entries until an operation has to wait. */
 static void pump(struct sup *s)
 {
+    update_notice_exits(s);
     while (can_handle_next(s)) {
         struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
         if (sup_is_local_supervisor(s) && units_defer(s, e))
@@ -171,6 +179,7 @@ static void boot_next(struct sup *s, bool is_blocked)
             shutdown_boot_failed(s, NULL, &(struct sup_failure){.code = ERR_NOMEM});
             return;
         }
+        c->update.is_watched = true; /* the update of a parent may have started this supervisor */
         if (!is_blocked) {
             children_set_status(s, c, CHILD_STARTING);
             place_launch(s, c, PLACE_SELECT);
@@ -191,7 +200,8 @@ static void boot_next(struct sup *s, bool is_blocked)
 static void boot_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                          const struct sup_failure *failure)
 {
-    bool is_pending = outcome == OUTCOME_NO_NODE && failure->unmatched;
+    bool is_pending = (outcome == OUTCOME_NO_NODE && failure->unmatched) ||
+                      (s->is_by_update && sup_lacks_only_node(outcome, failure));
     if (is_pending)
         restart_wait_for_node(s, c, failure);
     if (outcome == OUTCOME_UP || is_pending)
@@ -239,6 +249,9 @@ static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outc
     case OP_RESTART_GROUP:
         restart_group_outcome(s, c, outcome, failure);
         return;
+    case OP_UPDATE:
+        update_outcome(s, c, outcome, failure);
+        return;
     case OP_NONE:
     case OP_EVICT:
     case OP_SHUTDOWN:
@@ -269,14 +282,19 @@ static void queue_exit(struct sup *s, struct sup_child *c, unsigned how)
     c->queued->how = how;
 }
 
+/* True for a child that has finished its work before it saw the stop. It must not run again. */
+static bool has_finished(const struct sup_child *c)
+{
+    return c->spec->restart != PERMANENT && sup_blob_is(&c->end, "normal");
+}
+
 static void evicted(struct sup *s, struct sup_child *c)
 {
     if (s->op.kind == OP_EVICT)
         sup_op_end(s);
     children_set_phase(s, c, IS_ENDED);
 
-    /* A child that has finished its work before it saw the stop must not run again. */
-    if (c->spec->restart != PERMANENT && sup_blob_is(&c->end, "normal"))
+    if (has_finished(c))
         queue_exit(s, c, SUP_EXITED);
     else
         loss_queue_evicted(s, c);
@@ -287,6 +305,17 @@ static void stopped_by_group(struct sup *s, struct sup_child *c)
     if (c->eviction != EVICTION_NONE)
         loss_note_evicted(c);
     restart_stopped(s, c);
+}
+
+static void stopped_by_update(struct sup *s, struct sup_child *c)
+{
+    if (has_finished(c)) {
+        children_set_phase(s, c, IS_ENDED);
+        queue_exit(s, c, SUP_EXITED);
+    } else if (c->eviction != EVICTION_NONE) {
+        loss_note_evicted(c);
+    }
+    update_stopped(s, c);
 }
 
 /* Continues the current operation after a stopped process has exited. The child is already detached. */
@@ -306,6 +335,8 @@ static void stopped(struct sup *s, struct sup_child *c)
         on_start_result(s, place_late_gone(s, c));
     else if (s->op.kind == OP_RESTART_GROUP)
         stopped_by_group(s, c);
+    else if (s->op.kind == OP_UPDATE)
+        stopped_by_update(s, c);
     else
         requests_start_again(s, c); /* the operation is restart_child */
 }
@@ -343,6 +374,8 @@ void sup_tick(struct sup *s, uint64_t now_ms)
         heap_pop(&s->timers);
         if (due == &s->target_timer)
             requests_target_found(s, target_overdue(s));
+        else if (due == &s->update.timer)
+            update_watch_over(s);
         else
             time_is_over(s, container_of(due, struct sup_child, timer));
     }
@@ -441,6 +474,16 @@ void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const
     pump(s);
 }
 
+void sup_restart_unit(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len)
+{
+    if (!takes_requests(s, now_ms, requester))
+        return;
+    struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
+    if (e != NULL)
+        e->keeps_code = true;
+    pump(s);
+}
+
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len)
 {
     if (enter(s, now_ms))
@@ -461,6 +504,40 @@ void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const
     pump(s);
 }
 
+void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct sup_update_request *update)
+{
+    struct sup_blob term = {NULL, 0}, pids = {NULL, 0};
+    size_t size = update->outdated_count * sizeof *update->outdated;
+    if (!takes_requests(s, now_ms, requester))
+        return;
+    if (!sup_blob_set(&term, update->term, update->len) ||
+        (size > 0 && !sup_blob_set(&pids, (const uint8_t *)update->outdated, size))) {
+        sup_blob_clear(&term);
+        report_error(s, requester, ERR_NOMEM, NULL);
+        return;
+    }
+
+    struct sup_entry *e = request(s, ENTRY_UPDATE, requester);
+    e->term = term;
+    e->pids = pids;
+    e->id = strndup_must(update->path, strlen(update->path));
+    pump(s);
+}
+
+void sup_nested_replied(struct sup *s, uint64_t now_ms, uint64_t token, bool is_error, const uint8_t *term,
+                        size_t len)
+{
+    if (!enter(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_NESTED)
+        return;
+    update_replied(s, is_error, term, len);
+    pump(s);
+}
+
+void sup_protect(struct sup *s, bool is_protected)
+{
+    s->is_protected = is_protected;
+}
+
 void sup_pin_child(struct sup *s, const char *id, size_t len)
 {
     struct sup_child *c = children_find(s, id, len);
@@ -477,6 +554,8 @@ enum sup_wait sup_waits_for(const struct sup *s, uint64_t token)
 {
     if (is_target_token(s, token))
         return s->op.target.probing ? WAITS_FOR_PROBE : WAITS_FOR_SELECTOR;
+    if (s->update.nested != NULL && token == s->update.token)
+        return WAITS_FOR_NESTED;
     const struct sup_child *c = map_get(&s->by_token, token);
     return c == NULL                          ? WAITS_FOR_NOTHING
            : c->phase == IS_AWAITING_SELECTOR ? WAITS_FOR_SELECTOR
@@ -556,10 +635,14 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
     children_detach(s, c, was_stopping || s->phase == PHASE_STOPPING ? IS_IDLE : IS_ENDED, reason, len);
     if (s->phase == PHASE_STOPPING)
         children_set_status(s, c, CHILD_STOPPED);
-    if (was_stopping || s->phase == PHASE_STOPPING)
+    if (was_stopping || s->phase == PHASE_STOPPING) {
         stopped(s, c);
-    else
+    } else {
+        if (!(how & (SUP_SUPERSEDED | SUP_FENCED | SUP_IDLE)) &&
+            !strategy_reason_is_normal(c->end.data, c->end.len))
+            update_note_crash(s, c);
         queue_exit(s, c, how);
+    }
     pump(s);
 }
 
@@ -626,7 +709,10 @@ void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, siz
     if (!enter(s, now_ms))
         return;
     list_init(&gone);
+    struct sup_child *culprit = running ? children_by_pid(s, *running) : NULL;
     loss_worker(s, pids, count, running, reason, len, &gone);
+    if (culprit != NULL && culprit->phase == IS_ENDED)
+        update_note_crash(s, culprit);
     while ((it = list_pop_front(&gone)) != NULL)
         stopped(s, list_entry(it, struct sup_child, group));
     pump(s);
@@ -641,8 +727,10 @@ const struct sup_action *sup_next_action(struct sup *s)
         pump(s);
     }
     const struct sup_action *a = report_next_action(s);
-    if (a == NULL)
+    if (a == NULL) {
         free_children(&s->removed);
+        update_free_dropped(s);
+    }
     return a;
 }
 

@@ -42,6 +42,8 @@ struct sup_options {
     _Atomic uint64_t *tokens;
     struct sup_nodes *nodes;
     bool is_shared; /* part of a shared tree, whose children must keep running even if a move fails */
+    bool
+        is_by_update; /* an ancestor's update starts the supervisor, so a missing node does not fail its start */
 };
 
 /* Takes ownership of the spec. The supervisor does nothing until sup_start is called. */
@@ -77,9 +79,30 @@ void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, cons
  * unchanged. If `node` is not NULL, it overrides the selector. */
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                        const char *node, size_t node_len);
+/* Like sup_restart_child, for the update of a local supervisor: a changed behaviour file is not loaded. */
+void sup_restart_unit(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len);
 /* A dry run of sup_restart_child: the reply only reports whether a node is available. */
 void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len);
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len);
+
+struct sup_update_request {
+    /* A map that has passed term_check. lua/dozor/runtime/update.lua describes `spec`, `outdated`, `dry_run`,
+     * `watch_ms`, `reload`, `keeps_templates` and `undo`. With `is_internal`, the reply is the list of changes instead of nil. A
+     * parent also sets `is_nested` and `confirm` (see update.h). */
+    const uint8_t *term;
+    size_t len;
+    const struct pid *outdated; /* one for each element of the term's `outdated` */
+    size_t outdated_count;
+    const char *path; /* the supervisor's path, for the list of changes */
+};
+void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct sup_update_request *request);
+/* Reports the reply to an UPDATE_NESTED action. `term` is an error table if `is_error`. No reply is needed from a
+ * supervisor whose exit or loss is reported. */
+void sup_nested_replied(struct sup *s, uint64_t now_ms, uint64_t token, bool is_error, const uint8_t *term,
+                        size_t len);
+/* While a supervisor is protected, it counts no restarts and so never gives up. A child that keeps failing is
+ * retried every SUP_PROTECTED_RETRY_MS. */
+void sup_protect(struct sup *s, bool is_protected);
 
 /* --- events: results of node selection and starts, identified by the action's token --- */
 
@@ -129,7 +152,7 @@ void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, siz
 /* Returns the next action to perform, or NULL if there is none. */
 const struct sup_action *sup_next_action(struct sup *s);
 
-enum sup_wait { WAITS_FOR_NOTHING, WAITS_FOR_SELECTOR, WAITS_FOR_PROBE, WAITS_FOR_START };
+enum sup_wait { WAITS_FOR_NOTHING, WAITS_FOR_SELECTOR, WAITS_FOR_PROBE, WAITS_FOR_START, WAITS_FOR_NESTED };
 enum sup_wait sup_waits_for(const struct sup *s, uint64_t token);
 /* Fills `query` with the candidate nodes to pass to the selector function of a SELECT action. Returns false
  * if the SELECT was cancelled. */

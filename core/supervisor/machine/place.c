@@ -66,6 +66,10 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
     uint64_t timeout_ms = c->target.local ? c->spec->start_local_ms : c->spec->start_remote_ms;
     n->starting++;
     c->eviction = EVICTION_NONE;
+    c->update = (struct child_update){.change = c->update.change,
+                                      .is_watched = c->update.is_watched,
+                                      .is_misplaced = c->update.is_misplaced};
+    c->has_start_function = c->spec->kind == CHILD_FUNCTION;
     children_set_phase(s, c, IS_STARTING);
     set_deadline(s, c, timeout_ms);
     c->epoch++;
@@ -84,6 +88,7 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
         .attempt = child_attempt(c),
         .fresh =
             c->unit ? c->unit->job == JOB_RESTART_CHILD : s->op.kind == OP_RESTART_CHILD && s->op.child == c,
+        .is_by_update = sup_starts_for_update(s),
         .has_generated_id = c->has_generated_id,
         .is_dynamic = is_dynamic(s, c),
     };
@@ -156,7 +161,7 @@ void place_launch(struct sup *s, struct sup_child *c, enum place_how how)
     c->refusals = 0;
     if (how != PLACE_ELSEWHERE)
         sup_declines_clear(&c->declines);
-    if (how != PLACE_SAME_NODE || c->lost || c->at.node == SUP_NO_NODE) {
+    if (how != PLACE_SAME_NODE || c->lost || c->update.is_misplaced || c->at.node == SUP_NO_NODE) {
         select_node(s, c);
         return;
     }
@@ -284,7 +289,7 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
 /* True during an automatic restart. No caller is waiting then, so a child without a node becomes pending. */
 static bool is_replacing(const struct sup *s)
 {
-    return s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP;
+    return s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP || sup_starts_for_update(s);
 }
 
 /* Ends a start for which no node is left. If any nodes declined the child, the first node's reason is the
@@ -410,6 +415,7 @@ struct start_result place_started(struct sup *s, uint64_t token, const struct su
         return undecided;
     }
     report_child_started(s, c, started);
+    c->update.is_misplaced &= c->unit != NULL; /* only its coordinator can move a unit */
     children_attach(s, c, started);
     children_set_status(s, c, CHILD_RUNNING);
     sup_blob_clear(&c->failure);

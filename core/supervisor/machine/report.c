@@ -341,6 +341,23 @@ void report_error(struct sup *s, uint64_t requester, int code, const char *child
     error_reply(s, requester, code, child_id);
 }
 
+void report_value(struct sup *s, uint64_t requester, struct build *take)
+{
+    if (build_done(take) == OK) {
+        struct sup_reply *r = reply(s, requester, OK);
+        r->value = report_own(s, buf_detach(take->buf, &r->value_len));
+    } else {
+        report_error(s, requester, ERR_NOMEM, NULL);
+    }
+    build_fini(take);
+}
+
+void report_failure(struct sup *s, uint64_t requester, int code, struct sup_blob *take)
+{
+    reply_error(s, requester, code, take);
+    *take = (struct sup_blob){NULL, 0};
+}
+
 void report_duplicate(struct sup *s, uint64_t requester, const struct sup_child *c)
 {
     struct sup_reply *r = error_reply(s, requester, ERR_DUPLICATECHILD, c->id);

@@ -33,6 +33,10 @@ void report_node_failure(struct sup *s, uint32_t node, const struct list *childr
 /* The bytes of `functions` are not copied, so they must remain valid as long as the action does. */
 void report_release(struct sup *s, const struct sup_blob *functions);
 void report_ok(struct sup *s, uint64_t requester);
+/* Replies with the value that `take` has built, or with out_of_memory. */
+void report_value(struct sup *s, uint64_t requester, struct build *take);
+/* Replies with an error table, and leaves `take` empty. */
+void report_failure(struct sup *s, uint64_t requester, int code, struct sup_blob *take);
 void report_pid(struct sup *s, uint64_t requester, struct sup_child *c);
 /* Replies with the error table { code, message, supervisor_id, child_id }. child_id may be NULL. */
 void report_error(struct sup *s, uint64_t requester, int code, const char *child_id);

@@ -27,9 +27,7 @@ static uint64_t next_delay(struct sup *s, struct sup_child *c)
     return backoff_delay(&c->spec->backoff, c->backoff_step++, sup_random(s));
 }
 
-/* Schedules another start, either after the delay or, as in OTP, at the end of the queue. A delayed restart
- * has already been counted towards the restart intensity. */
-static void retry_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
+void restart_later(struct sup *s, struct sup_child *c, uint64_t delay_ms)
 {
     ASSERT(c->queued == NULL);
     children_set_phase(s, c, delay_ms > 0 ? IS_DELAYED : IS_RETRYING);
@@ -100,7 +98,7 @@ void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
     if (scope_of(s) != SCOPE_SELF)
         restart_group(s, c, delay_ms);
     else if (delay_ms > 0)
-        retry_after(s, c, delay_ms);
+        restart_later(s, c, delay_ms);
     else
         restart_one(s, c);
 }
@@ -127,8 +125,20 @@ static uint64_t count_alone(struct sup *s, struct sup_child *c, const struct sup
     return pause_ms;
 }
 
+/* True during a reload, and for a child whose crash the update of an ancestor is about to undo. */
+static bool is_protected(const struct sup *s, const struct sup_child *c)
+{
+    return s->is_protected || (s->update.awaits_confirm && c->update.is_watched);
+}
+
 bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *cause, uint64_t *delay_ms)
 {
+    if (is_protected(s, c)) {
+        bool keeps_failing = c->failure.data != NULL || s->now_ms - c->started_ms < SUP_PROTECTED_RETRY_MS;
+        if (keeps_failing && *delay_ms < SUP_PROTECTED_RETRY_MS)
+            *delay_ms = SUP_PROTECTED_RETRY_MS;
+        return true;
+    }
     if (sup_counts_alone(s, c)) {
         uint64_t pause_ms = count_alone(s, c, cause);
         *delay_ms = pause_ms > *delay_ms ? pause_ms : *delay_ms;
@@ -203,7 +213,7 @@ void restart_handle_retry(struct sup *s, const char *id)
         retry(s, c);
 }
 
-static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
+void restart_failed_attempt(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
     if (failure->superseded) {
         sup_reason_text(&c->end, "superseded");
@@ -230,9 +240,9 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
     uint64_t delay_ms = next_delay(s, c);
     /* As in OTP, an immediate retry is counted when it is taken from the queue. A delayed retry is counted
      * now, so the supervisor gives up without waiting for the delay. */
-    bool counts_now = delay_ms > 0 || sup_counts_alone(s, c);
+    bool counts_now = delay_ms > 0 || sup_counts_alone(s, c) || is_protected(s, c);
     if (!counts_now || restart_count(s, c, &c->failure, &delay_ms))
-        retry_after(s, c, delay_ms);
+        restart_later(s, c, delay_ms);
 }
 
 /* --- children without a node --- */
@@ -300,7 +310,7 @@ void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
     ASSERT(s->op.under_way > 0 || c->unit != NULL);
     s->op.under_way -= c->unit == NULL;
     if (outcome == OUTCOME_FAILED)
-        failed_attempt(s, c, failure);
+        restart_failed_attempt(s, c, failure);
     else if (outcome == OUTCOME_NO_NODE)
         restart_wait_for_node(s, c, failure);
     else if (outcome == OUTCOME_BROKEN)
@@ -352,7 +362,7 @@ static void start_half(struct sup *s)
     struct sup_child *from = s->op.child;
     s->op.starting = true;
     if (s->op.delay_ms > 0) {
-        retry_after(s, from, s->op.delay_ms);
+        restart_later(s, from, s->op.delay_ms);
         sup_op_end(s);
         return;
     }
@@ -417,7 +427,7 @@ void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
 {
     ASSERT(s->op.starting);
     if (outcome == OUTCOME_FAILED)
-        failed_attempt(s, c, failure);
+        restart_failed_attempt(s, c, failure);
     else if (outcome == OUTCOME_NO_NODE)
         restart_wait_for_node(s, c, failure);
     else if (outcome == OUTCOME_BROKEN)

@@ -20,6 +20,11 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how);
 bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *cause, uint64_t *delay_ms);
 /* Applies the restart strategy to an idle child whose restart has been counted. */
 void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms);
+/* Schedules another start, either after the delay or, as in OTP, at the end of the queue. A delayed restart
+ * has already been counted towards the restart intensity. */
+void restart_later(struct sup *s, struct sup_child *c, uint64_t delay_ms);
+/* Counts a restart that has failed, and schedules the next attempt. The supervisor may give up. */
+void restart_failed_attempt(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
 void restart_handle_retry(struct sup *s, const char *id);
 void restart_handle_node_up(struct sup *s);
 void restart_group(struct sup *s, struct sup_child *from, uint64_t delay_ms);

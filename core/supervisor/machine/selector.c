@@ -102,6 +102,11 @@ static bool matches(const struct selector_query *q, const struct candidate *c)
     return true;
 }
 
+bool selector_matches(const struct dz_selector *selector, const struct candidate *node)
+{
+    return matches(&(struct selector_query){.where = selector->where}, node);
+}
+
 static bool any_node_has(const struct selector_query *q, const struct attribute *a)
 {
     for (size_t i = 0; i < q->count; i++)

@@ -99,6 +99,9 @@ bool selector_fits(const struct selector_query *query, size_t i);
 /* True if the selector is { node = ... } with the id or the name of the node `id`. */
 bool selector_names_node(const struct dz_selector *selector, const char *id);
 
+/* True if the node has the attributes in the selector's `where`, or the selector has none. */
+bool selector_matches(const struct dz_selector *selector, const struct candidate *node);
+
 #define SELECTOR_CAUSE_MAX 256u
 /* Returns true if `where` leaves none of the nodes that accept processes. `cause` then names the attributes
  * that none of them has, or all attributes if only their combination is missing. */

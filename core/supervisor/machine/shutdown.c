@@ -121,7 +121,7 @@ static void refuse_queue(struct sup *s)
     struct list *node;
     while ((node = list_pop_front(&s->queue)) != NULL) {
         struct sup_entry *e = list_entry(node, struct sup_entry, node);
-        if (e->type <= ENTRY_RESTART_CHILD)
+        if (e->type <= ENTRY_UPDATE)
             report_error(s, e->requester, ERR_NOSUPERVISOR, NULL);
         else if (e->child != NULL && e->type == ENTRY_EXIT)
             e->child->queued = NULL;
@@ -177,6 +177,18 @@ static void reply_to_units(struct sup *s)
     }
 }
 
+/* Fails the update in progress. A supervisor that gives up during a rollback reports the update's own error. */
+static void break_off_update(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    heap_remove(&s->timers, &u->timer);
+    u->nested = NULL;
+    if (u->error.data != NULL)
+        report_failure(s, s->op.requester, u->code, &u->error);
+    else
+        report_error(s, s->op.requester, ERR_NOSUPERVISOR, NULL);
+}
+
 /* Begins the shutdown, but does not stop the children yet. Returns false if the shutdown had already
  * begun. */
 static bool begin(struct sup *s, const uint8_t *reason, size_t len)
@@ -185,6 +197,8 @@ static bool begin(struct sup *s, const uint8_t *reason, size_t len)
         return false;
     struct sup_child *waiting = s->op.waiting;
     reply_to_waiting(s, reason, len);
+    if (s->op.kind == OP_UPDATE)
+        break_off_update(s);
     if (sup_is_local_supervisor(s))
         reply_to_units(s);
     sup_reason_set(&s->exit_reason, reason, len);

@@ -704,10 +704,6 @@ static int read_children(struct fields *x, struct read *r, struct sup_spec *s)
         err = err ? err : one;
         fields_leave(x, mark);
     }
-    if (!sup_spec_is_local_supervisor(s)) { /* the index was needed only to find duplicates */
-        smap_fini(&s->by_id);
-        smap_init(&s->by_id);
-    }
     return err;
 }
 
@@ -913,6 +909,31 @@ void sup_spec_delete(struct sup_spec *s)
     mem_free(s->function_at);
     mem_free(s->source);
     mem_free(s);
+}
+
+void spec_copy_plain(struct build *b, struct read *r)
+{
+    struct value v;
+    struct read head = *r;
+    if (read_next(r, &v))
+        return;
+    switch (v.type) {
+    case TERM_ARRAY:
+        build_array(b, v.as.count);
+        for (uint32_t i = 0; i < v.as.count; i++)
+            spec_copy_plain(b, r);
+        break;
+    case TERM_MAP:
+        build_map(b, v.as.count);
+        for (uint32_t i = 0; i < 2 * v.as.count; i++)
+            spec_copy_plain(b, r);
+        break;
+    case TERM_FUNCTION:
+        build_cstring(b, v.as.str.bytes[12] == 't' ? "table" : "function");
+        break;
+    default:
+        build_raw(b, head.at, (size_t)(r->at - head.at));
+    }
 }
 
 int spec_error_encode(const struct field_error *error, struct buf *out)

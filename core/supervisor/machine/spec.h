@@ -13,6 +13,7 @@
 #include "base/buf.h"
 #include "base/map.h"
 #include "supervisor/machine/backoff.h"
+#include "term/build.h"
 #include "term/fields.h"
 #include "supervisor/machine/selector.h"
 #include "supervisor/machine/strategy.h"
@@ -97,7 +98,7 @@ struct sup_spec {
     struct dz_selector selector;
     struct child_spec *children;
     size_t child_count;
-    struct smap by_id;                 /* index of the static children; used only by local supervisors */
+    struct smap by_id;                 /* index of the static children */
     struct child_spec *child_template; /* simple_one_for_one only */
     uint32_t max_restarts;             /* INTENSITY_UNLIMITED for "infinity" */
     uint64_t within_ms;
@@ -113,6 +114,7 @@ struct sup_spec {
     size_t selector_at;
     /* The names that child_spec_read accepts. Borrowed, and set only in the outermost spec. */
     const struct selector_names *selectors;
+    struct sup_spec *older; /* a link for the owner of several specs (update.c) */
 };
 
 /* Reads a spec for this role. `selectors` must outlive the spec; NULL means that none is registered. */
@@ -146,6 +148,10 @@ void sup_spec_delete(struct sup_spec *spec);
 int child_spec_read(struct child_spec **out, const struct sup_spec *parent, const uint8_t *data, size_t len,
                     struct field_error *error);
 void child_spec_delete(struct child_spec *spec);
+
+/* Copies one value of a spec for display. Functions and behaviour tables are replaced by the strings "function"
+ * and "table". */
+void spec_copy_plain(struct build *b, struct read *r);
 
 /* Appends the error to `out` as the table that is raised in Lua: { code, message, field, child_id }. */
 int spec_error_encode(const struct field_error *error, struct buf *out);

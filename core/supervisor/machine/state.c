@@ -113,5 +113,6 @@ void sup_entry_delete(struct sup_entry *e)
     }
     mem_free(e->id);
     sup_blob_clear(&e->term);
+    sup_blob_clear(&e->pids);
     mem_free(e);
 }

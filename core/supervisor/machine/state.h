@@ -1,6 +1,6 @@
-/* state.h - the data of a supervisor's state machine, shared by its modules: machine, units, requests,
- * target, loss, restart, shutdown, place, children, report. Each module depends only on later modules in this
- * list.
+/* state.h - the data of a supervisor's state machine, shared by its modules: machine, update, plan,
+ * units, requests, target, loss, restart, shutdown, place, children, report. Each module depends only on later
+ * modules in this list.
  * Owns:    see each struct.
  * Threads: one at a time.
  *
@@ -16,6 +16,12 @@
 #include "proc/pid_map.h"
 #include "supervisor/machine/actions.h"
 #include "supervisor/machine/intensity.h"
+#include "term/build.h"
+
+/* An update has failed if a child that it has started crashes within this time after its last start. */
+#define SUP_WATCH_MS 500u
+/* How often a failing child is retried while its supervisor must not give up. */
+#define SUP_PROTECTED_RETRY_MS 1000u
 
 struct sup_blob {
     uint8_t *data; /* NULL: none */
@@ -70,6 +76,7 @@ enum child_job {
     JOB_NONE,
     JOB_START_CHILD,
     JOB_RESTART_CHILD,
+    JOB_RESTART_FOR_UPDATE, /* like RESTART_CHILD, but the start is not `fresh` */
 };
 
 /* A child's own restart limit (see per_child). Time that the child spends paused does not count towards the
@@ -91,6 +98,28 @@ struct child_unit {
     char *from_node; /* the node that the child moved from, or NULL; cleared when the child first starts */
     char *cause;     /* why the child moved */
     struct sup_blob grant; /* see spawn.grant; cleared when the first process is requested */
+};
+
+/* What an update does with a child (see plan.h). */
+enum child_change {
+    CHANGE_NONE,
+    CHANGE_NESTED_CODE, /* a supervisor, which gets the outdated pids */
+    CHANGE_NESTED_SPEC, /* a supervisor, which also gets its new spec */
+    CHANGE_RETRY, /* the child has no process; its next attempt is brought forward, without its siblings */
+    CHANGE_RESTART_IN_TURN, /* the child stops only after the one before it has started */
+    CHANGE_RESTART,
+    CHANGE_REMOVE,
+};
+
+/* What updates have noted about a child. A start resets the fields after `is_misplaced`. */
+struct child_update {
+    enum child_change change; /* valid during an update */
+    bool has_nested_spec; /* likewise: the child compares its own spec, even if a sibling takes it along */
+    bool is_watched;      /* a crash of this child fails the update that started it or its supervisor */
+    bool is_misplaced;    /* the child's spec no longer allows its last node */
+    bool has_failed;      /* an update has left the child down, so an undo starts it */
+    uint64_t started_as;  /* plan_digest of the spec that the process was started with; 0 if still `spec` */
+    const struct sup_spec *uses_functions_of; /* for a supervisor that still runs an older nested spec */
 };
 
 /* Where a process runs. */
@@ -137,6 +166,7 @@ struct sup_child {
     struct sup_blob stop_with; /* the reason given to terminate_child; if empty, "shutdown" */
     bool is_supervisor;
     bool has_generated_id;
+    bool has_start_function;   /* the last start called a function; an update may have changed `spec` since */
     bool durable;              /* the child's last process was durable */
     struct child_limit *limit; /* NULL until the first crash that counts towards the child's own limit */
     struct child_unit *unit;   /* set only in a local supervisor; allocated directly after this struct */
@@ -173,6 +203,7 @@ struct sup_child {
     struct sup_blob functions; /* the functions passed to start_child, as in sup_release */
     struct sup_blob end;       /* the last exit reason */
     struct sup_blob failure;   /* why the last restart attempt failed */
+    struct child_update update;
 };
 
 /* The supervisor's children and starts on one node. */
@@ -189,6 +220,7 @@ enum sup_entry_type {
     ENTRY_TERMINATE_CHILD,
     ENTRY_STOP_CHILD,
     ENTRY_RESTART_CHILD,
+    ENTRY_UPDATE,
     ENTRY_EXIT,
     ENTRY_RETRY, /* applies to whichever child has this id when the entry is handled */
     ENTRY_NODE_LOSS,
@@ -204,15 +236,18 @@ struct sup_entry {
     struct list node;
     enum sup_entry_type type;
     uint64_t requester;
-    char *id; /* the child's id, for TERMINATE_CHILD, RESTART_CHILD and RETRY */
+    char *
+        id; /* the child's id, for TERMINATE_CHILD, RESTART_CHILD and RETRY; for UPDATE, see sup_update_request.path */
     /* For START_CHILD, this is a spec or an argument list. As in OTP, it is parsed only when the entry is
      * handled. For TERMINATE_CHILD and GIVE_UP, this is the exit reason. */
     struct sup_blob term;
+    struct sup_blob pids;    /* UPDATE: see sup_update_request */
     struct sup_child *child; /* EXIT: the child; WORKER_LOSS: the child that was executing, or NULL */
     unsigned how;            /* EXIT: enum sup_how */
     struct list lost;        /* a loss or EVICTED: the affected children, linked through `group` */
     uint64_t to;             /* RESTART_CHILD: as in sup_target */
     bool dry_run;            /* RESTART_CHILD: only check whether a node is available */
+    bool keeps_code;         /* RESTART_CHILD: see sup_restart_unit */
 };
 
 enum sup_op_kind {
@@ -224,6 +259,7 @@ enum sup_op_kind {
     OP_RESTART, /* starts the children in `todo` */
     OP_RESTART_GROUP,
     OP_EVICT, /* stops one temporary child of a strategy with an order */
+    OP_UPDATE,
     OP_SHUTDOWN,
 };
 
@@ -256,6 +292,54 @@ struct sup_op {
     size_t boot_index;
 };
 
+enum update_step {
+    UPDATE_PLAN,    /* collects the changes and refusals of the nested supervisors */
+    UPDATE_STOP,    /* stops children in reverse order, and then takes the new spec */
+    UPDATE_START,   /* starts children and updates nested supervisors, in order */
+    UPDATE_CONFIRM, /* waits for crashes, and then asks the nested supervisors for theirs */
+    UPDATE_END,
+};
+
+struct outdated_pid {
+    struct pid pid;
+    struct read term; /* as encoded in the request */
+};
+
+/* The state of update.c. */
+struct sup_update {
+    struct sup_spec *specs;    /* every spec in use, including the running one, linked through `older` */
+    struct sup_spec *dropped;  /* specs that only queued actions may still point to */
+    struct sup_spec *previous; /* the spec from before the reload `previous_reload`, or NULL */
+    uint64_t previous_reload;
+    struct smap ended;     /* the ids that the last update has removed, and that an undo must not start */
+    struct sup_blob crash; /* the error for the first crash of a watched child */
+    bool awaits_confirm;   /* the parent's update is still watching the children that this one has started */
+
+    /* The request; see sup_update. */
+    struct sup_blob request;
+    char *path;
+    struct outdated_pid *outdated;
+    size_t outdated_count;
+    uint64_t reload; /* a digest of the reload's id, or 0 */
+    uint64_t watch_ms;
+    bool has_spec, is_internal, is_nested, is_dry_run, is_undo, keeps_templates;
+
+    /* The operation. */
+    enum update_step step;
+    struct sup_spec *from, *to; /* `to` is NULL for a `confirm` */
+    struct sup_child *nested;   /* the supervisor whose reply is outstanding */
+    uint64_t token;             /* identifies that reply */
+    struct heap_node timer;     /* in sup.timers while the update waits for crashes */
+    uint32_t start_count;
+    bool has_watched_first;
+    bool is_blocked; /* the strategy keeps the remaining children from starting */
+    int code;        /* of `error` */
+    struct sup_blob error;
+    struct build changes; /* writes the entries of the reply to `change_bytes` */
+    struct buf change_bytes;
+    uint32_t change_count;
+};
+
 enum sup_phase { PHASE_NEW, PHASE_BOOTING, PHASE_READY, PHASE_STOPPING, PHASE_ENDED };
 
 struct sup_scratch; /* memory that actions point to */
@@ -282,10 +366,13 @@ struct sup {
     struct intensity intensity;
 
     struct list queue;
-    bool is_shared; /* see sup_options */
+    bool is_shared;    /* see sup_options */
+    bool is_by_update; /* likewise */
     bool node_up_queued;
     bool holds_starts; /* see sup_hold_starts */
+    bool is_protected; /* see sup_protect */
     struct sup_op op;
+    struct sup_update update;
     struct heap_node target_timer; /* in `timers`; the deadline of the outstanding SELECT or PROBE */
     struct declines target_declines;
 
@@ -328,6 +415,16 @@ static inline bool sup_is_local_supervisor(const struct sup *s)
 static inline bool sup_has_independent_children(const struct sup *s)
 {
     return strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+}
+/* True while children are started for an update of this supervisor or of an ancestor. */
+static inline bool sup_starts_for_update(const struct sup *s)
+{
+    return s->op.kind == OP_UPDATE || (s->op.kind == OP_BOOT && s->is_by_update);
+}
+/* True if a start has lacked only a node, and not its code or a way to send its functions there. */
+static inline bool sup_lacks_only_node(enum sup_outcome outcome, const struct sup_failure *failure)
+{
+    return outcome == OUTCOME_NO_NODE && !failure->declined && failure->code != ERR_SPEC;
 }
 /* True if the child has a restart limit of its own. */
 static inline bool sup_counts_alone(const struct sup *s, const struct sup_child *c)

@@ -525,6 +525,8 @@ static const struct {
     REQUEST(PIN_CHILD, "request"),
     REQUEST(PIN_OF, "request"),
     REQUEST(STAYS_STOPPED, "request"),
+    REQUEST(UPDATE, "supervisor.update"),
+    REQUEST(PROTECT_SUPERVISORS, "request"),
     REQUEST(HAND_OVER, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),
     REQUEST(CLUSTER_STOP, "cluster.stop"),

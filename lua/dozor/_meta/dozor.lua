@@ -645,6 +645,37 @@ function supervisor.ensure(spec, args) end
 ---@param reason? any
 function supervisor.stop(sup, reason) end
 
+---Gives a running root supervisor a new spec, and restarts only what the difference requires. Every other
+---process keeps its pid and its state. For a shared supervisor, this changes only the calling node's share.
+---
+---The new spec is compared with the running spec. Children are matched by id, functions by identity, and
+---tables by value.
+---
+---- A child whose `behavior`, `start`, `args`, names, `own_worker` or `mailbox_limit` has changed restarts.
+---  So does one whose node is excluded by a new `where` or `node`. An added child starts at its position, and
+---  a removed child stops and keeps its saved state.
+---- Such a child takes its siblings along as the new strategy says, and so does a change of the order.
+---  Children stop in reverse order and start in order. None of this counts towards the restart intensity.
+---- All other fields apply from now on, and restart nothing. A changed `child_template` applies to the
+---  children that start or restart from now on. A nested spec follows the same rules inside its supervisor.
+---- A child that has finished or was stopped stays so. A running temporary child keeps its code and
+---  arguments. If it is removed or taken along, it stops for good. Children that were added at run time stay.
+---- Messages to a child's address wait, as during any restart. A child without a suitable node is pending.
+---
+---Waits until 500 ms after the last start, but never for a node. The supervisor handles other requests and
+---other crashes afterwards. If a child fails to start, or one that the update has started crashes before
+---then, the supervisor returns to its old spec and starts the old children again. The function then raises
+---`child_start_failed` (with `child_id` and `cause`) or another error of `supervisor.start`.
+---
+---Raises `invalid_spec`, and changes nothing, for another `name`, a change to or from a template, a change
+---between shared children and a shared tree, or the id of a child that was added at run time. Raises
+---`bad_argument` if the supervisor is not a root, and `supervisor_not_found` if it is absent or stops
+---meanwhile.
+---@param root dozor.Dest
+---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
+---@param args? any[] for a registered spec that is a function
+function supervisor.update(root, spec, args) end
+
 ---Adds a child after the existing ones, and starts it. Waits, with no timeout other than the child's
 ---`start_timeout_ms`.
 ---

@@ -36,6 +36,7 @@ local MOVES = {
   drain = "drain",
   rebalance = "rebalance",
   restart_child = "restart or move",
+  update = "its new spec excludes that node",
 }
 
 --- Describes a move, such as "moved from a to b (drain)". Only the move of a unit has a cause.

@@ -30,6 +30,7 @@ local routes = require "dozor.coordinator.routes"
 local scan = require "dozor.coordinator.scan"
 local tasks = require "dozor.coordinator.tasks"
 local units = require "dozor.coordinator.units"
+local updates = require "dozor.coordinator.updates"
 
 local M = {}
 
@@ -128,8 +129,9 @@ function immediate.profile(profile)
   registrations.compare_kinds()
   lease_driver.on_profile(profile)
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
-  for name in pairs(profile.registrations) do
-    has_news = has_news or not before.registrations[name]
+  for name, registration in pairs(profile.registrations) do
+    local known = before and before.registrations[name]
+    has_news = has_news or not known or known.updated_at ~= registration.updated_at
   end
   if has_news and me.lease then scan.wake() end
   if has_news and profile.is_ready then tasks.start(process_claims.retry_pending) end
@@ -149,7 +151,7 @@ immediate.forget_registration = registrations.forget
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
 waiting.place_listed = directory.place_listed
-waiting.start = units.start
+waiting.start = directory.start_for_peer
 waiting.change = units.change
 waiting.restart = mover.restart
 waiting.await_release = process_claims.await_release
@@ -239,6 +241,14 @@ end
 -- -------------------------------------------------------------------------------------------- supervisors --
 
 waiting.start_shared = after_greeting(registrations.start_shared)
+
+waiting.begin_update = updates.begin
+immediate.take_update = updates.take
+waiting.await_supervisors = updates.await_supervisors
+waiting.apply_update = updates.apply
+immediate.end_update = updates.finish
+waiting.remove_listed = updates.remove_listed
+waiting.check_added = updates.check_added
 
 waiting.is_registered = registrations.is_registered
 immediate.is_starting_shared = registrations.is_starting_shared

@@ -16,6 +16,7 @@ local first_placement = require "dozor.coordinator.first_placement"
 local losses = require "dozor.coordinator.losses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
+local shared_specs = require "dozor.routing.shared_specs"
 local spelling = require "dozor.runtime.spelling"
 local tasks = require "dozor.coordinator.tasks"
 local specs = require "dozor.runtime.spec"
@@ -133,6 +134,8 @@ end
 ---@return string? node
 ---@return dozor.Error? cause
 function M.choose(request, excluded)
+  local updated_at = me.registrations[request.name].updated_at
+  if updated_at then request.updated_at = math.max(updated_at, request.updated_at or 0) end
   local open = candidates(request, excluded, false)
   local node, cause = select_among(open, request)
   request.is_last_resort = nil
@@ -181,6 +184,20 @@ local function place(request, own_refusal)
   if cause then return { kind = "unplaced", retry_in_ms = M.ROUND_MS, cause = cause } end
   cause = { code = "no_available_node", message = "no connected node can start the child" }
   return { kind = "retry_later", cause = cause }
+end
+
+--- Starts a unit for another node. If that node has chosen this one by an older spec, and the update has
+--- excluded this node, the unit is placed again.
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Outcome
+function M.start_for_peer(request)
+  local registration = me.registrations[request.name]
+  local child = registration and (registration.children[request.id] or registration.template)
+  local is_misplaced = child and child.excludes_node and registration.updated_at > (request.updated_at or 0)
+  if is_misplaced and not (request.to or request.only_if_running or units.find(request)) then
+    return place(request)
+  end
+  return units.start(request)
 end
 
 --- Returns the node that runs the selector in the first placement of the listed children. Every node requests
@@ -256,7 +273,8 @@ end
 local function load_saved_spec(request)
   if not request.with then
     local record = client.call("read", units.key(request.name, request.id))
-    if record and record.args then request.with = specs.decode_saved(record.args) end
+    local args = record and record.args
+    if args and not shared_specs.is_removed(args) then request.with = specs.decode_saved(args) end
   end
   request.is_dynamic = request.with ~= nil
 end
@@ -269,6 +287,14 @@ local function exists(registration, operation, request, seen)
   return operation == "start" or seen.token > 0
 end
 
+--- Whether the request starts a child whose record is marked as stopped.
+local function overrides_stop(request)
+  if request.is_manual then return true end
+  if not (request.revives or request.with) then return false end
+  local record = client.call("read", units.key(request.name, request.id))
+  return record and shared_specs.is_removed(record.args)
+end
+
 --- Runs the operation for a unit whose record no node owns.
 local function locate_free(registration, operation, request, seen)
   if request.only_if_running then return { kind = "absent" } end
@@ -279,7 +305,7 @@ local function locate_free(registration, operation, request, seen)
   end
   if not exists(registration, operation, request, seen) then fail_unknown(request) end
   if operation == "change" then return units.change(request) end
-  if seen.desired_state == "stopped" and not request.is_manual then
+  if seen.desired_state == "stopped" and not overrides_stop(request) then
     units.fail(request, "noproc", "is stopped")
   end
   request.token = seen.token

@@ -66,7 +66,8 @@ end
 -- ------------------------------------------------------------------------------------------------- a pass --
 
 local function is_running(registration)
-  return me.registrations[registration.name] == registration and not me.is_closed
+  local has_workflows = registration.template.keep_ms ~= nil -- an update may have changed the template
+  return me.registrations[registration.name] == registration and has_workflows and not me.is_closed
 end
 
 --- Raises an error if the record is not that of a workflow.

@@ -137,7 +137,8 @@ local function hand_over(unit, request, node, interrupt_at)
     handover.cancel(prepared)
     return "busy"
   end
-  local is_accepted = core.now() - began < RECHECK_AFTER_MS or accepts(peers.get(node), request)
+  local needs_check = node ~= core.node() and core.now() - began >= RECHECK_AFTER_MS
+  local is_accepted = not needs_check or accepts(peers.get(node), request)
   if not is_accepted or not resume_job(unit, job, pid, deadline) then
     handover.cancel(prepared)
     return "changed"
@@ -191,6 +192,7 @@ local function transfer(unit, request, node)
   end
   claims.release(unit)
   if ok and outcome and outcome.kind == "running" then return outcome end
+  if peer and not ok and request.cause == "update" then error(outcome, 0) end -- this start fails the update
   request.to = nil
   return directory.locate_until("start", request, directory.ROUND_MS)
 end
@@ -274,6 +276,35 @@ end
 
 directory.at_holder.restart = M.restart
 
+--- Begins the job "restart", and waits until the unit can restart on this node without failing a call.
+--- Returns false, without the job, if the unit is gone or `is_due` returns false.
+---@param unit dozor.coordinator.Unit
+---@param is_due fun(): boolean
+---@return boolean
+function M.prepare_restart(unit, is_due)
+  while units.begin_job(unit, "restart") do
+    if not is_due() then
+      units.end_job(unit)
+      return false
+    end
+    if await_ready(unit, nil, core.node(), core.now() + core.shutdown_timeout_ms) == "ready" then
+      return true
+    end
+  end
+  return false
+end
+
+--- Moves a unit off this node, which an update has excluded. Stops it if no other node accepts it.
+---@param unit dozor.coordinator.Unit
+---@return boolean is_moved
+---@return dozor.Error? cause why the unit has not started on the other node
+function M.displace(unit)
+  local deadline = core.now() + core.shutdown_timeout_ms
+  local options = { cause = "update", deadline = deadline, leaves = true, must_stop = true }
+  local kind, _, cause = move_unit(unit, options)
+  return kind == "moved", kind == "failed" and cause or nil
+end
+
 -- --------------------------------------------------------------------------------------------- many units --
 
 --- Moves the units, and returns the moves, sorted by path.
@@ -340,13 +371,14 @@ local function rebalance_and_log(name)
 end
 
 --- Implements `rebalance = true`: rebalances whenever the set of nodes that share the supervisor has changed,
---- and has then stayed the same for STABLE_MS. Returns when the registration is withdrawn.
+--- and has then stayed the same for STABLE_MS. Returns when the registration is withdrawn, or loses
+--- that option.
 ---@param registration dozor.coordinator.Registration
 function M.keep_balanced(registration)
   local name = registration.name
   local known_nodes = core.node()
   local due_at -- nil while the children are balanced
-  while me.registrations[name] == registration do
+  while me.registrations[name] == registration and registration.rebalance do
     local nodes = table.concat(peers.nodes_with(name, peers.is_open), " ")
     if nodes ~= known_nodes then
       known_nodes = nodes

@@ -1,6 +1,6 @@
 --- peers.lua - what the coordinators of a cluster know about each other. Each coordinator sends its profile
---- to all the others whenever it changes. The ids of a supervisor's children may be many and never change, so
---- they are sent only in a greeting and in the supervisor's first announcement.
+--- to all the others whenever it changes. The ids of a supervisor's children may be many, so they are sent
+--- only in a greeting, and in the first announcement after the supervisor's start or an update.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -22,6 +22,8 @@ local VERIFY_MS = 1000
 ---@field children table<string, dozor.coordinator.ChildInfo> the static children, by id; for a peer, a set
 ---@field order string[] the ids of the static children, in start order; not sent to peers
 ---@field is_announced? boolean
+---@field updated_at? number when an update last gave it a spec, in milliseconds since 1970
+---@field removed? table<string, true> the ids that updates have removed; not sent to peers
 ---@field template? dozor.coordinator.ChildInfo
 ---@field idle_timeout_ms? number
 ---@field max_children? integer
@@ -49,6 +51,8 @@ local VERIFY_MS = 1000
 ---@field is_hashed boolean the child's node selector is "hash"
 ---@field needs_nodes boolean|string see `needed_by` in expected_nodes.lua
 ---@field is_temporary boolean
+---@field has_inline_spec? boolean the child is a supervisor whose spec is part of this one
+---@field excludes_node? boolean its `where` or `node` excludes this node; known only after an update
 
 ---@class dozor.coordinator.Profile what a node announces about itself
 ---@field node string
@@ -134,7 +138,7 @@ local function outgoing_profile(is_greeting)
   profile.registrations = {}
   for name, registration in pairs(M.me.registrations) do
     local sent = util.merge({}, registration)
-    sent.order, sent.children = nil, nil
+    sent.order, sent.children, sent.removed = nil, nil, nil
     if is_greeting or not registration.is_announced then sent.children = util.set_of(registration.order) end
     profile.registrations[name] = sent
   end
@@ -166,6 +170,7 @@ local function inherit_children(profile, known)
     if not registration.children then
       local before = known and known.registrations[name]
       if not before or before.supervisor ~= registration.supervisor then return false end
+      if before.updated_at ~= registration.updated_at then return false end
       registration.children = before.children
     end
   end

@@ -205,10 +205,16 @@ end
 
 --- Requests the start of a unit until the unit runs or has failed once, and returns the error of that
 --- failure. Later attempts are left to scan.lua, which finds the unit by its record's desired state.
-local function start_once(registration, id, on_pause)
+---@param registration dozor.coordinator.Registration
+---@param id string|false
+---@param revives? true|"undo" see dozor.coordinator.Request
+---@param on_pause fun(cause: any) is called whenever the unit has to wait for a node or for its restart
+---@return dozor.Error? failure
+function M.start_once(registration, id, revives, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do
-    local request = { name = registration.name, id = id, origin = me.node }
+    if id and not registration.children[id] then break end -- an update has removed it
+    local request = { name = registration.name, id = id, origin = me.node, revives = revives }
     local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
     if not ok and outcome.code ~= "noproc" then failure = outcome end
     if not ok or outcome.kind == "running" then break end
@@ -320,7 +326,7 @@ local function start_static(registration, deadline)
         if failure and not spec_error then failures.note_start(units.key(registration.name, id), failure) end
         if left == 0 then tasks.wake(done) end
       end
-      count(start_once(registration, id, count))
+      count(M.start_once(registration, id, true, count))
     end)
   end
   if left > 0 then tasks.wait(done, deadline - core.now()) end
@@ -374,6 +380,18 @@ local function start_configured(registration)
   if failure then error(failure, 0) end
 end
 
+--- Starts the background work that the registration's spec needs.
+---@param registration dozor.coordinator.Registration
+---@param before table the fields of its previous spec, whose work continues
+function M.start_services(registration, before)
+  local function has_workflows(fields) return fields.template and fields.template.keep_ms end
+  if registration.kind == "units" then tasks.start(indexes.build, registration) end
+  if has_workflows(registration) and not has_workflows(before) then
+    tasks.start(expiry.watch, registration)
+  end
+  if registration.rebalance and not before.rebalance then tasks.start(mover.keep_balanced, registration) end
+end
+
 --- Adds a supervisor to this node's profile, and starts its static units. Returns false if the node has
 --- started that name already. Raises `name_taken` and `invalid_spec`.
 ---@param registration dozor.coordinator.Registration
@@ -397,9 +415,7 @@ function M.start_shared(registration)
   lease_driver.start()
   tasks.start(watch_stops, registration)
   scan.wake()
-  if registration.kind == "units" then tasks.start(indexes.build, registration) end
-  if registration.template and registration.template.keep_ms then tasks.start(expiry.watch, registration) end
-  if registration.rebalance then tasks.start(mover.keep_balanced, registration) end
+  M.start_services(registration, {})
   tasks.start(first_placement.watch, registration)
   if registration.start_deadline then
     start_configured(registration)

@@ -147,7 +147,12 @@ local function start(key, request, source)
   if ok and not outcome.retry_in_ms then return end_backoff(key) end
   if not me.registrations[request.name] or me.is_closed then return end
   if ok then return back_off(key, outcome.cause, source) end
-  back_off(key, outcome.code == "child_not_found" and unlisted(key) or outcome, source)
+  if outcome.code ~= "child_not_found" then return back_off(key, outcome, source) end
+
+  -- An update could not mark the record of a child that it removed while the child's node was down.
+  local removed = me.registrations[request.name].removed
+  if not (removed and removed[request.id]) then return back_off(key, unlisted(key), source) end
+  directory.locate("change", { name = request.name, id = request.id, change = "remove" })
 end
 
 --- A receiver that fails to start has no backoff here, because its messages are postponed in the store.

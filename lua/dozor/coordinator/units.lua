@@ -15,6 +15,7 @@ local path = require "dozor.runtime.path"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
+local shared_specs = require "dozor.routing.shared_specs"
 local specs = require "dozor.runtime.spec"
 local tasks = require "dozor.coordinator.tasks"
 
@@ -26,6 +27,7 @@ local MAX_CHILDREN = 100000
 --- A larger record is not sent along with the start, because thousands could fill the supervisor's mailbox.
 local MAX_ATTACHED_BYTES = 4096
 local ACTIVATION_STAY = core.constants().ACTIVATION_STAY
+local REMOVED, REMOVED_WHILE_STOPPED = shared_specs.REMOVED, shared_specs.REMOVED_WHILE_STOPPED
 local me = peers.me
 
 ---@class dozor.coordinator.Unit: dozor.coordinator.Claim
@@ -59,7 +61,9 @@ local me = peers.me
 ---@field only_if_running? boolean do not start the unit
 ---@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
 ---@field needs_process? boolean the request is for a message, so a process that has exited is of no use
----@field change? "terminate"|"stop"|"forget" for the operation "change"
+---@field revives? true|"undo" this node's spec lists the child, so start it even if an update has removed it
+---@field updated_at? number that of the registration whose selector has chosen the node
+---@field change? "terminate"|"stop"|"forget"|"remove" for the operation "change"
 ---@field to? string the only node that may start the unit
 ---@field is_move? boolean the unit was not on the node `to` at first, so it must not be restarted there
 ---@field origin? string the node that made the request
@@ -575,6 +579,15 @@ local function await_stop_check(unit)
   return true
 end
 
+--- Clears the mark of a child that an update has removed, if the request brings the child back.
+local function revive(unit, request, record)
+  if not (request.revives or request.with or request.is_manual) then return end
+  local stays_stopped = request.revives == "undo" and record.args == REMOVED_WHILE_STOPPED
+  record.desired_state = stays_stopped and "stopped"
+  record.args = false
+  set_desired_state(unit, record.desired_state, false)
+end
+
 --- Returns the same as `submit`. A static unit is marked before its start, so that a failed start is retried.
 --- A dynamic child is marked afterwards, so that a failed start leaves no trace. If its record is lost before
 --- that, nothing is returned, because no other node would take the child over.
@@ -582,6 +595,7 @@ local function claim_and_start(unit, request)
   if not await_stop_check(unit) then return { kind = "retry_later" } end
   local record, seen = acquire(unit, request.token, request.was_released)
   if not record then return { kind = "retry_now", seen = seen } end
+  if shared_specs.is_removed(record.args) then revive(unit, request, record) end
   if record.desired_state == "stopped" and not request.is_manual then
     M.fail(request, "noproc", "is stopped")
   end
@@ -633,6 +647,19 @@ local function make_always_on(unit, request)
   M.end_job(unit)
   if not ok and not IS_GONE[err.code] then error(err, 0) end
   return is_saved
+end
+
+--- Brings the record of a listed child in line with its spec, if an update has made the child temporary, or
+--- no longer temporary.
+---@param unit dozor.coordinator.Unit
+function M.refresh_mode(unit)
+  local function is_current() return not is_static(unit) or unit.mode == mode_of(unit, {}) end
+  if is_current() or not M.begin_job(unit, "set_desired_state") then return end
+  if not is_current() then
+    unit.mode = mode_of(unit, {})
+    save_mode(unit, {})
+  end
+  M.end_job(unit)
 end
 
 --- Returns the outcome for a unit that is running and has no job, or nil.
@@ -741,6 +768,13 @@ function changes.terminate(unit) return mark_finished(unit, true) end
 
 function changes.stop(unit) return set_desired_state(unit, "stopped", unit.args) end
 
+--- Keeps the state and the alarms, but nothing starts the child until a spec lists it again.
+function changes.remove(unit)
+  if shared_specs.is_removed(unit.args) then return true end
+  local mark = unit.desired_state == "stopped" and REMOVED_WHILE_STOPPED or REMOVED
+  return set_desired_state(unit, "stopped", mark)
+end
+
 --- A static child stays stopped until it is started by hand, and then begins with `init`.
 function changes.forget(unit)
   if not claims.erase(unit) then return false end
@@ -775,8 +809,11 @@ end
 
 --- Restarts the unit on this node, during a job. If the restart fails, the record keeps its desired state.
 ---@param unit dozor.coordinator.Unit
+---@param keeps_code? boolean do not load the behaviour's file again if it has changed
 ---@return dozor.Pid
-function M.restart(unit) return call_supervisor(unit, core_request.RESTART_CHILD, child_id(unit)) end
+function M.restart(unit, keeps_code)
+  return call_supervisor(unit, core_request.RESTART_CHILD, { id = child_id(unit), keeps_code = keeps_code })
+end
 
 --- Whether the unit's selector names this node.
 ---@param unit dozor.coordinator.Unit

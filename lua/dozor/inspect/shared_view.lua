@@ -3,7 +3,9 @@
 --- coordinator, and waits only briefly for the store.
 
 local core = require "dozor.core"
+local client = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
+local shared_specs = require "dozor.routing.shared_specs"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local errors = require "dozor.runtime.errors"
 local handover = require "dozor.coordinator.handover"
@@ -44,6 +46,13 @@ end
 
 local large_counts = {} -- the cached results of count_resting, by supervisor name
 
+--- Whether a record that is marked as stopped belongs to a child that an update has removed.
+local function is_removed(name, key)
+  local spec = shared_specs.get(name)
+  if not spec or spec.template or spec.children[paths.last(key)] then return false end
+  return shared_specs.is_removed((client.try("read", key) or {}).args)
+end
+
 --- Counts a supervisor's sleeping and stopped children in the store. Reads only the first page of records.
 local function count_resting(name)
   local known = large_counts[name]
@@ -55,7 +64,7 @@ local function count_resting(name)
     bytes = bytes + #(row.value or "")
     local is_free = not row.lease and not row.key:find("/", #root + 2, true)
     local has_data = row.value or row.alarm_at
-    if is_free and row.desired_state == "stopped" then
+    if is_free and row.desired_state == "stopped" and not is_removed(name, row.key) then
       counts.stopped = counts.stopped + 1
       if counts.stopped <= EXAMPLES then counts.stopped_ids[counts.stopped] = paths.last(row.key) end
     elseif is_free and has_data and not row.desired_state then
@@ -149,6 +158,9 @@ local function read_unit(unit, key, holders)
   unit.store_error = nil
   unit.has_record = record ~= nil
   unit.desired_state = record and record.desired_state
+  if unit.desired_state == "stopped" and unit.id and is_removed(unit.name, key) then
+    unit.desired_state = nil
+  end
   unit.alarms = record and record.alarms
   unit.is_claimed = lease ~= nil
   unit.holder = lease and holders[lease]

@@ -18,6 +18,15 @@ local M = {}
 ---@field children table<string, dozor.routing.SharedChild> the static children, by id
 ---@field template? dozor.routing.SharedChild
 
+--- The saved arguments of a child that an update has removed, whose record is marked as stopped. The second
+--- value is for a child that was stopped or had finished before, and that an undo must not start.
+M.REMOVED, M.REMOVED_WHILE_STOPPED = core.pack "removed", core.pack "removed while stopped"
+
+--- Whether a record's saved arguments show that an update has removed its child.
+---@param args string|false|nil
+---@return boolean
+function M.is_removed(args) return args == M.REMOVED or args == M.REMOVED_WHILE_STOPPED end
+
 local function summary_of(child) return { behavior = child.behavior, is_durable = child.is_durable } end
 
 ---@param registration dozor.coordinator.Registration

@@ -36,6 +36,7 @@ local function child_info(spec, child, found)
   info.needs_nodes = expected_nodes.needed_by(selector)
   local name = child.behavior
   if type(name) ~= "string" then
+    info.has_inline_spec = type(child.supervisor) == "table" or nil
     info.is_durable = false -- a function, a supervisor or a behaviour without a name
     return info
   end
@@ -90,10 +91,12 @@ local function needs_match(spec)
   return true
 end
 
-local function registration_of(spec, name, kind, supervisor)
-  local registration = { name = name, kind = kind, supervisor = supervisor, children = {}, order = {} }
-  registration.has_shared_store = client.shared()
-  registration.since = core.wall_ms()
+--- Returns the fields of a registration that come from its spec. coordinator/updates.lua lists them too.
+---@param spec table the result of `prepare`
+---@return dozor.coordinator.Registration
+function M.registration_of(spec)
+  local kind = kind_of(spec)
+  local registration = { name = spec.name, kind = kind, children = {}, order = {} }
   local found = {}
   for i, child in ipairs(spec.children or {}) do
     registration.order[i] = child.id
@@ -182,13 +185,24 @@ end
 ---@param get fun(name: string): any returns a behaviour or a spec
 function M.check_spec(spec, get) specs.each_child(spec, check_child, get) end
 
+--- Prepares a spec for a local supervisor.
+---@param given table
+---@param spec_name? string the name under which the spec is registered
+---@return table
+function M.prepare(given, spec_name)
+  local spec = specs.prepare(given, spec_name)
+  if kind_of(spec) ~= "units" then default_to_per_child(spec) end
+  return spec
+end
+
 --- See `supervisor.start_shared`.
 ---@param given table
 ---@param spec_name? string the name under which the spec is registered
 ---@param start_deadline? number for a config's supervisor: when to stop waiting for nodes and for the store
+---@param waits_until? number for any other: when to stop waiting for the expected nodes, at the latest
 ---@return string name
-function M.start_shared(given, spec_name, start_deadline)
-  local spec = specs.prepare(given, spec_name)
+function M.start_shared(given, spec_name, start_deadline, waits_until)
+  local spec = M.prepare(given, spec_name)
   local name = spec.name
   if name == nil then
     invalid("name", "supervisor.start_shared requires a name, which identifies the supervisor on all nodes")
@@ -203,13 +217,15 @@ function M.start_shared(given, spec_name, start_deadline)
   end
   specs.each_child(given, check_child)
   local coordinator_pid = coordinator.pid()
-  local kind = kind_of(spec)
-  if kind ~= "units" then default_to_per_child(spec) end
-  core.spawn_local_supervisor(spec, coordinator_pid, kind)
+  core.spawn_local_supervisor(spec, coordinator_pid, kind_of(spec))
   local supervisor = core.result()
-  local registration = registration_of(spec, name, kind, supervisor)
+  local registration = M.registration_of(spec)
+  registration.supervisor = supervisor
+  registration.has_shared_store = client.shared()
+  registration.since = core.wall_ms()
   registration.start_deadline = start_deadline
   registration.waits_until = start_deadline and expected_nodes.placement_deadline(start_deadline)
+    or waits_until
   local ok, is_new = pcall(coordinator.call, "start_shared", registration)
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
   if not ok then error(is_new, 0) end

@@ -49,6 +49,7 @@ local FLUSHES = {
   [M.TERMINATE_CHILD] = true,
   [M.RESTART_CHILD] = true,
   [M.STOP_CHILD] = true,
+  [M.UPDATE] = true,
 }
 
 local function send_and_wait(dest, code, value, timeout_ms, with_functions)

@@ -35,6 +35,35 @@ static void start_shared_replies_with_the_name_and_rejects_an_invalid_spec(void 
     assert_int_equal(start_shared(f, "5", NULL), ERR_ARGUMENT);
 }
 
+static int update(struct hosted *f, dz_process root, const char *spec, dz_reader *value)
+{
+    return hosted_wait(
+        f, dz_host_update_supervisor(f->host, root, hosted_value(f, spec), dz_future_done, f->future), value);
+}
+
+static void a_supervisor_is_updated_through_its_process_id_or_its_name(void **state)
+{
+#define STARTED(id) "{ name = \"started\", children = { { id = \"" id "\", behavior = \"ledger\" } } }"
+    struct hosted *f = *state;
+    dz_process root;
+    dz_reader value;
+    assert_int_equal(hosted_supervise(f, STARTED("a"), &root), 0);
+    assert_int_equal(call_number(f, "<@started/a>", "{ n = 5 }"), 5);
+
+    assert_int_equal(update(f, root, STARTED("b"), &value), 0);
+    assert_int_equal(call_number(f, "<@started/b>", "{ n = 1 }"), 1);
+    assert_int_equal(call_with(f, "<@started/a>", "{}", NULL, NULL), ERR_NOCHILD);
+
+    /* A removed child has kept its saved state. */
+    assert_int_equal(update(f, dz_host_supervisor(f->host, "started"), STARTED("a"), &value), 0);
+    assert_int_equal(call_number(f, "<@started/a>", "{}"), 5);
+
+    assert_int_equal(update(f, root, "{ children = {} }", &value), ERR_SPEC);
+    assert_string_equal(hosted_text(f, &value, "field"), "\"name\"");
+    assert_int_equal(update(f, root, "5", NULL), ERR_SPEC);
+#undef STARTED
+}
+
 static void casts_arrive_in_order_across_restarts_and_a_call_follows_them(void **state)
 {
     struct hosted *f = *state;
@@ -223,6 +252,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         LEDGER_TEST(address_string_matches_the_lua_format),
         LEDGER_TEST(start_shared_replies_with_the_name_and_rejects_an_invalid_spec),
+        LEDGER_TEST(a_supervisor_is_updated_through_its_process_id_or_its_name),
         LEDGER_TEST(casts_arrive_in_order_across_restarts_and_a_call_follows_them),
         LEDGER_TEST(send_to_an_address_reaches_the_info_callback),
         LEDGER_TEST(call_fails_with_the_same_errors_as_in_lua),

@@ -5,6 +5,7 @@
  *   cancel a
  *   stop a 5000 | stop a kill
  *   kill a                          the shutdown timeout has expired
+ *   plan a | update a | confirm a | undo a     requests to a nested supervisor
  *   timer 500 | timer off           restart timers only
  *   ready
  *   reply 1 ok [a] | reply 1 <code> [cause]
@@ -52,6 +53,7 @@ struct world_start {
     char id[32];
     uint32_t node;
     uint64_t root_epoch;
+    bool fresh;
     bool open;
     bool cancelled;
 };
@@ -71,7 +73,8 @@ struct world {
     struct pid preparing[WORLD_PROCS]; /* the processes of all PREPARE actions, in order */
     uint32_t prepare_count;
     uint32_t prepare_next;
-    uint64_t asked; /* token of the last SELECT */
+    uint64_t asked;  /* token of the last SELECT */
+    uint64_t nested; /* token of the last UPDATE_NESTED */
     struct sup_nodes port;
     struct candidate nodes[WORLD_NODES];
     uint32_t node_count;
@@ -90,6 +93,7 @@ struct world {
     bool ready;
     bool exited;
     uint32_t replies;
+    struct buf value; /* of the last successful reply to an update */
 };
 
 static const struct sup_failure world_lacks = {.code = ERR_NOBEHAVIOR, .declined = true};
@@ -160,6 +164,11 @@ static inline void world_reply(struct world *w, const struct sup_reply *r)
     char cause[256] = "";
     struct read value;
     w->replies++;
+    if (r->value) {
+        assert_int_equal(term_check(r->value, r->value_len, 0), 0);
+        buf_clear(&w->value);
+        buf_append(&w->value, r->value, r->value_len);
+    }
     if (r->code == 0) {
         world_line(w, r->child_id ? "reply %d ok %s" : "reply %d ok", (int)r->requester, r->child_id);
         return;
@@ -178,7 +187,8 @@ static inline void world_take_start(struct world *w, const struct sup_start *a)
     /* A child must never have two processes. */
     assert_null(world_find(w, a->child_id));
     struct world_start *s = &w->starts[w->start_count++];
-    *s = (struct world_start){.token = a->token, .node = a->node, .root_epoch = a->root_epoch, .open = true};
+    *s = (struct world_start){
+        .token = a->token, .node = a->node, .root_epoch = a->root_epoch, .fresh = a->fresh, .open = true};
     snprintf(s->id, sizeof s->id, "%s", a->child_id);
     world_line(w, "start %s@%u", a->child_id, a->node);
 }
@@ -219,6 +229,19 @@ static inline void world_unit(struct world *w, const struct sup_unit *u)
         world_line(w, "unit %s restarting %d %s", u->child_id, (int)u->retry_in_ms, reason);
     else
         world_line(w, "unit %s ended %s", u->child_id, reason);
+}
+
+static inline void world_nested(struct world *w, const struct sup_nested_update *a)
+{
+    const char *step = "update";
+    if (read_field_is_true(a->term, a->len, "dry_run"))
+        step = "plan";
+    else if (read_field_is_true(a->term, a->len, "confirm"))
+        step = "confirm";
+    else if (read_field_is_true(a->term, a->len, "undo"))
+        step = "undo";
+    assert_int_equal(term_check(a->term, a->len, TERM_ALLOW_FUNCTIONS), 0);
+    world_line(w, "%s %s", step, world_proc_of(w, a->pid)->id);
 }
 
 static inline void world_cancel(struct world *w, uint64_t token)
@@ -275,6 +298,10 @@ static inline void world_drain(struct world *w)
         case SUP_PREPARE:
             for (uint32_t i = 0; i < a->as.prepare.count; i++)
                 w->preparing[w->prepare_count++] = a->as.prepare.pids[i];
+            break;
+        case SUP_UPDATE_NESTED:
+            w->nested = a->as.nested.token;
+            world_nested(w, &a->as.nested);
             break;
         case SUP_STOP:
             world_take_stop(w, &a->as.stop);
@@ -481,6 +508,7 @@ static inline void world_delete(struct world *w)
 {
     sup_delete(w->sup);
     buf_fini(&w->trace);
+    buf_fini(&w->value);
     free(w);
 }
 
@@ -559,6 +587,37 @@ static inline void world_stop(struct world *w, uint64_t who, const char *reason)
 {
     struct buf term = literal(reason);
     sup_stop(w->sup, w->now, who, term.data, term.len);
+    world_run(w);
+    buf_fini(&term);
+}
+
+/* Sends an update as requester 1. `outdated` has the ids of children, each a single letter. */
+static inline void world_request_update(struct world *w, const char *fields, const char *outdated)
+{
+    struct pid pids[8];
+    struct buf text;
+    size_t count = strlen(outdated);
+    buf_init(&text);
+    buf_printf(&text, "{ is_internal = true, %s outdated = {", fields);
+    for (size_t i = 0; i < count; i++) {
+        pids[i] = world_find(w, (char[]){outdated[i], 0})->pid;
+        buf_printf(&text, "\"pid of %c\",", outdated[i]);
+    }
+    buf_append(&text, "} }", 4);
+
+    struct buf term = literal((const char *)text.data);
+    sup_update(w->sup, w->now, 1, &(struct sup_update_request){term.data, term.len, pids, count, "sup"});
+    buf_fini(&term);
+    buf_fini(&text);
+    world_run(w);
+}
+
+#define WORLD_UPDATE(w, spec, more) world_request_update(w, "spec = " spec ", " more, "")
+
+static inline void world_nested_reply(struct world *w, bool is_error, const char *value)
+{
+    struct buf term = literal(value);
+    sup_nested_replied(w->sup, w->now, w->nested, is_error, term.data, term.len);
     world_run(w);
     buf_fini(&term);
 }

@@ -1,0 +1,540 @@
+#include "supervisor/machine/plan.h"
+
+#include <stdio.h>
+#include <string.h>
+#include "base/err.h"
+#include "base/hash.h"
+#include "supervisor/machine/children.h"
+#include "term/build.h"
+#include "term/digest.h"
+
+#define NO_POSITION SIZE_MAX
+
+struct plan {
+    struct sup *s;
+    const struct sup_spec *from, *to;
+    uint64_t from_template, to_template; /* the digests of the templates */
+    struct map outdated;                 /* a child's address -> its encoded pid in the request */
+    size_t first;                        /* the first position in the new order at which something changes */
+    const char *cause;                   /* the id of the child that changes there */
+    const char *reordered;               /* the first child that has changed places with another, or NULL */
+};
+
+/* --- comparing specs --- */
+
+static uint64_t add_number(uint64_t digest, uint64_t number)
+{
+    return hash_mix(hash_mix(digest + 1) ^ number);
+}
+
+static uint64_t add_text(uint64_t digest, const char *text)
+{
+    return add_number(digest, text ? hash_fnv64(text, strlen(text)) : 0);
+}
+
+static uint64_t add_function(uint64_t digest, const struct sup_function *f)
+{
+    return add_number(add_number(add_number(digest, f->worker), f->generation), f->number);
+}
+
+uint64_t plan_digest(const struct child_spec *c)
+{
+    uint64_t digest = add_number(digest_of(c->args, c->args_len), c->kind);
+    digest = add_function(add_text(digest, c->what), &c->function);
+    digest = add_text(add_text(digest, c->name), c->global_name);
+    digest = add_number(add_number(digest, c->mailbox_messages), c->mailbox_bytes);
+    return add_number(digest, c->own_worker);
+}
+
+static bool is_same_term(const uint8_t *a, size_t a_len, const uint8_t *b, size_t b_len)
+{
+    if (a == NULL || b == NULL)
+        return a == b;
+    return (a_len == b_len && memcmp(a, b, a_len) == 0) || digest_of(a, a_len) == digest_of(b, b_len);
+}
+
+bool plan_is_same_source(const struct child_spec *a, const struct child_spec *b)
+{
+    return a == b || is_same_term(a->source, a->source_len, b->source, b->source_len);
+}
+
+static bool is_same_text(const char *a, const char *b)
+{
+    return a && b ? strcmp(a, b) == 0 : a == b;
+}
+
+static bool is_same_limit(const struct dz_selector *a, const struct dz_selector *b)
+{
+    return is_same_text(a->kind == SELECT_NODE ? a->name : NULL, b->kind == SELECT_NODE ? b->name : NULL) &&
+           is_same_term(a->where.data, a->where.len, b->where.data, b->where.len);
+}
+
+static bool is_same_selector(const struct dz_selector *a, const struct dz_selector *b)
+{
+    return a->kind == b->kind && is_same_text(a->name, b->name) && is_same_limit(a, b) &&
+           add_function(0, &a->function) == add_function(0, &b->function);
+}
+
+const struct child_spec *plan_listed(const struct sup_spec *spec, const char *id)
+{
+    return smap_get(&spec->by_id, id, strlen(id));
+}
+
+const struct child_spec *plan_spec_of(const struct sup_spec *to, const struct sup_child *c)
+{
+    if (c->own_spec != NULL)
+        return c->own_spec;
+    return to->child_template ? to->child_template : plan_listed(to, c->id);
+}
+
+static struct sup_child *record_of(const struct sup *s, const struct child_spec *spec)
+{
+    return children_find(s, spec->id, strlen(spec->id));
+}
+
+bool plan_adds(const struct sup *s, const struct child_spec *spec)
+{
+    /* A child of the running spec that has no record has finished, or was terminated. */
+    if (plan_listed(s->spec, spec->id) || record_of(s, spec))
+        return false;
+    if (!s->update.is_undo)
+        return true;
+    return spec->restart != TEMPORARY && !smap_get(&s->update.ended, spec->id, strlen(spec->id));
+}
+
+/* --- refusals --- */
+
+static bool refuse(const struct sup *s, struct field_error *error, const char *field, const char *text)
+{
+    error->code = ERR_SPEC;
+    snprintf(error->field, sizeof error->field, "%s", field);
+    snprintf(error->message, sizeof error->message, "%s: %s (supervisor %s%s%s)", field, text, s->id,
+             error->child_id[0] ? ", child " : "", error->child_id);
+    return true;
+}
+
+static bool has_template(const struct sup_spec *spec)
+{
+    return (spec->role == ROLE_TREE_UNIT ? spec->children[0].supervisor : spec)->child_template != NULL;
+}
+
+bool plan_refuses(const struct sup *s, const struct sup_spec *to, struct field_error *error)
+{
+    memset(error, 0, sizeof *error);
+    if (!is_same_text(s->spec->name, to->name))
+        return refuse(s, error, "name", "an update cannot change the name of a supervisor; keep the name");
+    if (has_template(s->spec) != has_template(to))
+        return refuse(s, error, "child_template",
+                      "an update cannot change to or from a template; start another supervisor instead");
+
+    for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        const struct child_spec *next = c->own_spec ? plan_listed(to, c->id) : NULL;
+        const struct child_spec *old = next ? plan_listed(s->spec, c->id) : NULL;
+        /* A listed child may have been terminated and added again. That matters only if its spec changes. */
+        if (next == NULL || (old != NULL && plan_is_same_source(old, next)))
+            continue;
+        snprintf(error->child_id, sizeof error->child_id, "%s", c->id);
+        return refuse(s, error, "children",
+                      "a child with this id was added at run time; terminate it first, or use another id");
+    }
+    return false;
+}
+
+/* --- nodes --- */
+
+/* Returns the node on which the child runs or last ran, or NULL. The result is valid until the next event. */
+static const struct candidate *node_of(const struct sup *s, const struct sup_child *c)
+{
+    const struct candidate *nodes;
+    size_t count = s->candidates->get(s->candidates, &nodes);
+    if (c->at.local || c->unit != NULL)
+        return &nodes[0];
+    for (size_t i = 0; i < count && c->at.node != SUP_NO_NODE; i++)
+        if (hash_fnv64(nodes[i].id, strlen(nodes[i].id)) == c->at.node_hash)
+            return &nodes[i];
+    return NULL;
+}
+
+bool plan_is_misplaced(const struct sup *s, const struct sup_child *c, const struct child_spec *next)
+{
+    const struct dz_selector *selector = sup_spec_selector(s->update.to, next);
+    if (next->function_at != NULL && c->at.node != SUP_NO_NODE && !c->at.local)
+        return true;
+    /* A child that restart_child has moved against an unchanged selector stays where it is. */
+    if (!c->update.is_misplaced && is_same_limit(sup_spec_selector(s->spec, c->spec), selector))
+        return false;
+
+    const struct candidate *node = node_of(s, c);
+    if (node == NULL)
+        return false;
+    if (selector->kind == SELECT_NODE)
+        return !selector_names_node(selector, node->id);
+    return !selector_matches(selector, node);
+}
+
+/* Returns why no node can run the child, or NULL. A selector function is not called. */
+static const char *pending_cause(const struct plan *p, const char *id, const struct child_spec *spec,
+                                 char text[SELECTOR_CAUSE_MAX])
+{
+    const struct dz_selector *selector = sup_spec_selector(p->to, spec);
+    const struct sup_child *c = children_find(p->s, id, strlen(id));
+    struct selector_query q = {.child_id = id, .excluded = SUP_NO_NODE, .where = selector->where};
+    const char *cause = NULL;
+    q.pinned_to = c ? c->pinned_to : 0;
+    q.count = p->s->candidates->get(p->s->candidates, &q.nodes);
+    if (selector_choose(selector, &q, &(uint64_t){0}, 0, &(size_t){0}, &cause) != ERR_NONODE)
+        return NULL;
+    return selector_is_unmatched(&q, text) ? text : cause;
+}
+
+/* --- what happens to each child --- */
+
+/* True if the child's process was started with other fields than `next` has. */
+static bool has_old_fields(const struct plan *p, const struct sup_child *c, const struct child_spec *next)
+{
+    uint64_t started_as = c->update.started_as;
+    if (p->to->child_template)
+        return (started_as ? started_as : p->from_template) != p->to_template;
+    if (started_as == 0 && plan_is_same_source(c->spec, next))
+        return false;
+    return (started_as ? started_as : plan_digest(c->spec)) != plan_digest(next);
+}
+
+/* True if the new spec of a child applies to its running process. */
+static bool takes_spec(const struct plan *p)
+{
+    const struct sup_update *u = &p->s->update;
+    return u->has_spec && (p->to->child_template == NULL || (u->reload != 0 && !u->keeps_templates));
+}
+
+static bool must_move(const struct plan *p, const struct sup_child *c, const struct child_spec *next)
+{
+    bool is_by_supervisor = p->s->update.has_spec && !(next->given & GIVEN_SELECTOR) && !next->function_at;
+    return (takes_spec(p) || is_by_supervisor) && plan_is_misplaced(p->s, c, next);
+}
+
+static enum child_change nested_change(const struct plan *p, const struct sup_child *c,
+                                       const struct child_spec *next, bool can_take_spec)
+{
+    const struct sup_update *u = &p->s->update;
+    if (!c->is_supervisor || c->phase != IS_RUNNING)
+        return CHANGE_NONE;
+
+    /* An earlier reload may have ended before it reached this child, so a reload does not rely on c->spec. */
+    bool may_differ = u->reload != 0 || c->unit != NULL || !plan_is_same_source(c->spec, next);
+    if (can_take_spec && next->supervisor != NULL && c->own_spec == NULL && may_differ)
+        return CHANGE_NESTED_SPEC;
+    return u->outdated_count > 0 || (u->is_undo && u->reload != 0) ? CHANGE_NESTED_CODE : CHANGE_NONE;
+}
+
+/* Returns the child's change, leaving aside its siblings. */
+static enum child_change own_change(const struct plan *p, const struct sup_child *c)
+{
+    const struct child_spec *next = plan_spec_of(p->to, c);
+    if (next == NULL)
+        return CHANGE_REMOVE;
+    if (!plan_is_active(c))
+        return CHANGE_NONE;
+
+    bool has_changed = (takes_spec(p) && has_old_fields(p, c, next)) || must_move(p, c, next);
+    bool is_due = has_changed || (p->s->update.is_undo && c->update.has_failed);
+    bool is_outdated = map_get(&p->outdated, (uintptr_t)c) != NULL;
+    if ((is_due || is_outdated) && !plan_is_job(c, next)) {
+        bool is_alone = strategy_scope_of(p->to->strategy) == SCOPE_SELF;
+        return is_alone && (p->to->child_template || !is_due) ? CHANGE_RESTART_IN_TURN : CHANGE_RESTART;
+    }
+
+    bool may_find_node = c->phase == IS_UNPLACED && !is_same_selector(sup_spec_selector(p->from, c->spec),
+                                                                      sup_spec_selector(p->to, next));
+    if (may_find_node || (child_will_restart(c) && next->restart == TEMPORARY))
+        return CHANGE_RETRY;
+    return nested_change(p, c, next, takes_spec(p) && !has_changed);
+}
+
+static void note_change(struct plan *p, size_t position, const char *id)
+{
+    if (position >= p->first)
+        return;
+    p->first = position;
+    p->cause = id;
+}
+
+static void compare_orders(struct plan *p)
+{
+    const struct sup_spec *from = p->from, *to = p->to;
+    size_t i = 0;
+    while (i < from->child_count && i < to->child_count && !strcmp(from->children[i].id, to->children[i].id))
+        i++;
+
+    if (i < from->child_count && !plan_listed(to, from->children[i].id)) {
+        note_change(p, i, from->children[i].id);
+    } else if (i < to->child_count) {
+        note_change(p, i, to->children[i].id);
+        p->reordered = plan_listed(from, p->cause) ? p->cause : NULL;
+    }
+}
+
+/* The children that were added at run time follow the listed ones. */
+static size_t position_of(const struct plan *p, const struct sup_child *c)
+{
+    if (c->own_spec != NULL || p->to->child_template != NULL)
+        return p->to->child_count + (size_t)c->seq;
+    return (size_t)(plan_listed(p->to, c->id) - p->to->children);
+}
+
+static bool is_taken_along(const struct plan *p, const struct sup_child *c)
+{
+    enum strategy_scope scope = strategy_scope_of(p->to->strategy);
+    if (scope == SCOPE_SELF || p->first == NO_POSITION || !plan_is_active(c) ||
+        c->update.change >= CHANGE_RESTART)
+        return false;
+    return scope == SCOPE_ALL || position_of(p, c) >= p->first;
+}
+
+/* --- the list of changes --- */
+
+static const char *const supervisor_fields[] = {"strategy",        "node_selector", "restart_intensity",
+                                                "auto_shutdown",   "keep_ids_ms",   "max_children",
+                                                "idle_timeout_ms", "rebalance",     NULL};
+static const char *const child_fields[] = {"behavior",
+                                           "supervisor",
+                                           "start",
+                                           "args",
+                                           "name",
+                                           "global",
+                                           "own_worker",
+                                           "mailbox_limit",
+                                           "node_selector",
+                                           "restart",
+                                           "backoff",
+                                           "start_timeout_ms",
+                                           "shutdown_timeout_ms",
+                                           "significant",
+                                           NULL};
+
+/* One entry of the list, whose number of keys is known only at the end. */
+struct entry {
+    struct buf bytes, fields;
+    struct build b;
+    uint32_t key_count, field_count;
+};
+
+static void put_text(struct entry *e, const char *key, const char *text)
+{
+    if (text == NULL)
+        return;
+    build_kstring(&e->b, key, text);
+    e->key_count++;
+}
+
+static void put_flag(struct entry *e, const char *key, bool is_set)
+{
+    if (!is_set)
+        return;
+    build_kbool(&e->b, key, true);
+    e->key_count++;
+}
+
+static void begin_entry(const struct plan *p, struct entry *e, const char *id)
+{
+    memset(e, 0, sizeof *e);
+    build_init(&e->b, &e->bytes);
+    put_text(e, "supervisor", p->s->update.path);
+    put_text(e, "id", id);
+}
+
+/* Adds the entry to the list, unless `action` is NULL. */
+static void end_entry(const struct plan *p, struct entry *e, const char *action)
+{
+    struct sup_update *u = &p->s->update;
+    if (action != NULL) {
+        build_map(&u->changes, e->key_count + 2);
+        build_kstring(&u->changes, "action", action);
+        build_raw(&u->changes, e->bytes.data, e->bytes.len);
+        build_key(&u->changes, "fields");
+        build_array(&u->changes, e->field_count);
+        if (e->field_count > 0)
+            build_raw(&u->changes, e->fields.data, e->fields.len);
+        u->change_count++;
+    }
+    u->changes.err = u->changes.err ? u->changes.err : build_done(&e->b);
+    buf_fini(&e->bytes);
+    buf_fini(&e->fields);
+}
+
+static struct read field_of(const uint8_t *source, size_t len, const char *name)
+{
+    struct read value = {NULL, NULL};
+    return read_find(source, len, name, &value) ? value : (struct read){NULL, NULL};
+}
+
+static size_t len_of(struct read r)
+{
+    return r.at ? (size_t)(r.end - r.at) : 0;
+}
+
+static void put_field(struct entry *e, const char *name, struct read old, struct read next)
+{
+    struct build b;
+    if (is_same_term(old.at, len_of(old), next.at, len_of(next)))
+        return;
+    build_init(&b, &e->fields);
+    build_map(&b, 1u + (old.at != NULL) + (next.at != NULL));
+    build_kstring(&b, "field", name);
+    if (old.at != NULL) {
+        build_key(&b, "old");
+        spec_copy_plain(&b, &old);
+    }
+    if (next.at != NULL) {
+        build_key(&b, "new");
+        spec_copy_plain(&b, &next);
+    }
+    e->b.err = e->b.err ? e->b.err : build_done(&b);
+    e->field_count++;
+}
+
+static void put_child_fields(const struct plan *p, struct entry *e, const struct child_spec *old,
+                             const struct child_spec *next)
+{
+    if (p->to->role == ROLE_TREE_UNIT || plan_is_same_source(old, next))
+        return;
+    /* A nested supervisor reports its own changes. Nobody else does so for a template. */
+    bool is_nested = old->supervisor && next->supervisor && p->to->child_template == NULL;
+    for (const char *const *name = child_fields; *name != NULL; name++)
+        if (!is_nested || strcmp(*name, "supervisor") != 0)
+            put_field(e, *name, field_of(old->source, old->source_len, *name),
+                      field_of(next->source, next->source_len, *name));
+}
+
+static void describe_supervisor(const struct plan *p)
+{
+    const struct sup_spec *from = p->from, *to = p->to;
+    struct entry e;
+    if (from == to || to->role == ROLE_TREE_UNIT)
+        return;
+    begin_entry(p, &e, NULL);
+    for (const char *const *name = supervisor_fields; *name != NULL; name++)
+        put_field(&e, *name, field_of(from->source, from->source_len, *name),
+                  field_of(to->source, to->source_len, *name));
+    end_entry(p, &e, e.field_count > 0 ? "apply" : NULL);
+    if (to->child_template == NULL)
+        return;
+
+    begin_entry(p, &e, "*");
+    put_flag(&e, "is_template", true);
+    put_child_fields(p, &e, from->child_template, to->child_template);
+    end_entry(p, &e, e.field_count > 0 ? "apply" : NULL);
+}
+
+static const char *action_of(const struct plan *p, const struct sup_child *c, const struct child_spec *next)
+{
+    enum child_change change = c->update.change;
+    if (change == CHANGE_REMOVE || (change >= CHANGE_RETRY && plan_is_job(c, next)))
+        return "stop";
+    if (change >= CHANGE_RETRY)
+        return child_has_process(c) || change != CHANGE_RETRY ? "restart" : "start";
+    return change != CHANGE_NONE && sup_is_local_supervisor(p->s) ? "nested" : NULL;
+}
+
+static void describe_child(const struct plan *p, const struct sup_child *c, const char *because)
+{
+    const struct child_spec *next = plan_spec_of(p->to, c), *spec = next ? next : c->spec;
+    const struct read *pid = map_get(&p->outdated, (uintptr_t)c);
+    const char *action = action_of(p, c, next);
+    bool is_reordered = is_same_text(p->reordered, c->id), is_templated = p->to->child_template != NULL;
+    bool has_new_source = next != NULL && !is_templated && !plan_is_same_source(c->spec, next);
+    if (action == NULL && pid == NULL && !is_reordered && !has_new_source)
+        return;
+
+    char cause[SELECTOR_CAUSE_MAX];
+    struct entry e;
+    bool restarts = next != NULL && c->update.change >= CHANGE_RETRY && !plan_is_job(c, next);
+    bool moves = restarts && must_move(p, c, next);
+    begin_entry(p, &e, c->id);
+    if (has_new_source)
+        put_child_fields(p, &e, c->spec, next);
+    if (pid != NULL) {
+        build_kraw(&e.b, "outdated", pid->at, len_of(*pid));
+        e.key_count++;
+    }
+    const struct candidate *node = child_has_process(c) ? node_of(p->s, c) : NULL;
+    put_text(&e, "node", node ? node->id : NULL);
+    put_text(&e, "behavior", spec->what);
+    put_text(&e, "because", is_reordered ? NULL : because);
+    put_text(&e, "pending",
+             moves || (restarts && c->phase == IS_UNPLACED) ? pending_cause(p, c->id, next, cause) : NULL);
+    put_flag(&e, "moves", moves);
+    put_flag(&e, "reordered", is_reordered);
+    put_flag(&e, "old_template", restarts && is_templated && takes_spec(p) && has_old_fields(p, c, next));
+    put_flag(&e, "is_job", plan_is_job(c, spec) && child_has_process(c));
+    end_entry(p, &e, action ? action : e.field_count > 0 || pid || is_reordered ? "apply" : NULL);
+}
+
+/* Describes the listed children that have no record here. */
+static void describe_absent(const struct plan *p)
+{
+    char cause[SELECTOR_CAUSE_MAX];
+    struct entry e;
+    for (size_t i = 0; i < p->to->child_count; i++) {
+        const struct child_spec *next = &p->to->children[i], *old = plan_listed(p->from, next->id);
+        if (record_of(p->s, next) != NULL)
+            continue;
+        bool is_added = plan_adds(p->s, next), is_reordered = is_same_text(p->reordered, next->id);
+        begin_entry(p, &e, next->id);
+        put_text(&e, "behavior", next->what);
+        put_text(&e, "pending", is_added ? pending_cause(p, next->id, next, cause) : NULL);
+        put_flag(&e, "reordered", is_reordered);
+        if (old != NULL)
+            put_child_fields(p, &e, old, next);
+        end_entry(p, &e, is_added ? "start" : e.field_count > 0 || is_reordered ? "apply" : NULL);
+    }
+
+    for (size_t i = 0; i < p->from->child_count; i++) {
+        const struct child_spec *old = &p->from->children[i];
+        if (plan_listed(p->to, old->id) != NULL)
+            continue;
+        const struct sup_child *c = record_of(p->s, old);
+        begin_entry(p, &e, old->id);
+        put_text(&e, "behavior", old->what);
+        end_entry(p, &e, c == NULL ? "stop" : c->own_spec ? "apply" : NULL);
+    }
+}
+
+/* --- the plan --- */
+
+void plan_make(struct sup *s, bool describes)
+{
+    struct sup_update *u = &s->update;
+    struct plan p = {.s = s, .from = s->spec, .to = u->to, .first = NO_POSITION};
+    if (p.to->child_template != NULL) {
+        p.from_template = plan_digest(p.from->child_template);
+        p.to_template = plan_digest(p.to->child_template);
+    }
+    map_init(&p.outdated);
+    for (size_t i = 0; i < u->outdated_count; i++) {
+        const struct sup_child *c = children_by_pid(s, u->outdated[i].pid);
+        if (c != NULL)
+            map_put_must(&p.outdated, (uintptr_t)c, &u->outdated[i].term);
+    }
+
+    compare_orders(&p);
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        c->update.change = own_change(&p, c);
+        c->update.has_nested_spec = c->update.change == CHANGE_NESTED_SPEC;
+        if (c->update.change == CHANGE_RESTART)
+            note_change(&p, position_of(&p, c), c->id);
+    }
+
+    if (describes)
+        describe_supervisor(&p);
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        bool is_along = is_taken_along(&p, c);
+        if (is_along)
+            c->update.change = CHANGE_RESTART;
+        if (describes)
+            describe_child(&p, c, is_along ? p.cause : NULL);
+    }
+    if (describes)
+        describe_absent(&p);
+    map_fini(&p.outdated);
+}

@@ -1,0 +1,711 @@
+#include "supervisor/machine/update.h"
+
+#include <string.h>
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/err.h"
+#include "supervisor/machine/args.h"
+#include "supervisor/machine/children.h"
+#include "supervisor/machine/loss.h"
+#include "supervisor/machine/place.h"
+#include "supervisor/machine/plan.h"
+#include "supervisor/machine/report.h"
+#include "supervisor/machine/requests.h"
+#include "supervisor/machine/restart.h"
+#include "term/digest.h"
+
+/* The values of sup_update.ended. Only their addresses matter. */
+static char was_held, had_finished, had_no_record;
+
+/* --- the lifetime of specs --- */
+
+static bool is_needed(const struct sup *s, const struct sup_spec *spec)
+{
+    if (spec == s->spec || spec == s->update.previous)
+        return true;
+    for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+        if (c->update.uses_functions_of == spec || (c->unit && c->spec == plan_listed(spec, c->id)))
+            return true;
+    return false;
+}
+
+/* The functions in a spec from the parent are retained for the root, which releases them. */
+static void release_functions(struct sup *s, const uint8_t *term, size_t len)
+{
+    if (s->update.is_nested)
+        return;
+    struct sup_blob functions = requests_functions_in(term, len);
+    report_release(s, &functions);
+    report_own(s, functions.data);
+}
+
+static void drop_unused_specs(struct sup *s)
+{
+    struct sup_spec **link = &s->update.specs, *spec;
+    while ((spec = *link) != NULL) {
+        if (is_needed(s, spec)) {
+            link = &spec->older;
+            continue;
+        }
+        const struct sup_spec *given = spec->role == ROLE_TREE_UNIT ? spec->children[0].supervisor : spec;
+        if (given->function_at != NULL)
+            release_functions(s, given->source, given->source_len);
+        *link = spec->older;
+        spec->older = s->update.dropped;
+        s->update.dropped = spec;
+    }
+}
+
+static void delete_specs(struct sup_spec **list)
+{
+    struct sup_spec *spec;
+    while ((spec = *list) != NULL) {
+        *list = spec->older;
+        sup_spec_delete(spec);
+    }
+}
+
+void update_free_dropped(struct sup *s)
+{
+    delete_specs(&s->update.dropped);
+}
+
+static void forget_request(struct sup_update *u)
+{
+    sup_blob_clear(&u->request);
+    sup_blob_clear(&u->error);
+    buf_fini(&u->change_bytes);
+    mem_free(u->outdated);
+    mem_free(u->path);
+    u->outdated = NULL;
+    u->path = NULL;
+}
+
+void update_fini(struct sup *s)
+{
+    forget_request(&s->update);
+    sup_blob_clear(&s->update.crash);
+    smap_fini(&s->update.ended);
+    delete_specs(&s->update.dropped);
+    delete_specs(&s->update.specs);
+}
+
+/* --- taking the new spec --- */
+
+/* Adds a child that has no process to those that the update starts. */
+static void park(struct sup *s, struct sup_child *c)
+{
+    if (!plan_is_active(c))
+        return;
+    children_forget_plans(s, c);
+    children_set_phase(s, c, IS_IN_GROUP);
+    children_set_status(s, c, CHILD_RESTARTING);
+}
+
+/* `template_digest` is that of the running template, or 0. */
+static void give_spec(struct sup *s, struct sup_child *c, const struct child_spec *next,
+                      uint64_t template_digest)
+{
+    const struct child_spec *old = c->spec;
+    c->update.is_misplaced = plan_is_misplaced(s, c, next);
+    if (!plan_is_same_source(old, next)) {
+        if (c->update.started_as == 0)
+            c->update.started_as = template_digest ? template_digest : plan_digest(old);
+        if (old->supervisor != NULL && c->phase >= IS_STARTING && c->update.uses_functions_of == NULL)
+            c->update.uses_functions_of = s->spec;
+        if (template_digest != 0) {
+            uint8_t *args = report_own(s, c->args.data);
+            c->args.data =
+                args_replace_base(args, &c->args.len, old->args, old->args_len, next->args, next->args_len);
+        }
+    }
+    if (c->update.change == CHANGE_NESTED_SPEC)
+        c->update.uses_functions_of = NULL;
+    children_set_spec(s, c, next);
+}
+
+/* Remembers the removed children that an undo must not start. */
+static void remember_ended(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    smap_fini(&u->ended);
+    smap_init(&u->ended);
+    for (size_t i = 0; i < s->spec->child_count; i++) {
+        const char *id = s->spec->children[i].id;
+        const struct sup_child *c = children_find(s, id, strlen(id));
+        if (plan_listed(u->to, id) || (c != NULL && plan_is_active(c)))
+            continue;
+        /* If memory runs out, an undo starts the child. */
+        (void)smap_put(&u->ended, id, strlen(id),
+                       !c                    ? &had_no_record
+                       : c->phase == IS_HELD ? &was_held
+                                             : &had_finished);
+    }
+}
+
+/* Returns the record of a listed child, which is created if the update adds the child. May return NULL. */
+static struct sup_child *record_for(struct sup *s, const struct child_spec *spec)
+{
+    struct sup_update *u = &s->update;
+    struct sup_child *c = children_find(s, spec->id, strlen(spec->id));
+    if (c != NULL || plan_listed(s->spec, spec->id))
+        return c;
+
+    const char *ended = u->is_undo ? smap_get(&u->ended, spec->id, strlen(spec->id)) : NULL;
+    bool starts = plan_adds(s, spec);
+    if (!starts && ended != &was_held && ended != &had_finished)
+        return NULL;
+    c = children_add(s, spec->id, spec);
+    if (c == NULL) {
+        if (u->error.data == NULL)
+            u->code =
+                report_start_error(s, NULL, &(struct sup_failure){.code = ERR_NOMEM, .own = true}, &u->error);
+    } else if (starts) {
+        children_set_status(s, c, CHILD_STARTING);
+        park(s, c);
+    } else if (ended == &was_held) {
+        children_set_phase(s, c, IS_HELD);
+    }
+    return c;
+}
+
+/* Orders the children: the removed ones, the listed ones, and then those that were added at run time. */
+static void arrange_children(struct sup *s)
+{
+    const struct sup_spec *to = s->update.to;
+    uint64_t first_listed = s->next_seq;
+    for (size_t i = 0; i < to->child_count; i++) {
+        struct sup_child *c = record_for(s, &to->children[i]);
+        if (c != NULL && c->own_spec == NULL)
+            children_move_last(s, c);
+    }
+    for (struct sup_child *c = children_first(s), *next; c != NULL && c->seq < first_listed; c = next) {
+        next = children_next(s, c);
+        if (c->own_spec != NULL)
+            children_move_last(s, c);
+    }
+}
+
+static void take_spec(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    struct sup_spec *to = u->to;
+    if (to == s->spec)
+        return;
+
+    uint64_t template_digest = to->child_template ? plan_digest(s->spec->child_template) : 0;
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        const struct child_spec *next = plan_spec_of(to, c);
+        if (next != NULL)
+            give_spec(s, c, next, template_digest);
+        if (c->limit != NULL)
+            intensity_change(&c->limit->intensity, to->max_restarts, to->within_ms);
+    }
+    intensity_change(&s->intensity, to->max_restarts, to->within_ms);
+
+    if (!sup_is_local_supervisor(s)) {
+        if (!u->is_undo)
+            remember_ended(s);
+        arrange_children(s);
+    }
+    /* A second update within one reload leaves the spec from before that reload. */
+    if (u->is_undo || u->is_nested || u->reload == 0)
+        u->previous = NULL;
+    else if (u->previous == NULL || u->previous_reload != u->reload)
+        u->previous = s->spec;
+    u->previous_reload = u->reload;
+    s->spec = to;
+}
+
+/* --- the end --- */
+
+/* Under one_for_all, a child that waits for its restart holds back even the children before it. */
+static bool is_group_waiting(const struct sup *s)
+{
+    for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+        if (s->spec->strategy == ONE_FOR_ALL && child_will_restart(c))
+            return true;
+    return false;
+}
+
+/* Removes the children that have stopped for good, and schedules those that a failure has left down. */
+static void settle_children(struct sup *s)
+{
+    bool is_blocked = is_group_waiting(s);
+    for (struct sup_child *c = children_first(s), *next; c != NULL; c = next) {
+        next = children_next(s, c);
+        bool is_down = c->phase == IS_IN_GROUP;
+        bool has_no_retry = c->spec->restart == TEMPORARY && (c->ever_started || !is_blocked);
+        if (c->update.change == CHANGE_REMOVE || (is_down && has_no_retry)) {
+            children_forget_plans(s, c);
+            report_child_stopped(s, c);
+            children_remove(s, c);
+            continue;
+        }
+        if (is_down && !is_blocked) {
+            c->update.has_failed = true;
+            restart_later(s, c, SUP_PROTECTED_RETRY_MS);
+        }
+        is_blocked |= restart_blocks_group(s, c);
+    }
+}
+
+static void reply(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    struct build b = BUILD_EMPTY;
+    if (u->error.data != NULL) {
+        report_failure(s, s->op.requester, u->code, &u->error);
+        return;
+    }
+    if (u->is_nested && !u->is_dry_run) {
+        build_bool(&b, u->start_count > 0);
+    } else if (u->is_internal) {
+        build_array(&b, u->change_count);
+        if (u->change_count > 0)
+            build_raw(&b, u->change_bytes.data, u->change_bytes.len);
+    } else {
+        build_nil(&b);
+    }
+    report_value(s, s->op.requester, &b);
+}
+
+static void finish(struct sup *s)
+{
+    reply(s);
+    forget_request(&s->update);
+    drop_unused_specs(s);
+    sup_op_end(s);
+}
+
+static void stop_watching(struct sup *s)
+{
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+        c->update.is_watched = false;
+    sup_blob_clear(&s->update.crash);
+    s->update.awaits_confirm = false;
+}
+
+/* --- the steps; each returns true if it has to wait --- */
+
+static void enter_step(struct sup *s, enum update_step step)
+{
+    s->update.step = step;
+    s->op.cursor = step == UPDATE_STOP ? children_last(s) : children_first(s);
+}
+
+/* Makes the first crash of a watched child the update's error. Returns true if the update has failed. */
+static bool has_failed(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    if (u->error.data == NULL && u->crash.data != NULL) {
+        u->code = ERR_CHILDSTART;
+        u->error = u->crash;
+        u->crash = (struct sup_blob){NULL, 0};
+    }
+    return u->error.data != NULL;
+}
+
+static void copy_field(struct build *b, const struct sup_blob *request, const char *key, bool is_wanted)
+{
+    struct read value;
+    build_key(b, key);
+    if (is_wanted && read_find(request->data, request->len, key, &value))
+        build_raw(b, value.at, (size_t)(value.end - value.at));
+    else
+        build_nil(b);
+}
+
+/* Sends the current step's request to a nested supervisor. Returns false if the child needs none. */
+static bool ask_nested(struct sup *s, struct sup_child *c)
+{
+    struct sup_update *u = &s->update;
+    bool confirms = u->step == UPDATE_CONFIRM;
+    bool has_spec = u->step == UPDATE_PLAN ? c->update.has_nested_spec
+                                           : !confirms && c->update.change == CHANGE_NESTED_SPEC;
+    bool is_due = confirms ? c->update.is_watched && c->is_supervisor
+                           : has_spec || c->update.change == CHANGE_NESTED_CODE;
+    if (!is_due || c->phase != IS_RUNNING)
+        return false;
+
+    struct build b = BUILD_EMPTY;
+    build_map(&b, 9u + has_spec);
+    build_kbool(&b, "is_internal", true);
+    build_kbool(&b, "is_nested", true);
+    build_kbool(&b, "dry_run", u->step == UPDATE_PLAN);
+    build_kbool(&b, "confirm", confirms);
+    build_kbool(&b, "undo", u->is_undo);
+    build_kbool(&b, "keeps_templates", u->keeps_templates);
+    build_kint(&b, "watch_ms", u->start_count == 0 ? (int64_t)u->watch_ms : 0);
+    copy_field(&b, &u->request, "reload", true);
+    copy_field(&b, &u->request, "outdated", !confirms && u->outdated_count > 0);
+    if (has_spec) {
+        const struct sup_spec *spec = plan_spec_of(u->to, c)->supervisor;
+        build_kraw(&b, "spec", spec->source, spec->source_len);
+    }
+
+    /* If memory has run out, the driver reports the missing term as a failure. */
+    struct sup_nested_update request = {.pid = c->pid};
+    if (build_done(&b) == OK)
+        request.term = report_own(s, buf_detach(b.buf, &request.len));
+    build_fini(&b);
+    request.token = u->token = atomic_fetch_add_explicit(s->tokens, 1, memory_order_relaxed);
+    report_action(s, SUP_UPDATE_NESTED)->as.nested = request;
+    c->update.is_watched |= u->step == UPDATE_START && !u->is_undo;
+    u->nested = c;
+    return true;
+}
+
+static bool ask_next_nested(struct sup *s)
+{
+    struct sup_child *c;
+    while ((c = s->op.cursor) != NULL) {
+        s->op.cursor = children_next(s, c);
+        if (ask_nested(s, c))
+            return true;
+    }
+    return false;
+}
+
+static bool plan_step(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    /* The parent's dry run has already reached all levels, and an undo is never refused. */
+    bool asks = (u->is_dry_run || !(u->is_nested || u->is_undo)) && !sup_is_local_supervisor(s);
+    if (asks && u->error.data == NULL && ask_next_nested(s))
+        return true;
+    if (u->error.data == NULL && build_done(&u->changes) != OK)
+        u->code =
+            report_start_error(s, NULL, &(struct sup_failure){.code = ERR_NOMEM, .own = true}, &u->error);
+
+    if (u->is_dry_run || u->error.data != NULL) {
+        finish(s);
+    } else if (sup_is_local_supervisor(s)) {
+        take_spec(s);
+        finish(s);
+    } else {
+        stop_watching(s);
+        enter_step(s, UPDATE_STOP);
+    }
+    return false;
+}
+
+static bool stop_step(struct sup *s)
+{
+    struct sup_child *c;
+    while ((c = s->op.cursor) != NULL) {
+        s->op.cursor = children_before(s, c);
+        if (c->update.change < CHANGE_RETRY || c->update.change == CHANGE_RESTART_IN_TURN)
+            continue;
+        if (children_stop_for_op(s, c))
+            return true;
+        park(s, c);
+    }
+
+    take_spec(s);
+    s->update.is_blocked = is_group_waiting(s);
+    enter_step(s, UPDATE_START);
+    return false;
+}
+
+static bool begin_watch(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    if (u->watch_ms == 0 || u->start_count == 0 || u->is_undo)
+        return false;
+    heap_push_must(&s->timers, &u->timer, s->now_ms + u->watch_ms);
+    return true;
+}
+
+/* Stops a child that restarts in its turn. The first start is watched before a second child is stopped, so
+ * that code which crashes soon after its start does not reach all children. */
+static bool take_turn(struct sup *s, struct sup_child *c)
+{
+    struct sup_update *u = &s->update;
+    if (u->start_count == 1 && !u->has_watched_first) {
+        u->has_watched_first = true;
+        if (begin_watch(s))
+            return true;
+    }
+    c->update.change = CHANGE_RESTART;
+    if (children_stop_for_op(s, c))
+        return true;
+    park(s, c);
+    return false;
+}
+
+static bool start_step(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    struct sup_child *c;
+    while ((c = s->op.cursor) != NULL && (u->is_undo || !has_failed(s))) {
+        if (c->update.change == CHANGE_RESTART_IN_TURN && take_turn(s, c))
+            return true;
+        s->op.cursor = children_next(s, c);
+        u->is_blocked |= restart_blocks_group(s, c);
+        if (ask_nested(s, c))
+            return true;
+        if (c->phase != IS_IN_GROUP || c->update.change == CHANGE_REMOVE || plan_is_job(c, c->spec) ||
+            u->is_blocked)
+            continue;
+
+        c->update.is_watched = !u->is_undo;
+        c->backoff_step = 0;
+        children_forget_limit(c);
+        place_launch(s, c, PLACE_SAME_NODE);
+        return true;
+    }
+
+    if (u->is_undo || (u->is_nested && !has_failed(s))) {
+        u->awaits_confirm = !u->is_undo;
+        enter_step(s, UPDATE_END);
+        return false;
+    }
+    enter_step(s, UPDATE_CONFIRM);
+    return !has_failed(s) && begin_watch(s);
+}
+
+static bool confirm_step(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    if (ask_next_nested(s))
+        return true;
+
+    /* A reload undoes its failure itself, after every node has returned to the old code. */
+    bool rolls_back = has_failed(s) && u->reload == 0;
+    stop_watching(s);
+    if (u->to == NULL) {
+        finish(s);
+    } else if (rolls_back) {
+        u->is_undo = true;
+        u->to = u->from;
+        u->outdated_count = 0;
+        plan_make(s, false);
+        enter_step(s, UPDATE_STOP);
+    } else {
+        enter_step(s, UPDATE_END);
+    }
+    return false;
+}
+
+static bool end_step(struct sup *s)
+{
+    settle_children(s);
+    finish(s);
+    loss_resume_evictions(s);
+    return false;
+}
+
+static void advance(struct sup *s)
+{
+    static bool (*const steps[])(struct sup *) = {[UPDATE_PLAN] = plan_step,
+                                                  [UPDATE_STOP] = stop_step,
+                                                  [UPDATE_START] = start_step,
+                                                  [UPDATE_CONFIRM] = confirm_step,
+                                                  [UPDATE_END] = end_step};
+    while (s->op.kind == OP_UPDATE && !steps[s->update.step](s)) {
+    }
+}
+
+/* --- the request --- */
+
+static bool find_value(const struct sup_blob *request, const char *key, struct read *value)
+{
+    struct value head;
+    return read_find(request->data, request->len, key, value) && read_peek(value, &head) == OK &&
+           head.type != TERM_NIL;
+}
+
+static void read_outdated(struct sup_update *u, const struct sup_blob *pids)
+{
+    struct read list;
+    uint32_t count = 0;
+    if (find_value(&u->request, "outdated", &list))
+        read_array(&list, &count);
+    ASSERT(count * sizeof(struct pid) == pids->len);
+    u->outdated = count > 0 ? zalloc_must(count, sizeof *u->outdated) : NULL;
+    u->outdated_count = count;
+    for (uint32_t i = 0; i < count; i++) {
+        memcpy(&u->outdated[i].pid, pids->data + i * sizeof(struct pid), sizeof(struct pid));
+        u->outdated[i].term.at = list.at;
+        read_skip(&list, NULL, NULL);
+        u->outdated[i].term.end = list.at;
+    }
+}
+
+static void read_request(struct sup *s, struct sup_entry *e)
+{
+    struct sup_update *u = &s->update;
+    struct read reload;
+    int64_t watch_ms = SUP_WATCH_MS;
+    u->request = e->term;
+    u->path = e->id;
+    e->term = (struct sup_blob){NULL, 0};
+    e->id = NULL;
+
+    const uint8_t *term = u->request.data;
+    size_t len = u->request.len;
+    u->is_internal = read_field_is_true(term, len, "is_internal");
+    u->is_nested = read_field_is_true(term, len, "is_nested");
+    u->is_dry_run = read_field_is_true(term, len, "dry_run");
+    u->is_undo = read_field_is_true(term, len, "undo");
+    u->keeps_templates = read_field_is_true(term, len, "keeps_templates");
+    u->reload = find_value(&u->request, "reload", &reload)
+                    ? digest_of(reload.at, (size_t)(reload.end - reload.at))
+                    : 0;
+    read_find_int(term, len, "watch_ms", &watch_ms);
+    u->watch_ms = watch_ms > 0 ? (uint64_t)watch_ms : 0;
+    read_outdated(u, &e->pids);
+
+    u->from = s->spec;
+    u->to = NULL;
+    u->start_count = u->change_count = 0;
+    u->has_watched_first = false;
+    buf_init(&u->change_bytes);
+    build_init(&u->changes, &u->change_bytes);
+}
+
+/* Sets update.to. On failure, replies with the error and returns false. */
+static bool choose_spec(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    struct field_error error;
+    struct read given;
+    if (!find_value(&u->request, "spec", &given)) {
+        bool goes_back = u->is_undo && !u->is_nested && u->previous && u->previous_reload == u->reload;
+        u->to = goes_back ? u->previous : s->spec;
+        u->has_spec = goes_back;
+        return true;
+    }
+
+    size_t len = (size_t)(given.end - given.at);
+    int err = sup_spec_read(&u->to, s->spec->role, s->spec->selectors, given.at, len, &error);
+    /* An undo leaves a child alone that was added at run time with the id of a removed one. */
+    if (err != OK || (plan_refuses(s, u->to, &error) && !(u->is_undo && error.child_id[0]))) {
+        sup_spec_delete(u->to);
+        release_functions(s, given.at, len);
+        report_spec_error(s, s->op.requester, &error);
+        return false;
+    }
+    u->to->older = u->specs;
+    u->specs = u->to;
+    u->has_spec = true;
+    return true;
+}
+
+void update_begin(struct sup *s, struct sup_entry *e)
+{
+    struct sup_update *u = &s->update;
+    sup_op_begin(s, OP_UPDATE);
+    s->op.requester = e->requester;
+    read_request(s, e);
+
+    if (read_field_is_true(u->request.data, u->request.len, "confirm")) {
+        enter_step(s, UPDATE_CONFIRM);
+    } else if (choose_spec(s)) {
+        plan_make(s, u->is_dry_run || (u->is_internal && !u->is_nested));
+        enter_step(s, UPDATE_PLAN);
+    } else {
+        forget_request(u);
+        sup_op_end(s);
+    }
+    advance(s);
+}
+
+/* --- events --- */
+
+void update_stopped(struct sup *s, struct sup_child *c)
+{
+    park(s, c);
+    advance(s);
+}
+
+void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                    const struct sup_failure *failure)
+{
+    struct sup_update *u = &s->update;
+    bool is_failure = failure != NULL && outcome != OUTCOME_BROKEN && !sup_lacks_only_node(outcome, failure);
+    if (is_failure && !has_failed(s))
+        u->code = report_start_error(s, c, failure, &u->error);
+
+    if (outcome == OUTCOME_UP) {
+        u->start_count++;
+    } else if (outcome == OUTCOME_BROKEN) {
+        children_end_terminate(s, c);
+    } else if (is_failure && !u->is_undo) {
+        sup_reason_failure(&c->failure, failure);
+        c->update.has_failed = true;
+        park(s, c);
+    } else if (outcome == OUTCOME_NO_NODE) {
+        restart_wait_for_node(s, c, failure);
+    } else {
+        restart_failed_attempt(s, c, failure);
+    }
+    u->is_blocked |= restart_blocks_group(s, c);
+    advance(s);
+}
+
+/* True if the nested supervisor has exited or is about to. Its next start has the new spec. */
+static bool is_gone(int code)
+{
+    return code == ERR_NOPROC || code == ERR_NOCONNECTION || code == ERR_CALLFAILED ||
+           code == ERR_NOSUPERVISOR;
+}
+
+void update_replied(struct sup *s, bool is_error, const uint8_t *term, size_t len)
+{
+    struct sup_update *u = &s->update;
+    struct sup_child *c = u->nested;
+    struct read r;
+    uint32_t count;
+    bool has_started;
+    u->nested = NULL;
+    read_init(&r, term, len);
+
+    if (is_error) {
+        int code = read_error_code(term, len, ERR_CHILDSTART);
+        if (!is_gone(code) && u->error.data == NULL) {
+            u->code = code;
+            sup_reason_set(&u->error, term, len);
+        }
+    } else if (u->step == UPDATE_PLAN && read_array(&r, &count) == OK) {
+        if (count > 0)
+            build_raw(&u->changes, r.at, (size_t)(r.end - r.at));
+        else if (c->update.change != CHANGE_RESTART)
+            c->update.change = CHANGE_NONE;
+        u->change_count += count;
+    } else if (read_bool(&r, &has_started) == OK) {
+        u->start_count += has_started;
+    }
+    advance(s);
+}
+
+void update_note_crash(struct sup *s, struct sup_child *c)
+{
+    const struct sup_failure crash = {
+        .code = ERR_INITFAILED, .detail = c->end.data, .detail_len = c->end.len};
+    if (!c->update.is_watched)
+        return;
+    c->update.has_failed = true;
+    if (s->update.crash.data == NULL)
+        report_start_error(s, c, &crash, &s->update.crash);
+}
+
+void update_notice_exits(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    if (s->op.kind != OP_UPDATE)
+        return;
+    if (u->nested != NULL && !child_has_process(u->nested)) {
+        u->nested = NULL;
+        advance(s);
+    } else if (heap_holds(&u->timer) && has_failed(s)) {
+        heap_remove(&s->timers, &u->timer);
+        advance(s);
+    }
+}
+
+void update_watch_over(struct sup *s)
+{
+    advance(s);
+}

@@ -1,0 +1,437 @@
+--- updates.lua - the coordinator's part of an update of this node's share (routing/shared_update.lua).
+---
+--- The local supervisor has compared the specs, and has taken the new one. `take` gives it to the
+--- registration too, and notes what is due. `apply` then stops, restarts, moves and starts the units. What is
+--- due outlives the process that updates, so the next update finishes one that was cut short.
+
+local core = require "dozor.core"
+local claims = require "dozor.coordinator.claims"
+local client = require "dozor.store.client"
+local core_request = require "dozor.runtime.request"
+local directory = require "dozor.coordinator.directory"
+local errors = require "dozor.runtime.errors"
+local failures = require "dozor.coordinator.failures"
+local mover = require "dozor.coordinator.mover"
+local peers = require "dozor.coordinator.peers"
+local process = require "dozor.process"
+local registrations = require "dozor.coordinator.registrations"
+local scan = require "dozor.coordinator.scan"
+local shared_specs = require "dozor.routing.shared_specs"
+local spawn = require "dozor.runtime.spawn"
+local tasks = require "dozor.coordinator.tasks"
+local units = require "dozor.coordinator.units"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local AT_ONCE = 500
+local SPEC_FIELDS = util.words [[children order template idle_timeout_ms max_children keep_ids_ms strategy
+  auto_shutdown rebalance selects_root needs_match]]
+local IS_NO_CRASH = util.set_of { "normal", "shutdown", "idle", "fenced", "superseded", "noconnection" }
+local IS_GONE = util.set_of { "noproc", "child_not_found", "supervisor_not_found" }
+local LACKS_NODE = util.set_of { "no_available_node", "noconnection" }
+local me = peers.me
+
+---@class dozor.coordinator.Share the state of the updates of one registration
+---@field registration dozor.coordinator.Registration
+---@field updater? dozor.Pid the process whose turn it is
+---@field turn table a condition that is signalled when that turn ends
+---@field due table<string|false, "start"|"restore"|"remove"> by id; "restore" is the start of an undo
+---@field stale table<dozor.coordinator.Unit, dozor.coordinator.Stale> the units that must restart
+---@field is_undoing? boolean `stale` comes from an undo
+---@field failed dozor.coordinator.Unit[] their restart has failed, and their job keeps their callers waiting
+---@field before? { owner: dozor.Pid, fields: table, template_args: string?, nested: table } for an undo
+
+---@class dozor.coordinator.Stale
+---@field pid? dozor.Pid the process that has the wrong spec or code; a later one needs no restart
+---@field moves? boolean the spec excludes this node
+
+---@type table<dozor.coordinator.Registration, dozor.coordinator.Share>
+local shares = {}
+
+local function share_of(name)
+  for registration in pairs(shares) do
+    if me.registrations[registration.name] ~= registration then shares[registration] = nil end
+  end
+  local registration = me.registrations[name]
+    or units.fail({ name = name, id = false }, "supervisor_not_found", "has no supervisor on this node")
+  shares[registration] = shares[registration]
+    or { registration = registration, turn = {}, due = {}, stale = {}, failed = {} }
+  return shares[registration]
+end
+
+--- Returns the ids of the units that the spec lists; false is a whole tree.
+local function listed_ids(registration)
+  return registration.kind == "units" and registration.order or { false }
+end
+
+local function code_of(reason) return type(reason) == "table" and reason.code or reason end
+
+--- Waits until the trees and the nested supervisors on this node have finished their starts, because only a
+--- running supervisor can be updated. Returns whether this node has any.
+---@param name string
+---@return boolean
+function M.await_supervisors(name)
+  local registration, has_any = share_of(name).registration, false
+  for _, id in ipairs(listed_ids(registration)) do
+    local unit = (not id or registration.children[id].has_inline_spec) and units.find { name = name, id = id }
+    if unit and unit.state == "restarting" and unit.retry_at <= core.now() then
+      tasks.wait(claims.changed(unit))
+    end
+    while unit and unit.job and unit.state ~= "stopped" do
+      tasks.wait(claims.changed(unit))
+    end
+    has_any = has_any or not not unit
+  end
+  return has_any
+end
+
+--- Waits until no other update of the supervisor is running on this node, and then like `await_supervisors`.
+---@param job { name: string, updater: dozor.Pid }
+function M.begin(job)
+  local share = share_of(job.name)
+  while share.updater and core.alive_local(share.updater) do
+    tasks.wait(share.turn, directory.ROUND_MS) -- the timeout is for an updater whose worker has died
+  end
+  share.updater = job.updater
+  M.await_supervisors(job.name)
+end
+
+--- Lets the next update begin.
+---@param name string
+function M.finish(name)
+  local share = shares[me.registrations[name]]
+  if not share then return end
+  share.updater = nil
+  tasks.wake(share.turn)
+end
+
+--- Checks the ids that an update adds. `taken` is one that belongs to a child that was added at run time, on
+--- any node. `unstarted` lists the ids that an earlier update has added, but has not got to start.
+---@param job { name: string, ids: string[] }
+---@return { taken: string?, unstarted: string[] }
+function M.check_added(job)
+  local result = { unstarted = {} }
+  for id, due in pairs(share_of(job.name).due) do
+    if id and due ~= "remove" then table.insert(result.unstarted, id) end
+  end
+  table.sort(result.unstarted)
+
+  tasks.each(job.ids, function(id)
+    local record = client.try("read", units.key(job.name, id))
+    if record and record.args and not shared_specs.is_removed(record.args) then result.taken = id end
+  end, AT_ONCE)
+  return result
+end
+
+-- ------------------------------------------------------------------------------------------ taking a spec --
+
+local function copy_spec_fields(target, source)
+  for _, field in ipairs(SPEC_FIELDS) do
+    target[field] = source[field]
+  end
+  return target
+end
+
+--- Gives the registration the fields of another spec, and tells the peers.
+local function replace_fields(share, fields, start)
+  local registration = share.registration
+  local before = copy_spec_fields({}, registration)
+  copy_spec_fields(registration, fields)
+  registration.updated_at = math.max(core.wall_ms(), (registration.updated_at or 0) + 1)
+  registration.is_announced = nil
+  registration.removed = registration.removed or {}
+
+  if registration.kind == "units" then
+    for id in pairs(before.children) do
+      if not fields.children[id] then
+        share.due[id], registration.removed[id] = "remove", true
+      end
+    end
+    for id in pairs(fields.children) do
+      if not before.children[id] then
+        share.due[id], registration.removed[id] = start, nil
+      end
+    end
+  end
+
+  shared_specs.publish(registration)
+  peers.announce()
+  registrations.start_services(registration, before)
+end
+
+--- Ends the jobs of the units whose restart has failed, so that any node may start them again.
+local function release_failed(share)
+  for _, unit in ipairs(share.failed) do
+    units.end_job(unit)
+  end
+  share.failed = {}
+end
+
+--- Takes the reply of the local supervisor. Does not wait. `owner` is the process that may undo the update.
+--- Returns the running units that are supervisors and need an update of their own.
+---@param job { name: string, owner: dozor.Pid, fields: table?, is_undo: boolean?, changes: table[] }
+---@return { id: string|false, pid: dozor.Pid }[]
+function M.take(job)
+  local share = share_of(job.name)
+  local registration = share.registration
+  local before = share.before and share.before.owner == job.owner and share.before
+  local is_first, is_return = job.fields and not before, job.is_undo and before
+  if is_first then
+    before = { owner = job.owner, fields = copy_spec_fields({}, registration), nested = {} }
+    before.template_args = shared_specs.template_args(job.name)
+    share.before = before
+  end
+
+  if job.fields then replace_fields(share, job.fields, "start") end
+  if is_return then
+    replace_fields(share, before.fields, "restore")
+    shared_specs.set_template_args(job.name, before.template_args and core.unpack(before.template_args))
+    share.before = nil
+  end
+
+  -- With a spec, the local supervisor lists every process that differs from it. The second round of an undo
+  -- has no spec, and only adds the outdated ones.
+  if job.fields or job.is_undo ~= share.is_undoing then share.stale = {} end
+  share.is_undoing = job.is_undo
+
+  local nested = {}
+  for _, change in ipairs(job.changes) do
+    local unit = change.id and units.find { name = job.name, id = registration.kind == "units" and change.id }
+    if unit and change.action == "restart" then
+      share.stale[unit] = { pid = unit.pid, moves = change.moves or (share.stale[unit] or {}).moves }
+    elseif unit and change.action == "nested" and unit.pid then
+      table.insert(nested, { id = unit.id, pid = unit.pid })
+      if is_first then before.nested[unit.pid] = true end
+      -- A supervisor that has started with the new spec has no old one to return to.
+      if is_return and not before.nested[unit.pid] then share.stale[unit] = { pid = unit.pid } end
+    end
+  end
+  return nested
+end
+
+-- ----------------------------------------------------------------------------------------------- applying --
+
+---@class dozor.coordinator.UpdateJob
+---@field name string
+---@field owner dozor.Pid the process that may undo the update
+---@field watch_ms number
+---@field is_undo? boolean
+---@field starts_all? boolean start every listed unit
+
+---@class dozor.coordinator.UpdateRun one call of `apply`
+---@field share dozor.coordinator.Share
+---@field is_undo? boolean go on after a failure
+---@field watcher dozor.Pid
+---@field watch_ms number
+---@field started_at? number the time of the last start
+---@field failure? dozor.Error the first one
+---@field has_failed table a condition
+
+local function note_failure(run, id, cause)
+  if run.failure then return end
+  run.failure = cause
+  if code_of(cause) ~= "child_start_failed" then
+    local request = { name = run.share.registration.name, id = id }
+    local text = "failed to start: " .. errors.reason_text(cause)
+    run.failure = select(2, pcall(units.fail, request, "child_start_failed", text, cause))
+  end
+  tasks.wake(run.has_failed)
+end
+
+--- Returns why a process that had exited before it was monitored did so, if its local supervisor knows.
+local function last_exit(name, id, pid)
+  local profile = peers.get(core.node_of(pid))
+  local registration = profile and profile.registrations[name]
+  if not registration then return "noconnection" end
+  local ok, child = pcall(core_request.call, registration.supervisor, core_request.CHILD, id or name)
+  return ok and child and child.last_exit or "normal"
+end
+
+--- The body of a process that monitors the started children, until it receives "stop".
+local function watch_children(run)
+  local ids = {}
+  while true do
+    local message = process.receive()
+    if message == "stop" then return end
+    if message.type == "down" then
+      local id, reason = ids[message.ref], message.reason
+      if reason == "noproc" then reason = last_exit(run.share.registration.name, id, message.pid) end
+      if not IS_NO_CRASH[code_of(reason)] then note_failure(run, id, reason) end
+    else
+      ids[process.monitor(message.pid)] = message.id
+    end
+  end
+end
+
+local function watch(run, id, pid)
+  run.started_at = core.now()
+  process.send(run.watcher, { id = id, pid = pid })
+end
+
+--- Waits until a child has failed, or the last start is `watch_ms` old.
+local function await_watch(run)
+  if run.failure or not run.started_at then return end
+  tasks.wait(run.has_failed, run.started_at + run.watch_ms - core.now())
+end
+
+--- Stops a removed child if it runs here, and marks its record unless another node owns that.
+local function remove(run, id)
+  local request = { name = run.share.registration.name, id = id, change = "remove" }
+  local key = units.key(request.name, id)
+  repeat
+    local seen = not units.find(request) and (client.try("look_up", key) or { token = 0 })
+    local is_not_ours = seen and (seen.token == 0 or seen.lease and seen.lease ~= me.lease)
+  until is_not_ours or units.change(request).kind ~= "retry_now"
+  scan.unstarted[key] = nil
+  failures.clear_start(key)
+end
+
+local function keep_starting(registration, id, revives)
+  local key = units.key(registration.name, id)
+  local failure = registrations.start_once(registration, id, revives, function() end)
+  if failure then failures.note_start(key, failure) end
+end
+
+--- Starts a child on any node, unless it is running or stopped. Without a node, it becomes pending.
+local function start(run, id, revives)
+  local registration = run.share.registration
+  local request = { name = registration.name, id = id, origin = me.node, revives = revives }
+  local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
+  if not ok then return IS_GONE[outcome.code] or note_failure(run, id, outcome) end
+  if outcome.kind == "running" then return watch(run, id, outcome.pid) end
+  if outcome.cause and not LACKS_NODE[code_of(outcome.cause)] then
+    return note_failure(run, id, outcome.cause)
+  end
+
+  local key = units.key(registration.name, id)
+  if scan.unstarted[key] then return end
+  scan.unstarted[key] = { cause = outcome.cause }
+  if outcome.cause then failures.note_start(key, outcome.cause) end
+  tasks.start(keep_starting, registration, id, revives)
+end
+
+local function restart(run, unit, stale_pid)
+  local function is_due() return not (unit.pid and stale_pid) or unit.pid == stale_pid end
+  if not mover.prepare_restart(unit, is_due) then return end
+  local ok, result = pcall(units.restart, unit, true)
+  if ok or IS_GONE[result.code] or not claims.has_lease(unit) then
+    units.end_job(unit)
+    return ok and watch(run, unit.id, result)
+  end
+  table.insert(run.share.failed, unit)
+  note_failure(run, unit.id, result)
+end
+
+local function move(run, unit)
+  local is_moved, cause = mover.displace(unit)
+  if cause and not LACKS_NODE[code_of(cause.cause)] then return note_failure(run, unit.id, cause) end
+  if is_moved or unit.mode == "always_on" then start(run, unit.id) end -- to watch it, or to make it pending
+end
+
+--- Calls `fn(key, value)` for the entries that `accepts` selects, and removes each as its turn comes.
+local function work_off(run, entries, accepts, limit, fn)
+  local keys = {}
+  for key, value in pairs(entries) do
+    if accepts(value) then keys[#keys + 1] = key end
+  end
+  table.sort(keys, function(a, b) return (a.key or a) < (b.key or b) end) -- units or ids
+  tasks.each(keys, function(key)
+    local value = entries[key]
+    if run.failure and not run.is_undo then return end
+    entries[key] = nil
+    fn(key, value)
+  end, limit)
+end
+
+local function remove_due(run)
+  local function is_removal(due) return due == "remove" end
+  work_off(run, run.share.due, is_removal, AT_ONCE, function(id) remove(run, id) end)
+end
+
+local function start_due(run)
+  local function start_one(id, due) start(run, id, due == "restore" and "undo" or true) end
+  work_off(run, run.share.due, function() return true end, AT_ONCE, start_one)
+end
+
+--- Restarts the stale units that stay on this node, one at a time. The first one is watched before a second
+--- one stops, so that code which crashes soon after its start does not reach them all.
+local function restart_stale(run)
+  local count = 0
+  work_off(run, run.share.stale, function(stale) return not stale.moves end, 1, function(unit, stale)
+    count = count + 1
+    if count == 2 then await_watch(run) end
+    if run.is_undo or not run.failure then restart(run, unit, stale.pid) end
+  end)
+end
+
+--- Tries the listed units that this node knows to be down, which the new spec may allow to start. They were
+--- down before, so another failure is not that of the update.
+local function retry_down(registration, failed)
+  local ids = {}
+  for _, id in ipairs(listed_ids(registration)) do
+    if scan.failure(units.key(registration.name, id)) then table.insert(ids, id) end
+  end
+  for _, unit in ipairs(failed) do
+    if unit.mode == "always_on" then table.insert(ids, unit.id) end
+  end
+  tasks.each(ids, function(id)
+    local ok, outcome =
+      pcall(directory.locate, "start", { name = registration.name, id = id, origin = me.node })
+    if ok and outcome.pid then failures.clear_start(units.key(registration.name, id)) end
+  end, AT_ONCE)
+  scan.wake()
+end
+
+--- Keeps the calls to the failed units waiting until an undo has restored what they need, or until the
+--- process that could undo the update has exited.
+local function hold_failed(share, owner)
+  local failed = share.failed
+  spawn.hidden(function()
+    process.monitor(owner)
+    process.receive()
+    if share.failed == failed then release_failed(share) end
+  end)
+end
+
+--- Does what is due, and raises `child_start_failed` if a child fails to start, or crashes before `watch_ms`
+--- have passed since the last start.
+---@param job dozor.coordinator.UpdateJob
+function M.apply(job)
+  local share = share_of(job.name)
+  local registration, failed = share.registration, share.failed
+  for _, id in ipairs(job.starts_all and listed_ids(registration) or {}) do
+    share.due[id] = "start"
+  end
+
+  local run = { share = share, is_undo = job.is_undo, watch_ms = job.watch_ms, has_failed = {} }
+  run.watcher = spawn.hidden(function() watch_children(run) end)
+  release_failed(share)
+  remove_due(run)
+  tasks.each(registration.kind == "units" and registration.order or {}, function(id)
+    local unit = units.find { name = job.name, id = id }
+    if unit then units.refresh_mode(unit) end
+  end, AT_ONCE)
+  restart_stale(run)
+  start_due(run)
+  work_off(run, share.stale, function() return true end, AT_ONCE, function(unit) move(run, unit) end)
+  if job.is_undo or not run.failure then retry_down(registration, failed) end
+
+  await_watch(run)
+  process.send(run.watcher, "stop")
+  if job.is_undo then release_failed(share) end
+  if share.failed[1] then hold_failed(share, job.owner) end
+  if run.failure then error(run.failure, 0) end
+end
+
+--- Stops the listed children on all connected nodes, and marks them as removed.
+---@param name string
+function M.remove_listed(name)
+  local registration = me.registrations[name]
+  tasks.each(registration and registration.kind == "units" and registration.order or {}, function(id)
+    -- This fails if a peer has stopped the supervisor, which has then marked the record itself.
+    pcall(directory.locate, "change", { name = name, id = id, change = "remove" })
+  end, AT_ONCE)
+end
+
+return M

@@ -1,0 +1,298 @@
+--- shared_update.lua - updates this node's share of a shared supervisor. The local supervisor compares the
+--- specs and takes the new one, the coordinator acts on the units (coordinator/updates.lua), and a unit that
+--- is a supervisor, such as a shared tree, then updates itself. A spec may contain functions, which cannot be
+--- sent to the coordinator, so the requests to the supervisors come from the caller's worker.
+---
+--- A reload calls `prepare` on all nodes before it calls `update` on any, so that no child starts on a node
+--- that still has the old spec. It undoes an update in the same two rounds.
+
+local core = require "dozor.core"
+local cluster = require "dozor.cluster"
+local coordinator = require "dozor.routing.coordinator"
+local errors = require "dozor.runtime.errors"
+local expected_nodes = require "dozor.routing.expected_nodes"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local shared_specs = require "dozor.routing.shared_specs"
+local shared_supervisor = require "dozor.routing.shared_supervisor"
+local spawn = require "dozor.runtime.spawn"
+local update = require "dozor.runtime.update"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local WATCH_MS = 500
+local PEERS_MS = 1000 -- how long an added supervisor waits for the other nodes to add it too
+local IS_STRATEGY = util.set_of { "one_for_one", "simple_one_for_one", "one_for_all", "rest_for_one" }
+local IS_GONE = util.set_of { "supervisor_not_found", "noproc", "call_failed" }
+
+---@class dozor.routing.SharedUpdateOptions
+---@field spec? table as the user has written it; by default the share keeps its own
+---@field spec_name? string the name under which the spec is registered
+---@field outdated? dozor.Pid[] the processes to restart, on any node
+---@field dry_run? boolean
+---@field watch_ms? number
+
+---@class dozor.routing.SharedUpdate
+---@field name string
+---@field kind "units"|"tree"
+---@field supervisor dozor.Pid the local supervisor
+---@field owner dozor.Pid the process that may undo the update
+---@field keeps_templates? boolean the running children of a changed template stay, as outside a reload
+---@field spec? table prepared
+---@field outdated? dozor.Pid[]
+---@field watch_ms? number
+
+local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
+
+---@param options dozor.routing.SharedUpdateOptions
+---@return dozor.routing.SharedUpdate
+local function new_job(name, options)
+  local own = coordinator.runs() and coordinator.call("status").registrations[name]
+  if not own then
+    local text = "this node has not called supervisor.start_shared for %s, so it has no share to update"
+    errors.raise("supervisor_not_found", text:format(name), { supervisor = name })
+  end
+  local job = { name = name, kind = own.kind, supervisor = own.supervisor, owner = core.self() }
+  job.outdated, job.watch_ms = options.outdated, options.watch_ms
+  if not options.spec then return job end
+
+  job.spec = shared_supervisor.prepare(options.spec, options.spec_name)
+  local strategy = job.spec.strategy or "one_for_one" -- the local supervisor reports an unknown one
+  if IS_STRATEGY[strategy] and shared_supervisor.kind_of(job.spec) ~= own.kind then
+    invalid(
+      strategy == "one_for_one" and job.spec.auto_shutdown and "auto_shutdown" or "strategy",
+      "an update cannot change between children that fail over one by one and a tree that fails over as a "
+        .. "whole; stop the supervisor, and start it again"
+    )
+  end
+  shared_supervisor.check_spec(options.spec)
+  return job
+end
+
+--- Sends a request to a supervisor, which keeps its old spec for an undo by the job's owner. With the option
+--- `rolls_back`, it handles a failure itself instead.
+local function send(job, sup, options)
+  options.reload = not options.rolls_back and job.owner or nil
+  options.keeps_templates = job.keeps_templates
+  options.outdated, options.watch_ms = job.outdated, job.watch_ms
+  return update.request(sup, options)
+end
+
+--- Sends the request to a unit that is a supervisor, with its part of the spec. Returns its changes. If it
+--- has exited meanwhile, it starts again with the local supervisor's spec.
+local function update_nested(job, id, pid, options)
+  if job.kind == "tree" then
+    options.spec = job.spec
+  elseif job.spec then
+    for _, child in ipairs(job.spec.children or { job.spec.child_template }) do
+      if (child.id or id) == id and type(child.supervisor) == "table" then options.spec = child.supervisor end
+    end
+  end
+  local ok, changes = pcall(send, job, pid, options)
+  if not ok and (changes.child_id or not IS_GONE[changes.code]) then error(changes, 0) end
+  return ok and changes or {}
+end
+
+--- Returns the changes without making them, and raises every refusal.
+local function plan(job)
+  local changes, added, removed = {}, {}, {}
+  for _, change in ipairs(send(job, job.supervisor, { spec = job.spec, dry_run = true })) do
+    if change.action == "start" then table.insert(added, change.id) end
+    if change.action == "stop" then removed[change.id] = true end
+    if change.action == "nested" then
+      local child = request.call(job.supervisor, request.CHILD, change.id)
+      util.append(
+        changes,
+        child and child.pid and update_nested(job, change.id, child.pid, { dry_run = true }) or {}
+      )
+    else
+      table.insert(changes, change)
+    end
+  end
+
+  local checked = coordinator.call("check_added", { name = job.name, ids = added })
+  if checked.taken then
+    local text = "a child with the id %s was added at run time; terminate it first, or use another id"
+    invalid("children", text:format(checked.taken))
+  end
+  for _, id in ipairs(checked.unstarted) do
+    local start = { action = "start", supervisor = path.escape(job.name), id = id, fields = {} }
+    start.path = path.join(start.supervisor, id)
+    if not removed[id] then table.insert(changes, start) end
+  end
+  return changes
+end
+
+local function excludes(selector, attributes)
+  if type(selector) ~= "table" then return false end
+  if selector.node then return not expected_nodes.is_among(selector.node, { core.node() }) end
+  for key, value in pairs(selector.where or {}) do
+    if attributes[key] ~= value then return true end
+  end
+  return false
+end
+
+--- Returns the fields that the registration takes from the spec.
+local function fields_of(spec)
+  local fields = shared_supervisor.registration_of(spec)
+  if fields.kind == "tree" then return fields end
+  local attributes = (cluster.node(core.node()) or {}).attributes or {}
+  for _, child in ipairs(spec.children or { spec.child_template }) do
+    local info = fields.template or fields.children[child.id]
+    info.excludes_node = excludes(child.node_selector or spec.node_selector, attributes)
+  end
+  return fields
+end
+
+--- Gives the local supervisor and the registration the job's spec, or the one before it. Returns the running
+--- units that are supervisors.
+local function take(job, is_undo)
+  local spec = job.spec
+  local fields = spec and fields_of(spec)
+  local changes = send(job, job.supervisor, { spec = spec, undo = is_undo })
+  local taken = { name = job.name, owner = job.owner, fields = fields, is_undo = is_undo, changes = changes }
+  local nested = coordinator.call("take_update", taken)
+  if spec and spec.child_template then shared_specs.set_template_args(job.name, spec.child_template.args) end
+  return nested
+end
+
+local function apply(job, options)
+  options.name, options.owner = job.name, job.owner
+  options.watch_ms = options.is_undo and 0 or job.watch_ms or WATCH_MS
+  coordinator.call("apply_update", options)
+end
+
+--- Runs `fn` after the earlier updates of this share, in a process of its own, so that it is finished even if
+--- the caller exits. Returns its result.
+local function in_turn(job, fn)
+  local ok, result
+  local updater = spawn.hidden(function()
+    local call = process.receive()
+    ok, result = pcall(coordinator.call, "begin_update", { name = job.name, updater = core.self() })
+    if ok then
+      ok, result = pcall(fn)
+      pcall(coordinator.call, "end_update", job.name)
+    end
+    process.reply(call.from, true)
+  end)
+  process.call(updater, true, "infinity")
+  if not ok then error(result, 0) end
+  return result
+end
+
+local function make_changes(job)
+  local nested = take(job)
+  -- A supervisor that was starting meanwhile has the old spec, and is listed only once it runs.
+  if coordinator.call("await_supervisors", job.name) then nested = take(job) end
+  apply(job, {})
+
+  -- Nothing can fail after the last one, so outside a reload it needs no undo. Its own rollback is better,
+  -- because it comes before the crashed child's siblings are restarted.
+  for i, unit in ipairs(nested) do
+    update_nested(job, unit.id, unit.pid, { rolls_back = job.keeps_templates and i == #nested })
+  end
+end
+
+--- Returns to the old spec. Goes on after a failure, and then raises the first error.
+local function undo_changes(job)
+  job.spec = nil
+  local nested = take(job, true)
+  local ok, failure = pcall(apply, job, { is_undo = true })
+  for _, unit in ipairs(nested) do
+    local is_undone, err = pcall(update_nested, job, unit.id, unit.pid, { undo = true })
+    if ok and not is_undone then
+      ok, failure = false, err
+    end
+  end
+  if not ok then error(failure, 0) end
+end
+
+--- See `supervisor.update`.
+---@param name string
+---@param spec table
+---@param spec_name? string the name under which the spec is registered
+function M.run(name, spec, spec_name)
+  local job, own_path = new_job(name, { spec = spec, spec_name = spec_name }), core.own_path()
+  job.keeps_templates = true
+  in_turn(job, function()
+    job.owner = core.self()
+    for _, planned in ipairs(plan(job)) do
+      if planned.path == own_path and (planned.action == "restart" or planned.action == "stop") then
+        local text = "the update would stop the child that calls it; call it from another process"
+        errors.raise("cannot_wait", text, { supervisor_id = name, child_id = planned.id })
+      end
+    end
+
+    local ok, err = pcall(make_changes, job)
+    if ok then return end
+    pcall(undo_changes, job) -- a child that fails with the old spec too is retried as after any crash
+    error(err, 0)
+  end)
+end
+
+-- ----------------------------------------------------------------------------------------------- a reload --
+
+--- Gives the share a spec for the starts from now on. Starts and stops nothing.
+---@param name string
+---@param spec table
+---@param spec_name? string
+function M.prepare(name, spec, spec_name)
+  local job = new_job(name, { spec = spec, spec_name = spec_name })
+  in_turn(job, function() take(job) end)
+end
+
+--- Like `request` in runtime/update.lua, with the calling process as the reload. After a failure the new spec
+--- stays until `undo`. The result lacks what `prepare` has taken already.
+---@param name string
+---@param options dozor.routing.SharedUpdateOptions
+---@return table[] changes
+function M.update(name, options)
+  local job = new_job(name, options)
+  if options.dry_run then return plan(job) end
+  return in_turn(job, function()
+    local changes = plan(job)
+    make_changes(job)
+    return changes
+  end)
+end
+
+--- Like `prepare`, for the spec from before the calling process changed it.
+---@param name string
+function M.prepare_undo(name)
+  local job = new_job(name, {})
+  in_turn(job, function() take(job, true) end)
+end
+
+--- Returns to the spec from before the calling process changed it, and restarts the children that have the
+--- new spec or are `outdated`. If one fails to start, raises that error after it has started the others.
+---@param name string
+---@param options? { outdated: dozor.Pid[]? }
+function M.undo(name, options)
+  local job = new_job(name, { outdated = options and options.outdated })
+  in_turn(job, function() undo_changes(job) end)
+end
+
+--- Like `supervisor.start_shared`, but raises if a listed child fails to start. The share then remains.
+---@param spec table
+---@param spec_name? string
+---@param watch_ms? number
+---@return string name
+function M.add(spec, spec_name, watch_ms)
+  local name = shared_supervisor.start_shared(spec, spec_name, nil, core.now() + PEERS_MS)
+  local job = new_job(name, { watch_ms = watch_ms })
+  in_turn(job, function() apply(job, { starts_all = true }) end)
+  return name
+end
+
+--- Stops a shared supervisor on all nodes, if any has it. Its listed children are no longer always on.
+---@param name string
+function M.remove(name)
+  local found = shared_supervisor.find(name)
+  if not found then return end
+  coordinator.call("remove_listed", name)
+  shared_supervisor.stop(found)
+end
+
+return M

@@ -1,0 +1,472 @@
+/* The operation UPDATE: its order, its watch, its rollback, and the lifetime of specs. */
+#include "world.h"
+
+#define A       ON("a", "")
+#define B       ON("b", "")
+#define C       ON("c", "")
+#define NEW(id) ON(id, ", args = { 1 }")
+#define JOB(id) ON(id, ", restart = \"temporary\"")
+#define SUP(strategy, list)                                                                                  \
+    "{ strategy = \"" strategy "\", restart_intensity = { max_restarts = 0 }, children = { " list " } }"
+#define ONE(list)    SUP("one_for_one", list)
+#define REST(list)   SUP("rest_for_one", list)
+#define NESTED(list) "{ id = \"n\", supervisor = { children = { " list " } } }"
+#define POOL(args)   "{ child_template = { behavior = \"w\", args = { " args " } } }"
+
+/* Like world_expect, but ignores the events and the timers. */
+static void expect(struct world *w, const char *expected)
+{
+    char text[1024] = "", *rest;
+    buf_append_u8(&w->trace, 0);
+    for (char *line = strtok_r((char *)w->trace.data, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest))
+        if (line[0] != '+' && strncmp(line, "timer", 5) != 0)
+            snprintf(text + strlen(text), sizeof text - strlen(text), "%s%s", text[0] ? ", " : "", line);
+    assert_string_equal(text, expected);
+    world_forget(w);
+}
+
+static void expect_args(struct world *w, const char *id, const char *expected)
+{
+    char text[64];
+    const struct sup_child *c = children_find(w->sup, id, strlen(id));
+    if (c->args.data)
+        term_print(c->args.data, c->args.len, text, sizeof text);
+    else
+        term_print(c->spec->args, c->spec->args_len, text, sizeof text);
+    assert_string_equal(text, expected);
+}
+
+static size_t count_specs(const struct world *w)
+{
+    size_t count = 0;
+    for (const struct sup_spec *spec = w->sup->update.specs; spec != NULL; spec = spec->older)
+        count++;
+    return count;
+}
+
+static void children_stop_in_reverse_order_and_start_in_order(void **state)
+{
+    (void)state;
+    struct world *w = world_started(REST(A "," B "," C));
+    world_start_child(w, 2, ON("x", ""));
+    world_forget(w);
+    WORLD_UPDATE(w, REST(A "," ON("d", "") "," C), "");
+    expect(w, "stop x 5000, stop c 5000, stop b 5000, start d@0, start c@0, start x@0");
+    world_pass(w, 499);
+    expect(w, "");
+    world_pass(w, 1);
+    world_expect(w, "+ stopped b shutdown\nreply 1 ok\n");
+    world_expect_children(w, "a:running d:running c:running x:running");
+    assert_int_equal(w->sup->total_restarts, 0);
+    assert_int_equal(count_specs(w), 1);
+    world_delete(w);
+}
+
+static void an_update_that_starts_nothing_replies_at_once_and_applies(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(A "," B));
+    WORLD_UPDATE(
+        w, "{ strategy = \"one_for_all\", children = { " A "," ON("b", ", shutdown_timeout_ms = 7") " } }",
+        "");
+    expect(w, "reply 1 ok");
+    world_crash(w, "a");
+    expect(w, "stop b 7, start a@0, start b@0");
+
+    /* That restart still counts under a lower limit. */
+    WORLD_UPDATE(w, "{ restart_intensity = { max_restarts = 1 }, children = { " A "," B " } }", "");
+    world_crash(w, "a");
+    assert_true(w->exited);
+    world_delete(w);
+}
+
+static void a_child_that_becomes_significant_counts_for_auto_shutdown(void **state)
+{
+    (void)state;
+#define SIGNIFICANT(id) ON(id, ", restart = \"transient\", significant = true")
+    struct world *w = world_started(ONE(A "," B));
+    WORLD_UPDATE(
+        w,
+        "{ auto_shutdown = \"all_significant\", children = { " SIGNIFICANT("a") "," SIGNIFICANT("b") " } }",
+        "");
+    world_end(w, "a", "\"normal\"");
+    assert_false(w->exited);
+    world_end(w, "b", "\"normal\"");
+    assert_true(w->exited);
+    world_delete(w);
+}
+
+static void a_failed_start_returns_to_the_old_spec(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(A "," B "," C "," JOB("j") "," ON("h", "")));
+    world_stop_child(w, 2, "h");
+    world_forget(w);
+    world_fail(w, "d", 1);
+    WORLD_UPDATE(w, ONE(NEW("a") "," ON("d", "") "," C), "");
+    expect(w,
+           "stop j 5000, stop b 5000, stop a 5000, start a@0, start d@0, stop a 5000, start a@0, start b@0, "
+           "reply 1 child_start_failed no luck");
+    world_expect_children(w, "a:running b:running c:running h:stopped");
+    expect_args(w, "a", "{}");
+    assert_int_equal(count_specs(w), 1);
+    world_delete(w);
+}
+
+static void only_the_crash_of_a_started_child_fails_the_watch(void **state)
+{
+    (void)state;
+    struct world *w = world_started("{ children = { " A "," B " } }");
+    WORLD_UPDATE(w, "{ children = { " NEW("a") "," B " } }", "");
+    world_forget(w);
+    world_crash(w, "b");
+    world_pass(w, 499);
+    expect(w, "");
+    world_crash(w, "a");
+    expect(w, "start a@0, reply 1 child_start_failed boom, start b@0");
+    assert_int_equal(w->sup->total_restarts, 1);
+    world_delete(w);
+}
+
+static void a_child_that_fails_with_the_old_spec_too_is_restarted_as_usual(void **state)
+{
+    (void)state;
+    struct world *w = world_started("{ children = { " A "," B " } }");
+    world_fail(w, "a", 2);
+    WORLD_UPDATE(w, "{ children = { " NEW("a") "," NEW("b") " } }", "");
+    expect(w, "stop b 5000, stop a 5000, start a@0, start a@0, start b@0, reply 1 child_start_failed no "
+              "luck, start a@0");
+    world_fail(w, "a", 9);
+    WORLD_UPDATE(w, "{ children = { " NEW("a") "," B " } }", "");
+    assert_true(w->exited);
+    world_delete(w);
+}
+
+static void a_child_without_a_node_is_pending_until_an_update_finds_one(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster(REST(A "," B), 2);
+    WORLD_UPDATE(w, REST(ON("a", ", node_selector = { where = { x = 1 } }") "," B), "");
+    expect(w, "stop b 5000, stop a 5000, reply 1 ok");
+    world_expect_children(w, "a:pending b:restarting");
+    WORLD_UPDATE(w, REST(AT("a", "b@h:2", "") "," B), "watch_ms = 0,");
+    expect(w, "start a@1, start b@0, reply 1 ok");
+    world_delete(w);
+}
+
+static void a_child_that_finishes_while_it_is_stopped_stays_finished(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(ON("a", ", restart = \"transient\"")));
+    w->hold_stops = true;
+    WORLD_UPDATE(w, ONE(ON("a", ", restart = \"transient\", args = { 1 }")), "");
+    world_end(w, "a", "\"normal\"");
+    expect(w, "stop a 5000, reply 1 ok");
+    world_expect_children(w, "a:stopped");
+    world_delete(w);
+}
+
+static void a_waiting_child_that_becomes_temporary_is_not_restarted(void **state)
+{
+    (void)state;
+    struct world *w = world_started("{ strategy = \"rest_for_one\", children = { " ON(
+        "a", ", backoff = { first_ms = 900 }") "," B " } }");
+    world_crash(w, "a");
+    world_forget(w);
+    WORLD_UPDATE(w, REST(JOB("a") "," B), "");
+    world_pass(w, 2000);
+    expect(w, "start b@0, reply 1 ok");
+    world_expect_children(w, "b:running");
+    world_delete(w);
+}
+
+static void requests_wait_for_the_update_unless_they_end_a_starting_child(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(A "," B));
+    w->hold_starts = true;
+    WORLD_UPDATE(w, ONE(NEW("a") "," NEW("b")), "");
+    world_start_child(w, 2, C);
+    world_terminate_child(w, 3, "a");
+    w->hold_starts = false;
+    world_run(w);
+    expect(w, "stop b 5000, stop a 5000, start a@0, cancel a, reply 3 ok, start b@0");
+    world_pass(w, 500);
+    expect(w, "reply 1 ok, start c@0, reply 2 ok c");
+    world_delete(w);
+}
+
+static void a_stop_ends_the_update_at_every_step(void **state)
+{
+    (void)state;
+    for (int step = 0; step < 3; step++) {
+        struct world *w = world_started(REST(A "," B "," C));
+        w->hold_stops = step == 0;
+        w->hold_starts = step == 1;
+        WORLD_UPDATE(w, REST(A "," NEW("c")), "");
+        WORLD_UPDATE(w, REST(A), "");
+        world_stop(w, 2, "\"normal\"");
+        w->hold_stops = w->hold_starts = false;
+        world_run(w);
+        assert_true(w->exited);
+        assert_int_equal(w->replies, 3);
+        world_delete(w);
+    }
+}
+
+static void a_lost_node_is_no_failure(void **state)
+{
+    (void)state;
+#define SPREAD(list) "{ node_selector = \"round_robin\", children = { " list " } }"
+    for (int step = 0; step < 3; step++) {
+        struct world *w = world_cluster(SPREAD(A "," B), 2);
+        w->hold_stops = step == 0;
+        w->hold_starts = step == 1;
+        WORLD_UPDATE(w, SPREAD(A "," NEW("b")), "");
+        w->refusing = 1;
+        world_lose_node(w, 1);
+        w->hold_stops = w->hold_starts = false;
+        world_pass(w, 0);
+        world_pass(w, 500);
+        buf_append_u8(&w->trace, 0);
+        assert_non_null(strstr((const char *)w->trace.data, "reply 1 ok"));
+        world_expect_children(w, "a:running b:running");
+        expect_args(w, "b", "{1}");
+        world_delete(w);
+    }
+}
+
+static void an_eviction_continues_under_the_new_strategy(void **state)
+{
+    (void)state;
+#define MOVABLE(strategy, list)                                                                              \
+    "{ strategy = \"" strategy "\", node_selector = \"round_robin\", children = { " list " } }"
+    struct world *w = world_cluster(MOVABLE("rest_for_one", A "," B), 2);
+    w->hold_stops = true;
+    WORLD_UPDATE(w, MOVABLE("one_for_one", NEW("a") "," B), "watch_ms = 0,");
+    w->nodes[1].draining = true;
+    sup_node_leaving(w->sup, w->now, 1);
+    w->hold_stops = false;
+    world_run(w);
+    expect(w, "stop a 5000, start a@0, reply 1 ok, stop b 5000, start b@0");
+    world_delete(w);
+}
+
+static void a_template_applies_to_later_starts_and_a_reload_restarts_in_turn(void **state)
+{
+    (void)state;
+    struct world *w = world_started(POOL("1, 2"));
+    for (int i = 0; i < 3; i++)
+        world_start_child(w, 2, "{ 9 }");
+    world_forget(w);
+    WORLD_UPDATE(w, POOL("3"), "");
+    expect(w, "reply 1 ok");
+    expect_args(w, "child_1", "{3, 9}");
+
+    WORLD_UPDATE(w, POOL("4"), "reload = 1,");
+    expect(w, "stop child_1 5000, start child_1@0");
+    world_pass(w, 500);
+    expect(w, "stop child_2 5000, start child_2@0, stop child_3 5000, start child_3@0");
+    world_pass(w, 500);
+    expect(w, "reply 1 ok");
+    world_delete(w);
+}
+
+static void an_undo_restarts_only_what_the_reload_has_reached(void **state)
+{
+    (void)state;
+    struct world *w = world_started(POOL("1"));
+    world_start_child(w, 2, "{}");
+    world_start_child(w, 2, "{}");
+    world_forget(w);
+    world_fail(w, "child_1", 1);
+    WORLD_UPDATE(w, POOL("2"), "reload = 1,");
+    expect(w, "stop child_1 5000, start child_1@0, reply 1 child_start_failed no luck");
+
+    world_request_update(w, "undo = true, reload = 1,", "");
+    expect(w, "start child_1@0, reply 1 ok");
+    expect_args(w, "child_1", "{1}");
+    assert_int_equal(count_specs(w), 1);
+    world_delete(w);
+}
+
+static void an_undo_belongs_to_its_reload_and_starts_nothing_that_had_ended(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(A "," B "," C "," JOB("j") "," ON("t", "")));
+    world_stop_child(w, 2, "b");
+    world_terminate_child(w, 2, "t");
+    WORLD_UPDATE(w, ONE(A), "reload = 1,");
+    world_forget(w);
+    world_request_update(w, "undo = true, reload = 2,", "");
+    expect(w, "reply 1 ok");
+    world_request_update(w, "undo = true, reload = 1,", "");
+    world_request_update(w, "undo = true, reload = 1,", "");
+    expect(w, "start c@0, reply 1 ok, reply 1 ok");
+    world_expect_children(w, "a:running b:stopped c:running");
+    world_delete(w);
+}
+
+static void a_protected_supervisor_retries_every_second(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(A));
+    sup_protect(w->sup, true);
+    world_pass(w, 1000);
+    world_fail(w, "a", 2);
+    world_crash(w, "a");
+    for (int i = 0; i < 2; i++) {
+        expect(w, "start a@0");
+        world_pass(w, 999);
+        expect(w, "");
+        world_pass(w, 1);
+    }
+    world_expect_children(w, "a:running");
+    sup_protect(w->sup, false);
+    world_crash(w, "a");
+    assert_true(w->exited);
+    world_delete(w);
+}
+
+static void a_nested_supervisor_is_asked_updated_confirmed_and_undone(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(NESTED(A) "," B));
+    WORLD_UPDATE(w, ONE(NESTED(NEW("a")) "," NEW("b")), "");
+    expect(w, "plan n");
+    world_nested_reply(w, true, "{ code = \"invalid_spec\" }");
+    expect(w, "reply 1 invalid_spec");
+
+    WORLD_UPDATE(w, ONE(NESTED(NEW("a")) "," NEW("b")), "");
+    world_nested_reply(w, false, "{ {} }");
+    world_nested_reply(w, false, "true");
+    expect(w, "plan n, stop b 5000, update n, start b@0");
+    world_pass(w, 500);
+    world_nested_reply(w, true, "{ code = \"child_start_failed\", cause = \"late\" }");
+    world_nested_reply(w, false, "true");
+    expect(w, "confirm n, stop b 5000, undo n, start b@0, reply 1 child_start_failed late");
+    world_delete(w);
+}
+
+static void the_loss_of_a_nested_supervisor_ends_the_wait_for_it(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster(SPREAD(B "," NESTED(A)), 2);
+    WORLD_UPDATE(w, SPREAD(B "," NESTED(NEW("a"))), "");
+    world_lose_node(w, 1);
+    expect(w, "plan n, reply 1 ok, start n@0");
+    world_nested_reply(w, false, "{}");
+    expect(w, "");
+    world_delete(w);
+}
+
+static void a_nested_supervisor_keeps_a_crash_for_its_parent_and_does_not_count_it(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(A));
+    WORLD_UPDATE(w, ONE(NEW("a")), "is_nested = true,");
+    world_start_child(w, 2, B);
+    world_crash(w, "a");
+    world_request_update(w, "is_nested = true, confirm = true,", "");
+    expect(w, "stop a 5000, start a@0, reply 1 ok, start b@0, reply 2 ok b, reply 1 child_start_failed boom");
+    WORLD_UPDATE(w, ONE(A), "is_nested = true, undo = true,");
+    expect(w, "start a@0, reply 1 ok");
+    world_delete(w);
+}
+
+static void functions_are_released_with_the_spec_that_is_dropped(void **state)
+{
+    (void)state;
+#define WITH_TABLE ONE("{ id = \"a\", behavior = table }")
+    struct world *w = world_started(WITH_TABLE);
+    WORLD_UPDATE(w, WITH_TABLE, "");
+    WORLD_UPDATE(w, WITH_TABLE, "dry_run = true,");
+    WORLD_UPDATE(w, "{ name = \"n\", children = { { id = \"a\", behavior = table } } }", "");
+    expect(w, "reply 1 ok, release 1, reply 1 ok, release 1, release 1, reply 1 invalid_spec");
+    WORLD_UPDATE(w, WITH_TABLE, "is_nested = true,");
+    expect(w, "reply 1 ok");
+    world_delete(w);
+}
+
+static void an_old_template_is_kept_while_a_nested_supervisor_uses_its_functions(void **state)
+{
+    (void)state;
+#define TREES(list) "{ child_template = { supervisor = { children = { " list " } } } }"
+    struct world *w = world_started(TREES("{ id = \"a\", behavior = table }"));
+    world_start_child(w, 2, "{}");
+    world_forget(w);
+    WORLD_UPDATE(w, TREES(A), "");
+    expect(w, "reply 1 ok");
+    world_restart_child(w, 2, "child_1");
+    world_forget(w);
+    WORLD_UPDATE(w, TREES(A), "");
+    expect(w, "reply 1 ok, release 1");
+    assert_int_equal(count_specs(w), 1);
+    world_delete(w);
+}
+
+static void a_removed_unit_keeps_its_spec_while_it_starts_and_runs(void **state)
+{
+    (void)state;
+#define UNITS(list) "{ name = \"u\", children = { " list " } }"
+    struct world *w = world_new_as(ROLE_UNITS, UNITS(ON("a", ", shutdown_timeout_ms = 7")));
+    world_start(w);
+    world_forget(w);
+    w->hold_starts = true;
+    world_start_child(w, 2, "{ ensure = \"a\" }");
+    WORLD_UPDATE(w, UNITS(B), "");
+    WORLD_UPDATE(w, UNITS(C), "");
+    w->hold_starts = false;
+    world_run(w);
+    world_terminate_child(w, 3, "a");
+    expect(w, "start a@0, reply 1 ok, reply 1 ok, reply 2 ok a, stop a 7, unit a ended shutdown, reply 3 ok");
+    WORLD_UPDATE(w, UNITS(C), "");
+    assert_int_equal(count_specs(w), 1);
+    world_delete(w);
+}
+
+static void a_unit_that_restarts_for_an_update_does_not_load_its_file(void **state)
+{
+    (void)state;
+    struct world *w = world_new_as(ROLE_UNITS, UNITS(A));
+    world_start(w);
+    world_start_child(w, 2, "{ ensure = \"a\" }");
+    world_restart_child(w, 2, "a");
+    sup_restart_unit(w->sup, w->now, 2, "a", 1);
+    world_run(w);
+    assert_int_equal(w->replies, 3);
+    assert_true(w->starts[1].fresh);
+    assert_true(w->start_count == 3 && !w->starts[2].fresh);
+    world_delete(w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(children_stop_in_reverse_order_and_start_in_order),
+        cmocka_unit_test(an_update_that_starts_nothing_replies_at_once_and_applies),
+        cmocka_unit_test(a_child_that_becomes_significant_counts_for_auto_shutdown),
+        cmocka_unit_test(a_failed_start_returns_to_the_old_spec),
+        cmocka_unit_test(only_the_crash_of_a_started_child_fails_the_watch),
+        cmocka_unit_test(a_child_that_fails_with_the_old_spec_too_is_restarted_as_usual),
+        cmocka_unit_test(a_child_without_a_node_is_pending_until_an_update_finds_one),
+        cmocka_unit_test(a_child_that_finishes_while_it_is_stopped_stays_finished),
+        cmocka_unit_test(a_waiting_child_that_becomes_temporary_is_not_restarted),
+        cmocka_unit_test(requests_wait_for_the_update_unless_they_end_a_starting_child),
+        cmocka_unit_test(a_stop_ends_the_update_at_every_step),
+        cmocka_unit_test(a_lost_node_is_no_failure),
+        cmocka_unit_test(an_eviction_continues_under_the_new_strategy),
+        cmocka_unit_test(a_template_applies_to_later_starts_and_a_reload_restarts_in_turn),
+        cmocka_unit_test(an_undo_restarts_only_what_the_reload_has_reached),
+        cmocka_unit_test(an_undo_belongs_to_its_reload_and_starts_nothing_that_had_ended),
+        cmocka_unit_test(a_protected_supervisor_retries_every_second),
+        cmocka_unit_test(a_nested_supervisor_is_asked_updated_confirmed_and_undone),
+        cmocka_unit_test(the_loss_of_a_nested_supervisor_ends_the_wait_for_it),
+        cmocka_unit_test(a_nested_supervisor_keeps_a_crash_for_its_parent_and_does_not_count_it),
+        cmocka_unit_test(functions_are_released_with_the_spec_that_is_dropped),
+        cmocka_unit_test(an_old_template_is_kept_while_a_nested_supervisor_uses_its_functions),
+        cmocka_unit_test(a_removed_unit_keeps_its_spec_while_it_starts_and_runs),
+        cmocka_unit_test(a_unit_that_restarts_for_an_update_does_not_load_its_file),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -59,6 +59,9 @@ int plugin_load(void *host, const char *path, const char **why)
         *why = err_text(err);
         return err < 0 ? err : ERR_ARGUMENT;
     }
+
+    /* A file that is too large to read still works, but its version is not compared. */
+    (void)behaviors_note_plugin(&api_host(host)->core.behaviors, path);
     return OK;
 }
 

@@ -65,19 +65,23 @@ static void write_paths(struct build *b, const char *path)
     build_kstring(b, "absolute_path", is_relative ? absolute : path);
 }
 
-static void write_start(struct build *b, const struct up_settings *up, size_t node)
+static void write_start(struct build *b, const struct up_settings *up, size_t node, const struct buf *origin)
 {
     build_key(b, "start");
-    build_map(b, up->path ? 6 : 4);
+    build_map(b, (up->path ? 6 : 4) + (origin != NULL));
     if (up->path)
         write_paths(b, up->path);
     build_kint(b, "index", (int64_t)node + 1);
     write_list(b, "shared_supervisors", &up->shared_supervisors);
     write_list(b, "supervisors", node == 0 ? &up->supervisors : NULL);
     write_list(b, "own_supervisors", &up->nodes[node].supervisors);
+    if (origin) {
+        build_key(b, "origin");
+        build_string(b, (const char *)origin->data, origin->len);
+    }
 }
 
-int boot_write(struct buf *out, const struct up_settings *up, size_t node)
+int boot_write(struct buf *out, const struct up_settings *up, size_t node, const struct buf *origin)
 {
     struct build b;
     struct buf cluster;
@@ -88,7 +92,7 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node)
         build_map(&b, 3);
         build_kraw(&b, "cluster", cluster.data, cluster.len);
         write_nodes(&b, up);
-        write_start(&b, up, node);
+        write_start(&b, up, node, origin);
         err = build_done(&b);
     }
     buf_fini(&cluster);

@@ -6,7 +6,8 @@
  * Form: one map { cluster = config map, nodes = list of ids, start = map }.
  * `start` is for lua/dozor/routing/start_order.lua: { path = the config's file as the user has named it,
  * absolute_path, index = the node's position in `nodes`, and the lists shared_supervisors, supervisors (empty
- * except on the first node), own_supervisors }. */
+ * except on the first node), own_supervisors }. Outside a simulation it also has `origin`, a string that
+ * encodes what a reload needs to evaluate the config again (node_config.h). */
 #ifndef CLI_BOOT_H
 #define CLI_BOOT_H
 
@@ -31,8 +32,9 @@ struct boot {
 /* Reads the message from a buffer that boot_write filled, and takes ownership of the buffer's memory. */
 int boot_take(struct boot *boot, struct buf *bytes);
 void boot_fini(struct boot *boot);
-/* Encodes the boot message for one node. Unless the config has `seeds`, all nodes are seeds. */
-int boot_write(struct buf *out, const struct up_settings *up, size_t node);
+/* Encodes the boot message for one node. Unless the config has `seeds`, all nodes are seeds. `origin`
+ * may be NULL. */
+int boot_write(struct buf *out, const struct up_settings *up, size_t node, const struct buf *origin);
 /* Makes the nodes and the supervisors known to a host that has not started. `boot` must outlive it. */
 void boot_share(const struct boot *boot, struct vm_shared *shared);
 /* For a node without a script: spawns a process that opens the store and starts the config's supervisors, as

@@ -113,7 +113,7 @@ static int check_names(const struct config_check *check, dz_host *host)
 {
     struct build b = BUILD_EMPTY;
     struct buf result, message;
-    build_map(&b, 8 + 2 * (check->only != NULL));
+    build_map(&b, 9 + 2 * (check->only != NULL));
     build_kstring(&b, "path", check->path);
     build_kraw(&b, "config", check->value->data, check->value->len);
     build_kbool(&b, "is_start", check->is_start);
@@ -124,6 +124,8 @@ static int check_names(const struct config_check *check, dz_host *host)
     string_list_write(&b, &check->up->cluster.seeds);
     build_key(&b, "directories");
     string_list_write(&b, &check->directories);
+    build_key(&b, "unchanged");
+    string_list_write(&b, &check->unchanged);
     write_names(&b, "c_behaviors", NULL, 0, &host->behaviors);
     write_names(&b, "selectors", selector_builtins, SELECTOR_BUILTINS, &host->core.driver.selectors.by_name);
 

@@ -14,6 +14,8 @@ struct config_check {
     const struct up_node *only;        /* the only node that starts, or NULL */
     const struct string_list *plugins; /* the config's and then those of the options; NULL: the config's */
     struct string_list directories;    /* of behaviours, in addition to the config's */
+    struct string_list
+        unchanged; /* for a reload: the names that the node has loaded, which are not checked */
 };
 
 /* Loads the plug-ins and the files that the config names. A child process does that, so that their threads,

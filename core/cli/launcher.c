@@ -8,9 +8,11 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "cli/attributes.h"
 #include "cli/check.h"
 #include "cli/check_config.h"
 #include "cli/node_config.h"
+#include "vm/eval.h"
 
 /* Builds the list of how long to wait for each node to stop. */
 static void build_stop_times(struct build *b, const struct up_settings *up, const struct cli_host *options)
@@ -130,7 +132,7 @@ static const struct field message_fields[] = {
     {"options", FIELD_STRINGS, .at = offsetof(struct message, options)},
 };
 
-int launcher_read(int fd, const char *path, const char *id, struct up_settings *up,
+int launcher_read(int fd, const char *path, const char *id, struct up_settings *up, struct buf *value,
                   struct string_list *options)
 {
     struct message m = {0};
@@ -145,6 +147,7 @@ int launcher_read(int fd, const char *path, const char *id, struct up_settings *
     fields_init(&x, &error, ERR_FORMAT, "");
     read_init(&r, bytes.data, bytes.len);
     err = err ? err : fields_read(&x, &r, message_fields, 2, &m, NULL);
+    err = err ? err : buf_append(value, m.config.data, m.config.len);
 
     int code = err ? cli_fail(EXIT_FAILED, "cannot read the node's configuration from the launcher")
                    : cli_parse_config(path, "", up, m.config.data, m.config.len);
@@ -157,17 +160,107 @@ int launcher_read(int fd, const char *path, const char *id, struct up_settings *
     return code;
 }
 
-int launcher_evaluate(int fd, const char *path)
+/* --- evaluating the config again --- */
+
+/* What a node asks for during a reload. */
+struct request {
+    char *node;
+    bool is_repeated;
+    struct string_list behaviors, plugins; /* of the node's options, like `attributes` */
+    struct term_copy attributes;
+    struct string_list unchanged;
+};
+
+static const struct field request_fields[] = {
+    {"node", FIELD_STRING, .at = offsetof(struct request, node)},
+    {"is_repeated", FIELD_BOOL, .at = offsetof(struct request, is_repeated)},
+    {"behaviors", FIELD_STRINGS, .at = offsetof(struct request, behaviors)},
+    {"plugins", FIELD_STRINGS, .at = offsetof(struct request, plugins)},
+    {"attributes", FIELD_TERM, .at = offsetof(struct request, attributes)},
+    {"unchanged", FIELD_STRINGS, .at = offsetof(struct request, unchanged)},
+};
+#define REQUEST_FIELDS (sizeof request_fields / sizeof request_fields[0])
+
+static int read_request(struct request *request, int fd)
+{
+    struct field_error error;
+    struct fields x;
+    struct read r;
+    struct buf bytes;
+    buf_init(&bytes);
+    int err = read_all(&bytes, fd);
+    fields_init(&x, &error, ERR_FORMAT, "");
+    read_init(&r, bytes.data, bytes.len);
+    if (!err && bytes.len > 0)
+        err = fields_read(&x, &r, request_fields, REQUEST_FIELDS, request, NULL);
+    buf_fini(&bytes);
+    return err ? cli_fail(EXIT_FAILED, "cannot read the node's request") : 0;
+}
+
+/* Runs the checks of the node's start. A node that the config no longer lists has only the common files. */
+static int check_for_node(const char *path, struct up_settings *up, const struct buf *config,
+                          struct request *request)
+{
+    struct up_node *node = find_again(up, request->node);
+    struct term_copy *attributes =
+        node && node->attributes.data ? &node->attributes : &up->cluster.attributes;
+    int err = request->attributes.data ? attributes_merge(attributes, &request->attributes) : OK;
+    for (size_t i = 0; i < request->plugins.count && !err; i++)
+        err = string_list_push(&up->plugins, request->plugins.items[i], strlen(request->plugins.items[i]));
+    if (err)
+        return cli_fail(EXIT_FAILED, "%s", err_text(err));
+
+    int code = cli_check_files(path, up, node ? node : &(struct up_node){0});
+    struct config_check check = {path,
+                                 config,
+                                 up,
+                                 .is_start = true,
+                                 .only = node,
+                                 .directories = request->behaviors,
+                                 .unchanged = request->unchanged};
+    return code ? code : check_config_supervisors(&check);
+}
+
+/* See `main` in lua/dozor/cli/config.lua. */
+static int evaluate_later(const char *path, struct buf *config)
+{
+    struct build b = BUILD_EMPTY;
+    struct buf message;
+    buf_init(&message);
+    build_cstring(&b, path);
+    int code = build_done(&b) || eval_module("dozor.cli.config", path, b.buf, config, &message)
+                   ? cli_fail(EXIT_FAILED, "%s: %.*s", path, (int)message.len, (const char *)message.data)
+                   : 0;
+    buf_fini(&message);
+    build_fini(&b);
+    return code;
+}
+
+static int evaluate(const char *path, struct request *request, struct buf *config)
 {
     struct up_settings up = {0};
+    if (request->is_repeated)
+        return evaluate_later(path, config);
+
+    int code = cli_read_config(path, "", &up, config);
+    if (!code)
+        code =
+            request->node ? check_for_node(path, &up, config, request) : check_supervisors(path, &up, config);
+    up_settings_fini(&up);
+    return code;
+}
+
+int launcher_evaluate(int fd, const char *path)
+{
+    struct request request = {0};
     struct buf config;
     buf_init(&config);
     fcntl(fd, F_SETFD, FD_CLOEXEC);
-    int code = cli_read_config(path, "", &up, &config);
-    code = code ? code : check_supervisors(path, &up, &config);
+    int code = read_request(&request, fd);
+    code = code ? code : evaluate(path, &request, &config);
     if (!code && write(fd, config.data, config.len) != (ssize_t)config.len)
-        code = cli_fail(EXIT_FAILED, "cannot pass the config to the launcher");
+        code = cli_fail(EXIT_FAILED, "cannot pass the config on: %s", strerror(errno));
     buf_fini(&config);
-    up_settings_fini(&up);
+    fields_free(request_fields, REQUEST_FIELDS, &request);
     return code;
 }

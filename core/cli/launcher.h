@@ -13,12 +13,13 @@
 /* Runs `program` for each node of the config at `path`, until the cluster ends or a signal stops it.
  * Returns the exit code. The options in `host` take precedence over those in the config. */
 int launcher_run(const char *program, const char *path, const struct cli_host *host);
-/* For the node `id`: reads the launcher's message from `fd`, which it closes. Fills `up`, which must be zeroed, and
- * replaces `options`. Returns 0 or EXIT_FAILED. */
-int launcher_read(int fd, const char *path, const char *id, struct up_settings *up,
+/* For the node `id`: reads the launcher's message from `fd`, which it closes. Fills `up`, which must be
+ * zeroed, and `value` with the config at the launch, and replaces `options`. Returns 0 or EXIT_FAILED. */
+int launcher_read(int fd, const char *path, const char *id, struct up_settings *up, struct buf *value,
                   struct string_list *options);
-/* For the process that the launcher starts before a restart: evaluates the config again, and writes its value
- * to the file `fd` if it is valid. Returns 0 or EXIT_FAILED. */
+/* For the process that the launcher starts before a restart, and a node for a reload: evaluates the config
+ * again, and appends its value to the file `fd` if it is valid. For a reload, the file contains a request (see
+ * lua/dozor/commands/reload_config.lua). Returns 0 or EXIT_FAILED. */
 int launcher_evaluate(int fd, const char *path);
 
 #endif

@@ -1,6 +1,7 @@
 #include "cli/node_config.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -415,8 +416,45 @@ static int add_paths(struct run_settings *s, const struct up_settings *up, const
     return err ? err : insert_all(&s->plugins, 0, &up->plugins);
 }
 
-int node_config_apply(struct run_settings *s, const char *path, struct up_settings *up,
-                      const struct up_node **out)
+/* `s` must still contain only the options. */
+static void write_origin(struct build *b, const struct run_settings *s, const struct buf *value)
+{
+    char directory[PATH_MAX];
+    const struct cluster_settings *cluster = &s->cluster;
+    struct string_list environment = {environ, 0};
+    while (environ[environment.count])
+        environment.count++;
+
+    build_map(b, 9);
+    build_kraw(b, "config", value->data, value->len);
+    build_kstring(b, "directory", getcwd(directory, sizeof directory) ? directory : ".");
+    build_key(b, "environment");
+    string_list_write(b, &environment);
+    build_kbool(b, "is_launched", s->launcher_fd >= 0);
+
+    build_key(b, "host_options");
+    string_list_write(b, &s->host.given);
+    build_key(b, "behaviors");
+    string_list_write(b, &s->behaviors);
+    build_key(b, "plugins");
+    string_list_write(b, &s->plugins);
+    build_key(b, "attributes");
+    if (cluster->attributes.data)
+        build_raw(b, cluster->attributes.data, cluster->attributes.len);
+    else
+        build_map(b, 0);
+
+    build_key(b, "overrides");
+    build_map(b, 5);
+    build_kbool(b, "listen", cluster->listen != NULL);
+    build_kbool(b, "seeds", cluster->seeds.count > 0);
+    build_kbool(b, "secret", cluster->secret != NULL);
+    build_kbool(b, "secret_file", cluster->secret != NULL);
+    build_kbool(b, "accepted_secret", cluster->accepted_secret != NULL);
+}
+
+static int apply(struct run_settings *s, const char *path, struct up_settings *up, const struct buf *origin,
+                 const struct up_node **out)
 {
     struct up_node *node = find_node(path, up, s->node);
     struct host_settings *host = &s->host.settings;
@@ -440,6 +478,17 @@ int node_config_apply(struct run_settings *s, const char *path, struct up_settin
     /* The launcher reports a node that has ended. Without it, only the cluster's health can. */
     if (!start.is_launched && !host->expect_nodes && up->node_count > 1)
         host->expect_nodes = up->node_count;
-    err = boot_write(&s->boot, up, number_of(&start) - 1);
+    err = boot_write(&s->boot, up, number_of(&start) - 1, origin);
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
+}
+
+int node_config_apply(struct run_settings *s, const char *path, const struct buf *value,
+                      struct up_settings *up, const struct up_node **node)
+{
+    struct build origin = BUILD_EMPTY;
+    write_origin(&origin, s, value);
+    int err = build_done(&origin);
+    int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : apply(s, path, up, origin.buf, node);
+    build_fini(&origin);
+    return code;
 }

@@ -26,9 +26,10 @@ int node_config_check(const char *path, struct up_settings *up, const struct up_
 /* Checks that all nodes can start on this machine with these host options. */
 int node_config_check_launch(const char *path, struct up_settings *up, const struct string_list *options);
 /* Completes the settings, which contain the options, for the node that s->node names, and validates them.
- * Sets *node to that node. */
-int node_config_apply(struct run_settings *s, const char *path, struct up_settings *up,
-                      const struct up_node **node);
+ * Sets *node to that node. `value` is what the config's file has returned. The boot message records it with the
+ * options, the environment and the working directory, as a dozor.commands.Origin. */
+int node_config_apply(struct run_settings *s, const char *path, const struct buf *value,
+                      struct up_settings *up, const struct up_node **node);
 /* After node_config_apply, checks that this machine has the addresses on which the node will listen. */
 int node_config_check_addresses(const struct run_settings *s, const struct up_settings *up,
                                 const struct up_node *node);

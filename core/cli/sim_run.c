@@ -414,7 +414,7 @@ static int make_boot(struct sim_node *n)
     if (n->run->attributes[n->index].data)
         up.cluster.attributes = n->run->attributes[n->index];
     buf_init(&bytes);
-    int err = boot_write(&bytes, &up, (size_t)n->index);
+    int err = boot_write(&bytes, &up, (size_t)n->index, NULL);
     err = err ? err : boot_take(&n->boot, &bytes);
     buf_fini(&bytes);
     return err;

@@ -14,7 +14,7 @@
 
 struct up {
     struct run_settings run; /* first, because it is the context of run_common_options */
-    uint64_t evaluate_fd;    /* 0 unless the launcher wants the config evaluated again */
+    uint64_t evaluate_fd;    /* 0 unless the launcher or a node wants the config evaluated again */
 };
 
 static int parse_node(void *ctx, const char *value, struct buf *why)
@@ -74,9 +74,9 @@ static int run_one(struct run_settings *s, const char *path, int argc, char **ar
         return run_watcher("up", path, argc, argv);
 
     buf_init(&value);
-    int code = s->launcher_fd >= 0 ? launcher_read(s->launcher_fd, path, s->node, &up, &s->host.given)
+    int code = s->launcher_fd >= 0 ? launcher_read(s->launcher_fd, path, s->node, &up, &value, &s->host.given)
                                    : cli_read_config(path, "", &up, &value);
-    code = code ? code : node_config_apply(s, path, &up, &node);
+    code = code ? code : node_config_apply(s, path, &value, &up, &node);
     code = code ? code : cli_check_files(path, &up, node);
     if (!code && s->launcher_fd < 0) { /* otherwise the launcher has checked these */
         code = node_config_check_addresses(s, &up, node);
@@ -99,6 +99,7 @@ static int up_main(int argc, char **argv)
     int first = 0;
     /* The variables describe one node, so they apply only if the command runs one. */
     command.reads_variables = is_given("--node", argc, argv) || cli_variable("--node", variable);
+    command.reads_variables &= !is_given("--evaluate-fd", argc, argv);
     run_settings_init(&up.run);
     int code = cli_parse(&command, argc, argv, &up, &up.run.host, &first);
 

@@ -10,7 +10,7 @@
 #include "term/read.h"
 #include "vm/hooks/weigh.h"
 
-enum key { BY_MAILBOX, BY_MEMORY, BY_HANDLED, BY_BEHAVIOR };
+enum key { BY_MAILBOX, BY_MEMORY, BY_HANDLED, BY_BEHAVIOR, BY_OUTDATED };
 
 /* The number of messages that a process had handled at the time of a ranking. */
 struct mark {
@@ -79,6 +79,7 @@ static uint64_t score_of(struct ranking *r, struct thread *t, struct proc *p)
         return memory + table_bytes(p->slot) + weigh_process(&r->weighing, t->vm, p);
     case BY_HANDLED:
     case BY_BEHAVIOR:
+    case BY_OUTDATED:
         break;
     }
     return handled_since(r, p);
@@ -172,8 +173,55 @@ struct job {
     uint64_t ref;
     enum key by;
     uint32_t limit;
+    uint32_t first_slot;
     size_t marks_len;
 };
+
+/* One page of the processes whose code is outdated. */
+struct outdated {
+    const uint8_t *revisions; /* an encoded map from a behaviour's name to its current revision */
+    size_t revisions_len;
+    uint32_t first_slot, next_slot, count;
+    struct build entries;
+};
+
+static void add_if_outdated(void *ctx, struct thread *t, struct proc *p)
+{
+    struct outdated *o = ctx;
+    int64_t revision;
+    if (o->count == OUTDATED_PAGE || p->pid.slot < o->first_slot || p->kind != &vm_kind)
+        return;
+    const struct handlers *h = p->kind_state;
+    if (!h || process_rank(p) != RANK_USER ||
+        !read_find_int(o->revisions, o->revisions_len, h->name, &revision) || revision == h->revision)
+        return;
+
+    bool is_supervised = !pid_is_none(p->parent);
+    build_map(&o->entries, is_supervised ? 3 : 2);
+    build_kpid(&o->entries, "pid", &t->rt->nodes, p->pid);
+    build_kstring(&o->entries, "behavior", h->name);
+    if (is_supervised)
+        build_kpid(&o->entries, "supervisor", &t->rt->nodes, p->parent);
+    if (++o->count == OUTDATED_PAGE)
+        o->next_slot = p->pid.slot + 1;
+}
+
+static void list_outdated(struct thread *t, const struct job *job, const uint8_t *revisions)
+{
+    struct outdated o = {revisions, job->marks_len, job->first_slot, .entries = BUILD_EMPTY};
+    sched_each_process(worker_of_thread(t), add_if_outdated, &o);
+
+    struct build b = BUILD_EMPTY;
+    b.err = o.entries.err;
+    build_map(&b, 2);
+    build_kint(&b, "next_slot", o.next_slot);
+    build_key(&b, "list");
+    build_array(&b, o.count);
+    if (o.count > 0 && !b.err)
+        build_raw(&b, o.entries.buf->data, o.entries.buf->len);
+    build_fini(&o.entries);
+    proc_send_built_reply(t, job->service, job->caller, job->ref, &b);
+}
 
 static struct ranking *ranking_new(const struct job *job, const uint8_t *marks)
 {
@@ -195,6 +243,10 @@ static void rank(struct thread *t, void *arg)
 {
     struct job job;
     memcpy(&job, arg, sizeof job);
+    if (job.by == BY_OUTDATED) {
+        list_outdated(t, &job, (const uint8_t *)arg + sizeof job);
+        return;
+    }
     struct ranking *r = ranking_new(&job, (const uint8_t *)arg + sizeof job);
     if (!r) {
         proc_send_error(t, job.service, job.caller, job.ref, ERR_NOMEM, NULL);
@@ -212,7 +264,7 @@ static void rank(struct thread *t, void *arg)
 
 static enum key key_named(const struct msg *m)
 {
-    static const char *const names[] = {"mailbox", "memory", "handled", "behavior"};
+    static const char *const names[] = {"mailbox", "memory", "handled", "behavior", "outdated"};
     for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++)
         if (read_field_is(m->data, m->len, "by", names[i]))
             return i;
@@ -222,17 +274,18 @@ static enum key key_named(const struct msg *m)
 void ranking_request(struct sched *s, struct thread *t, const struct msg *m)
 {
     int64_t threads = atomic_load_explicit(&s->count, memory_order_acquire);
-    int64_t thread = 0, limit = 0;
+    int64_t thread = 0, limit = 0, first_slot = 0;
     const char *before = NULL;
     size_t len = 0;
     (void)read_find_int(m->data, m->len, "thread", &thread);
     (void)read_find_int(m->data, m->len, "limit", &limit);
+    (void)read_find_int(m->data, m->len, "first_slot", &first_slot);
     (void)read_find_string(m->data, m->len, "marks", &before, &len);
     if (thread < 0 || thread >= threads || limit < 1 || limit > RANKING_MAX) {
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT, NULL);
         return;
     }
-    struct job job = {m->from, m->to, m->ref, key_named(m), (uint32_t)limit, len};
+    struct job job = {m->from, m->to, m->ref, key_named(m), (uint32_t)limit, (uint32_t)first_slot, len};
     struct buf task;
     buf_init(&task);
     if (buf_append(&task, &job, sizeof job) || buf_append(&task, before, len) ||

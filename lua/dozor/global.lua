@@ -7,6 +7,7 @@ local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
+local sources = require "dozor.runtime.sources"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}
@@ -28,6 +29,7 @@ end
 ---@param pid? dozor.Pid default: the calling process
 function M.register(name, pid)
   core.check_name(name, "name")
+  if sources.note_name(name) then return end
   pid = pid or process.self()
   local node = process.node_of(pid)
   if node ~= core.node() then return register_there(name, pid, node) end

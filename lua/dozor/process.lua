@@ -11,6 +11,7 @@ local path = require "dozor.runtime.path"
 local diagnostics = require "dozor.runtime.diagnostics"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
+local sources = require "dozor.runtime.sources"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
 
@@ -585,7 +586,11 @@ M.wall_ms = core.wall_ms
 
 -- -------------------------------------------------------------------------------------------------- names --
 
-M.register = core.register
+function M.register(name, pid)
+  if name == nil then return core.register() end -- raises, with "no value"
+  if not sources.note_name(name) then return core.register(name, pid) end
+end
+
 M.unregister = core.unregister
 
 --- Returns the pid that has this local name, or that an address currently leads to; nil if there is none.

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local sources = require "dozor.runtime.sources"
 
 local M = {}
 
@@ -12,6 +13,7 @@ local M = {}
 function M.register(name, fn)
   check.text("name", name)
   check.func("selector", fn)
+  if sources.note_once(("registers the selector '%s'"):format(name)) then return end
   if not core.register_selector(name, fn) then
     check.fail("name", "different from the names of built-in and registered selectors", name)
   end

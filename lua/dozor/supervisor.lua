@@ -10,6 +10,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local errors = require "dozor.runtime.errors"
 local request = require "dozor.runtime.request"
+local settings = require "dozor.runtime.settings"
 local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
 
@@ -117,6 +118,11 @@ local function query_children(sup, code, value)
   error(reply, 0)
 end
 
+--- Lets `dozor reload` report that it does not apply a change to this spec.
+local function note_script_spec(name)
+  if not settings.get("script_spec:" .. name) then settings.set("script_spec:" .. name, true) end
+end
+
 local function spawn_root(spec)
   if core.is_clustered() then require("dozor.routing.expected_nodes").await(spec) end
   core.spawn_supervisor(spec, core.own_path() ~= nil)
@@ -134,6 +140,7 @@ function M.start(spec, args)
     local found = specs.named(spec, args or {})
     if not found then return process.spawn(spec, args, { timeout_ms = "infinity" }) end
     spec, name = found, spec
+    note_script_spec(name)
   end
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
@@ -164,6 +171,7 @@ local function resolve_spec(spec, args)
       check.fail("spec", "the name of a spec that is defined in a file or registered on this worker", spec)
     end
     spec, name = found, spec
+    note_script_spec(name)
   end
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)

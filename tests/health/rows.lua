@@ -27,7 +27,7 @@ local function row(name)
     local code = name:match "^[%l_]+"
     local new = util.merge(util.merge({}, M.by_code[code] or {}), { name = name, code = code, with = false, lasts_ms = false })
     util.merge(new, fields)
-    assert(not M.by_name[name] and (new.needs == nil or new.needs == "nodes" or new.needs == "postgres"), name)
+    assert(not M.by_name[name] and (not new.needs or new.needs == "nodes" or new.needs == "postgres"), name)
     table.insert(M.all, new)
     M.by_name[name] = new
     M.by_code[code] = M.by_code[code] or new
@@ -447,8 +447,51 @@ row "code_differs" {
   cause = function(w)
     start_with_tariff(w, "a", 1000)
     start_with_tariff(w, "b", 2000)
+    w.shell "cp b/tariff.lua a/tariff.lua"
   end,
-  cure = function(w) start_with_tariff(w, "b", 1000) end,
+  cure = "command",
+}
+
+local function note_config(node, digest) dozor.stop(dozor.spawn("notes_config", { digest }, { node = node })) end
+
+local function start_with_other_config(w)
+  note_config(dozor.node(), "old")
+  dozor.sleep(3600000) -- only the time since the second version counts
+  w.peer = test.start_node()
+  note_config(w.peer, "new")
+end
+
+row "code_differs: the config's file" {
+  needs = false, lasts_ms = 9 * 60000,
+  shows = { "^cluster.lua$", "has one version of its code on .*, and another on ", "^dozor reload$" },
+  cause = start_with_other_config,
+  cure = function(w) note_config(w.peer, "old") end,
+}
+
+row "code_diverged" {
+  severity = "degraded", ready = true,
+  shows = { "^cluster.lua$", "has one version of its code on .*, and another on ", "^dozor reload$" },
+  cause = function(w)
+    start_with_other_config(w)
+    dozor.sleep(10 * 60000)
+  end,
+  cure = function(w) note_config(w.peer, "old") end,
+}
+
+row "children_outdated" {
+  severity = "info", ready = true, needs = "nodes",
+  shows = { "^local$", "still run other code of tariff$", "^dozor reload$" },
+  cause = function(w)
+    w.shell "mkdir -p -m 700 a"
+    w.write("a/tariff.lua", "return { init = function() return {} end }")
+    w.start("a", [[
+      dozor.supervisor.start { name = "prices", children = { { id = "day", behavior = "tariff" } } }
+      local file = assert(io.open("a/tariff.lua", "a"))
+      file:write "\n"
+      file:close()
+      dozor.behaviors.reload "tariff"]], "--behaviors", "a")
+  end,
+  cure = "command",
 }
 
 --- Only `openssl ca` can issue a certificate that is near the end of a long life.

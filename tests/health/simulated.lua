@@ -1,6 +1,7 @@
 --- simulated.lua - plays the row whose name is in the variable ROW under `dozor test`. A node remembers its events, so each row
 --- needs a new program.
 
+local dozor = require "dozor"
 local rows = require "rows"
 local serve = require "dozor.control.serve"
 local test = require "dozor.test"
@@ -20,6 +21,7 @@ function world.command(command, ...)
   function client.out(...) table.insert(output, text.format(...)) end
   function client.json(value) client.out(text.json(value)) end
   client.err = client.out
+  function client.read() dozor.sleep "infinity" end -- the client sends nothing, and never disconnects
   return serve.run(client), table.concat(output)
 end
 

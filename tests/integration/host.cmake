@@ -21,6 +21,7 @@ dz_shell_test(services LABELS release_only COST 50)
 dz_shell_test(upgrade LABELS release_only COST 50)
 dz_shell_test(operate LABELS release_only COST 100)
 dz_shell_test(operate_shared LABELS release_only COST 100)
+dz_shell_test(reload LABELS release_only COST 100)
 dz_shell_test(state LABELS release_only COST 100)
 dz_shell_test(typescript LABELS release_only ENVIRONMENT no_proxy=*)
 
@@ -34,6 +35,7 @@ dz_test(integration/migrate_postgres LABELS release_only COST 50 COMMAND ${with_
 dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/queue_postgres.sh ${dozor})
 dz_test(integration/cold_start LABELS release_only COST 50 COMMAND bash ${here}/cold_start.sh ${dozor})
 dz_test(integration/start_order LABELS release_only COST 20 COMMAND bash ${here}/start_order.sh ${dozor})
+dz_test(integration/reload_config LABELS release_only COST 60 COMMAND bash ${here}/reload_config.sh ${dozor})
 dz_test(integration/start_shared LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
 dz_test(integration/health LABELS release_only COST 100 ENVIRONMENT no_proxy=*
   COMMAND ${with_postgres} ${dozor} run --workers 1 ${PROJECT_SOURCE_DIR}/tests/health/run.lua)

@@ -390,17 +390,15 @@ supervisor_restarted_on_another_node_is_not_reported_as_missing() {
   run 0 "$dozor" status
 }
 
-a_reload_that_stopped_halfway_is_undone_with_the_old_file() {
+a_reload_that_fails_halfway_is_undone() {
   start_cluster
   sed -i.old 's/return { id = id }/assert(id ~= 3) return { id = "bad" }/' "$work/behaviors/meter.lua"
-  run 0 "$dozor" restart tariffs # loads the file on a
   run 1 "$dozor" reload meter
+  expect err "meters/c-3 failed to start"
+  tells '{ 1, "x"' call c-1 x || fail "it keeps the bad code"
   run 1 "$dozor" call tariffs crash
   wait_until 10 tells '{ 0, "x"' call tariffs x || fail "a crash does not bring the old code back"
-  tells '{ "bad"' call c-1 x || fail "it has not got the new code"
   mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
-  run 0 "$dozor" reload meter --node b
-  tells '{ 1, "x"' call c-1 x || fail "it keeps the bad code"
   tells "nothing has changed" reload meter || fail "it restarts children for nothing"
 }
 
@@ -452,7 +450,8 @@ reload_reaches_all_children_even_if_the_file_is_loaded_and_a_child_exits() {
   touch "$work/leave"
   run 0 "$dozor" reload meter
   mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
-  expect out "12 children restarted with the new code"
+  expect out "13 children restarted with the new code" # terminate_child waits for the supervisor's update
+  run 2 "$dozor" call meters/c-12 x
   tells '{ "new"' call c-11 x || fail "it has the old code"
 }
 
@@ -643,7 +642,7 @@ run_tests \
   reload_reaches_all_children_even_if_the_file_is_loaded_and_a_child_exits \
   why_reports_error_messages_and_busy_workers \
   child_ids_cannot_shadow_a_supervisor_or_inject_shell_commands \
-  a_reload_that_stopped_halfway_is_undone_with_the_old_file \
+  a_reload_that_fails_halfway_is_undone \
   supervisor_restarted_on_another_node_is_not_reported_as_missing \
   child_keeps_running_if_the_target_node_lacks_its_behavior \
   child_that_cannot_move_keeps_running_on_its_node \

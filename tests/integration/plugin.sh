@@ -13,6 +13,22 @@ crashed: not a valid amount
 balance: 40' ] || fail "the output differs"
 }
 
+a_changed_plugin_needs_a_restart() {
+  cp "$plugin" "$work/copy.so"
+  write changed.lua <<'LUA'
+local code, path = require "dozor.runtime.code", ...
+assert(#code.read().report.obstacles == 0)
+local bytes = assert(io.open(path, "rb")):read "*a"
+os.remove(path) -- the loaded library must stay as it is
+local file = assert(io.open(path, "wb"))
+file:write(bytes, "more")
+file:close()
+local obstacle = code.read().report.obstacles[1]
+assert(obstacle.subject == "copy.so" and obstacle.message:find "is a plug%-in, and has changed")
+LUA
+  run 0 "$dozor" run --plugin "$work/copy.so" "$work/changed.lua" "$work/copy.so"
+}
+
 # node.lua NAME PORT SEED_PORT. The node "client" deposits into 12 accounts while the node "victim" is killed.
 write node.lua <<'LUA'
 local dozor = require "dozor"
@@ -249,6 +265,7 @@ run_tests \
   the_example_config_fails_over_within_a_region \
   check_and_sim_know_the_selectors_of_a_configs_plugins \
   an_unusable_plugin_is_named_in_the_error \
+  a_changed_plugin_needs_a_restart \
   an_invalid_behaviour_is_named_with_its_field \
   a_plugin_is_told_of_the_stop_and_may_call_the_host_until_the_exit \
   a_configs_paths_do_not_depend_on_the_working_directory \

@@ -18,7 +18,7 @@ function(dz_simulated_spec name)
 endfunction()
 
 # The Lua API.
-foreach(spec cron lease lifecycle losses corners behaviors modules meta groups cli metrics
+foreach(spec cron lease lifecycle losses corners behaviors modules code meta groups cli metrics
     printer spec_errors tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_local)
   dz_simulated_spec(${spec})
 endforeach()

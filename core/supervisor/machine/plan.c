@@ -462,7 +462,9 @@ static void describe_child(const struct plan *p, const struct sup_child *c, cons
     put_text(&e, "behavior", spec->what);
     put_text(&e, "because", is_reordered ? NULL : because);
     put_text(&e, "pending",
-             moves || (restarts && c->phase == IS_UNPLACED) ? pending_cause(p, c->id, next, cause) : NULL);
+             moves || (restarts && (c->unit == NULL || c->phase == IS_UNPLACED))
+                 ? pending_cause(p, c->id, next, cause)
+                 : NULL);
     put_flag(&e, "moves", moves);
     put_flag(&e, "reordered", is_reordered);
     put_flag(&e, "old_template", restarts && is_templated && takes_spec(p) && has_old_fields(p, c, next));

@@ -34,20 +34,24 @@ static int behavior_find(lua_State *L)
         lua_pushboolean(L, b->thread == vm->thread->index && b->generation == vm->generation);
         return 3;
     }
+    struct buf *source = encode_scratch(vm_state(L));
+    if (behaviors_copy_source(behaviors(L), b, source))
+        return vm_raise(L, ERR_NOMEM, "out of memory");
     lua_pushliteral(L, "file");
-    lua_pushlstring(L, (const char *)b->source, b->source_len);
+    lua_pushlstring(L, source->len ? (const char *)source->data : "", source->len);
     lua_pushstring(L, b->path);
     return 3;
 }
 
-/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes): caches the
- * table's callbacks for later spawns by that name or reference number. See struct handlers for the flags. */
+/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes, revision):
+ * caches the table's callbacks for later spawns by that name or reference number. See struct handlers for the flags. */
 static int behavior_bind(lua_State *L)
 {
     size_t len = 0;
     bool named = lua_type(L, 1) == LUA_TSTRING, as_unit = lua_toboolean(L, 7), routes = lua_toboolean(L, 8);
     bool takes_from = lua_toboolean(L, 4), local = lua_toboolean(L, 5), counts_args = lua_toboolean(L, 6);
     uint32_t number = (uint32_t)lua_tonumber(L, 2) | (as_unit ? HANDLERS_UNIT_NUMBER : 0);
+    uint32_t revision = (uint32_t)lua_tonumber(L, 9);
     luaL_checktype(L, 3, LUA_TTABLE);
     lua_settop(L, 3);
     if (named && as_unit) {
@@ -58,32 +62,10 @@ static int behavior_bind(lua_State *L)
     struct handlers *h = handlers_bind(L, vm_state(L), name, len, number);
     h->takes_from = takes_from;
     h->routes = routes;
+    h->revision = revision;
     h->local = local;
     h->counts_args = counts_args;
     return 0;
-}
-
-/* behavior_changed(name) -> the current source and the path of the behaviour's file, or nothing if the file
- * matches the code in use */
-static int behavior_changed(lua_State *L)
-{
-    size_t len, source_len;
-    uint8_t *source;
-    const struct behavior *b;
-    const char *name = vm_check_string(L, 1, "name", &len);
-    int err = behaviors_read_again(behaviors(L), name, len, &source, &source_len);
-    if (err)
-        return vm_raise(L, err, "cannot read the file of behaviour %s", name);
-    if (!source)
-        return 0;
-    struct buf *copy = encode_scratch(vm_state(L)); /* copy `source`, which would leak if a push raised */
-    err = buf_append(copy, source, source_len);
-    mem_free(source);
-    if (err || behaviors_find(behaviors(L), name, len, &b))
-        return vm_raise(L, ERR_NOMEM, "out of memory");
-    lua_pushlstring(L, (const char *)copy->data, copy->len);
-    lua_pushstring(L, b->path);
-    return 2;
 }
 
 /* behavior_hash(name) -> the SHA-256 of the source in use, or nothing unless it has been read from a file */
@@ -103,11 +85,7 @@ static int behavior_replace(lua_State *L)
     size_t len, source_len;
     const char *name = vm_check_string(L, 1, "name", &len);
     const char *source = luaL_checklstring(L, 2, &source_len);
-    const char *setting = lua_pushfstring(L, "behavior:%s", name); /* see runtime/settings.lua */
-    struct blob *value = encode_blob(L, 1, "name", 0);
     int err = behaviors_replace(behaviors(L), name, len, source, source_len);
-    err = err ? err : behaviors_set(behaviors(L), setting, strlen(setting), value);
-    blob_unref(value);
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
 
@@ -170,12 +148,16 @@ static int push_outcome(lua_State *L, int err)
     return 2;
 }
 
-/* behavior_register_file(name, path) -> true, or nil and an error code */
+/* behavior_register_file(name, path [, source]) -> true, or nil and an error code */
 static int behavior_register_file(lua_State *L)
 {
     size_t len;
     const char *name = vm_check_string(L, 1, "name", &len);
-    return push_outcome(L, behaviors_register_file(behaviors(L), name, len, luaL_checkstring(L, 2)));
+    size_t source_len;
+    const char *path = luaL_checkstring(L, 2), *source = luaL_optlstring(L, 3, NULL, &source_len);
+    if (!source)
+        return push_outcome(L, behaviors_register_file(behaviors(L), name, len, path));
+    return push_outcome(L, behaviors_register_source(behaviors(L), name, len, path, source, source_len));
 }
 
 /* behavior_register_table(name) -> true, or nil and an error code. Registers a table of this Lua state. */
@@ -236,7 +218,6 @@ const luaL_Reg lib_behavior[] = {
     {"behavior_register_file", behavior_register_file},
     {"behavior_register_table", behavior_register_table},
     {"behavior_names", behavior_names},
-    {"behavior_changed", behavior_changed},
     {"behavior_hash", behavior_hash},
     {"behavior_replace", behavior_replace},
     {"behavior_forget", behavior_forget},

@@ -6,6 +6,8 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "term/build.h"
+#include "term/digest.h"
 #include "vm/state/embed.h"
 
 #define FILE_MAX     (16u * 1024u * 1024u)
@@ -23,13 +25,9 @@ int behaviors_init(struct behaviors *b)
 
 static void delete (struct behavior *e)
 {
-    while (e) {
-        struct behavior *replaced = e->replaced;
-        mem_free(e->path);
-        mem_free(e->source);
-        mem_free(e);
-        e = replaced;
-    }
+    mem_free(e->path);
+    mem_free(e->source);
+    mem_free(e);
 }
 
 void behaviors_fini(struct behaviors *b)
@@ -116,6 +114,17 @@ static int load(const char *path, struct behavior **out)
     return err;
 }
 
+static int make_copy(const char *path, const void *source, size_t len, struct behavior **out)
+{
+    uint8_t *copy = mem_alloc(len + 1);
+    if (!copy)
+        return ERR_NOMEM;
+    memcpy(copy, source, len);
+    int err = make(path, &copy, len, out);
+    mem_free(copy);
+    return err;
+}
+
 static int load_embedded(const char *name, struct behavior **out)
 {
     char key[NAME_MAX_LEN + 16];
@@ -128,19 +137,13 @@ static int load_embedded(const char *name, struct behavior **out)
         return ERR_NOBEHAVIOR;
     char path[PATH_ROOM];
     snprintf(path, sizeof path, "=%s", found->path);
-    uint8_t *source = mem_alloc(found->len + 1);
-    if (!source)
-        return ERR_NOMEM;
-    memcpy(source, found->data, found->len);
-    int err = make(path, &source, found->len, out);
-    mem_free(source);
-    return err;
+    return make_copy(path, found->data, found->len, out);
 }
 
 /* True if the name is safe to use in a file path: it cannot refer to a file outside the search path. */
 static bool is_searchable(const char *name, size_t len)
 {
-    if (len == 0 || len > NAME_MAX_LEN || name[0] == '/' || name[0] == '.' || memchr(name, '\0', len))
+    if (len == 0 || len > NAME_MAX_LEN || memchr(name, '\0', len) || strchr("/.@", name[0]))
         return false;
     for (size_t i = 0; i + 1 < len; i++) {
         if (name[i] == '.' && name[i + 1] == '.')
@@ -213,12 +216,10 @@ static bool same_source(const struct behavior *a, const struct behavior *e)
            memcmp(a->source, e->source, e->source_len) == 0;
 }
 
-int behaviors_register_file(struct behaviors *b, const char *name, size_t len, const char *path)
+/* Takes ownership of `e`. */
+static int put_file(struct behaviors *b, const char *name, size_t len, struct behavior *e)
 {
-    struct behavior *e = NULL;
-    int err = load(path, &e);
-    if (err)
-        return err;
+    int err;
     pthread_mutex_lock(&b->lock);
     struct behavior *old = smap_get(&b->by_name, name, len);
     if (old) {
@@ -236,45 +237,48 @@ int behaviors_register_file(struct behaviors *b, const char *name, size_t len, c
     return err;
 }
 
-int behaviors_read_again(struct behaviors *b, const char *name, size_t len, uint8_t **source,
-                         size_t *source_len)
+int behaviors_register_file(struct behaviors *b, const char *name, size_t len, const char *path)
 {
-    const struct behavior *e;
-    *source = NULL;
-    int err = behaviors_find(b, name, len, &e);
-    if (err || e->kind != BEHAVIOR_FILE || e->path[0] == '=')
-        return err;
-    err = read_file(e->path, source, source_len);
-    if (!err && *source_len == e->source_len && memcmp(*source, e->source, *source_len) == 0) {
-        mem_free(*source);
-        *source = NULL;
-    }
+    struct behavior *e = NULL;
+    int err = load(path, &e);
+    return err ? err : put_file(b, name, len, e);
+}
+
+int behaviors_register_source(struct behaviors *b, const char *name, size_t len, const char *path,
+                              const char *source, size_t source_len)
+{
+    struct behavior *e = NULL;
+    int err = make_copy(path, source, source_len, &e);
+    return err ? err : put_file(b, name, len, e);
+}
+
+int behaviors_copy_source(struct behaviors *b, const struct behavior *e, struct buf *out)
+{
+    pthread_mutex_lock(&b->lock);
+    int err = buf_append(out, e->source, e->source_len);
+    pthread_mutex_unlock(&b->lock);
     return err;
 }
 
 int behaviors_replace(struct behaviors *b, const char *name, size_t len, const char *source,
                       size_t source_len)
 {
-    struct behavior *e = NULL;
     uint8_t *copy = mem_alloc(source_len + 1);
     if (!copy)
         return ERR_NOMEM;
     memcpy(copy, source, source_len);
+
     pthread_mutex_lock(&b->lock);
-    struct behavior *old = smap_get(&b->by_name, name, len);
-    bool is_file = old && old->kind == BEHAVIOR_FILE;
-    int err = is_file ? make(old->path, &copy, source_len, &e) : ERR_NOBEHAVIOR;
-    if (!err) {
-        e->registered = old->registered;
-        err = smap_put(&b->by_name, name, len, e);
+    struct behavior *e = smap_get(&b->by_name, name, len);
+    bool is_file = e && e->kind == BEHAVIOR_FILE;
+    mem_free(is_file ? e->source : copy);
+    if (is_file) {
+        e->source = copy;
+        e->source_len = source_len;
+        e->hashed = false;
     }
-    if (err)
-        delete (e);
-    else
-        e->replaced = old;
     pthread_mutex_unlock(&b->lock);
-    mem_free(copy);
-    return err;
+    return is_file ? 0 : ERR_NOBEHAVIOR;
 }
 
 static int put_table(struct behaviors *b, const char *name, size_t len, uint32_t thread, uint32_t generation)
@@ -328,6 +332,30 @@ int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob
         s->number = atomic_fetch_add_explicit(&b->last_setting, 1, memory_order_relaxed) + 1;
     }
     pthread_mutex_unlock(&b->lock);
+    return err;
+}
+
+int behaviors_note_plugin(struct behaviors *b, const char *path)
+{
+    uint8_t *bytes;
+    size_t len;
+    int err = read_file(path, &bytes, &len);
+    if (err)
+        return err;
+
+    struct build file = BUILD_EMPTY, digest = BUILD_EMPTY;
+    build_string(&file, (const char *)bytes, len);
+    mem_free(bytes);
+    digest.err = build_done(&file);
+    if (!digest.err) /* the same value as core.digest gives */
+        build_uint(&digest, digest_of(file.buf->data, file.buf->len) >> 11);
+    build_fini(&file);
+
+    char name[PATH_ROOM];
+    snprintf(name, sizeof name, "code:plugins:%s", path);
+    struct blob *value = blob_from_build(&digest);
+    err = value ? behaviors_set(b, name, strlen(name), value) : ERR_NOMEM;
+    blob_unref(value);
     return err;
 }
 
@@ -405,7 +433,8 @@ void behaviors_each(struct behaviors *b, void (*visit)(void *ctx, const char *na
     void *value;
     pthread_mutex_lock(&b->lock);
     while (smap_next(&b->by_name, &it, &name, &value))
-        visit(ctx, name, strlen(name));
+        if (name[0] != '@')
+            visit(ctx, name, strlen(name));
     for (const struct embedded *e = embedded_sources; e->name; e++) {
         if (strncmp(e->name, prefix, sizeof prefix - 1) != 0)
             continue;

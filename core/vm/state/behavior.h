@@ -1,9 +1,10 @@
-/* behavior.h - the host's registry of behaviours and their source code. Also stores the settings that the
- * script has configured for all Lua states (such as package.path).
- * Owns:    the names, the bytes of each file (read once per host, kept until behaviors_fini), the
+/* behavior.h - the host's registry of behaviours and their source code. Also stores the sources of Lua
+ * modules, under names that begin with '@' (lua/dozor/runtime/sources.lua), and the settings that the script
+ * has configured for all Lua states (such as package.path).
+ * Owns:    the names, the bytes of each file (read once per host, kept until they are replaced), the
  *          directories, the settings.
- * Threads: any; guarded by one lock. The result of behaviors_find stays valid and constant until
- *          behaviors_fini.
+ * Threads: any; guarded by one lock. The result of behaviors_find stays valid until behaviors_fini, but its
+ *          source may be read only through behaviors_copy_source.
  * Fails:   ERR_NOBEHAVIOR, ERR_EXIST (the name is registered with different code), ERR_NOMEM.
  * Each Lua state compiles its own functions; the registry only provides the source. */
 #ifndef VM_STATE_BEHAVIOR_H
@@ -35,8 +36,7 @@ struct behavior {
     bool hashed;                 /* `hash` is computed on first use, under the lock */
     uint32_t thread;
     uint32_t generation;
-    bool registered;           /* added by register(), not found by a search for its name */
-    struct behavior *replaced; /* the previous version, if the file was reloaded */
+    bool registered; /* added by register(), not found by a search for its name */
 };
 
 struct behaviors {
@@ -68,11 +68,12 @@ void behaviors_each_dir(struct behaviors *b, void (*visit)(void *ctx, const char
 /* Reads the file `path` immediately and registers it under a name. Registering the same contents again
  * succeeds; registering different contents returns ERR_EXIST. */
 int behaviors_register_file(struct behaviors *b, const char *name, size_t len, const char *path);
-/* Rereads the behaviour's file. Sets *source to the contents if the contents differ from the code in use, and
- * to NULL otherwise. The caller frees *source. */
-int behaviors_read_again(struct behaviors *b, const char *name, size_t len, uint8_t **source,
-                         size_t *source_len);
-/* Replaces the code of the behaviour with this name. */
+/* Like behaviors_register_file, for contents that the caller has read. */
+int behaviors_register_source(struct behaviors *b, const char *name, size_t len, const char *path,
+                              const char *source, size_t source_len);
+/* Appends the source of a BEHAVIOR_FILE to `out`. */
+int behaviors_copy_source(struct behaviors *b, const struct behavior *e, struct buf *out);
+/* Replaces the source with this name, and frees the old one. */
 int behaviors_replace(struct behaviors *b, const char *name, size_t len, const char *source,
                       size_t source_len);
 /* Registers a table of the Lua state (thread, generation) under a name. Another state may register its own
@@ -90,6 +91,8 @@ bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t o
 bool behaviors_is_loaded_file(struct behaviors *b, const char *name, size_t len);
 /* Stores a setting for all Lua states, replacing an earlier value of that name. */
 int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob *value);
+/* Stores the digest of a plug-in's file as a setting, for lua/dozor/runtime/sources.lua. */
+int behaviors_note_plugin(struct behaviors *b, const char *path);
 /* Returns the oldest setting numbered above *number and updates *number to that setting's number. Returns
  * NULL if there is no such setting. The caller owns a reference to the value. *name is valid until
  * behaviors_fini. */
@@ -101,7 +104,7 @@ static inline bool behaviors_has_setting_above(const struct behaviors *b, uint32
     return atomic_load_explicit(&b->last_setting, memory_order_relaxed) > number;
 }
 /* Calls `visit` for each behaviour that has been registered or found in the search path, and then for each
- * built-in behaviour. */
+ * built-in behaviour. Omits modules. */
 void behaviors_each(struct behaviors *b, void (*visit)(void *ctx, const char *name, size_t len), void *ctx);
 
 #endif

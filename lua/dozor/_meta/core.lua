@@ -567,9 +567,10 @@ function core.behavior_names() end
 ---Registers a file as a behaviour for all workers.
 ---@param name string
 ---@param path string
+---@param source? string the file's contents, if the caller has read them
 ---@return true? ok
 ---@return string code after a failure; "exists" if the name has another definition
-function core.behavior_register_file(name, path) end
+function core.behavior_register_file(name, path, source) end
 
 ---Registers the name of a behaviour that only this Lua state has.
 ---@param name string
@@ -586,24 +587,30 @@ function core.behavior_register_table(name) end
 ---@param counts_args boolean `init` can tell a nil argument from a missing one
 ---@param is_unit boolean these callbacks are for units of a shared supervisor, which have a separate binding
 ---@param routes? boolean `handle_call` was created by `dozor.http.routes`
-function core.behavior_bind(name, number, callbacks, takes_from, is_local, counts_args, is_unit, routes) end
+---@param revision? integer see runtime/sources.lua
+function core.behavior_bind(
+  name,
+  number,
+  callbacks,
+  takes_from,
+  is_local,
+  counts_args,
+  is_unit,
+  routes,
+  revision
+)
+end
 
 ---Undoes `behavior_bind` on this worker. Running processes keep their callbacks.
 ---@param name string
 function core.behavior_forget(name) end
-
----Reads a behaviour's file again. Returns nothing if it is the same as the source in use.
----@param name string
----@return string? source
----@return string path
-function core.behavior_changed(name) end
 
 ---The SHA-256 of the source that new processes get; nil unless the behaviour has been read from a file.
 ---@param name string
 ---@return string?
 function core.behavior_hash(name) end
 
----Replaces the source that `behavior_find` returns, and has every worker drop its compiled copy.
+---Replaces the source that `behavior_find` returns, and frees the old one.
 ---@param name string
 ---@param source string
 function core.behavior_replace(name, source) end

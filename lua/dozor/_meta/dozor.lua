@@ -542,6 +542,8 @@ function dozor.shutdown(code) end
 ---The function is copied to the other workers, so its upvalues must be modules or plain values. Any other
 ---upvalue raises `bad_argument`. The script's changes to `package.path`, `package.cpath` and
 ---`package.preload` apply to all workers without this function.
+---
+---A module that is given by its name runs only once, so `dozor reload` refuses a change to it.
 ---@param what string|function a module's name or a function
 function dozor.every_worker(what) end
 
@@ -573,11 +575,12 @@ function behaviors.get(name) end
 function behaviors.has(name) end
 
 ---Reloads a behaviour's file if the file has changed, as `supervisor.restart_child` does. Running processes
----keep their code until they restart. A restart after a crash never reloads the file. Modules that the file
----requires are not reloaded.
+---keep their code until they restart. A restart after a crash never reloads the file. Only `dozor reload`
+---loads the modules that the file requires again.
 ---
----Raises `init_failed` if the new code does not load; the old code then stays in use. Raises `bad_argument`
----for a behaviour written in C.
+---Raises `init_failed` if the new code does not load, if a module that it needs has changed too, or if the
+---file cannot load twice because it declares FFI types or registers a name; the old code then stays in use.
+---Raises `bad_argument` for a behaviour written in C.
 ---@param name string
 ---@return boolean changed
 function behaviors.reload(name) end

@@ -14,6 +14,7 @@ local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 
 ports.provide("address", "dozor.routing.address")
+ports.provide("code", "dozor.runtime.code")
 ports.provide("coordinator", "dozor.routing.coordinator")
 ports.provide("native", "dozor.durable.native")
 ports.provide("activation", "dozor.durable.activation")
@@ -77,7 +78,7 @@ function M.steps.resolve(name, is_unit)
 end
 
 function M.steps.reload(name)
-  if not core.c_behavior(name) then require("dozor.runtime.behaviors").reload(name) end
+  if not core.c_behavior(name) then ports.code.reload(name) end
   return enter(prepare())
 end
 
@@ -187,6 +188,7 @@ end
 
 local loaded = package.loaded
 local settings = require "dozor.runtime.settings"
+local sources = require "dozor.runtime.sources"
 -- The modules of dozor and LuaJIT, which cannot be loaded twice, survive if `package.loaded` is cleared.
 local permanent = require("dozor.runtime.util").merge({}, loaded)
 setmetatable(loaded, { __index = permanent })
@@ -196,6 +198,7 @@ table.insert(package.loaders, function(name) return CJSON[name] end)
 -- A separate copy of luv would have an event loop that never runs.
 package.preload.luv = function() return require "dozor.uv" end
 table.insert(package.loaders, 2, core.find_module) -- modules registered from C take precedence over files
+sources.install()
 local wait, load = loading.once(loaded)
 
 local BLOCKING = { ["socket.core"] = true, ["socket.unix"] = true, ["ssl.core"] = true }
@@ -228,10 +231,11 @@ function require(name)
   end
   local module = wait(name)
   if module ~= nil then return module end
-  settings.catch_up()
-  local chunk = search(name)
-  settings.note_module(chunk)
-  module = load(name, chunk)
+  repeat -- until no reload has replaced the file while it was loading
+    settings.catch_up()
+    local chunk = search(name)
+    module = load(name, chunk)
+  until not sources.is_replaced(chunk)
   if module ~= nil then loaded[name] = module end
   if loaded[name] == nil then loaded[name] = true end
   if name:find "^dozor%f[.%z]" then permanent[name] = loaded[name] end

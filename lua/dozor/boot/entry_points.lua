@@ -195,6 +195,9 @@ return function(internals)
   --- Runs the queries of a command that another node has received.
   function internals.query() require("dozor.control.nodes").run_queries() end
 
+  --- This node's part in a `dozor reload`.
+  function internals.reload(owner, only) require("dozor.commands.reload_node").run(owner, only) end
+
   --- Collects this node's samples for `dozor profile`.
   function internals.profiler(...) require("dozor.inspect.profiler").run(...) end
 

@@ -160,6 +160,16 @@ local function append_to(file, bytes)
   return FAILED
 end
 
+--- Passes the first Ctrl-C on to the command. Closing the handle lets a second one end the client.
+local function forward_interrupt(node)
+  local signal = assert(uv.new_signal())
+  signal:start("sigint", function()
+    signal:close()
+    M.print_error "interrupting; press Ctrl-C again to let the nodes finish without this command"
+    node:write("i", "")
+  end)
+end
+
 --- Sends the request, prints the node's output and returns the exit code. There is no timeout for a command
 --- that changes something or keeps running.
 local function send(request, node)
@@ -168,6 +178,7 @@ local function send(request, node)
   local limit_ms = not may_take_long and 2 * running.REPLY_MS or nil
   local file = { path = request.options.file }
   local read_line
+  if request.command.handles_interrupt then forward_interrupt(node) end
   node:write("q", pack(request))
   while true do
     local kind, bytes = node:read(limit_ms)

@@ -229,6 +229,22 @@ function M.text(text)
   return "config", value
 end
 
+--- Returns the value of a config as if one second had passed. A reload compares it with the previous value,
+--- to find what differs at each evaluation. That includes whatever depends on the time, as a random seed may.
+---@param path string
+---@return table
+function M.main(path)
+  local time, date = os.time, os.date
+  rawset(_G.os, "time", function(fields) return fields and time(fields) or time() + 1 end)
+  rawset(_G.os, "date", function(format, at) return date(format, at or time() + 1) end)
+
+  local file = assert(io.open(path, "rb"))
+  local kind, value = M.file(path, file:read "*a")
+  file:close()
+  if kind ~= "config" then error(kind and "the file does not always return a cluster config" or value, 0) end
+  return value
+end
+
 restrict(require "dozor", "")
 
 return M

@@ -19,6 +19,7 @@ local M = {}
 ---@field attributes? table that node's, including those of its options
 ---@field seeds string[]
 ---@field directories string[] of behaviours, in addition to the config's
+---@field unchanged string[] for a reload: the names that the node has loaded, and that must not run again
 ---@field has_plugins boolean
 ---@field c_behaviors string[]
 ---@field selectors string[] the built-in ones, and those of the plug-ins
@@ -192,6 +193,7 @@ end
 ---@param use dozor.cli.Use
 ---@param visit fun(value: any, path: string, holders: dozor.cli.Node[], evaluate: function)
 local function resolve(use, visit)
+  if util.contains(request.unchanged, use.name) then return end
   local holders, paths, missing = {}, {}, {}
   for _, node in ipairs(use.nodes) do
     local path = node.is_here and node_files.find(node, use.name)
@@ -411,7 +413,7 @@ local function supervisor_name(entry, node)
   if type(name) ~= "string" then return list(entry).name end
 
   local path = node.is_here and node_files.find(node, name)
-  if not path then return nil end
+  if not path or util.contains(request.unchanged, name) then return nil end
   local ok, spec = node_files.load_for(node, name, path)
   if ok and type(spec) == "function" then
     local make = spec

@@ -1,122 +1,235 @@
---- reload.lua - `dozor reload BEHAVIOR`: loads new code without restarting the node. First every node reads
---- and checks the file, and a workflow's new code is replayed against its unfinished workflows. Then the
---- children that run the behaviour are restarted one at a time. The reload stops at the first crash.
+--- reload.lua - `dozor reload [BEHAVIOR]`: makes a running cluster match its files. All nodes read their
+--- files, the command prints the plan, all nodes take the new code, and the supervisors change in order. The
+--- first failure undoes everything.
+---
+--- The reload has a process of its own, because the command's process ends when its client does. It directs
+--- one process on each node (reload_node.lua).
 
 local core = require "dozor.core"
-local behaviors = require "dozor.runtime.behaviors"
-local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
+local plans = require "dozor.commands.reload_plan"
 local process = require "dozor.process"
-local restart = require "dozor.commands.restart"
+local project = require "dozor.commands.reload_project"
 local serve = require "dozor.control.serve"
+local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
-local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
+local workflow_records = require "dozor.inspect.workflow_records"
 local workflows_check = require "dozor.commands.workflows_check"
 
 local M = {}
 
-local FIRST_MS, LAST_MS = 500, 500 -- how long to watch for crashes after the first and the last restart
-local PROGRESS_MS = 1000
-local GRACEFUL = { normal = true, shutdown = true, idle = true }
-local NODE_FAILURES = { noconnection = true, fenced = true, no_available_node = true }
+local START_MS = 5000 -- for a node's process to start, or to end
+local READ_MS = 30000 -- for a node to read its files, which runs the user's code
+local CHECK_MS = 200 -- how often a wait checks for suspect nodes, for which there is no event
+local PROGRESS_MS = 2000
+local INTERRUPTED = { message = "the reload was interrupted" }
 
-local function restore(name, before)
-  for node, source in pairs(before) do
-    pcall(nodes.query_one, "restore_behavior", { name = name, source = source }, node)
+---@class dozor.commands.Member
+---@field node string
+---@field pid dozor.Pid its "@reload" process
+---@field lost? string why the reload no longer waits for it
+
+---@class dozor.commands.Reload
+---@field client dozor.control.Client prints through the command's process
+---@field only? string the behaviour, if one is given
+---@field phase "reading"|"applying"|"interrupted"|"ending" until "applying", nothing has changed
+---@field plan dozor.commands.Plan|{ outcome: string }
+---@field members dozor.commands.Member[]
+---@field number integer of the last request
+---@field activity? string what a terminal is told during a long wait
+
+-- -------------------------------------------------------------------------------------------------- nodes --
+
+local function refuse(template, ...) serve.refuse("nothing was changed; " .. template, ...) end
+
+local function refuse_on(node, err) refuse("on %s: %s", text.short(node), text.line(text.reason(err))) end
+
+--- Starts the nodes' processes in the order of their ids, so that exactly one of two reloads gets all locks.
+local function start_members(reload)
+  local is_responding, ids = util.set_of(nodes.responding()), {}
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if not is_responding[node.id] then refuse("%s is not responding", text.short(node.id)) end
+    ids[node.id] = true
+  end
+
+  local args = { core.self(), reload.only }
+  for _, node in ipairs(util.sorted_keys(ids)) do
+    local options = { node = node, name = "$reload", own_worker = true, link = true, timeout_ms = START_MS }
+    local ok, pid = pcall(spawn.hidden, "@reload", args, options) ---@type boolean, any
+    if not ok and pid.code == "name_taken" then refuse "another reload is running" end
+    if not (ok and pid) then refuse("%s %s", text.short(node), nodes.why(pid or { code = "timeout" })) end
+    table.insert(reload.members, { node = node, pid = pid })
   end
 end
 
---- Loads the changed file on every node, or on none. Returns the number of nodes that have new code, and the
---- previous source by node.
-local function load_everywhere(client, name)
-  local changed, before = 0, {}
-  for _, query in ipairs { "check_behavior", "load_behavior" } do
-    changed = 0
-    local replies, silent = nodes.query(query, name)
-    local failure = silent[1] and (": %s %s"):format(silent[1].node, silent[1].why)
-    for _, reply in ipairs(replies) do
-      if reply.value.error then
-        failure = failure or ("; on %s: %s"):format(text.short(reply.node), text.line(reply.value.error))
+--- Waits until each node has replied to the last request or is lost. Returns the replies by pid.
+local function await_replies(reload, deadline)
+  local replies, print_progress = {}, serve.progress_printer(reload.client, PROGRESS_MS)
+  local function awaited()
+    for _, member in ipairs(reload.members) do
+      if not member.lost and not replies[member.pid] then return member end
+    end
+  end
+  for late in awaited do
+    local msg = process.receive(CHECK_MS)
+    local is_responding = not msg and util.set_of(nodes.responding())
+    for _, member in ipairs(reload.members) do
+      if is_responding and (not is_responding[member.node] or member == late and core.now() > deadline) then
+        member.lost = member.lost or "is not responding"
+      elseif msg and msg.pid == member.pid and msg.type == "exit" then
+        member.lost = msg.reason == "noconnection" and "was lost" or "has failed: " .. text.reason(msg.reason)
       end
-      if reply.value.changed then
-        changed = changed + 1
-        before[reply.node] = reply.value.before
+    end
+    if msg and msg.number == reload.number then replies[msg.pid] = msg end
+    if reload.activity then print_progress("  still %s on %s\n", reload.activity, text.short(late.node)) end
+  end
+  return replies
+end
+
+--- Sends a request to all nodes. A node that is lost gets it too, so that it follows an undo if it recovers.
+---@return { node: string, value: any }[] replies
+---@return table? failure the first error, with its `node`
+local function try_all(reload, name, args, timeout_ms)
+  reload.number = reload.number + 1
+  for _, member in ipairs(reload.members) do
+    pcall(process.send, member.pid, { pid = core.self(), number = reload.number, name = name, args = args })
+  end
+  local by_pid = await_replies(reload, core.now() + (timeout_ms or math.huge))
+  local replies, failure = {}, nil
+  for _, member in ipairs(reload.members) do
+    local reply = by_pid[member.pid]
+    if reply and reply.ok then replies[#replies + 1] = { node = member.node, value = reply.value } end
+    if reply and not reply.ok then failure = failure or { node = member.node, error = reply.value } end
+  end
+  return replies, failure
+end
+
+local function first_lost(reload)
+  for _, member in ipairs(reload.members) do
+    if member.lost then return ("%s %s"):format(text.short(member.node), member.lost) end
+  end
+end
+
+--- Like `try_all`, before anything has changed. Refuses the reload unless all nodes reply without errors.
+local function read_all(reload, name, args)
+  local replies, failure = try_all(reload, name, args, READ_MS)
+  if first_lost(reload) then refuse("%s", first_lost(reload)) end
+  if failure then refuse_on(failure.node, failure.error) end
+  return replies
+end
+
+--- Like `try_all`, while the reload is applied. Raises the failure, also for a lost node or Ctrl-C.
+local function change_all(reload, name, args)
+  local replies, failure = try_all(reload, name, args)
+  if failure or first_lost(reload) then error(failure or {}, 0) end
+  if reload.phase == "interrupted" then error({ error = INTERRUPTED }, 0) end
+  return replies
+end
+
+--- Ends the nodes' processes, and waits for that, so that the next reload finds their names free.
+local function close_members(reload)
+  for _, member in ipairs(reload.members) do
+    if member.lost and reload.phase == "reading" then process.kill(member.pid) end -- a file may loop forever
+  end
+  try_all(reload, "close", nil, START_MS)
+end
+
+--- Returns the pids that the supervisors are to restart, and all outdated processes by pid.
+local function outdated_of(replies)
+  local pids, by_pid = {}, {}
+  for _, entry in ipairs(nodes.concat_replies(replies)) do
+    by_pid[entry.pid] = entry
+    if not entry.keeps then pids[#pids + 1] = entry.pid end
+  end
+  return pids, by_pid
+end
+
+-- --------------------------------------------------------------------------------------------------- read --
+
+local function refuse_errors(replies)
+  for _, reply in ipairs(replies) do
+    if reply.value.errors[1] then refuse_on(reply.node, reply.value.errors[1]) end
+  end
+end
+
+local function refuse_different_files(readings)
+  local first = {}
+  for _, reply in ipairs(readings) do
+    for _, file in ipairs(util.sorted_keys(reply.value.digests)) do
+      first[file] = first[file] or reply
+      if first[file].value.digests[file] ~= reply.value.digests[file] then
+        refuse("%s differs between %s and %s", file, text.short(first[file].node), text.short(reply.node))
       end
     end
-    if failure then
-      restore(name, before)
-      serve.refuse("nothing was changed%s", failure)
-    end
   end
-  local subject = changed == 1 and "1 node has" or changed .. " nodes have"
-  if changed > 0 then client.out("%s  loaded and checked; %s new code\n", name, subject) end
-  return changed, before
 end
 
---- Returns the children that run the behaviour, and the nodes that did not reply. The children are not listed
---- inside a query, because listing many of them would exceed the query's timeout.
-local function children_with(name)
-  local children = {}
-  local function add_those_of(sup)
-    local stats = supervisor.stats(sup)
-    local function describe(child)
-      local has_code = child.status == "running" or stats.is_local_supervisor and child.status == "starting"
-      if child.spec.behavior ~= name or not has_code then return nil end
-      return {
-        sup = sup,
-        name = stats.is_local_supervisor and stats.id,
-        id = child.id,
-        path = paths.join(stats.path, child.id),
-      }
+--- For `dozor reload BEHAVIOR`, reports a changed module that the behaviour needs, and returns the exit code.
+local function refuse_changed_module(reload, readings)
+  for _, reply in ipairs(readings) do
+    local report, client = reply.value.code, reload.client
+    if report.also_changed[1] then
+      local files = table.concat(report.also_changed, ", ")
+      local advice = "to load all changes, run: dozor reload"
+      if report.changed[1] then
+        refuse(
+          "%s needs %s, which has changed too on %s; %s",
+          reload.only,
+          files,
+          text.short(reply.node),
+          advice
+        )
+      end
+      client.err("dozor: the module %s has changed on %s; %s\n", files, text.short(reply.node), advice)
+      client.out("%s itself is unchanged; no children were restarted\n", reload.only)
+      return 1
     end
-    util.append(children, find.select_children(sup, describe))
   end
-  local replies, silent = nodes.query "supervisors"
-  for _, sup in ipairs(nodes.concat_replies(replies)) do
-    local ok, err = pcall(add_those_of, sup) ---@type boolean, any
-    if not ok and not find.GONE[err.code] then error(err, 0) end
-  end
-  return children, silent
 end
 
---- Returns a check for each version of a workflow's new code, and for each store. A node that cannot read
---- its file has none, because `load_everywhere` refuses it.
+--- Returns the paths of the supervisors that may have workflows: shared ones, and those that run one now.
+local function workflow_supervisors(name, steps)
+  local found = workflow_records.supervisors_everywhere() ---@type table<string, any>
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      if change.behavior == name and change.outdated then found[change.supervisor] = true end
+    end
+  end
+  return util.sorted_keys(found)
+end
+
+--- Returns a check for each workflow with new code, and for each store.
 ---@return dozor.commands.CheckJob[]
-local function check_jobs(name)
-  local jobs, paths_seen = {}, {}
-  for _, reply in ipairs((nodes.query("workflow_reload", name))) do
-    if reply.value then
-      local key = store.shared() and tostring(reply.value.digest) or reply.node
-      jobs[key] = jobs[key] or { node = reply.node, behavior = name, is_reload = true }
-      util.merge(paths_seen, util.set_of(reply.value.supervisors))
+local function check_jobs(readings, steps)
+  local jobs = {}
+  for _, reply in ipairs(readings) do
+    for _, name in ipairs(reply.value.code.workflows) do
+      local key = store.shared() and name or name .. " " .. reply.node
+      if not jobs[key] then
+        local supervisors = workflow_supervisors(name, steps)
+        jobs[key] =
+          { key = key, node = reply.node, behavior = name, supervisors = supervisors, is_reload = true }
+      end
     end
   end
-  for _, child in ipairs(next(jobs) and children_with(name) or {}) do
-    paths_seen[child.path:match "^(.*)/"] = true
-  end
-  for _, job in pairs(jobs) do
-    job.supervisors = util.sorted_keys(paths_seen)
-  end
-  return util.sorted_values(jobs, "node")
+  return util.sorted_values(jobs, "key")
 end
 
 --- Returns true if the new code would stop a workflow that the running code does not stop. The check comes
---- before any node loads the file, because a workflow that wakes after that gets the new code.
-local function strands_workflows(client, name)
-  local result = workflows_check.new_result()
-  for _, job in ipairs(check_jobs(name)) do
+--- before any node takes the code, because a workflow that wakes after that gets the new code.
+local function strands_workflows(reload, readings, steps)
+  local client, result = reload.client, workflows_check.new_result()
+  for _, job in ipairs(check_jobs(readings, steps)) do
     local ok, err = pcall(workflows_check.run, client, job, result)
-    if not ok then
-      serve.refuse("nothing was changed; on %s: %s", text.short(job.node), text.line(text.reason(err)))
-    end
+    if not ok then refuse_on(job.node, err) end
     if result.failed > 0 then break end
   end
   local checked = text.plural(result.checked, "unfinished workflow")
   if result.failed == 0 then
-    if result.checked > 0 then client.out("%s  replayed %s against the new code\n", name, checked) end
+    if result.checked > 0 then client.out("replayed %s against the new code\n", checked) end
     return false
   end
   client.err(
@@ -125,133 +238,272 @@ local function strands_workflows(client, name)
     checked
   )
   workflows_check.print_findings(client.err, result)
-  client.err("  to load it anyway: dozor reload %s --force\n", text.quoted(name))
+  local name = reload.only and text.quoted(reload.only) .. " " or ""
+  client.err("  to load it anyway: dozor reload %s--force\n", name)
   return true
 end
 
---- Returns the exit reason of a `down` message. If the process exited before it was monitored, only its node
---- knows whether it crashed.
-local function exit_reason(down)
-  if down.reason ~= "noproc" then return down.reason end
-  local ok, crashes = pcall(nodes.query_one, "crashes", { down.pid }, process.node_of(down.pid))
-  if not ok then return "noconnection" end
-  return crashes[1] and crashes[1].reason or "normal"
-end
-
---- Waits up to `ms` for a restarted child to crash. Returns its path and the reason, or nil.
-local function crashed(watched, ms)
-  local deadline = core.now() + ms
-  local function is_exit(msg) return type(msg) == "table" and msg.type == "down" and watched[msg.ref] end
-  while true do
-    local down = process.receive(math.max(deadline - core.now(), 0), is_exit)
-    if not down then return nil end
-    local reason = exit_reason(down)
-    if not GRACEFUL[reason] then return watched[down.ref], reason end
+--- Names the nodes that are lost, and those of the config that are not in the cluster.
+local function add_down_nodes(reload, readings)
+  local is_down = util.set_of(nodes.concat_replies(readings, "listed_nodes"))
+  for _, loss in ipairs(nodes.query_one("lost_nodes", nil, core.node())) do
+    if not loss.is_replaced then is_down[loss.node] = true end
+  end
+  for _, member in ipairs(reload.members) do
+    is_down[member.node] = nil
+  end
+  for _, node in ipairs(util.sorted_keys(is_down)) do
+    table.insert(reload.plan.down, node)
+    table.insert(reload.plan.notes, text.short(node) .. " is down, and misses this reload")
   end
 end
 
---- Whether a child has failed because of a node. `before` has an entry for each node with new code.
-local function is_node_lost(reason, before)
-  if NODE_FAILURES[type(reason) == "table" and reason.code or reason] then return true end
-  local missing = util.merge({}, before)
-  for _, id in ipairs(nodes.responding()) do
-    missing[id] = nil
+--- Completes the plan, and returns the steps of all nodes in their order.
+local function make_plan(reload, readings)
+  for _, reply in ipairs(readings) do
+    plans.add_reading(reload.plan, reply.value)
   end
-  return next(missing) ~= nil
+  add_down_nodes(reload, readings)
+
+  local pids, outdated = outdated_of(read_all(reload, "outdated", "plan"))
+  local steps, errors = project.review(nodes.concat_replies(read_all(reload, "plan", pids)))
+  if errors[1] then refuse("%s", text.line(errors[1])) end
+  plans.add_steps(reload.plan, steps, outdated)
+  return steps
 end
 
-local function restart_all(client, name, children, before)
-  local watched, count = {}, 0
-  local print_progress = serve.progress_printer(client, PROGRESS_MS)
-  local function stop_at(path, why, done)
-    local is_lost = is_node_lost(why, before)
-    local what = is_lost and "failed while a node was unavailable" or "crashed"
-    client.err("dozor: %s %s: %s\n", path, what, text.line(text.reason(why)))
-    local version = behaviors.get(name).durable and behaviors.get(name).version
-    restore(name, before)
-    if version and done > 0 and version > (behaviors.get(name).version or 1) then
-      local warning = "the old code cannot read state saved by version %s; "
-        .. "a child that has saved its state with that version will stay pending after its next exit"
-      client.err("  " .. warning:format(version) .. "\n")
-    end
-    local outcome = "%d of %d children were switched to the new code; "
-      .. "each will revert to the old code when it next restarts"
-    client.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
-    if is_lost then
-      client.err("  see dozor nodes, then run again: dozor reload %s\n", name)
-    else
-      client.err("  fix the file, then run: dozor reload %s; dozor start %s\n", name, text.quoted(path))
-    end
-    return 1
+-- -------------------------------------------------------------------------------------------------- apply --
+
+local function begin_activity(reload, activity)
+  local options = reload.client.options
+  if not options.terminal or options.json then return end
+  reload.activity = activity
+  reload.client.out("  %s\n", activity)
+end
+
+local function outdated_now(reload) return (outdated_of(change_all(reload, "outdated", "apply"))) end
+
+local function in_rounds(steps)
+  return util.group_by(steps, function(step) return step.order end)
+end
+
+---@return dozor.commands.Round
+local function request_for(round, pids)
+  local by_node = {}
+  for _, step in ipairs(round) do
+    by_node[step.node] = util.append(by_node[step.node] or {}, { step.index })
   end
-  for i, child in ipairs(children) do
-    local ok, pid = pcall(supervisor.restart_child, child.name or child.sup, child.id) ---@type boolean, any
-    local has_left = not ok and (pid.code == "child_not_found" or find.GONE[pid.code])
-    if not ok and not has_left then return stop_at(child.path, pid.cause or pid, i - 1) end
-    if ok then
-      watched[process.monitor(pid)] = child.path
-      count = count + 1
+  return { steps = by_node, pids = pids }
+end
+
+--- Applies the steps, those with the same order on all nodes at once.
+local function apply_steps(reload, steps)
+  for _, round in ipairs(in_rounds(steps)) do
+    local step = round[1]
+    if step.action ~= "prepare" then
+      begin_activity(reload, (step.action == "remove" and "stopping " or "updating ") .. step.path)
     end
-    local path, why = crashed(watched, i == 1 and FIRST_MS or 0)
-    if path then return stop_at(path, why, i) end
-    print_progress("  %s of %s\n", text.number(i), text.number(#children))
+    change_all(reload, "apply", request_for(round, outdated_now(reload)))
   end
-  local path, why = crashed(watched, LAST_MS)
-  if path then return stop_at(path, why, #children) end
-  client.out("%s restarted with the new code\n", text.plural(count, "child", "children"))
+end
+
+--- Does all that can be undone.
+local function apply(reload, steps)
+  change_all(reload, "take")
+  apply_steps(reload, steps)
+
+  -- A child may have started with the old code since the plan, under a supervisor without a step.
+  local pids = outdated_now(reload)
+  if pids[1] then change_all(reload, "refresh", pids) end
+end
+
+--- Returns all nodes to their old code, and then all supervisors to their old specs. Goes on after a
+--- failure, and returns the first one.
+local function undo(reload, steps)
+  local first_failure
+  local function ask(name, args)
+    local replies, failure = try_all(reload, name, args)
+    first_failure = first_failure or failure
+    return replies
+  end
+
+  begin_activity(reload, "undoing the reload")
+  ask "undo_code"
+  local rounds = in_rounds(steps)
+  for i = #rounds, 1, -1 do
+    ask("undo", request_for(rounds[i], outdated_of(ask("outdated", "undo"))))
+  end
+  ask("refresh", (outdated_of(ask("outdated", "undo"))))
+  if not first_failure then ask "settle" end
+  return first_failure
+end
+
+local function is_start_failure(err) return type(err) == "table" and err.code == "child_start_failed" end
+
+local function failure_text(failure)
+  local err = failure.error or failure
+  if is_start_failure(err) and err.child_id then
+    local path = err.path or paths.join(err.supervisor_id or "", err.child_id)
+    return ("%s failed to start: %s"):format(path, text.line(text.cause(err)))
+  end
+  return (failure.node and ("on %s: "):format(text.short(failure.node)) or "") .. text.line(text.reason(err))
+end
+
+--- Reports a failure, and undoes the reload if it can be undone.
+local function abandon(reload, steps, failure)
+  local client, lost = reload.client, first_lost(reload)
+  local again = "dozor reload" .. (reload.only and " " .. text.quoted(reload.only) or "")
+  if lost then
+    client.err("dozor: the reload failed while a node was unavailable: %s\n", lost)
+  else
+    client.err("dozor: %s\n", failure_text(failure))
+  end
+
+  local can_undo = reload.plan.is_reversible and reload.phase ~= "ending"
+  reload.phase = "ending"
+  local undo_failure = can_undo and undo(reload, steps)
+  reload.plan.outcome = can_undo and not undo_failure and "undone" or "stopped"
+  client.audit("reload " .. reload.plan.outcome, reload.only)
+  if not can_undo then
+    client.err("  the reload has stopped, and cannot be undone; to finish it, run again: %s\n", again)
+    if is_start_failure(failure.error) then
+      try_all(reload, "stay_protected")
+      client.err "  until then, the child is retried every second, and no supervisor gives up\n"
+    end
+  elseif undo_failure then
+    client.err("  the old code and specs are back, but %s; see dozor status\n", failure_text(undo_failure))
+  elseif first_lost(reload) then
+    client.err("  the reload was undone on the other nodes; see dozor nodes, then run again: %s\n", again)
+  else
+    client.err "  the reload was undone; all nodes run the old code and specs\n"
+  end
+  return 1
+end
+
+local function print_result(reload, ms)
+  local client, name = reload.client, reload.only
+  local counts, totals = plans.totals(reload.plan)
+  if not name then
+    return client.out(
+      "reloaded %s in %s: %s\n",
+      text.plural(#reload.members, "node"),
+      text.duration(ms),
+      totals
+    )
+  end
+  client.out(
+    "%s  loaded and checked; %s new code\n",
+    name,
+    text.plural(#reload.members, "node has", "nodes have")
+  )
+  if counts.restart == 0 then
+    return client.out "no child was restarted; new processes will use the new code\n"
+  end
+  client.out("%s restarted with the new code\n", text.plural(counts.restart, "child", "children"))
+end
+
+--- Applies the steps. Supervisors are removed last, because that cannot be undone.
+local function carry_out(reload, steps)
+  local reversible, removals, began = {}, {}, core.now()
+  for _, step in ipairs(steps) do
+    table.insert(step.action == "remove" and removals or reversible, step)
+  end
+
+  reload.phase = "applying"
+  reload.client.audit("reload", reload.only, reload.client.options.force and "--force" or nil)
+  local ok, failure = pcall(function()
+    apply(reload, reversible)
+    reload.phase = "ending"
+    apply_steps(reload, removals)
+    change_all(reload, "commit")
+    change_all(reload, "settle")
+  end)
+  if not ok then
+    return abandon(reload, reversible, type(failure) == "table" and failure or { error = failure })
+  end
+  reload.plan.outcome = "applied"
+  print_result(reload, core.now() - began)
   return 0
 end
 
---- Warns about changed modules, which are not reloaded. Returns true if there are any.
-local function warn_of_modules(client, name)
-  local found = false
-  for _, reply in ipairs((nodes.query("changed_modules", name))) do
-    for _, path in ipairs(reply.value) do
-      client.err("dozor: the module %s has changed on %s\n", path, text.short(reply.node))
-      found = true
-    end
+-- ------------------------------------------------------------------------------------------------ command --
+
+---@param reload dozor.commands.Reload
+---@return integer exit_code
+local function run(reload)
+  local client, plan = reload.client, reload.plan
+  start_members(reload)
+  local readings = read_all(reload, "read")
+  local refusal = refuse_changed_module(reload, readings)
+  if refusal then return refusal end
+  refuse_errors(readings)
+  refuse_different_files(readings)
+
+  local steps = make_plan(reload, readings)
+  client.out(plans.text(plan))
+  if plan.obstacles[1] then refuse "the changes that are marked with ! need a restart of the nodes" end
+  for _, change in ipairs(reload.only and plan.changes or {}) do
+    if change.pending then refuse("%s could not be restarted: %s", change.path, change.pending) end
   end
-  if found then client.err "  modules are not reloaded; restart the node to use their new code\n" end
-  return found
+  if not client.options.force and strands_workflows(reload, readings, steps) then return 1 end
+
+  if #steps == 0 and #plan.files == 0 and #plan.modules == 0 then
+    if not client.options["dry-run"] then
+      read_all(reload, "commit") -- the config's file may have changed in a way that affects no supervisor
+      read_all(reload, "settle")
+    end
+    plan.outcome = "unchanged"
+    client.out(
+      "nothing has changed%s; no children were restarted\n",
+      reload.only and " in " .. reload.only or ""
+    )
+    return 0
+  end
+  if not client.options["dry-run"] then return carry_out(reload, steps) end
+  plan.outcome = "planned"
+  client.out "dry run: nothing was changed\n"
+  return 0
+end
+
+--- Returns a client for the reload's process, which must not write to a connection that may be closed.
+local function printing_through(command, client)
+  local function printer(stream)
+    return function(...) process.send(command, { stream = stream, text = text.format(...) }) end
+  end
+  return setmetatable({ out = printer "out", err = printer "err" }, { __index = client })
 end
 
 ---@param client dozor.control.Client
 function M.reload(client)
-  local name = client.words[1]
-  if not client.options.force and strands_workflows(client, name) then return 1 end
-  local changed, before = load_everywhere(client, name)
-  local modules_changed = warn_of_modules(client, name)
-  if changed == 0 then
-    local what = modules_changed and "%s itself is unchanged"
-      or "nothing has changed in %s or in a loaded module"
-    client.out(what:format(name) .. "; no children were restarted\n")
-    return modules_changed and 1 or 0
+  local command, plan = process.self(), util.merge(plans.new(), { outcome = "refused" })
+  local reload = { only = client.words[1], phase = "reading", plan = plan, members = {}, number = 0 }
+  reload.client = printing_through(command, client)
+  client.json_fields = plan
+
+  local ok, result = false, { message = "nothing was changed; " .. INTERRUPTED.message }
+  local pid = assert(spawn.hidden(function()
+    process.trap_exit(true)
+    ok, result = pcall(run, reload)
+    close_members(reload)
+  end))
+  local function interrupt()
+    if reload.phase == "reading" then process.kill(pid) end
+    if reload.phase == "applying" then reload.phase = "interrupted" end
   end
-  local children, silent = children_with(name)
-  for _, child in ipairs(children) do
-    local obstacle = restart.obstacle(child.sup, child.id)
-    if obstacle then
-      restore(name, before)
-      serve.refuse("nothing was changed; %s could not be restarted: %s", child.path, obstacle)
-    end
-  end
-  client.audit("reload", name, client.options.force and "--force")
-  local loaded = behaviors.get(name)
-  if type(loaded) == "function" or behaviors.is_spec(loaded) then
-    client.out("%s is a supervisor spec; running supervisors are unchanged\n", name)
-    client.out "  to apply the new spec, run dozor restart SUPERVISOR; "
-    client.out "for a root supervisor, rerun its script\n"
-    nodes.query("settle_behavior", name)
-    return 0
-  end
-  nodes.print_silent(client.err, silent)
-  if #children == 0 then
-    client.out "no child uses this behaviour; new processes (such as connections) will use the new code\n"
-  end
-  if #children > 0 and restart_all(client, name, children, before) ~= 0 then return 1 end
-  if #silent > 0 then return 1 end
-  nodes.query("settle_behavior", name)
-  return 0
+  serve.on_exit(interrupt, pid)
+  local listener = spawn.hidden(function()
+    client.read "infinity" -- the client's only further frame stands for Ctrl-C
+    interrupt()
+  end)
+  serve.on_exit(process.kill, listener --[[@as dozor.Pid]])
+
+  process.monitor(pid)
+  repeat
+    local msg = process.receive "infinity"
+    if msg.stream then client[msg.stream](msg.text) end
+  until msg.type == "down"
+  if not ok then error(result, 0) end
+  return result
 end
 
 return M

@@ -22,7 +22,7 @@ local KINDS = 20
 ---@field supervisors string[] paths
 ---@field directory? string has the new code; by default, the node's files are read again
 ---@field behavior? string only its workflows are checked
----@field is_reload? boolean keep the modules, and omit what also stops a workflow in the running code
+---@field is_reload? boolean use a reload's code, and omit what also stops a workflow in the running code
 
 ---@class dozor.commands.CheckResult
 ---@field ok? boolean set at the end of the command
@@ -95,7 +95,7 @@ end
 
 local function check_all(client, ask, job, result)
   local print_progress = serve.progress_printer(client, PROGRESS_MS)
-  ask("begin", { directory = job.directory, keeps_modules = job.is_reload }, REPLAY_MS)
+  ask("begin", { directory = job.directory, is_reload = job.is_reload }, REPLAY_MS)
   for _, supervisor in ipairs(job.supervisors) do
     local args = { supervisor = supervisor, behavior = job.behavior }
     repeat

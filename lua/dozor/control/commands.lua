@@ -20,6 +20,7 @@
 ---@field takes_path? boolean if true, the help explains how ids are escaped
 ---@field acts? boolean the command changes something or keeps running, so the client sets no timeout
 ---@field steps? boolean the command prints only text, which serve.lua wraps in an object for --json
+---@field handles_interrupt? boolean at the first Ctrl-C, the client sends the frame `i` and keeps waiting
 ---@field subcommand_steps? table<string, true> the same for single subcommands
 ---@field prepare? fun(words: string[], options: table) runs in the client, and may add options
 ---@field module? string the module that implements the command, in a function of the same name
@@ -353,20 +354,28 @@ Calls a process, waking it if it is sleeping. MESSAGE is a Lua value: `read`, '{
 
   {
     name = "reload",
-    usage = "reload BEHAVIOR",
+    usage = "reload [BEHAVIOR]",
     module = "commands.reload",
-    options = { { "--force", "load a workflow's code without replaying its workflows" }, JSON, ANY_NODE },
+    options = {
+      { "--dry-run", "print the plan, and change nothing" },
+      { "--force", "load a workflow's code without replaying its workflows" },
+      JSON,
+      ANY_NODE,
+    },
     acts = true,
     steps = true,
-    least = 1,
+    handles_interrupt = true,
     most = 1,
-    missing = "missing BEHAVIOR",
-    summary = "reload a behaviour and restart its children",
+    summary = "apply changed files to the running nodes",
     help = [[
-Loads and checks a behaviour's changed file on every node, then restarts its children with the new code,
-one at a time. Stops at the first child that crashes. Modules loaded with `require` are not reloaded;
-the command lists those that have changed. A workflow's new code is refused, with exit code 1, if it would
-stop an unfinished workflow that the running code does not stop.]],
+Every node reads its config, specs, behaviours and modules again. The command prints what has changed, and
+restarts only the children that this affects. With BEHAVIOR, it loads only that file, and is refused if a
+module that the file needs has changed too.
+
+Nothing changes, and the exit code is 2, if a node finds an error, does not respond or has another version
+of a file, or if a change needs a rolling restart (`!` in the plan). If a child fails to start, or at Ctrl-C,
+the whole reload is undone, and the exit code is 1. A workflow's new code is refused, with exit code 1, if it
+would stop an unfinished workflow that the running code does not stop.]],
   },
 
   {

@@ -14,6 +14,7 @@
 ---   l     a line of input
 ---   z     the end of the input
 ---   c     a completion request: the text before the cursor
+---   i     Ctrl-C, for a command with `handles_interrupt`
 
 local M = {}
 

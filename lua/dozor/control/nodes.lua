@@ -158,6 +158,12 @@ local WHY = {
   no_available_node = "is stopping", -- a stopping node refuses remote spawns
 }
 
+--- Returns what an error says about the node that was asked, such as "is not responding".
+---@return string
+function M.why(err)
+  return WHY[type(err) == "table" and err.code] or ("replied with an error: " .. text.reason(err))
+end
+
 --- Runs `run(node)` concurrently for every node, or only for the nodes that `only` selects.
 ---@param only? string|table<string, boolean> a node's name or id, or a set of ids
 ---@param timeout_ms number
@@ -182,12 +188,8 @@ function M.on_each(only, timeout_ms, run)
       replies[#replies + 1] = { node = node, value = result.value }
     else
       local err = result and result.value or { code = "timeout" }
-      local code = type(err) == "table" and err.code or nil
-      silent[#silent + 1] = {
-        node = node,
-        why = WHY[code] or ("replied with an error: " .. text.reason(err)),
-        stopping = code == "no_available_node",
-      }
+      local is_stopping = type(err) == "table" and err.code == "no_available_node"
+      silent[#silent + 1] = { node = node, why = M.why(err), stopping = is_stopping }
     end
   end
   return replies, silent

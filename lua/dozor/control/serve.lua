@@ -85,7 +85,8 @@ end
 ---@field screen fun(text: string) replaces the contents of the terminal
 ---@field file fun(bytes: string) writes the file that the client has named in the option `file`
 ---@field json fun(value: any) prints a value as one line of JSON
----@field audit fun(command: string, target: string, input: string?) see M.audit
+---@field json_fields? table what a command with `steps` adds to its object for --json
+---@field audit fun(command: string, target: string?, input: string?) see M.audit
 ---@field prompt fun(text: string) prompts the user for a line
 ---@field complete fun(text: string) replies to a completion request (frame `c`)
 ---@field read fun(timeout_ms?: number|"infinity"): string, string waits for the client's next frame
@@ -174,14 +175,15 @@ local function execute(client)
   client.out = collector(steps)
   client.err = collector(errors)
   local code = exit_code(client, pcall(M.run, client))
-  out(json_line {
+  local result = {
     command = client.command,
-    args = client.words,
+    args = json.list(client.words),
     ok = code == 0,
     code = code,
     steps = steps,
     errors = errors,
-  })
+  }
+  out(json_line(require("dozor.runtime.util").merge(result, client.json_fields or {})))
   return code
 end
 

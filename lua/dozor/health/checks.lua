@@ -59,6 +59,7 @@ M.ALL = {
   { code = "heap_near_limit", severity = "degraded" },
   { code = "clock_skew", severity = "degraded" },
   { code = "certificate_expiring", severity = "degraded" },
+  { code = "code_diverged", severity = "degraded" },
   { code = "check_failed", severity = "degraded" },
 
   { code = "node_stopping", severity = "info", is_unready = true },
@@ -66,6 +67,7 @@ M.ALL = {
   { code = "node_starting", severity = "info", is_unready = true },
   { code = "supervisor_stopped", severity = "info", is_unready = true },
   { code = "code_differs", severity = "info" },
+  { code = "children_outdated", severity = "info" },
   { code = "message_retrying", severity = "info" },
   { code = "workflows_failed", severity = "info" },
   { code = "mailbox_long", severity = "info" },

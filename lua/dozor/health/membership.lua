@@ -1,11 +1,14 @@
 --- membership.lua - the checks for nodes that are lost, missing or not responding, or whose code differs.
 
+local core = require "dozor.core"
 local nodes = require "dozor.control.nodes"
 local root_label = require("dozor.runtime.path").root_label
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 
 local M = {}
+
+local CODE_DIVERGED_MS = 10 * 60000
 
 --- Names the root supervisors that were lost with a node, or returns "".
 local function lost_roots_text(lost)
@@ -99,32 +102,45 @@ function M.losses(replies)
   return list
 end
 
---- Returns the names of the nodes that have read each behaviour, grouped by the hash of its source.
----@return table<string, table<string, string[]>>
+--- Returns each file's versions by their digests, with their nodes and the longest time that one has had it.
+---@return table<string, table<any, { nodes: string[], age_ms: number, is_behavior: boolean? }>>
 local function code_versions(replies)
-  local versions = {}
+  local files = {}
   for _, reply in ipairs(replies) do
-    for behavior, hash in pairs(reply.value.code_hashes) do
-      versions[behavior] = versions[behavior] or {}
-      versions[behavior][hash] = util.append(versions[behavior][hash] or {}, { text.short(reply.node) })
+    for file, own in pairs(reply.value.code_versions) do
+      files[file] = files[file] or {}
+      local version = files[file][own.digest] or { nodes = {}, age_ms = 0, is_behavior = own.is_behavior }
+      table.insert(version.nodes, text.short(reply.node))
+      version.age_ms = math.max(version.age_ms, own.age_ms)
+      files[file][own.digest] = version
     end
   end
-  return versions
+  return files
+end
+
+local function check_versions(add, file, versions)
+  local groups, ages, is_behavior = {}, {}, false
+  for _, version in pairs(versions) do
+    table.sort(version.nodes)
+    table.insert(groups, table.concat(version.nodes, ", "))
+    table.insert(ages, version.age_ms)
+    is_behavior = version.is_behavior
+  end
+  if #groups < 2 then return end
+  table.sort(groups)
+  table.sort(ages)
+
+  local age_ms = ages[#ages - 1] -- the difference has begun with the second oldest version
+  local code = age_ms < CODE_DIVERGED_MS and "code_differs" or "code_diverged"
+  local cause = "has one version of its code on " .. table.concat(groups, ", and another on ")
+  local command = is_behavior and "dozor reload " .. text.quoted(file) or "dozor reload"
+  add(code, file, text.line(cause, 200), command, core.wall_ms() - age_ms)
 end
 
 local function check_code(add, replies)
-  local versions = code_versions(replies)
-  for _, behavior in ipairs(util.sorted_keys(versions)) do
-    local groups = {}
-    for _, names in pairs(versions[behavior]) do
-      table.sort(names)
-      groups[#groups + 1] = table.concat(names, ", ")
-    end
-    if #groups > 1 then
-      table.sort(groups)
-      local cause = "has one version of its code on " .. table.concat(groups, ", and another on ")
-      add("code_differs", behavior, text.line(cause, 200), "dozor reload " .. text.quoted(behavior))
-    end
+  local files = code_versions(replies)
+  for _, file in ipairs(util.sorted_keys(files)) do
+    check_versions(add, file, files[file])
   end
 end
 

@@ -285,6 +285,10 @@ function M.check(add, node, facts)
   for _, err in pairs(facts.coordinator.refused or {}) do
     add("supervisor_conflict", node, text.line(err.message, 160), "dozor logs")
   end
+  if facts.outdated[1] then
+    local cause = "has children that still run other code of " .. table.concat(facts.outdated, ", ")
+    add("children_outdated", node, text.line(cause, 200), "dozor reload")
+  end
   local failure = facts.local_failure or facts.read_failure
   if failure then add("check_failed", node, text.line(failure, 200), "dozor logs") end
 end

@@ -19,7 +19,6 @@ local M = {
   records = records.page,
   redacted_names = require("dozor.runtime.redaction").published_names,
   remembered_work = incident.remembered,
-  settle_behavior = require("dozor.runtime.settings").settle,
   slow_pools = require("dozor.inspect.sql").slow_pools,
   stored_work = incident.stored,
   supervisors = require("dozor.supervisor").list,

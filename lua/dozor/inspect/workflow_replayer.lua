@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
+local code = require "dozor.runtime.code"
 local definitions = require "dozor.workflow.definition"
 local saved_state = require "dozor.store.saved_state"
 local journals = require "dozor.workflow.journal"
@@ -12,6 +13,7 @@ local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local replays = require "dozor.workflow.replay"
 local settings = require "dozor.runtime.settings"
+local sources = require "dozor.runtime.sources"
 local uv = require "dozor.uv"
 local values = require "dozor.workflow.values"
 local workflow_records = require "dozor.inspect.workflow_records"
@@ -24,6 +26,7 @@ local LACKS_ROWS = { code = "history_mismatch", message = "the history lacks row
 ---@class dozor.inspect.Replayer
 ---@field directory? string
 ---@field require? fun(name: string): any for the new code
+---@field reading? dozor.runtime.Reading for a reload, whose candidate code is the new code
 ---@field page table[] the workflows of the last `read`, each with its `rows`
 ---@field loaded { new: table, running: table } the behaviours, by name
 ---@field files table<string, string> from which the new code has been loaded, by name
@@ -60,19 +63,21 @@ local function new_source(name)
     return source, path
   end
   if kind ~= "file" then error(("the behaviour '%s' is not in a file of %s"):format(name, core.node()), 0) end
-  return behaviors.changed_file(name) or source, path
+  return path:sub(1, 1) ~= "=" and sources.read(path) or source, path
 end
 
 --- Returns the source that the children run, and its path. After an interrupted reload, that is the old one.
 local function running_source(name)
-  local _, source, path = core.behavior_find(name)
-  return settings.outdated(name) or source, path
+  local source, path = sources.find(name)
+  local revision = sources.facts().reloads.current[name]
+  return revision and revision.previous and revision.previous.source or source, path
 end
 
 local function load_code(name)
   if check.loaded.new[name] then return end
   local source, path = new_source(name)
-  check.loaded.new[name] = behaviors.compile(name, source, path, { require = check.require })
+  check.loaded.new[name] = check.reading and code.evaluate(check.reading, behaviors.get, name)
+    or behaviors.compile(name, source, path, { require = check.require })
   check.files[name] = path
 end
 
@@ -80,7 +85,7 @@ end
 
 local handle = {}
 
----@param args { directory: string?, keeps_modules: boolean? }
+---@param args { directory: string?, is_reload: boolean? }
 function handle.begin(args)
   require "dozor"
   settings.catch_up()
@@ -89,7 +94,8 @@ function handle.begin(args)
     error(("the check is made by the node %s, which cannot read %s"):format(core.node(), directory), 0)
   end
   check = { directory = directory, page = {}, loaded = { new = {}, running = {} }, files = {} }
-  local root = not args.keeps_modules and (directory or core.script_dir)
+  local root = not args.is_reload and (directory or core.script_dir)
+  check.reading = args.is_reload and code.read() or nil
   check.require = root and private_require(root) or nil
 end
 

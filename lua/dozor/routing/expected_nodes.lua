@@ -21,9 +21,34 @@ M.WAIT_MS = WAIT_MS
 local SCRIPT_POLL_MS = 20
 
 local configured = core.configured_nodes and core.unpack(core.configured_nodes) or {}
-M.IS_ONE_OF_LISTED = #configured > 1
 local deadline
 local timed_out_at = -math.huge
+
+--- Returns the ids of the nodes that the config lists. Does not wait.
+---@return string[]
+function M.listed() return settings.get "listed_nodes" or configured end
+
+--- Returns the host option `expect_nodes`, or 0. Under `dozor up --node`, it follows the config's list.
+---@return integer
+function M.count() return settings.get "expect_nodes" or core.expect_nodes end
+
+--- Replaces the config's list of nodes, after a reload.
+---@param ids string[]
+---@param count? integer the new value of `expect_nodes`
+function M.set_listed(ids, count)
+  local unlisted = util.merge(util.set_of(M.listed()), settings.get "unlisted_nodes" or {})
+  for _, id in ipairs(ids) do
+    unlisted[id] = nil
+  end
+  settings.set("unlisted_nodes", unlisted)
+  settings.set("listed_nodes", ids)
+  if count then settings.set("expect_nodes", count) end
+end
+
+--- Whether a reload has removed the node from the config's list.
+---@param id string
+---@return boolean
+function M.is_removed(id) return (settings.get "unlisted_nodes" or {})[id] ~= nil end
 
 --- Makes this node expect the nodes that a test has started, from now on, or stops doing so.
 ---@param nodes string[]|false
@@ -35,7 +60,7 @@ end
 local function of_test() return core.simulated and settings.get "expected_nodes" end
 
 local function expects_others()
-  local count = math.max(#configured, core.expect_nodes)
+  local count = math.max(#M.listed(), M.count())
   return count >= 2 and core.is_clustered()
 end
 
@@ -71,12 +96,12 @@ end
 ---@return string?
 function M.missing(nodes)
   local is_present, absent = util.set_of(nodes), {}
-  for _, node in ipairs(of_test() and of_test().nodes or configured) do
+  for _, node in ipairs(of_test() and of_test().nodes or M.listed()) do
     if not is_present[node] then absent[#absent + 1] = node end
   end
   if absent[1] then return table.concat(absent, ", ") end
-  if #nodes >= core.expect_nodes then return nil end
-  return ("%d of %d nodes"):format(core.expect_nodes - #nodes, core.expect_nodes)
+  if #nodes >= M.count() then return nil end
+  return ("%d of %d nodes"):format(M.count() - #nodes, M.count())
 end
 
 --- Returns what a selector must wait for: true for all nodes, a node's id or name, or false for nothing.
@@ -242,22 +267,19 @@ function M.placement_deadline(start_deadline)
   if core.now() < start_deadline or missing_for(true) then return start_deadline end
 end
 
---- Waits for the config's nodes to which the spec's children are pinned. Returns false if one of them is
---- still missing at `until_ms`.
+--- Returns a node of the config that is missing, and to which one of the spec's children is pinned.
 ---@param spec table
----@param until_ms number a time as in `core.now`, or math.huge
----@return boolean
-function M.await_pinned(spec, until_ms)
-  if not missing_for(true) then return true end
+---@param listed? string[] by default, the nodes that the config lists now
+---@return string? id_or_name
+function M.missing_pinned(spec, listed)
+  listed = listed or M.listed()
+  if #listed < 2 then return nil end
+  local up = nodes_up()
   for _, need in ipairs(needs_of(spec)) do
-    local timeout_ms = until_ms == math.huge and "infinity" or math.max(until_ms - core.now(), 0)
-    if M.is_among(need, configured) and await(need, timeout_ms) then
-      local text = "a child is pinned to a missing node; its supervisor will start when that node is up"
-      log.warn(text, { supervisor = spec.name, missing = need })
-      return false
+    if M.is_among(need, listed) and not M.is_among(need, up) then
+      return need --[[@as string]]
     end
   end
-  return true
 end
 
 return M

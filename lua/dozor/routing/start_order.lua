@@ -1,60 +1,108 @@
 --- start_order.lua - starts the supervisors that a cluster config lists for this node: the shared ones, the
 --- config's `supervisors`, and then the node's own. A list that waits for nodes or for the store holds up the
---- next one only until `expected_nodes.start_deadline`.
+--- next one only until `expected_nodes.start_deadline`. A reload changes the entries as it proceeds.
 
 local core = require "dozor.core"
+local cluster = require "dozor.cluster"
 local expected_nodes = require "dozor.routing.expected_nodes"
+local log = require "dozor.log"
+local process = require "dozor.process"
 local settings = require "dozor.runtime.settings"
+local sources = require "dozor.runtime.sources"
 local spawn = require "dozor.runtime.spawn"
 local specs = require "dozor.runtime.spec"
 
 local M = {}
 
 ---@class dozor.routing.ConfiguredSupervisor
+---@field key string identifies the entry, even if a reload moves it
 ---@field list "shared_supervisors"|"supervisors"|"own_supervisors"
 ---@field field string its place in the config, such as "nodes[3].supervisors[1]"
 ---@field given table|string the entry, as the config has it
----@field root? dozor.Pid|string once it has started: its pid, or the name of a shared supervisor
----@field spec? table what `given` stands for; only in the process that starts the entry
----@field spec_name? string
+---@field is_uncommitted? boolean a reload has begun to apply it, so its supervisor may have either spec
+
+---@class dozor.routing.StartedSupervisor
+---@field name? string
+---@field path? string unless it is shared, or has exited at once
+---@field has_old_spec? boolean a reload has changed its entry after it had exited
 
 local LISTS = { "shared_supervisors", "supervisors", "own_supervisors" }
 
 local config = core.configured_start and core.unpack(core.configured_start) or {} -- see core/cli/boot.h
+M.config = config
 
-local function root_setting(entry) return "root:" .. entry.field end
+-- ------------------------------------------------------------------------------------------------ entries --
 
---- Returns the entries of this node's lists, in start order. Works on any worker, and does not wait.
+--- Returns the entries of a node's lists, in start order.
+---@param lists table has the lists and the node's `index`, like the boot message
 ---@return dozor.routing.ConfiguredSupervisor[]
-function M.entries()
+function M.entries_of(lists)
   local entries = {}
   for _, list in ipairs(LISTS) do
-    local field = list == "own_supervisors" and ("nodes[%d].supervisors"):format(config.index or 0) or list
-    for i, given in ipairs(config[list] or {}) do
-      local entry = { list = list, field = ("%s[%d]"):format(field, i), given = given }
-      entry.root = settings.get(root_setting(entry))
-      entries[#entries + 1] = entry
+    local prefix = list == "own_supervisors" and ("nodes[%d].supervisors"):format(lists.index or 0) or list
+    for i, given in ipairs(lists[list] or {}) do
+      local field = ("%s[%d]"):format(prefix, i)
+      entries[#entries + 1] = { key = field, list = list, field = field, given = given }
     end
   end
   return entries
 end
 
+--- Returns this node's entries, which the caller must not modify. Works on any worker, and does not wait.
+---@return dozor.routing.ConfiguredSupervisor[]
+function M.entries() return settings.get "configured_entries" or M.entries_of(config) end
+
+--- Replaces the entries. If one of them is unstarted, the caller must have called `M.pause`.
+---@param entries dozor.routing.ConfiguredSupervisor[]
+function M.set_entries(entries) settings.set("configured_entries", entries) end
+
+--- Returns nil if the entry has not started yet. Its supervisor may have exited since.
+---@param entry dozor.routing.ConfiguredSupervisor
+---@return dozor.routing.StartedSupervisor?
+function M.started(entry) return settings.get("root:" .. entry.key) or nil end
+
+---@param entry dozor.routing.ConfiguredSupervisor
+---@param started? dozor.routing.StartedSupervisor
+function M.set_started(entry, started) settings.set("root:" .. entry.key, started or false) end
+
 --- Returns the field of the first entry that has not started yet, or nil.
 ---@return string?
 function M.first_unstarted()
   for _, entry in ipairs(M.entries()) do
-    if not entry.root then return entry.field end
+    if not M.started(entry) then return entry.field end
   end
 end
 
---- Returns an entry's spec, and the name of that spec if the entry gives one.
----@return table, string?
-local function spec_of(given)
-  if type(given) == "string" then given = { given } end
-  local name = given[1]
-  if name == nil then return given end
-  return specs.named(name, { unpack(given, 2, table.maxn(given)) }) or specs.fail_not_a_spec(name), name
+--- Returns the name of the spec that an entry gives, if it gives one, and the spec's arguments.
+---@param given table|string
+---@return string?, any[]
+function M.spec_name_of(given)
+  if type(given) == "string" then return given, {} end
+  return given[1], { unpack(given, 2, table.maxn(given)) }
 end
+
+--- Returns an entry's spec, and the name of that spec if the entry gives one.
+---@param given table|string
+---@return table, string?
+function M.spec_of(given)
+  local name, args = M.spec_name_of(given)
+  if name == nil then
+    return given --[[@as table]]
+  end
+  local spec = specs.named(name, args) or specs.fail_not_a_spec(name) ---@type any
+  return spec, name
+end
+
+--- Returns the name of the config's file, and a digest of its contents now.
+---@return string, string
+function M.read_digest()
+  local file = io.open(config.absolute_path, "rb")
+  local text = file and file:read "*a"
+  if file then file:close() end
+  return config.path:match "^.*/(.*)" or config.path, core.hex_encode(core.sha256(text or ""))
+end
+
+-- ----------------------------------------------------------------------------------------------- starting --
 
 --- Returns advice for the two mistakes that only a config can make, or "".
 local function advice(entry, err, has_script)
@@ -71,64 +119,146 @@ local function advice(entry, err, has_script)
   return ""
 end
 
---- Starts one entry. Returns false if a pinned node is still missing at the deadline.
-local function start(supervisor, entry, deadline)
-  if not entry.spec then
-    entry.spec, entry.spec_name = spec_of(entry.given)
-  end
-
-  local root
-  if entry.list == "shared_supervisors" then
-    root = require("dozor.routing.shared_supervisor").start_shared(entry.spec, entry.spec_name, deadline)
-  elseif expected_nodes.await_pinned(entry.spec, deadline) then
-    if core.is_stopping() then return true end
-    root = supervisor.start(entry.spec)
-  else
-    return false
-  end
-  settings.set(root_setting(entry), root)
-  return true
+--- Starts the supervisor of an entry that is not shared, and waits for its children.
+---@param supervisor table the module `dozor.supervisor`, which is in a higher layer
+---@param entry dozor.routing.ConfiguredSupervisor
+---@param spec table
+---@return dozor.Pid
+function M.start_root(supervisor, entry, spec)
+  local root = supervisor.start(spec)
+  local is_alive, stats = pcall(supervisor.stats, root)
+  M.set_started(entry, { name = spec.name, path = is_alive and stats.path or nil })
+  return root
 end
 
---- Starts the entries in order. At the deadline, a list that waits for a pinned node continues in a process
---- of its own. Returns false if the node is shutting down, which a failed start also causes.
-local function start_list(supervisor, entries, deadline, has_script)
-  for i, entry in ipairs(entries) do
-    if core.is_stopping() then return false end
-    local ok, result = pcall(start, supervisor, entry, deadline) ---@type boolean, any
-    if not ok then
-      local hint = type(result) == "table" and advice(entry, result, has_script) or ""
-      core.shutdown(1, ("%s: %s: %s%s"):format(config.path, entry.field, tostring(result), hint))
-      return false
-    end
-
-    if not result then
-      local rest = { unpack(entries, i) }
-      spawn.hidden(function() start_list(supervisor, rest, math.huge, has_script) end)
-      break
+--- Starts a root supervisor that has exited, with the spec that it had then, unless a reload has changed it.
+---@return dozor.Pid
+function M.start_again(supervisor, path, last_spec)
+  for _, entry in ipairs(M.entries()) do
+    local started = M.started(entry)
+    if started and started.path == path then
+      return M.start_root(supervisor, entry, started.has_old_spec and M.spec_of(entry.given) or last_spec)
     end
   end
-  return not core.is_stopping()
+  return supervisor.start(last_spec)
+end
+
+---@class dozor.routing.Start the progress of starting the entries
+---@field supervisor table the module `dozor.supervisor`
+---@field has_script boolean
+---@field deadline number until then, an entry that waits also holds up the later lists
+---@field specs table<string, { [1]: table, [2]: string? }> by key: the results of `spec_of`
+---@field is_logged table<string, true> by key: the entries whose wait has been logged
+
+--- Starts one entry. Returns the node instead, if a child is pinned to one that is missing.
+---@param start dozor.routing.Start
+---@return string? missing
+local function start_entry(start, entry)
+  start.specs[entry.key] = start.specs[entry.key] or { M.spec_of(entry.given) }
+  local spec, spec_name = unpack(start.specs[entry.key], 1, 2)
+  if entry.list == "shared_supervisors" then
+    local name = require("dozor.routing.shared_supervisor").start_shared(spec, spec_name, start.deadline)
+    return M.set_started(entry, { name = name })
+  end
+
+  local missing = expected_nodes.missing_pinned(spec)
+  if not missing and not core.is_stopping() then M.start_root(start.supervisor, entry, spec) end
+  return missing
+end
+
+local function log_wait(start, entry, missing)
+  if start.is_logged[entry.key] then return end
+  start.is_logged[entry.key] = true
+  local text = "a child is pinned to a missing node; its supervisor will start when that node is up"
+  log.warn(text, { supervisor = start.specs[entry.key][1].name, missing = missing })
+end
+
+--- Starts the entries that nothing holds up, in order. A failed start shuts the node down.
+---@param start dozor.routing.Start
+---@return "done"|"waiting"|"overdue" state "overdue" if an entry waits, but the deadline has passed
+local function start_entries(start)
+  local is_held_up = {}
+  for _, entry in ipairs(M.entries()) do
+    if core.is_stopping() then return "done" end
+    if not M.started(entry) and not is_held_up[entry.list] then
+      local ok, result = pcall(start_entry, start, entry) ---@type boolean, any
+      if not ok then
+        local hint = type(result) == "table" and advice(entry, result, start.has_script) or ""
+        core.shutdown(1, ("%s: %s: %s%s"):format(config.path, entry.field, tostring(result), hint))
+        return "done"
+      end
+
+      if result and core.now() < start.deadline then return "waiting" end
+      if result then log_wait(start, entry, result) end
+      is_held_up[entry.list] = result
+    end
+  end
+  return next(is_held_up) and "overdue" or "done"
+end
+
+local function await_exit(pid)
+  local ref = process.monitor(pid)
+  process.receive("infinity", function(msg) return type(msg) == "table" and msg.ref == ref end)
+end
+
+local function is_await(msg) return type(msg) == "table" and type(msg.message) == "string" end
+
+--- The body of the process that starts the remaining entries as their nodes arrive. It begins at a call with
+--- the result of `start_entries`, and replies when the script may run. After a call from `M.pause`, it starts
+--- nothing until the caller has exited.
+---@param start dozor.routing.Start
+local function continue_start(start)
+  local me, awaiting = core.self(), process.receive("infinity", is_await)
+  local state = awaiting.message
+  if state ~= "done" then
+    cluster.on_node_up(function() process.send(me, true) end)
+    process.send(me, true) -- a node may have come up before the subscription
+  end
+
+  while true do
+    if awaiting and state ~= "waiting" then
+      process.reply(awaiting.from, true)
+      awaiting = nil
+    end
+    if state == "done" then return end
+
+    local msg = process.receive(awaiting and math.max(start.deadline - core.now(), 1) or "infinity")
+    if type(msg) == "table" and msg.type == "call" then
+      process.reply(msg.from, true)
+      await_exit(msg.message.paused_by)
+      start.specs = {} -- the reload may have changed them
+    end
+    state = start_entries(start)
+  end
+end
+
+--- Leaves the unstarted entries to the calling process until it exits. First waits until the node's start has
+--- got as far as it can without other nodes. Returns false if that takes longer than the timeout.
+---@param timeout_ms number
+---@return boolean
+function M.pause(timeout_ms)
+  local starter = M.first_unstarted() and settings.get "starter"
+  local is_paused = starter and pcall(process.call, starter, { paused_by = core.self() }, timeout_ms)
+  return is_paused or not M.first_unstarted()
 end
 
 --- Starts this node's lists, and waits for them. If a supervisor fails to start, the node shuts down with
 --- exit code 1.
----@param supervisor table the module `dozor.supervisor`, which is in a higher layer
+---@param supervisor table the module `dozor.supervisor`
 ---@param has_script boolean
 ---@return boolean may_go_on false if the node is shutting down
 function M.run(supervisor, has_script)
-  local by_list = {}
-  for _, entry in ipairs(M.entries()) do
-    by_list[entry.list] = by_list[entry.list] or {}
-    table.insert(by_list[entry.list], entry)
-  end
+  if config.origin then sources.note_file(M.read_digest()) end
+  if not M.entries()[1] then return true end
 
-  for _, list in ipairs(LISTS) do
-    local entries = by_list[list]
-    local deadline = entries and expected_nodes.start_deadline()
-    if entries and not start_list(supervisor, entries, deadline, has_script) then return false end
-  end
-  return true
+  local start = { supervisor = supervisor, has_script = has_script, specs = {}, is_logged = {} }
+  start.deadline = expected_nodes.start_deadline()
+  local starter = spawn.hidden(function() continue_start(start) end)
+  settings.set("starter", starter)
+
+  local ok, err = pcall(process.call, starter, start_entries(start), "infinity")
+  if not ok and not core.is_stopping() then error(err, 0) end
+  return not core.is_stopping()
 end
 
 return M

@@ -11,6 +11,7 @@ local globals = require "dozor.runtime.globals"
 local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local settings = require "dozor.runtime.settings"
+local sources = require "dozor.runtime.sources"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
@@ -46,7 +47,7 @@ M.FIELDS = FIELDS
 local FIELD_NAMES = util.sorted_keys(FIELDS)
 
 local registered = {} -- name -> table or function registered in this state
-local compiled = {} -- name -> what the file returned
+local compiled = sources.compiled
 local wait, load = loading.once(compiled)
 local names = setmetatable({}, { __mode = "k" }) -- module table -> behaviour name, or false if it has none
 
@@ -272,32 +273,32 @@ function M.not_found(name)
   errors.raise("behavior_not_found", text, { behavior = name, node = node, places = places })
 end
 
-local function file_value(name, source, path)
+--- Returns this worker's value of a behaviour's file, and runs the file if there is none.
+local function file_value(name)
+  settings.apply_data()
   local value = wait(name)
   if value ~= nil then return value end
+
   settings.catch_up()
-  value = load(name, function() return compile(name, source, path) end)
+  local source, path, revision = sources.find(name)
+  local copy, overrides = { key = name, revision = revision }, {}
+  if path:sub(1, 1) ~= "=" then
+    overrides.require = sources.require_for(copy)
+    sources.note_loaded(name, path)
+  end
+  local function run() return compile(name, source, path, overrides) end
+  value = load(name, overrides.require and sources.track(run, copy) or run)
+  if sources.is_replaced(run) then return file_value(name) end -- by a reload, while it was loading
   compiled[name] = value
   return value
 end
 
--- When any worker reloads a file, drop the compiled copy, so that the next process gets the new code.
-settings.on_renew(function(name)
-  compiled[name] = nil
-  core.behavior_forget(name)
-end)
-
---- The source and path of the behaviour's file, if it differs from the code in use. Raises if the behaviour
---- is unknown or written in C, or its file cannot be read.
----@param name string
----@return string? source
----@return string? path
-function M.changed_file(name)
-  if core.c_behavior(name) then
-    errors.raise("bad_argument", name .. " is written in C and cannot be reloaded")
-  end
-  if core.behavior_find(name) == nil then M.not_found(name) end
-  return core.behavior_changed(name)
+--- Like `file_value`, but a process that checks a reload gets the candidate code. A file that gets a
+--- behaviour while it loads depends on it.
+local function project_file_value(name, path)
+  local reading, copy = sources.readings[core.current()], sources.loading()
+  if copy and copy.revision then sources.add_edge(copy.key, copy.revision, name) end
+  return reading and reading.get(name, path) or file_value(name)
 end
 
 --- Runs and checks the source of a behaviour's file, and returns its value. No process gets that code.
@@ -320,30 +321,15 @@ function M.keep_ms_of(behavior)
   if workflow then return workflow.keep_ms or math.huge end
 end
 
---- Reloads the behaviour's file if it has changed. Running processes keep their code. Processes that start
---- later, on any worker of this node, get the new code. If the new code fails to load, the error is raised
---- and the old code stays in use.
----@param name string
----@return boolean changed
-function M.reload(name)
-  local source, path = M.changed_file(name)
-  if not source then return false end
-  local keep_ms = M.keep_ms_of(M.compile(name, source, assert(path)))
-  local _, earlier = core.behavior_find(name)
-  settings.renew(name, source, earlier)
-  if keep_ms and ports.coordinator.runs() then
-    ports.coordinator.call("note_reload", { behavior = name, keep_ms = keep_ms })
-  end
-  return true
-end
-
 --- Returns the behaviour, spec or function with this name. Returns nil if the name is unknown, or refers to a
 --- table of another Lua state.
 ---@param name string
 function M.get(name)
-  local kind, a, b = core.behavior_find(name)
-  if kind == "table" then return b and registered[name] or nil end
-  if kind == "file" then return file_value(name, a, b) end
+  local kind, _, where = core.behavior_find(name)
+  if kind == "table" then return where and registered[name] or nil end
+  if kind ~= "file" then return nil end
+  if where:sub(1, 1) == "=" then return file_value(name) end
+  return project_file_value(name, where)
 end
 
 --- Returns the supervisor spec with this name, if it is registered in this Lua state or its file is already
@@ -352,13 +338,19 @@ end
 ---@return table?
 function M.known_spec(name)
   local value = registered[name]
-  if value == nil then value = compiled[name] end
+  local reading = sources.readings[core.current()]
+  if value == nil then value = (reading and reading.reasons[name] and reading.values or compiled)[name] end
   return is_spec(value) and value or nil
 end
 
 ---@param name string
 ---@return boolean
 function M.has(name) return core.behavior_find(name) ~= nil or core.c_behavior(name) end
+
+--- Registers a module's file as a behaviour, with the node's source of that module if there is one.
+local function register_module(name, module, path)
+  return core.behavior_register_file(name, path, (sources.find(sources.module_key(module))))
+end
 
 --- If the table is a loaded module, registers the module's file as a behaviour and returns its name. Any
 --- worker or node can load the behaviour by that name.
@@ -367,9 +359,9 @@ function M.has(name) return core.behavior_find(name) ~= nil or core.c_behavior(n
 function M.name_of(value)
   local known = names[value]
   if known ~= nil then return known or nil end
-  local module = loading.module_name(value)
+  local module = loading.module_name(value) or sources.candidate_names[value]
   local path = module and package.searchpath(module, package.path)
-  local is_registered = module and path and core.behavior_register_file(module, path)
+  local is_registered = module and path and register_module(module, module, path)
   names[value] = is_registered and module or false
   return names[value] or nil
 end
@@ -414,8 +406,8 @@ local function fail_name_taken(name)
   errors.raise("name_taken", text, { name = name })
 end
 
-local function register_file(name, path)
-  local ok, code = core.behavior_register_file(name, path)
+local function register_file(name, module, path)
+  local ok, code = register_module(name, module, path)
   if ok then return end
   if code == "exists" then fail_name_taken(name) end
   errors.raise(code, ("cannot read %s"):format(path), { name = name, path = path })
@@ -446,15 +438,17 @@ function M.public.register(name, what)
   if kind ~= "string" and kind ~= "table" and kind ~= "function" then
     check.fail("behavior", "a module name, a table of callbacks, a supervisor spec or a function", value)
   end
+  if sources.note_once(("registers the behaviour '%s'"):format(name)) then return end
+
   if kind == "string" then
-    register_file(name, path_of(value))
+    register_file(name, value, path_of(value))
     return check_definition(name, M.get(name))
   end
   check_definition(name, value)
   local module = kind == "table" and loading.module_name(value)
   local path = module and package.searchpath(module, package.path)
   if path then
-    register_file(name, path)
+    register_file(name, module, path)
     names[value] = name
   else
     register_local(name, value)
@@ -475,13 +469,12 @@ function M.public.has(name)
   return M.has(name)
 end
 
---- Reloads a behaviour's file if it has changed; see M.reload. Modules that the file requires are not
---- reloaded.
+--- Reloads a behaviour's file if it has changed. See _meta/dozor.lua.
 ---@param name string
 ---@return boolean changed
 function M.public.reload(name)
   check_name(name)
-  return M.reload(name)
+  return ports.code.reload(name)
 end
 
 --- The sorted names of the behaviours that are registered, built in or have been used. Unused files in the

@@ -6,6 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
 local http_json = require "dozor.runtime.http_json"
 local ports = require "dozor.runtime.ports"
+local sources = require "dozor.runtime.sources"
 
 local M = {}
 
@@ -60,11 +61,16 @@ local function spawn_elsewhere(thread)
 end
 
 local function bind_value(name, value, is_local, is_unit)
+  local revision = sources.revision(name)
   behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
   local run = value
   if is_unit or value.durable ~= nil then run = ports.activation.wrap(name, value, is_unit) end
   local routes = http_json.routers[value.handle_call] ~= nil
-  core.behavior_bind(name, 0, run, takes_from(value), is_local, counts_args(value.init), is_unit, routes)
+
+  -- `wrap` may wait. If a reload has come meanwhile, the start resolves the name again.
+  if revision ~= sources.revision(name) then return end
+  local has_from, has_count = takes_from(value), counts_args(value.init)
+  core.behavior_bind(name, 0, run, has_from, is_local, has_count, is_unit, routes, revision)
 end
 
 --- Passes the named behaviour's callbacks to the core. If the name refers to a spec or to another worker's

@@ -32,9 +32,21 @@ local function run_file(fn, name)
   return value -- not a tail call, so that is_in_file finds this function on the stack
 end
 
+M.run = run_file
+
+--- Returns the function of the innermost file that the running coroutine is loading, or nil.
+---@return function?
+function M.innermost()
+  for level = 2, math.huge do
+    local info = getinfo(level, "f")
+    if not info then return nil end
+    if info.func == run_file then return (select(2, debug.getlocal(level, 1))) end
+  end
+end
+
 --- Whether the running coroutine is loading a module or a behaviour.
 ---@return boolean
-function M.is_in_file() return M.line_in(run_file) ~= nil end
+function M.is_in_file() return M.innermost() ~= nil end
 
 local function is_loading(load)
   return (load.process == nil or core.alive_local(load.process)) and M.line_in(load.fn, load.coroutine)

@@ -5,7 +5,6 @@
 local core = require "dozor.core"
 local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
-local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -128,83 +127,11 @@ local variables = {}
 
 function apply.variable(name, value) variables[name] = value end
 
-local forget_behavior -- nil while this Lua state has loaded no behaviour
-
---- Registers the function that drops this Lua state's copy of a behaviour after M.renew.
----@param forget fun(name: string)
-function M.on_renew(forget) forget_behavior = forget end
-
-function apply.behavior(name)
-  if forget_behavior then forget_behavior(name) end
-end
+--- Registers the function that applies the settings of sources.lua.
+---@param fn fun(name: string, value: any)
+function M.on_code(fn) apply.code = fn end
 
 function apply.stub(_, entry) ports.stubs.apply(entry) end
-
-local outdated = {}
-
-function apply.outdated(name, value) outdated[name] = value end
-
---- Returns a behaviour's previous source between M.renew and M.settle, while children may still be running
---- it.
----@param name string
----@return string?
-function M.outdated(name)
-  M.catch_up()
-  return outdated[name] or nil
-end
-
---- Records that all children have been restarted since M.renew.
----@param name string
-function M.settle(name) core.set_everywhere("outdated:" .. name, false) end
-
---- Gives the named behaviour a new source, on every worker.
----@param name string
----@param source string
----@param earlier string the previous source, for a rollback
-function M.renew(name, source, earlier)
-  core.set_everywhere("outdated:" .. name, earlier)
-  core.behavior_replace(name, source)
-  M.catch_up()
-end
-
-local CHECKSUM_PRIME = 2 ^ 45 - 55 -- small enough that all intermediate values are exact in a double
-local versions = {} -- "CHECKSUM PATH" of each module file that some worker of this node has loaded
-
-function apply.module(version) versions[version] = true end
-
---- Returns "CHECKSUM PATH" for the current contents of a file; nil if the file cannot be read.
-local function version_of(path)
-  local file = io.open(path, "rb")
-  if not file then return nil end
-  local source = file:read "*a"
-  file:close()
-  if not source then return nil end
-  local sum = #source
-  for i = 1, #source do
-    sum = (sum * 251 + source:byte(i)) % CHECKSUM_PRIME
-  end
-  return ("%.0f %s"):format(sum, path)
-end
-
---- Records the file that `require` has just compiled a chunk from, for M.changed_modules.
----@param chunk function
-function M.note_module(chunk)
-  local info = debug.getinfo(chunk, "S")
-  local version = info.what == "main" and info.source:byte() == 64 and version_of(info.source:sub(2))
-  if version and not versions[version] then core.set_everywhere("module:" .. version, true) end
-end
-
---- The files of the modules that have changed since some worker of this node loaded them, sorted.
----@return string[]
-function M.changed_modules()
-  M.catch_up()
-  local is_changed = {}
-  for version in pairs(versions) do
-    local path = version:match " (.*)"
-    if (version_of(path) or version) ~= version then is_changed[path] = true end
-  end
-  return util.sorted_keys(is_changed)
-end
 
 local wait, load = loading.once {}
 local applier -- the process that is currently applying settings
@@ -229,6 +156,8 @@ local function apply_data()
     last_data = number
   end
 end
+
+M.apply_data = apply_data
 
 local function apply_all()
   while true do
@@ -352,6 +281,7 @@ function M.every_worker(what)
   runs = runs + 1
   set_everywhere(("run:%s %d"):format(core.self(), runs), packed)
   if type(what) == "string" then
+    core.set_everywhere("code:once:@module:" .. what, "is run by dozor.every_worker") -- see sources.lua
     require(what)
   else
     what()

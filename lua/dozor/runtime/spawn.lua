@@ -2,6 +2,7 @@
 --- optional arguments. It does not validate the options; `dozor.spawn` validates those that come from users.
 
 local core = require "dozor.core"
+local sources = require "dozor.runtime.sources"
 
 local M = {}
 
@@ -28,6 +29,8 @@ local NO_OPTIONS = {}
 ---@return dozor.Monitor|dozor.Pid|nil ref the monitor; after a timeout, the pid of the cancelled process, if
 ---   known
 function M.start(what, args, opts, timeout_ms, is_hidden)
+  if not is_hidden and (opts.name or opts.global) then sources.note_name(opts.name or opts.global) end
+
   local flags = 0
   if is_hidden then flags = HIDDEN + (RANKS[opts.rank] or 0) end
   if opts.link then flags = flags + LINK end

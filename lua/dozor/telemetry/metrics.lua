@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local checks = require "dozor.health.checks"
+local expected_nodes = require "dozor.routing.expected_nodes"
 local monitor = require "dozor.health.monitor"
 local queries = require "dozor.inspect.queries"
 local request = require "dozor.runtime.request"
@@ -307,7 +308,7 @@ function M.text(node_id, plain)
   add("dozor_workers_lost", "counter", "Worker threads abandoned because they were stuck.", host.workers_lost)
   add("dozor_nodes", "gauge", "Number of cluster nodes by status, as seen from this node.", states)
   help = "Nodes that are lost, or with expect_nodes, the number that the cluster lacks."
-  add("dozor_missing_nodes", "gauge", help, queries.missing_nodes(host.expect_nodes))
+  add("dozor_missing_nodes", "gauge", help, queries.missing_nodes(expected_nodes.count()))
   help = "Messages waiting in the fullest mailbox."
   add("dozor_fullest_mailbox_messages", "gauge", help, facts.backlogs[1] and facts.backlogs[1].mailbox or 0)
   add("dozor_messages_received", "counter", "Messages received from other nodes.", host.cluster.messages_in)

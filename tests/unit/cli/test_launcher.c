@@ -105,7 +105,11 @@ static void each_node_receives_the_config_and_the_options_in_a_message(void **st
     expect_text(l->captured.out, "[a] up --launcher-fd 3 --node a@127.0.0.1:1001 -- ");
 
     int fd = open(files_path(&l->files, "message"), O_RDONLY | O_CLOEXEC);
-    assert_int_equal(launcher_read(fd, "dir/cluster.lua", "a@127.0.0.1:1001", &up, &options), 0);
+    struct buf value;
+    buf_init(&value);
+    assert_int_equal(launcher_read(fd, "dir/cluster.lua", "a@127.0.0.1:1001", &up, &value, &options), 0);
+    assert_true(value.len > 0);
+    buf_fini(&value);
     assert_string_equal(up.nodes[0].script, "dir/main.lua");
     assert_int_equal(up.host.max_turn_ms, 86400000);
     assert_int_equal(options.count, 2);
@@ -121,10 +125,12 @@ static void malformed_message_is_rejected(void **state)
     struct string_list options = {0};
     files_write(&l->files, "message", "nonsense");
     const char *paths[] = {l->files.path, "/"};
+    struct buf value;
+    buf_init(&value);
     for (size_t i = 0; i < 2; i++) {
         capture_begin(&l->captured);
         int code = launcher_read(open(paths[i], O_RDONLY | O_CLOEXEC), "cluster.lua", "a@127.0.0.1:1001", &up,
-                                 &options);
+                                 &value, &options);
         capture_end(&l->captured);
         assert_int_equal(code, EXIT_FAILED);
         expect_text(l->captured.err, "cannot read the node's configuration from the launcher");

@@ -59,9 +59,11 @@ static int apply_at(struct fixture *f, const char *path, const char *config, con
         argv[argc++] = word;
     f->run.node = name;
 
+    uint8_t empty_map = 0x80;
+    const struct buf value = {.data = &empty_map, .len = 1};
     capture_begin(&f->captured);
     int code = cli_parse(&command, argc, argv, &f->run, &f->run.host, &first);
-    code = code ? code : node_config_apply(&f->run, path, &f->up, &node);
+    code = code ? code : node_config_apply(&f->run, path, &value, &f->up, &node);
     capture_end(&f->captured);
     if (!code)
         term_print(f->run.boot.data, f->run.boot.len, f->boot, sizeof f->boot);

@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local common = require "dozor.inspect.queries.common"
 local coordinator = require "dozor.routing.coordinator"
+local expected_nodes = require "dozor.routing.expected_nodes"
 local losses = require "dozor.inspect.losses"
 local nodes = require "dozor.control.nodes"
 local path = require "dozor.runtime.path"
@@ -55,7 +56,10 @@ local function missing_roots(loss)
   return missing
 end
 
-local function is_forgotten(event) return settings.get("forgotten " .. event.node_id) == event.timestamp end
+local function is_forgotten(event)
+  return settings.get("forgotten " .. event.node_id) == event.timestamp
+    or expected_nodes.is_removed(event.node_id)
+end
 
 --- Lists the nodes that this node has lost, and that have neither returned nor been forgotten. One that
 --- has been replaced is listed for a day.

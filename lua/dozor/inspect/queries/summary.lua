@@ -4,17 +4,20 @@ local core = require "dozor.core"
 local alarms = require "dozor.inspect.alarms"
 local common = require "dozor.inspect.queries.common"
 local coordinator = require "dozor.routing.coordinator"
+local expected_nodes = require "dozor.routing.expected_nodes"
 local flagged = require "dozor.inspect.flagged"
 local lost_children = require "dozor.inspect.lost_children"
 local messages = require "dozor.inspect.messages"
 local node = require "dozor.inspect.queries.node"
 local nodes = require "dozor.control.nodes"
+local outdated = require "dozor.inspect.outdated"
 local processes = require "dozor.inspect.queries.processes"
 local recurrence = require "dozor.inspect.recurrence"
 local request = require "dozor.runtime.request"
 local root_of = require("dozor.runtime.path").root_of
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
+local sources = require "dozor.runtime.sources"
 local sql = require "dozor.inspect.sql"
 local supervisor = require "dozor.supervisor"
 local supervisors = require "dozor.inspect.queries.supervisors"
@@ -74,7 +77,7 @@ function M.readiness(host)
     stated_readiness = settings.get "readiness",
     is_shutdown_announced = host.is_shutdown_announced,
     awaits_seeds = host.cluster.awaits_seeds,
-    is_one_of_listed = require("dozor.routing.expected_nodes").IS_ONE_OF_LISTED,
+    is_one_of_listed = #expected_nodes.listed() > 1,
     is_draining = (require("dozor.cluster").node(core.node()) or {}).status == "draining",
     coordinator = status or {},
     is_coordinator_silent = not status and require("dozor.routing.coordinator").runs(),
@@ -161,14 +164,38 @@ local function fullest_heap(workers)
   return fullest
 end
 
---- Returns the hash of each behaviour file that this node has read, by name. A single node needs none.
-local function code_hashes()
-  local hashes = {}
-  if require("dozor.cluster").status() ~= "running" then return hashes end
-  for _, name in ipairs(core.behavior_names()) do
-    hashes[name] = core.behavior_hash(name)
+--- Returns this node's version of each file of code, and for how long it has had it. A behaviour is listed by
+--- its name. A single node needs none.
+---@return table<string, { digest: any, age_ms: number, is_behavior: boolean? }>
+local function code_versions(started_at)
+  local versions, facts = {}, sources.facts()
+  if require("dozor.cluster").status() ~= "running" then return versions end
+
+  local function version_of(key)
+    local time = (facts.reloads.current[key] or {}).time or facts.times[key] or core.now()
+    local digest = core.behavior_hash(key)
+    return digest
+      and { digest = digest, age_ms = core.now() - time, is_behavior = not sources.module_of(key) }
   end
-  return hashes
+  for key, path in pairs(facts.paths) do
+    local module = sources.module_of(key)
+    if module then
+      local file, is_in_project = sources.file_of(path)
+      versions[is_in_project and file or "module " .. module] = version_of(key)
+    end
+  end
+  for _, name in ipairs(core.behavior_names()) do
+    versions[name] = version_of(name)
+  end
+
+  for path, digest in pairs(facts.plugins) do
+    versions[require("dozor.runtime.path").last(path)] =
+      { digest = digest, age_ms = core.wall_ms() - started_at }
+  end
+  for file, version in pairs(facts.others) do
+    versions[file] = { digest = version.digest, age_ms = core.now() - version.time }
+  end
+  return versions
 end
 
 local function is_loopback(host)
@@ -201,13 +228,15 @@ end
 function M.local_summary(host)
   host = host or request.call(core.system(), request.STATS_HOST)
   local has_coordinator, found = coordinator.runs(), M.readiness(host)
-  for _, field in ipairs { "processes", "workers_lost", "memory_bytes", "expect_nodes", "servers" } do
+  for _, field in ipairs { "processes", "workers_lost", "memory_bytes", "servers" } do
     found[field] = host[field]
   end
+  found.expect_nodes = expected_nodes.count()
   found.certificates = host.cluster.certificates
   found.peer_beyond_loopback = peer_beyond_loopback()
   found.heap = fullest_heap(host.workers)
-  found.code_hashes = code_hashes()
+  found.code_versions = code_versions(found.started_at)
+  found.outdated = outdated.behaviors()
   if not add_supervisors(found) then
     found.local_failure = "cannot check all supervisors in time"
   elseif has_coordinator and not found.coordinator.lease then

@@ -11,6 +11,7 @@ local request = require "dozor.runtime.request"
 local root_of = require("dozor.runtime.path").root_of
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
+local start_order = require "dozor.routing.start_order"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
@@ -200,7 +201,7 @@ end
 ---@param path string
 function M.start_ended(path)
   local spec = request.call(core.events(), request.ENDED_ROOTS, path)
-  return supervisor.start(spec)
+  return start_order.start_again(supervisor, path, spec)
 end
 
 return M

@@ -1,0 +1,305 @@
+--- reload_config.lua - evaluates this node's cluster config again for `dozor reload`, and finds the changes
+--- that need a rolling restart.
+
+local core = require "dozor.core"
+local expected_nodes = require "dozor.routing.expected_nodes"
+local ffi = require "ffi"
+local printer = require "dozor.runtime.printer"
+local process = require "dozor.process"
+local redaction = require "dozor.runtime.redaction"
+local settings = require "dozor.runtime.settings"
+local sources = require "dozor.runtime.sources"
+local start_order = require "dozor.routing.start_order"
+local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
+local uv = require "dozor.uv"
+
+ffi.cdef 'int dozor_memfd_create(const char *, unsigned) __asm__("memfd_create");'
+
+local M = {}
+
+---@class dozor.commands.Origin how this node was started; see core/cli/node_config.c
+---@field config table the value of the config at that time
+---@field directory string
+---@field environment string[]
+---@field is_launched boolean by `dozor up`, with all other nodes
+---@field host_options string[] "--workers", "2", ...
+---@field behaviors string[] those of the options, like the next two
+---@field plugins string[]
+---@field attributes table
+---@field overrides table<string, boolean> true for each field of `cluster` that an option has replaced
+
+---@class dozor.commands.NewConfig
+---@field value table
+---@field index? integer this node's position, unless the config no longer lists it
+---@field file string
+---@field digest string
+---@field nodes string[] the listed ids
+---@field expect_nodes? integer if that option follows the list
+---@field entries dozor.routing.ConfiguredSupervisor[] this node's, with provisional keys
+---@field obstacles dozor.commands.Remark[]
+---@field notes dozor.commands.Remark[]
+
+---@alias dozor.commands.Remark { subject: string, text: string }
+
+local EVALUATE_MS = 10000
+local MFD_CLOEXEC = 1
+local SHOWN_BYTES = 200
+
+local start = start_order.config
+
+--- Compares two values of plain data.
+---@return boolean
+function M.is_same(a, b)
+  if type(a) ~= "table" or type(b) ~= "table" then return a == b or a ~= a and b ~= b end
+  for key, value in pairs(a) do
+    if not M.is_same(value, b[key]) then return false end
+  end
+  for key in pairs(b) do
+    if a[key] == nil then return false end
+  end
+  return true
+end
+local is_same = M.is_same
+
+-- --------------------------------------------------------------------------------------------- evaluating --
+
+local function anonymous_file()
+  local fd = ffi.C.dozor_memfd_create("config", MFD_CLOEXEC)
+  if fd < 0 then error(start.path .. ": cannot create a temporary file to evaluate it", 0) end
+  return fd
+end
+
+local function read_and_close(fd, offset)
+  local bytes = uv.fs_read(fd, uv.fs_fstat(fd).size, offset)
+  uv.fs_close(fd)
+  return bytes or ""
+end
+
+--- Runs the evaluator of core/cli/launcher.h. Returns nil if it has succeeded, and otherwise how it ended.
+---@param origin dozor.commands.Origin
+local function run_evaluator(origin, exchange_fd, errors_fd)
+  local options = { args = { "up", "--evaluate-fd", "3", "--", start.path }, detached = true }
+  options.stdio, options.cwd, options.env =
+    { nil, nil, errors_fd, exchange_fd }, origin.directory, origin.environment
+  local handle, failure
+  local has_ended, status, signal = pcall(process.await, function(done)
+    handle, failure = uv.spawn("/proc/self/exe", options, done)
+    if handle then return uv.kill_at_end(handle) end
+    done()
+  end, EVALUATE_MS)
+  if not handle then return ("cannot be evaluated in %s: %s"):format(origin.directory, failure) end
+
+  if not has_ended then
+    handle:kill "sigkill"
+    return ("has not returned within %d s"):format(EVALUATE_MS / 1000)
+  end
+  if signal ~= 0 then return ("has ended its evaluation with signal %d"):format(signal) end
+  if status ~= 0 then return ("has ended its evaluation with exit code %d"):format(status) end
+end
+
+--- Returns the config's value. Raises a string, with one line for each error.
+local function evaluate(origin, request)
+  local bytes, exchange_fd, errors_fd = core.pack(request), anonymous_file(), anonymous_file()
+  uv.fs_write(exchange_fd, bytes, 0)
+  local failure = run_evaluator(origin, exchange_fd, errors_fd)
+  local value, printed = read_and_close(exchange_fd, #bytes), read_and_close(errors_fd, 0)
+  if not failure and value ~= "" then return core.unpack(value) end
+
+  local errors = {}
+  for line in printed:gmatch "%f[^\n%z]dozor: ([^\n]*)" do
+    if not line:find ": warning: " then errors[#errors + 1] = line end
+  end
+  error(
+    errors[1] and table.concat(errors, "\n")
+      or start.path .. " " .. (failure or "has exited without returning a value"),
+    0
+  )
+end
+
+--- Returns what identifies an item of a list: the name of a node or a supervisor, a child's id, or the name
+--- of a spec.
+local function identity_of(item)
+  if type(item) ~= "table" then return nil end
+  if type(item.id) == "string" then return core.is_node_id(item.id) and text.short(item.id) or item.id end
+  return item.name or type(item[1]) == "string" and item[1] or nil
+end
+
+--- Returns the running counterpart of two evaluations of one field. An edit may have moved a list's item.
+local function counterpart(running, key, first, second)
+  if type(running) ~= "table" then return nil end
+  local identity = type(key) == "number" and identity_of(first)
+  local is_stable = identity and identity == identity_of(second)
+  if not is_stable or identity_of(running[key]) == identity then return running[key] end
+  for _, other in ipairs(running) do
+    if identity_of(other) == identity then return other end
+  end
+end
+
+--- Returns `first`, but with the running value wherever the two evaluations differ.
+local function keep_running(first, second, running)
+  if is_same(first, second) or running == nil then return first end
+  if type(first) ~= "table" or type(second) ~= "table" then return running end
+
+  local kept = {}
+  for key, value in pairs(first) do
+    if second[key] == nil then return running end -- even the keys differ
+    kept[key] = value
+    if not is_same(value, second[key]) then
+      kept[key] = keep_running(value, second[key], counterpart(running, key, value, second[key]))
+    end
+  end
+  return kept
+end
+
+-- ---------------------------------------------------------------------------------------------- obstacles --
+
+--- Returns the position of this node in a config, by its id, or else by its name, or else by its address.
+local function index_in(config, own_id)
+  for _, pattern in ipairs { ".*", "^[^@]*@", "@.*" } do
+    for i, node in ipairs(config.nodes) do
+      local is_another = node.id ~= own_id and util.contains(expected_nodes.listed(), node.id)
+      if node.id:match(pattern) == own_id:match(pattern) and not is_another then return i end
+    end
+  end
+end
+
+--- Returns the settings that a node cannot change while it runs, by field, unless options replace them.
+---@param origin dozor.commands.Origin
+local function fixed_settings(config, node, origin)
+  local fixed, cluster = { plugins = config.plugins, behaviors = config.behaviors }, config.cluster or {}
+  for key, value in pairs(cluster) do
+    if key ~= "attributes" and not origin.overrides[key] then fixed["cluster." .. key] = value end
+  end
+  for key, value in pairs(util.merge(util.merge({}, config.host or {}), node.host or {})) do
+    fixed["host." .. key] = value
+  end
+  for i = 1, #origin.host_options, 2 do
+    fixed["host." .. origin.host_options[i]:sub(3):gsub("-", "_")] = nil
+  end
+
+  local own = { id = node.id, script = node.script, args = node.args, behaviors = node.behaviors }
+  own.restart = origin.is_launched and node.restart or nil
+  for key, value in pairs(node.attributes or cluster.attributes or {}) do
+    if origin.attributes[key] == nil then own["attributes." .. tostring(key)] = value end
+  end
+  for key, value in pairs(own) do
+    fixed[text.short(core.node()) .. "." .. key] = value
+  end
+  return fixed
+end
+
+local function shown(field, value)
+  return printer.show((redaction.copy(field:match "^.*%.(.*)" or field, value, SHOWN_BYTES)))
+end
+
+local function add_obstacles(obstacles, old, new)
+  for _, field in ipairs(util.sorted_keys(util.merge(util.merge({}, old), new))) do
+    local function or_empty(value) return value == nil and {} or value end
+    if not is_same(or_empty(old[field]), or_empty(new[field])) then
+      local change = ("%s -> %s"):format(shown(field, old[field]), shown(field, new[field]))
+      obstacles[#obstacles + 1] = { subject = field, text = change }
+    end
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------ reading --
+
+--- Returns the running config, and this node's position in it if it is listed.
+local function running_config(origin)
+  local reloaded = settings.get "reloaded_config"
+  if reloaded then return reloaded.value, reloaded.index end
+
+  -- When `dozor up` restarts a node, its supervisors are newer than the rest of its config.
+  local config, node = util.merge({}, origin.config), util.merge({}, origin.config.nodes[start.index])
+  config.nodes, node.supervisors = util.append({}, config.nodes), start.own_supervisors
+  config.nodes[start.index], config.shared_supervisors = node, start.shared_supervisors
+  if start.index == 1 then config.supervisors = start.supervisors end
+  return config, start.index
+end
+
+---@param new dozor.commands.NewConfig
+local function add_notes(new)
+  local old = expected_nodes.listed()
+  local function note(ids, others, format)
+    for _, id in ipairs(ids) do
+      local name = text.short(id)
+      if not util.contains(others, id) then
+        table.insert(new.notes, { subject = name, text = format:format(text.quoted(name), start.path) })
+      end
+    end
+  end
+  note(new.nodes, old, "is added to the nodes; unless it is running, start it with dozor up --node %s %s")
+  note(old, new.nodes, "is removed from the nodes; if it is running, drain it and stop it")
+end
+
+--- Returns the entries of a node that the config no longer lists. It keeps its own supervisors.
+local function entries_of_unlisted(value)
+  local entries = start_order.entries_of { shared_supervisors = value.shared_supervisors }
+  local has_handed_over = next(value.supervisors or {}) == nil
+  for _, entry in ipairs(start_order.entries()) do
+    if entry.list == "own_supervisors" or entry.list == "supervisors" and not has_handed_over then
+      entries[#entries + 1] = util.merge({}, entry)
+    end
+  end
+  return entries
+end
+
+--- Evaluates and checks the config, in another OS process. Returns nil if this node has no config. Raises a
+--- string that has one line for each error.
+---@param unchanged string[] the names of the specs and behaviours that the check must not run again
+---@return dozor.commands.NewConfig?
+function M.read(unchanged)
+  if not start.origin then return nil end
+  local origin = core.unpack(start.origin) ---@type dozor.commands.Origin
+  local own, running, old_index = origin.config.nodes[start.index], running_config(origin)
+  local file, digest = start_order.read_digest()
+
+  local request = { node = own.id, unchanged = unchanged, behaviors = origin.behaviors }
+  request.plugins, request.attributes = origin.plugins, next(origin.attributes) and origin.attributes or nil
+  local value = evaluate(origin, request)
+  if not is_same(value, running) then
+    value = keep_running(value, evaluate(origin, { is_repeated = true }), running)
+  end
+
+  local index = index_in(value, own.id)
+  local new = { value = value, index = index, file = file, digest = digest }
+  new.nodes, new.obstacles, new.notes = {}, {}, {}
+  for i, node in ipairs(value.nodes) do
+    new.nodes[i] = node.id
+  end
+  if not origin.is_launched then
+    local is_set = util.contains(origin.host_options, "--expect-nodes")
+      or fixed_settings(origin.config, own, origin)["host.expect_nodes"]
+    new.expect_nodes = not is_set and (#new.nodes > 1 and #new.nodes or 0) or nil
+  end
+  add_notes(new)
+
+  local node = value.nodes[index] or own
+  add_obstacles(
+    new.obstacles,
+    fixed_settings(origin.config, own, origin),
+    fixed_settings(value, node, origin)
+  )
+  local moves_supervisors = next(running.supervisors or {}) and next(value.supervisors or {})
+  if moves_supervisors and (index == 1) ~= (old_index == 1) then
+    local change = "%s -> %s, and the first node runs the config's supervisors"
+    change = change:format(text.short(running.nodes[1].id), text.short(value.nodes[1].id))
+    table.insert(new.obstacles, { subject = "nodes[1]", text = change })
+  end
+
+  local lists = { index = index, shared_supervisors = value.shared_supervisors }
+  lists.supervisors, lists.own_supervisors = index == 1 and value.supervisors or nil, node.supervisors
+  new.entries = index and start_order.entries_of(lists) or entries_of_unlisted(value)
+  return new
+end
+
+--- Makes the config the running one, apart from its supervisors.
+---@param new dozor.commands.NewConfig
+function M.commit(new)
+  settings.set("reloaded_config", { value = new.value, index = new.index })
+  expected_nodes.set_listed(new.nodes, new.expect_nodes)
+  sources.note_file(new.file, new.digest)
+end
+
+return M

@@ -1,0 +1,171 @@
+--- reload_node.lua - the process "@reload", of which `dozor reload` runs one on each node. It holds the
+--- node's new code and specs, and its name is the lock that keeps other reloads out. It is linked to the
+--- reload's own process (reload.lua), and handles that process's requests in order.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local code = require "dozor.runtime.code"
+local outdated = require "dozor.inspect.outdated"
+local process = require "dozor.process"
+local project = require "dozor.commands.reload_project"
+local redaction = require "dozor.runtime.redaction"
+local show = require("dozor.runtime.printer").show
+local spawn = require "dozor.runtime.spawn"
+local update = require "dozor.runtime.update"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local PROTECTOR = "$unfinished_reload"
+local VALUE_BYTES = 400 -- of an old or a new value in the plan
+
+---@class dozor.commands.NodeReload
+---@field only? string the behaviour of `dozor reload BEHAVIOR`
+---@field reading table see runtime/code.lua
+---@field project table see reload_project.lua
+---@field is_begun table<integer, true> the indexes of the steps that an undo has to revert
+
+---@class dozor.commands.Round the steps that the nodes run at the same time
+---@field steps table<string, integer[]> their indexes, by node
+---@field pids dozor.Pid[] the outdated processes of all nodes
+
+local function value_text(name, value)
+  local copy, is_truncated = redaction.copy(name, value, VALUE_BYTES)
+  return show(copy) .. (is_truncated and type(value) == "table" and "..." or "")
+end
+
+local function is_durable(name)
+  local ok, behavior = pcall(core.c_behavior(name) and core.describe_native or behaviors.get, name)
+  return ok and type(behavior) == "table" and not not behavior.durable
+end
+
+--- Returns a copy of the changes that may leave the node: their values are text without credentials.
+local function printable(changes)
+  local copies = {}
+  for i, change in ipairs(changes) do
+    local fields = {}
+    for j, field in ipairs(change.fields or {}) do
+      local name = field.field
+      fields[j] = { field = name, old = value_text(name, field.old), new = value_text(name, field.new) }
+    end
+    copies[i] = util.merge(util.merge({}, change), { fields = fields })
+    copies[i].keeps_state = change.action == "stop" and change.behavior and is_durable(change.behavior) or nil
+  end
+  return copies
+end
+
+-- ----------------------------------------------------------------------------------------------- requests --
+
+---@type table<string, fun(reload: dozor.commands.NodeReload, args: any): any>
+local handle = {}
+
+function handle.read(reload)
+  if reload.only and not behaviors.has(reload.only) then
+    local form = "there is no behaviour '%s'; use the file name without its directory and .lua%s"
+    error(form:format(reload.only, behaviors.hint(reload.only)), 0)
+  end
+
+  local reading = code.read(reload.only)
+  local report = reading.report
+  reload.reading = reading
+  if #report.errors > 0 or #report.also_changed > 0 then return { code = report, errors = report.errors } end
+
+  local read = project.read(reading, reload.only ~= nil)
+  reload.project = read
+  if #read.errors > 0 then return { code = report, errors = read.errors } end
+  return {
+    code = report,
+    errors = report.errors,
+    digests = util.merge(util.merge({}, report.digests), read.digests),
+    obstacles = read.obstacles,
+    notes = read.notes,
+    listed_nodes = read.nodes,
+  }
+end
+
+--- Lists the processes that the reload concerns, and that lack the code which the node has or will take.
+---@param purpose "plan"|"apply"|"undo"
+function handle.outdated(reload, purpose)
+  local list, only = {}, reload.only
+  for _, entry in ipairs(outdated.list(purpose == "plan" and reload.reading or nil)) do
+    if not only or entry.behavior == only or reload.reading.report.behaviors[entry.behavior] then
+      list[#list + 1] = entry
+    end
+  end
+  return util.append(
+    list,
+    purpose == "undo" and project.started_since(reload.project) or reload.project.outdated
+  )
+end
+
+function handle.plan(reload, pids)
+  local shown = {}
+  for i, step in ipairs((project.plan(reload.project, pids))) do
+    shown[i] = util.merge(util.merge({}, step), { node = core.node(), changes = printable(step.changes) })
+  end
+  return shown
+end
+
+function handle.take(reload)
+  process.trap_exit(true) -- from now on, a request runs to its end even if the reload's node is lost
+  if not process.whereis(PROTECTOR) then update.protect(true) end
+  code.take(reload.reading)
+end
+
+---@param round dozor.commands.Round
+function handle.apply(reload, round)
+  for _, index in ipairs(round.steps[core.node()] or {}) do
+    reload.is_begun[index] = true
+    project.apply(reload.project, index, round.pids)
+  end
+end
+
+function handle.refresh(reload, pids) project.refresh(reload.project, pids) end
+
+function handle.commit(reload)
+  project.commit(reload.project)
+  local protector = process.whereis(PROTECTOR)
+  if protector then process.kill(protector) end
+end
+
+--- Keeps the supervisors from giving up until a later reload succeeds, because the node is left with code
+--- that cannot be undone, and under which a child fails to start.
+function handle.stay_protected()
+  spawn.unless_running({ init = function() update.protect(true) end }, nil, { name = PROTECTOR })
+end
+
+function handle.undo_code(reload) code.undo(reload.reading) end
+
+--- Reverts the steps of a round that have begun, and then raises the first error.
+---@param round dozor.commands.Round
+function handle.undo(reload, round)
+  local indexes, failure = round.steps[core.node()] or {}, nil
+  for i = #indexes, 1, -1 do
+    if reload.is_begun[indexes[i]] then
+      local ok, err = pcall(project.undo, reload.project, indexes[i], round.pids)
+      if not ok then failure = failure or err end
+    end
+  end
+  if failure then error(failure, 0) end
+end
+
+function handle.settle() code.settle() end
+
+--- The body of the process. It ends at the request "close", or with the reload's own process.
+---@param owner dozor.Pid
+---@param only? string
+function M.run(owner, only)
+  local reload = { only = only, is_begun = {} }
+  local function is_from_owner(msg) return type(msg) == "table" and msg.pid == owner end
+  while true do
+    local request = process.receive("infinity", is_from_owner)
+    if request.type == "exit" or request.name == "close" then return end
+    local ok, value = pcall(handle[request.name], reload, request.args)
+    process.send(
+      owner,
+      { type = "reply", pid = core.self(), number = request.number, ok = ok, value = value }
+    )
+  end
+end
+
+return M

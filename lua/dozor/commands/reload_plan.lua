@@ -1,0 +1,236 @@
+--- reload_plan.lua - merges what the nodes would change in a reload into one plan, and formats that plan as
+--- text and for --json. docs/look-up/command-output.md describes both forms.
+
+local json = require "dozor.json"
+local paths = require "dozor.runtime.path"
+local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local SIGNS = { start = "+", stop = "-", restart = "~", apply = "~" }
+local MOST_SIBLINGS = 8 -- more are only counted
+
+local KEEP_THEIR_CODE = "scripts, open connections, temporary children and unsupervised processes "
+  .. "keep their old code until they end"
+
+---@class dozor.commands.Plan the fields that --json adds
+---@field changes table[]
+---@field files string[]
+---@field modules string[]
+---@field obstacles { subject: string, message: string }[]
+---@field notes string[]
+---@field down string[]
+---@field is_reversible boolean
+
+---@return dozor.commands.Plan
+function M.new()
+  local plan = { is_reversible = true }
+  for _, name in ipairs { "changes", "files", "modules", "obstacles", "notes", "down" } do
+    plan[name] = json.list {}
+  end
+  return plan
+end
+
+local function add_once(list, item)
+  if not util.contains(list, item) then list[#list + 1] = item end
+end
+
+local function add_obstacle(plan, subject, message)
+  for _, known in ipairs(plan.obstacles) do
+    if known.subject == subject and known.message == message then return end
+  end
+  table.insert(plan.obstacles, { subject = subject, message = message })
+end
+
+--- Adds a node's reply to the request "read".
+---@param plan dozor.commands.Plan
+function M.add_reading(plan, read)
+  for _, file in ipairs(read.code.changed) do
+    add_once(plan.files, file)
+  end
+  for _, module in ipairs(read.code.modules) do
+    add_once(plan.modules, module.file)
+    add_once(plan.notes, KEEP_THEIR_CODE)
+  end
+  for _, obstacle in ipairs(read.code.obstacles) do
+    add_obstacle(plan, obstacle.subject, obstacle.message)
+  end
+  for _, obstacle in ipairs(read.obstacles) do
+    add_obstacle(plan, obstacle.subject, obstacle.text .. "; needs a rolling restart")
+  end
+  for _, note in ipairs(read.notes) do
+    add_once(plan.notes, ("%s: %s"):format(note.subject, note.text))
+  end
+  for _, raised in ipairs(read.code.versions) do
+    local form = "the version of %s is raised from %d to %d, so this reload cannot be undone"
+    add_once(plan.notes, form:format(raised.behavior, raised.old, raised.new))
+    plan.is_reversible = false
+  end
+end
+
+local function key_of(change)
+  local parts = { change.path }
+  for _, field in ipairs(change.fields) do
+    util.append(parts, { field.field, field.old, field.new })
+  end
+  return table.concat(parts, "\0")
+end
+
+--- Returns the nodes' changes in the form of --json. Every share of a shared supervisor reports a change of
+--- the spec, but only the one that runs the child reports its restart.
+local function merge(steps, outdated)
+  local merged, by_key = json.list {}, {}
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      local key = key_of(change)
+      local known = by_key[key] or { action = "apply", path = change.path, nodes = json.list {} }
+      if not by_key[key] then merged[#merged + 1] = known end
+      by_key[key] = known
+      if change.action ~= "apply" then known.action = change.action end
+      if change.node then add_once(known.nodes, change.node) end
+      util.merge(known, {
+        fields = json.list(change.fields),
+        file = outdated[change.outdated] and outdated[change.outdated].file,
+        because = change.because and paths.join(change.supervisor, change.because),
+        pending = change.pending,
+        is_job = change.is_job,
+        keeps_state = change.keeps_state,
+        moves = change.moves,
+        is_reordered = change.reordered,
+        has_old_template = change.old_template,
+      })
+    end
+  end
+  return merged
+end
+
+--- Adds the steps of all nodes, in the order in which they are applied.
+---@param plan dozor.commands.Plan
+---@param steps table[]
+---@param outdated table<dozor.Pid, { file: string, keeps: string? }>
+function M.add_steps(plan, steps, outdated)
+  plan.changes = merge(steps, outdated)
+  for _, entry in pairs(outdated) do
+    if entry.keeps then return add_once(plan.notes, KEEP_THEIR_CODE) end
+  end
+end
+
+-- --------------------------------------------------------------------------------------------------- text --
+
+local function causes_of(change)
+  local causes = {}
+  for i, field in ipairs(change.fields) do
+    causes[i] = ("%s %s -> %s"):format(field.field, field.old, field.new)
+  end
+  if change.file then causes[#causes + 1] = change.file .. " has changed" end
+  if change.has_old_template then causes[#causes + 1] = "the template has changed" end
+  if change.is_reordered then causes[#causes + 1] = "its position has changed" end
+  if change.moves then causes[#causes + 1] = "its node is excluded" end
+  if change.because then causes[#causes + 1] = paths.last(change.because) .. " has changed" end
+  return causes
+end
+
+local function effect_of(change, count, has_siblings)
+  if count > 1 then return "restarts " .. text.plural(count, "child", "children") end
+  if change.action == "restart" then return not has_siblings and "restarts" or nil end
+  if change.action == "start" then return "starts" end
+  if change.action == "apply" then
+    return change.is_job and "the running job keeps its old code and arguments" or "nothing restarts"
+  end
+  if change.is_job then return "the running job stops for good" end
+  return change.keeps_state and "stops; its saved state is kept" or "stops"
+end
+
+local function is_plain_restart(change)
+  return change.action == "restart" and #change.fields == 0 and not change.pending
+end
+
+--- Groups the changes into lines. A sibling that is only taken along joins the line of its cause, and the
+--- children of a supervisor that restart for the same reason share a line.
+local function group(changes)
+  local lines, by_path, by_reason, siblings = {}, {}, {}, {}
+  local function add(change)
+    local all = (change.path:match "^.*/" or "") .. "*"
+    local reason = is_plain_restart(change) and all .. table.concat(causes_of(change))
+    local line = by_reason[reason] or { change = change, count = 0, all = all, siblings = {} }
+    if line.count == 0 then lines[#lines + 1] = line end
+    if reason then by_reason[reason] = line end
+    line.count = line.count + 1
+    by_path[change.path] = line
+  end
+  for _, change in ipairs(changes) do
+    if change.because and is_plain_restart(change) then
+      siblings[#siblings + 1] = change
+    else
+      add(change)
+    end
+  end
+  for _, change in ipairs(siblings) do
+    local line = by_path[change.because]
+    if line then
+      table.insert(line.siblings, paths.last(change.path))
+    else
+      add(change)
+    end
+  end
+  return lines
+end
+
+local function row_of(line)
+  local change, siblings = line.change, line.siblings
+  local parts = causes_of(change)
+  parts[#parts + 1] = effect_of(change, line.count, #siblings > 0)
+  if change.pending then parts[#parts + 1] = "will be pending: " .. text.line(change.pending) end
+  if #siblings > 0 then
+    local named = #siblings <= MOST_SIBLINGS and table.concat(siblings, ", ")
+    parts[#parts + 1] = "also restarts " .. (named or text.plural(#siblings, "sibling"))
+  end
+  local path = line.count > 1 and line.all or change.path
+  return { SIGNS[change.action] .. " " .. path, table.concat(parts, "; ") }
+end
+
+--- Returns the plan as lines of text, which are none if nothing has changed.
+---@param plan dozor.commands.Plan
+---@return string
+function M.text(plan)
+  local rows = {}
+  for i, line in ipairs(group(plan.changes)) do
+    rows[i] = row_of(line)
+  end
+  local is_module = util.set_of(plan.modules)
+  for _, file in ipairs(plan.modules) do
+    rows[#rows + 1] = { "~ " .. file, "is loaded again, and loses its state" }
+  end
+  for _, file in ipairs(plan.files) do
+    if not is_module[file] then rows[#rows + 1] = { "~ " .. file, "is loaded again" } end
+  end
+  for _, obstacle in ipairs(plan.obstacles) do
+    rows[#rows + 1] = { "! " .. obstacle.subject, obstacle.message }
+  end
+
+  local lines = { text.columns(rows) }
+  for _, note in ipairs(plan.notes) do
+    lines[#lines + 1] = text.format("note: %s\n", note)
+  end
+  return table.concat(lines)
+end
+
+--- Counts the changes of each action, and returns the counts and a text such as "1 child started".
+---@param plan dozor.commands.Plan
+---@return table<string, integer>
+---@return string
+function M.totals(plan)
+  local counts, parts = { start = 0, restart = 0, stop = 0, apply = 0 }, {}
+  for _, change in ipairs(plan.changes) do
+    local is_child = change.path:find("/", 1, true)
+    if is_child then counts[change.action] = counts[change.action] + 1 end
+  end
+  for _, kind in ipairs { { "start", "started" }, { "restart", "restarted" }, { "stop", "stopped" } } do
+    local count = counts[kind[1]]
+    if count > 0 then parts[#parts + 1] = text.plural(count, "child", "children") .. " " .. kind[2] end
+  end
+  return counts, #parts > 0 and table.concat(parts, ", ") or "no children were restarted"
+end
+
+return M

@@ -1,0 +1,646 @@
+--- reload_project.lua - one node's side of `dozor reload` for its supervisors. It matches the config's
+--- entries with those that run, evaluates the specs that have changed, and turns the difference into steps. A
+--- single process calls these functions, apart from `review`.
+---
+--- Each step records its entry at once, so that the next reload can finish one that was cut short.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local cluster = require "dozor.cluster"
+local code = require "dozor.runtime.code"
+local expected_nodes = require "dozor.routing.expected_nodes"
+local paths = require "dozor.runtime.path"
+local process = require "dozor.process"
+local reload_config = require "dozor.commands.reload_config"
+local settings = require "dozor.runtime.settings"
+local shared_supervisor = require "dozor.routing.shared_supervisor"
+local shared_update = require "dozor.routing.shared_update"
+local shared_view = require "dozor.inspect.shared_view"
+local specs = require "dozor.runtime.spec"
+local start_order = require "dozor.routing.start_order"
+local supervisor = require "dozor.supervisor"
+local supervisor_queries = require "dozor.inspect.queries.supervisors"
+local text = require "dozor.control.text"
+local update = require "dozor.runtime.update"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+---@class dozor.commands.Target a supervisor that a reload may change
+---@field entry? dozor.routing.ConfiguredSupervisor in the new config
+---@field old? dozor.routing.ConfiguredSupervisor in the running config
+---@field started? dozor.routing.StartedSupervisor that of `old`, before the reload
+---@field name? string
+---@field spec? table nil if the supervisor keeps its own
+---@field spec_name? string
+---@field is_modified? boolean its entry or the code of its spec has changed
+---@field root? dozor.Pid|string while it runs: its pid, or the name of a shared supervisor
+---@field path? string
+---@field is_shared? boolean
+---@field is_nested? boolean
+---@field is_joined? boolean a new shared supervisor that other nodes run already
+---@field state? "waiting"|"ended" why it does not run, unless the reload starts it
+---@field given? table for a nested supervisor: the name of its spec, and the arguments
+---@field failure? string why a nested spec cannot be evaluated
+
+---@class dozor.commands.Step
+---@field index integer
+---@field action "add"|"prepare"|"update"|"remove" "prepare" gives a share its spec before any node updates it
+---@field order integer the steps of all nodes that have the same order run together
+---@field path string
+---@field field? string
+---@field is_shared? boolean
+---@field is_nested? boolean
+---@field state? "waiting"|"ended" the supervisor does not run, and only its entry changes
+---@field changes table[] see runtime/update.lua
+---@field is_modified? boolean all shares need the step, even if it has no changes
+---@field failure? string only until `review`
+
+---@class dozor.commands.Project
+---@field errors string[]
+---@field obstacles dozor.commands.Remark[]
+---@field notes dozor.commands.Remark[]
+---@field digests table<string, string>
+---@field nodes string[] those that the new config lists
+---@field outdated table[] supervisors that must restart, in the form of inspect/outdated.lua
+---@field started_since? table[]
+---@field changed_specs table<string, string> by name, the file that is the reason
+---@field config? dozor.commands.NewConfig
+---@field targets dozor.commands.Target[] those of the new config, in its order, and then the others
+---@field steps { step: dozor.commands.Step, target: dozor.commands.Target }[]
+---@field entries table<string, dozor.routing.ConfiguredSupervisor> by key: what runs at the moment
+---@field old_entries dozor.routing.ConfiguredSupervisor[]
+
+-- A step's order is its rank, its position, and room for the nested supervisors that precede it.
+local RANKS = { shared_supervisors = 1, supervisors = 2, own_supervisors = 3, others = 4, removed = 8 }
+local RANK, POSITION = 1e9, 100
+
+local START_MS = 15000 -- how long to wait for a node that is still starting its supervisors
+local GONE = util.set_of { "supervisor_not_found", "noproc", "noconnection" }
+
+local function message_of(err)
+  return type(err) == "table" and (err.message or text.reason(err)) or tostring(err)
+end
+
+--- Like `fn(...)`, but returns nil if the supervisor has exited meanwhile.
+local function unless_gone(fn, ...)
+  local ok, result = pcall(fn, ...) ---@type boolean, any
+  if ok then return result end
+  if type(result) ~= "table" or not GONE[result.code] then error(result, 0) end
+end
+
+local function is_shared(entry) return entry.list == "shared_supervisors" end
+local function spec_name_of(entry) return (start_order.spec_name_of(entry.given)) end
+local function path_of(target)
+  local entry = target.entry or target.old
+  return target.path or spec_name_of(entry) or entry.field
+end
+
+local function place_of(target)
+  return target.entry and start_order.config.path .. ": " .. target.entry.field or target.path
+end
+
+-- --------------------------------------------------------------------------------------------- evaluating --
+
+--- Whether a selector's `node` and `where` allow the node.
+---@param node dozor.NodeRecord
+local function allows(selector, node)
+  if type(selector) ~= "table" then return true end
+  if selector.node then return expected_nodes.is_among(selector.node, { node.id }) end
+  for key, value in pairs(type(selector.where) == "table" and selector.where or {}) do
+    if (node.attributes or {})[key] ~= value then return false end
+  end
+  return true
+end
+
+--- Loads the behaviours that this node may have to run for a spec, and raises the first error.
+local function load_behaviors(spec)
+  local node, loaded = cluster.nodes()[1], {}
+  local function get(name)
+    loaded[name] = loaded[name] or behaviors.get(name) or true
+    return loaded[name]
+  end
+  specs.each_child(spec, function(entry)
+    local name = entry.child.behavior or entry.child.supervisor
+    if entry.definition or type(name) ~= "string" then return end
+    while entry do
+      if node and not allows(entry.child.node_selector or entry.spec.node_selector, node) then return end
+      entry = entry.parent
+    end
+    get(name) -- raises the error that `each_child` has ignored
+  end, get)
+end
+
+--- Sets the target's spec, with the candidate code. Returns an error message if that fails.
+local function evaluate(reading, target, given)
+  local ok, err = pcall(code.evaluate, reading, function()
+    local spec, spec_name = start_order.spec_of(given)
+    specs.prepare(spec, spec_name)
+    load_behaviors(spec)
+    target.spec, target.spec_name, target.name = spec, spec_name, specs.flatten(spec).name
+  end)
+  if not ok then return ("%s: %s"):format(place_of(target), message_of(err)) end
+end
+
+-- ----------------------------------------------------------------------------------------------- matching --
+
+--- Returns the name of a running entry's supervisor. The spec of one that is still waiting may have none yet.
+local function name_of(entry)
+  local started = start_order.started(entry)
+  if started then return started.name end
+  local ok, spec = pcall(start_order.spec_of, entry.given)
+  return ok and spec.name or nil
+end
+
+--- Pairs each target that has no `old` with the first free old entry that has the same key.
+---@param key_of fun(entry: dozor.routing.ConfiguredSupervisor, name: string?): any nil matches nothing
+local function match_by(targets, free, key_of)
+  for _, target in ipairs(targets) do
+    local key = not target.old and key_of(target.entry, target.name) or nil
+    for i, old in ipairs(key and free or {}) do
+      local is_same_kind = is_shared(old.entry) == is_shared(target.entry)
+      if is_same_kind and reload_config.is_same(key, key_of(old.entry, old.name)) then
+        target.old, target.name = old.entry, target.name or old.name
+        table.remove(free, i)
+        break
+      end
+    end
+  end
+end
+
+--- Returns, for each entry without a name, its list and its position among the unnamed ones there.
+local function unnamed_positions(items, positions)
+  local counts = {}
+  for _, item in ipairs(items) do
+    if not item.name then
+      counts[item.entry.list] = (counts[item.entry.list] or 0) + 1
+      positions[item.entry] = item.entry.list .. counts[item.entry.list]
+    end
+  end
+  return positions
+end
+
+--- Makes a target of each new entry, and of each running one that is removed.
+---@param p dozor.commands.Project
+local function match_entries(p, reading, entries)
+  local free = {}
+  for i, entry in ipairs(p.old_entries) do
+    free[i] = { entry = entry, name = name_of(entry) }
+  end
+  local olds = util.append({}, free)
+  for i, entry in ipairs(entries) do
+    p.targets[i] = { entry = util.merge({}, entry), is_shared = is_shared(entry) or nil }
+  end
+
+  -- An entry that is the same needs no evaluation. If the config has its spec, that is still compared.
+  match_by(p.targets, free, function(entry)
+    if not p.changed_specs[spec_name_of(entry)] and not entry.is_uncommitted then return entry.given end
+  end)
+  for _, target in ipairs(p.targets) do
+    if not target.old then
+      target.is_modified = true
+      p.errors[#p.errors + 1] = evaluate(reading, target, target.entry.given)
+    elseif p.config and not spec_name_of(target.entry) then
+      target.spec = target.entry.given --[[@as table]]
+    end
+  end
+
+  -- An update cannot change a name, so only unnamed supervisors are matched by anything else.
+  local positions = unnamed_positions(olds, unnamed_positions(p.targets, {}))
+  match_by(p.targets, free, function(_, name) return name end)
+  match_by(p.targets, free, function(entry, name) return not name and entry.given or nil end)
+  match_by(p.targets, free, function(entry, name) return not name and spec_name_of(entry) or nil end)
+  match_by(p.targets, free, function(entry) return positions[entry] end)
+
+  for _, target in ipairs(p.targets) do
+    target.entry.key = target.old and target.old.key or ("%.0f"):format(core.random_id())
+    target.entry.is_uncommitted = nil
+  end
+  for _, old in ipairs(free) do
+    p.targets[#p.targets + 1] = { old = old.entry, name = old.name, is_shared = is_shared(old.entry) or nil }
+  end
+end
+
+--- Returns a target for each of this node's root supervisors, and a list of the nested ones.
+---@return dozor.commands.Target[], dozor.commands.Target[]
+local function running_supervisors()
+  local roots, nested, registrations = {}, {}, shared_view.registrations()
+  for _, name in ipairs(util.sorted_keys(registrations)) do
+    roots[#roots + 1] = { root = name, name = name, path = paths.escape(name), is_shared = true }
+  end
+  for _, pid in ipairs(supervisor.list()) do
+    local stats = unless_gone(supervisor.stats, pid)
+    if stats and paths.root_of(stats.path) ~= stats.path then
+      nested[#nested + 1] = { root = pid, path = stats.path, is_nested = true }
+    elseif stats and not registrations[stats.id] then
+      roots[#roots + 1] =
+        { root = pid, name = paths.is_named(stats.path) and stats.id or nil, path = stats.path }
+    end
+  end
+  return roots, nested
+end
+
+--- Gives each target its running supervisor, if it has one, and adds those that the config does not have.
+local function find_roots(p, roots)
+  for _, target in ipairs(p.targets) do
+    target.started = target.old and start_order.started(target.old)
+    target.path = target.started and target.started.path or target.name and paths.escape(target.name)
+    for i, running in ipairs(roots) do
+      if running.path == target.path and running.is_shared == target.is_shared then
+        target.root = table.remove(roots, i).root
+        break
+      end
+    end
+  end
+  util.append(p.targets, roots)
+end
+
+--- Decides whether the reload starts an entry whose supervisor does not run. If it does not, returns why.
+---@param is_held_up table<string, true> the lists in which an earlier entry waits for a node
+---@return "ended"|"waiting"|nil
+local function state_of_absent(p, target, is_held_up)
+  -- An uncommitted entry that has left no trace is an addition that was cut short.
+  local has_trace = target.started and not target.is_shared and supervisor_queries.ended(target.path)
+  if has_trace or target.started and not target.old.is_uncommitted then return "ended" end
+
+  -- A new entry starts with pending children. One that has waited since the node's start goes on waiting.
+  target.spec = target.spec or start_order.spec_of(target.entry.given)
+  local has_waited, list = target.old and not target.started and not target.is_shared, target.entry.list
+  is_held_up[list] = is_held_up[list] or has_waited and expected_nodes.missing_pinned(target.spec, p.nodes)
+  return is_held_up[list] and "waiting" or nil
+end
+
+local function note_absent(p, target)
+  local note = "waits for a node, and will then start with its new spec"
+  if target.state == "ended" then
+    local command = target.is_shared and "restart a node"
+      or "run dozor start " .. text.quoted(path_of(target))
+    note = "is not running; to start it with its new spec, " .. command
+  end
+  table.insert(p.notes, { subject = path_of(target), text = note })
+end
+
+--- Finds the nested supervisors whose parents have named a spec that has changed. Only its parent knows the
+--- arguments of a template's child, so such a child is returned as outdated, and restarts.
+---@return dozor.commands.Target[] listed
+---@return table[] outdated
+local function find_nested(p)
+  local listed, outdated = {}, {}
+  for _, target in ipairs(next(p.changed_specs) and select(2, running_supervisors()) or {}) do
+    local parent = (process.info(target.root) or {}).supervisor
+    local child = parent and unless_gone(supervisor.child, parent, paths.last(target.path))
+    local spec = child and child.spec or {}
+    local name = spec.supervisor or spec.behavior
+    if p.changed_specs[name] and spec.id == nil then
+      local keeps = spec.restart == "temporary" and "temporary" or nil
+      table.insert(
+        outdated,
+        { pid = target.root, behavior = name, file = p.changed_specs[name], keeps = keeps }
+      )
+    elseif p.changed_specs[name] then
+      local args = spec.args or {}
+      target.given = table.move(args, 1, table.maxn(args), 2, { name })
+      table.insert(listed, target)
+    end
+  end
+  return listed, outdated
+end
+
+--- Completes the targets: those of the entries, the other roots, and the nested supervisors.
+local function find_targets(p, reading)
+  match_entries(p, reading, p.config and p.config.entries or p.old_entries)
+  if p.errors[1] then return end
+  find_roots(p, (running_supervisors()))
+
+  local is_held_up = {}
+  for _, target in ipairs(p.targets) do
+    if target.entry and not target.root then target.state = state_of_absent(p, target, is_held_up) end
+    if target.state and target.is_modified then note_absent(p, target) end
+  end
+
+  local nested
+  nested, p.outdated = find_nested(p)
+  for _, target in ipairs(nested) do
+    target.failure = evaluate(reading, target, target.given)
+  end
+  util.append(p.targets, nested)
+end
+
+--- Reads the config and the changed specs. Changes nothing.
+---@param reading table the result of `code.read`
+---@param is_one_behavior? boolean true for `dozor reload BEHAVIOR`, which leaves the config as it is
+---@return dozor.commands.Project
+function M.read(reading, is_one_behavior)
+  local p = { errors = {}, obstacles = {}, notes = {}, digests = {}, nodes = expected_nodes.listed() }
+  p.outdated, p.targets, p.steps, p.entries, p.old_entries = {}, {}, {}, {}, start_order.entries()
+  if not start_order.pause(START_MS) then
+    p.errors[1] = ("the node is still starting %s; try again later"):format(start_order.first_unstarted())
+    return p
+  end
+
+  local report, unchanged = reading.report, {}
+  p.changed_specs = {}
+  for _, name in ipairs(report.specs) do
+    p.changed_specs[name] = report.behaviors[name] or name
+  end
+  for _, name in ipairs(core.behavior_names()) do
+    if not p.changed_specs[name] and not report.behaviors[name] then unchanged[#unchanged + 1] = name end
+  end
+
+  if not is_one_behavior then
+    local ok, config = pcall(reload_config.read, unchanged) ---@type boolean, any
+    p.errors, p.config = ok and {} or util.words(message_of(config), "[^\n]+"), ok and config or nil
+    if not ok then return p end
+  end
+  if p.config then
+    p.obstacles, p.notes, p.nodes = p.config.obstacles, p.config.notes, p.config.nodes
+    p.digests[p.config.file] = p.config.digest
+  end
+
+  for _, entry in ipairs(p.old_entries) do
+    p.entries[entry.key] = entry
+  end
+  find_targets(p, reading)
+  for _, name in ipairs(report.specs) do
+    if settings.get("script_spec:" .. name) then
+      local note =
+        "the spec has changed, but is not applied to the supervisors that a script has started with it"
+      table.insert(p.notes, { subject = name, text = note })
+    end
+  end
+  return p
+end
+
+-- ----------------------------------------------------------------------------------------------- planning --
+
+--- Sends an update to a running supervisor, and returns its changes.
+local function request(target, fields)
+  fields.reload = true
+  if target.is_shared then
+    fields.spec_name = target.spec_name
+    return unless_gone(shared_update.update, target.root, fields) or {}
+  end
+  fields.spec = fields.spec and specs.prepare(fields.spec, target.spec_name)
+  return unless_gone(update.request, target.root, fields) or {}
+end
+
+local function change_of(action, path, id)
+  return {
+    action = action,
+    supervisor = path,
+    id = id,
+    path = id and paths.join(path, id) or path,
+    fields = {},
+  }
+end
+
+local function starts_of(path, spec)
+  local changes, nodes = { change_of("start", path) }, cluster.nodes()
+  for _, child in ipairs(spec.children or {}) do
+    local change = change_of("start", path, tostring(child.id))
+    change.behavior, change.pending = child.behavior, nodes[1] and "no available node matches its selector"
+    for _, node in ipairs(nodes) do
+      if allows(child.node_selector or spec.node_selector, node) then change.pending = nil end
+    end
+    if type(change.behavior) ~= "string" then change.behavior = nil end
+    changes[#changes + 1] = change
+  end
+  return changes
+end
+
+local function stops_of(path, root)
+  local changes = { change_of("stop", path) }
+  for _, child in ipairs(root and unless_gone(supervisor.children, root) or {}) do
+    local change, spec = change_of("stop", path, child.id), child.spec or {}
+    change.node, change.behavior = child.pid and child.node_id, spec.behavior
+    change.is_job = child.pid and spec.restart == "temporary" or nil
+    changes[#changes + 1] = change
+  end
+  return changes
+end
+
+local function plan_target(target, step, outdated)
+  if target.old and not target.entry then
+    step.action, step.changes = "remove", stops_of(step.path, target.root)
+  elseif target.state then
+    step.state = target.is_modified and target.state or nil
+  elseif not target.root then
+    target.is_joined = target.is_shared and shared_supervisor.find(target.name) ~= nil
+    step.action, step.changes = "add", starts_of(step.path, target.spec)
+  elseif target.failure then
+    step.failure = target.failure
+  elseif target.spec or outdated[1] then
+    step.changes = request(target, { spec = target.spec, outdated = outdated, dry_run = true })
+  end
+end
+
+--- Returns this node's steps, from dry runs. `review` must see them together with those of the other nodes.
+---@param p dozor.commands.Project
+---@param outdated dozor.Pid[] of all nodes
+---@return dozor.commands.Step[]
+function M.plan(p, outdated)
+  local steps, counts = {}, {}
+  local function add(step, target)
+    step.index = #steps + 1
+    steps[step.index], p.steps[step.index] = step, { step = step, target = target }
+  end
+
+  for _, target in ipairs(p.targets) do
+    local entry = target.entry or target.old or { list = "others" }
+    local rank = RANKS[target.old and not target.entry and "removed" or entry.list]
+    counts[rank] = (counts[rank] or 0) + 1
+    local step =
+      { action = "update", changes = {}, is_shared = target.is_shared, is_nested = target.is_nested }
+    step.field, step.path = entry.field, path_of(target)
+    step.order = rank * RANK + counts[rank] * POSITION
+    if rank == RANKS.removed then step.order = (rank - RANKS[entry.list]) * RANK - counts[rank] end
+
+    local ok, err = pcall(plan_target, target, step, outdated)
+    if not ok then step.failure = ("%s: %s"):format(place_of(target), message_of(err)) end
+    if target.is_shared and target.spec and target.root and step.action == "update" then
+      local order = step.order - POSITION + 1
+      add({ action = "prepare", path = step.path, order = order, changes = {}, is_shared = true }, target)
+      step.is_modified = target.is_modified
+    end
+    add(step, target)
+  end
+  return steps
+end
+
+--- Returns the steps of all nodes that have something to do, in order, and the errors of the dry runs. A
+--- nested supervisor changes just before its root, unless it is replaced anyway. Does not wait.
+---@param steps dozor.commands.Step[]
+---@return dozor.commands.Step[] steps
+---@return string[] errors
+function M.review(steps)
+  local order_of, is_replaced, is_needed = {}, {}, {}
+  for _, step in ipairs(steps) do
+    if not step.is_nested and step.action ~= "prepare" then order_of[step.path] = step.order end
+    if step.is_shared and (step.is_modified or step.changes[1]) then is_needed[step.path] = true end
+    for _, change in ipairs(step.changes) do
+      if change.action == "restart" or change.action == "stop" then is_replaced[change.path] = true end
+    end
+  end
+
+  local kept, errors = {}, {}
+  for _, step in ipairs(steps) do
+    local is_void, path = false, step.is_nested and step.path
+    if path then step.order = (order_of[paths.root_of(path)] or step.order) - #paths.split(path) end
+    while path do
+      is_void, path = is_void or is_replaced[path], path:match "^(.*)/"
+    end
+    if not is_void and step.failure then
+      if not util.contains(errors, step.failure) then errors[#errors + 1] = step.failure end
+    elseif not is_void and (step.changes[1] or step.state or step.is_shared and is_needed[step.path]) then
+      kept[#kept + 1] = step
+    end
+  end
+  util.stable_sort(kept, function(step) return step.order end)
+  return kept, errors
+end
+
+-- ----------------------------------------------------------------------------------------------- applying --
+
+--- Publishes the entries that run at the moment, in the order of the new config, or else of the old one.
+local function publish(p, is_undone)
+  local new, list, is_listed = {}, {}, {}
+  for _, target in ipairs(p.targets) do
+    new[#new + 1] = target.entry
+  end
+  for _, entries in ipairs(is_undone and { p.old_entries, new } or { new, p.old_entries }) do
+    for _, entry in ipairs(entries) do
+      if not is_listed[entry.key] then list[#list + 1] = p.entries[entry.key] end
+      is_listed[entry.key] = true
+    end
+  end
+  start_order.set_entries(list)
+end
+
+--- Notes that an entry has started, if it has a new supervisor or takes over one that a script has started.
+local function note_started(target)
+  if start_order.started(target.entry) then return end
+  start_order.set_started(target.entry, { name = target.name, path = target.path })
+end
+
+local function add(target, watch_ms)
+  if target.is_shared then
+    target.root = target.name
+    shared_update.add(target.spec, target.spec_name, watch_ms)
+    return
+  end
+
+  -- The children start by an update, which watches them for crashes and does not wait for nodes.
+  local empty = util.merge({}, specs.flatten(target.spec))
+  empty.children = empty.children and {}
+  target.root = start_order.start_root(supervisor, target.entry, empty)
+  request(target, { spec = target.spec, watch_ms = watch_ms })
+end
+
+local function stop(target)
+  if not target.root then return target.path and supervisor_queries.dismiss_root(target.path) end
+  if not target.is_shared then return unless_gone(supervisor.stop, target.root) end
+  unless_gone(shared_update.remove, target.root)
+end
+
+--- Applies one step, after `code.take`. Raises the supervisor's error; the step must then be undone too.
+---@param p dozor.commands.Project
+---@param index integer
+---@param outdated dozor.Pid[]
+---@param watch_ms? integer
+---@return table[] changes
+function M.apply(p, index, outdated, watch_ms)
+  local step, target = p.steps[index].step, p.steps[index].target
+  if step.action == "remove" then
+    stop(target)
+    p.entries[target.old.key] = nil
+    publish(p)
+    start_order.set_started(target.old, nil)
+    return step.changes
+  end
+
+  if target.entry then
+    if not step.state then note_started(target) end
+    p.entries[target.entry.key] = util.merge({ is_uncommitted = true }, target.entry)
+    publish(p)
+  end
+  if step.action == "add" then
+    add(target, watch_ms)
+  elseif step.action == "prepare" then
+    unless_gone(shared_update.prepare, target.root, target.spec, target.spec_name)
+  elseif not step.state then
+    local changes = request(target, { spec = target.spec, outdated = outdated, watch_ms = watch_ms })
+    if not (target.is_shared and target.spec) then return changes end -- otherwise "prepare" has taken some
+  end
+  return step.changes
+end
+
+--- Undoes a step that `apply` was called for, after `code.undo`. Raises if a child fails to start again.
+---@param p dozor.commands.Project
+---@param index integer
+---@param outdated dozor.Pid[]
+function M.undo(p, index, outdated)
+  local step, target = p.steps[index].step, p.steps[index].target
+  if step.action == "add" and target.is_joined then return end -- a stop would end the other nodes' shares too
+  if target.entry then
+    p.entries[target.entry.key] = target.old
+    publish(p, true)
+  end
+
+  if step.action == "add" then
+    start_order.set_started(target.entry, target.started)
+    stop(target)
+  elseif step.action == "update" and target.is_shared and target.spec and not step.state then
+    unless_gone(shared_update.prepare_undo, target.root) -- the step "prepare" finishes the undo
+  elseif target.is_shared and not step.state then
+    unless_gone(shared_update.undo, target.root, { outdated = outdated })
+  elseif not step.state then
+    request(target, { undo = true, outdated = outdated })
+  end
+end
+
+--- Like `p.outdated`, for an undo: the supervisors that have started with the new code of their specs.
+--- The first call must directly follow `code.undo`, and later calls return the same list.
+---@param p dozor.commands.Project
+---@return table[]
+function M.started_since(p)
+  if p.started_since then return p.started_since end
+  local is_old, list = {}, {}
+  for _, entry in ipairs(p.outdated) do
+    is_old[entry.pid] = true
+  end
+  for _, entry in ipairs((select(2, find_nested(p)))) do
+    if not is_old[entry.pid] then list[#list + 1] = entry end
+  end
+  p.started_since = list
+  return list
+end
+
+--- Restarts the outdated children of all of this node's supervisors, which keep their specs.
+---@param outdated dozor.Pid[]
+---@return table[] changes
+function M.refresh(_, outdated)
+  local changes = {}
+  for _, target in ipairs(outdated[1] and running_supervisors() or {}) do
+    util.append(changes, request(target, { outdated = outdated }))
+  end
+  return changes
+end
+
+--- Makes the new config the running one. Nothing can be undone afterwards.
+---@param p dozor.commands.Project
+function M.commit(p)
+  for _, target in ipairs(p.targets) do
+    if target.entry then p.entries[target.entry.key] = target.entry end
+    if target.entry and target.root then note_started(target) end
+  end
+  for _, planned in ipairs(p.steps) do
+    local started = planned.step.state == "ended" and start_order.started(planned.target.entry)
+    if started then
+      start_order.set_started(planned.target.entry, util.merge({ has_old_spec = true }, started))
+    end
+  end
+  publish(p)
+  if p.config then reload_config.commit(p.config) end
+end
+
+return M

@@ -1,0 +1,405 @@
+#!/usr/bin/env bash
+# reload_config.sh DOZOR - what `dozor reload` does with a changed config, and with changed specs.
+dozor="$(realpath "$1")"
+# shellcheck source=tests/integration/lib.sh
+source "$(dirname "$0")/lib.sh"
+export XDG_RUNTIME_DIR="$work"
+
+write behaviors/step.lua <<'LUA'
+local dozor = require "dozor"
+local function report(what, label) print(("%s %s on %s."):format(what, label, dozor.node():sub(1, 1))) end
+return {
+  init = function(label)
+    assert(label ~= "bad", "a bad label")
+    if label == "brief" then dozor.send_after(50, dozor.self(), "crash") end
+    report("started", label)
+    return { label = label }
+  end,
+  handle_info = function() error "a crash" end,
+  terminate = function(_, state) report("stopped", state.label) end,
+}
+LUA
+
+# config FIELDS [NODE_A] [NODE_B] [MORE_NODES]: b is listed only if NODE_B is given.
+config() {
+  write cluster.lua <<LUA
+local a, b, c = "a@127.0.0.1:$port", "b@127.0.0.1:$((port + 1))", "c@127.0.0.1:$((port + 2))"
+local function step(label, id) return { id = id or label, behavior = "step", args = { label } } end
+local function sup(name, ...) return { name = name, children = { ... } } end
+return { nodes = { { id = a, ${2:-} }, ${3+"{ id = b, $3 },"} ${4:-} }, $1 }
+LUA
+}
+
+begin() {
+  port=$(free_port 3)
+  rm -rf "$work/dozor-state" "$work"/*.log
+  write behaviors/one.lua <<'LUA'
+return function(label, name) return { name = name, children = { { id = "x", behavior = "step", args = { label } } } } end
+LUA
+}
+
+is_healthy() { timeout 30 "$dozor" status >"$work/status.log" 2>&1; }
+await_healthy() { wait_until is_healthy || fail "the cluster is not healthy"; }
+await() { wait_until says "$1" "$2" || fail "$1.log does not say: $2"; }
+
+# up LINE...: launches the config, and waits for these lines.
+up() {
+  local line
+  start up "$dozor" up "$work/cluster.lua"
+  for line in "$@"; do await up "$line"; done
+  await_healthy
+}
+
+reload() { run "${1:-0}" "$dozor" reload "${@:2}"; }
+reloads_nothing() { reload && expect out "nothing has changed"; }
+has_history() { [ "$(grep -oE '(started|stopped) [a-z0-9]+ on' "$work/up.log" | cut -d ' ' -f 1,2 | xargs)" = "$1" ]; }
+history_is() { wait_until 5 has_history "$1" || fail "the children's history is not: $1"; }
+
+entries_are_matched_by_name_then_by_spec_then_by_position() {
+  begin
+  config "supervisors = { sup('n', step 'n'), { 'one', 'o' }, sup(nil, step 'p', step 'q'), sup('old', step 'old') }"
+  up "started old"
+  reloads_nothing
+
+  config "supervisors = { sup('new', step 'new'), { 'one', 'o2' }, sup(nil, step 'p', step 'r'), sup('n', step 'n') }"
+  reload 0 --dry-run
+  expect out "+ new/new"
+  expect out "- old/old"
+  reload
+  history_is "started n started o started p started q started old started new stopped o started o2 stopped q started r stopped old"
+  reloads_nothing
+  await_healthy
+}
+
+the_config_is_evaluated_in_the_environment_and_directory_of_the_start() {
+  begin
+  write label <<<first
+  write moves.lua <<<'assert(require("dozor.uv").chdir "/") print "has moved"'
+  config "host = { workers = 1 }, supervisors = { sup('s', step(io.open('label'):read() .. os.getenv 'DOZOR_WORKERS', 'x')) }" \
+    "script = 'moves.lua', attributes = { role = 'one' }"
+  cd "$work" || fail "no directory"
+  start up env DOZOR_WORKERS=2 DOZOR_NODE=a "$dozor" up --attribute role=given "$work/cluster.lua"
+  await up "has moved"
+  await_healthy
+
+  # The options override both changed settings.
+  write label <<<second
+  sed -i "s/workers = 1/workers = 3/; s/role = 'one'/role = 'two'/" cluster.lua
+  reload
+  history_is "started first2 stopped first2 started second2"
+}
+
+a_value_that_differs_at_each_evaluation_keeps_its_running_value() {
+  local random="require('dozor').crypto.hex_encode(require('dozor').crypto.random_bytes(20))"
+  local volatile="{ id = 'v', behavior = 'step', args = { 'v', $random, os.time() } }"
+  begin
+  config "cluster = { secret = $random }, supervisors = { sup('s', $volatile) }"
+  up "started v"
+  local second=$EPOCHSECONDS
+  wait_until eval "[ \$EPOCHSECONDS != $second ]"
+  reloads_nothing
+
+  config "cluster = { secret = $random }, supervisors = { sup('s', step 'w', $volatile) }"
+  reload
+  history_is "started v started w"
+}
+
+a_spec_is_evaluated_again_only_if_its_code_or_its_arguments_have_changed() {
+  begin
+  write label.lua <<<'return "m1"'
+  write behaviors/counted.lua <<LUA
+local label = require "label"
+return function(suffix)
+  local file = assert(io.open("$work/count", "a"))
+  file:write "."
+  file:close()
+  return { name = "counted", children = { { id = "x", behavior = "step", args = { label .. suffix } } } }
+end
+LUA
+  config "supervisors = { { 'counted', 'a' } }"
+  up "started m1a"
+  : >"$work/count"
+  config "supervisors = { { 'counted', 'a' }, sup('s', step 's') }"
+  reload
+  [ ! -s "$work/count" ] || fail "the spec was evaluated again"
+
+  write label.lua <<<'return "m2"'
+  reload
+  config "supervisors = { { 'counted', 'b' }, sup('s', step 's') }"
+  reload
+  history_is "started m1a started s stopped m1a started m2a stopped m2a started m2b"
+}
+
+a_named_nested_spec_changes_in_place_on_its_node() {
+  local inner='return function(label, more) return { children = { { id = "x", behavior = "step", args = { label } }, MORE } } end'
+  begin
+  write behaviors/inner.lua <<<"${inner/MORE/}"
+  config "supervisors = { sup('s', { id = 'in', supervisor = 'inner', args = { 'x' }, node_selector = { node = 'b' } }) }" "" ""
+  up "started x on b"
+  write behaviors/inner.lua <<<"${inner/MORE/"{ id = 'y', behavior = 'step', args = { 'y' } }"}"
+  reload
+  expect out "+ s/in/y"
+  history_is "started x started y"
+
+  # The new function fails with the old arguments, but the parent replaces those.
+  write behaviors/inner.lua <<<"${inner/MORE/"{ id = 'y', behavior = 'step', args = { 'y' .. more } }"}"
+  reload 2
+  expect err "s/in"
+  sed -i "s/args = { 'x' }/args = { 'x', '2' }/" "$work/cluster.lua"
+  reload
+  history_is "started x started y stopped y stopped x started x started y2"
+}
+
+a_named_spec_under_a_template_restarts_and_is_undone() {
+  begin
+  write main.lua <<<'require("dozor").supervisor.start_child("t", { "x" })'
+  config "supervisors = { { name = 't', strategy = 'simple_one_for_one', child_template = { supervisor = 'one' } }, sup('s') }" \
+    "script = 'main.lua'"
+  up "started x"
+  sed -i 's/{ label }/{ label .. 2 }/' "$work/behaviors/one.lua"
+  reload
+  sed -i 's/label .. 2/label .. 3/' "$work/behaviors/one.lua"
+  sed -i "s/sup('s')/sup('s', step 'bad')/" "$work/cluster.lua"
+  reload 1
+  history_is "started x stopped x started x2 stopped x2 started x3 stopped x3 started x2"
+}
+
+the_functions_of_a_spec_outlive_the_reload() {
+  begin
+  write behaviors/jobs.lua <<'LUA'
+local dozor = require "dozor"
+local function run()
+  print "started f1 on a."
+  return dozor.spawn(function() dozor.receive() end)
+end
+return { name = "jobs", node_selector = function(nodes) return nodes[1].id end, children = { { id = "f", start = run } } }
+LUA
+  config "supervisors = { 'jobs' }"
+  up "started f1"
+  reloads_nothing
+  sed -i s/f1/f2/ "$work/behaviors/jobs.lua"
+  reload
+  reloads_nothing
+  run 0 "$dozor" restart jobs/f
+  history_is "started f1 started f2 started f2"
+}
+
+# refuses TEXT: the reload changes nothing, and one of its outputs has the text.
+refuses() {
+  reload 2
+  says out "$1" || expect err "$1"
+}
+
+errors_and_settings_of_running_nodes_change_nothing() {
+  local more="supervisors = { sup('s', step 's', step 't') }" secret
+  secret=$(printf 'hidden%.0s' {1..6})
+  begin
+  config "supervisors = { sup('s', step 's') }" "" ""
+  up "started s"
+
+  config "supervisors = { sup('s', { id = 's', behavior = 'step', restrat = 'transient' }) }" "" ""
+  refuses "cluster.lua: supervisors[1]"
+  expect err "restrat"
+  config "supervisors = { sup('s', step 's'), sup('t', { id = 't', behavior = 'stepp' }) }" "" ""
+  refuses "no behaviour 'stepp'"
+  config "$more, x = require('ffi').cdef 'void _exit(int);' or require('ffi').C._exit(0)" "" ""
+  refuses "cluster.lua has exited without returning a value"
+  config "$more," "," ""
+  refuses "cluster.lua:4:"
+
+  config "$more, host = { workers = 3 }, cluster = { secret = '$secret' }" "" "attributes = { role = 'edge' }"
+  refuses "! host.workers"
+  expect out "! b.attributes.role"
+  expect out "! cluster.secret"
+  ! says out hidden || fail "the plan shows the secret"
+  config "$more" "" ""
+  sed -i "s/:$((port + 1))/:$((port + 2))/" "$work/cluster.lua"
+  refuses "! b.id"
+  config "$more" "" ""
+  sed -i 's/^local a, b, c/local b, a, c/' "$work/cluster.lua"
+  refuses "! nodes[1]"
+  history_is "started s"
+}
+
+a_failed_addition_is_undone_and_nothing_is_removed() {
+  local label
+  begin
+  config "supervisors = { sup('s', step('s', 'x')), sup('old', step 'old') }"
+  up "started old"
+  for label in bad brief; do
+    config "shared_supervisors = { sup('sh', step 'sh') }, supervisors = { sup('s', step('s2', 'x')), sup('new', step '$label') }"
+    reload 1
+    run 0 "$dozor" tree
+    ! grep -qE '^(new|sh) ' "$work/out.log" || fail "an added supervisor remains"
+    await_healthy
+  done
+  ! says up "stopped old" || fail "a supervisor was removed"
+
+  config "supervisors = { sup('s', step('s', 'x')), sup('old', step 'old') }"
+  reloads_nothing
+}
+
+shared_supervisors_are_added_changed_and_removed() {
+  local tree="name = 'tree', strategy = 'rest_for_one', node_selector = { node = 'b' }"
+  begin
+  config "" "" ""
+  up
+  wait_until eval "is_healthy && says status '2 of 2'" || fail "the nodes have not met"
+  config "shared_supervisors = { { $tree, children = { step 't' } }, sup('each', step('e', 'x')) }" "" ""
+  reload
+  history_is "started t started e"
+  config "shared_supervisors = { { $tree, children = { step 't', step 'u' } }, sup('each', step('f', 'x')) }" "" ""
+  reload
+  reloads_nothing
+  config "" "" ""
+  reload
+  history_is "started t started e started u stopped e started f stopped f stopped u stopped t"
+  await_healthy
+  reloads_nothing
+}
+
+a_stopped_supervisor_stays_stopped_and_starts_with_its_new_spec() {
+  begin
+  config "supervisors = { sup('s', step('s', 'x')), { 'one', 'o' }, sup('gone', step 'g') }"
+  up "started g"
+  run 0 "$dozor" tree
+  local unnamed
+  unnamed=$(grep -o '^sup_[^ ]*' "$work/out.log")
+  for path in s "$unnamed" gone; do run 0 "$dozor" stop "$path"; done
+
+  config "supervisors = { sup('s', step('s2', 'x')), { 'one', 'o2' } }"
+  reload
+  expect out "dozor start s"
+  for path in s "$unnamed"; do run 0 "$dozor" start "$path"; done
+  config "supervisors = { sup('s', step('s2', 'x')), { 'one', 'o3' } }"
+  reload
+  history_is "started s started o started g stopped s stopped o stopped g started s2 started o2 stopped o2 started o3"
+  await_healthy
+}
+
+a_reload_waits_for_the_start_of_the_supervisors() {
+  begin
+  write behaviors/slow.lua <<<'return { init = function() print "has begun" require("dozor").sleep(1000) return {} end }'
+  config "supervisors = { sup('s', { id = 'slow', behavior = 'slow' }), sup('t', step 't') }"
+  start up "$dozor" up "$work/cluster.lua"
+  await up "has begun"
+  sed -i "s/step 't'/step 'u'/" "$work/cluster.lua"
+  reload
+  history_is "started t stopped t started u"
+}
+
+# b has taken the new file of a spec, and has added one supervisor, when the reload's own node is killed.
+a_reload_that_was_cut_short_is_finished() {
+  local first
+  begin
+  write behaviors/gate.lua <<LUA
+return { init = function()
+  print "at the gate"
+  while not io.open "$work/gate.log" do require("dozor").sleep(10) end
+  return {}
+end }
+LUA
+  config "" "" "supervisors = { { 'one', 'o' } }"
+  start a "$dozor" up --node a "$work/cluster.lua"
+  first=$started
+  start up "$dozor" up --node b "$work/cluster.lua"
+  await up "started o"
+  await_healthy
+
+  sed -i 's/{ label }/{ label .. 2 }/' "$work/behaviors/one.lua"
+  config "" "" "supervisors = { sup(nil, step 'new', { id = 'gate', behavior = 'gate' }), { 'one', 'o' } }"
+  start client "$dozor" reload --node a
+  await up "at the gate"
+  kill -9 "$first"
+  await up "node lost"
+  touch "$work/gate.log"
+  wait_until "$dozor" reload --node b >"$work/out.log" 2>&1 || fail "the second reload has failed"
+  history_is "started o started new stopped o started o2"
+}
+
+pinned() { echo "{ name = 'p', node_selector = { node = '$1' }, children = { step('$2', 'x') } }"; }
+
+# Starts only a, whose second supervisor waits for b.
+start_waiting() {
+  begin
+  config "supervisors = { sup('first', step 'first'), $(pinned b p), sup('later', step 'later') }" "" ""
+  start up "$dozor" up --node a "$work/cluster.lua"
+  await up "started first"
+  reloads_nothing
+}
+
+a_supervisor_that_waits_for_a_node_starts_with_its_new_spec() {
+  start_waiting
+  config "supervisors = { sup('first', step 'first'), $(pinned b p2), sup('new', step 'new') }" "" ""
+  reload
+  history_is "started first"
+  start b "$dozor" up --node b "$work/cluster.lua"
+  await b "started p2"
+  await_healthy
+  history_is "started first started new"
+}
+
+a_supervisor_that_no_longer_waits_is_started_by_the_reload() {
+  start_waiting
+  config "supervisors = { sup('first', step 'first'), $(pinned a p), sup('later', step 'later') }"
+  reload
+  history_is "started first started p started later"
+  await_healthy
+}
+
+nodes_are_added_to_the_list_and_removed_from_it() {
+  begin
+  config "supervisors = { sup('s', step 's') }"
+  start up "$dozor" up --node a "$work/cluster.lua"
+  await up "started s"
+  await_healthy
+
+  config "supervisors = { sup('s', step 's'), $(pinned b p) }" "" "supervisors = { { 'one', 'own' } }"
+  reload
+  expect out "pending"
+  run 1 "$dozor" status
+  expect out "1 of 2 nodes"
+  start b "$dozor" up --node b "$work/cluster.lua"
+  await b "started p"
+  await_healthy
+  reloads_nothing
+
+  config "supervisors = { sup('s', step 's') }"
+  reload
+  ! says b "stopped own" || fail "the removed node has stopped its own supervisor"
+  kill -9 "$started"
+  wait_until eval "is_healthy && says status '1 of 1 node'" || fail "the removed node is missed"
+}
+
+a_script_keeps_its_specs_but_its_children_get_new_code() {
+  begin
+  write behaviors/own.lua <<<'return { init = function() print "started v1 on a." return {} end }'
+  write behaviors/tree.lua <<<'return { name = "tree", children = { { id = "x", behavior = "own" } } }'
+  write main.lua <<<'require("dozor").supervisor.start "tree"'
+  start up "$dozor" run "$work/main.lua"
+  await up "started v1"
+  await_healthy
+  sed -i s/v1/v2/ "$work/behaviors/own.lua"
+  sed -i 's/"own" }/"own" }, { id = "y", behavior = "own" }/' "$work/behaviors/tree.lua"
+  reload
+  expect out "is not applied"
+  history_is "started v1 started v2"
+}
+
+run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
+  the_config_is_evaluated_in_the_environment_and_directory_of_the_start \
+  a_value_that_differs_at_each_evaluation_keeps_its_running_value \
+  a_spec_is_evaluated_again_only_if_its_code_or_its_arguments_have_changed \
+  a_named_nested_spec_changes_in_place_on_its_node \
+  a_named_spec_under_a_template_restarts_and_is_undone \
+  the_functions_of_a_spec_outlive_the_reload \
+  errors_and_settings_of_running_nodes_change_nothing \
+  a_failed_addition_is_undone_and_nothing_is_removed \
+  shared_supervisors_are_added_changed_and_removed \
+  a_stopped_supervisor_stays_stopped_and_starts_with_its_new_spec \
+  a_reload_waits_for_the_start_of_the_supervisors \
+  a_reload_that_was_cut_short_is_finished \
+  a_supervisor_that_waits_for_a_node_starts_with_its_new_spec \
+  a_supervisor_that_no_longer_waits_is_started_by_the_reload \
+  nodes_are_added_to_the_list_and_removed_from_it \
+  a_script_keeps_its_specs_but_its_children_get_new_code

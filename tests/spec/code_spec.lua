@@ -1,0 +1,329 @@
+--- code_spec.lua - a node's sources of Lua files, and how runtime/code.lua replaces them.
+
+local code = require "dozor.runtime.code"
+local dozor = require "dozor"
+local outdated = require "dozor.inspect.outdated"
+local uv = require "luv"
+
+local S = dozor.supervisor
+
+expect_crashes { "failed to load" }
+
+local count = 0
+
+--- Defines a test with a project of its own in the working directory. A node never forgets a file, so `$` in a name or a
+--- source stands for a prefix that no other test has.
+local function in_project(name, fn)
+  it(name, function()
+    count = count + 1
+    local prefix, directory, path = "p" .. count .. "_", assert(uv.fs_mkdtemp "code-XXXXXX"), package.path
+    local p, written, pids = { directory = directory }, {}, {}
+    function p.name(text) return (text:gsub("%$", prefix)) end
+    function p.file(module) return ("%s/%s%s.lua"):format(directory, prefix, module) end
+
+    function p.write(module, source)
+      local file = assert(io.open(p.file(module), "w"))
+      file:write(p.name(source))
+      file:close()
+      written[p.file(module)] = true
+    end
+
+    --- Writes a behaviour that replies with `reply`, and registers it the first time.
+    function p.behavior(module, top, reply, fields)
+      local is_new = not written[p.file(module)]
+      local form = "%s\nreturn { init = function() return {} end, handle_call = function() return %s end, %s }"
+      p.write(module, form:format(top, reply, fields or ""))
+      if is_new then dozor.behaviors.register(prefix .. module, prefix .. module) end
+    end
+
+    --- Starts a process on a worker that no other process of the test uses.
+    function p.spawn(module)
+      table.insert(pids, dozor.spawn(prefix .. module, {}, { own_worker = true }))
+      return pids[#pids]
+    end
+
+    function p.ask_new(module) return dozor.call(p.spawn(module), 1) end
+
+    package.path = directory .. "/?.lua;" .. path
+    local ok, err = xpcall(fn, debug.traceback, p)
+    package.path = path
+    for _, pid in ipairs(pids) do pcall(dozor.stop, pid) end
+    for file in pairs(written) do os.remove(file) end
+    uv.fs_rmdir(directory)
+    code.settle()
+    if not ok then error(err, 0) end
+  end)
+end
+
+local function take()
+  local reading = code.read()
+  equal({ reading.report.errors, reading.report.obstacles }, { {}, {} })
+  code.take(reading)
+  return reading
+end
+
+local function outdated_pids(p, reading)
+  local pids = {}
+  for _, entry in ipairs(outdated.list(reading)) do
+    if entry.behavior:find(p.name "^$") then pids[entry.pid] = entry.keeps or entry.file end
+  end
+  return pids
+end
+
+--- A behaviour "till" that replies with the price of the module "prices".
+local function till(p)
+  p.write("prices", "return { price = 100 }")
+  p.behavior("till", "local prices = require '$prices'", "prices.price")
+end
+
+describe("a module", function()
+  in_project("has one source on all workers, even if its file changes or is deleted", function(p)
+    till(p)
+    p.write("prices", "return { price = 250 }")
+    equal(p.ask_new "till", 100)
+    os.remove(p.file "prices")
+    equal(p.ask_new "till", 100)
+  end)
+
+  in_project("with a syntax error is read again by the next require", function(p)
+    p.write("typo", "return {")
+    contains(select(2, pcall(require, p.name "$typo")), p.name "error loading module '$typo' from file")
+    p.write("typo", "return 7")
+    equal(require(p.name "$typo"), 7)
+  end)
+
+  in_project("reads and sets the global variables", function(p)
+    p.write("globals", "$seen = type(print)")
+    require(p.name "$globals")
+    equal(rawget(_G, p.name "$seen"), "function")
+  end)
+end)
+
+describe("reading", function()
+  in_project("finds nothing in an unchanged project", function(p)
+    till(p)
+    local report = code.read().report
+    equal({ report.changed, report.modules, report.behaviors, report.errors }, { {}, {}, {}, {} })
+    truthy(report.digests[p.file "prices"])
+  end)
+
+  in_project("follows a require that found its module loaded, one in a handler, and behaviors.get", function(p)
+    till(p)
+    p.write("tax", "return require '$prices'")
+    p.behavior("lazy", "", "require('$tax').price")
+    p.behavior("heir", "require('dozor').behaviors.get '$till'", "1")
+    p.behavior("other", "", "1")
+    equal(p.ask_new "lazy", 100)
+
+    p.write("prices", "return { price = 250 }")
+    local report, file = code.read().report, p.file "prices"
+    equal(report.changed, { file })
+    equal(report.behaviors, { [p.name "$till"] = file, [p.name "$lazy"] = file, [p.name "$heir"] = file })
+    equal(report.modules[2], { name = p.name "$tax", file = p.file "tax", reason = file })
+  end)
+
+  in_project("changes nothing, but evaluates with the new code", function(p)
+    till(p)
+    p.write("prices", "return { price = require '$fresh' }")
+    p.write("fresh", "return 250")
+    local reading = code.read()
+    equal(code.evaluate(reading, dozor.behaviors.get, p.name "$till").handle_call(), 250)
+    equal({ dozor.behaviors.get(p.name "$till").handle_call(), p.ask_new "till" }, { 100, 100 })
+    equal(package.loaded[p.name "$fresh"], nil)
+  end)
+
+  in_project("keeps a module that puts itself into package.loaded private", function(p)
+    p.write("prices", "package.loaded[...] = { price = 100 }")
+    p.behavior("till", "local prices = require '$prices'", "prices.price")
+    p.write("prices", "package.loaded[...] = { price = 250 }")
+    equal(code.evaluate(code.read(), dozor.behaviors.get, p.name "$till").handle_call(), 250)
+    equal(require(p.name "$prices").price, 100)
+  end)
+
+  in_project("finds the errors of a newly required module", function(p)
+    till(p)
+    p.behavior("till", "require '$fresh'", "1")
+    contains(code.read().report.errors[1], p.name "module '$fresh' not found")
+    p.write("fresh", "error 'no licence'")
+    contains(code.read().report.errors[1], p.file "fresh" .. ":1: no licence")
+  end)
+
+  in_project("reports a deleted module only while it is still required", function(p)
+    till(p)
+    os.remove(p.file "prices")
+    equal(code.read().report.errors, { "cannot read " .. p.file "prices" })
+    p.behavior("till", "", "1")
+    equal(code.read().report.errors, {})
+  end)
+
+  in_project("does not run a module that only a script requires", function(p)
+    p.write("setup", "return 1")
+    require(p.name "$setup")
+    p.write("setup", "error 'has run'")
+    equal(code.read().report.errors, {})
+    p.write("setup", "return {")
+    contains(code.read().report.errors[1], p.file "setup" .. ":1:")
+  end)
+
+  for effect, why in pairs {
+    ["require('ffi').cdef 'struct $point { int x; };'"] = "declares FFI types",
+    ["require('dozor').selectors.register('$near', print)"] = "registers the selector",
+    ["require('dozor').behaviors.register('$inner', { init = print })"] = "registers the behaviour",
+    ["require('dozor').register '$owner'"] = "registers the name",
+  } do
+    in_project("refuses a file that " .. why, function(p)
+      p.write("base", "return 1")
+      p.write("once", "require '$base'; return " .. effect)
+      p.behavior("user", "require '$once'", "1")
+      p.write("base", "return 2")
+      local obstacles = code.read().report.obstacles
+      equal({ #obstacles, obstacles[1].subject }, { 1, p.file "once" })
+      contains(obstacles[1].message, why)
+    end)
+  end
+
+  in_project("refuses a module that every_worker has run", function(p)
+    p.write("setup", "return 1")
+    dozor.every_worker(p.name "$setup")
+    p.write("setup", "return 2")
+    contains(code.read().report.obstacles[1].message, "is run by dozor.every_worker")
+  end)
+
+  in_project("lets new code declare FFI types, however often it is read", function(p)
+    till(p)
+    p.write("point", "local ffi = require 'ffi'; ffi.cdef 'struct $point { int x; };'; return ffi.metatype('struct $point', {})")
+    p.behavior("till", "local point = require '$point'", "point(3).x")
+    code.read()
+    take()
+    equal({ dozor.behaviors.get(p.name "$till").handle_call(), p.ask_new "till" }, { 3, 3 })
+  end)
+
+  in_project("refuses a changed module outside the project", function(p)
+    p.write("rock", "return 1")
+    package.path = uv.fs_realpath(p.directory):gsub("^/", "//") .. "/?.lua"
+    require(p.name "$rock")
+    p.write("rock", "return 2")
+    contains(code.read().report.obstacles[1].message, "outside the project")
+  end)
+
+  in_project("reports a raised version", function(p)
+    p.behavior("saved", "", "1", "durable = true")
+    p.behavior("saved", "", "1", "durable = true, version = 2, upgrade = function(state) return state end")
+    equal(code.read().report.versions, { { behavior = p.name "$saved", old = 1, new = 2 } })
+  end)
+end)
+
+describe("taking", function()
+  in_project("gives new processes the new code, while running ones keep their modules", function(p)
+    till(p)
+    p.behavior("lazy", "", "require('$prices').price")
+    local old = dozor.spawn(p.name "$lazy")
+    equal(dozor.call(old, 1), 100)
+    p.write("prices", "return { price = 250 }")
+    take()
+    equal({ p.ask_new "till", p.ask_new "lazy", require(p.name "$prices").price }, { 250, 250, 250 })
+    equal(dozor.call(old, 1), 100)
+    dozor.stop(old)
+  end)
+
+  in_project("uses the sources that were read, and forgets a require that is gone", function(p)
+    till(p)
+    p.behavior("till", "local fresh = require '$fresh'", "fresh")
+    p.write("fresh", "return 1")
+    local reading = code.read()
+    p.write("fresh", "return 2")
+    code.take(reading)
+    equal(p.ask_new "till", 1)
+
+    p.write("fresh", "return 1")
+    p.write("prices", "return { price = 250 }")
+    equal(code.read().report.behaviors, {})
+  end)
+
+  in_project("is undone without running the old modules again", function(p)
+    till(p)
+    local prices = require(p.name "$prices")
+    prices.price = 101
+    p.write("prices", "return { price = 250 }")
+    local reading = take()
+    equal(dozor.behaviors.get(p.name "$till").handle_call(), 250)
+
+    code.undo(reading)
+    truthy(require(p.name "$prices") == prices)
+    equal({ dozor.behaviors.get(p.name "$till").handle_call(), p.ask_new "till" }, { 101, 100 })
+    equal(code.read().report.changed, { p.file "prices" })
+  end)
+
+  in_project("keeps a module's table a behaviour that any worker can run", function(p)
+    p.write("worker", "return { init = function() return {} end, handle_call = function() return 1 end }")
+    p.write("tree", "return { children = { { id = 'a', behavior = require '$worker' } } }")
+    dozor.behaviors.register(p.name "$tree", p.name "$tree")
+    p.write("worker", "return { init = function() return {} end, handle_call = function() return 2 end }")
+    local reading = code.read()
+    local spec = code.evaluate(reading, dozor.behaviors.get, p.name "$tree")
+    equal(require("dozor.runtime.behaviors").name_of(spec.children[1].behavior), p.name "$worker")
+    code.take(reading)
+    equal(p.ask_new "worker", 2)
+  end)
+
+  in_project("frees the old modules when it is settled", function(p)
+    p.write("alone", "return {}")
+    local weak = setmetatable({ require(p.name "$alone") }, { __mode = "v" })
+    p.write("alone", "return { 2 }")
+    take()
+    collectgarbage()
+    truthy(weak[1])
+    code.settle()
+    collectgarbage()
+    equal(weak[1], nil)
+  end)
+end)
+
+describe("outdated processes", function()
+  in_project("are the old ones after a take, and the new ones after an undo", function(p)
+    till(p)
+    local name, file = p.name "$till", p.file "prices"
+    local sup = S.start { children = { { id = "a", behavior = name }, { id = "job", behavior = name, restart = "temporary" } } }
+    local old = { [S.child(sup, "a").pid] = file, [S.child(sup, "job").pid] = "temporary", [p.spawn "till"] = "unsupervised" }
+    p.write("prices", "return { price = 250 }")
+    local reading = code.read()
+    equal({ outdated_pids(p), outdated_pids(p, reading) }, { {}, old })
+
+    code.take(reading)
+    local new = p.spawn "till"
+    equal({ outdated_pids(p), outdated_pids(p, code.read()), outdated.behaviors() }, { old, old, { name } })
+    S.restart_child(sup, "a")
+    equal(outdated.behaviors(), {})
+
+    code.undo(reading)
+    equal(outdated_pids(p), { [new] = "unsupervised", [S.child(sup, "a").pid] = file })
+    S.stop(sup)
+  end)
+end)
+
+describe("the list of outdated processes", function()
+  in_project("has several pages for a worker with many processes", function(p)
+    till(p)
+    local name, pids = p.name "$till", {}
+    local worker = dozor.info(p.spawn "till").worker
+    for i = 1, 10001 do pids[i] = require("dozor.runtime.spawn").start(name, {}, { worker = worker }, 5000) end
+    p.write("prices", "return { price = 250 }")
+    equal(#outdated.list(code.read()), #pids + 1)
+    for _, pid in ipairs(pids) do dozor.stop(pid) end
+  end)
+end)
+
+describe("behaviors.reload", function()
+  in_project("never pairs new code with an old module", function(p)
+    till(p)
+    p.write("prices", "return { price = 250, tax = 21 }")
+    equal(dozor.behaviors.reload(p.name "$till"), false)
+    p.behavior("till", "local prices = require '$prices'", "prices.price + prices.tax")
+    contains(raises("init_failed", dozor.behaviors.reload, p.name "$till").message, p.file "prices" .. " has changed too")
+    equal(p.ask_new "till", 100)
+
+    p.write("prices", "return { price = 100 }")
+    p.behavior("till", "local prices = require '$prices'", "prices.price + 1")
+    equal({ dozor.behaviors.reload(p.name "$till"), p.ask_new "till" }, { true, 101 })
+  end)
+end)

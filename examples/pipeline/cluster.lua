@@ -1,5 +1,5 @@
 --- cluster.lua - the first part of the demo: a pipeline on three nodes survives a crash and the loss of a node.
---- Run: dozor up examples/pipeline/cluster.lua
+--- Run: examples/pipeline/run, which launches a copy of this config with `dozor up`, and so can also add a stage to it.
 --- DOZOR_PORT_BASE is the first of three ports (default 14349).
 
 local base = tonumber(os.getenv "DOZOR_PORT_BASE" or "") or 14349

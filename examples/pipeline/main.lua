@@ -1,5 +1,5 @@
---- main.lua - crashes a stage of the pipeline in cluster.lua, kills a node, and checks what has happened to each stage.
---- PAUSE_MS is the pause between steps, for reading the output (default 2000).
+--- main.lua - crashes a stage of the pipeline in cluster.lua, kills a node, adds a stage by a reload, and checks what has
+--- happened to each stage. PAUSE_MS is the pause between steps, for reading the output (default 2000).
 
 local dozor = require "dozor"
 
@@ -7,11 +7,11 @@ local PAUSE_MS = tonumber(os.getenv "PAUSE_MS" or "") or 2000
 local stages = {} -- the children of the pipeline after the previous step
 
 --- Returns the children once the last stage runs as a new process. Stages start in order, so all of them run by then.
-local function wait_for_last_stage()
-  local deadline, old_pid = dozor.now() + 60000, stages[3] and stages[3].pid
+local function wait_for_last_stage(count)
+  local deadline, old_pid = dozor.now() + 60000, stages[count] and stages[count].pid
   while dozor.now() < deadline do
     local children = dozor.supervisor.is_running "pipeline" and dozor.supervisor.children "pipeline" or {}
-    local last = children[3]
+    local last = children[count]
     if last and last.status == "running" and last.pid ~= old_pid then return children end
     dozor.sleep(5)
   end
@@ -28,7 +28,7 @@ end
 
 --- Prints what has happened to each stage. Raises an error if that is not as expected, or if a stage does not work.
 local function show(expected)
-  for i, stage in ipairs(wait_for_last_stage()) do
+  for i, stage in ipairs(wait_for_last_stage(#expected)) do
     local outcome = describe(stages[i], stage)
     print(("   %s  %s"):format(stage.id, outcome))
     assert(outcome == expected[i], "expected: " .. expected[i])
@@ -37,6 +37,21 @@ local function show(expected)
     stages[i] = stage
   end
   dozor.sleep(PAUSE_MS)
+end
+
+local function add_stage_to_config()
+  local file = assert(io.open(dozor.resolve_path "cluster.lua", "r+"))
+  local config = file:read("*a"):gsub('"index", behavior = "stage" },', '%0 { id = "notify", behavior = "stage" },')
+  assert(file:seek "set" and file:write(config) and file:close())
+end
+
+--- Runs `dozor reload`, which prints its plan and its outcome.
+local function reload()
+  local script = dozor.self()
+  local options = { args = { "reload" }, stdio = { nil, 1, 2 } }
+  local command = assert(dozor.uv.spawn(dozor.uv.exepath(), options, function(code) dozor.send(script, code) end))
+  assert(dozor.receive(60000) == 0, "the reload has failed")
+  command:close()
 end
 
 print "A rest_for_one supervisor runs the pipeline fetch -> parse -> index on three nodes."
@@ -50,5 +65,13 @@ print "\nNode c is killed with kill -9. Its stage migrates to another node."
 local os_pid = dozor.call(dozor.spawn("os_pid", {}, { node = stages[3].node_id }), "get")
 assert(dozor.uv.kill(os_pid, "sigkill"))
 show { "still running on a", "still running on b", "migrated to b" }
+
+-- The script `run` makes the copy. Without it, the edit would change the example itself.
+if os.getenv "IS_PIPELINE_COPY" then
+  print "\nA fourth stage is added to cluster.lua. `dozor reload` starts it, and the others keep their state."
+  add_stage_to_config()
+  reload()
+  show { "still running on a", "still running on b", "still running on b", "started on a" }
+end
 
 dozor.shutdown(0)

@@ -68,6 +68,8 @@ add_library(accounts_plugin MODULE ${PROJECT_SOURCE_DIR}/examples/plugin/account
 target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
 dz_test(integration/plugin LABELS first_tier COMMAND bash ${here}/plugin.sh ${dozor} $<TARGET_FILE:accounts_plugin>)
 
+dz_test(example/pipeline_reload LABELS first_tier COMMAND bash ${here}/pipeline.sh ${dozor})
+
 add_library(factory_parser MODULE ${PROJECT_SOURCE_DIR}/examples/factory/parser.c)
 target_include_directories(factory_parser PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
 dz_test(example/factory LABELS release_only COST 50 COMMAND bash ${here}/factory.sh ${dozor} $<TARGET_FILE:factory_parser>)

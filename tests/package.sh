@@ -54,6 +54,13 @@ for _ in $(seq 100); do
 done
 are_active || { booted journalctl --no-pager -u 'dozor@*' -u shop; exit 1; }
 [ "$(booted dozor status | grep -c "^healthy")" = 3 ] || { booted dozor status; exit 1; }
+booted sed -i 's/idle_timeout_ms = 600000/idle_timeout_ms = 500000/' /opt/shop/behaviors/pages.lua /etc/dozor/shop/behaviors/pages.lua
+for unit in shop dozor@shop dozor@script; do
+  booted systemctl reload "$unit" || { booted journalctl --no-pager -u "$unit"; exit 1; }
+done
+for node in a b; do
+  [ "$(booted dozor reload --dry-run --node "$node")" = "nothing has changed; no children were restarted" ] || fail "the unit of $node has not reloaded it"
+done
 stop_container
 
 step "the C library"

@@ -122,16 +122,21 @@ new_project_runs_on_three_nodes() {
   stop_last
 }
 
-# Runs a unit's command with the unit's variables, followed by those of an options file. tests/package.sh uses a real systemd.
-start_unit() { # start_unit UNIT [VARIABLE=VALUE...]
-  local unit variables command
-  unit="$(sed "s|%S|$PWD/state|g; s|%t|$PWD/run|g; s|%[in]|unit|g" "$1")"
+# Sets `unit_command` to a line of a unit, with the unit's variables, followed by those of an options file. It also creates the
+# unit's directories. All units share $work/run, as they share /run. tests/package.sh uses a real systemd.
+prepare_unit() { # prepare_unit UNIT KEY [VARIABLE=VALUE...]
+  local unit variables command name="${PWD##*/}"
+  unit="$(sed "s|%S|$PWD/state|g; s|%t|$work/run|g; s|%[in]|$name|g" "$1")"
   read -ra variables <<<"$(sed -n 's/^Environment=//p' <<<"$unit" | xargs)"
-  command="$(sed -n 's/^ExecStart=dozor //p' <<<"$unit")"
-  mkdir -p state/dozor run/credentials/unit
-  printf '%032d' 7 >run/credentials/unit/secret
-  start unit env "${variables[@]}" "${@:2}" bash -c "exec \"\$0\" $command" "$dozor"
+  command="$(sed -n "s/^$2=dozor //p" <<<"$unit")"
+  [ -n "$command" ] || fail "$1 has no $2"
+  mkdir -p state/dozor "$work/run/credentials/$name" "$work/run/$(sed -n 's/^RuntimeDirectory=//p' <<<"$unit")"
+  printf '%032d' 7 >"$work/run/credentials/$name/secret"
+  unit_command=(env "${variables[@]}" "${@:3}" bash -c "exec \"\$0\" $command" "$dozor")
 }
+
+start_unit() { prepare_unit "$1" ExecStart "${@:2}" && start unit "${unit_command[@]}"; } # start_unit UNIT [VARIABLE=VALUE...]
+reload_unit() { prepare_unit "$2" ExecReload "${@:3}" && run "$1" "${unit_command[@]}"; } # reload_unit CODE UNIT [VARIABLE=VALUE...]
 
 the_units_run_the_config_and_keep_its_state() {
   local count
@@ -148,6 +153,32 @@ the_units_run_the_config_and_keep_its_state() {
   wait_until 10 greets 1 || fail "the packaged unit does not run the config"
   ! says unit "unknown variable" || fail "the unit's variables cause a warning"
   stop_last
+}
+
+welcomes() { curl -s "$url/news?visitor=Ann" | grep -q "Welcome ANN"; }
+
+# Both nodes are called `a`, so only the units' directories tell them apart.
+a_unit_reloads_its_own_node_and_no_other() {
+  local own_url options
+  enter_project own
+  own_url="$url"
+  start_unit own.service
+  wait_until 10 greets 1 || fail "the project's unit does not run"
+
+  cd "$work" && enter_project packaged
+  options=("DOZOR_COMMAND=up --node a" DOZOR_FILE=cluster.lua "NODES=a@127.0.0.1:$node")
+  start_unit "$packaged_unit" "${options[@]}"
+  wait_until 10 greets 1 || fail "the packaged unit does not run"
+
+  sed -i s/Hello/Welcome/ "$work"/{own,packaged}/behaviors/page.lua
+  reload_unit 0 "$packaged_unit" "${options[@]}"
+  welcomes || fail "the packaged unit runs the old code"
+  url="$own_url" greets 2 || fail "the other unit was reloaded too"
+
+  cd "$work/own" && reload_unit 0 own.service
+  url="$own_url" welcomes || fail "the project's unit runs the old code"
+  echo "not Lua" >>behaviors/page.lua
+  reload_unit 2 own.service
 }
 
 the_packaged_unit_runs_a_script_by_default() {
@@ -548,6 +579,7 @@ run_tests \
   new_project_survives_a_crash_and_runs_until_stopped \
   new_project_runs_on_three_nodes \
   the_units_run_the_config_and_keep_its_state \
+  a_unit_reloads_its_own_node_and_no_other \
   the_packaged_unit_runs_a_script_by_default \
   the_dockerfile_runs_the_config \
   a_failing_test_shows_the_line_and_both_values \

@@ -6,6 +6,7 @@
  *     exits;
  *   - after EXIT no process is alive, and the only further actions are replies;
  *   - a child with a `where` starts only on a matching node, and no child waits in a group without a reason;
+ *   - a supervisor that is not in an update has the spec of the last update that succeeded;
  *   - the supervisor exits exactly when it exceeds its restart intensity. */
 #include "world.h"
 #include "base/hash.h"
@@ -24,7 +25,13 @@ struct model {
     int answers[REQUESTS_MAX];
     int requests;
     uint32_t next_id;
+    bool has_updates;
+    bool is_update[REQUESTS_MAX];
+    int64_t max_restarts; /* of the last update that succeeded, or 0; it identifies the spec */
 };
+
+/* The spec of an update has this limit, plus the number of its request. */
+#define UPDATE_MAX_RESTARTS 1000
 
 static uint64_t roll(struct model *m, uint64_t sides)
 {
@@ -69,6 +76,8 @@ static void count_answers(struct model *m)
             assert_in_range(who, 0, m->requests - 1);
             m->answers[who]++;
             assert_int_equal(m->answers[who], 1);
+            if (m->is_update[who] && strncmp(strchr(line + strlen("reply "), ' '), " ok", 3) == 0)
+                m->max_restarts = UPDATE_MAX_RESTARTS + who;
         }
         follow_story(m, line);
         line = strchr(line, '\n') + 1;
@@ -81,6 +90,8 @@ static void stop_in_reverse(struct model *m, bool simple)
 {
     char expected[16384] = "", line[64];
     world_run(m->w);
+    while (m->w->sup->op.kind == OP_UPDATE && !m->w->exited)
+        world_pass(m->w, SUP_WATCH_MS);
     count_answers(m);
     if (m->w->exited)
         return;
@@ -192,11 +203,56 @@ static void lose_worker(struct model *m)
     buf_fini(&reason);
 }
 
+/* Appends a random child. Its id may be that of a child which start_someone has added. */
+static void append_child(struct model *m, char *text, size_t cap, const char *id)
+{
+    static const char *const fields[] = {"",
+                                         "",
+                                         "",
+                                         ", restart = \"transient\"",
+                                         ", restart = \"temporary\"",
+                                         ", backoff = { first_ms = 50 }",
+                                         ", node_selector = { node = \"b@h:2\" }",
+                                         ", node_selector = { where = { k = 1 } }"};
+    size_t len = strlen(text);
+    int version = roll(m, 5) == 0;
+    snprintf(text + len, cap - len, "{ id = \"%s\", behavior = \"w\", args = { %d }%s }, ", id, version,
+             fields[roll(m, 8)]);
+}
+
+/* Sends a spec with a random strategy, and a random choice and order of children. */
+static void update_spec(struct model *m, bool simple)
+{
+    static const char *const strategies[] = {"one_for_one", "one_for_all", "rest_for_one"};
+    static const char *const ids[] = {"a", "b", "c", "d", "e", "n0"};
+    char children[1024] = "", text[1280];
+    int who = m->requests++;
+    if (simple) {
+        snprintf(children, sizeof children, "child_template = { behavior = \"w\", args = { %d } }", who);
+    } else {
+        snprintf(children, sizeof children, "strategy = \"%s\", children = { ", strategies[roll(m, 3)]);
+        for (uint64_t i = 0, first = roll(m, 4) == 0 ? roll(m, 6) : 0; i < 6; i++)
+            if (roll(m, 4) != 0 && ((first + i) % 6 != 5 || roll(m, 4) == 0))
+                append_child(m, children, sizeof children, ids[(first + i) % 6]);
+        snprintf(children + strlen(children), 2, "}");
+    }
+    snprintf(text, sizeof text,
+             "{ spec = { node_selector = \"round_robin\", restart_intensity = { max_restarts = %d }, %s } }",
+             UPDATE_MAX_RESTARTS + who, children);
+
+    struct buf term = literal(text);
+    m->is_update[who] = true;
+    sup_update(m->w->sup, m->w->now, (uint64_t)who,
+               &(struct sup_update_request){.term = term.data, .len = term.len, .path = "sup"});
+    world_drain(m->w);
+    buf_fini(&term);
+}
+
 static void one_event(struct model *m, bool simple)
 {
     struct world *w = m->w;
     char id[32];
-    switch (roll(m, 16)) {
+    switch (roll(m, m->has_updates ? 18 : 16)) {
     case 0:
     case 1:
         crash_someone(m);
@@ -225,6 +281,14 @@ static void one_event(struct model *m, bool simple)
     case 8:
         if (roll(m, 4) == 0)
             lose_worker(m);
+        break;
+    case 16:
+        if (roll(m, 2) == 0)
+            update_spec(m, simple);
+        break;
+    case 17:
+        any_id(m, id, sizeof id);
+        sup_end_child(w->sup, w->now, (uint64_t)m->requests++, id, strlen(id), true);
         break;
     default:
         for (uint64_t n = roll(m, 4); n > 0 && !w->exited; n--)
@@ -272,11 +336,18 @@ static void check_placement(struct model *m)
     assert_true(is_blocked || !is_waiting);
 }
 
-static void play(const char *spec, uint64_t seed, bool simple)
+static void check_spec(struct model *m)
+{
+    if (m->max_restarts != 0 && m->w->sup->op.kind != OP_UPDATE)
+        assert_int_equal(m->w->sup->spec->max_restarts, m->max_restarts);
+}
+
+static void play_with(const char *spec, uint64_t seed, bool simple, bool has_updates)
 {
     struct model *m = calloc(1, sizeof *m);
     assert_non_null(m);
     m->random = seed;
+    m->has_updates = has_updates;
     m->w = world_new(spec);
     m->w->node_count = 3;
     m->w->nodes[CORE_NODE].attributes = (const uint8_t *)"\x81\xa1k\x01";
@@ -290,6 +361,7 @@ static void play(const char *spec, uint64_t seed, bool simple)
         if (!m->w->exited) {
             check_records(m);
             check_placement(m);
+            check_spec(m);
         }
     }
     if (!m->w->exited)
@@ -302,6 +374,11 @@ static void play(const char *spec, uint64_t seed, bool simple)
         assert_false(m->w->starts[i].open);
     world_delete(m->w);
     free(m);
+}
+
+static void play(const char *spec, uint64_t seed, bool simple)
+{
+    play_with(spec, seed, simple, false);
 }
 
 #define CHILDREN                                                                                             \
@@ -379,6 +456,18 @@ static void auto_shutdown_satisfies_the_model_invariants(void **state)
              seed, false);
 }
 
+static void updates_satisfy_the_model_invariants(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 300; seed++) {
+        if (seed % 6 == 0)
+            play_with("{ restart_intensity = { max_restarts = inf }, child_template = { behavior = \"w\" } }",
+                      seed, true, true);
+        else
+            play_with("{ restart_intensity = { max_restarts = inf }, " CHILDREN " }", seed, false, true);
+    }
+}
+
 /* Injects crashes and failed starts at random times, and compares the outcome with the definition of the window. */
 static void the_supervisor_ends_exactly_when_the_window_is_exceeded(void **state)
 {
@@ -417,6 +506,7 @@ int main(void)
         cmocka_unit_test(children_with_a_where_satisfy_the_model_invariants),
         cmocka_unit_test(simple_one_for_one_satisfies_the_model_invariants),
         cmocka_unit_test(auto_shutdown_satisfies_the_model_invariants),
+        cmocka_unit_test(updates_satisfy_the_model_invariants),
         cmocka_unit_test(the_supervisor_ends_exactly_when_the_window_is_exceeded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

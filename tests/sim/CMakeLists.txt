@@ -114,12 +114,14 @@ set(whole)
 foreach(layer base term proc sched machine supervisor net cluster sim serve vm host api cli)
   list(APPEND whole $<TARGET_OBJECTS:dz_${layer}>)
 endforeach()
-function(dz_lua_mutant_program number function)
+function(dz_lua_mutant_program number) # the further arguments are the functions that it replaces
   set(target dozor-mutant-${number})
   add_executable(${target} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/core/cli/main.c ${whole} mutants.c)
   dz_whole(${target})
   target_compile_definitions(${target} PRIVATE MUTANT=${number})
-  target_link_options(${target} PRIVATE -Wl,--wrap=${function})
+  foreach(function IN LISTS ARGN)
+    target_link_options(${target} PRIVATE -Wl,--wrap=${function})
+  endforeach()
   set_target_properties(${target} PROPERTIES ENABLE_EXPORTS ON)
 endfunction()
 function(dz_lua_mutant number function said)
@@ -253,3 +255,18 @@ dz_sim_test(failover_mutant_group_rejected_output ENVIRONMENT MISTAKE=group_reje
   PASS_REGULAR_EXPRESSION "FAIL random histories.*seed [0-9]+"
   COMMAND dozor-mutant-17 run --store memory --log-level off
   ${PROJECT_SOURCE_DIR}/tests/spec/run.lua ${PROJECT_SOURCE_DIR}/tests/spec/group_commit_spec.lua)
+
+# Mistakes in supervisor.update, at least one for each rule of its model. They share one program.
+dz_lua_mutant_program(18 plan_make children_stop_for_op)
+function(dz_update_mutant mistake broken)
+  dz_sim_test(update_mutant_${mistake} ENVIRONMENT MISTAKE=${mistake} SEEDS=1-90 PASS_REGULAR_EXPRESSION "${broken}"
+    COMMAND dozor-mutant-18 test --filter ordinary ${PROJECT_SOURCE_DIR}/tests/durable/tests/update_model_test.lua)
+endfunction()
+dz_update_mutant(old_nested_spec "the tree has the wrong spec")
+dz_update_mutant(no_rollback "the tree has the wrong spec")
+dz_update_mutant(starts_stopped "a stopped or finished child runs again")
+dz_update_mutant(starts_finished "a stopped or finished child runs again")
+dz_update_mutant(drops_added "an added child is lost")
+dz_update_mutant(all_siblings "the wrong children have new pids: .* has not kept its pid")
+dz_update_mutant(no_siblings "the wrong children have new pids: .* has kept its pid")
+dz_update_mutant(no_wait "a child runs twice")

@@ -335,4 +335,56 @@ MISTAKE(int, luaL_loadbuffer, lua_State *L, const char *data, size_t len, const 
     free(text);
     return err;
 }
+#elif MUTANT == 18 /* supervisor.update has the bug that an environment variable selects */
+#include <stdlib.h>
+#include <string.h>
+#include "supervisor/machine/plan.h"
+
+static bool is_chosen(const char *mistake)
+{
+    const char *name = getenv("MISTAKE");
+    return name != NULL && strcmp(name, mistake) == 0;
+}
+
+MISTAKE(void, plan_make, struct sup *s, bool describes)
+{
+    if (is_chosen("no_rollback") && s->update.is_undo)
+        s->update.to = s->spec;
+
+    /* The plan takes the wrong siblings along. */
+    struct sup_spec *to = s->update.to;
+    enum strategy strategy = to->strategy;
+    if (is_chosen("all_siblings") && strategy == REST_FOR_ONE)
+        to->strategy = ONE_FOR_ALL;
+    if (is_chosen("no_siblings") && strategy != SIMPLE_ONE_FOR_ONE)
+        to->strategy = ONE_FOR_ONE;
+    __real_plan_make(s, describes);
+    to->strategy = strategy;
+
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        bool is_held = c->phase == IS_HELD, has_finished = !plan_is_active(c) && !is_held;
+        if (is_chosen("old_nested_spec") && c->update.change == CHANGE_NESTED_SPEC)
+            c->update.change = CHANGE_NONE;
+        if (is_chosen("drops_added") && c->own_spec != NULL)
+            c->update.change = CHANGE_REMOVE;
+        bool revives =
+            (is_chosen("starts_stopped") && is_held) || (is_chosen("starts_finished") && has_finished);
+        if (revives && !s->update.is_dry_run) {
+            children_set_phase(s, c, IS_IDLE);
+            children_set_status(s, c, CHILD_RESTARTING);
+            c->update.change = c->update.change == CHANGE_REMOVE ? CHANGE_REMOVE : CHANGE_RESTART;
+        }
+    }
+}
+
+/* The update does not wait for the old process to exit. */
+MISTAKE(bool, children_stop_for_op, struct sup *s, struct sup_child *c)
+{
+    static const uint8_t reason[] = {0xa4, 'g', 'o', 'n', 'e'};
+    if (!is_chosen("no_wait") || s->op.kind != OP_UPDATE || !child_has_process(c))
+        return __real_children_stop_for_op(s, c);
+    children_stop(s, c);
+    children_detach(s, c, IS_IDLE, reason, sizeof reason);
+    return false;
+}
 #endif

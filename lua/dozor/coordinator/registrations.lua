@@ -6,7 +6,6 @@ local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local directory = require "dozor.coordinator.directory"
-local errors = require "dozor.runtime.errors"
 local expiry = require "dozor.coordinator.expiry"
 local failures = require "dozor.coordinator.failures"
 local first_placement = require "dozor.coordinator.first_placement"
@@ -366,7 +365,7 @@ local function start_configured(registration)
     registration.is_starting = nil
     peers.notify()
     if not ok and not is_awaited and not core.is_stopping() then
-      core.shutdown(1, ("shared supervisor %s: %s"):format(registration.name, errors.reason_text(err)))
+      core.shutdown(1, ("shared supervisor %s: %s"):format(registration.name, tostring(err)))
     end
     failure = not ok and err
   end)

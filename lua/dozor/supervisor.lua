@@ -134,12 +134,13 @@ end
 ---@param args? any[] for a registered spec that is a function
 ---@return dozor.Pid
 function M.start(spec, args)
-  local name
+  local name ---@type string?
   if type(spec) == "string" then
     if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
     local found = specs.named(spec, args or {})
     if not found then return process.spawn(spec, args, { timeout_ms = "infinity" }) end
-    spec, name = found, spec
+    name = spec
+    spec = found
     note_script_spec(name)
   end
   if type(spec) ~= "table" then
@@ -163,14 +164,15 @@ end
 
 --- Returns the spec as a table, and its name if it was given by name.
 local function resolve_spec(spec, args)
-  local name
+  local name ---@type string?
   if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
   if type(spec) == "string" then
     local found = specs.named(spec, args or {})
     if not found then
       check.fail("spec", "the name of a spec that is defined in a file or registered on this worker", spec)
     end
-    spec, name = found, spec
+    name = spec
+    spec = found
     note_script_spec(name)
   end
   if type(spec) ~= "table" then
@@ -184,7 +186,7 @@ end
 ---@param args? any[] for a registered spec that is a function
 ---@return string name
 function M.start_shared(spec, args)
-  local name
+  local name ---@type string?
   spec, name = resolve_spec(spec, args)
   events.assume_ready(math.huge)
   local ok, result = pcall(require("dozor.routing.shared_supervisor").start_shared, spec, name)
@@ -220,9 +222,11 @@ end
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
 function M.update(root, spec, args)
-  local name
+  local name ---@type string?
   spec, name = resolve_spec(spec, args)
-  if as_any_shared(root) then return require("dozor.routing.shared_update").run(root, spec, name) end
+  if type(root) == "string" and as_any_shared(root) then
+    return require("dozor.routing.shared_update").run(root, spec, name)
+  end
 
   local here = root ~= nil and is_here(root)
   local ok, err = pcall(call_supervisor, root, request.UPDATE, { spec = specs.prepare(spec, name) }, here)
@@ -439,8 +443,8 @@ function M.children(sup, opts)
     local query = { after = after, limit = limit, status = opts.status }
     local page, _, pending = query_children(sup, request.CHILDREN, query)
     if not page then
-      local is_wanted = (opts.status or "pending") == "pending"
-      page = is_wanted and table.move(pending, after + 1, math.min(#pending, after + limit), 1, {}) or {}
+      local listed = (opts.status or "pending") == "pending" and pending or {}
+      page = table.move(listed, after + 1, math.min(#listed, after + limit), 1, {})
     end
     util.append(all, page)
     after, left = after + limit, left - limit

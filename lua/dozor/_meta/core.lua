@@ -472,7 +472,7 @@ function core.kill(dest) end
 -- -------------------------------------------------------------------------------- local names: lib/name.c --
 
 ---`dozor.register`. Raises `name_taken` or `noproc`.
----@param name string
+---@param name string? nil is an error
 ---@param pid? dozor.Pid default: this process
 function core.register(name, pid) end
 

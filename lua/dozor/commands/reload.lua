@@ -480,6 +480,7 @@ function M.reload(client)
   reload.client = printing_through(command, client)
   client.json_fields = plan
 
+  ---@type boolean, any
   local ok, result = false, { message = "nothing was changed; " .. INTERRUPTED.message }
   local pid = assert(spawn.hidden(function()
     process.trap_exit(true)

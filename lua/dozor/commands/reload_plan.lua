@@ -25,7 +25,7 @@ local KEEP_THEIR_CODE = "scripts, open connections, temporary children and unsup
 
 ---@return dozor.commands.Plan
 function M.new()
-  local plan = { is_reversible = true }
+  local plan = { is_reversible = true } ---@type table<string, any>
   for _, name in ipairs { "changes", "files", "modules", "obstacles", "notes", "down" } do
     plan[name] = json.list {}
   end

@@ -58,12 +58,12 @@ function M.finish(registration)
   peers.announce()
 end
 
---- Begins the wait of a new registration, if it needs one. A `waits_until` that it has already is a limit.
+--- Begins the wait of a new registration, if it needs one. Its `waits_until` is a limit for that wait.
 ---@param registration dozor.coordinator.Registration
 function M.begin(registration)
   local wait_ms = registration.order[1] and expected_nodes.shared_wait_ms() or 0
   registration.first_placement = wait_ms > 0 and "waiting" or "over"
-  registration.waits_until = math.min(core.now() + wait_ms, registration.waits_until or math.huge)
+  registration.waits_until = math.min(core.now() + wait_ms, registration.waits_until)
 end
 
 --- Ends this node's wait when the nodes are complete or the time is up. Runs as a task.

@@ -61,6 +61,7 @@ local function share_of(name)
 end
 
 --- Returns the ids of the units that the spec lists; false is a whole tree.
+---@return (string|false)[]
 local function listed_ids(registration)
   return registration.kind == "units" and registration.order or { false }
 end
@@ -175,7 +176,7 @@ end
 function M.take(job)
   local share = share_of(job.name)
   local registration = share.registration
-  local before = share.before and share.before.owner == job.owner and share.before
+  local before = share.before and share.before.owner == job.owner and share.before ---@type any
   local is_first, is_return = job.fields and not before, job.is_undo and before
   if is_first then
     before = { owner = job.owner, fields = copy_spec_fields({}, registration), nested = {} }
@@ -314,7 +315,7 @@ end
 local function restart(run, unit, stale_pid)
   local function is_due() return not (unit.pid and stale_pid) or unit.pid == stale_pid end
   if not mover.prepare_restart(unit, is_due) then return end
-  local ok, result = pcall(units.restart, unit, true)
+  local ok, result = pcall(units.restart, unit, true) ---@type boolean, any
   if ok or IS_GONE[result.code] or not claims.has_lease(unit) then
     units.end_job(unit)
     return ok and watch(run, unit.id, result)

@@ -182,7 +182,7 @@ function M.check_added_child(shared, child)
 end
 
 --- Raises the errors of `start_shared` that the core does not find. Needs no host.
----@param get fun(name: string): any returns a behaviour or a spec
+---@param get? fun(name: string): any returns a behaviour or a spec
 function M.check_spec(spec, get) specs.each_child(spec, check_child, get) end
 
 --- Prepares a spec for a local supervisor.
@@ -224,8 +224,8 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   registration.has_shared_store = client.shared()
   registration.since = core.wall_ms()
   registration.start_deadline = start_deadline
-  registration.waits_until = start_deadline and expected_nodes.placement_deadline(start_deadline)
-    or waits_until
+  local limit = start_deadline and expected_nodes.placement_deadline(start_deadline) or waits_until
+  registration.waits_until = limit or math.huge
   local ok, is_new = pcall(coordinator.call, "start_shared", registration)
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
   if not ok then error(is_new, 0) end

@@ -90,7 +90,7 @@ local function update_nested(job, id, pid, options)
       if (child.id or id) == id and type(child.supervisor) == "table" then options.spec = child.supervisor end
     end
   end
-  local ok, changes = pcall(send, job, pid, options)
+  local ok, changes = pcall(send, job, pid, options) ---@type boolean, any
   if not ok and (changes.child_id or not IS_GONE[changes.code]) then error(changes, 0) end
   return ok and changes or {}
 end
@@ -177,7 +177,7 @@ local function in_turn(job, fn)
     end
     process.reply(call.from, true)
   end)
-  process.call(updater, true, "infinity")
+  process.call(assert(updater), true, "infinity")
   if not ok then error(result, 0) end
   return result
 end

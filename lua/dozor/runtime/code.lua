@@ -41,6 +41,7 @@ local M = {}
 ---@field values table<string, any> what the candidate code has returned
 ---@field requires table<string, table<string, true>> what the candidate code has required
 ---@field get fun(name: string): any see `behaviors.get`
+---@field first_error? any what the first file in `report.errors` has raised
 ---@field taken? table<string, dozor.runtime.Revision> the revisions before `take`
 
 local LOADING = {}

@@ -274,7 +274,7 @@ local function search(name)
   if not core.behavior_find(key) then
     local path, tried = package.searchpath(name, package.path)
     local source = path and M.read(path)
-    if not source then return tried or search_disk(name) end
+    if not path or not source then return tried or search_disk(name) end
     M.compile_module(name, source, path) -- a file with a syntax error is not kept
     core.behavior_register_file(key, path, source) -- fails if another worker has been first
   end

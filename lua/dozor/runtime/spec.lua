@@ -158,12 +158,16 @@ local function check_cycles(spec, name) walk(spec, "", nil, { name }, name and {
 ---@field is_template? boolean the child is a `child_template`, or is nested in one
 ---@field definition? table|function the child's behaviour or supervisor spec, if this worker can load it
 
-local function definition_of(child, get)
+--- `known` has the earlier results by name, because thousands of children may have one behaviour.
+local function definition_of(child, get, known)
   local named = child.supervisor or child.behavior
   if type(named) == "table" then return named end
   if type(named) ~= "string" then return nil end
-  local ok, found = pcall(get or behaviors.get, named)
-  return ok and found or nil
+  if known[named] == nil then
+    local ok, found = pcall(get or behaviors.get, named)
+    known[named] = ok and found or false
+  end
+  return known[named] or nil
 end
 
 local function is_enclosing(spec, entry)
@@ -180,10 +184,10 @@ end
 ---@param get? fun(name: string): any replaces `behaviors.get`
 ---@param parent? dozor.runtime.SpecEntry
 function M.each_child(spec, visit_child, get, parent)
-  local prefix = parent and parent.field .. ".supervisor." or ""
+  local prefix, known = parent and parent.field .. ".supervisor." or "", {}
   local function enter(child, field, is_template)
     if type(child) ~= "table" then return end
-    local inner = definition_of(child, get)
+    local inner = definition_of(child, get, known)
     local entry = { child = child, spec = spec, field = prefix .. field, parent = parent, definition = inner }
     entry.is_template = is_template or parent and parent.is_template
     visit_child(entry)

@@ -386,6 +386,34 @@ a_script_keeps_its_specs_but_its_children_get_new_code() {
   history_is "started v1 started v2"
 }
 
+a_removed_file_is_refused_while_something_uses_it() {
+  begin
+  local name
+  for name in clerk idle own; do cp "$work/behaviors/step.lua" "$work/behaviors/$name.lua"; done
+  write behaviors/desks.lua <<<'return function() return { name = "desks", child_template = { behavior = "idle" } } end'
+  write main.lua <<<'require("dozor").supervisor.start { name = "own", children = { { id = "o", behavior = "own", args = { "o" } } } }'
+  config "supervisors = { sup('s', { id = 'c', behavior = 'clerk', args = { 'c' } }) }" "script = 'main.lua'"
+  up "started c" "started o"
+
+  mv "$work/behaviors/own.lua" "$work"
+  refuses "own/o still uses behaviors/own.lua, which has been removed"
+  mv "$work/own.lua" "$work/behaviors"
+  rm "$work/behaviors/clerk.lua"
+  refuses "clerk"
+  config "supervisors = { sup('s', step 'c') }" "script = 'main.lua'"
+  reload
+  reloads_nothing
+
+  # A template without children, in a spec that has not changed.
+  kill "$started" && wait "$started"
+  config "shared_supervisors = { 'desks' }"
+  up
+  rm "$work/behaviors/idle.lua"
+  refuses "no behaviour 'idle'"
+  config ""
+  reload
+}
+
 run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   the_config_is_evaluated_in_the_environment_and_directory_of_the_start \
   a_value_that_differs_at_each_evaluation_keeps_its_running_value \
@@ -402,4 +430,5 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   a_supervisor_that_waits_for_a_node_starts_with_its_new_spec \
   a_supervisor_that_no_longer_waits_is_started_by_the_reload \
   nodes_are_added_to_the_list_and_removed_from_it \
-  a_script_keeps_its_specs_but_its_children_get_new_code
+  a_script_keeps_its_specs_but_its_children_get_new_code \
+  a_removed_file_is_refused_while_something_uses_it

@@ -258,6 +258,20 @@ local function add_down_nodes(reload, readings)
   end
 end
 
+--- Refuses the reload if a child remains whose node no longer has the file of its behaviour.
+local function refuse_removed_files(readings, steps, outdated)
+  local removed = {}
+  for _, reply in ipairs(readings) do
+    util.merge(removed, reply.value.code.removed)
+  end
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      local file = change.action == "restart" and outdated[change.outdated] and removed[change.behavior]
+      if file then refuse("%s still uses %s, which has been removed", change.path, file) end
+    end
+  end
+end
+
 --- Completes the plan, and returns the steps of all nodes in their order.
 local function make_plan(reload, readings)
   for _, reply in ipairs(readings) do
@@ -268,6 +282,7 @@ local function make_plan(reload, readings)
   local pids, outdated = outdated_of(read_all(reload, "outdated", "plan"))
   local steps, errors = project.review(nodes.concat_replies(read_all(reload, "plan", pids)))
   if errors[1] then refuse("%s", text.line(errors[1])) end
+  refuse_removed_files(readings, steps, outdated)
   plans.add_steps(reload.plan, steps, outdated)
   return steps
 end

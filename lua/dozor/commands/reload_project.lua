@@ -65,6 +65,7 @@ local M = {}
 ---@field outdated table[] supervisors that must restart, in the form of inspect/outdated.lua
 ---@field started_since? table[]
 ---@field changed_specs table<string, string> by name, the file that is the reason
+---@field removed? table<string, string> see runtime/code.lua
 ---@field config? dozor.commands.NewConfig
 ---@field targets dozor.commands.Target[] those of the new config, in its order, and then the others
 ---@field steps { step: dozor.commands.Step, target: dozor.commands.Target }[]
@@ -348,6 +349,9 @@ function M.read(reading, is_one_behavior)
   end
 
   if not is_one_behavior then
+    -- Any spec may name a file that has gone since the last reload, so the check then covers all of them.
+    p.removed = report.removed
+    if not reload_config.is_same(p.removed, settings.get "removed_behaviors" or {}) then unchanged = {} end
     local ok, config = pcall(reload_config.read, unchanged) ---@type boolean, any
     p.errors, p.config = ok and {} or util.words(message_of(config), "[^\n]+"), ok and config or nil
     if not ok then return p end
@@ -640,6 +644,7 @@ function M.commit(p)
     end
   end
   publish(p)
+  if p.removed then settings.set("removed_behaviors", p.removed) end
   if p.config then reload_config.commit(p.config) end
 end
 

@@ -29,7 +29,9 @@ local function wanted_revisions(reading)
       revisions[key], files[key] = revision.number, revision.reason
     end
   end
-  for name, file in pairs(reading and not reading.taken and reading.report.behaviors or {}) do
+  if not reading or reading.taken then return revisions, files end
+
+  for name, file in pairs(util.merge(util.merge({}, reading.report.behaviors), reading.report.removed)) do
     revisions[name], files[name] = NO_REVISION, file
   end
   return revisions, files

@@ -21,6 +21,7 @@ local M = {}
 ---@field also_changed string[] other changed files that the one behaviour needs, if only that is read
 ---@field modules { name: string, file: string, reason: string }[] those that are loaded again
 ---@field behaviors table<string, string> those that are loaded again, and the file that is the reason
+---@field removed table<string, string> the loaded behaviours whose files are gone, and those files
 ---@field specs string[] the specs and functions among `behaviors`, or among those of an unfinished reload
 ---@field workflows string[] the workflows whose unfinished runs get other code
 ---@field obstacles { subject: string, message: string }[] the changes that need a restart of the node
@@ -212,6 +213,7 @@ local function compare_files(reading, only)
   local report, only_file = reading.report, only and paths[only] and sources.file_of(paths[only])
   for _, key in ipairs(util.sorted_keys(paths)) do
     local file = file_at(reading, key, paths[key])
+    if not (file.source or only or sources.module_of(key)) then report.removed[key] = file.name end
     if file.is_changed and (not only or file.name == only_file) then
       if not util.contains(report.changed, file.name) then table.insert(report.changed, file.name) end
       if file.is_external then add_obstacle(report, file.name, "is outside the project, and has changed") end
@@ -327,7 +329,7 @@ end
 ---@param only? string a behaviour; the changes of other files are then not taken
 ---@return dozor.runtime.Reading
 function M.read(only)
-  local report = { digests = {}, behaviors = {} }
+  local report = { digests = {}, behaviors = {}, removed = {} }
   for _, list in ipairs { "errors", "changed", "also_changed", "modules", "specs", "workflows" } do
     report[list] = {}
   end

@@ -414,6 +414,21 @@ a_removed_file_is_refused_while_something_uses_it() {
   reload
 }
 
+a_shared_supervisor_changes_its_kind_by_two_reloads() {
+  local tree="shared_supervisors = { { name = 'sh', strategy = 'rest_for_one', children = { step 'x' } } }"
+  begin
+  config "shared_supervisors = { sup('sh', step 'x') }"
+  up "started x"
+  config "$tree"
+  refuses "supervisor sh cannot change from children that fail over one by one (one_for_one) to a tree"
+  expect err "remove it from the config, reload, add it back"
+  config ""
+  reload
+  config "$tree"
+  reload
+  history_is "started x stopped x started x"
+}
+
 run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   the_config_is_evaluated_in_the_environment_and_directory_of_the_start \
   a_value_that_differs_at_each_evaluation_keeps_its_running_value \
@@ -431,4 +446,5 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   a_supervisor_that_no_longer_waits_is_started_by_the_reload \
   nodes_are_added_to_the_list_and_removed_from_it \
   a_script_keeps_its_specs_but_its_children_get_new_code \
-  a_removed_file_is_refused_while_something_uses_it
+  a_removed_file_is_refused_while_something_uses_it \
+  a_shared_supervisor_changes_its_kind_by_two_reloads

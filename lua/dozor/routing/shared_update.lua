@@ -25,6 +25,10 @@ local M = {}
 local WATCH_MS = 500
 local PEERS_MS = 1000 -- how long an added supervisor waits for the other nodes to add it too
 local IS_STRATEGY = util.set_of { "one_for_one", "simple_one_for_one", "one_for_all", "rest_for_one" }
+local KINDS = {
+  units = "children that fail over one by one (one_for_one)",
+  tree = "a tree that fails over as a whole (rest_for_one, one_for_all or auto_shutdown)",
+}
 local IS_GONE = util.set_of { "supervisor_not_found", "noproc", "call_failed" }
 
 ---@class dozor.routing.SharedUpdateOptions
@@ -61,11 +65,11 @@ local function new_job(name, options)
   job.spec = shared_supervisor.prepare(options.spec, options.spec_name)
   local strategy = job.spec.strategy or "one_for_one" -- the local supervisor reports an unknown one
   if IS_STRATEGY[strategy] and shared_supervisor.kind_of(job.spec) ~= own.kind then
-    invalid(
-      strategy == "one_for_one" and job.spec.auto_shutdown and "auto_shutdown" or "strategy",
-      "an update cannot change between children that fail over one by one and a tree that fails over as a "
-        .. "whole; stop the supervisor, and start it again"
-    )
+    local field = strategy == "one_for_one" and job.spec.auto_shutdown and "auto_shutdown" or "strategy"
+    local kinds = own.kind == "tree" and { KINDS.tree, KINDS.units } or { KINDS.units, KINDS.tree }
+    local text = "the shared supervisor %s cannot change from %s to %s while it runs; remove it from the "
+      .. "config, reload, add it back, and reload again (in a script, stop it and call start_shared)"
+    invalid(field, text:format(name, unpack(kinds)))
   end
   shared_supervisor.check_spec(options.spec)
   return job

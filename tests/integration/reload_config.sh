@@ -429,6 +429,17 @@ a_shared_supervisor_changes_its_kind_by_two_reloads() {
   history_is "started x stopped x started x"
 }
 
+the_plan_names_a_changed_behaviour_that_no_child_runs() {
+  begin
+  write behaviors/handler.lua <<<'return { init = function() return {} end, handle_call = function() end }'
+  config "supervisors = { sup('s', step 's', { id = 'web', behavior = 'tcp_server', args = { { host = '127.0.0.1', port = $((port + 2)), behavior = 'handler' } } }) }"
+  up "started s"
+  sed -i '$a -- a newer version' "$work"/behaviors/{handler,step}.lua
+  reload
+  expect out "note: no child runs handler now, so the reload cannot try its init"
+  ! says out "no child runs step" || fail "a behaviour that restarts has the note"
+}
+
 run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   the_config_is_evaluated_in_the_environment_and_directory_of_the_start \
   a_value_that_differs_at_each_evaluation_keeps_its_running_value \
@@ -447,4 +458,5 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   nodes_are_added_to_the_list_and_removed_from_it \
   a_script_keeps_its_specs_but_its_children_get_new_code \
   a_removed_file_is_refused_while_something_uses_it \
-  a_shared_supervisor_changes_its_kind_by_two_reloads
+  a_shared_supervisor_changes_its_kind_by_two_reloads \
+  the_plan_names_a_changed_behaviour_that_no_child_runs

@@ -272,6 +272,26 @@ local function refuse_removed_files(readings, steps, outdated)
   end
 end
 
+--- Notes each behaviour that is loaded again, but whose `init` the reload does not run.
+local function note_untried(plan, readings, steps)
+  local is_done = {}
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      local starts = change.action == "start" or change.action == "restart"
+      if starts and change.behavior then is_done[change.behavior] = true end
+    end
+  end
+  for _, reply in ipairs(readings) do
+    local report = reply.value.code
+    for _, name in ipairs(util.sorted_keys(report.behaviors)) do
+      if not is_done[name] and not util.contains(report.specs, name) then
+        table.insert(plan.notes, ("no child runs %s now, so the reload cannot try its init"):format(name))
+      end
+      is_done[name] = true
+    end
+  end
+end
+
 --- Completes the plan, and returns the steps of all nodes in their order.
 local function make_plan(reload, readings)
   for _, reply in ipairs(readings) do
@@ -284,6 +304,7 @@ local function make_plan(reload, readings)
   if errors[1] then refuse("%s", text.line(errors[1])) end
   refuse_removed_files(readings, steps, outdated)
   plans.add_steps(reload.plan, steps, outdated)
+  if not reload.only then note_untried(reload.plan, readings, steps) end
   return steps
 end
 

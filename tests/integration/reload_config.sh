@@ -440,6 +440,30 @@ the_plan_names_a_changed_behaviour_that_no_child_runs() {
   ! says out "no child runs step" || fail "a behaviour that restarts has the note"
 }
 
+the_plan_shows_added_and_removed_nodes() {
+  local c
+  begin
+  c="c@127.0.0.1:$((port + 2))"
+  config "" "" ""
+  up
+  wait_until eval "is_healthy && says status '2 of 2'" || fail "the nodes have not met"
+  config "" "" "host = { workers = 3 }"
+  sed -i "s/:$((port + 1))/:$((port + 3))/" "$work/cluster.lua"
+  refuses "! b.host.workers"
+  ! grep -v '^! b\.' "$work/out.log" || fail "a new port is more than an obstacle"
+
+  config "" "" "" "{ id = c }"
+  reload 0 --dry-run --json
+  for field in '"outcome":"planned"' '"action":"add"' '"down":[]'; do expect out "$field"; done
+  reload
+  expect out "+ $c"
+  config "" "" ""
+  reload
+  expect out "- $c"
+  ! grep -E "is down|nothing has changed" "$work/out.log" || fail "the plan contradicts itself"
+  reloads_nothing
+}
+
 run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   the_config_is_evaluated_in_the_environment_and_directory_of_the_start \
   a_value_that_differs_at_each_evaluation_keeps_its_running_value \
@@ -459,4 +483,5 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   a_script_keeps_its_specs_but_its_children_get_new_code \
   a_removed_file_is_refused_while_something_uses_it \
   a_shared_supervisor_changes_its_kind_by_two_reloads \
-  the_plan_names_a_changed_behaviour_that_no_child_runs
+  the_plan_names_a_changed_behaviour_that_no_child_runs \
+  the_plan_shows_added_and_removed_nodes

@@ -243,8 +243,16 @@ local function strands_workflows(reload, readings, steps)
   return true
 end
 
---- Names the nodes that are lost, and those of the config that are not in the cluster.
-local function add_down_nodes(reload, readings)
+--- Names the nodes that the config adds or removes, and then the other ones that are lost or have not joined.
+local function add_nodes(reload, readings)
+  local changed = {}
+  for _, change in ipairs(nodes.concat_replies(readings, "node_changes")) do
+    if change.is_renamed or not changed[change.node] then changed[change.node] = change end
+  end
+  for _, change in ipairs(util.sorted_values(changed, "node")) do
+    if not change.is_renamed then table.insert(reload.plan.nodes, change) end
+  end
+
   local is_down = util.set_of(nodes.concat_replies(readings, "listed_nodes"))
   for _, loss in ipairs(nodes.query_one("lost_nodes", nil, core.node())) do
     if not loss.is_replaced then is_down[loss.node] = true end
@@ -253,8 +261,10 @@ local function add_down_nodes(reload, readings)
     is_down[member.node] = nil
   end
   for _, node in ipairs(util.sorted_keys(is_down)) do
-    table.insert(reload.plan.down, node)
-    table.insert(reload.plan.notes, text.short(node) .. " is down, and misses this reload")
+    if not changed[node] then
+      table.insert(reload.plan.down, node)
+      table.insert(reload.plan.notes, text.short(node) .. " is down, and misses this reload")
+    end
   end
 end
 
@@ -297,7 +307,7 @@ local function make_plan(reload, readings)
   for _, reply in ipairs(readings) do
     plans.add_reading(reload.plan, reply.value)
   end
-  add_down_nodes(reload, readings)
+  add_nodes(reload, readings)
 
   local pids, outdated = outdated_of(read_all(reload, "outdated", "plan"))
   local steps, errors = project.review(nodes.concat_replies(read_all(reload, "plan", pids)))
@@ -483,7 +493,7 @@ local function run(reload)
   end
   if not client.options.force and strands_workflows(reload, readings, steps) then return 1 end
 
-  if #steps == 0 and #plan.files == 0 and #plan.modules == 0 then
+  if #steps == 0 and #plan.files == 0 and #plan.modules == 0 and #plan.nodes == 0 then
     if not client.options["dry-run"] then
       read_all(reload, "commit") -- the config's file may have changed in a way that affects no supervisor
       read_all(reload, "settle")

@@ -38,7 +38,7 @@ local M = {}
 ---@field expect_nodes? integer if that option follows the list
 ---@field entries dozor.routing.ConfiguredSupervisor[] this node's, with provisional keys
 ---@field obstacles dozor.commands.Remark[]
----@field notes dozor.commands.Remark[]
+---@field node_changes { action: "add"|"remove", node: string, is_renamed: true? }[]
 
 ---@alias dozor.commands.Remark { subject: string, text: string }
 
@@ -218,19 +218,20 @@ local function running_config(origin)
   return config, start.index
 end
 
----@param new dozor.commands.NewConfig
-local function add_notes(new)
-  local old = expected_nodes.listed()
-  local function note(ids, others, format)
-    for _, id in ipairs(ids) do
-      local name = text.short(id)
+--- Returns the nodes that the new list adds and removes. This node's change of its id is an obstacle instead.
+local function node_changes(ids, own_id, new_id)
+  local changes, old = {}, expected_nodes.listed()
+  local function add(action, from, others)
+    for _, id in ipairs(from) do
+      local is_renamed = new_id ~= own_id and (id == own_id or id == new_id) or nil
       if not util.contains(others, id) then
-        table.insert(new.notes, { subject = name, text = format:format(text.quoted(name), start.path) })
+        table.insert(changes, { action = action, node = id, is_renamed = is_renamed })
       end
     end
   end
-  note(new.nodes, old, "is added to the nodes; unless it is running, start it with dozor up --node %s %s")
-  note(old, new.nodes, "is removed from the nodes; if it is running, drain it and stop it")
+  add("add", ids, old)
+  add("remove", old, ids)
+  return changes
 end
 
 --- Returns the entries of a node that the config no longer lists. It keeps its own supervisors.
@@ -264,7 +265,7 @@ function M.read(unchanged)
 
   local index = index_in(value, own.id)
   local new = { value = value, index = index, file = file, digest = digest }
-  new.nodes, new.obstacles, new.notes = {}, {}, {}
+  new.nodes, new.obstacles = {}, {}
   for i, node in ipairs(value.nodes) do
     new.nodes[i] = node.id
   end
@@ -273,14 +274,19 @@ function M.read(unchanged)
       or fixed_settings(origin.config, own, origin)["host.expect_nodes"]
     new.expect_nodes = not is_set and (#new.nodes > 1 and #new.nodes or 0) or nil
   end
-  add_notes(new)
 
   local node = value.nodes[index] or own
+  new.node_changes = node_changes(new.nodes, own.id, node.id)
   add_obstacles(
     new.obstacles,
     fixed_settings(origin.config, own, origin),
     fixed_settings(value, node, origin)
   )
+  for _, obstacle in ipairs(new.obstacles) do
+    local option = obstacle.subject:match "^host%.(.*)"
+    local is_own = option and ((own.host or {})[option] ~= nil or (node.host or {})[option] ~= nil)
+    if is_own then obstacle.subject = text.short(core.node()) .. "." .. obstacle.subject end
+  end
   local moves_supervisors = next(running.supervisors or {}) and next(value.supervisors or {})
   if moves_supervisors and (index == 1) ~= (old_index == 1) then
     local change = "%s -> %s, and the first node runs the config's supervisors"

@@ -80,6 +80,7 @@ function handle.read(reload)
     obstacles = read.obstacles,
     notes = read.notes,
     listed_nodes = read.nodes,
+    node_changes = read.config and read.config.node_changes or {},
   }
 end
 

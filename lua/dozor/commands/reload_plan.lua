@@ -18,6 +18,7 @@ local KEEP_THEIR_CODE = "scripts, open connections, temporary children and unsup
 ---@field changes table[]
 ---@field files string[]
 ---@field modules string[]
+---@field nodes { action: "add"|"remove", node: string }[]
 ---@field obstacles { subject: string, message: string }[]
 ---@field notes string[]
 ---@field down string[]
@@ -26,7 +27,7 @@ local KEEP_THEIR_CODE = "scripts, open connections, temporary children and unsup
 ---@return dozor.commands.Plan
 function M.new()
   local plan = { is_reversible = true } ---@type table<string, any>
-  for _, name in ipairs { "changes", "files", "modules", "obstacles", "notes", "down" } do
+  for _, name in ipairs { "changes", "files", "modules", "nodes", "obstacles", "notes", "down" } do
     plan[name] = json.list {}
   end
   return plan
@@ -204,6 +205,13 @@ function M.text(plan)
   end
   for _, file in ipairs(plan.files) do
     if not is_module[file] then rows[#rows + 1] = { "~ " .. file, "is loaded again" } end
+  end
+  for _, change in ipairs(plan.nodes) do
+    local start = "unless it is running, start it with dozor up --node "
+      .. text.short(change.node)
+      .. " CONFIG"
+    rows[#rows + 1] = change.action == "add" and { "+ " .. change.node, "is added to the nodes; " .. start }
+      or { "- " .. change.node, "is removed from the nodes; if it is running, drain it and stop it" }
   end
   for _, obstacle in ipairs(plan.obstacles) do
     rows[#rows + 1] = { "! " .. obstacle.subject, obstacle.message }

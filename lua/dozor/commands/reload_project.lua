@@ -357,7 +357,7 @@ function M.read(reading, is_one_behavior)
     if not ok then return p end
   end
   if p.config then
-    p.obstacles, p.notes, p.nodes = p.config.obstacles, p.config.notes, p.config.nodes
+    p.obstacles, p.nodes = p.config.obstacles, p.config.nodes
     p.digests[p.config.file] = p.config.digest
   end
 

@@ -356,7 +356,8 @@ nodes_are_added_to_the_list_and_removed_from_it() {
 
   config "supervisors = { sup('s', step 's'), $(pinned b p) }" "" "supervisors = { { 'one', 'own' } }"
   reload
-  expect out "pending"
+  expect out "will be pending"
+  expect out ": 1 child pending"
   run 1 "$dozor" status
   expect out "1 of 2 nodes"
   start b "$dozor" up --node b "$work/cluster.lua"
@@ -464,6 +465,21 @@ the_plan_shows_added_and_removed_nodes() {
   reloads_nothing
 }
 
+a_refusal_is_short_and_says_what_to_run() {
+  begin
+  config "supervisors = { sup('s', step 's') }"
+  up "started s"
+  for word in cluster.lua lib.fees; do
+    reload 2 "$word"
+    expect err "run plain \`dozor reload\`"
+  done
+  cp "$work/behaviors/step.lua" "$work/step.good"
+  sed -i '1i require "lib.fess"' "$work/behaviors/step.lua"
+  reload 2
+  mv "$work/step.good" "$work/behaviors/step.lua"
+  grep -q "step.lua:1: module 'lib.fess' not found$" "$work/err.log" || fail "the error lists the search paths"
+}
+
 run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   the_config_is_evaluated_in_the_environment_and_directory_of_the_start \
   a_value_that_differs_at_each_evaluation_keeps_its_running_value \
@@ -484,4 +500,5 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   a_removed_file_is_refused_while_something_uses_it \
   a_shared_supervisor_changes_its_kind_by_two_reloads \
   the_plan_names_a_changed_behaviour_that_no_child_runs \
-  the_plan_shows_added_and_removed_nodes
+  the_plan_shows_added_and_removed_nodes \
+  a_refusal_is_short_and_says_what_to_run

@@ -45,7 +45,13 @@ local INTERRUPTED = { message = "the reload was interrupted" }
 
 local function refuse(template, ...) serve.refuse("nothing was changed; " .. template, ...) end
 
-local function refuse_on(node, err) refuse("on %s: %s", text.short(node), text.line(text.reason(err))) end
+--- Returns an error as one line, without the paths that a failed `require` has searched.
+local function line_of(err)
+  local line = text.line(text.reason(err))
+  return (line:gsub("(module '[^']*' not found):.*", "%1"))
+end
+
+local function refuse_on(node, err) refuse("on %s: %s", text.short(node), line_of(err)) end
 
 --- Starts the nodes' processes in the order of their ids, so that exactly one of two reloads gets all locks.
 local function start_members(reload)
@@ -311,7 +317,7 @@ local function make_plan(reload, readings)
 
   local pids, outdated = outdated_of(read_all(reload, "outdated", "plan"))
   local steps, errors = project.review(nodes.concat_replies(read_all(reload, "plan", pids)))
-  if errors[1] then refuse("%s", text.line(errors[1])) end
+  if errors[1] then refuse("%s", line_of(errors[1])) end
   refuse_removed_files(readings, steps, outdated)
   plans.add_steps(reload.plan, steps, outdated)
   if not reload.only then note_untried(reload.plan, readings, steps) end

@@ -61,7 +61,8 @@ local handle = {}
 
 function handle.read(reload)
   if reload.only and not behaviors.has(reload.only) then
-    local form = "there is no behaviour '%s'; use the file name without its directory and .lua%s"
+    local form = "there is no behaviour '%s'; use the file name without its directory and .lua, "
+      .. "or run plain `dozor reload` for a config or a module%s"
     error(form:format(reload.only, behaviors.hint(reload.only)), 0)
   end
 

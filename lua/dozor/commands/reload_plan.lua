@@ -229,14 +229,18 @@ end
 ---@return table<string, integer>
 ---@return string
 function M.totals(plan)
-  local counts, parts = { start = 0, restart = 0, stop = 0, apply = 0 }, {}
+  local counts, parts = { start = 0, restart = 0, stop = 0, apply = 0, pending = 0 }, {}
   for _, change in ipairs(plan.changes) do
     local is_child = change.path:find("/", 1, true)
-    if is_child then counts[change.action] = counts[change.action] + 1 end
+    local kind = change.pending and "pending" or change.action
+    if is_child then counts[kind] = counts[kind] + 1 end
   end
   for _, kind in ipairs { { "start", "started" }, { "restart", "restarted" }, { "stop", "stopped" } } do
     local count = counts[kind[1]]
     if count > 0 then parts[#parts + 1] = text.plural(count, "child", "children") .. " " .. kind[2] end
+  end
+  if counts.pending > 0 then
+    parts[#parts + 1] = text.plural(counts.pending, "child", "children") .. " pending"
   end
   return counts, #parts > 0 and table.concat(parts, ", ") or "no children were restarted"
 end

@@ -370,7 +370,7 @@ Calls a process, waking it if it is sleeping. MESSAGE is a Lua value: `read`, '{
     help = [[
 Every node reads its config, specs, behaviours and modules again. The command prints what has changed, and
 restarts only the children that this affects. With BEHAVIOR, it loads only that file, and is refused if a
-module that the file needs has changed too.
+module that the file needs has changed too. If only that module has changed, the exit code is 1.
 
 Nothing changes, and the exit code is 2, if a node finds an error, does not respond or has another version
 of a file, or if a change needs a rolling restart (`!` in the plan). If a child fails to start, or at Ctrl-C,

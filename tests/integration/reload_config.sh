@@ -65,6 +65,10 @@ entries_are_matched_by_name_then_by_spec_then_by_position() {
   reload 0 --dry-run
   expect out "+ new/new"
   expect out "- old/old"
+  expect out "~ one/x"
+  expect out "- supervisors[3]/q"
+  reload 0 --dry-run --json
+  expect out '"path":"sup_'
   reload
   history_is "started n started o started p started q started old started new stopped o started o2 stopped q started r stopped old"
   reloads_nothing

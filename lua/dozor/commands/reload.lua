@@ -37,6 +37,7 @@ local INTERRUPTED = { message = "the reload was interrupted" }
 ---@field only? string the behaviour, if one is given
 ---@field phase "reading"|"applying"|"interrupted"|"ending" until "applying", nothing has changed
 ---@field plan dozor.commands.Plan|{ outcome: string }
+---@field labels table<string, string> the names of unnamed supervisors in the text, by path
 ---@field members dozor.commands.Member[]
 ---@field number integer of the last request
 ---@field activity? string what a terminal is told during a long wait
@@ -316,7 +317,11 @@ local function make_plan(reload, readings)
   add_nodes(reload, readings)
 
   local pids, outdated = outdated_of(read_all(reload, "outdated", "plan"))
-  local steps, errors = project.review(nodes.concat_replies(read_all(reload, "plan", pids)))
+  local all_steps = nodes.concat_replies(read_all(reload, "plan", pids))
+  for _, step in ipairs(all_steps) do
+    reload.labels[step.path] = step.label
+  end
+  local steps, errors = project.review(all_steps)
   if errors[1] then refuse("%s", line_of(errors[1])) end
   refuse_removed_files(readings, steps, outdated)
   plans.add_steps(reload.plan, steps, outdated)
@@ -492,7 +497,7 @@ local function run(reload)
   refuse_different_files(readings)
 
   local steps = make_plan(reload, readings)
-  client.out(plans.text(plan))
+  client.out(plans.text(plan, reload.labels))
   if plan.obstacles[1] then refuse "the changes that are marked with ! need a restart of the nodes" end
   for _, change in ipairs(reload.only and plan.changes or {}) do
     if change.pending then refuse("%s could not be restarted: %s", change.path, change.pending) end
@@ -529,7 +534,7 @@ end
 function M.reload(client)
   local command, plan = process.self(), util.merge(plans.new(), { outcome = "refused" })
   local reload = { only = client.words[1], phase = "reading", plan = plan, members = {}, number = 0 }
-  reload.client = printing_through(command, client)
+  reload.client, reload.labels = printing_through(command, client), {}
   client.json_fields = plan
 
   ---@type boolean, any

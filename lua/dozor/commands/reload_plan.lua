@@ -178,7 +178,7 @@ local function group(changes)
   return lines
 end
 
-local function row_of(line)
+local function row_of(line, labels)
   local change, siblings = line.change, line.siblings
   local parts = causes_of(change)
   parts[#parts + 1] = effect_of(change, line.count, #siblings > 0)
@@ -188,16 +188,18 @@ local function row_of(line)
     parts[#parts + 1] = "also restarts " .. (named or text.plural(#siblings, "sibling"))
   end
   local path = line.count > 1 and line.all or change.path
+  path = path:gsub("^[^/]+", labels)
   return { SIGNS[change.action] .. " " .. path, table.concat(parts, "; ") }
 end
 
 --- Returns the plan as lines of text, which are none if nothing has changed.
 ---@param plan dozor.commands.Plan
+---@param labels table<string, string> replace the paths of root supervisors
 ---@return string
-function M.text(plan)
+function M.text(plan, labels)
   local rows = {}
   for i, line in ipairs(group(plan.changes)) do
-    rows[i] = row_of(line)
+    rows[i] = row_of(line, labels)
   end
   local is_module = util.set_of(plan.modules)
   for _, file in ipairs(plan.modules) do

@@ -49,6 +49,7 @@ local M = {}
 ---@field order integer the steps of all nodes that have the same order run together
 ---@field path string
 ---@field field? string
+---@field label? string for the text of the plan: the path that an unnamed supervisor had when it was added
 ---@field is_shared? boolean
 ---@field is_nested? boolean
 ---@field state? "waiting"|"ended" the supervisor does not run, and only its entry changes
@@ -456,6 +457,7 @@ function M.plan(p, outdated)
     local step =
       { action = "update", changes = {}, is_shared = target.is_shared, is_nested = target.is_nested }
     step.field, step.path = entry.field, path_of(target)
+    step.label = entry.field and not paths.is_named(step.path) and (spec_name_of(entry) or entry.field) or nil
     step.order = rank * RANK + counts[rank] * POSITION
     if rank == RANKS.removed then step.order = (rank - RANKS[entry.list]) * RANK - counts[rank] end
 

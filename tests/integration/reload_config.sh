@@ -484,6 +484,20 @@ a_refusal_is_short_and_says_what_to_run() {
   grep -q "step.lua:1: module 'lib.fess' not found$" "$work/err.log" || fail "the error lists the search paths"
 }
 
+the_error_of_a_shared_update_names_no_internal_process() {
+  begin
+  write main.lua <<'LUA'
+local dozor = require "dozor"
+local function spec(label) return { name = "sh", children = { { id = "x", behavior = "step", args = { label } } } } end
+dozor.supervisor.start_shared(spec "x")
+print("result:", pcall(dozor.supervisor.update, "sh", spec "bad"))
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run --log-level off "$work/main.lua"
+  expect out child_start_failed
+  ! says out '$coordinator' || fail "the error names the coordinator"
+}
+
 run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   the_config_is_evaluated_in_the_environment_and_directory_of_the_start \
   a_value_that_differs_at_each_evaluation_keeps_its_running_value \
@@ -505,4 +519,5 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   a_shared_supervisor_changes_its_kind_by_two_reloads \
   the_plan_names_a_changed_behaviour_that_no_child_runs \
   the_plan_shows_added_and_removed_nodes \
-  a_refusal_is_short_and_says_what_to_run
+  a_refusal_is_short_and_says_what_to_run \
+  the_error_of_a_shared_update_names_no_internal_process

@@ -182,8 +182,11 @@ local function in_turn(job, fn)
     process.reply(call.from, true)
   end)
   process.call(assert(updater), true, "infinity")
-  if not ok then error(result, 0) end
-  return result
+  if ok then return result end
+
+  -- The caller has sent nothing to the coordinator, so the error must not name it.
+  if type(result) == "table" and result.dest == coordinator.NAME then result.dest = nil end
+  error(result, 0)
 end
 
 local function make_changes(job)

@@ -204,7 +204,7 @@ static bool has_old_fields(const struct plan *p, const struct sup_child *c, cons
 static bool takes_spec(const struct plan *p)
 {
     const struct sup_update *u = &p->s->update;
-    return u->has_spec && (p->to->child_template == NULL || (u->reload != 0 && !u->keeps_templates));
+    return u->has_spec && (p->to->child_template == NULL || (u->reload != 0 && !u->is_public));
 }
 
 static bool must_move(const struct plan *p, const struct sup_child *c, const struct child_spec *next)

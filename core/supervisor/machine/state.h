@@ -322,7 +322,7 @@ struct sup_update {
     size_t outdated_count;
     uint64_t reload; /* a digest of the reload's id, or 0 */
     uint64_t watch_ms;
-    bool has_spec, is_internal, is_nested, is_dry_run, is_undo, keeps_templates;
+    bool has_spec, is_internal, is_nested, is_dry_run, is_undo, is_public;
 
     /* The operation. */
     enum update_step step;

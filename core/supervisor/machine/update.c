@@ -335,7 +335,7 @@ static bool ask_nested(struct sup *s, struct sup_child *c)
     build_kbool(&b, "dry_run", u->step == UPDATE_PLAN);
     build_kbool(&b, "confirm", confirms);
     build_kbool(&b, "undo", u->is_undo);
-    build_kbool(&b, "keeps_templates", u->keeps_templates);
+    build_kbool(&b, "is_public", u->is_public);
     build_kint(&b, "watch_ms", u->start_count == 0 ? (int64_t)u->watch_ms : 0);
     copy_field(&b, &u->request, "reload", true);
     copy_field(&b, &u->request, "outdated", !confirms && u->outdated_count > 0);
@@ -472,7 +472,7 @@ static bool confirm_step(struct sup *s)
         return true;
 
     /* A reload undoes its failure itself, after every node has returned to the old code. */
-    bool rolls_back = has_failed(s) && u->reload == 0;
+    bool rolls_back = has_failed(s) && (u->reload == 0 || u->is_public);
     stop_watching(s);
     if (u->to == NULL) {
         finish(s);
@@ -549,7 +549,7 @@ static void read_request(struct sup *s, struct sup_entry *e)
     u->is_nested = read_field_is_true(term, len, "is_nested");
     u->is_dry_run = read_field_is_true(term, len, "dry_run");
     u->is_undo = read_field_is_true(term, len, "undo");
-    u->keeps_templates = read_field_is_true(term, len, "keeps_templates");
+    u->is_public = read_field_is_true(term, len, "is_public");
     u->reload = find_value(&u->request, "reload", &reload)
                     ? digest_of(reload.at, (size_t)(reload.end - reload.at))
                     : 0;

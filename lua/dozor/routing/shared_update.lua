@@ -43,7 +43,7 @@ local IS_GONE = util.set_of { "supervisor_not_found", "noproc", "call_failed" }
 ---@field kind "units"|"tree"
 ---@field supervisor dozor.Pid the local supervisor
 ---@field owner dozor.Pid the process that may undo the update
----@field keeps_templates? boolean the running children of a changed template stay, as outside a reload
+---@field is_public? boolean the update is `supervisor.update`, and not part of a reload
 ---@field spec? table prepared
 ---@field outdated? dozor.Pid[]
 ---@field watch_ms? number
@@ -75,11 +75,9 @@ local function new_job(name, options)
   return job
 end
 
---- Sends a request to a supervisor, which keeps its old spec for an undo by the job's owner. With the option
---- `rolls_back`, it handles a failure itself instead.
+--- Sends a request to a supervisor, which keeps its old spec for an undo by the job's owner.
 local function send(job, sup, options)
-  options.reload = not options.rolls_back and job.owner or nil
-  options.keeps_templates = job.keeps_templates
+  options.reload, options.is_public = job.owner, job.is_public
   options.outdated, options.watch_ms = job.outdated, job.watch_ms
   return update.request(sup, options)
 end
@@ -194,11 +192,8 @@ local function make_changes(job)
   -- A supervisor that was starting meanwhile has the old spec, and is listed only once it runs.
   if coordinator.call("await_supervisors", job.name) then nested = take(job) end
   apply(job, {})
-
-  -- Nothing can fail after the last one, so outside a reload it needs no undo. Its own rollback is better,
-  -- because it comes before the crashed child's siblings are restarted.
-  for i, unit in ipairs(nested) do
-    update_nested(job, unit.id, unit.pid, { rolls_back = job.keeps_templates and i == #nested })
+  for _, unit in ipairs(nested) do
+    update_nested(job, unit.id, unit.pid, {})
   end
 end
 
@@ -222,7 +217,7 @@ end
 ---@param spec_name? string the name under which the spec is registered
 function M.run(name, spec, spec_name)
   local job, own_path = new_job(name, { spec = spec, spec_name = spec_name }), core.own_path()
-  job.keeps_templates = true
+  job.is_public = true
   in_turn(job, function()
     job.owner = core.self()
     for _, planned in ipairs(plan(job)) do

@@ -16,7 +16,7 @@ local M = {}
 ---@field watch_ms? integer how long after the last start a crash fails the update; default 500
 ---@field reload? any identifies a reload; true stands for the calling process. The children of a changed
 ---   template then restart too, and a failure is not rolled back, but left to `undo`.
----@field keeps_templates? boolean with `reload`: the children of a changed template do not restart
+---@field is_public? boolean with `reload`: acts as without it, but keeps the old spec for `undo`
 ---@field undo? boolean returns to the spec from before that reload, if the reload has changed it
 
 ---@class dozor.runtime.Change

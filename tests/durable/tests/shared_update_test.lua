@@ -268,6 +268,16 @@ test("a failure in one nested supervisor returns the others to their old specs, 
   test.equal(starts, { a = { 2, 1 }, c = { "bad", 1 } })
 end)
 
+test("the rollback of a tree counts no crash, and fails no call to a removed child", function()
+  test.expect_crash "a planned failure"
+  local function spec(...) return { name = "top", strategy = "rest_for_one", restart_intensity = { max_restarts = 0 }, children = { ... } } end
+  start(spec(kid "a", kid "x", kid "b"))
+  local a, finish = ask("a").pid, keep_calling "x"
+  test.raises("child_start_failed", run_on, ask("a").node, "supervisor.update", "top", spec(kid "a", kid("b", "crashing")))
+  finish()
+  test.equal({ starts, ask("a").pid }, { { x = { 1 }, b = { "crashing", 1 } }, a })
+end)
+
 test("a nested supervisor that is starting gets the new spec too", function()
   local function spec(version)
     local children = { kid("first", "slow"), kid("a", version) }

@@ -145,7 +145,7 @@ static void only_a_reload_restarts_the_children_of_a_changed_template(void **sta
     EXPECT(w, ROOMS("2"), "apply * args; ");
     expect_plan(w, "spec = " ROOMS("2") ", reload = 1, dry_run = true,", "",
                 "apply * args; restart child_1 old_template; ");
-    expect_plan(w, "spec = " ROOMS("2") ", reload = 1, keeps_templates = true, dry_run = true,", "",
+    expect_plan(w, "spec = " ROOMS("2") ", reload = 1, is_public = true, dry_run = true,", "",
                 "apply * args; ");
     world_delete(w);
 }

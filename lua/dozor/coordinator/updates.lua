@@ -20,6 +20,7 @@ local shared_specs = require "dozor.routing.shared_specs"
 local spawn = require "dozor.runtime.spawn"
 local tasks = require "dozor.coordinator.tasks"
 local units = require "dozor.coordinator.units"
+local update = require "dozor.runtime.update"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -225,6 +226,7 @@ end
 ---@field is_undo? boolean go on after a failure
 ---@field watcher dozor.Pid
 ---@field watch_ms number
+---@field started { id: string|false, pid: dozor.Pid }[]
 ---@field started_at? number the time of the last start
 ---@field failure? dozor.Error the first one
 ---@field has_failed table a condition
@@ -267,7 +269,18 @@ end
 
 local function watch(run, id, pid)
   run.started_at = core.now()
-  process.send(run.watcher, { id = id, pid = pid })
+  table.insert(run.started, { id = id, pid = pid })
+  process.send(run.watcher, run.started[#run.started])
+end
+
+--- Asks the started children that are supervisors whether a child of theirs has crashed.
+local function confirm_started(run)
+  tasks.each(run.started, function(child)
+    local is_known, info = pcall(process.info, child.pid)
+    if run.failure or not (is_known and info and info.supervisor) then return end
+    local ok, err = pcall(update.request, child.pid, { confirm = true })
+    if not ok and code_of(err) == "child_start_failed" then note_failure(run, child.id, err) end
+  end, AT_ONCE)
 end
 
 --- Waits until a child has failed, or the last start is `watch_ms` old.
@@ -405,7 +418,7 @@ function M.apply(job)
     share.due[id] = "start"
   end
 
-  local run = { share = share, is_undo = job.is_undo, watch_ms = job.watch_ms, has_failed = {} }
+  local run = { share = share, is_undo = job.is_undo, watch_ms = job.watch_ms, started = {}, has_failed = {} }
   run.watcher = spawn.hidden(function() watch_children(run) end)
   release_failed(share)
   remove_due(run)
@@ -419,6 +432,7 @@ function M.apply(job)
   if job.is_undo or not run.failure then retry_down(registration, failed) end
 
   await_watch(run)
+  confirm_started(run)
   process.send(run.watcher, "stop")
   if job.is_undo then release_failed(share) end
   if share.failed[1] then hold_failed(share, job.owner) end

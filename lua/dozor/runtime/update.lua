@@ -17,6 +17,7 @@ local M = {}
 ---@field reload? any identifies a reload; true stands for the calling process. The children of a changed
 ---   template then restart too, and a failure is not rolled back, but left to `undo`.
 ---@field is_public? boolean with `reload`: acts as without it, but keeps the old spec for `undo`
+---@field confirm? boolean only raises the first crash of a child since the supervisor has started
 ---@field undo? boolean returns to the spec from before that reload, if the reload has changed it
 
 ---@class dozor.runtime.Change

@@ -278,6 +278,14 @@ test("the rollback of a tree counts no crash, and fails no call to a removed chi
   test.equal({ starts, ask("a").pid }, { { x = { 1 }, b = { "crashing", 1 } }, a })
 end)
 
+test("a crash inside an added supervisor fails the update", function()
+  test.expect_crash "a planned failure"
+  start(top(kid "a"))
+  local added = { id = "n", supervisor = { restart_intensity = { max_restarts = 100 }, children = { kid("c", "crashing") } } }
+  test.equal(test.raises("child_start_failed", S.update, "top", top(kid "a", added)).child_id, "c")
+  assert_no_trace_of "n"
+end)
+
 test("a nested supervisor that is starting gets the new spec too", function()
   local function spec(version)
     local children = { kid("first", "slow"), kid("a", version) }

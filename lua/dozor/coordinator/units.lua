@@ -775,6 +775,8 @@ function changes.remove(unit)
   return set_desired_state(unit, "stopped", mark)
 end
 
+M.mark_removed = changes.remove
+
 --- A static child stays stopped until it is started by hand, and then begins with `init`.
 function changes.forget(unit)
   if not claims.erase(unit) then return false end

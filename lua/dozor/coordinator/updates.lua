@@ -41,6 +41,7 @@ local me = peers.me
 ---@field stale table<dozor.coordinator.Unit, dozor.coordinator.Stale> the units that must restart
 ---@field is_undoing? boolean `stale` comes from an undo
 ---@field failed dozor.coordinator.Unit[] their restart has failed, and their job keeps their callers waiting
+---@field removed dozor.coordinator.Unit[] likewise stopped, until it is known whether the update succeeds
 ---@field before? { owner: dozor.Pid, fields: table, template_args: string?, nested: table } for an undo
 
 ---@class dozor.coordinator.Stale
@@ -57,7 +58,7 @@ local function share_of(name)
   local registration = me.registrations[name]
     or units.fail({ name = name, id = false }, "supervisor_not_found", "has no supervisor on this node")
   shares[registration] = shares[registration]
-    or { registration = registration, turn = {}, due = {}, stale = {}, failed = {} }
+    or { registration = registration, turn = {}, due = {}, stale = {}, failed = {}, removed = {} }
   return shares[registration]
 end
 
@@ -170,6 +171,16 @@ local function release_failed(share)
   share.failed = {}
 end
 
+--- Releases the removed units. Marks their records first, unless the spec lists them again.
+local function release_removed(share)
+  local removed = share.removed
+  share.removed = {}
+  tasks.each(removed, function(unit)
+    if share.due[unit.id] == "remove" then units.mark_removed(unit) end
+    claims.release(unit)
+  end, AT_ONCE)
+end
+
 --- Takes the reply of the local supervisor. Does not wait. `owner` is the process that may undo the update.
 --- Returns the running units that are supervisors and need an update of their own.
 ---@param job { name: string, owner: dozor.Pid, fields: table?, is_undo: boolean?, changes: table[] }
@@ -190,6 +201,7 @@ function M.take(job)
     replace_fields(share, before.fields, "restore")
     shared_specs.set_template_args(job.name, before.template_args and core.unpack(before.template_args))
     share.before = nil
+    tasks.start(release_removed, share) -- the undo of any node may start them
   end
 
   -- With a spec, the local supervisor lists every process that differs from it. The second round of an undo
@@ -358,14 +370,29 @@ local function work_off(run, entries, accepts, limit, fn)
   end, limit)
 end
 
+--- Stops the removed children that run here. Their jobs go on, so that their messages wait for the outcome.
+local function stop_removed(share)
+  tasks.each(units.list(share.registration.name), function(unit)
+    if share.due[unit.id] ~= "remove" or not units.begin_job(unit, "change") then return end
+    units.stop(unit)
+    table.insert(share.removed, unit)
+  end, AT_ONCE)
+end
+
 local function remove_due(run)
-  local function is_removal(due) return due == "remove" end
-  work_off(run, run.share.due, is_removal, AT_ONCE, function(id) remove(run, id) end)
+  release_removed(run.share)
+  work_off(
+    run,
+    run.share.due,
+    function(due) return due == "remove" end,
+    AT_ONCE,
+    function(id) remove(run, id) end
+  )
 end
 
 local function start_due(run)
   local function start_one(id, due) start(run, id, due == "restore" and "undo" or true) end
-  work_off(run, run.share.due, function() return true end, AT_ONCE, start_one)
+  work_off(run, run.share.due, function(due) return due ~= "remove" end, AT_ONCE, start_one)
 end
 
 --- Restarts the stale units that stay on this node, one at a time. The first one is watched before a second
@@ -397,14 +424,16 @@ local function retry_down(registration, failed)
   scan.wake()
 end
 
---- Keeps the calls to the failed units waiting until an undo has restored what they need, or until the
---- process that could undo the update has exited.
+--- Keeps the calls to the failed and the removed units waiting until an undo has restored what they need, or
+--- until the process that could undo the update has exited.
 local function hold_failed(share, owner)
   local failed = share.failed
   spawn.hidden(function()
     process.monitor(owner)
     process.receive()
-    if share.failed == failed then release_failed(share) end
+    if share.failed ~= failed then return end
+    release_failed(share)
+    release_removed(share)
   end)
 end
 
@@ -421,7 +450,8 @@ function M.apply(job)
   local run = { share = share, is_undo = job.is_undo, watch_ms = job.watch_ms, started = {}, has_failed = {} }
   run.watcher = spawn.hidden(function() watch_children(run) end)
   release_failed(share)
-  remove_due(run)
+  release_removed(share)
+  stop_removed(share)
   tasks.each(registration.kind == "units" and registration.order or {}, function(id)
     local unit = units.find { name = job.name, id = id }
     if unit then units.refresh_mode(unit) end
@@ -435,7 +465,8 @@ function M.apply(job)
   confirm_started(run)
   process.send(run.watcher, "stop")
   if job.is_undo then release_failed(share) end
-  if share.failed[1] then hold_failed(share, job.owner) end
+  if job.is_undo or not run.failure then remove_due(run) end
+  if share.failed[1] or share.removed[1] then hold_failed(share, job.owner) end
   if run.failure then error(run.failure, 0) end
 end
 

@@ -143,6 +143,15 @@ for _, way in ipairs { { "one node after another", update_in_turn }, { "a reload
     test.equal(ask("x").n, 7)
   end)
 
+  test(name .. ": no call to a removed child fails if the update is rolled back", function()
+    test.expect_crash "a planned failure"
+    start(top(kid("x", 1, on(1)), kid("y", 1, on(2)), kid("b", 1, on(1)), kid("c", 1, on(2))))
+    local finish_x, finish_y = keep_calling "x", keep_calling "y"
+    test.raises("child_start_failed", update, top(kid("b", "crashing", on(1)), kid("c", "crashing", on(2))))
+    finish_x()
+    finish_y()
+  end)
+
   test(name .. ": a child that is removed while its node is down does not return", function()
     start(top(kid "same", kid("x", 1, { node_selector = { where = { test_node = 3 } } })))
     lose(3)

@@ -100,13 +100,15 @@ function M.begin(job)
   M.await_supervisors(job.name)
 end
 
---- Lets the next update begin.
+--- Lets the next update begin. Raises `supervisor_not_found` if the supervisor has stopped meanwhile.
 ---@param name string
 function M.finish(name)
-  local share = shares[me.registrations[name]]
-  if not share then return end
+  local share = share_of(name)
   share.updater = nil
   tasks.wake(share.turn)
+  if share.registration.is_stopping then
+    units.fail({ name = name, id = false }, "supervisor_not_found", "has stopped during the update")
+  end
 end
 
 --- Checks the ids that an update adds. `taken` is one that belongs to a child that was added at run time, on

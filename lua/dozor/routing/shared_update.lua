@@ -175,7 +175,10 @@ local function in_turn(job, fn)
     ok, result = pcall(coordinator.call, "begin_update", { name = job.name, updater = core.self() })
     if ok then
       ok, result = pcall(fn)
-      pcall(coordinator.call, "end_update", job.name)
+      local is_running, err = pcall(coordinator.call, "end_update", job.name)
+      if not is_running then
+        ok, result = false, err
+      end
     end
     process.reply(call.from, true)
   end)

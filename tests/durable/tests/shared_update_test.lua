@@ -295,6 +295,18 @@ test("a crash inside an added supervisor fails the update", function()
   assert_no_trace_of "n"
 end)
 
+for _, way in ipairs { { "children", top }, { "a tree", tree } } do
+  local kind, spec = way[1], way[2]
+  test("an update fails if its supervisor stops meanwhile: " .. kind, function()
+    start(spec(kid "a"))
+    dozor.spawn(function()
+      test.eventually(function() return starts.a end)
+      S.stop "top"
+    end)
+    test.raises("supervisor_not_found", run_on, ask("a").node, "supervisor.update", "top", spec(kid("a", 2)))
+  end)
+end
+
 test("a nested supervisor that is starting gets the new spec too", function()
   local function spec(version)
     local children = { kid("first", "slow"), kid("a", version) }

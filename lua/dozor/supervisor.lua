@@ -229,7 +229,14 @@ function M.update(root, spec, args)
   end
 
   local here = root ~= nil and is_here(root)
-  local ok, err = pcall(call_supervisor, root, request.UPDATE, { spec = specs.prepare(spec, name) }, here)
+  spec = specs.prepare(spec, name)
+  if root ~= nil and core.own_path() then
+    local update = require "dozor.runtime.update"
+    local is_valid, changes = pcall(update.request, root, { spec = spec, dry_run = true })
+    if is_valid then update.check_caller(changes, core.own_path()) end -- else the update raises the error
+  end
+
+  local ok, err = pcall(call_supervisor, root, request.UPDATE, { spec = spec }, here)
   if ok then return end
   if not here and type(err) == "table" and err.code == "bad_message" then fail_not_sendable(err) end
   error(err, 0)

@@ -673,7 +673,7 @@ function supervisor.stop(sup, reason) end
 ---Raises `invalid_spec`, and changes nothing, for another `name`, a change to or from a template, a change
 ---between shared children and a shared tree, or the id of a child that was added at run time. Raises
 ---`bad_argument` if the supervisor is not a root, and `supervisor_not_found` if it is absent or stops
----meanwhile.
+---meanwhile. Raises `cannot_wait`, and changes nothing, if the update would stop the child that calls it.
 ---@param root dozor.Dest
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function

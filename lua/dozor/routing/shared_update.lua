@@ -223,12 +223,7 @@ function M.run(name, spec, spec_name)
   job.is_public = true
   in_turn(job, function()
     job.owner = core.self()
-    for _, planned in ipairs(plan(job)) do
-      if planned.path == own_path and (planned.action == "restart" or planned.action == "stop") then
-        local text = "the update would stop the child that calls it; call it from another process"
-        errors.raise("cannot_wait", text, { supervisor_id = name, child_id = planned.id })
-      end
-    end
+    update.check_caller(plan(job), own_path)
 
     local ok, err = pcall(make_changes, job)
     if ok then return end

@@ -60,6 +60,19 @@ function M.request(sup, options)
   return reply
 end
 
+--- Raises `cannot_wait` if one of the changes stops the caller, which could not exit while it waits.
+---@param changes dozor.runtime.Change[]
+---@param own_path? string the caller's path, if it has a supervisor
+function M.check_caller(changes, own_path)
+  for _, change in ipairs(own_path and changes or {}) do
+    local stops = change.node and (change.action == "restart" or change.action == "stop")
+    if stops and (own_path .. "/"):sub(1, #change.path + 1) == change.path .. "/" then
+      local text = "the update would stop the child that calls it; call it from another process"
+      errors.raise("cannot_wait", text, { supervisor_id = change.supervisor, child_id = change.id })
+    end
+  end
+end
+
 --- Keeps the supervisors of this node from giving up, until the calling process exits or passes false.
 --- Meanwhile no restart is counted, and a child that keeps failing is retried every second.
 ---@param is_on boolean

@@ -89,6 +89,23 @@ case("a refusal in a nested supervisor comes before any change", function()
   test.raises("supervisor_not_found", supervisor.update, "absent", { children = {} })
 end)
 
+case("a child at any depth can make an update, unless that would stop it", function()
+  local caller = { init = function() return {} end }
+  local function spec(own, other)
+    local inner =
+      { name = "inner", children = { { id = "u", behavior = caller, args = { own } }, child("b", other) } }
+    return { name = "sup", children = { { id = "n", supervisor = inner } } }
+  end
+  function caller.handle_call(message)
+    return { pcall(supervisor.update, "sup", spec(message[1], message[2])) }
+  end
+  start(spec(1, 1))
+  equal(dozor.call(dozor.address("inner", "u"), { 2, 2 })[2].code, "cannot_wait")
+  equal(H.journal(), "")
+  equal(dozor.call(dozor.address("inner", "u"), { 1, 2 }), { true })
+  equal(H.journal(), "-b1 +b2")
+end)
+
 case("no call to an address fails during updates and rollbacks", function()
   local node = test.start_node()
   start(tree(node, 1, 1, 1))

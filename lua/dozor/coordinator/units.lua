@@ -93,6 +93,7 @@ local me = peers.me
 ---@field lease? integer
 ---@field is_durable? boolean
 ---@field created? boolean this request has started the unit
+---@field exit_reason? any why the process that this request has started has exited already
 ---@field is_move? boolean that of a delegated request, for its next round
 ---@field retry_in_ms? number
 ---@field cause? any
@@ -716,7 +717,7 @@ local function await_start(unit, request, started)
     tasks.wait(claims.changed(unit))
   end
   if not (started and started.pid) then return await_outcome(unit, request) end
-  return route_to(unit) or { kind = "running", pid = started.pid }
+  return route_to(unit) or { kind = "running", pid = started.pid, exit_reason = unit.reason }
 end
 
 --- Starts the unit on this node, unless this node already has it, and waits for the outcome. Raises the error

@@ -327,6 +327,8 @@ local function start(run, id, revives)
   local request = { name = registration.name, id = id, origin = me.node, revives = revives }
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then return IS_GONE[outcome.code] or note_failure(run, id, outcome) end
+  local reason = outcome.exit_reason -- no supervisor remembers it for a temporary child
+  if reason and not IS_NO_CRASH[code_of(reason)] then return note_failure(run, id, reason) end
   if outcome.kind == "running" then return watch(run, id, outcome.pid) end
   if outcome.cause and not LACKS_NODE[code_of(outcome.cause)] then
     return note_failure(run, id, outcome.cause)

@@ -9,6 +9,7 @@ function M.init(id, version)
   if version == "slow" then dozor.sleep(1000) end
   if version == "bad" then error "a planned failure" end
   if version == "crashing" then dozor.send_after(100, dozor.self(), "crash") end
+  if version == "crashing at once" then dozor.send(dozor.self(), "crash") end
   return { n = 0, version = version }
 end
 

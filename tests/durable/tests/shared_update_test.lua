@@ -307,6 +307,12 @@ for _, way in ipairs { { "children", top }, { "a tree", tree } } do
   end)
 end
 
+test("an added job that crashes at once fails the update", function()
+  test.expect_crash "a planned failure"
+  start(top(kid "a"))
+  test.raises("child_start_failed", S.update, "top", top(kid "a", kid("job", "crashing at once", { restart = "temporary" })))
+end)
+
 test("a nested supervisor that is starting gets the new spec too", function()
   local function spec(version)
     local children = { kid("first", "slow"), kid("a", version) }

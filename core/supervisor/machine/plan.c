@@ -393,13 +393,13 @@ static void put_field(struct entry *e, const char *name, struct read old, struct
     e->field_count++;
 }
 
+/* A running nested supervisor reports its own changes, so `skips_nested` leaves out its spec. */
 static void put_child_fields(const struct plan *p, struct entry *e, const struct child_spec *old,
-                             const struct child_spec *next)
+                             const struct child_spec *next, bool skips_nested)
 {
     if (p->to->role == ROLE_TREE_UNIT || plan_is_same_source(old, next))
         return;
-    /* A nested supervisor reports its own changes. Nobody else does so for a template. */
-    bool is_nested = old->supervisor && next->supervisor && p->to->child_template == NULL;
+    bool is_nested = skips_nested && old->supervisor && next->supervisor;
     for (const char *const *name = child_fields; *name != NULL; name++)
         if (!is_nested || strcmp(*name, "supervisor") != 0)
             put_field(e, *name, field_of(old->source, old->source_len, *name),
@@ -422,7 +422,7 @@ static void describe_supervisor(const struct plan *p)
 
     begin_entry(p, &e, "*");
     put_flag(&e, "is_template", true);
-    put_child_fields(p, &e, from->child_template, to->child_template);
+    put_child_fields(p, &e, from->child_template, to->child_template, false);
     end_entry(p, &e, e.field_count > 0 ? "apply" : NULL);
 }
 
@@ -452,7 +452,7 @@ static void describe_child(const struct plan *p, const struct sup_child *c, cons
     bool moves = restarts && must_move(p, c, next);
     begin_entry(p, &e, c->id);
     if (has_new_source)
-        put_child_fields(p, &e, c->spec, next);
+        put_child_fields(p, &e, c->spec, next, c->phase == IS_RUNNING);
     if (pid != NULL) {
         build_kraw(&e.b, "outdated", pid->at, len_of(*pid));
         e.key_count++;
@@ -487,7 +487,7 @@ static void describe_absent(const struct plan *p)
         put_text(&e, "pending", is_added ? pending_cause(p, next->id, next, cause) : NULL);
         put_flag(&e, "reordered", is_reordered);
         if (old != NULL)
-            put_child_fields(p, &e, old, next);
+            put_child_fields(p, &e, old, next, true);
         end_entry(p, &e, is_added ? "start" : e.field_count > 0 || is_reordered ? "apply" : NULL);
     }
 

@@ -106,6 +106,18 @@ case("a child at any depth can make an update, unless that would stop it", funct
   equal(H.journal(), "-b1 +b2")
 end)
 
+case("a stopped supervisor inside a nested one starts with the new spec", function()
+  local function spec(setting)
+    local inner = { id = "m", supervisor = { children = { child("a", setting) } } }
+    return { name = "sup", children = { { id = "n", supervisor = { children = { inner } } } } }
+  end
+  start(spec(1))
+  supervisor.stop_child(H.pid "n", "m")
+  supervisor.update("sup", spec(2))
+  supervisor.restart_child(H.pid "n", "m")
+  equal(H.journal(), "-a1 +a2")
+end)
+
 case("no call to an address fails during updates and rollbacks", function()
   local node = test.start_node()
   start(tree(node, 1, 1, 1))

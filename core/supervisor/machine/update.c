@@ -234,6 +234,9 @@ static void settle_children(struct sup *s)
     bool is_blocked = is_group_waiting(s);
     for (struct sup_child *c = children_first(s), *next; c != NULL; c = next) {
         next = children_next(s, c);
+        /* The crash that has failed a reload is left to the undo, like a failed start. */
+        if (c->phase == IS_ENDED && c->update.has_failed && s->update.error.data != NULL)
+            park(s, c);
         bool is_down = c->phase == IS_IN_GROUP;
         bool has_no_retry = c->spec->restart == TEMPORARY && (c->ever_started || !is_blocked);
         if (c->update.change == CHANGE_REMOVE || (is_down && has_no_retry)) {

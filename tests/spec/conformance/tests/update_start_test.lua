@@ -230,6 +230,22 @@ case("a failed reload keeps its spec until the undo", function()
   equal(H.journal(), "-a2 +a1 +b1 +c1")
 end)
 
+case("a crash that fails a reload neither counts nor restarts the group", function()
+  local function spec(setting)
+    local children = { child("a", 1), child("b", setting) }
+    return {
+      name = "sup",
+      strategy = "one_for_all",
+      restart_intensity = { max_restarts = 0 },
+      children = children,
+    }
+  end
+  start(spec(1))
+  test.raises("child_start_failed", update.request, "sup", { spec = spec "flaky", reload = true })
+  update.request("sup", { undo = true, reload = true })
+  equal(dozor.call(dozor.address("sup", "b"), "setting"), 1)
+end)
+
 case("the protection against giving up ends with its process", function()
   local protector = dozor.spawn(function()
     update.protect(true)

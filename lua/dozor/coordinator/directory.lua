@@ -195,7 +195,7 @@ function M.start_for_peer(request)
   local child = registration and (registration.children[request.id] or registration.template)
   local is_misplaced = child and child.excludes_node and registration.updated_at > (request.updated_at or 0)
   if is_misplaced and not (request.to or request.only_if_running or units.find(request)) then
-    return place(request)
+    return request.is_held and { kind = "retry_now" } or place(request) -- the holder waits for this reply
   end
   return units.start(request)
 end

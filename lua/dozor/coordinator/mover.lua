@@ -188,7 +188,9 @@ local function transfer(unit, request, node)
   local peer = peers.get(node)
   local ok, outcome
   if peer then
+    request.is_held = true
     ok, outcome = pcall(peers.call, peer, "start", request)
+    request.is_held = nil
   end
   claims.release(unit)
   if ok and outcome and outcome.kind == "running" then return outcome end

@@ -68,6 +68,7 @@ local me = peers.me
 ---@field is_move? boolean the unit was not on the node `to` at first, so it must not be restarted there
 ---@field origin? string the node that made the request
 ---@field from_node? string the node on which the unit ran before
+---@field is_held? boolean that node keeps its claim until this request has been answered
 ---@field cause? string why the unit left that node
 ---@field is_last_resort? boolean only nodes that are shutting down can take the unit
 ---@field is_dynamic? boolean the child was added at run time, so any node can start it from `with`

@@ -313,6 +313,15 @@ test("an added job that crashes at once fails the update", function()
   test.raises("child_start_failed", S.update, "top", top(kid "a", kid("job", "crashing at once", { restart = "temporary" })))
 end)
 
+test("a move ends even if a newer spec on the other node sends the child back", function()
+  start(top(kid("x", 1, on(2))))
+  step_on(nodes[2], "prepare", "top", top(kid("x", 1, on(3))))
+  dozor.sleep(60000) -- longer than the difference between the nodes' clocks
+  run_on(nodes[3], "supervisor.update", "top", top(kid("x", 1, on(2))))
+  step_on(nodes[2], "update", "top", {})
+  test.equal(ask("x").node, nodes[2])
+end)
+
 test("a nested supervisor that is starting gets the new spec too", function()
   local function spec(version)
     local children = { kid("first", "slow"), kid("a", version) }

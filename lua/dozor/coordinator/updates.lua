@@ -144,6 +144,10 @@ local function replace_fields(share, fields, start)
   local before = copy_spec_fields({}, registration)
   copy_spec_fields(registration, fields)
   registration.updated_at = math.max(core.wall_ms(), (registration.updated_at or 0) + 1)
+  for _, peer in ipairs(peers.list()) do -- its clock may be ahead
+    local theirs = peer.registrations[registration.name]
+    registration.updated_at = math.max(registration.updated_at, (theirs and theirs.updated_at or 0) + 1)
+  end
   registration.is_announced = nil
   registration.removed = registration.removed or {}
 

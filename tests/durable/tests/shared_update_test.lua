@@ -322,6 +322,18 @@ test("a move ends even if a newer spec on the other node sends the child back", 
   test.equal(ask("x").node, nodes[2])
 end)
 
+test("the latest update decides a move, whichever node's clock is ahead", function()
+  start(top(kid("x", 1, on(1))))
+  for _, move in ipairs { { 1, 2 }, { 2, 3 }, { 3, 2 }, { 2, 1 }, { 1, 3 }, { 3, 1 } } do
+    local from, to = move[1], move[2]
+    run_on(nodes[to], "supervisor.update", "top", top(kid("x", 1, on(from))))
+    dozor.sleep(50) -- for the announcement
+    run_on(nodes[from], "supervisor.update", "top", top(kid("x", 1, on(to))))
+    test.equal(ask("x").node, nodes[to])
+    update_in_turn(top(kid("x", 1, on(to))))
+  end
+end)
+
 test("a nested supervisor that is starting gets the new spec too", function()
   local function spec(version)
     local children = { kid("first", "slow"), kid("a", version) }

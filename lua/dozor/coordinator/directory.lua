@@ -451,6 +451,13 @@ end
 --- The outcomes that `locate` does not retry.
 local ENDS_ROUND = { running = true, done = true, absent = true, paused = true, unplaced = true }
 
+--- Whether the name is that of shared children. The kind is remembered after the loss of all their nodes, but
+--- an ordinary supervisor may have taken the name since.
+local function has_units(name)
+  if peers.kinds[name] ~= "units" then return false end
+  return me.registrations[name] ~= nil or not core.whereis_dest(name) or peers.nodes_with(name)[1] ~= nil
+end
+
 --- Tries for ROUND_MS to run an operation on the node that owns the unit. If no node does, "start" and
 --- "restart" start the unit. Raises `child_not_found`, `supervisor_not_found`, `noproc`, `overloaded` and the
 --- error of a failed start.
@@ -461,7 +468,7 @@ function M.locate(operation, request)
   local deadline = core.now() + M.ROUND_MS
   local pause_ms = SUPERVISOR_RECHECK_MS
   while true do
-    local is_unit = not request.id or peers.kinds[request.name] == "units"
+    local is_unit = not request.id or has_units(request.name)
     local change_count = peers.change_count
     local outcome = is_unit and locate_unit(operation, request) or locate_child(request)
     if ENDS_ROUND[outcome.kind] or core.now() >= deadline then return outcome end

@@ -76,3 +76,17 @@ test("a node that has left the cluster stops a shared supervisor only for itself
   test.eventually(function() return supervisor.is_running "sup" and supervisor.count_children("sup").active == 3 end)
   equal({ H.spread(nodes)[1], client.call("find_request", "<stop>sup", "token") }, { 0, false })
 end)
+
+test("an ordinary supervisor can take the name of a shared one whose nodes are all lost", function()
+  local nodes = H.three_nodes()
+  supervisor.start_shared(spec_of "one_for_one")
+  dozor.cluster.stop()
+  supervisor.stop "sup"
+  dozor.cluster.start { node_name = "node-1", host = "127.0.0.1", port = 4001, seeds = { nodes[2] } }
+  test.eventually(function() return supervisor.is_running "sup" end)
+  test.crash_node(nodes[2])
+  test.crash_node(nodes[3])
+
+  supervisor.start { name = "sup", children = { { id = "c1", behavior = "journal" } } }
+  dozor.call(dozor.address("sup", "c1"), "take")
+end)

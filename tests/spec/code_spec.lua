@@ -279,6 +279,30 @@ describe("taking", function()
   end)
 end)
 
+describe("a module that overwrites what it shares with its old version", function()
+  for what, source in pairs {
+    ["a global function"] = "function $price() return %d end return { price = function() return $price() end }",
+    ["a global table"] = "$Prices = $Prices or {} function $Prices.price() return %d end return $Prices",
+    ["the table of module()"] = "module(...) function price() return %d end",
+    ["another module"] = "local base = require '$base' function base.price() return %d end return base",
+  } do
+    in_project("leaves " .. what .. " alone in a reading, and restores it in an undo", function(p)
+      local function price() return dozor.behaviors.get(p.name "$till").handle_call() end
+      p.write("base", "return {}")
+      p.write("prices", source:format(100))
+      p.behavior("till", "local prices = require '$prices'", "prices.price()")
+      p.write("prices", source:format(250))
+      local reading = code.read()
+      equal({ price(), code.evaluate(reading, price), price() }, { 100, 250, 100 })
+
+      code.take(reading)
+      equal(price(), 250)
+      code.undo(reading)
+      equal(price(), 100)
+    end)
+  end
+end)
+
 describe("outdated processes", function()
   in_project("are the old ones after a take, and the new ones after an undo", function(p)
     till(p)

@@ -41,6 +41,7 @@ local M = {}
 ---@field reasons table<string, string> of the files that are loaded again
 ---@field values table<string, any> what the candidate code has returned
 ---@field requires table<string, table<string, true>> what the candidate code has required
+---@field overwrites dozor.runtime.Overwrites those of the candidate code
 ---@field get fun(name: string): any see `behaviors.get`
 ---@field first_error? any what the first file in `report.errors` has raised
 ---@field taken? table<string, dozor.runtime.Revision> the revisions before `take`
@@ -163,8 +164,12 @@ local function candidate_behavior(reading, name, path)
   if is_candidate(reading, name) then return candidate(reading, name) end
 end
 
-local function finish_evaluation(outer, ok, ...)
+local function finish_evaluation(reading, outer, snapshot, ok, ...)
   sources.readings[core.current()] = outer
+  if snapshot then
+    reading.overwrites = sources.overwrites_since(snapshot)
+    sources.swap(reading.overwrites)
+  end
   if not ok then error((...), 0) end
   return ...
 end
@@ -175,7 +180,11 @@ end
 function M.evaluate(reading, fn, ...)
   local outer = sources.readings[core.current()]
   sources.readings[core.current()] = not reading.taken and reading or nil
-  return finish_evaluation(outer, pcall(fn, ...))
+
+  -- The worker is reused, so what changed modules overwrite, such as globals, must last only for the call.
+  local snapshot = not outer and not reading.taken and reading.report.modules[1] and sources.snapshot()
+  if snapshot then sources.swap(reading.overwrites) end
+  return finish_evaluation(reading, outer, snapshot, pcall(fn, ...))
 end
 
 -- ------------------------------------------------------------------------------------------------ reading --
@@ -335,6 +344,7 @@ function M.read(only)
   end
   report.obstacles, report.versions = {}, {}
   local reading = { report = report, only = only, files = {}, reasons = {}, values = {}, requires = {} }
+  reading.overwrites = {}
   function reading.get(name, path) return candidate_behavior(reading, name, path) end
 
   if only then
@@ -433,6 +443,10 @@ local function take(reading)
     end
   end
   publish(revisions)
+
+  -- The functions of the new specs are candidate code, and go on running on this worker.
+  sources.swap(reading.overwrites)
+  table.insert(sources.journal, { revision = number, overwrites = reading.overwrites })
 end
 
 --- Makes the reading's code that of the node. Processes that start from now on get it, on any worker. May

@@ -53,6 +53,8 @@ function M.module_key(name) return MODULE .. name end
 ---@return string?
 function M.module_of(key) return key:sub(1, #MODULE) == MODULE and key:sub(#MODULE + 1) or nil end
 
+local function is_dozors(module) return tostring(module):find "^dozor%f[.%z]" ~= nil end
+
 local function below(directory, path)
   local prefix = directory and directory:gsub("/$", "") .. "/"
   return prefix and path:sub(1, #prefix) == prefix and path:sub(#prefix + 1) or nil
@@ -82,6 +84,72 @@ function M.read(path)
   return source
 end
 
+-- ------------------------------------------------------------------------------------------ shared tables --
+
+---The fields that some code has overwritten, each as { table, key, the value that it does not have now }.
+---@alias dozor.runtime.Overwrites any[][]
+
+--- Copies the tables that a module's top level can overwrite: `_G`, the global tables and the users' modules.
+--- Replacing `package.loaded[name]` does not restore them.
+function M.snapshot()
+  local snapshot = {}
+  for _, holder in ipairs { _G, loaded } do
+    for name, t in next, holder do
+      if type(t) == "table" and not is_dozors(name) and not snapshot[t] then
+        snapshot[t] = {}
+        for key, value in next, t do
+          snapshot[t][key] = value
+        end
+      end
+    end
+  end
+  return snapshot
+end
+
+--- Returns the fields that have changed since a snapshot. New fields are left out, because they do not harm
+--- the old code, and may belong to a module that stays loaded.
+---@return dozor.runtime.Overwrites
+function M.overwrites_since(snapshot)
+  local overwrites = {}
+  for t, fields in pairs(snapshot) do
+    for key, value in pairs(fields) do
+      if not rawequal(rawget(t, key), value) then overwrites[#overwrites + 1] = { t, key, value } end
+    end
+  end
+  return overwrites
+end
+
+--- Gives the fields their other values.
+---@param overwrites dozor.runtime.Overwrites
+function M.swap(overwrites)
+  for _, field in ipairs(overwrites) do
+    local current = rawget(field[1], field[2])
+    rawset(field[1], field[2], field[3])
+    field[3] = current
+  end
+end
+
+--- What the modules of unsettled revisions have overwritten on this worker, in the order of their loading.
+M.journal = {} ---@type { revision: integer, overwrites: dozor.runtime.Overwrites }[]
+
+--- Returns a function that runs a module's chunk, and records what an undo of the revision must restore.
+local function journaled(chunk, revision)
+  return function(name)
+    local entry, snapshot = { revision = revision, overwrites = {} }, M.snapshot()
+    table.insert(M.journal, entry)
+    local ok, value = pcall(chunk, name)
+    entry.overwrites = M.overwrites_since(snapshot)
+    if not ok then error(value, 0) end
+    return value
+  end
+end
+
+local function revert(revision)
+  for i = #M.journal, 1, -1 do
+    if M.journal[i].revision == revision then M.swap(table.remove(M.journal, i).overwrites) end
+  end
+end
+
 -- ---------------------------------------------------------------------------------------------- revisions --
 
 local function number_of(revision) return revision and revision.number or 0 end
@@ -103,16 +171,22 @@ local function switch(key, old, new)
   values[name] = own[new.number]
   kept[key] = new.previous and own[new.previous.number]
   if not module then core.behavior_forget(name) end
+
+  local is_undone = (new.previous or new).number < number_of(old)
+  if is_undone then revert(old.number) end
 end
 
 settings.on_code(function(name, value)
   local kind, key = name:match "^(%a+):(.*)$"
   if key == "current" and kind == "reloads" then
+    local is_settled = true
     for changed, new in pairs(value) do
       local old = facts.reloads.current[changed]
       if new.number ~= number_of(old) then switch(changed, old, new) end
       if not new.previous then kept[changed] = nil end
+      is_settled = is_settled and not new.previous
     end
+    if is_settled then M.journal = {} end
   end
   facts[kind][key] = value
 end)
@@ -180,8 +254,7 @@ function M.require_for(copy)
 
     module = _G.require(name)
     modules[name] = module
-    local is_users = not tostring(name):find "^dozor%f[.%z]"
-    if is_users then M.add_edge(copy.key, copy.revision, MODULE .. name) end
+    if not is_dozors(name) then M.add_edge(copy.key, copy.revision, MODULE .. name) end
     return module
   end
   return require
@@ -283,7 +356,10 @@ local function search(name)
   local chunk, copy = M.compile_module(name, source, path), { key = key, revision = revision }
   M.note_loaded(key, path)
   if not select(2, M.file_of(path)) then return chunk end
-  return M.track(setfenv(chunk, M.environment(M.require_for(copy))), copy)
+
+  setfenv(chunk, M.environment(M.require_for(copy)))
+  local can_be_undone = revision > 0 and facts.reloads.current[key].previous
+  return M.track(can_be_undone and journaled(chunk, revision) or chunk, copy)
 end
 
 --- Makes `require` use the node's sources, and note the C modules that it loads.

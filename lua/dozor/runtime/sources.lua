@@ -279,9 +279,24 @@ function M.is_replaced(fn)
   return copy ~= nil and copy.revision ~= number_of(M.facts().reloads.current[copy.key])
 end
 
---- The environment of a project's module. It differs from `_G` only in `require`.
+--- The environment of a project's module. It differs from `_G` only in which `require` the file sees.
 ---@param require function
-function M.environment(require) return setmetatable({ require = require }, GLOBALS) end
+function M.environment(require)
+  local environment = { require = require }
+
+  -- `module` replaces its caller's environment, and `package.seeall` would lead past this one.
+  function environment.module(...)
+    local function declare(...)
+      module(...)
+      return nil -- not a tail call, so that this function is the caller
+    end
+    declare(...)
+    local metatable = getmetatable(getfenv(declare))
+    if metatable and metatable.__index == _G then metatable.__index = environment end
+    setfenv(2, getfenv(declare))
+  end
+  return setmetatable(environment, GLOBALS)
+end
 
 -- ------------------------------------------------------------------------------------- loading only once --
 

@@ -191,6 +191,13 @@ describe("reading", function()
     end)
   end
 
+  in_project("accepts a file that declares only FFI functions", function(p)
+    p.behavior("native", "local ffi = require 'ffi'; ffi.cdef 'int abs(int);'", "ffi.C.abs(-1)")
+    p.behavior("native", "local ffi = require 'ffi'; ffi.cdef 'int abs(int);'", "ffi.C.abs(-2)")
+    take()
+    equal(p.ask_new "native", 2)
+  end)
+
   in_project("refuses a module that every_worker has run", function(p)
     p.write("setup", "return 1")
     dozor.every_worker(p.name "$setup")

@@ -332,7 +332,9 @@ local function observe_ffi()
   local cdef, metatype, is_declared = ffi.cdef, ffi.metatype, {}
 
   function ffi.cdef(text, ...)
-    local is_candidate = is_candidate_loading()
+    -- Functions and variables can be declared again. A type needs `typedef` or a body.
+    local has_types = type(text) == "string" and (text:find "{" or text:find "%f[%w_]typedef%f[^%w_]")
+    local is_candidate = has_types and is_candidate_loading()
     if is_declared[text] then return end
     if not is_candidate then return cdef(text, ...) end
     cdef(text, ...)

@@ -157,6 +157,12 @@ describe("reading", function()
     contains(code.read().report.errors[1], p.file "fresh" .. ":1: no licence")
   end)
 
+  in_project("reports os.exit as an error of the file", function(p)
+    till(p)
+    p.write("prices", "os.exit(3)")
+    contains(code.read().report.errors[1], p.file "prices" .. ":1: calls os.exit(3)")
+  end)
+
   in_project("reports a deleted module only while it is still required", function(p)
     till(p)
     os.remove(p.file "prices")

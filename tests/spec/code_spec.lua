@@ -359,6 +359,18 @@ describe("the list of outdated processes", function()
   end)
 end)
 
+describe("restart_child", function()
+  in_project("starts the old code if the new code needs a reload of its module", function(p)
+    till(p)
+    local sup = S.start { children = { { id = "a", behavior = p.name "$till" } } }
+    p.write("prices", "return { price = 250, tax = 21 }")
+    p.behavior("till", "local prices = require '$prices'", "prices.price + prices.tax")
+    S.restart_child(sup, "a")
+    equal(dozor.call(S.child(sup, "a").pid, 1), 100)
+    S.stop(sup)
+  end)
+end)
+
 describe("behaviors.reload", function()
   in_project("never pairs new code with an old module", function(p)
     till(p)

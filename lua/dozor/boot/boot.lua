@@ -78,7 +78,7 @@ function M.steps.resolve(name, is_unit)
 end
 
 function M.steps.reload(name)
-  if not core.c_behavior(name) then ports.code.reload(name) end
+  if not core.c_behavior(name) then ports.code.reload(name, true) end
   return enter(prepare())
 end
 

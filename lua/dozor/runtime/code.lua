@@ -492,8 +492,9 @@ function M.settle() with_lock(settle) end
 
 --- Implements `behaviors.reload`. If that raises, the old code stays in use.
 ---@param name string
+---@param is_restart? boolean if good code cannot be taken on its own, warn instead of raising
 ---@return boolean changed
-function M.reload(name)
+function M.reload(name, is_restart)
   check_reloadable(name)
 
   -- While `dozor reload` runs, it alone decides on the code, or a restart would load what it has undone.
@@ -508,6 +509,10 @@ function M.reload(name)
     err = ("%s has changed too; run dozor reload"):format(table.concat(report.also_changed, ", "))
   elseif report.obstacles[1] then
     err = report.obstacles[1].subject .. " " .. report.obstacles[1].message
+  end
+  if is_restart and err ~= reading.first_error then
+    core.log("warn", "the child restarts with the old code", { "behavior", "reason" }, { name, err })
+    return false
   end
   if type(err) == "table" then error(err, 0) end
   if err then

@@ -210,6 +210,10 @@ errors_and_settings_of_running_nodes_change_nothing() {
   refuses "cluster.lua has exited without returning a value"
   config "$more," "," ""
   refuses "cluster.lua:4:"
+  config "supervisors = { sup('s', step 's') }" "" ""
+  mv "$work/behaviors/step.lua" "$work/step.deleted"
+  refuses "no behaviour 'step'"
+  mv "$work/step.deleted" "$work/behaviors/step.lua"
 
   config "$more, host = { workers = 3 }, cluster = { secret = '$secret' }" "" "attributes = { role = 'edge' }"
   refuses "! host.workers"

@@ -346,7 +346,10 @@ function M.read(reading, is_one_behavior)
     p.changed_specs[name] = report.behaviors[name] or name
   end
   for _, name in ipairs(core.behavior_names()) do
-    if not p.changed_specs[name] and not report.behaviors[name] then unchanged[#unchanged + 1] = name end
+    local is_deleted = reading.files[name] and not reading.files[name].source
+    if not (p.changed_specs[name] or report.behaviors[name] or is_deleted) then
+      table.insert(unchanged, name)
+    end
   end
 
   if not is_one_behavior then

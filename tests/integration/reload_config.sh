@@ -229,6 +229,16 @@ errors_and_settings_of_running_nodes_change_nothing() {
   history_is "started s"
 }
 
+the_plan_shows_both_halves_of_a_replaced_supervisor() {
+  begin
+  config "" "supervisors = { sup('s', step 's') }" ""
+  up "started s"
+  config "" "" "supervisors = { sup('s', step 's') }"
+  reload 0 --dry-run
+  expect out "+ s/s"
+  expect out "- s/s"
+}
+
 a_failed_addition_is_undone_and_nothing_is_removed() {
   local label
   begin
@@ -510,6 +520,7 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   a_named_spec_under_a_template_restarts_and_is_undone \
   the_functions_of_a_spec_outlive_the_reload \
   errors_and_settings_of_running_nodes_change_nothing \
+  the_plan_shows_both_halves_of_a_replaced_supervisor \
   a_failed_addition_is_undone_and_nothing_is_removed \
   shared_supervisors_are_added_changed_and_removed \
   a_stopped_supervisor_stays_stopped_and_starts_with_its_new_spec \

@@ -71,7 +71,7 @@ function M.add_reading(plan, read)
 end
 
 local function key_of(change)
-  local parts = { change.path }
+  local parts = { change.path, tostring(change.action == "start") } -- a path may both start and stop
   for _, field in ipairs(change.fields) do
     util.append(parts, { field.field, field.old, field.new })
   end

@@ -262,6 +262,15 @@ describe("taking", function()
     equal(code.read().report.behaviors, {})
   end)
 
+  in_project("finds a module that has moved to another place of package.path", function(p)
+    till(p)
+    package.path = p.directory .. "/?_moved.lua;" .. package.path
+    os.remove(p.file "prices")
+    p.write("prices_moved", "return { price = 250 }")
+    take()
+    equal({ p.ask_new "till", code.read().report.changed }, { 250, {} })
+  end)
+
   in_project("is undone without running the old modules again", function(p)
     till(p)
     local prices = require(p.name "$prices")

@@ -83,9 +83,14 @@ end
 --- Reads a file from the disk, unless the reading already has.
 local function file_at(reading, key, path)
   if reading.files[key] then return reading.files[key] end
+
+  -- A module may have moved, as from x.lua to x/init.lua.
+  local module = sources.module_of(key)
+  if module and not sources.read(path) then path = package.searchpath(module, package.path) or path end
+
   local name, is_in_project = sources.file_of(path)
   local file = { path = path, name = name, source = sources.read(path) }
-  file.is_external = not is_in_project and sources.module_of(key) ~= nil
+  file.is_external = not is_in_project and module ~= nil
   file.is_changed = file.source ~= nil and file.source ~= (sources.find(key) or file.source)
 
   reading.files[key] = file

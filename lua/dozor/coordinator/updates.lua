@@ -451,8 +451,10 @@ end
 function M.apply(job)
   local share = share_of(job.name)
   local registration, failed = share.registration, share.failed
-  for _, id in ipairs(job.starts_all and listed_ids(registration) or {}) do
-    share.due[id] = "start"
+  if job.starts_all then
+    for _, id in ipairs(listed_ids(registration)) do
+      share.due[id] = "start"
+    end
   end
 
   local run = { share = share, is_undo = job.is_undo, watch_ms = job.watch_ms, started = {}, has_failed = {} }

@@ -12,8 +12,8 @@ static void idle_lua_state_collects_its_garbage(void **state)
     (void)state;
     struct machine *m = machine_new();
     struct vm *vm = machine_vm(m, 1);
-    machine_run(m, "for i = 1, 200000 do local t = { i, tostring(i) } end KEEP = {} for i = 1, 60000 do "
-                   "KEEP[i] = { i } end KEEP = nil");
+    /* The full collection ends any cycle in progress, which could have marked KEEP already. */
+    machine_run(m, "KEEP = {} for i = 1, 60000 do KEEP[i] = { i } end collectgarbage() KEEP = nil");
     size_t before = vm->memory.used;
     uint64_t since = vm->thread->now_ns, due = vm_idle(vm, since);
     assert_true(due > since && due != TIME_FOREVER); /* a short gap between two turns is not used */
@@ -21,7 +21,7 @@ static void idle_lua_state_collects_its_garbage(void **state)
     vm->thread->now_ns = due;
     for (int i = 0; i < 100000 && vm_idle(vm, since) == 0; i++) {
     }
-    assert_true(vm->memory.used <= before);
+    assert_true(vm->memory.used < before / 2);
     assert_true(vm_idle(vm, since) == TIME_FOREVER);
     machine_delete(m);
 }

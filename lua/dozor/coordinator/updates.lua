@@ -63,7 +63,7 @@ local function share_of(name)
 end
 
 --- Returns the ids of the units that the spec lists; false is a whole tree.
----@return (string|false)[]
+---@return any[]
 local function listed_ids(registration)
   return registration.kind == "units" and registration.order or { false }
 end

@@ -60,15 +60,14 @@ end
 local handle = {}
 
 function handle.read(reload)
-  if reload.only and not behaviors.has(reload.only) then
-    local form = "there is no behaviour '%s'; use the file name without its directory and .lua, "
-      .. "or run plain `dozor reload` for a config or a module%s"
-    error(form:format(reload.only, behaviors.hint(reload.only)), 0)
-  end
-
   local reading = code.read(reload.only)
   local report = reading.report
   reload.reading = reading
+  if reload.only and not behaviors.has(reload.only) then
+    local form = "there is no behaviour '%s'; use the file name without its directory and .lua, "
+      .. "or run plain `dozor reload` for a config or a module%s"
+    report.errors = { form:format(reload.only, behaviors.hint(reload.only)) }
+  end
   if #report.errors > 0 or #report.also_changed > 0 then return { code = report, errors = report.errors } end
 
   local read = project.read(reading, reload.only ~= nil)

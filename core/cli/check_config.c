@@ -181,8 +181,12 @@ int check_config_supervisors(const struct config_check *check)
 
         /* The input and the output belong to the nodes, which load the same files. */
         if (check->is_start && !(freopen("/dev/null", "r", stdin) && freopen("/dev/null", "w", stdout)))
-            exit(cli_fail(EXIT_FAILED, "/dev/null: %s", strerror(errno)));
-        exit(check_with_plugins(check));
+            _exit(cli_fail(EXIT_FAILED, "/dev/null: %s", strerror(errno)));
+
+        /* The exit handlers belong to the parent, whose other threads this process does not have. */
+        int code = check_with_plugins(check);
+        fflush(NULL);
+        _exit(code);
     }
 
     int status = 0;

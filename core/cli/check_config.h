@@ -1,5 +1,5 @@
 /* check_config.h - checks a cluster config's supervisors, and the names in them, before any node starts.
- * Threads: the main thread, before any other thread exists.
+ * Threads: the command's thread, before a host exists.
  * Fails:   problems are reported on stderr, and the result is EXIT_FAILED. */
 #ifndef CLI_CHECK_CONFIG_H
 #define CLI_CHECK_CONFIG_H

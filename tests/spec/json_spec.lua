@@ -211,17 +211,6 @@ local function require_with(folder, name)
   return module
 end
 
-it_in_real_time("an installed lua-cjson takes precedence over the built-in one", function()
-  local folder = assert(dozor.uv.fs_mkdtemp(dozor.uv.os_tmpdir() .. "/cjson-XXXXXX"))
-  local file = assert(io.open(folder .. "/cjson.lua", "w"))
-  file:write "return 'installed'"
-  file:close()
-  local module = require_with(folder, "cjson")
-  os.remove(folder .. "/cjson.lua")
-  os.remove(folder)
-  equal(module, "installed")
-end)
-
 it("cjson.safe returns errors, including that of a value or a key that could overflow its buffer", function()
   local safe, long = require_with("/nonexistent", "cjson.safe").new(), ("x"):rep(1e6):rep(180)
   contains(select(2, safe.decode "{"), "Expected object key")
@@ -235,4 +224,16 @@ it("lua-cjson is built in", function()
   equal(cjson.decode('{"a":[1,true,null]}').a[2], true)
   equal(cjson.encode { 1, 2 }, "[1,2]")
   truthy(require "cjson" == cjson)
+end)
+
+-- This test comes last, because the node keeps the source that it has found for a module.
+it_in_real_time("an installed lua-cjson takes precedence over the built-in one", function()
+  local folder = assert(dozor.uv.fs_mkdtemp(dozor.uv.os_tmpdir() .. "/cjson-XXXXXX"))
+  local file = assert(io.open(folder .. "/cjson.lua", "w"))
+  file:write "return 'installed'"
+  file:close()
+  local module = require_with(folder, "cjson")
+  os.remove(folder .. "/cjson.lua")
+  os.remove(folder)
+  equal(module, "installed")
 end)

@@ -14,8 +14,8 @@
 #include "supervisor/machine/restart.h"
 #include "term/digest.h"
 
-/* The values of sup_update.ended. Only their addresses matter. */
-static char was_held, had_finished, had_no_record;
+/* The values of sup_update.ended. The map stores them as pointers, so none is 0. */
+enum ending { WAS_HELD = 1, HAD_FINISHED, HAD_NO_RECORD };
 
 /* --- the lifetime of specs --- */
 
@@ -135,11 +135,9 @@ static void remember_ended(struct sup *s)
         const struct sup_child *c = children_find(s, id, strlen(id));
         if (plan_listed(u->to, id) || (c != NULL && plan_is_active(c)))
             continue;
+        enum ending ending = !c ? HAD_NO_RECORD : c->phase == IS_HELD ? WAS_HELD : HAD_FINISHED;
         /* If memory runs out, an undo starts the child. */
-        (void)smap_put(&u->ended, id, strlen(id),
-                       !c                    ? &had_no_record
-                       : c->phase == IS_HELD ? &was_held
-                                             : &had_finished);
+        (void)smap_put(&u->ended, id, strlen(id), (void *)(uintptr_t)ending);
     }
 }
 
@@ -151,9 +149,9 @@ static struct sup_child *record_for(struct sup *s, const struct child_spec *spec
     if (c != NULL || plan_listed(s->spec, spec->id))
         return c;
 
-    const char *ended = u->is_undo ? smap_get(&u->ended, spec->id, strlen(spec->id)) : NULL;
+    uintptr_t ending = u->is_undo ? (uintptr_t)smap_get(&u->ended, spec->id, strlen(spec->id)) : 0;
     bool starts = plan_adds(s, spec);
-    if (!starts && ended != &was_held && ended != &had_finished)
+    if (!starts && ending != WAS_HELD && ending != HAD_FINISHED)
         return NULL;
     c = children_add(s, spec->id, spec);
     if (c == NULL) {
@@ -163,7 +161,7 @@ static struct sup_child *record_for(struct sup *s, const struct child_spec *spec
     } else if (starts) {
         children_set_status(s, c, CHILD_STARTING);
         park(s, c);
-    } else if (ended == &was_held) {
+    } else if (ending == WAS_HELD) {
         children_set_phase(s, c, IS_HELD);
     }
     return c;

@@ -6,6 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local directory = require "dozor.coordinator.directory"
+local errors = require "dozor.runtime.errors"
 local expiry = require "dozor.coordinator.expiry"
 local failures = require "dozor.coordinator.failures"
 local first_placement = require "dozor.coordinator.first_placement"
@@ -361,11 +362,11 @@ local function start_configured(registration)
     while not me.is_ready and me.registrations[registration.name] == registration do
       tasks.wait(peers.changed)
     end
-    local ok, err = pcall(start_children, registration, math.huge)
+    local ok, err = pcall(start_children, registration, math.huge) ---@type boolean, any
     registration.is_starting = nil
     peers.notify()
     if not ok and not is_awaited and not core.is_stopping() then
-      core.shutdown(1, ("shared supervisor %s: %s"):format(registration.name, tostring(err)))
+      core.shutdown(1, ("shared supervisor %s: %s"):format(registration.name, errors.text(err)))
     end
     failure = not ok and err
   end)

@@ -167,6 +167,24 @@ static int check_with_plugins(const struct config_check *check)
     return code;
 }
 
+#ifdef __SANITIZE_ADDRESS__
+/* After a fork, LeakSanitizer cannot find the threads' stacks, and would report the parent's memory. */
+static bool is_forked;
+
+__attribute__((visibility("default"))) int __lsan_is_turned_off(void);
+int __lsan_is_turned_off(void)
+{
+    return is_forked;
+}
+
+static void skip_leak_check(void)
+{
+    is_forked = true;
+}
+#else
+static void skip_leak_check(void) {}
+#endif
+
 int check_config_supervisors(const struct config_check *check)
 {
     fflush(NULL);
@@ -174,6 +192,8 @@ int check_config_supervisors(const struct config_check *check)
     if (child < 0)
         return cli_fail(EXIT_FAILED, "%s: cannot start the check: %s", check->path, strerror(errno));
     if (child == 0) {
+        skip_leak_check();
+
         /* The check ends with the command, which a signal may terminate at any time. */
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         if (getppid() != parent)
@@ -181,12 +201,8 @@ int check_config_supervisors(const struct config_check *check)
 
         /* The input and the output belong to the nodes, which load the same files. */
         if (check->is_start && !(freopen("/dev/null", "r", stdin) && freopen("/dev/null", "w", stdout)))
-            _exit(cli_fail(EXIT_FAILED, "/dev/null: %s", strerror(errno)));
-
-        /* The exit handlers belong to the parent, whose other threads this process does not have. */
-        int code = check_with_plugins(check);
-        fflush(NULL);
-        _exit(code);
+            exit(cli_fail(EXIT_FAILED, "/dev/null: %s", strerror(errno)));
+        exit(check_with_plugins(check)); /* runs the plug-ins' destructors */
     }
 
     int status = 0;

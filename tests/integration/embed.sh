@@ -159,7 +159,9 @@ only_the_public_names_are_exported() {
   others="$({ nm -D --defined-only "$lib/libdozor.so"; nm -g --defined-only "$lib/libdozor.a"; } |
     awk 'NF == 3 && $3 !~ /^(dz_|dozor_lua|DOZOR_0$)/ { print $3 }')"
   [ -z "$others" ] || fail "the libraries export $others"
-  others="$(nm -D --defined-only "$work/prefix/bin/dozor" | awk '$2 == "T" && $3 !~ /^(dz_|dozor_lua|lua(L|JIT|open)?_)/ { print $3 }')"
+  # A build with sanitizers also exports one hook for the leak checker (core/cli/check_config.c).
+  others="$(nm -D --defined-only "$work/prefix/bin/dozor" |
+    awk '$2 == "T" && $3 !~ /^(dz_|dozor_lua|lua(L|JIT|open)?_|__lsan_is_turned_off$)/ { print $3 }')"
   [ -z "$others" ] || fail "the program exports $others"
 }
 

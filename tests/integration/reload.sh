@@ -74,7 +74,8 @@ start_cluster() {
 edit() {
   local file="$1" script="$2" node
   shift 2
-  for node in ${*:-a b c}; do sed -i "$script" "$work/$node/$file"; done
+  [ $# -gt 0 ] || set -- a b c
+  for node in "$@"; do sed -i "$script" "$work/$node/$file"; done
 }
 restore() { for node in a b c; do cp -r "$work/project/." "$work/$node"; done; }
 
@@ -309,7 +310,8 @@ a_node_that_has_missed_a_reload_catches_up() {
   kill -CONT "${process_of[c]}"
   wait_until status_says code_differs || fail "status does not report the old code"
   await_replies "n2 s1 f2 x2 t2 audit2"
-  local others=$(pids | sed 2d)
+  local others
+  others=$(pids | sed 2d)
   run 0 "$dozor" reload
   expect_replies "n2 z2 f2 x2 t2 audit2"
   [ "$(pids | sed 2d)" = "$others" ] || fail "a child with the new code has restarted"

@@ -134,22 +134,28 @@ describe("a behaviour table or a function", function()
 
   it_in_real_time("is released with its process", function()
     local before = #dozor.processes()
-    local function kib_after(count)
-      for i = 1, count do
-        dozor.spawn(function() return i end)
+
+    -- Each round ends with a full collection. dozor's weak tables are as large as the garbage of one collection
+    -- cycle, so their size would otherwise depend on when the collector happens to run.
+    local function kib_after(rounds)
+      for _ = 1, rounds do
+        for i = 1, 2000 do
+          dozor.spawn(function() return i end)
+        end
+        for i = 1, 200 do
+          dozor.kill(dozor.spawn(with_init(function() return i end)))
+        end
+        wait_until(function() return #dozor.processes() == before end)
+        collectgarbage()
       end
-      for i = 1, count / 10 do
-        dozor.kill(dozor.spawn(with_init(function() return i end)))
-      end
-      wait_until(function() return #dozor.processes() == before end)
       jit.flush() -- traces count as heap, and their number varies
-      collectgarbage()
       collectgarbage()
       return collectgarbage "count"
     end
-    local baseline = kib_after(2000)
-    -- If they were retained, 110,000 of them would take over 5 MiB. Tables that resize take about 100 KiB.
-    local growth = kib_after(100000) - baseline
+
+    local baseline = kib_after(1)
+    -- If they were retained, 110,000 of them would take over 5 MiB. Tables that resize take about 400 KiB.
+    local growth = kib_after(50) - baseline
     truthy(growth <= 1024, ("less growth than %d KiB"):format(growth))
   end)
 end)

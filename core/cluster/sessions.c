@@ -124,7 +124,6 @@ void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)
     uint32_t threads = s->ports.thread_count(s->ports.ctx);
     b->sessions = s;
     b->node = node;
-    b->left = threads;
     b->until_ms = env_now_ms(s->rt->env) + BARRIER_MS;
     list_push_back(&s->barriers, &b->all);
     for (uint32_t i = 0; i < threads; i++) {
@@ -132,6 +131,11 @@ void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)
         m->ref = node;
         m->code = given_up;
         s->rt->ports.post(s->rt->ports.ctx, s->system, i, m);
+
+        /* A job has no link or call to another node, and must not delay the next session. */
+        if (rt_thread_computes(s->rt, i))
+            continue;
+        b->left++;
         thread_post_must(s->system, i, pass_barrier, b);
     }
     system_process_node_lost(s->system, node, given_up);

@@ -419,8 +419,14 @@ static void drain_children(struct drain *d, struct thread *t, uint64_t limit_ms)
             await_child(d, t, d->children[i]);
         }
     }
-    for (uint32_t i = 0; i < threads; i++)
-        thread_post_must(t, i, end_adopted, d);
+    for (uint32_t i = 0; i < threads; i++) {
+        if (rt_thread_computes(t->rt, i)) { /* it has no children, and a job would delay it */
+            one_less(d, t);
+            drain_unref(d);
+        } else {
+            thread_post_must(t, i, end_adopted, d);
+        }
+    }
     one_less(d, t);
     drain_unref(d);
 }

@@ -297,15 +297,21 @@ static void build_long_turn(struct worker *w, struct build *b)
     build_kpid(b, "pid", &rt->nodes, pid);
 }
 
+/* Leaves out the compute threads, because commands and health checks send requests to each listed worker. */
 static void build_worker_stats(struct service_parts *host, struct build *b)
 {
-    uint32_t count = atomic_load_explicit(&host->sched->count, memory_order_acquire);
+    struct worker *listed[THREADS_MAX];
+    uint32_t count = 0, threads = atomic_load_explicit(&host->sched->count, memory_order_acquire);
+    for (uint32_t i = THREAD_WORKER; i < threads; i++)
+        if (!worker_computes(sched_worker(host->sched, i)))
+            listed[count++] = sched_worker(host->sched, i);
+
     build_key(b, "workers");
-    build_array(b, count - 1);
-    for (uint32_t i = THREAD_WORKER; i < count; i++) {
-        struct worker *w = host->sched->workers[i];
+    build_array(b, count);
+    for (uint32_t i = 0; i < count; i++) {
+        struct worker *w = listed[i];
         build_map(b, 5);
-        build_kint(b, "index", i);
+        build_kint(b, "index", w->thread.index);
         build_key(b, "long_turn");
         build_long_turn(w, b);
         build_kint(b, "memory_bytes",

@@ -87,6 +87,7 @@ struct ports {
     /* Returns the number of threads that `post` can send to, including the system thread. If this callback is
      * NULL, there is one thread. Any thread. */
     uint32_t (*thread_count)(const void *sched);
+    bool (*thread_computes)(void *sched, uint32_t thread); /* may be NULL */
     /* Delivers a message to a process of this thread. Used when a simple append to the mailbox is not enough.
      * If `slot` is NULL, there is no such process and `err` is the reason. Takes ownership of the message. */
     void (*deliver)(struct thread *t, struct slot *slot, struct msg *msg, int err);
@@ -200,6 +201,12 @@ static inline struct slot *rt_slot(const struct rt *rt, struct pid pid)
 static inline uint32_t rt_thread_count(const struct rt *rt)
 {
     return rt->ports.thread_count ? rt->ports.thread_count(rt->ports.sched) : 1;
+}
+
+/* True for a thread of dozor.compute, which may not read its inbox for hours. Any thread. */
+static inline bool rt_thread_computes(const struct rt *rt, uint32_t thread)
+{
+    return rt->ports.thread_computes && rt->ports.thread_computes(rt->ports.sched, thread);
 }
 
 /* Returns a number for a new ref. The number is unique across all threads of the host. */

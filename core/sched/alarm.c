@@ -53,7 +53,7 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
     log_warn(t->rt->log, "a process has been running for a long time without waiting", field, name, "process",
-             text, LOG_NUMBER("ms", age), "traceback",
+             text, LOG_NUMBER("ms", age), "hint", "use dozor.compute for a long computation", "traceback",
              traceback ? traceback : "unavailable (the thread is in C code or a system call)", NULL);
 }
 

@@ -146,6 +146,7 @@ static int put_fresh(struct sched *s, struct worker *old)
     atomic_store_explicit(&w->may_block, atomic_load_explicit(&old->may_block, memory_order_relaxed),
                           memory_order_relaxed);
     w->is_protected = old->is_protected;
+    atomic_store_explicit(&w->computes, worker_computes(old), memory_order_relaxed);
     w->owner = old->owner;
     w->reserved = old->reserved;
     /* seq_cst: pairs with sched_worker, so the new worker sees all messages posted to the old one. */

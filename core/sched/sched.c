@@ -46,6 +46,11 @@ static uint32_t thread_count(const void *sched)
     return atomic_load_explicit(&((const struct sched *)sched)->count, memory_order_acquire);
 }
 
+static bool thread_computes(void *sched, uint32_t thread)
+{
+    return worker_computes(sched_worker(sched, thread));
+}
+
 /* Estimates a worker's load from the length of its run queue and the age of its current turn. The result is
  * only a hint, so the values need not be consistent with each other. */
 static uint64_t load_of(struct worker *w, uint64_t now_ns)
@@ -159,6 +164,7 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
     rt->ports.sched = s;
     rt->ports.post = post;
     rt->ports.thread_count = thread_count;
+    rt->ports.thread_computes = thread_computes;
     rt->ports.deliver = inbox_arrive;
     rt->ports.choose_thread = choose_thread;
     return 0;
@@ -226,11 +232,12 @@ void sched_stop(struct sched *s)
 
 /* Finds an exclusive worker whose owner has exited, among the first `count` threads. The caller holds the
  * lock. */
-static struct worker *vacant(struct sched *s, uint32_t count, bool is_protected)
+static struct worker *vacant(struct sched *s, uint32_t count, bool is_protected, bool computes)
 {
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
         struct worker *w = sched_worker(s, i);
-        bool is_suitable = !takes_processes(w) && w->is_protected == is_protected;
+        bool is_suitable =
+            !takes_processes(w) && w->is_protected == is_protected && worker_computes(w) == computes;
         if (is_suitable && !w->reserved && !table_find(&s->rt->table, w->owner))
             return w;
     }
@@ -265,23 +272,35 @@ int sched_add_home(struct sched *s)
     return err ? err : (int)w->thread.index;
 }
 
-int sched_add_worker(struct sched *s, enum rank rank)
+static int reserve(struct sched *s, enum rank rank, bool computes)
 {
     pthread_mutex_lock(&s->lock);
     uint32_t count = atomic_load_explicit(&s->count, memory_order_relaxed);
     bool is_protected = rank >= RANK_SERVICE;
     bool is_full = rank == RANK_USER && count >= THREADS_USER;
-    struct worker *w = s->stopped ? NULL : vacant(s, is_full ? THREADS_USER : count, is_protected);
+    struct worker *w = s->stopped ? NULL : vacant(s, is_full ? THREADS_USER : count, is_protected, computes);
     int err = 0;
     if (!w)
         err = is_full ? ERR_TOOLARGE : grow(s, true, is_protected, &w);
     else if (s->started && !w->running && !w->hooked)
         err = start(w);
-    if (!err)
+    if (!err) {
         w->reserved = true;
+        atomic_store_explicit(&w->computes, computes, memory_order_relaxed);
+    }
     uint32_t index = err ? 0 : w->thread.index;
     pthread_mutex_unlock(&s->lock);
     return err ? err : (int)index;
+}
+
+int sched_add_worker(struct sched *s, enum rank rank)
+{
+    return reserve(s, rank, false);
+}
+
+int sched_add_compute_worker(struct sched *s)
+{
+    return reserve(s, RANK_HELPER, true);
 }
 
 void sched_own(struct sched *s, uint32_t thread, struct pid owner)

@@ -66,6 +66,7 @@ struct watchdog_driver {
     struct watchdog_hooks hooks;
     struct watchdog_limits limits;
     struct watchdog_limits protected_limits; /* for protected workers */
+    struct watchdog_limits compute_limits;   /* for compute threads */
     struct timer timer;
     _Atomic bool called; /* another thread has requested an immediate check */
     uint64_t next_ns;    /* how long until the next check */
@@ -135,6 +136,8 @@ struct worker {
     _Atomic bool exclusive; /* choose_thread skips this worker */
     _Atomic bool may_block; /* the watchdog limits only the CPU time of its processes, not the elapsed time */
     bool is_protected;      /* constant: the worker never runs user code, so the user's limits do not apply */
+    _Atomic bool
+        computes; /* a compute thread (sched_add_compute_worker); set once, under the scheduler's lock */
     struct section section; /* scheduler code counts as being inside the core */
     char pad1[64];
     /* Used only by the worker's thread: */
@@ -211,6 +214,13 @@ static inline struct worker *sched_worker(struct sched *s, uint32_t index)
 static inline bool worker_is_system(const struct worker *w)
 {
     return w->thread.index == THREAD_SYSTEM;
+}
+
+/* True for a compute thread. A job may keep it busy for hours, so do not wait for its replies. Any thread. */
+static inline bool worker_computes(struct worker *w)
+{
+    /* relaxed: the flag is set before the worker gets its first process. */
+    return atomic_load_explicit(&w->computes, memory_order_relaxed);
 }
 
 static inline uint64_t worker_read_clock(struct worker *w)

@@ -99,6 +99,10 @@ static struct watchdog_sight see(struct worker *w, uint64_t now)
     if (turn == 0)
         return (struct watchdog_sight){.now_ns = now, .cpu_ns = d->watch.cpu_ns};
 
+    /* Nothing else would end a job whose caller was still waiting when the workers began to stop. */
+    if (worker_computes(w) && atomic_load_explicit(&w->stopping, memory_order_relaxed))
+        table_set_killed(&w->thread.rt->table, worker_running(w));
+
     struct watchdog_sight seen = see_thread(w, now);
     seen.turn = turn;
     seen.may_block = atomic_load_explicit(&w->may_block, memory_order_relaxed);
@@ -136,8 +140,9 @@ static void judge(struct worker *system, struct worker *w, uint64_t now)
     struct watchdog *watch = &w->watched.watch;
     struct watchdog_sight seen = see(w, now);
     bool requested = watch->last == WATCHDOG_REPORT;
+    const struct watchdog_limits *limits = w->is_protected ? &g->protected_limits : &g->limits;
     enum watchdog_verdict verdict =
-        watchdog_look(watch, w->is_protected ? &g->protected_limits : &g->limits, &seen);
+        watchdog_look(watch, worker_computes(w) ? &g->compute_limits : limits, &seen);
     if (seen.killed || watch->last == WATCHDOG_END)
         look_again_in(g, SOON_NS);
     if (verdict == WATCHDOG_REPORT)
@@ -192,6 +197,7 @@ void watchdog_driver_enable(struct sched *s, uint64_t max_turn_ms, const struct 
     s->watchdog.hooks = *hooks;
     watchdog_set_limits(&s->watchdog.limits, max_turn_ms);
     watchdog_set_limits(&s->watchdog.protected_limits, PROTECTED_TURN_MS);
+    watchdog_set_limits(&s->watchdog.compute_limits, 0);
     timer_init(&s->watchdog.timer, on_timer);
     section_prepare();
 }

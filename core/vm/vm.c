@@ -182,6 +182,8 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "simulated");
     lua_pushboolean(L, worker_of_thread(vm->thread)->is_protected);
     lua_setfield(L, -2, "is_protected_worker");
+    lua_pushinteger(L, worker_of_thread(vm->thread)->sched->options.workers);
+    lua_setfield(L, -2, "worker_count");
     lua_pushnumber(L, (lua_Number)vm->shared->memory_mb);
     lua_setfield(L, -2, "worker_memory_mb");
     lua_pushstring(L, vm->shared->script_dir);

@@ -48,6 +48,7 @@ end
 
 --- These modules and functions are loaded on first use, because most workers never need them.
 local LAZY = {
+  compute = function() return require("dozor.compute.client").compute end,
   crypto = function() return require "dozor.crypto" end,
   count = function() return require("dozor.query").count end,
   entity = function() return require("dozor.entity.class").entity end,

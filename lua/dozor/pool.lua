@@ -1,5 +1,6 @@
 --- pool.lua - `require "dozor.pool"`: the callbacks and client functions of the `pool` behaviour, which
---- behaviors/pool.lua documents. Specialised pools such as `postgres` reuse them.
+--- behaviors/pool.lua documents. Specialised pools such as `postgres` reuse them, and so does the
+--- queue of dozor.compute.
 ---
 --- Each member has a proxy: a process in the pool's Lua state that starts the member, forwards calls to it
 --- and waits for the replies. The pool itself therefore never waits. The proxy is linked to both the pool and
@@ -78,13 +79,9 @@ end
 
 -- ------------------------------------------------------------------------------------------------ proxies --
 
-local function start_member(options)
-  return process.spawn(options.behavior, options.args, { link = true, own_worker = options.own_worker })
-end
-
 --- The body of a proxy, which exits when its member does.
-local function run_proxy(pool, options, slot)
-  local ok, member = pcall(start_member, options)
+local function run_proxy(pool, kind, slot)
+  local ok, member = pcall(kind.start_member)
   if not ok then process.exit(member) end
   slot.member = member
   local monitor = process.monitor(member) -- a link ignores a normal exit
@@ -108,8 +105,14 @@ local function start_proxy(state, slot)
   local pool = process.self()
   slot.status = "starting"
   slot.started_ms = process.now()
-  slot.proxy = process.spawn(function() run_proxy(pool, state.options, slot) end, {}, { link = true })
+  slot.proxy = state.kind.spawn(function() run_proxy(pool, state.kind, slot) end, {}, { link = true })
   state.slot_of[slot.proxy] = slot
+end
+
+local function add_slot(state)
+  local slot = { index = #state.slots + 1 }
+  state.slots[slot.index] = slot
+  start_proxy(state, slot)
 end
 
 -- --------------------------------------------------------------------------------------------------- jobs --
@@ -189,9 +192,8 @@ end
 
 local function enqueue(state, job)
   first_in_queue(state)
-  if not state.free[1] and state.queued >= state.max_queue then
-    local message = "all %d members of the pool are busy, and %d calls are queued (max_queue)"
-    local err = { code = "overloaded", message = message:format(#state.slots, state.queued) }
+  if not state.free[1] and state.queued >= state.kind.max_queue then
+    local err = { code = "overloaded", message = state.kind.overloaded:format(#state.slots, state.queued) }
     refusals:inc(1, state.labels)
     process.reply_error(job.from, err)
     return
@@ -202,11 +204,12 @@ local function enqueue(state, job)
   state.queue[state.last] = job
   remember(state, job)
   if state.free[1] then return dispatch(state) end
+  if #state.slots < state.kind.size then add_slot(state) end
   job.queued_ms = process.now()
   queue_length:inc(1, state.labels)
-  if state.options.queue_timeout_ms then
+  if state.kind.queue_timeout_ms then
     local notice = { [OP] = "pool.queue_timeout", position = job.position }
-    job.timer = process.send_after(state.options.queue_timeout_ms, process.self(), notice)
+    job.timer = process.send_after(state.kind.queue_timeout_ms, process.self(), notice)
   end
 end
 
@@ -214,7 +217,7 @@ local function on_queue_timeout(state, job)
   if not job then return end
   drop(state, job)
   refusals:inc(1, state.labels)
-  local timeout_ms = core.format_number(state.options.queue_timeout_ms)
+  local timeout_ms = core.format_number(state.kind.queue_timeout_ms)
   local message = ("no pool member became available within %s ms"):format(timeout_ms)
   process.reply_error(job.from, { code = "timeout", message = message })
 end
@@ -240,9 +243,9 @@ end
 
 --- Kills a member whose state is unknown. The member is replaced only after it has exited, so a member that
 --- is blocked in C code still counts towards `size`.
-local function retire(slot, reason)
+local function retire(state, slot, reason)
   if slot.status == "retiring" then return end
-  log.warn("replacing a pool member", { member = slot.member, reason = reason })
+  state.kind.log("replacing a pool member", { member = slot.member, reason = reason })
   slot.status = "retiring"
   core.kill(slot.member)
 end
@@ -252,9 +255,9 @@ local function on_caller_gone(state, job)
   if not job.slot then
     drop(state, job)
   elseif job.lease then
-    retire(job.slot, "its holder ended inside pool.with")
+    retire(state, job.slot, "its holder ended inside pool.with")
   elseif job.ok == nil then
-    retire(job.slot, "its caller timed out or ended during the call")
+    retire(state, job.slot, "its caller timed out or ended during the call")
   end
 end
 
@@ -263,7 +266,7 @@ local function on_checkin(state, job, is_dirty)
   if not job.slot then
     drop(state, job)
   elseif is_dirty then
-    retire(job.slot, "the function of pool.with raised an error")
+    retire(state, job.slot, "the function of pool.with raised an error")
   elseif job.slot.status == "lent" then
     set_free(state, job.slot)
   end
@@ -317,12 +320,20 @@ local function count(name, value, least, default)
   return value
 end
 
-function M.init(options)
-  options = check.options("options", options, OPTIONS)
-  if type(options.behavior) ~= "table" then check.text("behavior", options.behavior) end
-  if options.queue_timeout_ms ~= nil then check.positive("queue_timeout_ms", options.queue_timeout_ms) end
+---@class dozor.pool.Kind
+---@field size integer the most members
+---@field max_queue integer
+---@field queue_timeout_ms? number
+---@field start_member fun(): dozor.Pid starts a member that is linked to the caller
+---@field spawn function starts a proxy, like `dozor.spawn`
+---@field log function logs that a member is being replaced
+---@field overloaded string the format of that error, with the numbers of members and of queued calls
+
+--- Makes this process an empty pool, and returns its state. A call that finds no free member adds one.
+---@param kind dozor.pool.Kind
+local function new_pool(kind)
   local state = {
-    options = options,
+    kind = kind,
     slots = {},
     slot_of = {}, -- by the pid of the slot's proxy
     free = {},
@@ -332,15 +343,33 @@ function M.init(options)
     first = 1,
     last = 0,
     queued = 0,
-    max_queue = count("max_queue", options.max_queue, 0, MAX_QUEUE),
   }
   start_measuring(state)
   process.trap_exit(true)
   core.watch_callers()
-  for index = 1, count("size", options.size, 1, SIZE) do
-    state.slots[index] = { index = index }
-    start_proxy(state, state.slots[index])
+  return state
+end
+
+function M.init(options)
+  if op_of(options) then return new_pool(op_of(options)) end -- dozor's own pools give their kind
+
+  options = check.options("options", options, OPTIONS)
+  if type(options.behavior) ~= "table" then check.text("behavior", options.behavior) end
+  if options.queue_timeout_ms ~= nil then check.positive("queue_timeout_ms", options.queue_timeout_ms) end
+  local placement = { link = true, own_worker = options.own_worker }
+  local state = new_pool {
+    max_queue = count("max_queue", options.max_queue, 0, MAX_QUEUE),
+    size = count("size", options.size, 1, SIZE),
+    queue_timeout_ms = options.queue_timeout_ms,
+    start_member = function() return process.spawn(options.behavior, options.args, placement) end,
+    spawn = process.spawn,
+    log = log.warn,
+    overloaded = "all %d members of the pool are busy, and %d calls are queued (max_queue)",
+  }
+  for _ = 1, state.kind.size do
+    add_slot(state)
   end
+
   local function is_from_proxy(msg)
     if type(msg) ~= "table" then return false end
     return msg[OP] == "pool.ready" or msg.type == "exit" and state.slot_of[msg.pid]

@@ -193,6 +193,14 @@ int luaopen_plain(void *L) { lua_pushfstring(L, "plain %f", 1.5); return 1; }'
   expect out "plain 1.5"
 }
 
+embedded_host_computes() {
+  write jobs.lua <<<'return { describe = function(prefix) return prefix .. require "device" end }'
+  write computes.lua <<<"package.path = '$work/?.lua' print(require('dozor').compute('jobs', 'describe', { 'from ' }))"
+  link runner
+  run 0 "$work/runner" "$work/computes.lua"
+  expect out "from device 3"
+}
+
 a_program_may_be_fully_static() {
   [ -z "$cflags" ] || return 0 # the sanitizers need a shared C library
   # shellcheck disable=SC2046
@@ -461,6 +469,7 @@ run_tests \
   only_the_public_names_are_exported \
   lua_linked_after_dozor_stays_separate_from_it \
   a_script_loads_modules_that_were_built_for_any_lua \
+  embedded_host_computes \
   a_program_may_be_fully_static \
   the_programs_locale_changes_no_format_or_protocol \
   the_watchdogs_signal_is_harmless_after_dlclose \

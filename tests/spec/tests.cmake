@@ -91,6 +91,8 @@ if(NOT DOZOR_SANITIZE MATCHES "thread")
   dz_spec(isolation ENVIRONMENT ASAN_OPTIONS=detect_leaks=0 OPTIONS --store memory --workers 1 --max-turn-ms 300)
   dz_spec(memory ENVIRONMENT ASAN_OPTIONS=detect_leaks=0
     OPTIONS --store memory --workers 2 --worker-memory-mb 64 --max-turn-ms 60000)
+  dz_simulated_spec(compute ENVIRONMENT ASAN_OPTIONS=detect_leaks=0
+    OPTIONS --store memory --workers 2 --worker-memory-mb 64 --max-turn-ms 300 --log-level off)
   dz_spec(costly_input ENVIRONMENT no_proxy=* OPTIONS --workers 1 --worker-memory-mb 64 --max-turn-ms 60000 --log-level error)
 endif()
 

@@ -467,6 +467,7 @@ static int send_reply(lua_State *L, bool failed)
     struct vm *vm = vm_state(L);
     struct proc *self = vm_self(L);
     struct ref from;
+    vm_check_effect(L, vm, failed ? "dozor.reply_error" : "dozor.reply");
     if (!vm_to_ref(L, 1, &from))
         return vm_raise_argument(L, "from", "the `from` value of a call", 1);
     struct msg *m = encode_message(L, vm->thread, 2, "reply", 0, MSG_REPLY);

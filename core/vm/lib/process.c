@@ -1,6 +1,9 @@
 /* process.c - Lua functions that spawn, end and inspect processes. lua/dozor/process.lua validates the
  * options and supplies the defaults. */
 #include <string.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "proc/links.h"
@@ -62,9 +65,11 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
     const struct handlers *h = smap_get(&vm->handlers, s->name.s, s->name.len);
     uint32_t home = h && !h->local ? 0 : behaviors_thread(vm->shared->behaviors, s->name.s, s->name.len);
     if (s->flags & SPAWN_OWN_WORKER) {
-        int added = home                ? ERR_ARGUMENT
-                    : vm->shared->sched ? sched_add_worker(vm->shared->sched, spawn_rank(s->flags))
-                                        : ERR_SIMULATION;
+        struct sched *sched = vm->shared->sched;
+        int added = home                       ? ERR_ARGUMENT
+                    : !sched                   ? ERR_SIMULATION
+                    : s->flags & SPAWN_COMPUTE ? sched_add_compute_worker(sched)
+                                               : sched_add_worker(sched, spawn_rank(s->flags));
         if (added == ERR_TOOLARGE)
             vm_raise(L, added, "own_worker: all %d worker threads on this host are in use",
                      (int)THREADS_USER);
@@ -364,6 +369,15 @@ static int thread(lua_State *L)
     return 1;
 }
 
+/* lower_priority(niceness): makes this worker's thread that much nicer than the program's main thread */
+static int lower_priority(lua_State *L)
+{
+    int niceness = getpriority(PRIO_PROCESS, (id_t)getpid()) + luaL_checkint(L, 1);
+    if (worker_of_thread(vm_thread(L))->sched->options.threads) /* a refusal only costs latency */
+        (void)setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), niceness);
+    return 0;
+}
+
 static int current(lua_State *L)
 {
     const struct proc *p = vm_current(L);
@@ -501,6 +515,7 @@ const luaL_Reg lib_process[] = {
     {"check_exiting", check_exiting},
     {"self", self},
     {"thread", thread},
+    {"lower_priority", lower_priority},
     {"alive_local", alive_local},
     {"awaits", awaits},
     {"exit_as", exit_as},

@@ -10,12 +10,16 @@
 #include "vm/state/error.h"
 #include "vm/codec/function.h"
 #include "vm/codec/ident.h"
+#include "vm/hooks/interrupt.h"
 #include "vm/hooks/memory.h"
 #include "vm/state/lib.h"
 #include "vm/process/lib_trace.h"
 #include "vm/process/start_spawns.h"
 #include "vm/process/unsent.h"
 #include "vm/process/wait.h"
+
+#define NO_WAIT_IN_JOB                                                                                       \
+    "a function of dozor.compute must finish without waiting, because it occupies its thread"
 
 /* --- requests --- */
 
@@ -27,8 +31,9 @@ void vm_check_wait(lua_State *L, const char *call)
     if (wait_allowed(L, vm))
         return;
     vm_push_error(L, ERR_CANNOTWAIT, "%s needs to wait, but %s", call,
-                  vm->current ? "cannot do so inside table.sort, string.gsub, a finaliser or a luv callback"
-                              : "was not called from a process");
+                  vm->running && vm->running->computes ? NO_WAIT_IN_JOB
+                  : vm->current ? "cannot do so inside table.sort, string.gsub, a finaliser or a luv callback"
+                                : "was not called from a process");
     lua_pushstring(L, call);
     lua_setfield(L, -2, "call");
     lua_error(L);
@@ -89,6 +94,8 @@ static int raise_timeout(lua_State *L)
 
 static int refused(lua_State *L)
 {
+    if (vm_state(L)->running->computes)
+        return vm_raise(L, ERR_CANNOTWAIT, NO_WAIT_IN_JOB);
     return vm_raise(L, ERR_CANNOTWAIT,
                     "cannot wait here: the coroutine was resumed inside table.sort, string.gsub, a finaliser "
                     "or a callback");
@@ -593,14 +600,35 @@ static int await_wake(lua_State *L)
     return 0;
 }
 
+/* run_job(fn, ...) -> the function's results. The function cannot yield across this C frame, so every wait
+ * is refused. */
+static int run_job(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct co *co = vm->running;
+    co->computes = true;
+    int status = gate_pcall(vm, L, lua_gettop(L) - 1, LUA_MULTRET, 0);
+    co->computes = false;
+
+    return status ? lua_error(L) : lua_gettop(L);
+}
+
 const luaL_Reg lib_wait[] = {
-    {"result", wait_result},          {"is_refusal", is_refusal},
-    {"refuse_wait", refuse_wait},     {"take", take},
-    {"result_sender", result_sender}, {"look", look},
-    {"take_seen", take_seen},         {"wait_message", wait_message},
-    {"received", received},           {"sleep", sleep_},
-    {"await_token", await_token},     {"await_park", await_park},
-    {"await_wake", await_wake},       {NULL, NULL},
+    {"result", wait_result},
+    {"is_refusal", is_refusal},
+    {"refuse_wait", refuse_wait},
+    {"take", take},
+    {"result_sender", result_sender},
+    {"look", look},
+    {"take_seen", take_seen},
+    {"wait_message", wait_message},
+    {"received", received},
+    {"sleep", sleep_},
+    {"await_token", await_token},
+    {"await_park", await_park},
+    {"await_wake", await_wake},
+    {"run_job", run_job},
+    {NULL, NULL},
 };
 
 INSIDE_FUNCTION(receive)

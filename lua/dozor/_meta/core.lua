@@ -16,6 +16,7 @@
 ---@field json_null lightuserdata `dozor.json.null` (open.c)
 ---@field json_list table the metatable that marks a table as a JSON list (vm.c, like the remaining fields)
 ---@field is_protected_worker boolean this worker never runs user code
+---@field worker_count integer the host option `workers`, with its default filled in
 ---@field worker_memory_mb integer 0 if there is no limit
 ---@field simulated boolean true under `dozor sim`, and under `dozor test` without `--real-time`
 ---@field script_dir? string the directory of the script
@@ -245,6 +246,16 @@ function core.set_effect_hook(hook) end
 ---Calls this process's effect hook, if it has one.
 ---@param name string
 function core.check_effect(name) end
+
+---Calls the function of a job of `dozor.compute`, and returns its results. Any wait inside it raises
+---`cannot_wait`.
+---@param fn function
+---@return ...
+function core.run_job(fn, ...) end
+
+---Lowers the OS priority of this worker's thread for good. Does nothing in a simulation.
+---@param niceness integer relative to the program's main thread
+function core.lower_priority(niceness) end
 
 ---While this setting is on, a wait releases none of the messages that `hold_outgoing` holds back.
 ---@param is_on boolean?

@@ -22,6 +22,10 @@
 ---the reference's methods. A reference with an `id` raises `bad_argument` there, so that no id is lost.
 ---@alias dozor.EntityRef table
 
+---**Experimental.**
+---@class dozor.ComputeOptions
+---@field timeout_ms? dozor.Time includes the time in the queue; default 60000
+
 ---@class dozor.CallOptions
 ---@field timeout_ms? dozor.Time the total time limit for all attempts
 ---Marks the call as safe to repeat. If the child's node is lost, the call is sent again, unless another node

@@ -114,6 +114,9 @@ return function(internals)
   --- Lets the children of other nodes' supervisors finish their calls during a shutdown.
   function internals.handover(time_left_ms) require("dozor.boot.remote_children").run(time_left_ms) end
 
+  --- Runs the jobs of dozor.compute on one compute thread.
+  function internals.compute() require("dozor.compute.runner").run() end
+
   --- Routes a worker's messages to addresses.
   function internals.router() require("dozor.routing.router").run() end
 

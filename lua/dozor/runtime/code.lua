@@ -264,12 +264,13 @@ local function list_files(reading)
   end
 end
 
---- Runs the new code of the behaviours, and of the modules that they are known to require later. A module
---- that only a script has required is compiled but not run, because it may do the script's work.
+--- Runs the new code of the behaviours, of the modules that they are known to require later, and of those of
+--- dozor.compute. A module that only a script has required is compiled but not run, because it may do the
+--- script's work.
 local function check_files(reading, requires)
-  local is_used = {}
+  local is_used, computed = {}, sources.facts().computed
   for key, file in pairs(reading.files) do
-    is_used[key] = file.source and not sources.module_of(key) or nil
+    is_used[key] = file.source and (computed[key] or not sources.module_of(key)) or nil
   end
 
   -- A changed file may no longer require what it did.

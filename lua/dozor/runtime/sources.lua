@@ -31,6 +31,7 @@ local facts = {
   paths = {}, ---@type table<string, string> by key, of the files that some worker has loaded
   edges = {}, ---@type table<string, integer> "KEY\nREQUIRED KEY" -> the latest revision that has required it
   once = {}, ---@type table<string, string> by key, why the file cannot load twice
+  computed = {}, ---@type table<string, true> by key, the modules that dozor.compute has run
   times = {}, ---@type table<string, number> by key, the `core.now()` of the first load
   natives = {}, ---@type table<string, number> by path, the `core.digest` of a C module
   plugins = {}, ---@type table<string, number> likewise; see behaviors_note_plugin in core/vm/state/behavior.h

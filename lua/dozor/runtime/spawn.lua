@@ -16,6 +16,7 @@ local NO_OPTIONS = {}
 
 ---@class dozor.runtime.SpawnOptions : dozor.SpawnOptions
 ---@field rank? dozor.runtime.Rank of a hidden process; by default it is only a helper
+---@field computes? boolean with `own_worker`: that worker is a compute thread
 ---@field worker? integer the number of the local worker that should run the process, as in `dozor.info`
 
 --- Starts a process and waits until its `init` has returned. Raises what `dozor.spawn` raises, except
@@ -36,6 +37,7 @@ function M.start(what, args, opts, timeout_ms, is_hidden)
   if opts.link then flags = flags + LINK end
   if opts.monitor then flags = flags + MONITOR end
   if opts.own_worker then flags = flags + OWN_WORKER end
+  if opts.computes then flags = flags + C.SPAWN_COMPUTE end
   local messages, bytes = opts.mailbox_limit, nil
   if type(messages) == "table" then
     messages, bytes = messages.messages, messages.bytes

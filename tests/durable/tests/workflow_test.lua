@@ -391,6 +391,7 @@ for name, effect in pairs {
   call = function() repeat until pcall(dozor.call, STOCK, "take") end,
   call_all = function() dozor.call_all({ STOCK }, "take") end,
   cast = function() pcall(cast, STOCK, "note") end,
+  compute = function() dozor.compute("string", "rep", { "a", 2 }) end,
   count = function() dozor.count "stock" end,
   enqueue = function() coroutine.resume(coroutine.create(dozor.enqueue), STOCK, "note") end,
   history = function() dozor.history("stock", "main") end,
@@ -398,6 +399,7 @@ for name, effect in pairs {
   pg = function() dozor.pg.new("postgresql://"):query "SELECT 1" end,
   query = function() dozor.query "stock" end,
   queue = function() dozor.queue("stock", "main"):note() end,
+  reply = function() dozor.reply(STOCK, "note") end,
   send = function() ("ab"):gsub(".", function() pcall(dozor.send, STOCK, "note") end) end,
   send_after = function() dozor.send_after(1, STOCK, "note") end,
   spawn = function() dozor.spawn(function() cast(STOCK, "note") end) end,
@@ -413,6 +415,11 @@ for name, effect in pairs {
     test.equal(dozor.call(STOCK, "get"), { taken = 0, notes = {} })
   end)
 end
+
+test("a step may compute", function()
+  start(function(flow) return flow.step("repeat", function() return dozor.compute("string", "rep", { "a", 2 }) end) end)
+  test.equal(ended().workflow.result, "aa")
+end)
 
 test("run may log, count and load a module that makes a call", function()
   package.preload.first_ticket = function() return dozor.call(STOCK, "take") end

@@ -73,7 +73,8 @@ static void long_turn_emits_an_event_and_a_log_line(void **state)
     assert_non_null(strstr(
         t.line,
         "warn a process has been running for a long time without waiting process_name= process=<local@"));
-    assert_non_null(strstr(t.line, "ms=5000 traceback=stack traceback: here"));
+    assert_non_null(strstr(
+        t.line, "ms=5000 hint=use dozor.compute for a long computation traceback=stack traceback: here"));
     told_fini(&t);
 }
 
@@ -88,7 +89,8 @@ static void unknown_fields_are_left_empty(void **state)
     assert_non_null(strstr(t.event, "traceback = nil"));
     assert_string_equal(t.line,
                         "warn a process has been running for a long time without waiting process_name= "
-                        "process= ms=7 traceback=unavailable (the thread is in C code or a system call)");
+                        "process= ms=7 hint=use dozor.compute for a long computation "
+                        "traceback=unavailable (the thread is in C code or a system call)");
     told_fini(&t);
 }
 

@@ -121,6 +121,23 @@ static void process_with_a_dedicated_worker_may_block(void **state)
     stuck_worker_delete(s);
 }
 
+static void compute_threads_and_dedicated_workers_are_not_interchanged(void **state)
+{
+    (void)state;
+    struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
+    struct sched *sched = &s->world.sched;
+    assert_int_equal(sched_add_compute_worker(sched), 3);
+    sched_own(sched, 3, PID_NONE);
+    assert_int_equal(sched_add_worker(sched, RANK_USER), 4);
+    sched_own(sched, 4, PID_NONE);
+
+    assert_int_equal(sched_add_compute_worker(sched), 3);
+    assert_int_equal(sched_add_compute_worker(sched), 5);
+    assert_true(rt_thread_computes(sched->rt, 3));
+    assert_false(rt_thread_computes(sched->rt, 4));
+    stuck_worker_delete(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -132,6 +149,7 @@ int main(void)
         cmocka_unit_test(killing_a_queued_process_does_not_interrupt_the_current_turn),
         cmocka_unit_test(shutdown_does_not_wait_for_a_stuck_worker),
         cmocka_unit_test(process_with_a_dedicated_worker_may_block),
+        cmocka_unit_test(compute_threads_and_dedicated_workers_are_not_interchanged),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

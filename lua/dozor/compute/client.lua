@@ -1,0 +1,80 @@
+--- client.lua - `dozor.compute`: sends a job to the node's queue (queue.lua), and waits for its outcome. The
+--- arguments and the outcome travel packed, so that the queue never decodes them.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
+local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local NAME = "$compute"
+local OPTIONS = { "timeout_ms" }
+local TIMEOUT_MS = 60000
+local MAX_ARGS = 4000 -- as in dozor.spawn
+local ARGS = ("a list of at most %d values, without named fields"):format(MAX_ARGS)
+
+local function check_args(args)
+  if type(args) ~= "table" then check.fail("args", ARGS, args) end
+  for key in pairs(args) do
+    if not util.is_integer(key, 1, MAX_ARGS) then check.fail("args", ARGS, args) end
+  end
+end
+
+local function submit(job, timeout_ms)
+  if not core.alive_local(NAME) then
+    local options = { name = NAME, rank = "service", own_worker = true, timeout_ms = "infinity" }
+    spawn.unless_running("dozor.compute.queue", {}, options)
+  end
+  return process.call(NAME, job, timeout_ms)
+end
+
+--- Raises the error of a job that has neither returned nor raised, in terms of the job and not of the queue.
+local function fail(job, err, timeout_ms)
+  local subject = ("the job %s.%s"):format(job.module, job.name)
+  if err.code == "timeout" then
+    local text = "%s did not finish within %s ms (options.timeout_ms)"
+    errors.raise("timeout", text:format(subject, timeout_ms), { timeout_ms = timeout_ms })
+  elseif job.budget_ms and err.reason == "runaway" then
+    local text = "%s has run more instructions than a simulation allows for %s ms (options.timeout_ms)"
+    errors.raise("timeout", text:format(subject, job.budget_ms), { timeout_ms = timeout_ms })
+  elseif err.code == "call_failed" then
+    errors.raise("call_failed", subject .. " was ended", { reason = err.reason })
+  end
+  errors.raise(err.code, err.message)
+end
+
+--- See `dozor.compute` in _meta/dozor.lua.
+---@param module string
+---@param function_name string
+---@param args? any[]
+---@param options? dozor.ComputeOptions
+---@return any ...
+function M.compute(module, function_name, args, options, extra)
+  if extra ~= nil then
+    check.fail("argument #5", "absent in compute(module, function_name, args, options)", extra)
+  end
+  check.text("module", module)
+  check.text("function_name", function_name)
+  if args ~= nil then check_args(args) end
+  local timeout_ms = check.options("options", options, OPTIONS).timeout_ms
+  if timeout_ms == nil then timeout_ms = TIMEOUT_MS end
+  check.time("options.timeout_ms", timeout_ms)
+  core.check_effect "dozor.compute"
+
+  local job = { module = module, name = function_name, args = core.pack(args or {}, "args") }
+  if core.simulated then
+    job.budget_ms = (timeout_ms == "infinity" or timeout_ms == math.huge) and TIMEOUT_MS or timeout_ms
+  end
+  local ok, outcome = pcall(submit, job, timeout_ms)
+  if not ok then fail(job, outcome, timeout_ms) end
+
+  if outcome.results then return unpack(core.unpack(outcome.results), 1, outcome.count) end
+  local err = core.unpack(outcome.error)
+  err.traceback = debug.traceback(("%s\nthe job was started by:"):format(err.traceback))
+  error(setmetatable(err, errors.META), 0)
+end
+
+return M

@@ -1,0 +1,28 @@
+--- queue.lua - the behaviour of "$compute", a node's queue of jobs. It is a pool whose members (runner.lua)
+--- each own a compute thread. When a caller stops waiting, the pool kills the member, which interrupts the
+--- job. The next member gets the same thread and Lua state.
+
+local core = require "dozor.core"
+local log = require "dozor.log"
+local pool = require "dozor.pool"
+local spawn = require "dozor.runtime.spawn"
+
+local MAX_QUEUED_JOBS = 1000
+local PLACEMENT = { link = true, own_worker = true, computes = true, timeout_ms = "infinity" }
+
+---@type dozor.pool.Kind
+local KIND = {
+  size = core.worker_count,
+  max_queue = MAX_QUEUED_JOBS,
+  start_member = function() return (assert(spawn.hidden("@compute", {}, PLACEMENT))) end,
+  spawn = spawn.hidden,
+  log = log.debug, -- the caller has got the timeout, or has ended
+  overloaded = "all %d compute threads are busy, and their queue has reached its limit of %d jobs",
+}
+
+return {
+  ---@diagnostic disable-next-line: missing-fields (a kind replaces the public options)
+  init = function() return pool.init { [true] = KIND } end,
+  handle_call = pool.handle_call,
+  handle_info = pool.handle_info,
+}

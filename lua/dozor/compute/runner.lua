@@ -1,0 +1,85 @@
+--- runner.lua - the process "@compute", which owns a compute thread and runs one job after another.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
+local process = require "dozor.process"
+local settings = require "dozor.runtime.settings"
+local sources = require "dozor.runtime.sources"
+
+local M = {}
+
+--- A worker that wakes should get a core at once. A job still gets a quarter of a core that both want.
+local NICENESS = 5
+local INSTRUCTIONS_PER_MS = 100000 -- about the speed of the simulator, which has no JIT compiler
+local EFFECT = "%s cannot be used in a function of dozor.compute, which may be ended at any point; "
+  .. "return a value, and let the caller act on it"
+
+local function refuse_effect(name) errors.raise("cannot_wait", EFFECT:format(name), { call = name }) end
+
+--- Returns the job's function, from the node's current revision of its module.
+local function find_function(job)
+  settings.catch_up()
+  local module = require(job.module)
+  sources.publish("computed", sources.module_key(job.module), true)
+
+  local fn = type(module) == "table" and module[job.name]
+  if type(fn) ~= "function" then
+    check.fail("function_name", ("the name of a function in the module '%s'"):format(job.module), job.name)
+  end
+  return fn
+end
+
+--- The simulated clock stands still during a job, so its instructions are counted against its timeout. This
+--- hook replaces the one that enforces the simulator's turn limit.
+local function limit_instructions(budget_ms)
+  debug.sethook(function()
+    budget_ms = budget_ms - 1
+    if budget_ms < 0 then core.exit "runaway" end
+  end, "", INSTRUCTIONS_PER_MS)
+end
+
+local function with_traceback(err) return { value = err, traceback = debug.traceback(nil, 2) } end
+
+local function failure(err, traceback)
+  local ok, packed = pcall(core.pack, errors.reason(err, traceback, false))
+  return { error = ok and packed or core.pack(errors.reason(err, traceback, true)) }
+end
+
+local function outcome_of(ok, ...)
+  if not ok then
+    local raised = ... -- a string if Lua could not call the handler
+    return type(raised) == "table" and failure(raised.value, raised.traceback) or failure(raised, "")
+  end
+  local is_packed, packed = pcall(core.pack, { ... }, "results")
+  return is_packed and { results = packed, count = select("#", ...) } or failure(packed, "")
+end
+
+local function run_job(job)
+  local is_found, fn = xpcall(find_function, with_traceback, job)
+  if not is_found then return outcome_of(false, fn) end
+  local args = core.unpack(job.args)
+
+  core.set_effect_hook(refuse_effect)
+  if job.budget_ms then limit_instructions(job.budget_ms) end
+  local outcome = outcome_of(core.run_job(xpcall, fn, with_traceback, unpack(args, 1, table.maxn(args))))
+  if job.budget_ms then debug.sethook() end
+  core.set_effect_hook(nil)
+  return outcome
+end
+
+--- Handles one message. Any but a call is left over from an earlier job, such as a monitor's notice.
+local function serve(msg)
+  if type(msg) ~= "table" or msg.type ~= "call" then return end
+  local ok, err = pcall(core.reply, msg.from, run_job(msg.message)) ---@type boolean, any
+  if not ok then core.reply_error(msg.from, err) end -- the outcome is too large for a message
+end
+
+function M.run()
+  core.lower_priority(NICENESS)
+  while true do
+    serve(process.receive())
+  end
+end
+
+return M

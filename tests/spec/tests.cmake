@@ -54,6 +54,7 @@ dz_test(spec/conformance LABELS first_tier release_only COST 100
 dz_test(spec/expose LABELS first_tier COMMAND ${dozor} test ${specs}/expose)
 dz_test(spec/shared_in_tests LABELS first_tier release_only COMMAND ${dozor} test ${specs}/shared)
 
+dz_simulated_spec(atomic_turns OPTIONS --workers 1 --log-level off)
 dz_spec(dashboard OPTIONS --store memory --log-level off)
 foreach(spec durable group_commit address alerts)
   dz_simulated_spec(${spec} OPTIONS --store memory --workers 2 --log-level off)

@@ -3,6 +3,7 @@
 #include <string.h>
 #include "base/alloc.h"
 #include "base/err.h"
+#include "proc/links.h"
 #include "proc/process.h"
 #include "proc/send.h"
 #include "sched/round.h"
@@ -196,12 +197,11 @@ static void add_if_outdated(void *ctx, struct thread *t, struct proc *p)
         !read_find_int(o->revisions, o->revisions_len, h->name, &revision) || revision == h->revision)
         return;
 
-    bool is_supervised = !pid_is_none(p->parent);
-    build_map(&o->entries, is_supervised ? 3 : 2);
+    build_map(&o->entries, 4);
     build_kpid(&o->entries, "pid", &t->rt->nodes, p->pid);
     build_kstring(&o->entries, "behavior", h->name);
-    if (is_supervised)
-        build_kpid(&o->entries, "supervisor", &t->rt->nodes, p->parent);
+    build_kpid(&o->entries, "supervisor", &t->rt->nodes, p->parent);
+    build_kpid(&o->entries, "spawner", &t->rt->nodes, links_spawner(p));
     if (++o->count == OUTDATED_PAGE)
         o->next_slot = p->pid.slot + 1;
 }

@@ -17,8 +17,9 @@
  * messages handled since that reply. If `by` is "behavior", the result is a map with the totals of each
  * behaviour, such as { meter = { processes =, messages =, bytes = } }; `messages` counts queued messages.
  * If `by` is "outdated", `marks` is an encoded map from the names of behaviours to revisions. The reply is
- * { list =, next_slot = }, with { pid =, behavior =, supervisor = } for at most OUTDATED_PAGE processes that
- * run another revision. Unless `next_slot` is 0, a request with it as `first_slot` gets the next page.
+ * { list =, next_slot = }, with { pid =, behavior =, supervisor =, spawner = } for at most OUTDATED_PAGE
+ * processes that run another revision. Unless `next_slot` is 0, a request with it as `first_slot` gets the
+ * next page.
  * A thread that is running a long handler replies after the handler returns. */
 void ranking_request(struct sched *s, struct thread *t, const struct msg *m);
 /* Writes the list of the processes that are handling a message right now, at most one per thread. */

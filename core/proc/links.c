@@ -150,6 +150,19 @@ static int add_and_signal(struct thread *t, struct proc *p, enum link_kind kind,
     return 0;
 }
 
+struct pid links_spawner(const struct proc *p)
+{
+    if (!p->links)
+        return PID_NONE;
+    list_each(&p->links->all, it)
+    {
+        const struct proc_link *l = list_entry(it, struct proc_link, all);
+        if (l->is_spawner)
+            return l->other;
+    }
+    return PID_NONE;
+}
+
 int process_link(struct thread *t, struct proc *p, struct pid other)
 {
     if (pid_eq(p->pid, other) || pid_is_none(other) || find(p, LINK_MUTUAL, other, 0))

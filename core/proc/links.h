@@ -34,8 +34,9 @@ struct proc_link {
      * unknown. */
     uint64_t allowed_ms;
     enum link_kind kind;
-    enum dependent dependent;
-    struct msg *notice; /* becomes the EXIT, DOWN, UNLINK or DEMONITOR that notifies the other side */
+    enum dependent dependent : 8;
+    bool is_spawner : 1; /* for LINK_MUTUAL: `other` has created the link by spawning this process */
+    struct msg *notice;  /* becomes the EXIT, DOWN, UNLINK or DEMONITOR that notifies the other side */
 };
 
 struct proc_links {
@@ -50,6 +51,8 @@ struct proc_links {
 struct proc_link *links_find(const struct proc *p, enum link_kind kind, struct pid other, uint64_t ref);
 /* Returns the record of a monitor that this process has created, or NULL. */
 struct proc_link *links_find_monitor(const struct proc *p, uint64_t ref);
+/* Returns the process that has spawned p with a link that still exists, or PID_NONE. */
+struct pid links_spawner(const struct proc *p);
 /* Creates the record on this side, or returns the existing one unchanged. `out` may be NULL. */
 int links_add(struct thread *t, struct proc *p, enum link_kind kind, struct pid other, uint64_t ref,
               struct proc_link **out);

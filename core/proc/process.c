@@ -534,7 +534,7 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
     p->kind->describe(t, p, &behavior, &memory);
     build_init(&b, out);
     bool system = p->flags & PROC_SYSTEM; /* system processes have no worker */
-    build_map(&b, system ? 14 : 16);
+    build_map(&b, system ? 15 : 17);
     if (!system) {
         build_kint(&b, "worker", t->index);
         build_kint(&b, "worker_memory_bytes",
@@ -556,6 +556,7 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
     build_key(&b, "monitors");
     build_others(&b, &rt->nodes, p, LINK_MONITORS, p->links ? p->links->monitor_count : 0);
     build_kpid(&b, "supervisor", &rt->nodes, p->parent);
+    build_kpid(&b, "spawner", &rt->nodes, links_spawner(p)); /* only for inspect/outdated.lua */
     build_kint(&b, "started_at", (int64_t)p->started_ms);
     return build_done(&b);
 }

@@ -259,8 +259,12 @@ int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct 
         if (!nodes_is_self(&rt->nodes, s->parent.node))
             err = join_parent(t, p, s->parent, s->shutdown_ms);
     }
-    if (!err && (s->flags & SPAWN_LINK))
-        err = links_add(t, p, LINK_MUTUAL, from, 0, NULL);
+    if (!err && (s->flags & SPAWN_LINK)) {
+        struct proc_link *link;
+        err = links_add(t, p, LINK_MUTUAL, from, 0, &link);
+        if (!err)
+            link->is_spawner = true;
+    }
     if (!err && (s->flags & SPAWN_MONITOR))
         err = links_add(t, p, LINK_MONITORED, from, s->monitor_ref, NULL);
     return err;

@@ -516,7 +516,7 @@ local function with_global(info)
     info.global = ok and name
   end
   info.global = info.global or nil
-  info.pid = nil
+  info.pid, info.spawner = nil, nil
   return info
 end
 

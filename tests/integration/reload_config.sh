@@ -459,6 +459,31 @@ the_plan_names_a_changed_behaviour_that_no_child_runs() {
   ! says out "no child runs step" || fail "a behaviour that restarts has the note"
 }
 
+a_pool_restarts_for_the_code_of_its_members() {
+  begin
+  write behaviors/member.lua <<<'return { init = function() return {} end, handle_call = function() return "v1" end }'
+  write main.lua <<'LUA'
+local pool = { id = "pool", behavior = "pool", args = { { behavior = "member", size = 2 } } }
+require("dozor").supervisor.start { name = "s", children = { pool, { id = "s", behavior = "step", args = { "s" } } } }
+LUA
+  config "" "script = 'main.lua'"
+  up "started s"
+  sed -i s/v1/v2/ "$work/behaviors/member.lua"
+  reload
+  grep -q '^~ s/pool *behaviors/member.lua has changed; restarts$' "$work/out.log" || fail "the plan lacks the pool"
+  ! says out "no child runs" || fail "the plan says that no child runs the members"
+  run 0 "$dozor" call s/pool 0 && expect out v2
+
+  sed -i 's/v2/v3/; s/return {} end/error "no connection" end/' "$work/behaviors/member.lua"
+  reload 1
+  expect err "s/pool failed to start" && expect err "no connection" && expect err "the reload was undone"
+  run 0 "$dozor" call s/pool 0 && expect out v2
+
+  rm "$work/behaviors/member.lua"
+  refuses "s/pool still uses behaviors/member.lua, which has been removed"
+  history_is "started s"
+}
+
 the_plan_shows_added_and_removed_nodes() {
   local c
   begin
@@ -533,6 +558,7 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   a_removed_file_is_refused_while_something_uses_it \
   a_shared_supervisor_changes_its_kind_by_two_reloads \
   the_plan_names_a_changed_behaviour_that_no_child_runs \
+  a_pool_restarts_for_the_code_of_its_members \
   the_plan_shows_added_and_removed_nodes \
   a_refusal_is_short_and_says_what_to_run \
   the_error_of_a_shared_update_names_no_internal_process

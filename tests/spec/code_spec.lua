@@ -354,6 +354,32 @@ describe("outdated processes", function()
     equal(outdated_pids(p), { [new] = "unsupervised", [S.child(sup, "a").pid] = file })
     S.stop(sup)
   end)
+
+  in_project("count as the child that has spawned them with a link, but not as one that is merely linked", function(p)
+    till(p)
+    local name, loose = p.name "$till", p.spawn "till"
+    local pool = { id = "pool", behavior = "pool", args = { { behavior = name, size = 2, own_worker = true } } }
+    local friend = { init = function() dozor.link(loose) return {} end, terminate = function() dozor.unlink(loose) end }
+    local sup = S.start { children = { pool, { id = "friend", behavior = friend } } }
+    p.write("prices", "return { price = 250 }")
+    take()
+    equal(outdated_pids(p), { [S.child(sup, "pool").pid] = p.file "prices", [loose] = "unsupervised" })
+    equal(outdated.behaviors(), { name })
+    S.restart_child(sup, "pool")
+    equal({ outdated_pids(p), outdated.behaviors() }, { { [loose] = "unsupervised" }, {} })
+    S.stop(sup)
+  end)
+
+  in_project("are reported even if one child is among many temporary ones", function(p)
+    till(p)
+    local name, children = p.name "$till", {}
+    for i = 1, 200 do children[i] = { id = "c" .. i, behavior = name, restart = i ~= 100 and "temporary" or nil } end
+    local sup = S.start { children = children }
+    p.write("prices", "return { price = 250 }")
+    take()
+    equal(outdated.behaviors(), { name })
+    S.stop(sup)
+  end)
 end)
 
 describe("the list of outdated processes", function()

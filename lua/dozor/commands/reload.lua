@@ -144,12 +144,13 @@ local function close_members(reload)
   try_all(reload, "close", nil, START_MS)
 end
 
---- Returns the pids that the supervisors are to restart, and all outdated processes by pid.
+--- Returns the pids that the supervisors are to restart, and all outdated processes by pid. A child's own
+--- behaviour takes precedence over those of the processes that it has spawned.
 local function outdated_of(replies)
   local pids, by_pid = {}, {}
   for _, entry in ipairs(nodes.concat_replies(replies)) do
-    by_pid[entry.pid] = entry
-    if not entry.keeps then pids[#pids + 1] = entry.pid end
+    if not by_pid[entry.pid] and not entry.keeps then pids[#pids + 1] = entry.pid end
+    if not by_pid[entry.pid] or not entry.is_spawned then by_pid[entry.pid] = entry end
   end
   return pids, by_pid
 end
@@ -283,15 +284,21 @@ local function refuse_removed_files(readings, steps, outdated)
   end
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do
-      local file = change.action == "restart" and outdated[change.outdated] and removed[change.behavior]
+      -- With another spec, a child may spawn other behaviours than it has so far.
+      local entry = change.action == "restart" and outdated[change.outdated]
+      local spawns_again = entry and entry.is_spawned and not change.fields[1] and not change.old_template
+      local file = entry and removed[spawns_again and entry.behavior or change.behavior]
       if file then refuse("%s still uses %s, which has been removed", change.path, file) end
     end
   end
 end
 
 --- Notes each behaviour that is loaded again, but whose `init` the reload does not run.
-local function note_untried(plan, readings, steps)
+local function note_untried(plan, readings, steps, outdated)
   local is_done = {}
+  for _, entry in ipairs(outdated) do
+    if entry.is_spawned and not entry.keeps then is_done[entry.behavior] = true end
+  end
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do
       local starts = change.action == "start" or change.action == "restart"
@@ -316,7 +323,8 @@ local function make_plan(reload, readings)
   end
   add_nodes(reload, readings)
 
-  local pids, outdated = outdated_of(read_all(reload, "outdated", "plan"))
+  local listings = read_all(reload, "outdated", "plan")
+  local pids, outdated = outdated_of(listings)
   local all_steps = nodes.concat_replies(read_all(reload, "plan", pids))
   for _, step in ipairs(all_steps) do
     reload.labels[step.path] = step.label
@@ -325,7 +333,7 @@ local function make_plan(reload, readings)
   if errors[1] then refuse("%s", line_of(errors[1])) end
   refuse_removed_files(readings, steps, outdated)
   plans.add_steps(reload.plan, steps, outdated)
-  if not reload.only then note_untried(reload.plan, readings, steps) end
+  if not reload.only then note_untried(reload.plan, readings, steps, nodes.concat_replies(listings)) end
   return steps
 end
 

@@ -1,5 +1,8 @@
 --- outdated.lua - finds the processes of this node that run other code than a new process would get. Each
 --- worker compares the revisions of its own processes (core/host/ranking.h).
+---
+--- A process that a child has spawned with a link, directly or through other such processes, ends with that
+--- child. It therefore counts as a part of the child, which is listed in its place.
 
 local core = require "dozor.core"
 local find = require "dozor.inspect.find"
@@ -12,11 +15,12 @@ local M = {}
 
 local WORKER_MS = 10000
 local NO_REVISION = -1
-local SAMPLES, SAMPLE_MS = 20, 300
+local STATUS_MS = 300
 
 ---@class dozor.inspect.Outdated
 ---@field pid dozor.Pid
 ---@field behavior string
+---@field is_spawned? boolean `behavior` is that of a process which the child `pid` has spawned
 ---@field file string the changed file that is the reason
 ---@field supervisor? dozor.Pid
 ---@field keeps? "unsupervised"|"temporary" why a reload does not restart the process
@@ -37,13 +41,44 @@ local function wanted_revisions(reading)
   return revisions, files
 end
 
-local function page_of(thread, revisions, first_slot, timeout_ms)
-  local args = { thread = thread.index, by = "outdated", limit = 1, first_slot = first_slot }
+local function each_outdated(thread, revisions, timeout_ms, visit)
+  local args = { thread = thread.index, by = "outdated", limit = 1, first_slot = 0 }
   args.marks = core.pack(revisions, "revisions")
-  return request.call(core.system(), request.PROCESSES, args, timeout_ms)
+  repeat
+    local page = request.call(core.system(), request.PROCESSES, args, timeout_ms)
+    for _, entry in ipairs(page.list) do
+      visit(entry)
+    end
+    args.first_slot = page.next_slot
+  until page.next_slot == 0
 end
 
 local function threads() return request.call(core.system(), request.STATS_HOST).workers end
+
+--- Returns a function that replaces an entry's process with the child to which it belongs, if there is one.
+local function child_finder(timeout_ms)
+  local infos = {}
+  local function info_of(pid)
+    if infos[pid] == nil then
+      local ok, info = pcall(request.without_flush, function() ---@type boolean, any
+        return core.send_control("info", pid, nil, timeout_ms) ~= false and core.result()
+      end)
+      if not ok and info.code ~= "noproc" then error(info, 0) end
+      infos[pid] = ok and info
+    end
+    return infos[pid]
+  end
+
+  return function(entry)
+    local owner = entry
+    while owner and not owner.supervisor do
+      owner = owner.spawner and info_of(owner.spawner)
+    end
+    if owner and owner ~= entry then
+      entry.pid, entry.supervisor, entry.is_spawned = owner.pid, owner.supervisor, true
+    end
+  end
+end
 
 local function is_temporary(child) return child.spec ~= nil and child.spec.restart == "temporary" end
 
@@ -57,22 +92,19 @@ local function temporary_children(sup)
 end
 
 --- Returns the outdated processes, and those that taking the reading would make so. Only processes of a named
---- behaviour are known. Waits, and raises `timeout` if a worker or a supervisor does not respond.
+--- behaviour are known, and a child is listed once for each of them. Waits, and raises `timeout` if a worker
+--- or a supervisor does not respond.
 ---@param reading? dozor.runtime.Reading
 ---@return dozor.inspect.Outdated[]
 function M.list(reading)
   local list, revisions, files = {}, wanted_revisions(reading)
   for _, thread in ipairs(next(revisions) and threads() or {}) do
-    local slot = 0
-    repeat
-      local page = page_of(thread, revisions, slot, WORKER_MS)
-      util.append(list, page.list)
-      slot = page.next_slot
-    until slot == 0
+    each_outdated(thread, revisions, WORKER_MS, function(entry) list[#list + 1] = entry end)
   end
 
-  local temporary = {}
+  local temporary, find_child = {}, child_finder(WORKER_MS)
   for _, entry in ipairs(list) do
+    find_child(entry)
     local sup = entry.supervisor
     entry.file = files[entry.behavior]
     if sup then
@@ -85,28 +117,24 @@ function M.list(reading)
   return list
 end
 
---- Returns the sorted behaviours of the outdated children that a reload would restart. It is quick enough for
---- `dozor status`, because it asks supervisors about only a few processes of each behaviour.
+--- Returns the sorted behaviours of the outdated processes that a reload would restart. It is quick enough
+--- for `dozor status`, because it asks about no further process of a behaviour that it has found, and leaves
+--- out a worker that is slow to reply.
 ---@return string[]
 function M.behaviors()
-  local revisions, samples, counts, found = wanted_revisions(), {}, {}, {}
+  local revisions, found = wanted_revisions(), {}
   if not next(revisions) then return found end
 
-  local function first_page(thread) return page_of(thread, revisions, 0, SAMPLE_MS) end
-  for _, page in pairs(nodes.try_all(threads(), first_page, SAMPLE_MS)) do
-    for _, entry in ipairs(page.list) do
-      local count = counts[entry.behavior] or 0
-      if entry.supervisor and count < SAMPLES then
-        counts[entry.behavior] = count + 1
-        table.insert(samples, entry)
-      end
-    end
-  end
-
-  nodes.at_once(samples, function(entry)
-    local child = request.call(entry.supervisor, request.CHILD, entry.pid, SAMPLE_MS)
-    if child and not is_temporary(child) then found[entry.behavior] = true end
-  end, SAMPLE_MS)
+  local find_child, deadline = child_finder(STATUS_MS), core.now() + 2 * STATUS_MS
+  nodes.at_once(threads(), function(thread)
+    each_outdated(thread, revisions, STATUS_MS, function(entry)
+      if found[entry.behavior] or core.now() > deadline then return end
+      find_child(entry)
+      if not entry.supervisor then return end
+      local ok, child = pcall(request.call, entry.supervisor, request.CHILD, entry.pid, STATUS_MS)
+      if ok and child and not is_temporary(child) then found[entry.behavior] = true end
+    end)
+  end, 2 * STATUS_MS)
   return util.sorted_keys(found)
 end
 

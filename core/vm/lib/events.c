@@ -43,8 +43,7 @@ static int spawn_hidden(lua_State *L)
         luaL_checktype(L, 1, LUA_TFUNCTION);
     vm_check_wait(L, "spawn");
     function_fill_spawn(L, 1, &s, term);
-    function_named(L, 1);
-    return start_on_this_worker(L, spawn_hold(&s));
+    return start_on_this_worker(L, spawn_hold(&s), 1);
 }
 
 /* rank() -> "service" or "essential", or nothing if the running process may run user code */

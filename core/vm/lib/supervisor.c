@@ -26,7 +26,7 @@ static int spawn_with_spec(lua_State *L, struct pid coordinator, uint32_t flags)
                       .coordinator = coordinator};
     struct msg *m = spawn_hold(&s);
     msg_free(spec);
-    return start_on_this_worker(L, m);
+    return start_on_this_worker(L, m, 0);
 }
 
 /* spawn_supervisor(spec, is_dynamic), then result() -> the supervisor's pid */

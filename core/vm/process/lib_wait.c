@@ -48,12 +48,12 @@ int vm_request(lua_State *L, struct msg **take, uint64_t timeout_ns)
     return err ? wait_not_sent(L, take, err) : wait_park(L);
 }
 
-int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t timeout_ns)
+int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, int body)
 {
     struct vm *vm = vm_state(L);
     struct pid slot = PID_NONE;
     (*take)->from = vm->current->pid;
-    (*take)->ref = vm_wait_reply(L, PID_NONE, timeout_ns);
+    (*take)->ref = vm_wait_reply(L, PID_NONE, TIME_FOREVER);
     start_spawns_expect(vm->running, (*take)->ref);
     int err = spawn_send(vm->thread, thread, take, &slot);
     if (err)
@@ -61,6 +61,10 @@ int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t 
     vm->current->wait->target = slot; /* if the wait is abandoned, this cancels the start */
     if (vm->running->stage == STAGE_PASSED_ON && vm->running->phase == PHASE_START)
         relay_begin(vm->current);
+    const struct proc *spawned = body ? vm_process(vm, slot) : NULL;
+    bool has_handlers = spawned && spawned->kind_state; /* they retain the table */
+    if (body && !has_handlers)
+        function_spawning(L, slot, body);
     function_hold(L, slot);
     return wait_park(L);
 }

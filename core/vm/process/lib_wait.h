@@ -14,8 +14,9 @@ void vm_check_wait(lua_State *L, const char *call);
  * vm_request_spawn. */
 int vm_request(lua_State *L, struct msg **take, uint64_t timeout_ns);
 /* Like vm_request, but sends an encoded SPAWN and reserves a slot on `thread`. The result is the pid or the
- * start error. */
-int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t timeout_ns);
+ * start error, and there is no timeout. `body` is the stack index of the function or table that the process
+ * will run on this worker, or 0. */
+int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, int body);
 /* Ends an `await` if the process is still waiting for this token. Call it on the process's thread. */
 void vm_wake(struct vm *vm, struct pid pid, uint64_t token);
 

@@ -500,12 +500,12 @@ void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob 
     msg_free(spawn);
 }
 
-int start_on_this_worker(lua_State *L, struct msg *spawn)
+int start_on_this_worker(lua_State *L, struct msg *spawn, int body)
 {
     if (!spawn)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     start_spawns_reserve(L, vm_state(L));
-    return vm_request_spawn(L, vm_thread(L)->index, &spawn, TIME_FOREVER);
+    return vm_request_spawn(L, vm_thread(L)->index, &spawn, body);
 }
 
 /* --- forwarding a spawn --- */
@@ -565,7 +565,7 @@ static int start_other(lua_State *L)
     co->stage = STAGE_PASSED_ON;
     if (s.what == SPAWN_SUPERVISOR)
         notify_parent(vm, &s);
-    return vm_request_spawn(L, thread ? thread : vm->thread->index, &m, TIME_FOREVER);
+    return vm_request_spawn(L, thread ? thread : vm->thread->index, &m, 0);
 }
 
 /* --- creating the process --- */

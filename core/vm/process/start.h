@@ -39,7 +39,8 @@ void start_function_returned(lua_State *L, struct vm *vm, struct co *co);
  * fails with the reason unchanged; otherwise it fails with init_failed. */
 void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob *reason);
 /* Sends the encoded SPAWN to this worker and waits for the reply without a deadline. The calling C function
- * must return the result to Lua immediately. A NULL `spawn` means out of memory. Call vm_check_wait first. */
-int start_on_this_worker(lua_State *L, struct msg *spawn);
+ * must return the result to Lua immediately. A NULL `spawn` means out of memory. Call vm_check_wait first.
+ * `body` is as in vm_request_spawn. */
+int start_on_this_worker(lua_State *L, struct msg *spawn, int body);
 
 #endif

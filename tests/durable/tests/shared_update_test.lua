@@ -307,6 +307,21 @@ for _, way in ipairs { { "children", top }, { "a tree", tree } } do
   end)
 end
 
+test("an update retains the behaviour tables of only the last two specs", function()
+  local versions = setmetatable({}, { __mode = "k" })
+  local function spec(version)
+    local behavior = { init = function() return { version } end }
+    versions[behavior] = version
+    return { name = "top", child_template = { behavior = behavior } }
+  end
+  S.start_shared { name = "top", child_template = { behavior = "versioned" } }
+  for version = 1, 6 do S.update("top", spec(version)) end
+  dozor.sleep(100)
+  collectgarbage()
+  collectgarbage()
+  for _, version in pairs(versions) do assert(version >= 5, "the table of version " .. version .. " is retained") end
+end)
+
 test("an added job that crashes at once fails the update", function()
   test.expect_crash "a planned failure"
   start(top(kid "a"))

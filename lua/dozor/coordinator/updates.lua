@@ -100,13 +100,14 @@ function M.begin(job)
   M.await_supervisors(job.name)
 end
 
---- Lets the next update begin. Raises `supervisor_not_found` if the supervisor has stopped meanwhile.
+--- Lets the next update begin. Raises `supervisor_not_found` if the supervisor has stopped meanwhile, or the
+--- node has begun to hand its children over, because they then start with the spec of another node.
 ---@param name string
 function M.finish(name)
   local share = share_of(name)
   share.updater = nil
   tasks.wake(share.turn)
-  if share.registration.is_stopping then
+  if share.registration.is_stopping or me.is_closed then
     units.fail({ name = name, id = false }, "supervisor_not_found", "has stopped during the update")
   end
 end

@@ -307,6 +307,15 @@ for _, way in ipairs { { "children", top }, { "a tree", tree } } do
   end)
 end
 
+test("the update of a tree fails if its node stops gracefully meanwhile", function()
+  start(tree(kid("a", 1, where(2))))
+  dozor.spawn(function()
+    test.eventually(function() return starts.a end)
+    dozor.cast(dozor.spawn("agent", {}, { node = nodes[2] }), { "shutdown", 0 })
+  end)
+  test.raises("supervisor_not_found", run_on, nodes[2], "supervisor.update", "top", tree(kid("a", 2, where(2))))
+end)
+
 test("an update retains the behaviour tables of only the last two specs", function()
   local versions = setmetatable({}, { __mode = "k" })
   local function spec(version)

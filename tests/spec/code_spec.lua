@@ -404,6 +404,21 @@ describe("restart_child", function()
     equal(dozor.call(S.child(sup, "a").pid, 1), 100)
     S.stop(sup)
   end)
+
+  in_project("loads no changed file while a reload runs", function(p)
+    p.behavior("till", "", "1")
+    local sup = S.start { children = { { id = "a", behavior = p.name "$till" } } }
+    local function reply_after_restart()
+      S.restart_child(sup, "a")
+      return dozor.call(S.child(sup, "a").pid, 1)
+    end
+    p.behavior("till", "", "2")
+    local reload = require("dozor.runtime.spawn").hidden("@reload", { dozor.self() }, { name = "$reload" })
+    equal(reply_after_restart(), 1)
+    dozor.stop(reload)
+    equal(reply_after_restart(), 2)
+    S.stop(sup)
+  end)
 end)
 
 describe("behaviors.reload", function()

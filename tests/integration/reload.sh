@@ -299,6 +299,22 @@ the_command_finishes_after_another_node_was_killed() {
   wait_until status_is_clean || fail "status still reports something"
 }
 
+a_node_that_stops_gracefully_is_named_and_no_other() {
+  start_cluster
+  start_held_reload c
+  # This process keeps c running after it has left the cluster, until the command has got its answer.
+  run 0 "$dozor" shell --node c <<<"dozor.spawn { init = function() return {} end, terminate = function() while dozor.uv.fs_stat '$work/hold' do dozor.sleep(10) end end }"
+  kill "${process_of[c]}"
+  expect_exit 1
+  expect reload "a node was unavailable: c is stopping" && expect reload "may be unfinished"
+  rm "$work/hold"
+  finishes() { "$dozor" reload --node a >"$work/out.log" 2>&1; }
+  wait_until finishes || fail "the reload is not finished"
+  wait "${process_of[c]}"
+  start_node c
+  await_replies "$NEW"
+}
+
 a_node_that_has_missed_a_reload_catches_up() {
   start_cluster
   kill -STOP "${process_of[c]}"
@@ -356,5 +372,6 @@ run_tests \
   only_one_reload_runs_at_a_time \
   the_command_finishes_after_its_own_node_was_killed \
   the_command_finishes_after_another_node_was_killed \
+  a_node_that_stops_gracefully_is_named_and_no_other \
   a_node_that_has_missed_a_reload_catches_up \
   a_reload_that_raises_a_version_is_not_undone

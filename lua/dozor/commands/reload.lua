@@ -87,7 +87,10 @@ local function await_replies(reload, deadline)
       if is_responding and (not is_responding[member.node] or member == late and core.now() > deadline) then
         member.lost = member.lost or "is not responding"
       elseif msg and msg.pid == member.pid and msg.type == "exit" then
-        member.lost = msg.reason == "noconnection" and "was lost" or "has failed: " .. text.reason(msg.reason)
+        member.lost = msg.reason == "noconnection" and "has disconnected"
+          or "has failed: " .. text.reason(msg.reason)
+      elseif msg and msg.pid == member.pid and msg.is_stopping then
+        member.lost = "is stopping" -- its supervisors may be gone, so a success means nothing
       end
     end
     if msg and msg.number == reload.number then replies[msg.pid] = msg end
@@ -114,8 +117,10 @@ local function try_all(reload, name, args, timeout_ms)
   return replies, failure
 end
 
+--- Describes a node that the reload has lost. If this node is stopping, the others only seem to be lost.
 local function first_lost(reload)
   for _, member in ipairs(reload.members) do
+    if member.lost and core.is_stopping() then return text.short(core.node()) .. " is stopping" end
     if member.lost then return ("%s %s"):format(text.short(member.node), member.lost) end
   end
 end
@@ -427,9 +432,12 @@ local function abandon(reload, steps, failure)
   local can_undo = reload.plan.is_reversible and reload.phase ~= "ending"
   reload.phase = "ending"
   local undo_failure = can_undo and undo(reload, steps)
-  reload.plan.outcome = can_undo and not undo_failure and "undone" or "stopped"
+  local is_cut_off = core.is_stopping() and first_lost(reload) -- the undo may not have reached the others
+  reload.plan.outcome = can_undo and not undo_failure and not is_cut_off and "undone" or "stopped"
   client.audit("reload " .. reload.plan.outcome, reload.only)
-  if not can_undo then
+  if is_cut_off then
+    client.err("  the reload may be unfinished on the other nodes; run again on one of them: %s\n", again)
+  elseif not can_undo then
     client.err("  the reload has stopped, and cannot be undone; to finish it, run again: %s\n", again)
     if is_start_failure(failure.error) then
       try_all(reload, "stay_protected")

@@ -162,10 +162,9 @@ function M.run(owner, only)
     local request = process.receive("infinity", is_from_owner)
     if request.type == "exit" or request.name == "close" then return end
     local ok, value = pcall(handle[request.name], reload, request.args)
-    process.send(
-      owner,
-      { type = "reply", pid = core.self(), number = request.number, ok = ok, value = value }
-    )
+    local reply = { type = "reply", pid = core.self(), number = request.number, ok = ok, value = value }
+    reply.is_stopping = core.is_stopping()
+    process.send(owner, reply)
   end
 end
 

@@ -126,7 +126,7 @@ new_project_runs_on_three_nodes() {
 # unit's directories. All units share $work/run, as they share /run. tests/package.sh uses a real systemd.
 prepare_unit() { # prepare_unit UNIT KEY [VARIABLE=VALUE...]
   local unit variables command name="${PWD##*/}"
-  unit="$(sed "s|%S|$PWD/state|g; s|%t|$work/run|g; s|%[in]|$name|g" "$1")"
+  unit="$(sed "s|%S|$PWD/state|g; s|%t|$work/run|g; s|%[in]|$name|g; s,/\(opt\|etc/dozor\)/$name/,$PWD/,g" "$1")"
   read -ra variables <<<"$(sed -n 's/^Environment=//p' <<<"$unit" | xargs)"
   command="$(sed -n "s/^$2=dozor //p" <<<"$unit")"
   [ -n "$command" ] || fail "$1 has no $2"
@@ -179,6 +179,26 @@ a_unit_reloads_its_own_node_and_no_other() {
   url="$own_url" welcomes || fail "the project's unit runs the old code"
   echo "not Lua" >>behaviors/page.lua
   reload_unit 2 own.service
+}
+
+a_reload_follows_the_link_to_a_new_release() {
+  local unit options
+  enter_project linked
+  options=("DOZOR_COMMAND=up --node a" DOZOR_FILE=cluster.lua "NODES=a@127.0.0.1:$node" "DOZOR_STORE=$work/linked-state")
+  cd "$work" && mv linked release1 && cp -r release1 release2
+  sed -i s/Hello/Welcome/ release2/behaviors/page.lua
+  sed -i 's/^  nodes = nodes,/& supervisors = { { name = "added", children = {} } },/' release2/cluster.lua
+  for unit in linked.service "$packaged_unit"; do
+    ln -sfn release1 "$work/linked" && cd "$work/linked" || exit 1
+    start_unit "$unit" "${options[@]}"
+    wait_until 10 greets 1 || fail "$unit does not run"
+    ln -sfn release2 "$work/linked"
+    reload_unit 0 "$unit" "${options[@]}"
+    expect out "+ added"
+    welcomes || fail "$unit runs the old release"
+    stop_last
+    rm -rf "$work/linked-state"
+  done
 }
 
 the_packaged_unit_runs_a_script_by_default() {
@@ -580,6 +600,7 @@ run_tests \
   new_project_runs_on_three_nodes \
   the_units_run_the_config_and_keep_its_state \
   a_unit_reloads_its_own_node_and_no_other \
+  a_reload_follows_the_link_to_a_new_release \
   the_packaged_unit_runs_a_script_by_default \
   the_dockerfile_runs_the_config \
   a_failing_test_shows_the_line_and_both_values \

@@ -34,7 +34,7 @@ static bool is_same_machine(const char *id, const char *other_id)
 {
     char a[NODE_ID_MAX], b[NODE_ID_MAX];
     return strcmp(host_of(id, a), host_of(other_id, b)) == 0 ||
-           (config_is_loopback(a, strlen(a)) && config_is_loopback(b, strlen(b)));
+           (node_host_is_loopback(a, strlen(a)) && node_host_is_loopback(b, strlen(b)));
 }
 
 /* True if the host of the address resolves to an IP address that this machine can listen on. */

@@ -198,7 +198,8 @@ static void changed(struct cluster *c, const struct membership_action *a)
 
 static bool is_loopback_id(const char *id)
 {
-    return strstr(id, "@127.") || strstr(id, "@localhost:") || strstr(id, "@[::1]:");
+    const char *host = strchr(id, '@') + 1;
+    return node_host_is_loopback(host, (size_t)(strrchr(host, ':') - host));
 }
 
 static void came_up(struct cluster *c, const struct membership_action *action)

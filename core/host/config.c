@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "base/ascii.h"
 #include "base/err.h"
 #include "base/log.h"
 #include "proc/pid.h"
@@ -329,29 +328,11 @@ void cluster_settings_fini(struct cluster_settings *s)
     memset(s, 0, sizeof *s);
 }
 
-/* True for an address in 127.0.0.0/8. A name such as "127.0.0.1.example" could resolve to anything. */
-static bool is_127(const char *host, size_t len)
-{
-    struct in_addr address;
-    char text[INET_ADDRSTRLEN];
-    if (len >= sizeof text)
-        return false;
-    memcpy(text, host, len);
-    text[len] = 0;
-    return inet_pton(AF_INET, text, &address) == 1 && ntohl(address.s_addr) >> 24 == 127;
-}
-
-bool config_is_loopback(const char *host, size_t len)
-{
-    return is_127(host, len) || ascii_equals(host, len, "::1") || ascii_equals(host, len, "[::1]") ||
-           ascii_equals(host, len, "localhost");
-}
-
 static bool listens_on_loopback(const struct cluster_settings *s)
 {
     if (s->listen)
-        return config_is_loopback(s->listen, (size_t)(strrchr(s->listen, ':') - s->listen));
-    return config_is_loopback(s->host, strlen(s->host));
+        return node_host_is_loopback(s->listen, (size_t)(strrchr(s->listen, ':') - s->listen));
+    return node_host_is_loopback(s->host, strlen(s->host));
 }
 
 static int check_id(struct cluster_settings *s, struct fields *x)

@@ -87,8 +87,6 @@ int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct f
 /* Checks the rules that involve several fields: identity, seeds, secret and timing. */
 int cluster_settings_check(struct cluster_settings *s, struct fields *x);
 
-/* True if `host` is in 127.0.0.0/8, or is ::1 or localhost. */
-bool config_is_loopback(const char *host, size_t len);
 /* True if the text has the form HOST:PORT. The host is not resolved. */
 bool config_is_host_and_port(const char *text);
 

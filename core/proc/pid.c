@@ -1,5 +1,6 @@
 #include "proc/pid.h"
 
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
@@ -370,6 +371,24 @@ static char *put_place(const struct nodes *n, struct pid pid, char *out, bool in
     out = decimal_put(out + e->prefix_len - skip, pid.slot);
     *out++ = '.';
     return decimal_put(out, pid.gen);
+}
+
+/* True for an address in 127.0.0.0/8. A name such as "127.0.0.1.example" could resolve to anything. */
+static bool is_127(const char *host, size_t len)
+{
+    struct in_addr address;
+    char text[INET_ADDRSTRLEN];
+    if (len >= sizeof text)
+        return false;
+    memcpy(text, host, len);
+    text[len] = 0;
+    return inet_pton(AF_INET, text, &address) == 1 && ntohl(address.s_addr) >> 24 == 127;
+}
+
+bool node_host_is_loopback(const char *host, size_t len)
+{
+    return is_127(host, len) || ascii_equals(host, len, "::1") || ascii_equals(host, len, "[::1]") ||
+           ascii_equals(host, len, "localhost");
 }
 
 size_t pid_format(const struct nodes *n, struct pid pid, char *out)

@@ -172,6 +172,8 @@ const char *nodes_self_id(const struct nodes *n);
  * returned lengths locate the name and the host within `id`. */
 int node_id_parse(const char *id, size_t len, size_t *name_len, size_t *host_len, uint16_t *port,
                   const char **why);
+/* True if `host` is in 127.0.0.0/8, or is ::1 or localhost. */
+bool node_host_is_loopback(const char *host, size_t len);
 
 /* Format a pid or a ref as a string. `out` must have room for PID_TEXT_MAX bytes. Both functions return the
  * length without the terminating NUL. */

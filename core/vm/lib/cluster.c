@@ -20,6 +20,15 @@ static int is_clustered(lua_State *L)
     return 1;
 }
 
+/* is_loopback(host) -> boolean */
+static int is_loopback(lua_State *L)
+{
+    size_t len;
+    const char *host = luaL_checklstring(L, 1, &len);
+    lua_pushboolean(L, node_host_is_loopback(host, len));
+    return 1;
+}
+
 /* is_node_id(value) -> true, or false and the reason why the value is not a valid node id */
 static int is_node_id(lua_State *L)
 {
@@ -78,6 +87,7 @@ static int mark_global(lua_State *L)
 const luaL_Reg lib_cluster[] = {
     {"node", node},
     {"is_clustered", is_clustered},
+    {"is_loopback", is_loopback},
     {"is_node_id", is_node_id},
     {"global_whereis", global_whereis},
     {"mark_global", mark_global},

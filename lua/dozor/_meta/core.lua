@@ -711,6 +711,11 @@ function core.node() end
 ---@return boolean
 function core.is_clustered() end
 
+---True if the host is in 127.0.0.0/8, or is ::1 or localhost.
+---@param host string
+---@return boolean
+function core.is_loopback(host) end
+
 ---Checks the syntax of a node id.
 ---@param value any
 ---@return boolean is_valid

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/log.h"
 #include "host/config.h"
+#include "proc/pid.h"
 #include "term/build.h"
 
 static struct buf buf;
@@ -118,9 +119,9 @@ static void only_addresses_of_this_machine_are_loopback(void **state)
                                             "127."};
     (void)state;
     for (size_t i = 0; i < sizeof here / sizeof here[0]; i++)
-        assert_true(config_is_loopback(here[i], strlen(here[i])));
+        assert_true(node_host_is_loopback(here[i], strlen(here[i])));
     for (size_t i = 0; i < sizeof elsewhere / sizeof elsewhere[0]; i++)
-        assert_false(config_is_loopback(elsewhere[i], strlen(elsewhere[i])));
+        assert_false(node_host_is_loopback(elsewhere[i], strlen(elsewhere[i])));
 }
 
 static void secret_and_certificates_are_mutually_exclusive(void **state)

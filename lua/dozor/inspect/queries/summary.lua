@@ -198,10 +198,6 @@ local function code_versions(started_at)
   return versions
 end
 
-local function is_loopback(host)
-  return host == "localhost" or host:find "^127%.[%d.]+$" or host:find "^%[?::1%]?$"
-end
-
 --- Compares a host with this machine's addresses and name, because a DNS lookup could take long.
 local function is_this_machine(host)
   local uv = require "luv"
@@ -217,9 +213,9 @@ end
 local function peer_beyond_loopback()
   local cluster = require "dozor.cluster"
   if core.simulated or cluster.status() ~= "running" then return nil end
-  if not is_loopback(core.node():match "@(.*):") then return nil end
+  if not core.is_loopback(core.node():match "@(.*):") then return nil end
   for _, peer in ipairs(cluster.nodes()) do
-    local is_remote = not is_loopback(peer.host) and not is_this_machine(peer.host)
+    local is_remote = not core.is_loopback(peer.host) and not is_this_machine(peer.host)
     if is_remote and peer.status ~= "down" then return peer.id end
   end
 end

@@ -3,6 +3,7 @@
 --- validated the config.
 
 local buffer = require "string.buffer"
+local evaluator = require "dozor.commands.evaluator"
 local ffi = require "ffi"
 local uv = require "luv"
 
@@ -10,7 +11,6 @@ ffi.cdef [[
 struct pollfd { int fd; short events; short revents; };
 int poll(struct pollfd *, unsigned long, int);
 intptr_t write(int, const void *, size_t);
-int memfd_create(const char *, unsigned);
 char *strsignal(int);
 void (*signal(int, void (*)(int)))(int);
 ]]
@@ -21,12 +21,10 @@ local RESTART_MS, RESTART_MAX_MS = 200, 10000 -- the restart delay doubles while
 local YOUNG_MS = 5000
 local LINE_BYTES = 1024 * 1024 -- a longer line is split
 local READER_MS = 1000 -- after a signal, how long to wait for our remaining output to be read
-local EVALUATE_MS = 10000 -- how long a restart waits for the config to be evaluated again
 local RETRY_MS = 10
 local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- the same values as in core/cli/signals.h
 local PIPE_BYTES = 4096 -- a writable pipe accepts this many bytes without blocking
 local EINTR, EAGAIN, POLLOUT = 4, 11, 4
-local MFD_CLOEXEC = 1
 local FAILED, INTERRUPTED, SIGHUP, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 13, 1, 2
 
 ---@class dozor.Launched
@@ -162,19 +160,12 @@ end
 
 -- --------------------------------------------------------------------------------------------- the config --
 
---- Returns the descriptor of a new anonymous file with these contents, positioned at its start.
-local function anonymous_file(bytes)
-  local fd = ffi.C.memfd_create("config", MFD_CLOEXEC)
-  assert(fd >= 0 and uv.fs_write(fd, bytes, 0) == #bytes, "cannot write the config to a temporary file")
-  return fd
-end
-
 local latest_config = "" -- the encoded value of the last good evaluation after the launch
 
 --- Evaluates the config again, and keeps the result if it is valid. Then calls `done`, unless the cluster
 --- is stopping. Another OS process does the work, because a config may hang or exit.
 local function evaluate_again(node, done)
-  local result, output = anonymous_file "", new_stream(node, sinks[STDERR])
+  local result, output = evaluator.anonymous_file "", new_stream(node, sinks[STDERR])
   local function finish(is_valid)
     local size = uv.fs_fstat(result).size
     output.finish()
@@ -187,8 +178,7 @@ local function evaluate_again(node, done)
     if not stopping then done() end
   end
 
-  local args = { "up", "--evaluate-fd", "3", "--", plan.path }
-  local options = { args = args, stdio = { nil, nil, output.pipe, result }, detached = true }
+  local options = evaluator.spawn_options(plan.path, result, output.pipe)
   node.streams = { output }
   node.evaluator = uv.spawn(plan.program, options, function(status, signal)
     node.evaluator:close()
@@ -198,8 +188,8 @@ local function evaluate_again(node, done)
   end)
   if not node.evaluator then return finish(false) end
   output.resume()
-  node.timer:start(EVALUATE_MS, 0, function()
-    print_error("%s has not returned within %d s", plan.path, EVALUATE_MS / 1000)
+  node.timer:start(evaluator.TIMEOUT_MS, 0, function()
+    print_error("%s has not returned within %d s", plan.path, evaluator.TIMEOUT_MS / 1000)
     node.evaluator:kill "sigkill"
   end)
 end
@@ -264,7 +254,7 @@ end
 
 --- Starts a node in its own session, so that Ctrl-C reaches only this process, which stops the nodes in turn.
 function start(node)
-  local message = anonymous_file(plan.message .. latest_config)
+  local message = evaluator.anonymous_file(plan.message .. latest_config)
   local args = { "up", "--launcher-fd", "3", "--node", node.id, "--", plan.path }
   node.life = uv.new_pipe(false)
   node.streams = { new_stream(node, sinks[STDOUT]), new_stream(node, sinks[STDERR]) }

@@ -2,8 +2,8 @@
 --- that need a rolling restart.
 
 local core = require "dozor.core"
+local evaluator = require "dozor.commands.evaluator"
 local expected_nodes = require "dozor.routing.expected_nodes"
-local ffi = require "ffi"
 local printer = require "dozor.runtime.printer"
 local process = require "dozor.process"
 local redaction = require "dozor.runtime.redaction"
@@ -13,8 +13,6 @@ local start_order = require "dozor.routing.start_order"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 local uv = require "dozor.uv"
-
-ffi.cdef 'int dozor_memfd_create(const char *, unsigned) __asm__("memfd_create");'
 
 local M = {}
 
@@ -42,8 +40,6 @@ local M = {}
 
 ---@alias dozor.commands.Remark { subject: string, text: string }
 
-local EVALUATE_MS = 10000
-local MFD_CLOEXEC = 1
 local SHOWN_BYTES = 200
 
 local start = start_order.config
@@ -64,12 +60,6 @@ local is_same = M.is_same
 
 -- --------------------------------------------------------------------------------------------- evaluating --
 
-local function anonymous_file()
-  local fd = ffi.C.dozor_memfd_create("config", MFD_CLOEXEC)
-  if fd < 0 then error(start.path .. ": cannot create a temporary file to evaluate it", 0) end
-  return fd
-end
-
 local function read_and_close(fd, offset)
   local bytes = uv.fs_read(fd, uv.fs_fstat(fd).size, offset)
   uv.fs_close(fd)
@@ -79,20 +69,19 @@ end
 --- Runs the evaluator of core/cli/launcher.h. Returns nil if it has succeeded, and otherwise how it ended.
 ---@param origin dozor.commands.Origin
 local function run_evaluator(origin, exchange_fd, errors_fd)
-  local options = { args = { "up", "--evaluate-fd", "3", "--", start.path }, detached = true }
-  options.stdio, options.cwd, options.env =
-    { nil, nil, errors_fd, exchange_fd }, origin.directory, origin.environment
+  local options = evaluator.spawn_options(start.path, exchange_fd, errors_fd)
+  options.cwd, options.env = origin.directory, origin.environment
   local handle, failure
   local has_ended, status, signal = pcall(process.await, function(done)
     handle, failure = uv.spawn("/proc/self/exe", options, done)
     if handle then return uv.kill_at_end(handle) end
     done()
-  end, EVALUATE_MS)
+  end, evaluator.TIMEOUT_MS)
   if not handle then return ("cannot be evaluated in %s: %s"):format(origin.directory, failure) end
 
   if not has_ended then
     handle:kill "sigkill"
-    return ("has not returned within %d s"):format(EVALUATE_MS / 1000)
+    return ("has not returned within %d s"):format(evaluator.TIMEOUT_MS / 1000)
   end
   if signal ~= 0 then return ("has ended its evaluation with signal %d"):format(signal) end
   if status ~= 0 then return ("has ended its evaluation with exit code %d"):format(status) end
@@ -100,8 +89,8 @@ end
 
 --- Returns the config's value. Raises a string, with one line for each error.
 local function evaluate(origin, request)
-  local bytes, exchange_fd, errors_fd = core.pack(request), anonymous_file(), anonymous_file()
-  uv.fs_write(exchange_fd, bytes, 0)
+  local bytes = core.pack(request)
+  local exchange_fd, errors_fd = evaluator.anonymous_file(bytes), evaluator.anonymous_file ""
   local failure = run_evaluator(origin, exchange_fd, errors_fd)
   local value, printed = read_and_close(exchange_fd, #bytes), read_and_close(errors_fd, 0)
   if not failure and value ~= "" then return core.unpack(value) end

@@ -124,9 +124,7 @@ local function match_nodes(where, field)
     if type(key) ~= "string" then return nodes end
     keys[#keys + 1] = key
   end
-  local found = filter(nodes, function(node)
-    return #filter(keys, function(key) return node.attributes[key] ~= where[key] end) == 0
-  end)
+  local found = filter(nodes, function(node) return util.has_all(node.attributes, where) end)
   if #found > 0 then return found end
 
   table.sort(keys)

@@ -104,17 +104,6 @@ end
 
 -- --------------------------------------------------------------------------------------------- evaluating --
 
---- Whether a selector's `node` and `where` allow the node.
----@param node dozor.NodeRecord
-local function allows(selector, node)
-  if type(selector) ~= "table" then return true end
-  if selector.node then return expected_nodes.is_among(selector.node, { node.id }) end
-  for key, value in pairs(type(selector.where) == "table" and selector.where or {}) do
-    if (node.attributes or {})[key] ~= value then return false end
-  end
-  return true
-end
-
 --- Loads the behaviours that this node may have to run for a spec, and raises the first error.
 local function load_behaviors(spec)
   local node, loaded = cluster.nodes()[1], {}
@@ -126,7 +115,8 @@ local function load_behaviors(spec)
     local name = entry.child.behavior or entry.child.supervisor
     if entry.definition or type(name) ~= "string" then return end
     while entry do
-      if node and not allows(entry.child.node_selector or entry.spec.node_selector, node) then return end
+      local selector = entry.child.node_selector or entry.spec.node_selector
+      if node and not expected_nodes.allows(selector, node) then return end
       entry = entry.parent
     end
     get(name) -- raises the error that `each_child` has ignored
@@ -408,7 +398,7 @@ local function starts_of(path, spec)
     local change = change_of("start", path, tostring(child.id))
     change.behavior, change.pending = child.behavior, nodes[1] and "no available node matches its selector"
     for _, node in ipairs(nodes) do
-      if allows(child.node_selector or spec.node_selector, node) then change.pending = nil end
+      if expected_nodes.allows(child.node_selector or spec.node_selector, node) then change.pending = nil end
     end
     if type(change.behavior) ~= "string" then change.behavior = nil end
     changes[#changes + 1] = change

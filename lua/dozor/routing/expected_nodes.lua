@@ -123,6 +123,16 @@ function M.is_among(need, nodes)
   return false
 end
 
+--- Whether a selector's `node` and `where` allow the node.
+---@param selector any
+---@param node { id: string, attributes: table? }
+---@return boolean
+function M.allows(selector, node)
+  if type(selector) ~= "table" then return true end
+  if selector.node then return M.is_among(selector.node, { node.id }) end
+  return type(selector.where) ~= "table" or util.has_all(node.attributes or {}, selector.where)
+end
+
 local function nodes_up()
   local nodes = {}
   for _, node in ipairs(cluster.nodes()) do

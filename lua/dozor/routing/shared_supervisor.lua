@@ -83,9 +83,7 @@ local function where_of(selector) return type(selector) == "table" and selector.
 local function needs_match(spec)
   for _, child in ipairs(spec.children or {}) do
     local required = where_of(child.node_selector or spec.node_selector)
-    for key, value in pairs(where_of(root_selector(spec))) do
-      if required[key] ~= value then return false end
-    end
+    if not util.has_all(required, where_of(root_selector(spec))) then return false end
     if not is_independent(spec) then break end -- the later children wait for this one
   end
   return true

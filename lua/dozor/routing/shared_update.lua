@@ -127,23 +127,14 @@ local function plan(job)
   return changes
 end
 
-local function excludes(selector, attributes)
-  if type(selector) ~= "table" then return false end
-  if selector.node then return not expected_nodes.is_among(selector.node, { core.node() }) end
-  for key, value in pairs(selector.where or {}) do
-    if attributes[key] ~= value then return true end
-  end
-  return false
-end
-
 --- Returns the fields that the registration takes from the spec.
 local function fields_of(spec)
   local fields = shared_supervisor.registration_of(spec)
   if fields.kind == "tree" then return fields end
-  local attributes = (cluster.node(core.node()) or {}).attributes or {}
+  local node = cluster.node(core.node()) or { id = core.node() }
   for _, child in ipairs(spec.children or { spec.child_template }) do
     local info = fields.template or fields.children[child.id]
-    info.excludes_node = excludes(child.node_selector or spec.node_selector, attributes)
+    info.excludes_node = not expected_nodes.allows(child.node_selector or spec.node_selector, node)
   end
   return fields
 end

@@ -23,6 +23,17 @@ function M.merge(target, source)
   return target
 end
 
+--- True if `fields` has every field of `wanted` with the same value, as attributes that match a `where` do.
+---@param fields table
+---@param wanted table
+---@return boolean
+function M.has_all(fields, wanted)
+  for key, value in pairs(wanted) do
+    if fields[key] ~= value then return false end
+  end
+  return true
+end
+
 --- A table that maps each item of the list to true.
 ---@param list any[]
 ---@return table<any, true>

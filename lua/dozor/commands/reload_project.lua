@@ -336,8 +336,7 @@ function M.read(reading, is_one_behavior)
     p.changed_specs[name] = report.behaviors[name] or name
   end
   for _, name in ipairs(core.behavior_names()) do
-    local is_deleted = reading.files[name] and not reading.files[name].source
-    if not (p.changed_specs[name] or report.behaviors[name] or is_deleted) then
+    if not (p.changed_specs[name] or report.behaviors[name] or report.removed[name]) then
       table.insert(unchanged, name)
     end
   end

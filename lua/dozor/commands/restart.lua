@@ -59,7 +59,7 @@ M.why_no_node = why_no_node
 ---@param sup dozor.Pid
 ---@param id string
 ---@return string?
-function M.obstacle(sup, id)
+local function restart_obstacle(sup, id)
   local ok, err = pcall(request.call, sup, request.RESTART_CHILD, { id = id, dry_run = true })
   if not ok and err.code == "no_available_node" then return why_no_node(err) end
 end
@@ -145,7 +145,7 @@ end
 local function restart_fresh(client, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is not a child, so it has no saved state", target.path) end
-  local obstacle = target.pid and M.obstacle(target.sup, child.id)
+  local obstacle = target.pid and restart_obstacle(target.sup, child.id)
   if obstacle then serve.refuse("%s was left running: %s", target.path, obstacle) end
   local set_aside = state.prepare_set_aside(client, target)
   client.audit("restart --fresh", target.path)
@@ -289,7 +289,7 @@ function M.kill(client)
     serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
   end
   client.audit("kill", target.path)
-  local obstacle = target.child and M.obstacle(target.sup, target.child.id)
+  local obstacle = target.child and restart_obstacle(target.sup, target.child.id)
   if target.child and not obstacle then return kill_child(client, target) end
   process.kill(target.pid)
   if obstacle then

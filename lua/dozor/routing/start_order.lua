@@ -96,9 +96,7 @@ end
 --- Returns the name of the config's file, and a digest of its contents now.
 ---@return string, string
 function M.read_digest()
-  local file = io.open(config.absolute_path, "rb")
-  local text = file and file:read "*a"
-  if file then file:close() end
+  local text = sources.read(config.absolute_path)
   return config.path:match "^.*/(.*)" or config.path, core.hex_encode(core.sha256(text or ""))
 end
 

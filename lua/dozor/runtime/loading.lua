@@ -27,7 +27,11 @@ function M.line_in(fn, co)
   end
 end
 
+--- The coroutines that may be loading a file. An error leaves no trace, so only the stack can tell for sure.
+local may_be_loading = setmetatable({}, { __mode = "k" })
+
 local function run_file(fn, name)
+  may_be_loading[running() or M] = true
   local value = fn(name)
   return value -- not a tail call, so that is_in_file finds this function on the stack
 end
@@ -37,11 +41,15 @@ M.run = run_file
 --- Returns the function of the innermost file that the running coroutine is loading, or nil.
 ---@return function?
 function M.innermost()
+  local co = running() or M
+  if not may_be_loading[co] then return nil end
+
   for level = 2, math.huge do
     local info = getinfo(level, "f")
-    if not info then return nil end
+    if not info then break end
     if info.func == run_file then return (select(2, debug.getlocal(level, 1))) end
   end
+  may_be_loading[co] = nil
 end
 
 --- Whether the running coroutine is loading a module or a behaviour.

@@ -45,7 +45,11 @@ local dozor = require "dozor"
 local input = dozor.uv.new_pipe(false)
 input:open(0)
 input:read_start(function(_, data) if not data then dozor.uv.kill(dozor.uv.os_getpid(), "sigkill") end end)
-while dozor.supervisor.count_children("many").active < %d do dozor.sleep(10) end
+local deadline = dozor.now() + 120000
+while dozor.supervisor.count_children("many").active < %d do
+  assert(dozor.now() < deadline, "the children have not started")
+  dozor.sleep(10)
+end
 print "ready"
 io.stdout:flush()
 dozor.receive "infinity"

@@ -131,8 +131,8 @@ local function check_all(o)
   if type(command) ~= "string" and (type(command) ~= "table" or type(command[1]) ~= "string") then
     check.fail("command", "a list that starts with the program name, or a shell command", command)
   end
-  local is_valid_cwd = o.cwd == nil or type(o.cwd) == "string" and (IS_SIMULATED or is_directory(o.cwd))
-  if not is_valid_cwd then check.fail("cwd", "an existing directory", o.cwd) end
+  local is_valid_cwd = type(o.cwd) == "string" and (IS_SIMULATED or is_directory(o.cwd))
+  if o.cwd ~= nil and not is_valid_cwd then check.fail("cwd", "an existing directory", o.cwd) end
   if o.env ~= nil and type(o.env) ~= "table" then
     check.fail("env", "a table of environment variables", o.env)
   end

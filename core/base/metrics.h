@@ -30,7 +30,7 @@ struct metric_spec {
     const char *about; /* the metric's type, labels and other metadata, as JSON */
     uint32_t cells;
     uint32_t max_series;
-    /* What is appended to the name in the metric's samples, such as "_sum": a static list that ends with
+    /* The endings of the name in the metric's samples, such as "_sum": a static list that ends with
      * NULL. May be NULL. */
     const char *const *suffixes;
 };

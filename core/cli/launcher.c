@@ -162,7 +162,7 @@ int launcher_read(int fd, const char *path, const char *id, struct up_settings *
 
 /* --- evaluating the config again --- */
 
-/* What a node asks for during a reload. */
+/* A node's request during a reload. */
 struct request {
     char *node;
     bool is_repeated;

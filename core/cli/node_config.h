@@ -7,7 +7,7 @@
 
 #include "cli/run.h"
 
-/* What it means if a node needs a secret, and the config has none. */
+/* The consequence if a node needs a secret, and the config has none. */
 enum secret_rule {
     SECRET_REQUIRED, /* an error, because the node is about to start */
     SECRET_ADVISED,  /* a warning, because --secret-file may give it later */

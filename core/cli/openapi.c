@@ -54,7 +54,7 @@ static int copy(FILE *from, FILE *to)
     return 0;
 }
 
-/* What the project's code prints goes to stderr, so that stdout has only the document. */
+/* The output of the project's code goes to stderr, so that stdout has only the document. */
 static int print_document(const char *behavior, const char *script)
 {
     char output[32];

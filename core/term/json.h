@@ -10,7 +10,7 @@
 #include "base/buf.h"
 #include "term/build.h"
 
-/* What becomes of an object's null fields. A null in a list, or on its own, is always kept. */
+/* The treatment of an object's null fields. A null in a list, or on its own, is always kept. */
 enum json_nulls {
     JSON_KEEP_NULLS,
     JSON_OMIT_NULLS, /* the field's value is nil, so a Lua table does not have the field */

@@ -87,8 +87,8 @@ void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t 
 
 struct sup_update_request {
     /* A map that has passed term_check. lua/dozor/runtime/update.lua describes `spec`, `outdated`, `dry_run`,
-     * `watch_ms`, `reload`, `is_public` and `undo`. With `is_internal`, the reply is the list of changes instead of nil. A
-     * parent also sets `is_nested` and `confirm` (see update.h). */
+     * `watch_ms`, `reload`, `is_public` and `undo`. With `is_internal`, the reply is the list of changes
+     * instead of nil. A parent also sets `is_nested` and `confirm` (see update.h). */
     const uint8_t *term;
     size_t len;
     const struct pid *outdated; /* one for each element of the term's `outdated` */

@@ -100,7 +100,7 @@ struct child_unit {
     struct sup_blob grant; /* see spawn.grant; cleared when the first process is requested */
 };
 
-/* What an update does with a child (see plan.h). */
+/* An update's action for a child (see plan.h). */
 enum child_change {
     CHANGE_NONE,
     CHANGE_NESTED_CODE, /* a supervisor, which gets the outdated pids */
@@ -111,7 +111,7 @@ enum child_change {
     CHANGE_REMOVE,
 };
 
-/* What updates have noted about a child. A start resets the fields after `is_misplaced`. */
+/* A child's state in updates. A start resets the fields after `is_misplaced`. */
 struct child_update {
     enum child_change change; /* valid during an update */
     bool has_nested_spec; /* likewise: the child compares its own spec, even if a sibling takes it along */

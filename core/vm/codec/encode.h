@@ -31,7 +31,7 @@ enum encode_flag {
 /* Appends the value at idx to `out`. `what` is the first component of the path in error messages ("message",
  * "args", "spec"). */
 void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
-/* What the encoded form of a value does not preserve. */
+/* The properties of a value that its encoded form does not preserve. */
 struct encode_losses {
     uint32_t metatables;     /* the tables with a metatable, other than JSON lists and dozor's errors */
     bool has_repeated_table; /* a table occurs twice, and is decoded as two tables */

@@ -241,7 +241,8 @@ function M.main(path)
   local file = assert(io.open(path, "rb"))
   local kind, value = M.file(path, file:read "*a")
   file:close()
-  if kind ~= "config" then error(kind and "the file does not always return a cluster config" or value, 0) end
+  if not kind then error(value, 0) end
+  if kind ~= "config" then error("the file does not always return a cluster config", 0) end
   return value
 end
 

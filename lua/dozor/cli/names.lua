@@ -79,7 +79,8 @@ local function find_node(wanted, field)
   end
   local hint = spelling.hint(wanted, known)
   local text = ("the config has no node '%s'; its nodes are %s%s"):format(wanted, quoted(known), hint)
-  report(is_open and "warning" or is_id and "doubt" or "error", field, text)
+  local severity = is_id and "doubt" or "error"
+  report(is_open and "warning" or severity, field, text)
   return found
 end
 
@@ -135,11 +136,9 @@ local function match_nodes(where, field)
     details, is_misspelt = details .. detail, is_misspelt or is_near
   end
   local text = ("no node of the config has %s%s"):format(table.concat(wanted, " and "), details)
-  report(
-    is_open and "warning" or is_misspelt and not has_attribute_options() and "error" or "doubt",
-    field,
-    text
-  )
+  local is_certain = is_misspelt and not has_attribute_options()
+  local severity = is_certain and "error" or "doubt"
+  report(is_open and "warning" or severity, field, text)
   return found
 end
 
@@ -282,7 +281,8 @@ local function check_child(child, field, scope, hosts, is_placed)
   -- Only the start of a local child precedes every script.
   local may_follow_script = inner.is_template or scope.is_shared
   local scripted = filter(filter(hosts, has_script), function(node)
-    return may_follow_script or is_placed and #filter(scope.readers, function(n) return n ~= node end) > 0
+    local other_readers = filter(scope.readers, function(reader) return reader ~= node end)
+    return may_follow_script or (is_placed and #other_readers > 0)
   end)
   if #scope.scripted > 0 then scripted = scope.scripted end
 

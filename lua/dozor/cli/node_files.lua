@@ -61,7 +61,8 @@ local function exists(path) return uv.fs_stat(path) ~= nil end
 local function directories_of(given, script, is_starting)
   local all, is_complete = {}, not script or exists(script)
   if script then all[1] = (script:match "^.*/" or "") .. "behaviors" end
-  util.append(util.append(all, is_starting and request.directories or {}), { beside_config "behaviors" })
+  if is_starting then util.append(all, request.directories or {}) end
+  all[#all + 1] = beside_config "behaviors"
   for _, folders in ipairs { list(request.config.behaviors), list(given.behaviors) } do
     for _, folder in ipairs(folders) do
       all[#all + 1] = beside_config(tostring(folder))
@@ -109,7 +110,8 @@ end
 local function noting_absence(fn)
   local is_file = fn == io.open
   local function note(value, ...)
-    if value == nil and (not request.is_start or is_file and M.has_children) then lacks_input = true end
+    local may_appear = not request.is_start or (is_file and M.has_children)
+    if value == nil and may_appear then lacks_input = true end
     return value, ...
   end
   return function(...) return note(fn(...)) end

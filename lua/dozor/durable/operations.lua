@@ -13,7 +13,7 @@ local NOT_AN_OPERATION = "a message for the entity '%s' must be \"operation\" or
 ---@field error_of? fun(argument: any): dozor.Error? checks the argument against its schema
 ---@field creation? "creates"|"requires" whether `created_by` lists the operation; nil without that option
 
---- What a behaviour with operations declares to this layer. `dozor.entity` and `dozor.workflow` make one.
+--- The declaration of a behaviour with operations. `dozor.entity` and `dozor.workflow` make one.
 ---@class dozor.durable.Declaration
 ---@field operations table<string, dozor.durable.Operation>
 ---@field names string[] of the operations, sorted

@@ -6,7 +6,7 @@ local check = require "dozor.check"
 
 local M = {}
 
---- What `dozor openapi` needs of a router. It contains no handler, which could keep its weak key alive.
+--- A router as `dozor openapi` needs it. It contains no handler, which could keep its weak key alive.
 ---@class dozor.http.RouterSummary
 ---@field routes { pattern: string, body: any, protocols: string[]?, exposed: table? }[]
 ---@field statuses table<string, integer|false> by error code

@@ -26,7 +26,7 @@ local GLOBALS = { __index = _G, __newindex = _G }
 ---@field key string
 ---@field revision? integer nil for candidate code, which only a reload's checks run
 
---- What all workers of the node know, as far as this one has caught up.
+--- The facts that all workers of the node share, as far as this one has caught up.
 local facts = {
   paths = {}, ---@type table<string, string> by key, of the files that some worker has loaded
   edges = {}, ---@type table<string, integer> "KEY\nREQUIRED KEY" -> the latest revision that has required it
@@ -41,7 +41,7 @@ local facts = {
 
 local copies = setmetatable({}, { __mode = "k" }) ---@type table<function, dozor.runtime.Copy>
 
---- What this worker's copies of the behaviours' files have returned, by name.
+--- The values of this worker's copies of the behaviours' files, by name.
 M.compiled = {}
 
 -- --------------------------------------------------------------------------------------------------- keys --
@@ -130,7 +130,7 @@ function M.swap(overwrites)
   end
 end
 
---- What the modules of unsettled revisions have overwritten on this worker, in the order of their loading.
+--- The fields that the modules of unsettled revisions have overwritten on this worker, in loading order.
 M.journal = {} ---@type { revision: integer, overwrites: dozor.runtime.Overwrites }[]
 
 --- Returns a function that runs a module's chunk, and records what an undo of the revision must restore.

@@ -6,7 +6,7 @@ local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
---- What is meant by the names for which the nearest field would be the wrong suggestion.
+--- The suggestions for the names for which the nearest field would be the wrong suggestion.
 local MEANT = { ["dozor.awaits"] = "dozor.is_waiting", ["dozor.test"] = 'require "dozor.test"' }
 
 local function suggest(module, key, fields)

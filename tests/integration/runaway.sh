@@ -166,6 +166,30 @@ local function restarted(sup, before)
   end
   return true
 end
+local function read(path)
+  local file = io.open(path)
+  if not file then return "" end -- the thread has ended
+  local text = file:read "*a"
+  file:close()
+  return text or ""
+end
+-- Returns a function that gives the CPU time, in ms, that a worker's thread has used since this call. The threads of earlier
+-- cases have the same names, and some are still computing.
+local abandoned = {}
+local function cpu_meter(worker)
+  local tasks = dozor.uv.fs_scandir "/proc/self/task"
+  for id in function() return dozor.uv.fs_scandir_next(tasks) end do
+    if not abandoned[id] and read("/proc/self/task/" .. id .. "/comm") == "dozor worker " .. worker .. "\n" then
+      abandoned[id] = true
+      local function used_ms()
+        local user, system = read("/proc/self/task/" .. id .. "/stat"):match("%) " .. ("%S+ "):rep(11) .. "(%d+) (%d+)")
+        return (user + system) * 10
+      end
+      local before = used_ms()
+      return function() return used_ms() - before end
+    end
+  end
+end
 local function stick(where)
   local sup = dozor.supervisor.start { children = {
     { id = "stuck", behavior = "stuck" }, { id = "lua1", behavior = "loop" }, { id = "lua2", behavior = "loop" },
@@ -176,7 +200,7 @@ local function stick(where)
     before[child.id] = { pid = child.pid, worker = dozor.info(child.pid).worker }
     down[child.id] = dozor.monitor(child.pid)
   end
-  local began, began_cpu = dozor.now(), os.clock()
+  local began, cpu_ms = dozor.now(), cpu_meter(before.stuck.worker)
   if where == "own code" then
     local ok, err = pcall(dozor.call, before.stuck.pid, where, 60000)
     print("caller", ok, err.code, err.reason)
@@ -185,8 +209,7 @@ local function stick(where)
   end
   local reason = dozor.receive(60000, function(m) return m.ref == down.stuck end).reason
   while not restarted(sup, before) do dozor.sleep(5) end
-  local took = dozor.now() - began
-  if where ~= "blocked" then took = math.min(took, (os.clock() - began_cpu) * 1000) end -- without waits for a core
+  local took = where == "blocked" and dozor.now() - began or cpu_ms() -- the time that the watchdog counts
   print(where, reason, dozor.call(dozor.supervisor.child(sup, "stuck").pid, "hello"), took < 5000 or took)
   dozor.supervisor.stop(sup)
 end

@@ -52,7 +52,7 @@ static void set_defaults(dz_host_options *options)
     struct host_settings s;
     host_settings_init(&s);
     memset(options, 0, sizeof *options);
-    options->max_turn_ms = s.max_turn_ms;
+    options->max_turn_ms = DZ_MAX_TURN_DEFAULT;
     options->spin_us = (unsigned)s.spin_us;
     options->shutdown_timeout_ms = s.shutdown_timeout_ms;
     options->log_level = "info";
@@ -88,7 +88,8 @@ static int read_common(struct host_settings *s, const dz_host_options *o, struct
         if (common[i].type != TEXT)
             snprintf(number, sizeof number, "%" PRIu64,
                      common[i].type == WIDE ? *(const uint64_t *)at : *(const unsigned *)at);
-        if (text)
+        bool is_unset = at == &o->max_turn_ms && o->max_turn_ms == DZ_MAX_TURN_DEFAULT;
+        if (text && !is_unset)
             err = host_settings_set(s, common[i].name, text, error);
     }
     s->store_flush = o->store_flush;

@@ -11,10 +11,10 @@
 #include "base/log.h"
 #include "proc/pid.h"
 #include "proc/rt.h"
+#include "sched/watchdog.h"
 #include "term/build.h"
 
 #define HOUR_MS             3600000u
-#define DEFAULT_MAX_TURN_MS 10000u
 #define DEFAULT_SHUTDOWN_MS 25000u /* Kubernetes sends SIGKILL after 30 s */
 #define DEFAULT_SPIN_US     20u
 
@@ -130,7 +130,7 @@ const struct field host_fields[HOST_FIELDS] = {
     {"workers", FIELD_COUNT, .at = HOST(workers), .least = 0, .most = WORKERS_MAX, .value = "N",
      .help = "number of worker threads (default: one per core)"},
     {"max_turn_ms", FIELD_COUNT, .at = HOST(max_turn_ms), .least = 0, .most = 24 * HOUR_MS, .value = "N",
-     .help = "interrupt a process that runs this long without waiting (default 10000; 0: never)"},
+     .help = "end a turn after N ms; 0: never (default 10000, or 3000 of CPU time on a shared worker)"},
     {"worker_memory_mb", FIELD_COUNT, .at = HOST(worker_memory_mb), .least = 0, .most = 1u << 20,
      .value = "N", .help = "soft limit on each worker's Lua memory (default: none)"},
     {"spin_us", FIELD_COUNT, .at = HOST(spin_us), .least = 0, .most = 1000000, .value = "N",
@@ -162,7 +162,7 @@ const struct field host_fields[HOST_FIELDS] = {
 void host_settings_init(struct host_settings *s)
 {
     memset(s, 0, sizeof *s);
-    s->max_turn_ms = DEFAULT_MAX_TURN_MS;
+    s->max_turn_ms = WATCHDOG_DEFAULT;
     s->spin_us = DEFAULT_SPIN_US;
     s->shutdown_timeout_ms = DEFAULT_SHUTDOWN_MS;
     s->log_level = LOG_INFO;

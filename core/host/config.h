@@ -20,7 +20,7 @@
 
 struct host_settings {
     uint64_t workers;          /* 0: one per core */
-    uint64_t max_turn_ms;      /* 0: off */
+    uint64_t max_turn_ms;      /* 0: off; WATCHDOG_DEFAULT: not set */
     uint64_t worker_memory_mb; /* 0: no limit */
     uint64_t spin_us;
     uint64_t shutdown_timeout_ms;

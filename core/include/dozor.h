@@ -148,6 +148,9 @@ DZ_API const char *dz_error_text(int err);
 
 typedef struct dz_host dz_host;
 
+/* The value of dz_host_options.max_turn_ms that selects the default limits. */
+#define DZ_MAX_TURN_DEFAULT (UINT64_MAX - 1)
+
 /* The options of a host. Call dz_host_options_init, then change the fields you need. dz_host_new copies the
  * struct and its strings. The options have the same names, defaults and limits as in `dozor run` and in the
  * `host` table of a cluster config. */
@@ -155,7 +158,8 @@ typedef struct dz_host_options {
     size_t size;      /* sizeof(dz_host_options), set by dz_host_options_init */
     unsigned workers; /* threads that run processes, at most 254. Default 0: one per core */
     /* The time limit for one turn (handling one message). A process that exceeds the limit is terminated with
-     * the reason "runaway". The maximum is one day, and 0 means no limit. Default 10000. */
+     * the reason "runaway". The maximum is one day, and 0 means no limit. With the default,
+     * DZ_MAX_TURN_DEFAULT, the limit is 10000, and a turn on a shared worker may use 3000 ms of CPU time. */
     uint64_t max_turn_ms;
     /* The soft limit on each worker's Lua memory, at most 1048576. The default, 0, means no limit. */
     uint64_t worker_memory_mb;

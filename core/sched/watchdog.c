@@ -14,11 +14,16 @@ static uint64_t within(uint64_t value, uint64_t least, uint64_t most)
 
 void watchdog_set_limits(struct watchdog_limits *l, uint64_t max_turn_ms)
 {
+    bool is_default = max_turn_ms == WATCHDOG_DEFAULT;
+    if (is_default)
+        max_turn_ms = WATCHDOG_TURN_MS;
+
     uint64_t limit = max_turn_ms ? max_turn_ms : UINT64_MAX / NS_PER_MS / 8;
     uint64_t report = limit / 2 < WATCHDOG_REPORT_MS ? limit / 2 : WATCHDOG_REPORT_MS;
     l->every_ns = within(limit / 8, WATCHDOG_EVERY_MIN_MS, WATCHDOG_EVERY_MAX_MS) * NS_PER_MS;
     l->report_ns = (max_turn_ms ? report : limit) * NS_PER_MS;
     l->end_ns = limit * NS_PER_MS;
+    l->shared_cpu_ns = (is_default ? WATCHDOG_SHARED_CPU_MS : limit) * NS_PER_MS;
 }
 
 /* Requesting a traceback sends a signal, which would interrupt a system call. A turn that is not using the
@@ -36,7 +41,9 @@ static enum watchdog_verdict report(const struct watchdog *d, const struct watch
 static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_limits *l,
                                    const struct watchdog_sight *seen, uint64_t gap, uint64_t computed)
 {
-    bool over = seen->killed || d->age_ns >= l->end_ns;
+    bool must_end = seen->killed || d->age_ns >= l->end_ns;
+    bool should_end = !seen->may_block && d->computed_ns >= l->shared_cpu_ns;
+    bool over = must_end || should_end;
     switch (d->last) {
     case WATCHDOG_FINE:
         if (!over)
@@ -52,7 +59,9 @@ static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_lim
     if (seen->received && !d->received) {
         d->received = true;
         d->waited_ns = 0;
-    } else {
+    } else if (must_end || !should_end) {
+        /* The limit on CPU time protects the neighbours. Losing the worker would end them, so a turn that
+         * cannot be interrupted has until end_ns. */
         d->waited_ns += gap;
     }
     uint64_t patience = (d->received ? WATCHDOG_GRACE_MS : WATCHDOG_DEAF_MS) * (uint64_t)NS_PER_MS;
@@ -92,7 +101,7 @@ enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_li
     uint64_t gap = watchdog_count(d, l, seen);
     if (seen->turn == 0 || seen->turn != d->turn) {
         d->turn = seen->turn;
-        d->age_ns = d->waited_ns = d->prompt_ns = 0;
+        d->age_ns = d->computed_ns = d->waited_ns = d->prompt_ns = 0;
         d->received = false;
         d->last = WATCHDOG_FINE;
         return WATCHDOG_FINE;
@@ -101,6 +110,7 @@ enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_li
     if (seen->is_in_debugger && !seen->is_runnable && computed < COMPUTES_NS)
         return wait_at_prompt(d, l, gap);
     d->age_ns += (seen->may_block || seen->is_in_debugger) && computed < gap ? computed : gap;
+    d->computed_ns += computed < gap ? computed : gap;
     enum watchdog_verdict verdict = judge(d, l, seen, gap, computed);
     if (verdict != WATCHDOG_FINE)
         d->last = verdict;

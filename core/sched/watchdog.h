@@ -12,6 +12,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* The value of max_turn_ms if none is given. A turn may then last WATCHDOG_TURN_MS. On a shared worker it may
+ * also use only WATCHDOG_SHARED_CPU_MS of CPU time, so that it ends before its neighbours' calls time out. */
+#define WATCHDOG_DEFAULT       (UINT64_MAX - 1)
+#define WATCHDOG_TURN_MS       10000u
+#define WATCHDOG_SHARED_CPU_MS 3000u
+
 /* A running process is reported after this time, or after half its time limit. */
 #define WATCHDOG_REPORT_MS    1000u
 #define WATCHDOG_EVERY_MIN_MS 10u /* check interval: 1/8 of the limit, clamped to this range */
@@ -38,6 +44,7 @@ struct watchdog_limits {
     uint64_t every_ns; /* interval between two checks */
     uint64_t report_ns;
     uint64_t end_ns;
+    uint64_t shared_cpu_ns; /* the limit on the CPU time of a turn that may not block; at most end_ns */
 };
 
 /* One observation of a worker. */
@@ -46,7 +53,7 @@ struct watchdog_sight {
     uint64_t turn;    /* the current turn number; 0: no process is running */
     uint64_t cpu_ns;  /* total CPU time of the worker's thread */
     bool is_runnable; /* the thread is running or waiting for a core; false if it is blocked, or if unknown */
-    bool may_block;   /* only CPU time counts towards the limit */
+    bool may_block;   /* the worker is not shared: only CPU time counts, and only towards end_ns */
     bool is_in_debugger; /* like may_block, and the thread is left alone while it is blocked */
     bool killed;         /* the running process was sent a KILL */
     bool received;       /* the thread received an interruption since the last check */
@@ -58,6 +65,7 @@ struct watchdog {
     uint64_t cpu_ns;
     bool was_runnable;
     uint64_t age_ns;
+    uint64_t computed_ns;       /* the CPU time of this turn */
     enum watchdog_verdict last; /* the last verdict on this turn other than FINE */
     uint64_t since_end_ns;      /* time since the last END verdict */
     bool received;              /* the thread has received an interruption since the first END */

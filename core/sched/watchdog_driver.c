@@ -202,6 +202,22 @@ void watchdog_driver_enable(struct sched *s, uint64_t max_turn_ms, const struct 
     section_prepare();
 }
 
+void watchdog_driver_describe_limit(const struct worker *w, char *out, size_t cap)
+{
+    const struct watchdog_limits *l = &w->sched->watchdog.limits;
+    unsigned long long end_ms = l->end_ns / NS_PER_MS, cpu_ms = l->shared_cpu_ns / NS_PER_MS;
+    bool is_shared = !atomic_load_explicit(&w->may_block, memory_order_relaxed);
+    if (!w->sched->watchdog.enabled || w->is_protected)
+        out[0] = '\0';
+    else if (is_shared && cpu_ms < end_ms)
+        snprintf(out, cap,
+                 "a turn on a shared worker may use %llu ms of CPU time, and last %llu ms; "
+                 "set max_turn_ms (--max-turn-ms) to allow more",
+                 cpu_ms, end_ms);
+    else
+        snprintf(out, cap, "a turn may last %llu ms; set max_turn_ms (--max-turn-ms) to allow more", end_ms);
+}
+
 void watchdog_driver_trace(struct worker *w)
 {
     struct watched *d = &w->watched;

@@ -10,6 +10,8 @@
 
 /* Call before sched_start. */
 void watchdog_driver_enable(struct sched *s, uint64_t max_turn_ms, const struct watchdog_hooks *hooks);
+/* Describes the limit on a turn of this worker, and how to raise it. The text is empty without a watchdog. */
+void watchdog_driver_describe_limit(const struct worker *w, char *out, size_t cap);
 /* Abandons a worker that has exhausted its memory. If the thread is running core code, the function returns,
  * because the thread will leave the core soon. Otherwise the function never returns. */
 void watchdog_driver_exhausted(struct worker *w);

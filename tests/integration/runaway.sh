@@ -93,6 +93,21 @@ LUA
   run 1 "$dozor" run --max-turn-ms 100 "$work/long.lua" 30000
 }
 
+by_default_a_runaway_on_a_shared_worker_ends_after_3_s() {
+  write behaviors/endless.lua <<<'return { init = function() return {} end, handle_call = function() while true do end end }'
+  write default.lua <<'LUA'
+local dozor = require "dozor"
+local sup = dozor.supervisor.start { children = { { id = "c", behavior = "endless" } } }
+local _, err = pcall(dozor.call, dozor.supervisor.child(sup, "c").pid, "go", "infinity")
+print(err.reason, os.clock() >= 3, os.clock() < 8) -- the CPU time of a host in which only one thread is busy
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --workers 1 "$work/default.lua"
+  expect out "runaway	true	true"
+  expect err "may use 3000 ms of CPU time"
+  expect err "max-turn-ms"
+}
+
 a_kill_takes_effect_in_the_middle_of_a_turn() {
   local jit
   for jit in true false; do
@@ -358,6 +373,7 @@ run_tests \
   runaway_script_exits_with_1 \
   sigterm_gracefully_stops_a_host_with_a_stuck_worker \
   turn_may_run_indefinitely_without_a_limit \
+  by_default_a_runaway_on_a_shared_worker_ends_after_3_s \
   a_kill_takes_effect_in_the_middle_of_a_turn \
   timer_messages_of_a_lost_worker_still_arrive \
   hanging_c_behavior_has_its_worker_abandoned \

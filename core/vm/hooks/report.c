@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "proc/request.h"
+#include "sched/watchdog_driver.h"
 #include "term/build.h"
 #include "term/read.h"
 #include "term/term.h"
@@ -256,6 +257,7 @@ struct failure {
     const struct co *co; /* has the message that was being handled; may be NULL */
     const struct blob *reason;
     const char *traceback; /* NULL: the reason has the traceback */
+    const char *limit;     /* describes the limit that the process has exceeded, or NULL */
 };
 
 static void report(struct vm *vm, struct proc *p, const struct failure *f)
@@ -288,6 +290,7 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
         {"in", f->where, false},
         {"message", message, false},
         {"reason", text, false},
+        {"limit", f->limit ? f->limit : "", false},
         {"source", source, false},
         {"supervisor", parent, false},
         {"attempt", attempt, true},
@@ -371,12 +374,16 @@ void report_killed(lua_State *L, struct vm *vm, struct proc *p, enum reason reas
         traceback_push(L, L, NULL, 0);
     else
         lua_pushnil(L);
+    char limit[192] = "";
+    if (reason == REASON_RUNAWAY && vm->thread->sched)
+        watchdog_driver_describe_limit(worker_of_thread(vm->thread), limit, sizeof limit);
     struct failure f = {
         .title = reason == REASON_RUNAWAY ? "runaway process killed" : "process killed: out of memory",
         .where = co ? place_of(co) : "a callback",
         .co = co,
         .reason = vm->shared->rt->reasons[reason],
         .traceback = lua_tostring(L, -1),
+        .limit = limit,
     };
     crash_rate_count(vm->shared->metrics, name_of(p->kind_state ? p->kind_state : &vm->plain));
     report(vm, p, &f);

@@ -24,7 +24,7 @@ local M = {}
 ---@field is_starting boolean false for the other nodes under `dozor up --node`
 ---@field is_here boolean this machine has the node's files
 
-local DEFAULT_TURN_MS = 10000
+local DEFAULT_TURN_MS = 3000 -- of CPU time, as on a shared worker
 local HOOK_INSTRUCTIONS = 100000
 
 --- Parts of the errors of the functions that need a process, and that config.lua does not replace.

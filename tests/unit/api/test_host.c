@@ -25,7 +25,7 @@ static void null_options_select_the_defaults(void **state)
     dz_host_options_init(&o);
     assert_int_equal(o.size, sizeof o);
     assert_int_equal(o.workers, 0);
-    assert_int_equal(o.max_turn_ms, 10000);
+    assert_int_equal(o.max_turn_ms, DZ_MAX_TURN_DEFAULT);
     assert_int_equal(o.spin_us, 20);
     assert_string_equal(o.log_level, "info");
     assert_int_equal(o.log_fd, STDERR_FILENO);
@@ -103,7 +103,7 @@ static void option_defaults_are_written_only_up_to_the_callers_struct_size(void 
     dz_host_options_init_sized(&s.options, older);
     for (size_t i = older; i < sizeof s; i++)
         assert_int_equal(bytes[i], 0xaa);
-    assert_int_equal(s.options.max_turn_ms, 10000);
+    assert_int_equal(s.options.max_turn_ms, DZ_MAX_TURN_DEFAULT);
     assert_int_equal(make(&s.options), 0);
     dz_host_options_init_sized(&s.options, sizeof s);
     assert_int_equal(dz_host_options_check(&s.options, why, sizeof why), 0);

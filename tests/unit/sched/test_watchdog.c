@@ -72,7 +72,36 @@ static void long_turn_is_reported_then_ended_then_its_worker_abandoned(void **st
     expect(&d, "report 400;tell 500;end 800;lose 1810;");
 }
 
-static void the_default_limit_reports_after_a_second(void **state)
+static void by_default_a_shared_worker_is_interrupted_after_3_s_but_abandoned_only_after_10(void **state)
+{
+    (void)state;
+    struct dog d;
+    dog_init(&d, WATCHDOG_DEFAULT);
+    stay(&d, 7, 12000);
+    expect(&d, "report 1000;tell 1250;end 3000;lose 10990;");
+}
+
+static void the_default_of_3_s_counts_only_cpu_time_and_only_on_a_shared_worker(void **state)
+{
+    (void)state;
+    struct dog d;
+    dog_init(&d, WATCHDOG_DEFAULT);
+    d.computes = 50;
+    stay(&d, 7, 7000);
+    expect(&d, "report 1000;tell 1250;end 6000;");
+
+    dog_init(&d, WATCHDOG_DEFAULT);
+    d.computes = 0;
+    stay(&d, 7, 12000);
+    expect(&d, "tell 2000;end 10000;lose 11010;");
+
+    dog_init(&d, WATCHDOG_DEFAULT);
+    d.seen.may_block = true;
+    stay(&d, 7, 12000);
+    expect(&d, "report 1000;tell 1250;end 10000;lose 11010;");
+}
+
+static void an_explicit_limit_replaces_both_default_limits(void **state)
 {
     (void)state;
     struct dog d;
@@ -273,7 +302,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(long_turn_is_reported_then_ended_then_its_worker_abandoned),
-        cmocka_unit_test(the_default_limit_reports_after_a_second),
+        cmocka_unit_test(by_default_a_shared_worker_is_interrupted_after_3_s_but_abandoned_only_after_10),
+        cmocka_unit_test(the_default_of_3_s_counts_only_cpu_time_and_only_on_a_shared_worker),
+        cmocka_unit_test(an_explicit_limit_replaces_both_default_limits),
         cmocka_unit_test(blocked_turn_is_not_interrupted_before_the_limit),
         cmocka_unit_test(turn_that_may_block_is_charged_only_cpu_time),
         cmocka_unit_test(debugger_is_left_alone_at_its_prompt_even_after_a_kill),

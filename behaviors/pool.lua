@@ -1,5 +1,6 @@
 --- pool.lua - several processes of one behaviour behind one pid. Each call goes to a member that is free. Use
---- a pool to share connections, or to limit how much slow or blocking work runs at once.
+--- a pool to share connections, or to limit how much slow or blocking work runs at once. The members are
+--- spread over the workers, unless their behaviour is a table, which exists on only one worker.
 ---
 --- Args: init {
 ---   behavior = "redis_link", args = {},   the behaviour that each member runs, and its arguments

@@ -277,18 +277,18 @@ dz_process dz_host_find_process(dz_host *host, const char *name)
 /* --- starting --- */
 
 /* Chooses a new worker for own_worker, the owning worker for a table behaviour, and otherwise any worker. */
-static int choose_thread(struct host *host, struct thread *t, const struct spawn *s)
+static int choose_thread(struct host *host, const struct spawn *s)
 {
     if (s->flags & SPAWN_OWN_WORKER)
         return sched_add_worker(&host->sched, RANK_USER);
     uint32_t owner = s->name.s ? behaviors_thread(&host->behaviors, s->name.s, s->name.len) : 0;
-    return (int)(owner ? owner : host->rt.ports.choose_thread(host->rt.ports.ctx, t));
+    return (int)(owner ? owner : host->rt.ports.spread(&host->rt, PID_NONE, s->name.s, s->name.len));
 }
 
 static int spawn_local(struct host *host, struct thread *t, const struct spawn *s, struct msg **take,
                        struct pid *pid)
 {
-    int thread = choose_thread(host, t, s);
+    int thread = choose_thread(host, s);
     if (thread < 0)
         return thread;
     int err = spawn_send(t, (uint32_t)thread, take, pid);

@@ -903,15 +903,6 @@ static bool place_waits(void *cluster, const char *path, size_t path_len, const 
     return placement_check_key(&key) == 0 && placement_waits(&c->placement, &key);
 }
 
-/* Chooses a worker on behalf of a foreign thread, because a worker would always choose itself. */
-static uint32_t spread(void *cluster)
-{
-    struct cluster *c = cluster;
-    struct thread t;
-    thread_init(&t, c->rt, THREAD_FOREIGN);
-    return c->rt->ports.choose_thread(c->rt->ports.ctx, &t);
-}
-
 static bool behavior_hash(void *cluster, const char *name, size_t len, uint8_t hash[32])
 {
     const struct cluster_callbacks *callbacks = &((struct cluster *)cluster)->callbacks;
@@ -925,7 +916,6 @@ void cluster_fill_place(struct cluster *c, struct place_ports *ports)
         .candidates = candidates,
         .node_record = node_record,
         .count_placed = count_placed,
-        .spread = spread,
         .root_epoch = root_epoch,
         .placed = placed,
         .place_waits = place_waits,

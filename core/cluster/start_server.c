@@ -176,13 +176,13 @@ static uint32_t node_of_supervisor(const struct start_server *s, struct pid pare
 }
 
 /* Returns the index of the thread for the new process, or an error. */
-static int thread_for(const struct start_server *s, struct thread *t, const struct spawn *spawn)
+static int thread_for(const struct start_server *s, const struct spawn *spawn)
 {
     const struct cluster_callbacks *host = s->host;
     if (spawn->what == SPAWN_SUPERVISOR)
         return THREAD_SYSTEM;
     if (!(spawn->flags & SPAWN_OWN_WORKER))
-        return (int)s->rt->ports.choose_thread(s->rt->ports.ctx, t);
+        return (int)s->rt->ports.spread(s->rt, spawn->parent, spawn->name.s, spawn->name.len);
     if (!host->add_thread)
         return ERR_SIMULATION;
     return host->add_thread(host->ctx, spawn->name.s, spawn->name.len, spawn_rank(spawn->flags));
@@ -190,13 +190,13 @@ static int thread_for(const struct start_server *s, struct thread *t, const stru
 
 /* Like thread_for, for a start that this host requested. A function or a behaviour table must run on the
  * worker that created it. */
-static int own_thread_for(const struct start_server *s, struct thread *t, const struct spawn *spawn)
+static int own_thread_for(const struct start_server *s, const struct spawn *spawn)
 {
     struct read r;
     struct value v;
     read_init(&r, spawn->function, spawn->function_len);
     if (!spawn->function || (spawn->flags & SPAWN_OWN_WORKER) || read_next(&r, &v) || v.type != TERM_FUNCTION)
-        return thread_for(s, t, spawn);
+        return thread_for(s, spawn);
     const uint8_t *worker = (const uint8_t *)v.as.str.bytes;
     return (int)((uint32_t)worker[0] << 24 | (uint32_t)worker[1] << 16 | (uint32_t)worker[2] << 8 |
                  worker[3]);
@@ -228,7 +228,7 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
 {
     struct msg *m = *take;
     struct place_key key = place_of(spawn);
-    int err = pid_is_none(*reserved) ? reserve(s, thread_for(s, t, spawn), spawn, reserved) : 0;
+    int err = pid_is_none(*reserved) ? reserve(s, thread_for(s, spawn), spawn, reserved) : 0;
     if (err)
         return err;
     if (key.path && is_alive(s, *reserved))

@@ -493,7 +493,8 @@ typedef struct dz_spawn_options {
 /* Starts a process that runs the named Lua or C behaviour. If `behavior` is the name of a supervisor spec,
  * starts a supervisor instead. `args` is an array that is passed to init, or NULL. `options` may be NULL. The
  * reply is the process id, sent when init has returned. The request fails with behavior_not_found,
- * init_failed, name_taken, timeout or noconnection. Errors: invalid_node_id. */
+ * init_failed, name_taken, timeout or noconnection. The processes of each behaviour are spread over the
+ * workers, as with `spread = true` in Lua. Errors: invalid_node_id. */
 DZ_API int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
                          const dz_spawn_options *options, dz_done done, void *ctx);
 

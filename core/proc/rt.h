@@ -80,7 +80,7 @@ struct thread {
 struct ports {
     void *ctx;    /* the host's context pointer */
     void *remote; /* struct cluster; the first argument of the callbacks that deal with other nodes */
-    void *sched;  /* struct sched, for post and choose_thread */
+    void *sched;  /* struct sched, for post, choose_thread and spread */
     /* Puts the message into the inbox of `thread`, and wakes that thread if it is sleeping. Takes ownership
      * of the message and never fails. Any thread. */
     void (*post)(void *ctx, struct thread *from, uint32_t thread, struct msg *msg);
@@ -91,7 +91,7 @@ struct ports {
     /* Delivers a message to a process of this thread. Used when a simple append to the mailbox is not enough.
      * If `slot` is NULL, there is no such process and `err` is the reason. Takes ownership of the message. */
     void (*deliver)(struct thread *t, struct slot *slot, struct msg *msg, int err);
-    /* Without a cluster, all ports may be NULL except post, deliver, spawn and choose_thread.
+    /* Without a cluster, all ports may be NULL except post, deliver, spawn, choose_thread and spread.
      *
      * Sends a message to another node (msg->to.node is not this host). Any thread. Returns 0, or
      * ERR_OVERLOADED, ERR_NOMEM or ERR_NOCONNECTION. After an error the caller still owns the message. If the
@@ -117,6 +117,9 @@ struct ports {
     /* Chooses the thread for a new process: the parent's thread (`from`), unless that thread is clearly
      * busier than another. Any thread. */
     uint32_t (*choose_thread)(void *ctx, struct thread *from);
+    /* Chooses the thread for a new process, so that the processes of each behaviour are spread over the shared
+     * workers. `supervisor` is PID_NONE for a process that is not a child. Any thread. */
+    uint32_t (*spread)(struct rt *rt, struct pid supervisor, const char *behavior, size_t len);
     /* Returns the owner of a cluster-wide name according to this node, or PID_NONE. Any thread. */
     struct pid (*global_whereis)(void *remote, const char *name, size_t len);
     /* Creates the process (process.h) when a SPAWN message has reached its target thread. Takes ownership of

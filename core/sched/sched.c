@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "proc/inbox.h"
 #include "sched/cores.h"
 #include "sched/standin.h"
@@ -12,7 +13,8 @@
 
 #define BUSIER_FACTOR         2u /* a worker is clearly busier if its load exceeds 2 * the least load + 32 */
 #define BUSIER_OFFSET         32u
-#define LONG_TURN_LOAD_PER_MS 8u /* load added for each millisecond of the running turn */
+#define LONG_TURN_LOAD_PER_MS 8u    /* load added for each millisecond of the running turn */
+#define ROTATIONS_MAX         4096u /* when there are this many rotations, all begin again */
 
 /* --- ports --- */
 
@@ -89,8 +91,7 @@ static struct worker *least_loaded(struct sched *s, uint64_t *least)
     return best;
 }
 
-/* A process normally starts on its spawner's worker, because the two are likely to exchange messages.
- * Children of supervisors are spread over the workers. */
+/* A process normally starts on its spawner's worker, because the two are likely to exchange messages. */
 static uint32_t choose_thread(void *ctx, struct thread *from)
 {
     (void)ctx;
@@ -104,6 +105,60 @@ static uint32_t choose_thread(void *ctx, struct thread *from)
     uint64_t least = 0;
     struct worker *best = least_loaded(s, &least);
     return parent_here && mine <= BUSIER_FACTOR * least + BUSIER_OFFSET ? from->index : best->thread.index;
+}
+
+uint32_t sched_rotate(struct sched *s, uint32_t *position)
+{
+    uint32_t workers = s->options.workers;
+    uint64_t now = env_now_ns(s->rt->env), loads[WORKERS_MAX], least = UINT64_MAX;
+    uint32_t at = *position % workers;
+    /* The usual case needs no look at the other workers. */
+    if (load_of(sched_worker(s, THREAD_WORKER + at), now) > BUSIER_OFFSET) {
+        for (uint32_t i = 0; i < workers; i++) {
+            loads[i] = load_of(sched_worker(s, THREAD_WORKER + i), now);
+            least = loads[i] < least ? loads[i] : least;
+        }
+        while (loads[at] > BUSIER_FACTOR * least + BUSIER_OFFSET)
+            at = (at + 1) % workers;
+    }
+    *position = at + 1;
+    return THREAD_WORKER + at;
+}
+
+/* Returns a rotation's position, which is never 0 once it has been used. */
+static uint32_t position_of(const struct rotations *r, uint64_t key)
+{
+    return (uint32_t)(uintptr_t)map_get(&r->next, key);
+}
+
+/* Each behaviour has its own rotation, and so has each supervisor for each behaviour. With a single one, the
+ * children of two kinds that start alternately would divide an even number of workers between the kinds. A new
+ * rotation takes its first position from the more general one, so that the first children are spread too. */
+static uint32_t spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len)
+{
+    struct sched *s = rt->ports.sched;
+    struct rotations *r = &s->rotations;
+    uint64_t general = hash_fnv64(behavior, len);
+    uint64_t own = pid_is_none(supervisor) ? general : general ^ hash_mix(table_key(supervisor));
+    pthread_mutex_lock(&r->lock);
+    if (r->next.count >= ROTATIONS_MAX) {
+        map_fini(&r->next);
+        map_init(&r->next);
+    }
+
+    uint32_t position = position_of(r, own);
+    bool is_new = position == 0;
+    if (is_new)
+        position = position_of(r, general);
+    if (position == 0)
+        position = r->new_first++;
+    uint32_t thread = sched_rotate(s, &position);
+
+    map_put_must(&r->next, own, (void *)(uintptr_t)position);
+    if (is_new)
+        map_put_must(&r->next, general, (void *)(uintptr_t)position);
+    pthread_mutex_unlock(&r->lock);
+    return thread;
 }
 
 /* --- creation --- */
@@ -130,6 +185,8 @@ static void delete_all(struct sched *s)
     for (uint32_t i = atomic_load_explicit(&s->count, memory_order_relaxed); i-- > 0;)
         worker_delete(sched_worker(s, i));
     pthread_mutex_destroy(&s->lock);
+    pthread_mutex_destroy(&s->rotations.lock);
+    map_fini(&s->rotations.next);
 }
 
 static void fill_defaults(struct sched_options *o)
@@ -153,6 +210,8 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
     if (hooks)
         s->hooks = *hooks;
     pthread_mutex_init(&s->lock, NULL);
+    pthread_mutex_init(&s->rotations.lock, NULL);
+    map_init(&s->rotations.next);
     for (uint32_t i = 0; i <= s->options.workers; i++) {
         struct worker *w;
         int err = add(s, false, false, &w);
@@ -167,6 +226,7 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
     rt->ports.thread_computes = thread_computes;
     rt->ports.deliver = inbox_arrive;
     rt->ports.choose_thread = choose_thread;
+    rt->ports.spread = spread;
     return 0;
 }
 
@@ -301,6 +361,20 @@ int sched_add_worker(struct sched *s, enum rank rank)
 int sched_add_compute_worker(struct sched *s)
 {
     return reserve(s, RANK_HELPER, true);
+}
+
+int sched_listener_worker(struct sched *s)
+{
+    struct worker *w = NULL;
+    pthread_mutex_lock(&s->lock);
+    int err = s->listener_thread ? OK : grow(s, true, true, &w);
+    if (w && !err) {
+        w->reserved = true; /* for ever, so that no other process gets the worker */
+        s->listener_thread = w->thread.index;
+    }
+    int result = err ? err : (int)s->listener_thread;
+    pthread_mutex_unlock(&s->lock);
+    return result;
 }
 
 void sched_own(struct sched *s, uint32_t thread, struct pid owner)

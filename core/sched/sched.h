@@ -12,7 +12,7 @@
 #include "sched/watchdog_driver.h"
 #include "sched/round.h"
 
-/* Sets rt->ports.post, deliver, choose_thread and sched. On failure, everything allocated is freed. */
+/* Sets rt->ports.post, deliver, choose_thread, spread and sched. On failure, everything allocated is freed. */
 int sched_init(struct sched *s, struct rt *rt, const struct sched_options *options,
                const struct sched_hooks *hooks);
 /* Starts all threads (or, without threads, calls thread_start for each) and waits until every thread_start
@@ -40,5 +40,10 @@ int sched_add_worker(struct sched *s, enum rank rank);
  * no time limit and are never reported as long. A kill ends them, and so does the scheduler's stop. */
 int sched_add_compute_worker(struct sched *s);
 void sched_own(struct sched *s, uint32_t thread, struct pid owner);
+/* Returns the index of the protected worker that all listeners share, or an error. The first call adds it. */
+int sched_listener_worker(struct sched *s);
+/* Returns the first shared worker from *position on that is not clearly busier than another, and advances
+ * *position past it. A worker that is a few milliseconds into a turn counts as busy. Any thread. */
+uint32_t sched_rotate(struct sched *s, uint32_t *position);
 
 #endif

@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
+#include "base/map.h"
 #include "proc/process.h"
 #include "proc/rt.h"
 #include "sched/section.h"
@@ -182,6 +183,13 @@ struct sched_options {
     bool threads;     /* false: no threads are started, and the owner calls sched_step */
 };
 
+/* The positions that the port `spread` has reached in the list of shared workers. Any thread, under `lock`. */
+struct rotations {
+    pthread_mutex_t lock;
+    struct map next;    /* the hash of a behaviour, or of a behaviour and a supervisor -> position + 1 */
+    uint32_t new_first; /* where the next new behaviour begins */
+};
+
 struct sched {
     struct rt *rt;
     struct sched_hooks hooks;
@@ -193,6 +201,8 @@ struct sched {
     pthread_mutex_t lock;         /* held while adding, replacing or stopping workers */
     bool started;
     bool stopped;
+    uint32_t listener_thread; /* see sched_listener_worker; 0: none yet; protected by `lock` */
+    struct rotations rotations;
     struct watchdog_driver watchdog;
     struct standin standin;
 };

@@ -40,7 +40,7 @@ struct listener {
     struct pid caller; /* the sender of REQ_DRAIN_SERVER, or PID_NONE */
     uint64_t caller_ref;
     uint64_t accepted;
-    uint32_t next; /* round-robin counter for choosing a worker */
+    uint32_t next; /* the position for sched_rotate */
     bool polling;
     bool is_scarce; /* descriptors have run low once, so every accept now checks for them first */
     bool ends;      /* accepts no more connections */
@@ -71,11 +71,10 @@ static void publish_count(struct listener *l)
     atomic_store_explicit(&l->connection_count, l->connections.count, memory_order_relaxed);
 }
 
-/* Connections are distributed round-robin, unless the behaviour is bound to one worker. */
+/* Connections go round-robin to the workers that are not busy, unless the behaviour is bound to one worker. */
 static uint32_t next_thread(struct listener *l)
 {
-    const struct sched *s = thread_of(l)->rt->ports.sched;
-    return l->options->thread ? l->options->thread : THREAD_WORKER + l->next++ % s->options.workers;
+    return l->options->thread ? l->options->thread : sched_rotate(thread_of(l)->rt->ports.sched, &l->next);
 }
 
 static void hand_over(struct listener *l, int fd, const struct sockaddr_storage *peer)
@@ -532,6 +531,18 @@ static void time_requests(struct metrics *metrics, struct serve_options *o)
     o->unrouted = o->requests ? timing_series(o->requests, o->address, unrouted, sizeof unrouted - 1) : NULL;
 }
 
+/* Frees the addresses of the listeners that have been told to exit, but have not run since. The listener of a
+ * restarted server may be requested in the same round as its predecessor's exit. */
+static void free_addresses(struct thread *t)
+{
+    list_each(&t->runq, it)
+    {
+        struct proc *p = list_entry(it, struct proc, run);
+        if (p->kind == &listener_kind && (p->flags & PROC_EXITING))
+            stop_listening(listener_of(p));
+    }
+}
+
 bool listener_is(const struct spawn *s)
 {
     static const char name[] = "@listener";
@@ -556,6 +567,7 @@ void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, 
         process_refuse_with(t, slot, msg, err, NULL);
         return;
     }
+    free_addresses(t);
     err = resolve(o, &address, &len);
     errno = err;
     int fd = err ? -1 : listen_at(&address, len);

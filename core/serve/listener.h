@@ -1,6 +1,6 @@
 /* listener.h - the process that accepts connections and spreads them over the workers.
  * Owns:    the listening socket; the connections end when the listener exits.
- * Threads: the listener's worker; listeners_* on any thread.
+ * Threads: the listener's worker (sched_listener_worker), which runs no user code; listeners_* on any thread.
  * Fails:   if the address cannot be bound, the listener fails to start and reports the reason.
  *
  * lua/dozor/listener.lua starts the listener. The listener replies to the call "stats" with { address=,

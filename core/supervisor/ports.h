@@ -22,8 +22,6 @@ struct place_ports {
     bool (*node_record)(void *ctx, struct build *b, const char *id);
     /* Increments the count of processes placed on the node. */
     void (*count_placed)(void *ctx, uint32_t node);
-    /* Chooses a local worker for a child that has not run before, spreading children across workers. */
-    uint32_t (*spread)(void *ctx);
     /* Returns the first component of a root supervisor's epoch, or 0 when out of memory. */
     uint64_t (*root_epoch)(void *ctx, const char *path, size_t len);
     /* Records that a supervisor with this path and epoch runs on this node. Returns ERR_SUPERSEDED if a newer

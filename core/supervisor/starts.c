@@ -104,10 +104,12 @@ static int child_path(struct supervisor *s, const struct sup_start *start, struc
 static uint32_t worker_for(struct supervisor *s, const struct sup_start *start)
 {
     const struct child_spec *c = start->spec;
-    const struct place_ports *ports = &s->driver->ports;
+    struct rt *rt = s->driver->rt;
     if (c->kind == CHILD_FUNCTION || (c->kind == CHILD_BEHAVIOR && !c->what))
         return c->function.worker;
-    return start->worker != SUP_ANY_WORKER ? start->worker : ports->spread(ports->ctx);
+    if (start->worker != SUP_ANY_WORKER)
+        return start->worker;
+    return rt->ports.spread(rt, supervisor_pid(s), c->what, c->what ? strlen(c->what) : 0);
 }
 
 /* Sends the SPAWN to a local worker or to the child's node. Returns 0 or an error code. */

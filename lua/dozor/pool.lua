@@ -11,6 +11,7 @@
 --- next attempt to start a member).
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local io = require "dozor.runtime.io"
@@ -78,6 +79,12 @@ local function start_measuring(state)
 end
 
 -- ------------------------------------------------------------------------------------------------ proxies --
+
+--- False for a behaviour table, which exists only in the Lua state of one worker.
+local function can_spread(behavior)
+  local name = type(behavior) == "table" and behaviors.name_of(behavior) or behavior
+  return type(name) == "string" and core.behavior_find(name) ~= "table"
+end
 
 --- The body of a proxy, which exits when its member does.
 local function run_proxy(pool, kind, slot)
@@ -356,7 +363,7 @@ function M.init(options)
   options = check.options("options", options, OPTIONS)
   if type(options.behavior) ~= "table" then check.text("behavior", options.behavior) end
   if options.queue_timeout_ms ~= nil then check.positive("queue_timeout_ms", options.queue_timeout_ms) end
-  local placement = { link = true, own_worker = options.own_worker }
+  local placement = { link = true, own_worker = options.own_worker, spread = can_spread(options.behavior) }
   local state = new_pool {
     max_queue = count("max_queue", options.max_queue, 0, MAX_QUEUE),
     size = count("size", options.size, 1, SIZE),

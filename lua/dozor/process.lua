@@ -27,7 +27,8 @@ M.NOREPLY = core.NOREPLY
 
 -- -------------------------------------------------------------------------------------------------- spawn --
 
-local OPTIONS = { "name", "global", "link", "monitor", "node", "timeout_ms", "mailbox_limit", "own_worker" }
+local OPTIONS =
+  { "name", "global", "link", "monitor", "node", "timeout_ms", "mailbox_limit", "own_worker", "spread" }
 local IS_OPTION = util.set_of(OPTIONS)
 local WHAT = "a behaviour name, a behaviour table or a function"
 
@@ -85,8 +86,9 @@ local function spawn_with(what, args, opts)
   check_flag(opts, "link")
   check_flag(opts, "monitor")
   check_flag(opts, "own_worker")
+  check_flag(opts, "spread")
   local node = check_node(opts.node)
-  if type(what) ~= "string" and (node or opts.own_worker) then
+  if type(what) ~= "string" and (node or opts.own_worker or opts.spread) then
     check.fail("what", "a behaviour name (tables and functions cannot be sent to another worker)", what)
   end
   if opts.name ~= nil then core.check_name(opts.name, "opts.name") end

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "proc/links.h"
 #include "sched/sched.h"
+#include "serve/listener.h"
 #include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
 #include "vm/state/error.h"
@@ -60,6 +61,12 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
         return (uint32_t)worker;
     }
     bool internal = s->what == SPAWN_BEHAVIOR && s->name.s[0] == '@'; /* available in every Lua state */
+    if (internal && listener_is(s) && vm->shared->sched) {
+        int worker = sched_listener_worker(vm->shared->sched);
+        if (worker < 0)
+            vm_raise(L, worker, "cannot start the listeners' thread: %s", err_text(worker));
+        return (uint32_t)worker;
+    }
     if (s->what != SPAWN_BEHAVIOR || (internal && !(s->flags & SPAWN_OWN_WORKER)))
         return vm->thread->index;
     const struct handlers *h = smap_get(&vm->handlers, s->name.s, s->name.len);
@@ -77,6 +84,11 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
             vm_raise(L, added, "own_worker: %s",
                      home ? "a behaviour table cannot be moved to another worker" : err_text(added));
         return (uint32_t)added;
+    }
+    if (lua_toboolean(L, ARG_NODE)) { /* `spread` */
+        if (home)
+            vm_raise(L, ERR_ARGUMENT, "spread: a behaviour table cannot be moved to another worker");
+        return rt->ports.spread(rt, PID_NONE, s->name.s, s->name.len);
     }
     return home ? home : rt->ports.choose_thread(rt->ports.ctx, vm->thread);
 }

@@ -45,7 +45,7 @@ local core = {}
 ---@param timeout_ms? dozor.Time default 5000
 ---@param max_messages? integer the mailbox limit
 ---@param max_bytes? integer the mailbox limit in bytes
----@param place? string|integer the id of another node, or the number of a worker on this node
+---@param place? string|integer|boolean the id of another node, the number of a worker, or true to spread
 ---@return dozor.Pid? pid
 ---@return dozor.Monitor? monitor with the flag MONITOR
 function core.spawn(what, args, name, global, flags, timeout_ms, max_messages, max_bytes, place) end

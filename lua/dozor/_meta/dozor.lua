@@ -32,6 +32,10 @@ local dozor = {}
 
 ---Starts a process, and waits until its `init` has returned. Raises `init_failed` (with `reason`), `timeout`,
 ---`behavior_not_found`, `name_taken` (with `name` and `owner`) and `noconnection`. Waits.
+---
+---The process stays on the caller's worker, where messages are cheapest, so it does not use another core. Set
+---`opts.spread` for that. A named behaviour also starts elsewhere if the caller has `own_worker`, or if the
+---caller's worker is far busier than another.
 ---@param what string|dozor.Behavior|function a behaviour's name, a behaviour table, or a function. A function
 ---  runs as a *plain process*, which has no callbacks and reads its messages with `receive`. A table or a
 ---  function runs on this worker, and keeps its upvalues

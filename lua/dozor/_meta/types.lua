@@ -375,6 +375,9 @@ function Flow.queue(supervisor, id) end
 ---The mailbox limit. The default is 1,000,000 messages and 256 MiB.
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
 ---@field own_worker? boolean gives the process a worker thread of its own, for code that blocks
+---Spreads the processes of this behaviour over the shared workers, for work that should use several cores.
+---Raises `bad_argument` for a function or a behaviour table. `own_worker` takes precedence.
+---@field spread? boolean
 
 ---@class dozor.ProcessInfo
 ---@field behavior? string

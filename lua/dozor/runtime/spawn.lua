@@ -43,7 +43,7 @@ function M.start(what, args, opts, timeout_ms, is_hidden)
     messages, bytes = messages.messages, messages.bytes
   end
   local is_remote = opts.node and opts.node ~= core.node()
-  local place = is_remote and opts.node or opts.worker
+  local place = is_remote and opts.node or opts.worker or opts.spread
   local pid, ref = core_spawn(what, args, opts.name, opts.global, flags, timeout_ms, messages, bytes, place)
   if pid then return pid, ref end
   return core.spawn_result(flags)

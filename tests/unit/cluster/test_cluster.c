@@ -256,7 +256,7 @@ static void every_port_function_is_set(void **state)
     struct world w;
     world_init(&w, 1);
     struct place_ports p = ports_of(&w, 0);
-    assert_true(p.candidates && p.node_record && p.count_placed && p.spread && p.root_epoch && p.placed &&
+    assert_true(p.candidates && p.node_record && p.count_placed && p.root_epoch && p.placed &&
                 p.place_waits && p.behavior_hash);
     const struct ports *remote = &w.hosts[0].runtime.rt.ports;
     assert_ptr_equal(remote->remote, w.hosts[0].cluster);
@@ -327,24 +327,6 @@ static void placed_process_is_counted_on_its_node(void **state)
     p.candidates(p.ctx, nodes, 2);
     assert_int_equal(nodes[0].placed_since, 0);
     assert_int_equal(nodes[1].placed_since, 1);
-    world_fini(&w);
-}
-
-static uint32_t second_worker(void *ctx, struct thread *from)
-{
-    (void)ctx;
-    assert_int_equal(from->index, THREAD_FOREIGN);
-    return 2;
-}
-
-static void spread_port_chooses_a_worker_without_affinity(void **state)
-{
-    (void)state;
-    struct world w;
-    world_init(&w, 1);
-    struct place_ports p = ports_of(&w, 0);
-    w.hosts[0].runtime.rt.ports.choose_thread = second_worker;
-    assert_int_equal(p.spread(p.ctx), 2);
     world_fini(&w);
 }
 
@@ -538,7 +520,6 @@ int main(void)
         cmocka_unit_test(each_candidate_has_a_record),
         cmocka_unit_test(silent_peer_is_listed_as_a_disconnected_candidate),
         cmocka_unit_test(placed_process_is_counted_on_its_node),
-        cmocka_unit_test(spread_port_chooses_a_worker_without_affinity),
         cmocka_unit_test(placement_ports_use_the_epochs_and_copies_of_the_host),
         cmocka_unit_test(behavior_hash_comes_from_the_host_or_is_absent),
         cmocka_unit_test(brief_link_drop_emits_no_event),

@@ -65,10 +65,9 @@ static inline bool place_waits(struct cluster *c, const char *path, size_t path_
 
 /* --- callbacks --- */
 
-static inline uint32_t world_choose(void *ctx, struct thread *from)
+static inline uint32_t world_spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len)
 {
-    (void)ctx;
-    (void)from;
+    (void)rt, (void)supervisor, (void)behavior, (void)len;
     return 1;
 }
 
@@ -132,7 +131,7 @@ static inline void host_init(struct world *w, int index)
     h->done = h->stopped = 0;
     h->has_hash = false;
     snprintf(h->id, sizeof h->id, "%c%s@127.0.0.1:%d", 'a' + index % 26, index < 26 ? "" : "x", 4000 + index);
-    h->runtime.rt.ports.choose_thread = world_choose;
+    h->runtime.rt.ports.spread = world_spread;
     assert_int_equal(cluster_new(&h->cluster, &h->runtime.rt, &h->runtime.threads[0], &callbacks), 0);
     cluster_fill_ports(h->cluster, &h->runtime.rt.ports);
 }

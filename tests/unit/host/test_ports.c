@@ -17,13 +17,12 @@ static void every_required_port_function_is_set(void **state)
     const struct ports *p = &f->host->core.rt.ports;
     struct place_ports place = place_ports(f);
     assert_ptr_equal(p->ctx, &f->host->core);
-    assert_true(p->post && p->wire && p->wire_named && p->spawn_remote && p->choose_thread);
+    assert_true(p->post && p->wire && p->wire_named && p->spawn_remote && p->choose_thread && p->spread);
     assert_true(p->flush && p->reachable);
     assert_ptr_equal(p->remote, f->host->core.cluster.cluster);
     assert_true(p->global_whereis && p->spawn && p->thread_message && p->global_end && p->overflow &&
                 p->crashed);
-    assert_true(place.candidates && place.node_record && place.count_placed && place.spread &&
-                place.root_epoch);
+    assert_true(place.candidates && place.node_record && place.count_placed && place.root_epoch);
     assert_true(place.placed && place.place_waits && place.behavior_hash);
 }
 
@@ -137,10 +136,10 @@ static void standalone_node_is_the_only_candidate(void **state)
 static void children_are_spread_over_the_workers(void **state)
 {
     struct hosted *f = *state;
-    struct place_ports place = place_ports(f);
+    struct rt *rt = &f->host->core.rt;
     unsigned seen = 0;
     for (int i = 0; i < 50; i++) {
-        uint32_t thread = place.spread(place.ctx);
+        uint32_t thread = rt->ports.spread(rt, PID_NONE, "quiet", 5);
         assert_in_range(thread, THREAD_WORKER, 2);
         seen |= 1u << thread;
     }

@@ -280,6 +280,68 @@ static void a_worker_in_a_long_turn_counts_as_loaded(void **state)
     world_fini(&world);
 }
 
+static uint32_t spread_to(struct world *world, uint32_t supervisor, const char *behavior)
+{
+    struct pid pid = supervisor ? (struct pid){0, supervisor, 1} : PID_NONE;
+    return world->rt.ports.spread(&world->rt, pid, behavior, strlen(behavior));
+}
+
+static void first_children_of_behaviors_and_of_supervisors_get_different_workers(void **state)
+{
+    (void)state;
+    struct world world = {0};
+    world_init(&world, 4, false);
+    for (uint32_t i = 0; i < 8; i++)
+        assert_int_equal(spread_to(&world, 1, (char[]){(char)('a' + i), 0}), 1 + i % 4);
+    for (uint32_t i = 0; i < 10000; i++) { /* more than the scheduler remembers */
+        uint32_t first = spread_to(&world, 2 + 2 * i, "a"), second = spread_to(&world, 3 + 2 * i, "a");
+        assert_true(first != second || i >= 2000);
+    }
+    assert_true(world.sched.rotations.next.count < 5000);
+    world_fini(&world);
+}
+
+static void alternate_starts_are_spread_for_each_behavior_and_supervisor(void **state)
+{
+    (void)state;
+    struct world world = {0};
+    world_init(&world, 4, false);
+    for (uint32_t i = 0; i < 8; i++) {
+        assert_int_equal(spread_to(&world, 1, "idle"), 1 + i % 4);
+        assert_int_equal(spread_to(&world, 1, "busy"), 1 + (i + 1) % 4);
+        assert_int_equal(spread_to(&world, 2, "busy"), 1 + (i + 2) % 4);
+    }
+    world_fini(&world);
+}
+
+static void rotation_skips_a_worker_that_is_clearly_busier(void **state)
+{
+    (void)state;
+    struct world world = {0};
+    uint32_t position = 0;
+    world_init(&world, 3, false);
+    set_load(&world, 2, 100);
+    for (uint32_t i = 0; i < 4; i++)
+        assert_int_equal(sched_rotate(&world.sched, &position), i % 2 ? 3 : 1);
+    set_load(&world, 1, 100);
+    set_load(&world, 3, 100);
+    for (uint32_t i = 0; i < 3; i++)
+        assert_int_equal(sched_rotate(&world.sched, &position), 1 + i);
+    world_fini(&world);
+}
+
+static void listeners_share_one_worker_that_no_other_process_gets(void **state)
+{
+    (void)state;
+    struct world world = {0};
+    world_start(&world, 2);
+    assert_int_equal(sched_listener_worker(&world.sched), 3);
+    assert_int_equal(sched_listener_worker(&world.sched), 3);
+    assert_int_equal(sched_add_worker(&world.sched, RANK_SERVICE), 4);
+    sched_stop(&world.sched);
+    world_fini(&world);
+}
+
 static void say_done(struct thread *t, void *arg)
 {
     struct world *world = arg;
@@ -322,6 +384,10 @@ int main(void)
         cmocka_unit_test(a_child_starts_beside_its_parent_unless_that_worker_is_clearly_busier),
         cmocka_unit_test(other_children_go_to_the_least_loaded_workers),
         cmocka_unit_test(a_worker_in_a_long_turn_counts_as_loaded),
+        cmocka_unit_test(first_children_of_behaviors_and_of_supervisors_get_different_workers),
+        cmocka_unit_test(alternate_starts_are_spread_for_each_behavior_and_supervisor),
+        cmocka_unit_test(rotation_skips_a_worker_that_is_clearly_busier),
+        cmocka_unit_test(listeners_share_one_worker_that_no_other_process_gets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -553,9 +553,10 @@ static inline void tree_count_placed(void *ctx, uint32_t node)
     (void)node;
 }
 
-static inline uint32_t tree_spread(void *ctx)
+static inline uint32_t tree_spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len)
 {
-    return 1 + tree_of(ctx)->spread++ % 2;
+    (void)supervisor, (void)behavior, (void)len;
+    return 1 + container_of(rt, struct tree, runtime.rt)->spread++ % 2;
 }
 
 static inline uint64_t tree_root_epoch(void *ctx, const char *path, size_t len)
@@ -784,11 +785,11 @@ static inline void tree_init(struct tree *w)
     w->runtime.rt.ports.spawn = tree_spawn;
     w->runtime.rt.ports.spawn_remote = tree_spawn_remote;
     w->runtime.rt.ports.wire = tree_wire;
+    w->runtime.rt.ports.spread = tree_spread;
     struct place_ports ports = {.ctx = w,
                                 .candidates = tree_candidates,
                                 .node_record = tree_node_record,
                                 .count_placed = tree_count_placed,
-                                .spread = tree_spread,
                                 .root_epoch = tree_root_epoch,
                                 .placed = tree_placed,
                                 .place_waits = tree_place_waits,

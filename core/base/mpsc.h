@@ -7,6 +7,7 @@
 
 #include <stdatomic.h>
 #include <stdbool.h>
+#include <stddef.h>
 
 struct mpsc_node {
     _Atomic(struct mpsc_node *) next;
@@ -26,6 +27,14 @@ void mpsc_push(struct mpsc *q, struct mpsc_node *node);
 struct mpsc_node *mpsc_pop(struct mpsc *q);
 /* Visits the queued nodes, oldest first, without removing them. Only the consumer may call this. */
 void mpsc_each(struct mpsc *q, void (*visit)(void *ctx, struct mpsc_node *node), void *ctx);
+/* Returns the node that was pushed last, or NULL if the queue is empty. While pushes are racing with the pop
+ * of the last node, the result may also be NULL. Only the consumer may call this. */
+static inline struct mpsc_node *mpsc_newest(struct mpsc *q)
+{
+    /* relaxed: the caller only compares the pointer with those that it pops. */
+    struct mpsc_node *head = atomic_load_explicit(&q->head, memory_order_relaxed);
+    return head == &q->stub ? NULL : head;
+}
 /* True only if every node whose push has completed has been popped. */
 static inline bool mpsc_empty(struct mpsc *q)
 {

@@ -423,7 +423,7 @@ int start_local(struct start_server *s, struct thread *from, struct msg **take, 
         return 0;
     }
     err = check_place(s, &spawn, &older);
-    err = err ? err : reserve(s, own_thread_for(s, from, &spawn), &spawn, &reserved);
+    err = err ? err : reserve(s, own_thread_for(s, &spawn), &spawn, &reserved);
     if (!err)
         err = older ? hold_own(s, from, take, &reserved) : launch(s, from, &spawn, take, &reserved);
     if (err == ERR_SUPERSEDED) {

@@ -5,6 +5,8 @@
 static void wait_timed_out(struct thread *t, struct timer *timer)
 {
     struct wait *w = container_of(timer, struct wait, timer);
+    if (w->woken) /* the wait has ended in time, but other processes have run first */
+        return;
     w->timed_out = true;
     process_wake(t, w->proc);
 }

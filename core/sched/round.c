@@ -120,10 +120,29 @@ static void hurry_watchdog(struct worker *system, uint64_t now)
         timer_start_must(&system->thread, &g->timer, now);
 }
 
+/* Delivers the I/O events and all messages that have arrived so far, however many there are. Otherwise, after
+ * a long turn, a timeout would overtake the result that has arrived in time. */
+static bool catch_up(struct worker *w)
+{
+    if (w->sched->options.threads)
+        uv_run(&w->loop, UV_RUN_NOWAIT);
+
+    const struct mpsc_node *newest = mpsc_newest(&w->inbox->queue);
+    bool any = false;
+    for (struct mpsc_node *node; newest && (node = mpsc_pop(&w->inbox->queue)); any = true) {
+        if (node == newest)
+            newest = NULL;
+        inbox_deliver(&w->thread, container_of(node, struct msg, node));
+    }
+    return any;
+}
+
 bool sched_step(struct worker *w)
 {
     uint64_t now = worker_read_clock(w);
-    bool any = drain_inbox(w);
+    /* The system thread has no long turns, and its heartbeats must not wait for a full inbox. */
+    bool any = timers_next(&w->thread) <= now && !worker_is_system(w) && catch_up(w);
+    any |= drain_inbox(w);
     if (worker_is_system(w))
         hurry_watchdog(w, now);
     any |= timers_run(&w->thread, now) > 0;

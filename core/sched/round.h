@@ -1,6 +1,7 @@
 /* round.h - one scheduling round of a thread: deliver the messages in its inbox, fire timers, run ready
- * processes for one time slice, and poll the event loop. The simulator has no threads: it calls sched_step
- * directly, and no event loop is polled.
+ * processes for one time slice, and poll the event loop. If a timer is due, a worker also polls first, so that
+ * no timeout overtakes an earlier arrival. The simulator has no threads: it calls sched_step directly, and no
+ * event loop is polled.
  * Threads: the worker's own thread, unless a function states otherwise. */
 #ifndef SCHED_ROUND_H
 #define SCHED_ROUND_H
@@ -12,7 +13,7 @@
 #define SLICE_NS        1000000u /* how long one scheduler round may spend running processes */
 #define SLICE_LOOKS     16u      /* process runs between two reads of the clock; a power of two */
 #define SLICE_GLANCES   4u       /* process runs between two reads of the cheap, coarse clock */
-#define INBOX_BATCH     4096u    /* maximum inbox messages delivered in one scheduler round */
+#define INBOX_BATCH     4096u    /* maximum inbox messages delivered in a round in which no timer is due */
 #define LOAD_MAX        256u
 
 /* Wakes the thread if it is sleeping. The caller must first publish the work with seq_cst ordering. Any

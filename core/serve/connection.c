@@ -192,6 +192,13 @@ static void log_timeout(const struct connection *c)
 
 /* --- time --- */
 
+/* Returns the time from which a timeout counts. The thread's last reading may be from before a long turn or a
+ * sleep, and that time would be taken from the client. */
+static uint64_t read_clock(const struct connection *c)
+{
+    return worker_read_clock(worker_of_thread(thread_of(c)));
+}
+
 /* Returns the time at which the client times out, or TIME_FOREVER if no timeout currently applies. */
 static uint64_t due_ns(const struct connection *c)
 {
@@ -247,23 +254,24 @@ static bool takes_some(struct connection *c)
     if (!c->sending || left >= c->sending->left)
         return false;
     c->sending->left = left;
-    c->sent_ns = thread_of(c)->now_ns;
+    c->sent_ns = read_clock(c);
     return true;
 }
 
-/* Moves the bytes that the kernel has received into `in`. Returns false if there are none. */
-static bool read_arrived(struct connection *c)
+/* Moves the bytes that the kernel has received into `in`. */
+static void read_arrived(struct connection *c)
 {
     int fd, count = 0;
     if (uv_fileno((uv_handle_t *)&c->tcp, &fd) || ioctl(fd, FIONREAD, &count) || count <= 0 ||
         buf_reserve(&c->in, (size_t)count))
-        return false;
+        return;
     ssize_t n = recv(fd, c->in.data + c->in.len, (size_t)count, MSG_DONTWAIT);
     if (n > 0 && c->in.len == 0)
-        c->active_ns = thread_of(c)->now_ns;
+        c->active_ns = read_clock(c);
     c->in.len += n > 0 ? (size_t)n : 0;
-    return n > 0;
 }
+
+static void send_out(struct connection *c);
 
 static void on_time(struct thread *t, struct timer *timer)
 {
@@ -274,15 +282,14 @@ static void on_time(struct thread *t, struct timer *timer)
     }
     if (c->phase == PHASE_OPEN && !c->sending && !c->ping_sent && stream_ping(&c->stream, &c->out)) {
         c->ping_sent = true;
-        c->active_ns = t->now_ns;
+        c->active_ns = read_clock(c);
+        send_out(c); /* the time for the pong has begun, and a long turn may precede the connection's own */
         watch(c);
     } else if (!c->sending && sends_heartbeats(c)) {
         if (response_heartbeat(&c->stream.body, &c->out))
             enter(c, PHASE_CUT);
-        c->active_ns = t->now_ns;
+        c->active_ns = read_clock(c);
         watch(c);
-    } else if (c->draining && c->phase == PHASE_OPEN && c->in.len == 0 && read_arrived(c)) {
-        watch(c); /* the request arrived in time, but timers run before reads */
     } else {
         log_timeout(c);
         enter(c, PHASE_CUT);
@@ -425,7 +432,7 @@ static size_t parse_messages(struct connection *c, const uint8_t *data, size_t l
     }
     buf_fini(&room);
     if (at > 0) {
-        c->active_ns = thread_of(c)->now_ns;
+        c->active_ns = read_clock(c);
         c->ping_sent = false;
     }
     return c->phase == PHASE_OPEN ? at : len;
@@ -503,7 +510,7 @@ static void on_input(struct connection *c, const uint8_t *data, size_t len)
     if (had_some) {
         parse_buffered(c);
     } else if (c->in.len > 0) {
-        c->active_ns = thread_of(c)->now_ns; /* the first byte of a message */
+        c->active_ns = read_clock(c); /* the first byte of a message */
         watch(c);
     }
     count_input(c);
@@ -597,7 +604,7 @@ static void on_sent(uv_write_t *request, int status)
     if (uv_is_closing((uv_handle_t *)&c->tcp))
         return;
     c->sending = NULL;
-    c->active_ns = thread_of(c)->now_ns;
+    c->active_ns = read_clock(c);
     count_held(c);
     if (status)
         enter(c, PHASE_CUT);
@@ -616,7 +623,7 @@ static void send_later(struct connection *c, size_t sent)
     buf_init(&c->out);
     uv_buf_t rest = uv_buf_init((char *)s->data.data + sent, (unsigned)(s->data.len - sent));
     c->sending = s;
-    c->sent_ns = thread_of(c)->now_ns;
+    c->sent_ns = read_clock(c);
     count_held(c);
     if (c->phase == PHASE_CUT || uv_write(&s->request, (uv_stream_t *)&c->tcp, &rest, 1, on_sent)) {
         buf_fini(&s->data);
@@ -816,7 +823,7 @@ static void write_reply(struct connection *c, struct msg *m)
 {
     struct thread *t = thread_of(c);
     c->reply_count++;
-    c->active_ns = t->now_ns;
+    c->active_ns = read_clock(c);
     if (c->phase < PHASE_CLOSING) {
         struct written written = {0};
         uint64_t now_s = c->options->framing == FRAMING_HTTP ? env_wall_ms(t->rt->env) / 1000 : 0;
@@ -985,7 +992,7 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
             break;
         }
         if (c->received_eof || sends_heartbeats(c)) /* the write will detect a dead client */
-            c->active_ns = t->now_ns;
+            c->active_ns = read_clock(c);
         push(c, m);
         return;
     case MSG_CHILD_EXIT: /* the errors for the handler's pending calls arrive after this message */
@@ -1013,7 +1020,7 @@ static void linger(struct connection *c)
         return;
     }
     enter(c, PHASE_LINGERING);
-    c->active_ns = thread_of(c)->now_ns;
+    c->active_ns = read_clock(c);
     watch(c);
 }
 
@@ -1156,7 +1163,7 @@ static struct connection *open_connection(struct thread *t, struct serve_options
     }
     c->options = options;
     c->client = PID_NONE;
-    c->active_ns = t->now_ns;
+    c->active_ns = read_clock(c);
     timer_init(&c->timer, on_time);
     return c;
 }

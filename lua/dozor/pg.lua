@@ -83,7 +83,10 @@ local function wait_until(self, events, deadline)
   return left > 0 and io.wait(lib.PQsocket(self.handle), events, left)
 end
 
---- Returns false after the deadline. Reports the running statement as soon as it becomes slow.
+local LEAST_READ_BYTES = 1024 -- libpq reads more, except for a short TLS record
+
+--- Returns false after the deadline, once the input that has already arrived has been read. Reports the
+--- running statement as soon as it becomes slow.
 local function wait(self, events, deadline)
   local slow_at = self.statement and self.statement.slow_at
   if slow_at and slow_at < deadline then
@@ -91,7 +94,10 @@ local function wait(self, events, deadline)
     local session = lib.PQbackendPID(self.handle)
     statements.report_slow(self.statement, session ~= 0 and session or nil)
   end
-  return wait_until(self, events, deadline)
+  if deadline > core.now() then return wait_until(self, events, deadline) end
+
+  local fd = lib.PQsocket(self.handle)
+  return io.poll({ [fd] = events }, 0)[fd] ~= nil and io.may_read_late(self, deadline, fd, LEAST_READ_BYTES)
 end
 
 --- Connects to one address. Returns nil on success, or else the reason for the failure.

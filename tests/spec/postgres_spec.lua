@@ -34,6 +34,25 @@ local function end_backends(db)
 end
 
 describe("a query", function()
+  it("returns a result that has arrived in time, even if a neighbour's long turn delays its reading", function()
+    local connection, observer = dozor.pg.new(URL), dozor.pg.new(URL)
+    local backend = connection:query("SELECT pg_backend_pid() AS pid")[1].pid
+    observer:query "SELECT 1"
+    local function block_until_sent()
+      local sql = "SELECT 1 FROM pg_stat_activity WHERE pid = $1 AND state = 'idle' AND query LIKE '%repeat%'"
+      repeat until observer:query(sql, { backend })[1]
+      dozor.uv.sleep(320)
+    end
+    dozor.spawn(function()
+      dozor.sleep(0)
+      string.gsub("x", ".", block_until_sent) -- a query inside gsub cannot wait, so it blocks the worker
+    end, {}, { link = true })
+    local rows = connection:query("SELECT repeat('x', 1000) AS text FROM generate_series(1, 50), pg_sleep(0.02)", {}, 300)
+    equal(#rows, 50) -- more than libpq reads at once
+    observer:close()
+    connection:close()
+  end)
+
   with_pool("takes and returns Lua values", {}, function(db)
     local function back(value, kind) return query(db, ("SELECT $1::%s AS v"):format(kind), value)[1].v end
     for _, case in ipairs {

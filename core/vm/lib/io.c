@@ -105,9 +105,13 @@ static void on_ready(uv_poll_t *poll, int status, int what)
     struct vm_io *io = poll->data;
     struct epoll_event events[EVENTS];
     (void)status, (void)what;
-    int count = epoll_wait(io->epoll, events, EVENTS, 0);
-    for (int i = 0; i < count; i++)
-        notify(io, events[i].data.fd, events[i].events);
+    /* Every ready descriptor is reported before its timeout can fire. The loop ends, because each is reported
+     * only once. */
+    for (int count = EVENTS; count == EVENTS;) {
+        count = epoll_wait(io->epoll, events, EVENTS, 0);
+        for (int i = 0; i < count; i++)
+            notify(io, events[i].data.fd, events[i].events);
+    }
 }
 
 static void on_finished(uv_async_t *async)

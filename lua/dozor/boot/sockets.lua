@@ -194,7 +194,8 @@ end
 --- Refills the empty `input`, or returns an error. It reads fixed-size chunks, because the library's "*l" and
 --- "*a" would never return while a fast peer keeps sending.
 local function fill(receive, sock, state, began, is_first)
-  if not is_first and state.block ~= 0 and time_left(state, began) <= 0 then return "timeout" end
+  local is_late = not is_first and state.block ~= 0 and time_left(state, began) <= 0
+  if is_late and not io.may_read_late(state, began, sock:getfd(), CHUNK_BYTES) then return "timeout" end
   if not is_first then yield_if_due(sock, state) end
   calls = calls + 1
   while not state.failure do

@@ -12,6 +12,7 @@ int dozor_close(int) __asm__("close");
 int dozor_io_getsockopt(int, int, int, void *, unsigned *) __asm__("getsockopt");
 int dozor_io_setsockopt(int, int, int, const void *, unsigned) __asm__("setsockopt");
 typedef struct { uint8_t earlier[128]; uint64_t bytes_received; } dozor_tcp_info;
+int dozor_io_ioctl(int, unsigned long, ...) __asm__("ioctl");
 int dozor_inet_pton(int, const char *, void *) __asm__("inet_pton");
 ]]
 
@@ -24,6 +25,8 @@ M.WRITE = 4
 local AF_INET, AF_INET6 = 2, 10
 local EINTR = 4
 local SOL_SOCKET, SO_PEEK_OFF, IPPROTO_TCP, TCP_INFO = 1, 42, 6, 11
+local FIONREAD = 0x541B
+local BUFFERED_BYTES = 32768 -- more than a library and its TLS layer read ahead
 local WEAK_KEYS = { __mode = "k" }
 
 local C, huge = ffi.C, math.huge
@@ -90,6 +93,24 @@ function M.input_meter(fd)
     local left = socket_option(fd, SOL_SOCKET, SO_PEEK_OFF, "int[1]")
     return left and offset - left[0] or 0
   end
+end
+
+--- True if an operation whose deadline has passed may read once more. A long turn may have kept it from
+--- reading input that arrived in time. It gets enough reads for the input that is waiting when it first asks,
+--- so a peer that keeps sending cannot prolong it.
+---@param reader table the state of the socket, in which this function keeps its fields `late_*`
+---@param operation number identifies the operation, such as its deadline
+---@param fd integer
+---@param read_bytes integer the least that one read takes, if that much is waiting
+function M.may_read_late(reader, operation, fd, read_bytes)
+  if reader.late_operation ~= operation then
+    local waiting = ffi.new "int[1]"
+    C.dozor_io_ioctl(fd, FIONREAD, waiting)
+    reader.late_operation = operation
+    reader.late_reads = math.ceil((waiting[0] + BUFFERED_BYTES) / read_bytes)
+  end
+  reader.late_reads = reader.late_reads - 1
+  return reader.late_reads >= 0
 end
 
 -- ------------------------------------------------------------------------------------------------ waiting --

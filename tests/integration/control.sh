@@ -452,6 +452,23 @@ node_without_a_socket_warns_once() {
   done
 }
 
+a_silent_node_does_not_hide_the_others() {
+  start_shop
+  wait_until test -S "$work/dozor/$node.sock" || fail "there is no socket"
+  write silent.lua <<'LUA'
+local dozor = require "dozor"
+local pipe = dozor.uv.new_pipe(false)
+assert(pipe:bind(...))
+assert(pipe:listen(8, function() end))
+dozor.log.info "listening"
+dozor.sleep "infinity"
+LUA
+  start silent env XDG_RUNTIME_DIR="$work/elsewhere" "$dozor" run "$work/silent.lua" "$work/dozor/a-silent.sock"
+  wait_until says silent listening || fail "the silent node has not started"
+  run 0 "$dozor" tree --node "$node"
+  expect out "till"
+}
+
 # Root searches /tmp/dozor-* among other places; for another user this test passes trivially.
 commands_stay_in_a_private_runtime_directory() {
   local other
@@ -513,6 +530,7 @@ run_tests \
   socket_directory_that_is_not_private_is_reported \
   node_without_a_socket_warns_once \
   commands_stay_in_a_private_runtime_directory \
+  a_silent_node_does_not_hide_the_others \
   commands_query_a_running_node \
   lua_is_evaluated_in_a_running_node \
   evaluated_code_does_not_affect_other_processes \

@@ -172,12 +172,16 @@ local function find(folders)
       end
     end
   end
+
+  -- Every greeting is read, also those of the nodes that come after a silent one.
   M.wait(function()
+    local has_all = true
     for _, node in ipairs(nodes) do
-      if not has_greeted(node) and not node.full and M.state_of(node) ~= "stopped" then return false end
+      if not has_greeted(node) and not node.full and M.state_of(node) ~= "stopped" then has_all = false end
     end
-    return true
+    return has_all
   end, M.REPLY_MS)
+
   local here = {}
   for _, node in ipairs(nodes) do
     if not node.absent then here[#here + 1] = node end

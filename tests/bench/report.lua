@@ -185,7 +185,7 @@ local function fill(path, blocks)
 end
 
 local README_ROWS = {
-  ["service-write"] = true, ["service-write-latency"] = true, ["call-map"] = true,
+  ["service-write"] = true, ["service-write-latency"] = true, ["call-map"] = true, ["actors-create"] = true,
   ["process-memory"] = true, ["restart-rate"] = true, ["remote-latency"] = true,
 }
 

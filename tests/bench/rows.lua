@@ -64,6 +64,8 @@ end
 
 local function slow_on_postgres(run) return { run = run, needs_postgres = true, is_slow = true } end
 
+local MANY_PROCESSES = { erl_flags = { "+P", "2000000" } } -- OTP's default limit is too low
+
 local M = {}
 
 M.sections = {
@@ -164,8 +166,10 @@ M.sections = {
     row("entity-read", "a call that reads a state of 100 KB", "large_us", "us"),
   },
   { name = "processes",
-    row("call-integer", "local call, an integer", "calls_per_s", "/s", OTP, { short = "local calls, an integer" }),
-    row("call-map", "local call, a map of 10 fields", "calls_per_s", "/s", OTP, { short = "local calls, a map of 10 fields" }),
+    row("call-integer", "local call, an integer", "calls_per_s", "/s", OTP,
+      { short = "local calls, an integer (OTP: gen_server)" }),
+    row("call-map", "local call, a map of 10 fields", "calls_per_s", "/s", OTP,
+      { short = "local calls, a map (OTP: gen_server)" }),
     row("call-threads", "call between two threads", "calls_per_s", "/s", OTP),
     row("cast-single", "cast, one to one", "casts_per_s", "/s", OTP),
     row("cast-fan-in", "cast, 16 to one", "casts_per_s", "/s", OTP),
@@ -186,7 +190,22 @@ M.sections = {
     row("supervisor-children", "100,000 dynamic children: stop all", "stop_ms", "ms", OTP),
     row("node-start", "program start until a supervised child runs", "first_output_ms", "ms", OTP),
     row("node-start", "memory of an idle node", "rss_mib", "MiB", OTP),
-    row("process-cores", "speed-up from a second core", "speedup", "x", OTP),
+    row("process-cores", "speed-up from a second core, with `own_worker`", "speedup", "x", OTP),
+  },
+  { name = "actors",
+    row("actors-create", "300,000 processes that each handle one message", "processes_per_s", "/s", OTP,
+      { short = "short-lived processes (OTP: plain processes)" }),
+    row("actors-fib", "fib(26) with a process for each call: processes", "processes_per_s", "/s", OTP),
+    row("actors-skynet", "a tree with 1,000,000 leaves: processes", "processes_per_s", "/s", OTP),
+    row("actors-ping-pong", "ping-pong of casts: round trips", "round_trips_per_s", "/s", OTP,
+      { short = "ping-pong of casts (OTP: plain processes)" }),
+    row("actors-big", "120 processes ping each other: round trips", "round_trips_per_s", "/s", OTP),
+    row("actors-chameneos", "100 chameneos and one mall: meetings", "meetings_per_s", "/s", OTP),
+    row("actors-philosophers", "20 dining philosophers and one arbiter: meals", "meals_per_s", "/s", OTP),
+  },
+  { name = "neighbours",
+    row("actors-latency", "computing in handlers: a call, median", "p50_ms", "ms", OTP),
+    row("actors-latency", "computing in handlers: the slowest call", "worst_ms", "ms", OTP),
   },
   { name = "updates",
     row("supervisor-update", "`supervisor.update`", "update_ms", "ms"),
@@ -281,6 +300,10 @@ M.trials = {
   ["query-sqlite"] = { run = trials.program "query-sqlite", is_slow = true },
   ["query-indexes"] = slow_on_postgres(trials.on_postgres "query-indexes"),
   ["entity-read"] = { run = trials.program("entity-read", { workers = 1 }) },
+  ["actors-create"] = { run = trials.program("actors-create", MANY_PROCESSES) },
+  ["actors-fib"] = { run = trials.program("actors-fib", MANY_PROCESSES) },
+  ["actors-skynet"] = { run = trials.program("actors-skynet", MANY_PROCESSES) },
+  ["actors-latency"] = { run = trials.program("actors-latency", { dozor_flags = { "--max-turn-ms", "0" } }) },
   ["gc-pause"] = { run = trials.program "gc-pause", is_slow = true },
   ["supervisor-children"] = { run = trials.program "supervisor-children", is_slow = true },
   ["node-freeze"] = { run = trials.program "node-freeze", is_slow = true },

@@ -193,6 +193,55 @@ describe("exit", function()
     equal(went_on, false)
   end)
 
+  it("leaves the process's locals to the closures that outlive it", function()
+    local getters = {}
+    for i = 1, 10 do
+      reason_of(function()
+        local own = { i }
+        getters[i] = function() return own end
+        dozor.exit()
+      end)
+    end
+    collectgarbage()
+    for i, get in ipairs(getters) do
+      equal(get(), { i })
+    end
+  end)
+
+  it("does not pass on a coroutine that the process has obtained or has given other globals", function()
+    local function look() return coroutine.running(), getfenv(0) end
+    local first, second, globals
+    reason_of(function()
+      first = look()
+      dozor.exit()
+    end)
+    reason_of(function() second = look() end)
+    equal(first == second, false)
+
+    reason_of(function()
+      setfenv(0, {})
+      dozor.exit()
+    end)
+    reason_of(function() globals = select(2, look()) end)
+    equal(globals == _G, true)
+  end)
+
+  it("is finished before the next ready process runs", function()
+    local order = {}
+    local behavior = server {
+      handle_cast = function(name)
+        table.insert(order, name)
+        dozor.exit()
+      end,
+      terminate = function() table.insert(order, "terminate") end,
+    }
+    local a, b = dozor.spawn(behavior), dozor.spawn(behavior, {}, { monitor = true })
+    dozor.cast(a, "a")
+    dozor.cast(b, "b")
+    expect_message()
+    equal(order, { "a", "terminate", "b", "terminate" })
+  end)
+
   it("passes its reason on unchanged, to monitors and to the caller", function()
     equal(reason_of(function() dozor.exit() end), "normal")
     equal(reason_of(function() dozor.exit { code = "shutdown", x = 1 } end), { code = "shutdown", x = 1 })

@@ -14,6 +14,9 @@
  * only its own Lua stack limits how deeply it nests C functions (STACK_BYTES in sched/worker.c). */
 #define RESUME_STACK_DIVISOR 16u
 
+/* A larger stack is not recycled: it would waste memory, and may reach into the reserve (hooks/interrupt.c). */
+#define RECYCLED_SLOTS_MAX 1024u
+
 static int make(lua_State *L)
 {
     struct co *co = lua_touserdata(L, 1);
@@ -27,6 +30,13 @@ static int make(lua_State *L)
     return 0;
 }
 
+static void enlist(struct vm *vm, struct co *co)
+{
+    list_init(&co->output.timers);
+    list_init(&co->watched);
+    list_push_back(&vm->cos, &co->all);
+}
+
 static struct co *create(struct vm *vm)
 {
     struct co *co = mem_zalloc(1, sizeof *co);
@@ -37,9 +47,7 @@ static struct co *create(struct vm *vm)
         mem_free(co);
         return NULL;
     }
-    list_init(&co->output.timers);
-    list_init(&co->watched);
-    list_push_back(&vm->cos, &co->all);
+    enlist(vm, co);
     return co;
 }
 
@@ -86,6 +94,13 @@ void co_clear(struct co *co)
     co->resume_with = RESUME_WITH_NOTHING;
 }
 
+static void add_to_pool(struct vm *vm, struct co *co)
+{
+    co->next = vm->pool;
+    vm->pool = co;
+    vm->pooled++;
+}
+
 void co_put(struct vm *vm, struct co *co)
 {
     ASSERT(!co->proc);
@@ -96,9 +111,7 @@ void co_put(struct vm *vm, struct co *co)
         co_drop(vm, co);
         return;
     }
-    co->next = vm->pool;
-    vm->pool = co;
-    vm->pooled++;
+    add_to_pool(vm, co);
 }
 
 void co_empty_pool(struct vm *vm)
@@ -128,7 +141,8 @@ static void release_from_ffi(struct vm *vm)
         ffi->L = vm->L;
 }
 
-void co_drop(struct vm *vm, struct co *co)
+/* Releases everything except the Lua coroutine and the memory of `co`. */
+static void strip(struct vm *vm, struct co *co)
 {
     release_from_ffi(vm);
     output_free(vm, &co->output);
@@ -137,12 +151,38 @@ void co_drop(struct vm *vm, struct co *co)
     if (co->proc)
         co->proc->kind_data = NULL;
     co_clear(co);
-    if (co->anchor)
-        pages_give(vm->L, &vm->threads, co->anchor);
     blob_unref(co->detail);
     list_remove(&co->watched);
     list_remove(&co->all);
+}
+
+void co_drop(struct vm *vm, struct co *co)
+{
+    strip(vm, co);
+    if (co->anchor)
+        pages_give(vm->L, &vm->threads, co->anchor);
     mem_free(co);
+}
+
+void co_recycle(struct vm *vm, struct co *co)
+{
+    lua_State *L = co->L;
+    bool is_fit = L->status == LUA_YIELD && L->stacksize <= RECYCLED_SLOTS_MAX && co_is_reusable(vm, co);
+    if (!is_fit || vm->pooled >= VM_POOL) {
+        co_drop(vm, co);
+        return;
+    }
+
+    thread_free_message(vm->thread, co->msg);
+    co->msg = NULL;
+    strip(vm, co);
+    *co = (struct co){.L = L, .anchor = co->anchor};
+    enlist(vm, co);
+
+    /* lua_resetthread empties the stack of its second argument, but closes the upvalues of its first. */
+    lua_resetthread(L, L);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->body);
+    add_to_pool(vm, co);
 }
 
 /* resumer() -> the running coroutine, or nothing if the C stack has grown below the address in upvalue 1 */

@@ -20,6 +20,9 @@ static inline bool co_is_reusable(const struct vm *vm, const struct co *co)
 void co_put(struct vm *vm, struct co *co);
 /* Frees a coroutine that will not be resumed, because it has raised an error or its process is exiting. */
 void co_drop(struct vm *vm, struct co *co);
+/* Like co_drop for the coroutine of an exiting process. If possible, empties the
+ * coroutine and returns it to the pool, which costs much less than creating and collecting another. */
+void co_recycle(struct vm *vm, struct co *co);
 /* Drops the idle coroutines. Their stacks still hold their last handler's arguments, which would keep the
  * objects of dead processes from being collected. */
 void co_empty_pool(struct vm *vm);

@@ -42,7 +42,7 @@ struct co *vm_exit_begin(struct vm *vm, struct proc *p)
         process_unwait(vm->thread, p);
     if (p->kind_data) {
         blame_durable_work(p, p->kind_data);
-        co_drop(vm, p->kind_data);
+        co_recycle(vm, p->kind_data);
     }
     if (!(p->flags & PROC_STARTED))
         start_unlink(vm, p);

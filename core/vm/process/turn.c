@@ -516,8 +516,15 @@ static void parked(struct vm *vm, struct co *co)
         return;
     }
     ASSERT(p->wait || co->ended);
-    if (p->state == PROC_RUNNING)
+    if (p->state != PROC_RUNNING)
+        return;
+
+    if (co->ended) { /* the exit is finished next, so that the process does not hold its coroutine in the queue */
+        sched_turn_begin(worker_of_thread(vm->thread), p); /* `terminate` gets a turn of its own */
+        vm->pending = p;
+    } else {
         process_end_turn(vm->thread, p);
+    }
 }
 
 static inline void set_running(struct vm *vm, struct co *co)

@@ -38,7 +38,7 @@ static void waiting_process_owns_a_coroutine_and_64_are_pooled_afterwards(void *
     machine_delete(m);
 }
 
-static void failed_or_suspended_coroutine_is_never_reused(void **state)
+static void crashed_or_killed_process_leaves_no_coroutine_outside_the_pool(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
@@ -48,6 +48,19 @@ static void failed_or_suspended_coroutine_is_never_reused(void **state)
            "for i = 1, 50 do dozor.kill(dozor.spawn(function() dozor.receive() end)) end dozor.sleep(1)");
     assert_true(coroutines(vm) <= 4);
     assert_int_equal(coroutines(vm), vm->pooled);
+    machine_delete(m);
+}
+
+static void exiting_process_returns_its_coroutine_to_the_pool(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    struct vm *vm = machine_vm(m, 1);
+    machine_run(m, "for i = 1, 20 do dozor.spawn(function() dozor.receive() dozor.exit() end, nil, "
+                   "{ name = 'p' .. i }) end dozor.sleep(1)");
+    uint32_t before = coroutines(vm);
+    machine_run(m, "for i = 1, 20 do dozor.send('p' .. i, 1) end dozor.sleep(1) eq(dozor.registered(), {})");
+    assert_true(before >= 20 && vm->pooled >= before);
     machine_delete(m);
 }
 
@@ -81,7 +94,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(idle_processes_own_no_coroutine),
         cmocka_unit_test(waiting_process_owns_a_coroutine_and_64_are_pooled_afterwards),
-        cmocka_unit_test(failed_or_suspended_coroutine_is_never_reused),
+        cmocka_unit_test(crashed_or_killed_process_leaves_no_coroutine_outside_the_pool),
+        cmocka_unit_test(exiting_process_returns_its_coroutine_to_the_pool),
         cmocka_unit_test(returned_coroutine_is_cleared_and_reused_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

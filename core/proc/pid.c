@@ -462,8 +462,35 @@ static bool has_slot(const char *s, size_t len)
     return dot[1] != '0';
 }
 
+/* Reads a number from 1 to 999,999,999 and the character `after`. Returns the next position, or NULL. */
+static const char *parse_short(const char *s, const char *end, char after, uint32_t *number)
+{
+    const char *at = s;
+    for (*number = 0; at < end && ascii_is_digit(*at); at++)
+        *number = *number * 10 + (uint32_t)(*at - '0');
+    return at > s && at - s <= 9 && *s != '0' && at < end && *at == after ? at + 1 : NULL;
+}
+
+/* Parses the usual pid of this node, whose prefix needs no validation. Returns false for any other string. */
+static bool parse_own(const struct nodes *n, const char *s, size_t len, struct pid *pid)
+{
+    struct pid own = {.node =
+                          atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_acquire)};
+    const struct node_entry *e = nodes_get(n, own.node);
+    if (len <= e->prefix_len || memcmp(s, e->prefix, e->prefix_len) != 0)
+        return false;
+
+    const char *end = s + len, *gen = parse_short(s + e->prefix_len, end, '.', &own.slot);
+    if (!gen || parse_short(gen, end, '>', &own.gen) != end)
+        return false;
+    *pid = own;
+    return true;
+}
+
 int pid_parse(const struct nodes *n, const char *s, size_t len, struct pid *pid)
 {
+    if (parse_own(n, s, len, pid))
+        return 0;
     if (!term_is_pid(s, len) || !has_slot(s, len))
         return ERR_FORMAT;
     const char *at = s + 1;

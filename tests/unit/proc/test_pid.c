@@ -91,6 +91,8 @@ static void pid_round_trips_through_its_string_form(void **state)
     pid_format(&n, (struct pid){0, 1, 1}, text);
     assert_string_equal(text, "<local@127.0.0.1:0/12345.1.1>");
     assert_true(pid_eq(parse(&n, text), (struct pid){0, 1, 1}));
+    assert_true(pid_eq(parse(&n, "<local@127.0.0.1:0/12345.999999999.23>"), (struct pid){0, 999999999, 23}));
+    assert_true(pid_eq(parse(&n, "<local@127.0.0.1:0/12345.7.4294967295>"), (struct pid){0, 7, UINT32_MAX}));
     nodes_fini(&n);
 }
 
@@ -151,6 +153,20 @@ static void non_canonical_strings_are_rejected(void **state)
         "<ref alpha@10.0.0.1:4000/1.1.1.1>",
         "<alpha@:1/1.1.1>",
         "<alpha@10.0.0.1:4000/1.0.1>",
+        "<local@127.0.0.1:0/12345.",
+        "<local@127.0.0.1:0/12345.1",
+        "<local@127.0.0.1:0/12345.1.",
+        "<local@127.0.0.1:0/12345.1.1",
+        "<local@127.0.0.1:0/12345.1>",
+        "<local@127.0.0.1:0/12345..1>",
+        "<local@127.0.0.1:0/12345.1.>",
+        "<local@127.0.0.1:0/12345.0.1>",
+        "<local@127.0.0.1:0/12345.01.1>",
+        "<local@127.0.0.1:0/12345.1.01>",
+        "<local@127.0.0.1:0/12345.1.1.1>",
+        "<local@127.0.0.1:0/12345.1.1>>",
+        "<local@127.0.0.1:0/12345.4294967297.1>",
+        "<local@127.0.0.1:0/12345.1.4294967297>",
     };
     struct nodes n;
     struct pid pid;

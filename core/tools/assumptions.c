@@ -57,6 +57,13 @@ static int has_globals(lua_State *L)
     return 1;
 }
 
+/* store(table, index, value): like rawset, but with tab_store */
+static int store(lua_State *L)
+{
+    tab_store(L, tabV(L->base), (int32_t)lua_tointeger(L, 2), stack_get(L, 3));
+    return 0;
+}
+
 /* --- memory --- */
 
 /* live_bytes() -> the collector's estimate of the live heap, or nothing during a cycle */
@@ -173,6 +180,7 @@ static int run_script(lua_State *L)
                                       {"through_registry", through_registry},
                                       {"is_at_pointer", is_at_pointer},
                                       {"has_globals", has_globals},
+                                      {"store", store},
                                       {"constructors_collect", constructors_collect},
                                       {"live_bytes", live_bytes},
                                       {"is_listed", is_listed},

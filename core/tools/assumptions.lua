@@ -86,6 +86,18 @@ assume(
   function() assert(probe.through_registry(probe) == probe) end
 )
 
+assume("layout.h", "a value that tab_store writes during a collection survives it", function()
+  local kept, weak = {}, setmetatable({}, { __mode = "v" })
+  for i = 1, 2000 do
+    weak[i] = { i }
+    probe.store(kept, i, weak[i])
+    if i % 10 == 0 then collectgarbage "step" end
+  end
+  for i = 1, 2000 do
+    assert(weak[i] and rawequal(kept[i], weak[i]))
+  end
+end)
+
 assume(
   "vm.c, state.h",
   "lua_topointer returns the address of a table or a string",

@@ -53,21 +53,16 @@ void ident_push_new(lua_State *L, const char *text, size_t len, struct pid pid)
 
 void ident_learn(struct vm *vm, lua_State *L, int idx, struct pid pid)
 {
-    const void *string = lua_topointer(L, idx);
+    const GCstr *string = stack_string(L, idx);
     struct dest *d = ident_dests(vm, string);
     uint32_t way = 0;
     while (way < VM_DEST_WAYS && d[way].string)
         way++;
     d += way < VM_DEST_WAYS ? way : vm->next_dest++ % VM_DEST_WAYS;
-    if (!string || pid.node == NODE_UNKNOWN || lua_type(L, idx) != LUA_TSTRING ||
-        lua_tostring(L, idx)[0] != '<')
+    if (!string || pid.node == NODE_UNKNOWN || strdata(string)[0] != '<')
         return;
-    lua_pushvalue(L, idx);
-    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->pinned);
-    lua_insert(L, -2);
     d->string = NULL;
-    lua_rawseti(L, -2, (int)(d - vm->dests) + 1);
-    lua_pop(L, 1);
+    tab_store(L, tab_inner(vm->registry, vm->pinned), (int32_t)(d - vm->dests) + 1, tvalue_of_string(string));
     *d = (struct dest){string, pid};
 }
 

@@ -51,7 +51,8 @@ static inline bool ident_known(struct vm *vm, lua_State *L, int idx, struct pid 
 }
 /* Pushes the string for a pid that this Lua state has not seen before and is about to use. */
 void ident_push_new(lua_State *L, const char *text, size_t len, struct pid pid);
-/* Adds the string at idx to the cache. Names are not cached, because their owners change. */
+/* Adds the string at idx (a positive index) to the cache. Names are not cached, because their owners
+ * change. */
 void ident_learn(struct vm *vm, lua_State *L, int idx, struct pid pid);
 /* Returns EXT_PID or EXT_REF if the string is a well-formed pid or ref, otherwise 0. */
 uint8_t ident_ext(struct vm *vm, const char *s, size_t len);

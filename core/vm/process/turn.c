@@ -33,11 +33,7 @@
 static void push_state(lua_State *L, const struct vm *vm, const struct proc *p)
 {
     ASSERT(p->kind_index);
-    tvalue state = pages_get(vm->registry, &vm->states, p->kind_index);
-    if (state != TVALUE_NIL)
-        stack_push(L, state);
-    else
-        pages_push(L, &vm->states, p->kind_index);
+    stack_push(L, pages_get(vm->registry, &vm->states, p->kind_index));
 }
 
 /* Stores the value at idx as the process's new state, unless the value is nil or absent. Replacing a table

@@ -10,6 +10,8 @@
 #include <assert.h>
 #include <lj_obj.h>
 #include <lj_ctype.h>
+#include <lj_gc.h>
+#include <lj_tab.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
@@ -84,6 +86,20 @@ static inline const TValue *tab_array(const GCtab *t)
 static inline const Node *tab_nodes(const GCtab *t)
 {
     return noderef(t->node);
+}
+
+/* Returns t[index], which must be a table. */
+static inline GCtab *tab_inner(const GCtab *t, int32_t index)
+{
+    return tabV(lj_tab_getint((GCtab *)(uintptr_t)t, index));
+}
+
+/* Like lua_rawseti. Allocates only if the index is new and lies outside the array part. */
+static inline void tab_store(lua_State *L, GCtab *t, int32_t index, tvalue v)
+{
+    TValue *slot = lj_tab_setint(L, t, index);
+    slot->u64 = v;
+    lj_gc_barriert(L, t, slot);
 }
 
 struct tab_size {

@@ -9,11 +9,10 @@ static uint32_t reference_of(uint32_t page)
     return page < PAGES_DIRECT ? page : PAGES_DIRECT + (page - PAGES_DIRECT) / REFERENCE_PAGE;
 }
 
-void pages_push_remote(lua_State *L, const struct pages *p, uint32_t page)
+GCtab *pages_remote(const GCtab *registry, const struct pages *p, uint32_t page)
 {
-    lua_rawgeti(L, LUA_REGISTRYINDEX, p->references[reference_of(page)]);
-    lua_rawgeti(L, -1, (int)((page - PAGES_DIRECT) % REFERENCE_PAGE) + 1);
-    lua_replace(L, -2);
+    const GCtab *pages = tab_inner(registry, p->references[reference_of(page)]);
+    return tab_inner(pages, (int32_t)((page - PAGES_DIRECT) % REFERENCE_PAGE) + 1);
 }
 
 /* Creates a page or a table of pages, and stores its registry reference in references[at]. */

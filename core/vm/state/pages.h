@@ -27,45 +27,34 @@ struct pages {
 uint32_t pages_reserve(lua_State *L, struct pages *p);
 /* Drops the value and releases its number. */
 void pages_give(lua_State *L, struct pages *p, uint32_t number);
-/* Pushes a page that is not one of the direct pages. */
-void pages_push_remote(lua_State *L, const struct pages *p, uint32_t page) __attribute__((cold));
+/* Returns a page that is not one of the direct pages. */
+GCtab *pages_remote(const GCtab *registry, const struct pages *p, uint32_t page);
 /* Call just before the Lua state is closed. */
 void pages_fini(struct pages *p);
 
-static inline void pages_push_page(lua_State *L, const struct pages *p, uint32_t number)
+static inline GCtab *pages_page(const GCtab *registry, const struct pages *p, uint32_t number)
 {
-    if (number < REFERENCE_PAGE * PAGES_DIRECT)
-        lua_rawgeti(L, LUA_REGISTRYINDEX, p->references[number / REFERENCE_PAGE]);
-    else
-        pages_push_remote(L, p, number / REFERENCE_PAGE);
+    uint32_t page = number / REFERENCE_PAGE;
+    return page < PAGES_DIRECT ? tab_inner(registry, p->references[page]) : pages_remote(registry, p, page);
+}
+
+static inline tvalue pages_get(const GCtab *registry, const struct pages *p, uint32_t number)
+{
+    return tab_array(pages_page(registry, p, number))[number % REFERENCE_PAGE + 1].u64;
 }
 
 /* Pushes the value. */
 static inline void pages_push(lua_State *L, const struct pages *p, uint32_t number)
 {
-    pages_push_page(L, p, number);
-    lua_rawgeti(L, -1, (int)(number % REFERENCE_PAGE) + 1);
-    lua_replace(L, -2);
-}
-
-/* Returns the value if it can be read directly from memory, without the Lua API (stack.h). Otherwise returns
- * nil, and the caller must use pages_push. */
-static inline tvalue pages_get(const GCtab *registry, const struct pages *p, uint32_t number)
-{
-    bool direct = number < REFERENCE_PAGE * PAGES_DIRECT;
-    tvalue page = direct ? stack_reference(registry, p->references[number / REFERENCE_PAGE]) : TVALUE_NIL;
-    const GCtab *values = page != TVALUE_NIL ? tvalue_address(page) : NULL;
-    uint32_t at = number % REFERENCE_PAGE + 1;
-    return values && at < values->asize ? tab_array(values)[at].u64 : TVALUE_NIL;
+    lua_pushnil(L); /* grows the stack if necessary */
+    L->top[-1].u64 = pages_get(tabV(registry(L)), p, number);
 }
 
 /* Pops the top of L and stores it under `number`. Allocates nothing. */
 static inline void pages_set(lua_State *L, const struct pages *p, uint32_t number)
 {
-    pages_push_page(L, p, number);
-    lua_insert(L, -2);
-    lua_rawseti(L, -2, (int)(number % REFERENCE_PAGE) + 1);
-    lua_pop(L, 1);
+    GCtab *page = pages_page(tabV(registry(L)), p, number);
+    tab_store(L, page, (int32_t)(number % REFERENCE_PAGE) + 1, (--L->top)->u64);
 }
 
 #endif

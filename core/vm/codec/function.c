@@ -37,21 +37,22 @@ static uint32_t fresh_number(lua_State *L, struct vm *vm)
 /* Returns the reference number of the value at idx, and assigns a number if the value has none yet. */
 static uint32_t number_of(lua_State *L, struct vm *vm, int idx)
 {
+    const TValue key = {.u64 = stack_get(L, idx)};
+    tvalue known = lj_tab_get(L, tab_inner(vm->registry, vm->numbers), &key)->u64;
+    if (known != TVALUE_NIL)
+        return (uint32_t)tvalue_number(known);
+
+    luaL_checkstack(L, 6, "reference");
+    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->functions);
+    uint32_t number = fresh_number(L, vm);
+    lua_pushvalue(L, idx);
+    lua_rawseti(L, -2, (int)number);
+    lua_pop(L, 1);
+
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->numbers);
     lua_pushvalue(L, idx);
-    lua_rawget(L, -2);
-    uint32_t number = (uint32_t)lua_tonumber(L, -1);
-    lua_pop(L, 1);
-    if (number == 0) {
-        lua_rawgeti(L, LUA_REGISTRYINDEX, vm->functions);
-        number = fresh_number(L, vm);
-        lua_pushvalue(L, idx);
-        lua_rawseti(L, -2, (int)number);
-        lua_pop(L, 1);
-        lua_pushvalue(L, idx);
-        lua_pushnumber(L, number);
-        lua_rawset(L, -3);
-    }
+    lua_pushnumber(L, number);
+    lua_rawset(L, -3);
     lua_pop(L, 1);
     return number;
 }
@@ -61,11 +62,10 @@ void vm_function_ref(lua_State *L, int idx, uint8_t out[VM_FUNCTION_BYTES])
     struct vm *vm = vm_state(L);
     if (idx < 0 && idx > LUA_REGISTRYINDEX)
         idx = lua_gettop(L) + 1 + idx;
-    luaL_checkstack(L, 6, "reference");
     put32(out, vm->thread->index);
     put32(out + 4, vm->generation);
     put32(out + 8, number_of(L, vm, idx));
-    out[12] = lua_istable(L, idx) ? 't' : 'f';
+    out[12] = tvalue_type(stack_get(L, idx)) == T_TABLE ? 't' : 'f';
 }
 
 void function_fill_spawn(lua_State *L, int idx, struct spawn *s, uint8_t term[VM_FUNCTION_TERM])
@@ -73,7 +73,7 @@ void function_fill_spawn(lua_State *L, int idx, struct spawn *s, uint8_t term[VM
     static const uint8_t head[] = {0xc7, VM_FUNCTION_BYTES, EXT_FUNCTION};
     memcpy(term, head, sizeof head);
     vm_function_ref(L, idx, term + sizeof head);
-    s->what = lua_istable(L, idx) ? SPAWN_TABLE : SPAWN_FUNCTION;
+    s->what = term[VM_FUNCTION_TERM - 1] == 't' ? SPAWN_TABLE : SPAWN_FUNCTION;
     s->function = term;
     s->function_len = VM_FUNCTION_TERM;
 }

@@ -41,10 +41,14 @@ enum {
 
 static struct str check_string(lua_State *L, int idx)
 {
-    struct str s = {NULL, 0};
-    if (lua_type(L, idx) == LUA_TSTRING)
-        s.s = lua_tolstring(L, idx, &s.len);
-    return s;
+    const GCstr *s = stack_string(L, idx);
+    return s ? (struct str){strdata(s), s->len} : (struct str){NULL, 0};
+}
+
+/* Returns the number at idx, or 0 if the argument is absent. */
+static double optional_number(lua_State *L, int idx)
+{
+    return stack_get(L, idx) == TVALUE_NIL ? 0 : lua_tonumber(L, idx);
 }
 
 /* Chooses the worker for a spawn. A behaviour that belongs to one Lua state must run on that state's worker.
@@ -208,20 +212,20 @@ static int spawn(lua_State *L)
         return wait_not_begun(L);
     vm_check_wait(L, "spawn");
     lua_settop(L, ARG_COUNT);
-    if (lua_type(L, ARG_WHAT) == LUA_TSTRING) {
+    if (stack_string(L, ARG_WHAT)) {
         s.what = SPAWN_BEHAVIOR;
         s.name = check_string(L, ARG_WHAT);
     } else {
         function_fill_spawn(L, ARG_WHAT, &s, term);
     }
-    s.flags = (uint32_t)lua_tonumber(L, ARG_FLAGS);
+    s.flags = (uint32_t)optional_number(L, ARG_FLAGS);
     uint64_t timeout = vm_check_time(L, ARG_TIMEOUT, "timeout_ms", 5000000000ull);
     s.timeout_ms = timeout == TIME_FOREVER ? TIME_FOREVER : timeout / 1000000u;
     s.local_name = check_string(L, ARG_NAME);
     s.global_name = check_string(L, ARG_GLOBAL);
-    s.max_messages = (uint32_t)lua_tonumber(L, ARG_MESSAGES);
-    s.max_bytes = (uint64_t)lua_tonumber(L, ARG_BYTES);
-    bool remote = lua_type(L, ARG_NODE) == LUA_TSTRING;
+    s.max_messages = (uint32_t)optional_number(L, ARG_MESSAGES);
+    s.max_bytes = (uint64_t)optional_number(L, ARG_BYTES);
+    bool remote = stack_string(L, ARG_NODE) != NULL;
     /* A process that a start function spawns may become the child, so it inherits the lease dependency. */
     if (!remote && vm->running->phase == PHASE_START && (vm->current->role & ROLE_GUARDED))
         s.flags |= SPAWN_GUARDED | (vm->current->role & ROLE_REMOTE_CHILD ? SPAWN_REMOTE_CHILD : 0);
@@ -337,14 +341,14 @@ static int stop_running(lua_State *L)
     return wait_park(L);
 }
 
+/* exit([reason]): the default reason is "normal". */
 static int exit_(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct proc *p = vm_self(L);
-    lua_settop(L, 1);
-    struct blob *reason = encode_blob(L, 1, "reason", 0);
-    process_begin_exit(vm->thread, p, reason, 0);
-    blob_unref(reason);
+    struct blob *given = stack_get(L, 1) == TVALUE_NIL ? NULL : encode_blob(L, 1, "reason", 0);
+    process_begin_exit(vm->thread, p, given ? given : vm->shared->rt->reasons[REASON_NORMAL], 0);
+    blob_unref(given);
     return stop_running(L);
 }
 

@@ -58,7 +58,7 @@ function core.spawn(what, args, name, global, flags, timeout_ms, max_messages, m
 function core.spawn_result(flags) end
 
 ---Ends this process. Never returns.
----@param reason any
+---@param reason? any default "normal"
 function core.exit(reason) end
 
 ---Ends this process with a reason that supervisors treat specially. The same string is an ordinary reason

@@ -59,7 +59,7 @@ end
 
 local function times(ratio)
   if not ratio then return "" end
-  return (ratio >= 10 and "%.0fx" or ratio >= 1 and "%.1fx" or "%.2fx"):format(ratio)
+  return (ratio >= 10 and "%.0fx" or ratio >= 1 and "%.1fx" or ratio >= 0.1 and "%.2fx" or "%.2gx"):format(ratio)
 end
 
 --- Formats the change from the other build's figure: its median and its range over the pairs of runs.

@@ -6,6 +6,7 @@
 -define(MEMBERS, 120).
 -define(CREATURES, 100).
 -define(SEATS, 20).
+-define(PARTS, 100).
 -define(COMPUTATIONS, 4).
 
 run("create", S) ->
@@ -52,6 +53,13 @@ run("philosophers", S) ->
     Total = ?SEATS * Meals,
     Total = sum(1),
     result("meals_per_s", Total / Seconds);
+run("trapezoid", S) ->
+    {Main, Steps, Width} = {self(), S(200000), 4 / ?PARTS},
+    result("trapezoids_per_s", ?PARTS * Steps / timed(fun() ->
+        [spawn(fun() -> Main ! integrate(1 + I * Width, Width, Steps) end) || I <- lists:seq(0, ?PARTS - 1)],
+        true = abs(sum(?PARTS) - 0.271080752) < 1.0e-6
+    end));
+run("compute", S) -> run("latency", S); % OTP needs no special place for a computation
 run("latency", S) ->
     {Main, Seconds} = {self(), S(5000) / 1000},
     Ponger = spawn(fun ponger/0),
@@ -179,6 +187,17 @@ philosopher(Arbiter, Seat, Left) ->
         eat -> Arbiter ! {done, Seat}, philosopher(Arbiter, Seat, Left - 1);
         denied -> philosopher(Arbiter, Seat, Left)
     end.
+
+%% --- trapezoid ---
+
+f(X) when is_float(X) -> math:sin(X * X * X - 1) / (X + 1) * math:sqrt(1 + math:exp(math:sqrt(2 * X))).
+
+integrate(Left, Width, Steps) ->
+    Step = Width / Steps,
+    add_points(Left, Step, Steps - 1, (f(Left) + f(Left + Width)) / 2) * Step.
+
+add_points(_Left, _Step, 0, Sum) -> Sum;
+add_points(Left, Step, I, Sum) -> add_points(Left, Step, I - 1, Sum + f(Left + I * Step)).
 
 %% --- latency beside long computations ---
 

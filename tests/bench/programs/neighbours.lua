@@ -18,7 +18,7 @@ local function probe(echoer, began, seconds)
   return delays
 end
 
----@param place "inline" where the computations run
+---@param place "inline"|"compute" where the computations run
 function M.measure(place, scale)
   local seconds = bench.scaled(scale)(COMPUTATION_MS) / 1000
   local children = { { id = "echoer", name = "echoer", behavior = "echoer" } }

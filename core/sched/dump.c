@@ -14,13 +14,14 @@ static void dump_worker(struct worker *w, uint32_t index, struct buf *out)
     char text[PID_TEXT_MAX];
     struct pid pid = worker_running(w);
     const struct rt *rt = w->sched->rt;
-    const char *name = index == THREAD_SYSTEM ? "system" : "worker";
+    const char *name = worker_computes(w) ? "compute thread" : "worker";
     /* relaxed: the values are only displayed, so they may be slightly stale. */
     bool asleep = atomic_load_explicit(&w->asleep, memory_order_relaxed);
     uint32_t load = atomic_load_explicit(&w->load, memory_order_relaxed);
     uint64_t started = atomic_load_explicit(&w->turn_started_ns, memory_order_relaxed);
     uint64_t now = env_now_ns(rt->env);
-    (void)buf_printf(out, "%s %u  %s, %u processes ready", name, index, asleep ? "asleep" : "awake", load);
+    (void)buf_printf(out, "%s %u  %s, %u processes ready", index == THREAD_SYSTEM ? "system" : name, index,
+                     asleep ? "asleep" : "awake", load);
     if (!pid_is_none(pid)) {
         text[pid_format(&rt->nodes, pid, text)] = '\0';
         (void)buf_printf(out, ", busy for %llu ms in process %s",
@@ -58,8 +59,10 @@ void sched_dump(struct sched *s, struct buf *out)
 {
     uint32_t count = atomic_load_explicit(&s->count, memory_order_acquire);
     for (uint32_t i = 0; i < count; i++) {
-        dump_worker(sched_worker(s, i), i, out);
-        watchdog_driver_trace(sched_worker(s, i));
+        struct worker *w = sched_worker(s, i);
+        dump_worker(w, i, out);
+        if (!worker_computes(w)) /* the traceback would arrive as the report of a long turn */
+            watchdog_driver_trace(w);
     }
     DIR *tasks = opendir("/proc/self/task");
     for (struct dirent *e; tasks && (e = readdir(tasks)) != NULL;)

@@ -88,9 +88,11 @@ a_long_turn_is_reported_and_a_longer_job_is_not() {
   run 0 "$dozor" shell <<<'dozor.spawn(function() dozor.sleep(1) while true do end end)'
   wait_until says node "runaway process killed" || fail "the turn was not ended"
   expect node "use dozor.compute for a long computation"
-  ! says node "jobs.lua" || fail "the job was reported"
+  run 0 "$dozor" dump
+  grep -q '^compute thread .* busy for' "$work/out.log" || fail "the dump lacks the job"
   run 0 "$dozor" status --json
   expect out '"problems":[]'
+  ! says node "jobs.lua" || fail "the job was reported"
 }
 
 # A hidden caller outlives the shutdown's steps, so only the scheduler can end its job.

@@ -202,6 +202,8 @@ void watchdog_driver_enable(struct sched *s, uint64_t max_turn_ms, const struct 
     section_prepare();
 }
 
+#define ADVICE "use dozor.compute for a long computation, or raise max_turn_ms (--max-turn-ms)"
+
 void watchdog_driver_describe_limit(const struct worker *w, char *out, size_t cap)
 {
     const struct watchdog_limits *l = &w->sched->watchdog.limits;
@@ -210,12 +212,10 @@ void watchdog_driver_describe_limit(const struct worker *w, char *out, size_t ca
     if (!w->sched->watchdog.enabled || w->is_protected)
         out[0] = '\0';
     else if (is_shared && cpu_ms < end_ms)
-        snprintf(out, cap,
-                 "a turn on a shared worker may use %llu ms of CPU time, and last %llu ms; "
-                 "set max_turn_ms (--max-turn-ms) to allow more",
+        snprintf(out, cap, "a turn on a shared worker may use %llu ms of CPU time, and last %llu ms; " ADVICE,
                  cpu_ms, end_ms);
     else
-        snprintf(out, cap, "a turn may last %llu ms; set max_turn_ms (--max-turn-ms) to allow more", end_ms);
+        snprintf(out, cap, "a turn may last %llu ms; " ADVICE, end_ms);
 }
 
 void watchdog_driver_trace(struct worker *w)

@@ -98,6 +98,7 @@ describe("values", function()
         equal(raises("bad_argument", dozor.compute, unpack(call)).argument, argument)
       end
     end
+    contains(raises("bad_argument", dozor.compute, JOBS, "ecoh").message, "such as 'echo'")
     contains(raises("error", dozor.compute, "no_such_module", "f").message, "module 'no_such_module' not found")
   end)
 end)

@@ -108,6 +108,9 @@ function test.http(handler) end
 ---The stub's functions run on the test's node. A process that calls a stubbed function waits for the result.
 ---Arguments are copied like messages, so they cannot be functions. Results may contain functions, such as the
 ---methods of a connection. Waits.
+---
+---`dozor.compute` calls a stubbed function instead of starting a job. A job cannot call the stub of another
+---module, because it cannot wait.
 ---@param module string
 ---@param value table|function
 function test.stub(module, value) end

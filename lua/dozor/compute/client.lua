@@ -14,7 +14,14 @@ local NAME = "$compute"
 local OPTIONS = { "timeout_ms" }
 local TIMEOUT_MS = 60000
 local MAX_ARGS = 4000 -- as in dozor.spawn
-local ARGS = ("a list of at most %d values, without named fields"):format(MAX_ARGS)
+local MODULE = "a module's name (put the function into a module, "
+  .. 'and write compute("module", "function_name", { ... }))'
+local ARGS = ("a list of at most %d values, without named fields "):format(MAX_ARGS)
+  .. "(write { { key = value } } to pass a table; the options come after the arguments)"
+
+--- The modules that `test.stub` has replaced, by name. testing/stubs.lua sets this field.
+---@type table<string, { value: any }>
+M.stubs = {}
 
 local function check_args(args)
   if type(args) ~= "table" then check.fail("args", ARGS, args) end
@@ -38,7 +45,8 @@ local function fail(job, err, timeout_ms)
     local text = "%s did not finish within %s ms (options.timeout_ms)"
     errors.raise("timeout", text:format(subject, timeout_ms), { timeout_ms = timeout_ms })
   elseif job.budget_ms and err.reason == "runaway" then
-    local text = "%s has run more instructions than a simulation allows for %s ms (options.timeout_ms)"
+    local text = "%s has run more instructions than a simulation allows for %s ms (options.timeout_ms); "
+      .. "use a smaller input, test.stub, or `dozor test --real-time`"
     errors.raise("timeout", text:format(subject, job.budget_ms), { timeout_ms = timeout_ms })
   elseif err.code == "call_failed" then
     errors.raise("call_failed", subject .. " was ended", { reason = err.reason })
@@ -56,13 +64,19 @@ function M.compute(module, function_name, args, options, extra)
   if extra ~= nil then
     check.fail("argument #5", "absent in compute(module, function_name, args, options)", extra)
   end
-  check.text("module", module)
+  if type(module) ~= "string" or module == "" then check.fail("module", MODULE, module) end
   check.text("function_name", function_name)
   if args ~= nil then check_args(args) end
   local timeout_ms = check.options("options", options, OPTIONS).timeout_ms
   if timeout_ms == nil then timeout_ms = TIMEOUT_MS end
   check.time("options.timeout_ms", timeout_ms)
   core.check_effect "dozor.compute"
+
+  -- A stub's function runs in the test's Lua state, for which a job could not wait.
+  local stub = M.stubs[module] and M.stubs[module].value
+  if type(stub) == "table" and stub[function_name] then
+    return stub[function_name](unpack(args or {}, 1, table.maxn(args or {})))
+  end
 
   local job = { module = module, name = function_name, args = core.pack(args or {}, "args") }
   if core.simulated then

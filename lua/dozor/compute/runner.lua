@@ -6,6 +6,7 @@ local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
 local settings = require "dozor.runtime.settings"
 local sources = require "dozor.runtime.sources"
+local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
@@ -24,10 +25,15 @@ local function find_function(job)
   sources.publish("computed", sources.module_key(job.module), true)
 
   local fn = type(module) == "table" and module[job.name]
-  if type(fn) ~= "function" then
-    check.fail("function_name", ("the name of a function in the module '%s'"):format(job.module), job.name)
+  if type(fn) == "function" then return fn end
+
+  local names = {}
+  for name, value in pairs(type(module) == "table" and module or {}) do
+    if type(name) == "string" and type(value) == "function" then names[#names + 1] = name end
   end
-  return fn
+  local near = spelling.meant(job.name, names)
+  local expected = ("the name of a function in the module '%s'"):format(job.module)
+  check.fail("function_name", near and ("%s, such as '%s'"):format(expected, near) or expected, job.name)
 end
 
 --- The simulated clock stands still during a job, so its instructions are counted against its timeout. This

@@ -300,7 +300,7 @@ local function run(test)
     if type(msg) == "table" and msg.ref == ref then
       if msg.reason ~= "normal" and not problem then
         problem = { text = "the test process exited: " .. describe(msg.reason).text }
-        problem.needs_real_time = needs_real_time(msg.reason)
+        problem.needs_real_time = needs_real_time(msg.reason) or core.simulated and msg.reason == "runaway"
       end
       return elsewhere or problem
     end

@@ -8,6 +8,8 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local cluster = require "dozor.cluster"
+local compute_client = require "dozor.compute.client"
+local errors = require "dozor.runtime.errors"
 local http_client = require "dozor.http.client"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
@@ -20,6 +22,8 @@ local M = {}
 
 local SERVER = "dozor.stubs" -- the registered name of the process that runs the functions
 local HTTP = "" -- the stub that holds the handler of test.http; no module has this name
+local CANNOT_WAIT = "a call of a stub waits for the test, which is not possible inside table.sort, "
+  .. "string.gsub, a callback or a job of dozor.compute; for a job, stub the job's own module"
 
 local function pack(...) return { n = select("#", ...), ... } end
 
@@ -106,7 +110,10 @@ local function call(node, fn, timeout_ms, ...)
     end
   end
   local dest = node and { name = SERVER, node = node } or SERVER
-  local results = process.call(dest, { fn = fn, args = args, objects = objects }, timeout_ms)
+  local ok, results = pcall(process.call, dest, { fn = fn, args = args, objects = objects }, timeout_ms)
+  if not ok and results.code == "cannot_wait" then errors.raise("cannot_wait", CANNOT_WAIT) end
+  if not ok then error(results, 0) end
+
   for i = 1, results.n do
     results[i] = import(results[i], node, {})
   end
@@ -211,6 +218,7 @@ function M.apply(entry)
       replace_behavior(name)
     end
   end
+  compute_client.stubs = active
 end
 
 local unread = {}

@@ -116,3 +116,9 @@ test("a stub can replace the client functions of a behaviour", function()
   local pid = dozor.spawn "worker"
   test.equal({ dozor.behaviors.get("worker").status(pid), dozor.call(pid, "status") }, { "stubbed", 0 })
 end)
+
+test("dozor.compute calls the stub of its module, and a job cannot call another stub", function()
+  test.equal(dozor.compute("mailer", "send", { "ann" }), "sent to ann")
+  local err = dozor.compute("behaviors.caller", "handle_call", { { "mail", "ann" } }).result
+  assert(err.message:find "stub the job's own module", err.message)
+end)

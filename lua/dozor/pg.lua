@@ -303,7 +303,12 @@ local function type_of(self, oid, deadline)
   return self.types[oid]
 end
 
+local TYPE_LOOKUP_MS = 5000
+
+--- Decodes the values whose types the connection has not seen before. The statement has already succeeded, so
+--- the lookups get time of their own, even if a long turn has used up the statement's.
 local function decode_rest(self, outcome, deadline)
+  deadline = math.max(deadline, core.now() + TYPE_LOOKUP_MS)
   for i, field in ipairs(outcome.undecoded) do
     local decode = type_of(self, field.oid, deadline).decode
     local is_replaced = field.row[field.name] ~= field.text -- a later column may have the same name

@@ -47,7 +47,8 @@ describe("a query", function()
       dozor.sleep(0)
       string.gsub("x", ".", block_until_sent) -- a query inside gsub cannot wait, so it blocks the worker
     end, {}, { link = true })
-    local rows = connection:query("SELECT repeat('x', 1000) AS text FROM generate_series(1, 50), pg_sleep(0.02)", {}, 300)
+    -- The type `void` needs a lookup, which begins after the timeout has passed.
+    local rows = connection:query("SELECT repeat('x', 1000) AS text, pg_sleep(0) FROM generate_series(1, 50), pg_sleep(0.02)", {}, 300)
     equal(#rows, 50) -- more than libpq reads at once
     observer:close()
     connection:close()

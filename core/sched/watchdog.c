@@ -23,6 +23,7 @@ void watchdog_set_limits(struct watchdog_limits *l, uint64_t max_turn_ms)
     l->every_ns = within(limit / 8, WATCHDOG_EVERY_MIN_MS, WATCHDOG_EVERY_MAX_MS) * NS_PER_MS;
     l->report_ns = (max_turn_ms ? report : limit) * NS_PER_MS;
     l->end_ns = limit * NS_PER_MS;
+    l->overtime_ns = 0;
     l->shared_cpu_ns = (is_default ? WATCHDOG_SHARED_CPU_MS : limit) * NS_PER_MS;
 }
 
@@ -59,6 +60,8 @@ static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_lim
     if (seen->received && !d->received) {
         d->received = true;
         d->waited_ns = 0;
+    } else if (d->overtime_ns < l->overtime_ns && seen->is_runnable) {
+        d->overtime_ns += computed;
     } else if (must_end || !should_end) {
         /* The limit on CPU time protects the neighbours. Losing the worker would end them, so a turn that
          * cannot be interrupted has until end_ns. */
@@ -101,7 +104,7 @@ enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_li
     uint64_t gap = watchdog_count(d, l, seen);
     if (seen->turn == 0 || seen->turn != d->turn) {
         d->turn = seen->turn;
-        d->age_ns = d->computed_ns = d->waited_ns = d->prompt_ns = 0;
+        d->age_ns = d->computed_ns = d->overtime_ns = d->waited_ns = d->prompt_ns = 0;
         d->received = false;
         d->last = WATCHDOG_FINE;
         return WATCHDOG_FINE;

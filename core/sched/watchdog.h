@@ -18,6 +18,9 @@
 #define WATCHDOG_TURN_MS       10000u
 #define WATCHDOG_SHARED_CPU_MS 3000u
 
+/* The CPU time that an ended job of dozor.compute may still use in one C function, such as table.sort. */
+#define WATCHDOG_OVERTIME_MS 60000u
+
 /* A running process is reported after this time, or after half its time limit. */
 #define WATCHDOG_REPORT_MS    1000u
 #define WATCHDOG_EVERY_MIN_MS 10u /* check interval: 1/8 of the limit, clamped to this range */
@@ -45,6 +48,7 @@ struct watchdog_limits {
     uint64_t report_ns;
     uint64_t end_ns;
     uint64_t shared_cpu_ns; /* the limit on the CPU time of a turn that may not block; at most end_ns */
+    uint64_t overtime_ns; /* the CPU time that a turn may use after the first END without losing its worker */
 };
 
 /* One observation of a worker. */
@@ -66,6 +70,7 @@ struct watchdog {
     bool was_runnable;
     uint64_t age_ns;
     uint64_t computed_ns;       /* the CPU time of this turn */
+    uint64_t overtime_ns;       /* the part of it after the first END */
     enum watchdog_verdict last; /* the last verdict on this turn other than FINE */
     uint64_t since_end_ns;      /* time since the last END verdict */
     bool received;              /* the thread has received an interruption since the first END */

@@ -134,15 +134,22 @@ static void report_turn(struct worker *system, struct worker *w, bool requested)
                         NULL);
 }
 
+/* A compute thread delays nobody else, so it has no limit on a turn, except while the scheduler stops. */
+static const struct watchdog_limits *limits_of(struct worker *w)
+{
+    const struct watchdog_driver *g = &w->sched->watchdog;
+    if (worker_computes(w) && !atomic_load_explicit(&w->stopping, memory_order_relaxed))
+        return &g->compute_limits;
+    return w->is_protected ? &g->protected_limits : &g->limits;
+}
+
 static void judge(struct worker *system, struct worker *w, uint64_t now)
 {
     struct watchdog_driver *g = &w->sched->watchdog;
     struct watchdog *watch = &w->watched.watch;
     struct watchdog_sight seen = see(w, now);
     bool requested = watch->last == WATCHDOG_REPORT;
-    const struct watchdog_limits *limits = w->is_protected ? &g->protected_limits : &g->limits;
-    enum watchdog_verdict verdict =
-        watchdog_look(watch, worker_computes(w) ? &g->compute_limits : limits, &seen);
+    enum watchdog_verdict verdict = watchdog_look(watch, limits_of(w), &seen);
     if (seen.killed || watch->last == WATCHDOG_END)
         look_again_in(g, SOON_NS);
     if (verdict == WATCHDOG_REPORT)
@@ -198,6 +205,7 @@ void watchdog_driver_enable(struct sched *s, uint64_t max_turn_ms, const struct 
     watchdog_set_limits(&s->watchdog.limits, max_turn_ms);
     watchdog_set_limits(&s->watchdog.protected_limits, PROTECTED_TURN_MS);
     watchdog_set_limits(&s->watchdog.compute_limits, 0);
+    s->watchdog.compute_limits.overtime_ns = WATCHDOG_OVERTIME_MS * (uint64_t)NS_PER_MS;
     timer_init(&s->watchdog.timer, on_timer);
     section_prepare();
 }

@@ -60,6 +60,19 @@ function M.block(name)
   dozor.uv.sleep(2 ^ 31 - 1)
 end
 
+--- Uses 1.5 s of CPU time in one C function, which nothing can interrupt.
+function M.grind(name)
+  local ffi = require "ffi"
+  ffi.cdef "int PKCS5_PBKDF2_HMAC_SHA1(const char *, int, const char *, int, int, int, void *);"
+  local function hash(rounds) ffi.C.PKCS5_PBKDF2_HMAC_SHA1("", 0, "salt", 4, rounds, 20, ffi.new "char[20]") end
+  hash(1)
+  local began = os.clock()
+  hash(100000)
+  local rounds = 100000 * 1.5 / (os.clock() - began)
+  dozor.register(name)
+  hash(rounds)
+end
+
 function M.burn(ms)
   local stop = dozor.now() + ms
   while dozor.now() < stop do end

@@ -262,6 +262,14 @@ describe_in_real_time("with busy threads", function()
     equal(type(release()), "number")
   end)
 
+  it("an ended job that computes in C keeps its thread until the C function returns", function()
+    local events, unsubscribe = collect_events { "worker_stuck" }
+    dozor.kill((begin("grind", "grinding")))
+    await_end_of "grinding"
+    equal(events(), {})
+    unsubscribe()
+  end)
+
   it("a thread that is blocked in C is replaced", function()
     local release = hold "other"
     dozor.kill((begin("block", "blocking")))

@@ -72,6 +72,21 @@ static void long_turn_is_reported_then_ended_then_its_worker_abandoned(void **st
     expect(&d, "report 400;tell 500;end 800;lose 1810;");
 }
 
+static void killed_turn_keeps_its_worker_during_its_overtime_unless_it_blocks(void **state)
+{
+    (void)state;
+    struct dog d;
+    for (int is_computing = 0; is_computing <= 1; is_computing++) {
+        dog_init(&d, 0);
+        d.limits.overtime_ns = 3000 * MS;
+        d.seen.killed = true;
+        d.seen.is_runnable = is_computing;
+        d.computes = is_computing ? 100 : 0;
+        stay(&d, 7, 10000);
+        expect(&d, is_computing ? "end 250;lose 4260;" : "end 250;lose 1260;");
+    }
+}
+
 static void by_default_a_shared_worker_is_interrupted_after_3_s_but_abandoned_only_after_10(void **state)
 {
     (void)state;
@@ -302,6 +317,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(long_turn_is_reported_then_ended_then_its_worker_abandoned),
+        cmocka_unit_test(killed_turn_keeps_its_worker_during_its_overtime_unless_it_blocks),
         cmocka_unit_test(by_default_a_shared_worker_is_interrupted_after_3_s_but_abandoned_only_after_10),
         cmocka_unit_test(the_default_of_3_s_counts_only_cpu_time_and_only_on_a_shared_worker),
         cmocka_unit_test(an_explicit_limit_replaces_both_default_limits),

@@ -71,6 +71,16 @@ describe("no other process runs in", function()
     end)
   end
 
+  it("a read of dozor's settings, as in a durable handler's enqueue, while a function of every_worker is pending", function()
+    local settings = require "dozor.runtime.settings"
+    require("dozor.core").set_everywhere("run:pending", { module = "pending" }) -- as if another worker had called every_worker
+    package.preload.pending = function() return true end
+    settings.get "shared:orders"
+    equal(package.loaded.pending, nil)
+    settings.catch_up()
+    equal(package.loaded.pending, true)
+  end)
+
   it("a send where Lua cannot yield", function()
     local other = sink()
     equal(lets_others_run(function() ("x"):rep(REPEATS):gsub(".", function() dozor.send(other, 1) end) end), false)

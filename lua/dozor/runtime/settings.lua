@@ -200,7 +200,7 @@ end
 ---@param make? fun(): any if omitted, the result is nil until another call has created the value
 ---@return any
 function M.fixed(name, make)
-  M.catch_up()
+  apply_data()
   if fixed[name] == nil and make then
     core.set_everywhere("fixed:" .. name, make())
     apply_data()
@@ -213,11 +213,11 @@ end
 ---@param value any plain data
 function M.set(name, value) core.set_everywhere("variable:" .. name, value) end
 
---- The value from the latest `M.set`, or nil.
+--- The value from the latest `M.set`, or nil. Runs no user code, so it can be used inside an atomic turn.
 ---@param name string
 ---@return any
 function M.get(name)
-  M.catch_up()
+  apply_data()
   return variables[name]
 end
 
@@ -225,7 +225,7 @@ end
 ---@param prefix string
 ---@return string[]
 function M.names_after(prefix)
-  M.catch_up()
+  apply_data()
   local names = {}
   for name, value in pairs(variables) do
     if value and name:sub(1, #prefix) == prefix then names[#names + 1] = name:sub(#prefix + 1) end

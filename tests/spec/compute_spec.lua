@@ -133,7 +133,7 @@ end)
 describe("a job", function()
   for _, source in ipairs {
     "dozor.send(..., 1)", "dozor.cast(..., 1)", "dozor.call(..., 1)", "dozor.send_after(1, ..., 1)", "dozor.reply(..., 1)",
-    "dozor.kill(...)", "dozor.stop(...)", "dozor.spawn(function() end)", "dozor.compute('string', 'rep', { 'a', 2 })",
+    "dozor.link(...)", "dozor.kill(...)", "dozor.stop(...)", "dozor.spawn(function() end)", "dozor.compute('string', 'rep', { 'a', 2 })",
     "dozor.sleep(1)", "dozor.receive(0)", "dozor.await(print)", "dozor.info(...)", "coroutine.wrap(dozor.sleep)(1)",
   } do
     it("cannot call " .. source, function()
@@ -141,6 +141,10 @@ describe("a job", function()
       expect_no_message()
     end)
   end
+
+  it("cannot spawn while its module loads", function()
+    contains(raises("cannot_wait", dozor.compute, "compute_spawning", "f").message, "a function of dozor.compute")
+  end)
 
   it("can use coroutines, other modules and the log", function()
     local source = "dozor.log.debug 'hello' return coroutine.wrap(function() coroutine.yield(require('cjson').encode { 1 }) end)()"

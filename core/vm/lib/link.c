@@ -31,6 +31,11 @@ static int link_(lua_State *L)
 {
     struct proc *p = vm_self(L);
     struct pid pid = vm_check_pid(L, 1);
+    const struct vm *vm = vm_state(L);
+    if (vm->running &&
+        vm->running->computes) /* the link would outlive the job, and a later one's end would fire it */
+        vm_check_effect(L, vm, "dozor.link");
+
     if (pid.node == NODE_UNKNOWN && (p->flags & PROC_TRAPS)) {
         push_notice(L, "exit", "noconnection", 1);
         send_notice(L, p, lua_gettop(L), 0);

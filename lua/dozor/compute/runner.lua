@@ -20,7 +20,6 @@ local function refuse_effect(name) errors.raise("cannot_wait", EFFECT:format(nam
 
 --- Returns the job's function, from the node's current revision of its module.
 local function find_function(job)
-  settings.catch_up()
   local module = require(job.module)
   sources.publish("computed", sources.module_key(job.module), true)
 
@@ -61,14 +60,19 @@ local function outcome_of(ok, ...)
   return is_packed and { results = packed, count = select("#", ...) } or failure(packed, "")
 end
 
-local function run_job(job)
-  local is_found, fn = xpcall(find_function, with_traceback, job)
-  if not is_found then return outcome_of(false, fn) end
+local function call_function(job)
   local args = core.unpack(job.args)
+  return find_function(job)(unpack(args, 1, table.maxn(args)))
+end
+
+--- Loading the module is a part of the job, so that it leaves no process on the compute thread either.
+local function run_job(job)
+  local is_set_up, raised = xpcall(settings.catch_up, with_traceback)
+  if not is_set_up then return outcome_of(false, raised) end
 
   core.set_effect_hook(refuse_effect)
   if job.budget_ms then limit_instructions(job.budget_ms) end
-  local outcome = outcome_of(core.run_job(xpcall, fn, with_traceback, unpack(args, 1, table.maxn(args))))
+  local outcome = outcome_of(core.run_job(xpcall, call_function, with_traceback, job))
   if job.budget_ms then debug.sethook() end
   core.set_effect_hook(nil)
   return outcome

@@ -132,6 +132,20 @@ LUA
   run 0 "$dozor" run "$work/project/main.lua" b
 }
 
+the_first_jobs_of_a_node_start_in_order() {
+  write counting.lua <<<'local count = 0 return { next = function() count = count + 1 return count end }'
+  write first.lua <<'LUA'
+local dozor = require "dozor"
+local me = dozor.self()
+for i = 1, 300 do dozor.spawn(function() dozor.send(me, { i, dozor.compute("counting", "next") }) end) end
+for _ = 1, 300 do
+  local asked, started = unpack(dozor.receive())
+  assert(asked == started, ("job %d has started as number %d"):format(asked, started))
+end
+LUA
+  run 0 "$dozor" run --workers 1 "$work/first.lua"
+}
+
 a_simulation_repeats_its_jobs() {
   write_project
   write project/script.lua <<'LUA'
@@ -156,4 +170,5 @@ run_tests \
   a_long_turn_is_reported_and_a_longer_job_is_not \
   a_node_stops_while_jobs_are_running \
   a_node_rejoins_while_a_job_is_running \
+  the_first_jobs_of_a_node_start_in_order \
   a_simulation_repeats_its_jobs

@@ -30,11 +30,42 @@ local function check_args(args)
   end
 end
 
-local function submit(job, timeout_ms)
+local waiters = {} -- this worker's callers that wait for the queue to start, in their order
+local is_starting = false
+
+--- The body of a hidden process, which no caller's exit can interrupt. Starts the queue, and wakes the waiters.
+local function start_queue()
+  if is_starting then return end
+  is_starting = true
+  local options = { name = NAME, rank = "service", own_worker = true, timeout_ms = "infinity" }
+  local ok, err = true, nil
   if not core.alive_local(NAME) then
-    local options = { name = NAME, rank = "service", own_worker = true, timeout_ms = "infinity" }
-    spawn.unless_running("dozor.compute.queue", {}, options)
+    ok, err = pcall(spawn.unless_running, "dozor.compute.queue", {}, options)
   end
+
+  -- The list stays until the woken callers have run, so that no new caller overtakes them.
+  local woken = 0
+  while waiters[woken + 1] do
+    for i = woken + 1, #waiters do
+      waiters[i].outcome = { ok = ok, err = err }
+      if waiters[i].wake then waiters[i].wake() end
+    end
+    woken = #waiters
+    process.sleep(0)
+  end
+  waiters, is_starting = {}, false
+end
+
+local function await_queue()
+  local waiter = {}
+  table.insert(waiters, waiter)
+  if not is_starting then spawn.hidden(start_queue) end
+  if not waiter.outcome then process.await(function(done) waiter.wake = done end) end
+  if not waiter.outcome.ok then error(waiter.outcome.err, 0) end
+end
+
+local function submit(job, timeout_ms)
+  if waiters[1] or not core.alive_local(NAME) then await_queue() end
   return process.call(NAME, job, timeout_ms)
 end
 

@@ -254,11 +254,6 @@ describe_in_real_time("with busy threads", function()
     dozor.stop(pid)
   end)
 
-  it("a compute thread has a lower priority than the workers", function()
-    local source = "return dozor.uv.os_getpriority(0)"
-    equal(compute("run", source), math.min(19, require(JOBS).run(source) + 5))
-  end)
-
   it("a job that exhausts the memory fails alone", function()
     local release = hold "other"
     equal(raises("call_failed", compute, "hoard").reason, "out_of_memory")

@@ -1,9 +1,6 @@
 /* process.c - Lua functions that spawn, end and inspect processes. lua/dozor/process.lua validates the
  * options and supplies the defaults. */
 #include <string.h>
-#include <sys/resource.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "proc/links.h"
@@ -385,15 +382,6 @@ static int thread(lua_State *L)
     return 1;
 }
 
-/* lower_priority(niceness): makes this worker's thread that much nicer than the program's main thread */
-static int lower_priority(lua_State *L)
-{
-    int niceness = getpriority(PRIO_PROCESS, (id_t)getpid()) + luaL_checkint(L, 1);
-    if (worker_of_thread(vm_thread(L))->sched->options.threads) /* a refusal only costs latency */
-        (void)setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), niceness);
-    return 0;
-}
-
 static int current(lua_State *L)
 {
     const struct proc *p = vm_current(L);
@@ -531,7 +519,6 @@ const luaL_Reg lib_process[] = {
     {"check_exiting", check_exiting},
     {"self", self},
     {"thread", thread},
-    {"lower_priority", lower_priority},
     {"alive_local", alive_local},
     {"awaits", awaits},
     {"exit_as", exit_as},

@@ -253,10 +253,6 @@ function core.check_effect(name) end
 ---@return ...
 function core.run_job(fn, ...) end
 
----Lowers the OS priority of this worker's thread for good. Does nothing in a simulation.
----@param niceness integer relative to the program's main thread
-function core.lower_priority(niceness) end
-
 ---While this setting is on, a wait releases none of the messages that `hold_outgoing` holds back.
 ---@param is_on boolean?
 ---@return boolean? previous nil if messages are not being held back; the call then has no effect

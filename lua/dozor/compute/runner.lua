@@ -10,8 +10,6 @@ local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
---- A worker that wakes should get a core at once. A job still gets a quarter of a core that both want.
-local NICENESS = 5
 local INSTRUCTIONS_PER_MS = 100000 -- about the speed of the simulator, which has no JIT compiler
 local EFFECT = "%s cannot be used in a function of dozor.compute, which may be ended at any point; "
   .. "return a value, and let the caller act on it"
@@ -86,7 +84,6 @@ local function serve(msg)
 end
 
 function M.run()
-  core.lower_priority(NICENESS)
   while true do
     serve(process.receive())
   end

@@ -88,10 +88,9 @@ end
 
 --- The body of a proxy, which exits when its member does.
 local function run_proxy(pool, kind, slot)
-  local ok, member = pcall(kind.start_member)
+  local ok, member, monitor = pcall(kind.start_member)
   if not ok then process.exit(member) end
   slot.member = member
-  local monitor = process.monitor(member) -- a link ignores a normal exit
   local function is_down(msg) return type(msg) == "table" and msg.ref == monitor end
   local ready = { [OP] = "pool.ready", index = slot.index }
   while true do
@@ -331,7 +330,7 @@ end
 ---@field size integer the most members
 ---@field max_queue integer
 ---@field queue_timeout_ms? number
----@field start_member fun(): dozor.Pid starts a member that is linked to the caller
+---@field start_member fun(): dozor.Pid, dozor.Monitor starts a member with a link and a monitor
 ---@field spawn function starts a proxy, like `dozor.spawn`
 ---@field log function logs that a member is being replaced
 ---@field overloaded string the format of that error, with the numbers of members and of queued calls
@@ -363,7 +362,12 @@ function M.init(options)
   options = check.options("options", options, OPTIONS)
   if type(options.behavior) ~= "table" then check.text("behavior", options.behavior) end
   if options.queue_timeout_ms ~= nil then check.positive("queue_timeout_ms", options.queue_timeout_ms) end
-  local placement = { link = true, own_worker = options.own_worker, spread = can_spread(options.behavior) }
+  local placement = {
+    link = true,
+    monitor = true, -- a link ignores a normal exit
+    own_worker = options.own_worker,
+    spread = can_spread(options.behavior),
+  }
   local state = new_pool {
     max_queue = count("max_queue", options.max_queue, 0, MAX_QUEUE),
     size = count("size", options.size, 1, SIZE),

@@ -8,13 +8,13 @@ local pool = require "dozor.pool"
 local spawn = require "dozor.runtime.spawn"
 
 local MAX_QUEUED_JOBS = 1000
-local PLACEMENT = { link = true, own_worker = true, computes = true, timeout_ms = "infinity" }
+local PLACEMENT = { link = true, monitor = true, own_worker = true, computes = true }
 
 ---@type dozor.pool.Kind
 local KIND = {
   size = core.worker_count,
   max_queue = MAX_QUEUED_JOBS,
-  start_member = function() return (assert(spawn.hidden("@compute", {}, PLACEMENT))) end,
+  start_member = function() return spawn.start("@compute", {}, PLACEMENT, "infinity", true) end,
   spawn = spawn.hidden,
   log = log.debug, -- the caller has got the timeout, or has ended
   overloaded = "all %d compute threads are busy, and their queue has reached its limit of %d jobs",

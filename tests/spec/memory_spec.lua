@@ -38,9 +38,12 @@ describe("the soft limit", function()
       local key = ("x"):rep(3 * MB)
       local ballast = {}
       for _ = 1, 8 do collectgarbage() end -- each cycle frees only half of the buffer that `rep` has used
-      while collectgarbage "count" * 1024 < 63 * MB do
-        ballast[#ballast + 1] = require "table.new"(10000, 0)
-      end
+      repeat -- the count includes garbage, of which the inner loop sometimes leaves many MB
+        while collectgarbage "count" * 1024 < 63 * MB do
+          ballast[#ballast + 1] = require "table.new"(10000, 0)
+        end
+        collectgarbage()
+      until collectgarbage "count" * 1024 >= 62.5 * MB
       has_reached_the_call = true
       client.call("look_up", key) -- encoding the key exceeds the limit
       return ballast

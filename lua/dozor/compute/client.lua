@@ -33,7 +33,7 @@ end
 local waiters = {} -- this worker's callers that wait for the queue to start, in their order
 local is_starting = false
 
---- The body of a hidden process, which no caller's exit can interrupt. Starts the queue, and wakes the waiters.
+--- The body of a hidden process, which no caller can interrupt. Starts the queue, and wakes the waiters.
 local function start_queue()
   if is_starting then return end
   is_starting = true

@@ -8,6 +8,10 @@
 ---           { http = "http://127.0.0.1:8080/healthz" }   a URL that responds with a status below 400,
 ---           { exit = 0 }                      or the program's exit with this code;
 ---                                             by default init does not wait
+---   alive = { http = "http://127.0.0.1:8080/healthz",    a liveness probe: the program fails after this many
+---             interval_ms = 10000, timeout_ms = 5000,    consecutive requests without a status below 400
+---             failures = 3 },
+---   max_memory_bytes = 512 * 2^20,            the program fails if it uses more; no limit by default
 ---   stop_signal = "sigterm",                  asks the program to stop
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
@@ -22,6 +26,11 @@
 ---
 --- With ready.exit, that code replaces 0 as the successful one, and any other ending fails the start. The
 --- process ends as soon as it has started, so a permanent child would run again and again; make it transient.
+---
+--- alive and max_memory_bytes apply once the program is ready. If either check fails, the program is stopped
+--- with stop_signal, and killed after shutdown_timeout_ms. Whatever its exit code, the exit reason is
+--- { code = "liveness_probe_failed" or "memory_limit_exceeded", message = ... }. The memory is the resident
+--- memory of the program and its subprocesses, with shared pages counted once. It is measured every 2 s.
 ---
 --- The child spec has the time limits: start_timeout_ms to become ready, and shutdown_timeout_ms to stop.
 --- Both are 5000 by default. Without a supervisor, the timeouts of dozor.spawn and dozor.stop apply.
@@ -55,13 +64,18 @@ ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 
 local M = { version = 1 }
 
-local KNOWN = { "command", "cwd", "env", "ready", "stop_signal", "log_level" }
+local KNOWN = { "command", "cwd", "env", "ready", "alive", "max_memory_bytes", "stop_signal", "log_level" }
 local MOVED_TO_SPEC = { ready_timeout_ms = "start_timeout_ms", stop_timeout_ms = "shutdown_timeout_ms" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local MAX_LINE_BYTES = 8192
 local READ_BYTES = 65536 -- the size of libuv's read buffer
 local LAST_READS = 8 -- enough reads to empty a pipe after the program has exited
 local RETRY_MS = 50
+local ALIVE_DEFAULTS = { interval_ms = 10000, timeout_ms = 5000, failures = 3 }
+local TIMEOUT_TICKS = 20 -- see `probe`
+local MEMORY_INTERVAL_MS = 2000
+local MIB = 2 ^ 20
+local DEFAULT_SHUTDOWN_MS = 5000
 local IS_SIMULATED = dozor.sim.seed() ~= nil
 
 --- A shell script that starts a guard and then execs the program. This process holds the other end of the
@@ -120,6 +134,43 @@ local function check_ready(ready)
   end
 end
 
+--- Returns the host and the port of `ready` or `alive`, and the request if it has a URL.
+local function address_of(argument, target)
+  if target.port then return target.host or "127.0.0.1", target.port end
+  local host, port, path = tostring(target.http):match "^http://(%d+%.%d+%.%d+%.%d+):?(%d*)(%S*)$"
+  port = host and (tonumber(port) or 80)
+  local is_valid = host and port >= 1 and port <= 65535 and (path == "" or path:find "^/")
+  for octet in (host or ""):gmatch "%d+" do
+    is_valid = is_valid and tonumber(octet) <= 255
+  end
+  if not is_valid then
+    local expected = "a URL with an IPv4 address, such as http://127.0.0.1:8080/healthz"
+    check.fail(argument .. ".http", expected, target.http)
+  end
+  local request = "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n"
+  return host, port, request:format(path == "" and "/" or path, host)
+end
+
+local function check_count(argument, value)
+  local is_count = type(value) == "number" and value >= 1 and value % 1 == 0
+  if value ~= nil and not is_count then check.fail(argument, "an integer greater than 0", value) end
+end
+
+local function check_watches(o)
+  check_count("max_memory_bytes", o.max_memory_bytes)
+  if o.alive ~= nil then
+    check.options("alive", o.alive, { "http", "interval_ms", "timeout_ms", "failures" })
+    address_of("alive", o.alive)
+    for name in pairs(ALIVE_DEFAULTS) do
+      check_count("alive." .. name, o.alive[name])
+    end
+  end
+  local name = o.alive and "alive" or o.max_memory_bytes and "max_memory_bytes"
+  if name and o.ready and o.ready.exit then
+    check.fail(name, "absent with ready.exit, because it applies once the program is ready", o[name])
+  end
+end
+
 local function is_directory(path)
   local stat = type(path) == "string" and dozor.uv.fs_stat(path)
   return stat and stat.type == "directory"
@@ -146,6 +197,8 @@ local function check_all(o)
     check.fail("log_level", '"debug", "info", "warn", "error" or false', o.log_level)
   end
   if o.ready ~= nil then check_ready(o.ready) end
+  if o.ready and o.ready.http then address_of("ready", o.ready) end
+  check_watches(o)
 end
 
 local function is_executable(path) return dozor.uv.fs_access(path, "X") and not is_directory(path) end
@@ -332,6 +385,7 @@ local function start(options)
   program.pid = pid
   program.handle = handle
   program.guard = guard
+  program.watchers = {}
   dozor.uv.kill_at_end(handle) -- a replacement may start immediately, and needs the ports and files
   program.drains = { read_lines(program, out, "stdout"), read_lines(program, err, "stderr") }
   return program
@@ -342,20 +396,32 @@ local function kill_group(program)
   if not IS_SIMULATED then dozor.uv.kill(-program.pid, "sigkill") end
 end
 
+--- Returns the contents of a file in /proc/PID, or "" if it cannot be read.
+local function read_proc(pid, name)
+  local file = io.open(("/proc/%d/%s"):format(pid, name))
+  if not file then return "" end
+  local text = file:read "*a"
+  file:close()
+  return text or ""
+end
+
+--- Iterates over the names in a directory. A missing directory has none.
+local function names_in(path)
+  local entries = dozor.uv.fs_scandir(path)
+  return function() return entries and dozor.uv.fs_scandir_next(entries) end
+end
+
 --- Returns the pid of a process's parent, if the process is alive and in the group.
 local function parent_of(pid, group)
-  local file = ffi.C.dozor_getpgid(pid) == group and io.open("/proc/" .. pid .. "/stat")
-  if not file then return end
-  local state, parent = (file:read "*a" or ""):match "^.*%) (%a) (%d+)"
-  file:close()
+  if ffi.C.dozor_getpgid(pid) ~= group then return end
+  local state, parent = read_proc(pid, "stat"):match "^.*%) (%a) (%d+)"
   if state ~= "Z" then return tonumber(parent) end
 end
 
 --- Lists the live processes of the program's group whose parents have exited. The guard is one of them.
 local function orphans_of(program)
-  local parents, orphans, entries = {}, {}, dozor.uv.fs_scandir "/proc"
-  if not entries then return orphans end
-  for name in dozor.uv.fs_scandir_next, entries do
+  local parents, orphans = {}, {}
+  for name in names_in "/proc" do
     local pid = tonumber(name)
     if pid then parents[pid] = parent_of(pid, program.pid) end
   end
@@ -385,33 +451,24 @@ end
 
 -- ---------------------------------------------------------------------------------------------- readiness --
 
---- Connects to the port, and calls `done(is_ready)`. If there is an HTTP request, the response must also have
---- a status below 400.
-local function try_port(host, port, request, done)
-  local socket = dozor.uv.new_tcp()
-  local function finish(is_ready)
-    if not socket:is_closing() then socket:close() end
-    done(is_ready)
-  end
-  socket:connect(host, port, function(err)
-    if err or not request then return finish(not err) end
-    local response = ""
+--- Connects the socket, and calls `done(true)` or `done(false, cause)`. If there is an HTTP request, the
+--- response must also have a status below 400. The result is nil if this host cannot even try, for example
+--- because it has no free file descriptor. The caller closes the socket.
+local function try_port(socket, done, host, port, request)
+  local is_trying, failure = socket:connect(host, port, function(err)
+    if err or not request then return done(not err, err) end
+    local response = "" ---@type string? nil while the rest of the response is skipped
     socket:write(request)
-    socket:read_start(function(_, data)
+    socket:read_start(function(read_error, data)
+      if not response then return end
       response = response .. (data or "")
-      local status = response:match "^HTTP/%d%.%d (%d%d%d)"
-      if status or not data then finish(status ~= nil and tonumber(status) < 400) end
+      if data and #response < #"HTTP/1.1 200" then return end
+      local status = tonumber(response:match "^HTTP/%d%.%d (%d%d%d)")
+      response = nil
+      done(status ~= nil and status < 400, status and "status " .. status or read_error or "no HTTP response")
     end)
   end)
-end
-
-local function address_of(ready)
-  if ready.port then return ready.host or "127.0.0.1", ready.port end
-  local host, port, path = tostring(ready.http):match "^http://([%d%.]+):?(%d*)(.*)$"
-  if not host then check.fail("ready.http", "a URL such as http://127.0.0.1:8080/healthz", ready.http) end
-  local request = "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n"
-  if path == "" then path = "/" end
-  return host, tonumber(port) or 80, request:format(path, host)
+  if not is_trying then done(nil, failure) end
 end
 
 --- Waits until the program is ready. Raises an error if the program exits first. A program that has become
@@ -419,10 +476,11 @@ end
 local function wait_until_ready(program, ready)
   local host, port, request
   if not ready.line and not ready.exit then
-    host, port, request = address_of(ready)
+    host, port, request = address_of("ready", ready)
   end
   local is_ready = false
   while not is_ready and not program.ended do
+    local socket = port and dozor.uv.new_tcp()
     local ok, found = pcall(dozor.await, function(done)
       program.on_end = function()
         local has_finished = ready.exit ~= nil and program.ended.exit_code == ready.exit
@@ -433,9 +491,10 @@ local function wait_until_ready(program, ready)
           if line:find(ready.line) then done(true) end
         end
       elseif port then
-        try_port(host, port, request, done)
+        try_port(socket, done, host, port, request)
       end
     end, "infinity")
+    if socket then socket:close() end
     is_ready = ok and found
     if not is_ready and port and not program.ended then dozor.sleep(RETRY_MS) end
   end
@@ -444,11 +503,137 @@ local function wait_until_ready(program, ready)
   if not is_ready then error("the program did not become ready: " .. describe_end(program), 0) end
 end
 
+-- ----------------------------------------------------------------------------------------------- watching --
+
+--- Sends one request, and returns what `try_port` reports. The timeout counts the ticks of a timer, and the
+--- socket is polled between any two of them. However long the worker is blocked, that costs only one tick.
+local function probe(socket, alive)
+  local timer, ticks, tick_ms = dozor.uv.new_timer(), 0, math.ceil(alive.timeout_ms / TIMEOUT_TICKS)
+  local is_alive, cause = dozor.await(function(done)
+    timer:start(tick_ms, tick_ms, function()
+      ticks = ticks + 1
+      if ticks > TIMEOUT_TICKS then done(false, ("no response within %d ms"):format(alive.timeout_ms)) end
+    end)
+    try_port(socket, done, address_of("alive", alive))
+  end)
+  timer:close()
+  return is_alive, cause
+end
+
+--- Probes the program until it has failed too often, and returns the exit reason.
+local function watch_liveness(program, options)
+  local alive, failures = setmetatable({}, { __index = ALIVE_DEFAULTS }), 0
+  for name, value in pairs(options) do
+    alive[name] = value
+  end
+  dozor.sleep(alive.interval_ms)
+  while true do
+    local socket = dozor.uv.new_tcp()
+    local is_alive, cause = probe(socket, alive)
+    if is_alive then
+      failures = 0
+    elseif is_alive == nil then
+      dozor.log.warn("cannot send a liveness probe", { program = program.name, cause = cause })
+    else
+      failures = failures + 1
+      if failures == alive.failures then
+        return {
+          code = "liveness_probe_failed",
+          message = program.name .. " failed its liveness probe: " .. cause,
+        }
+      end
+      dozor.log.warn("liveness probe failed", { program = program.name, cause = cause, failures = failures })
+    end
+    dozor.sleep(alive.interval_ms)
+    socket:close() -- only now, because many servers log an error if they cannot finish their response
+  end
+end
+
+--- Returns the set of the pids in the program's group, and of their descendants, which may have left it.
+local function family_of(program)
+  local family = {}
+  local function add(pid)
+    if family[pid] then return end
+    family[pid] = true
+    for thread in names_in(("/proc/%d/task"):format(pid)) do
+      for child in read_proc(pid, "task/" .. thread .. "/children"):gmatch "%d+" do
+        add(tonumber(child))
+      end
+    end
+  end
+  for name in names_in "/proc" do
+    local pid = tonumber(name)
+    if pid and parent_of(pid, program.pid) then add(pid) end
+  end
+  return family
+end
+
+--- Sums the resident memory of the program's processes, in bytes. With `is_exact`, a shared page is divided
+--- among its users. The kernel walks the page tables for that, so other processes run between the reads.
+local function memory_of(program, is_exact)
+  local kib = 0
+  for pid in pairs(family_of(program)) do
+    local share = is_exact and read_proc(pid, "smaps_rollup"):match "\nPss:%s*(%d+)"
+    kib = kib + tonumber(share or read_proc(pid, "status"):match "\nVmRSS:%s*(%d+)" or 0)
+    if is_exact then dozor.sleep(1) end
+  end
+  return kib * 1024
+end
+
+--- Measures the program until it exceeds the limit, and returns the exit reason.
+local function watch_memory(program, limit)
+  while true do
+    dozor.sleep(MEMORY_INTERVAL_MS)
+    -- A process that forks or exits during a measurement can be counted twice, so a second one must agree.
+    local is_suspect = memory_of(program, false) > limit and memory_of(program, true) > limit
+    local bytes = is_suspect and memory_of(program, true) or 0
+    if bytes > limit then
+      local text = "%s exceeded its memory limit: %.1f MiB of %.1f MiB"
+      return { code = "memory_limit_exceeded", message = text:format(program.name, bytes / MIB, limit / MIB) }
+    end
+  end
+end
+
+--- Returns the shutdown_timeout_ms of a process as a number, or "infinity".
+local function shutdown_timeout_of(pid)
+  local sup = (dozor.info(pid) or {}).supervisor
+  local ok, children = pcall(dozor.supervisor.children, sup) -- fails without a supervisor
+  for _, child in ipairs(ok and children or {}) do
+    local limit = child.pid == pid and child.spec and child.spec.shutdown_timeout_ms
+    if limit then return limit == "brutal_kill" and 0 or limit end
+  end
+  return DEFAULT_SHUTDOWN_MS
+end
+
+--- Runs each check in a process of its own, so that this one never waits for a check.
+local function start_watchers(program, o)
+  for name, watch in pairs { alive = watch_liveness, max_memory_bytes = watch_memory } do
+    local function run()
+      local reason = watch(program, o[name])
+      dozor.send(program.owner, { failed_check = reason, kill_after_ms = shutdown_timeout_of(program.owner) })
+    end
+    if o[name] then table.insert(program.watchers, (dozor.spawn(run, {}, { link = true }))) end
+  end
+end
+
+--- Ends this process, whose `terminate` stops the program. The time limit is enforced here, because a kill of
+--- this process would replace the exit reason.
+local function fail(program, reason, kill_after_ms)
+  dozor.log.error("program failed a check; stopping it", { program = program.name, cause = reason.message })
+  if kill_after_ms ~= "infinity" then
+    dozor.uv.new_timer():start(kill_after_ms, 0, function()
+      local fields = { program = program.name, shutdown_timeout_ms = kill_after_ms }
+      dozor.log.warn("program did not exit within its shutdown_timeout_ms and was killed", fields)
+      kill_group(program)
+    end)
+  end
+  dozor.exit(reason)
+end
+
 -- ---------------------------------------------------------------------------------------------- behaviour --
 
 --- Returns the state of a program that is not run. It has no pid.
 local function simulate(ready)
-  if ready and ready.http then address_of(ready) end -- raises for a malformed URL
   if ready and ready.exit then dozor.send(dozor.self(), "program_ended") end
   local ended = ready and ready.exit and { exit_code = ready.exit }
   return { started = dozor.now(), ended = ended, success_code = ended and ready.exit }
@@ -473,6 +658,7 @@ function M.init(options)
     end
   end
   dozor.trap_exit(true)
+  start_watchers(program, o)
   return program
 end
 
@@ -490,6 +676,7 @@ function M.handle_info(msg, program)
   if type(msg) == "table" and msg.type == "exit" and (msg.reason or "normal") ~= "normal" then
     dozor.spawn(dozor.stop, { dozor.self(), msg.reason })
   end
+  if type(msg) == "table" and msg.failed_check then fail(program, msg.failed_check, msg.kill_after_ms) end
   if msg ~= "program_ended" or not program.ended then return end
   kill_group(program)
   local reason = reason_of(program)
@@ -520,6 +707,9 @@ end
 
 --- Waits for the whole process group. Whoever stops this process enforces the time limit.
 function M.terminate(_, program)
+  for _, watcher in ipairs(program.watchers or {}) do
+    dozor.stop(watcher)
+  end
   if not program.ended and not IS_SIMULATED then
     dozor.await(function(done)
       program.on_end = done

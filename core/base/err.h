@@ -149,7 +149,11 @@
     /* The workflow's definition has `cancellable = false`. */                                               \
     X(ERR_NOTCANCELLABLE, -69, "not_cancellable", "the workflow cannot be cancelled")                        \
     /* An operator has ended the workflow with `dozor workflows abort`. */                                   \
-    X(ERR_ABORTED, -70, "aborted", "the workflow has been aborted")
+    X(ERR_ABORTED, -70, "aborted", "the workflow has been aborted")                                          \
+    /* The `program` behaviour has stopped its program, because the probe `alive` kept failing. */           \
+    X(ERR_LIVENESS, -71, "liveness_probe_failed", "the external program has failed its liveness probe")      \
+    /* The `program` behaviour has stopped its program, which used more than `max_memory_bytes`. */          \
+    X(ERR_MEMORYLIMIT, -72, "memory_limit_exceeded", "the external program has exceeded its memory limit")
 /* clang-format on */
 
 enum err {

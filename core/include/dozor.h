@@ -136,6 +136,8 @@ typedef enum dz_error {
     DZ_ERROR_CANCELLED = -68,                  /* the workflow has been cancelled */
     DZ_ERROR_NOT_CANCELLABLE = -69,            /* the workflow cannot be cancelled */
     DZ_ERROR_ABORTED = -70,                    /* the workflow has been aborted */
+    DZ_ERROR_LIVENESS_PROBE_FAILED = -71,      /* the external program has failed its liveness probe */
+    DZ_ERROR_MEMORY_LIMIT_EXCEEDED = -72,      /* the external program has exceeded its memory limit */
 } dz_error;
 
 /* dz_error_name returns the name of a result code, such as "noproc". The name is "ok" for 0, and "unknown"

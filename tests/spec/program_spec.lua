@@ -287,3 +287,174 @@ describe("program", function()
     equal(down(ref).exit_code, 5)
   end)
 end)
+
+describe("a watched program", function()
+  --- Serves the responses in turn, and repeats the last one. A number is a status, and false is silence.
+  local function serve(responses)
+    local server = { requests = 0 }
+    server.pid = dozor.spawn(function()
+      local listener = dozor.uv.new_tcp()
+      listener:bind("127.0.0.1", 0)
+      listener:listen(16, function()
+        local client = dozor.uv.new_tcp()
+        listener:accept(client)
+        client:read_start(function(_, data)
+          if not data then return client:close() end
+          server.requests = server.requests + 1
+          local response = responses[math.min(server.requests, #responses)]
+          if response then client:write(type(response) == "number" and ("HTTP/1.1 %d X\r\n\r\n"):format(response) or response) end
+        end)
+      end)
+      server.url = ("http://127.0.0.1:%d/healthz"):format(listener:getsockname().port)
+      dozor.receive()
+    end)
+    wait_until(function() return server.url end)
+    return server
+  end
+
+  local function probed(server, alive)
+    alive.http, alive.interval_ms = server.url, 1
+    return start { command = { "sleep", "1000" }, alive = alive }
+  end
+
+  --- Waits until the child has restarted, and returns its exit reason. Only the first run has the given command, so that
+  --- the supervisor stops at once.
+  local function restarted(child, options)
+    local path = os.tmpname()
+    options.command = ("rm %s || { echo ready; exec sleep 1000; }; %s"):format(path, options.command)
+    options.log_level = false
+    child.id, child.behavior, child.args = "p", "program", { options }
+    local sup = dozor.supervisor.start { restart_intensity = { max_restarts = "infinity" }, children = { child } }
+    local record
+    repeat
+      dozor.sleep(10)
+      record = dozor.supervisor.child(sup, "p")
+    until record.restart_count > 0 or record.status == "stopped"
+    dozor.supervisor.stop(sup)
+    truthy(record.restart_count > 0)
+    return record.last_exit
+  end
+
+  it("ends only after consecutive failures of its probe", function()
+    local server = serve { 500, 500, 200, 500, 404, 302, 500, 500, 503 }
+    local _, ref = probed(server, {})
+    local reason = down(ref)
+    equal({ reason.code, reason.message }, { "liveness_probe_failed", "sleep failed its liveness probe: status 503" })
+    equal(server.requests, 9)
+    dozor.stop(server.pid)
+  end)
+
+  it("fails its probe by silence, by another protocol and by a closed port", function()
+    local function cause(server, timeout_ms)
+      local _, ref = probed(server, { failures = 1, timeout_ms = timeout_ms })
+      return down(ref).message:match "probe: (.*)"
+    end
+    local silent, other = serve { false }, serve { "SSH-2.0-OpenSSH\r\n" }
+    equal(cause(silent, 20), "no response within 20 ms")
+    equal(cause(other), "no HTTP response")
+    dozor.stop(silent.pid)
+    dozor.stop(other.pid)
+    equal(cause { url = "http://127.0.0.1:1/" }, "ECONNREFUSED")
+  end)
+
+  it("is not probed before it is ready", function()
+    local server = serve { 500 }
+    local child = { id = "p", behavior = "program", start_timeout_ms = 200,
+      args = { { command = "sleep 1000", ready = { line = "never" }, alive = { http = server.url, interval_ms = 1 } } } }
+    raises("timeout", dozor.supervisor.start, { children = { child } })
+    equal(server.requests, 0)
+    dozor.stop(server.pid)
+  end)
+
+  it("stops during a probe, and leaves no process behind", function()
+    local server = serve { false }
+    for _, stop in ipairs { dozor.stop, dozor.kill } do
+      local before = server.requests
+      local pid, ref = probed(server, { timeout_ms = 3600000 })
+      wait_until(function() return server.requests > before end)
+      local watcher = truthy(dozor.info(pid).links[1])
+      stop(pid)
+      equal(down(ref), stop == dozor.stop and "normal" or "killed")
+      wait_until(function() return not dozor.alive(watcher) end)
+    end
+    dozor.stop(server.pid)
+  end)
+
+  it("survives a worker that is blocked for longer than the probe's timeout", function()
+    -- The server shares the program's worker, so each step of a request comes after a block.
+    local server = serve { 200 }
+    local here = { init = program.init, handle_info = program.handle_info, terminate = program.terminate }
+    local alive = { http = server.url, interval_ms = 1, timeout_ms = 20, failures = 1 }
+    local pid = dozor.spawn(here, { { command = { "sleep", "1000" }, alive = alive } })
+    local blocker = dozor.uv.new_prepare()
+    blocker:start(function() dozor.uv.sleep(30) end)
+    wait_until(function() return server.requests >= 3 or not dozor.alive(pid) end)
+    blocker:close()
+    truthy(dozor.alive(pid))
+    dozor.stop(pid)
+    dozor.stop(server.pid)
+  end)
+
+  local DEAD = { http = "http://127.0.0.1:1/", interval_ms = 1 }
+
+  for _, restart in ipairs { "permanent", "transient" } do
+    it(("gets its stop signal, and restarts as a %s child although it exits with 0"):format(restart), function()
+      local path = os.tmpname()
+      local command = ("trap 'sleep 0.1; echo saved >> %s; exit 0' USR1; echo ready; while :; do sleep 0.01; done"):format(path)
+      local options = { command = command, ready = { line = "ready" }, stop_signal = "sigusr1", alive = DEAD }
+      equal(restarted({ restart = restart, shutdown_timeout_ms = "infinity" }, options).code, "liveness_probe_failed")
+      equal(io.open(path):read "*l", "saved")
+      os.remove(path)
+    end)
+  end
+
+  for limit, least_ms in pairs { [5200] = 5200, brutal_kill = 0 } do -- 5200 is longer than the default
+    it(("is killed after shutdown_timeout_ms = %s, and keeps its exit reason"):format(limit), function()
+      local options = { command = "trap '' TERM; echo ready; exec sleep 1000", ready = { line = "ready" }, alive = DEAD }
+      local began = dozor.now()
+      equal(restarted({ shutdown_timeout_ms = limit }, options).code, "liveness_probe_failed")
+      truthy(dozor.now() - began >= least_ms - 100)
+    end)
+  end
+
+  it("is limited in the memory of all its processes, with shared pages counted once", function()
+    local function forking(before, after)
+      local script = ("%s; for (1..3) { last if !fork } %s; syswrite STDOUT, qq(ready\\n); sleep 1 while getppid == $parent or $$ == $parent")
+        :format("$parent = $$; " .. before, after)
+      return start { command = "perl -e '" .. script .. "'; true", ready = { line = "ready" }, max_memory_bytes = 50 * 2 ^ 20 }
+    end
+    local allocate = "vec($x, 20 * 2**20, 8) = 1"
+    local sharing = forking(allocate, "1")
+    local _, in_group = forking("1", allocate)
+    local _, outside = forking("1", "setpgrp if $$ != $parent; " .. allocate)
+    for _, ref in ipairs { in_group, outside } do
+      local reason = down(ref)
+      equal(reason.code, "memory_limit_exceeded")
+      truthy(reason.message:find "^sh exceeded its memory limit: [%d.]+ MiB of 50.0 MiB$", reason.message)
+    end
+    equal(dozor.receive(200, function(msg) return type(msg) == "table" and msg.pid == sharing end), nil)
+    truthy(dozor.alive(sharing))
+    dozor.stop(sharing)
+  end)
+
+  it("names the option that is wrong", function()
+    local function wrong(options)
+      options.command = "sleep 1000"
+      return raises("init_failed", start, options).reason.argument
+    end
+    for _, value in ipairs { "512M", 0, -1, 0.5, math.huge, false } do
+      equal(wrong { max_memory_bytes = value }, "max_memory_bytes")
+      for _, name in ipairs { "interval_ms", "timeout_ms", "failures" } do
+        equal(wrong { alive = { http = DEAD.http, [name] = value } }, "alive." .. name)
+      end
+    end
+    for _, url in ipairs { "https://127.0.0.1/", "http://localhost/", "http://127.0.0.1:65536/", "http://127.0.0.1/a b", "http://300.0.0.1/" } do
+      equal(wrong { alive = { http = url } }, "alive.http")
+    end
+    equal(wrong { alive = {} }, "alive.http")
+    equal(wrong { alive = DEAD.http }, "alive")
+    equal(wrong { alive = { port = 80 } }, "alive")
+    equal(wrong { alive = DEAD, ready = { exit = 0 } }, "alive")
+    equal(wrong { max_memory_bytes = 1, ready = { exit = 0 } }, "max_memory_bytes")
+  end)
+end)

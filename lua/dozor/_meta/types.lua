@@ -861,11 +861,25 @@ function Flow.queue(supervisor, id) end
 ---that responds, or the program's exit with a given code. By default, `init` does not wait. The child's
 ---`start_timeout_ms` limits the wait.
 ---@field ready? { line?: string, port?: integer, host?: string, http?: string, exit?: integer }
+---A liveness probe, which begins once the program is ready. If it fails, the program is stopped, and the
+---process exits with `liveness_probe_failed`.
+---@field alive? dozor.LivenessProbe
+---The limit on the resident memory of the program and its subprocesses, with shared pages counted once. It is
+---checked every 2 s once the program is ready. Above it, the program is stopped, and the process exits with
+---`memory_limit_exceeded`.
+---@field max_memory_bytes? integer
 ---Sent to the main process; default "sigterm". After the child's `shutdown_timeout_ms`, the whole process
 ---group is killed.
 ---@field stop_signal? string
 ---The level at which the program's output is logged; default "info". Use false to discard the output.
 ---@field log_level? "debug"|"info"|"warn"|"error"|false
+
+---The option `alive` of the behaviour `program`.
+---@class dozor.LivenessProbe
+---@field http string a URL with an IPv4 address; a GET must return a status below 400
+---@field interval_ms? integer the pause before each request; default 10000
+---@field timeout_ms? integer how long a request may take; default 5000
+---@field failures? integer how many consecutive requests must fail; default 3
 
 ---A *cluster config*: the table that a file for `dozor up` or `dozor sim` returns. The paths of its
 ---scripts, behaviours, plug-ins, store, secret and TLS files are relative to that file.
@@ -977,7 +991,11 @@ function Flow.queue(supervisor, id) end
 ---| "invalid_simple_one_for_one" The spec or the operation is not allowed with `simple_one_for_one`.
 ---| "invalid_spec" A supervisor spec or a child spec is not valid. Field: `field`.
 ---| "io" An operation on a file, a socket or a system library failed.
+---The `program` behaviour has stopped its program, because the probe `alive` kept failing.
+---| "liveness_probe_failed"
 ---| "max_restarts_exceeded" A supervisor has exceeded its restart intensity, and has given up.
+---The `program` behaviour has stopped its program, which used more than `max_memory_bytes`.
+---| "memory_limit_exceeded"
 ---| "missing_child_template" A `simple_one_for_one` supervisor has no `child_template`.
 ---| "name_taken" Another process has this name. Fields: `name`, `owner`.
 ---| "no_available_node" The child's selector found no node that can run the child.

@@ -30,6 +30,13 @@ test("a program with ready.exit finishes successfully", function()
   test.equal(dozor.supervisor.stats(sup).total_restarts, 0)
 end)
 
+test("a program is neither probed nor measured", function()
+  local options = { command = "x", alive = { http = "http://127.0.0.1:1/" }, max_memory_bytes = 1 }
+  local pid = dozor.spawn("program", { options })
+  dozor.sleep(600000)
+  assert(dozor.alive(pid))
+end)
+
 test("a program's options are still validated", function()
   for field, options in pairs { command = {}, ["ready.http"] = { command = "x", ready = { http = "x" } } } do
     test.expect_crash(field)

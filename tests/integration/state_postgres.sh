@@ -10,6 +10,7 @@ ask() { psql -qAt -v ON_ERROR_STOP=1 "$POSTGRES" -c "$1"; }
 returns() { [ "$(ask "$2")" = "$1" ]; }
 sessions() { ask "SELECT pid FROM pg_stat_activity WHERE application_name = 'dozor'"; }
 end_sessions() { for pid in $(sessions); do ask "SELECT pg_terminate_backend($pid)" >/dev/null; done; }
+standbys() { ask "ALTER SYSTEM SET synchronous_standby_names = '$1'" && ask "SELECT pg_reload_conf()" >/dev/null; }
 
 ask "ALTER SYSTEM SET fsync = off" && ask "SELECT pg_reload_conf()" >/dev/null # no test crashes the server
 
@@ -878,7 +879,6 @@ nothing_is_acknowledged_before_the_standby_has_it() {
     [enqueue]='{ "enqueue", "saved", "message", "body", "id", 0 }'
     [erase]='{ "erase", "erased", 1, 1 }'
   )
-  standbys() { ask "ALTER SYSTEM SET synchronous_standby_names = '$1'" && ask "SELECT pg_reload_conf()" >/dev/null; }
   waiters() { ask "SELECT $1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"; }
   has_waiters() { [ "$(waiters "count(*)")" = "$1" ]; }
   ask "$("$dozor" state schema --store-prefix waits)
@@ -903,6 +903,17 @@ nothing_is_acknowledged_before_the_standby_has_it() {
     wait_until 20 says "$name" "result: true" || fail "$name is not acknowledged"
   done
   wait_until 20 says reply "result: reply" || fail "the reply is not found"
+}
+
+a_lost_standby_is_reported_as_the_cause_of_an_outage() {
+  local cause="waiting for a synchronous standby (SyncRep)"
+  counting unconfirmed
+  standbys absent
+  wait_until 30 prints "$cause" status || fail "status does not name the standby"
+  wait_until 30 prints "$cause" logs store || fail "the log does not name the standby"
+  says counting "has locked the store" && fail "a session is blamed"
+  standbys ""
+  goes_on counting || fail "it does not go on"
 }
 
 a_server_that_hides_its_timeline_is_used_with_one_warning() {
@@ -940,6 +951,7 @@ run_tests \
   sequences_that_a_copy_has_left_behind_are_raised \
   a_server_that_hides_its_timeline_is_used_with_one_warning \
   nothing_is_acknowledged_before_the_standby_has_it \
+  a_lost_standby_is_reported_as_the_cause_of_an_outage \
   database_leases_end_with_their_hosts \
   a_lease_is_not_renewed_on_another_timeline \
   wall_ms_follows_the_database_from_the_start_and_through_a_step_of_the_clock \

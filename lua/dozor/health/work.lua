@@ -24,6 +24,7 @@ local function check_store_lock(add, replies)
     local blocker = reply.value.store_blocker
     if blocker then
       local what = ("%s by %s"):format(blocker.lock, text.line(locks.describe(blocker), 160))
+      if blocker.awaits_standby then what = locks.STANDBY_WAIT end
       local since = blocker.age_ms and core.wall_ms() - blocker.age_ms
       return add("store_locked", "store", what, "dozor logs store", since)
     end

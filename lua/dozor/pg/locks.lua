@@ -14,10 +14,13 @@ local M = {}
 local TIMEOUT_MS = 700
 local STORE_PERIOD_MS = 10000
 
----@class dozor.pg.Blocker Only a privileged role sees the last three fields for another role's session.
+M.STANDBY_WAIT = "the store's commits are waiting for a synchronous standby (SyncRep)"
+
+---@class dozor.pg.Blocker Only a privileged role sees the last four fields for another role's session.
 ---@field session integer the server's pid; 0 for a prepared transaction
 ---@field client? string the application's name, or else the role
 ---@field lock? string for the store, the lock's mode and table
+---@field awaits_standby? boolean for the store, whether the session's commit waits for a synchronous standby
 ---@field state? string such as "idle in transaction"
 ---@field age_ms? integer of the transaction
 ---@field statement? string the session's last statement, from excerpt.lua
@@ -38,15 +41,19 @@ local BLOCKERS = ([[WITH RECURSIVE chain (waiter, pid) AS (
 --- The store's writes give up after a brief wait, so there may be no waiter to follow. A lock on a whole
 --- table blocks them, even while it is only requested. A session that has locked rows has a weak lock on
 --- their table, like every writer, so it counts only if its transaction is a second old and is not waiting.
-local STORE_BLOCKER = ([[SELECT %s, mode || ' on ' || relname AS lock
+--- A commit that waits for a synchronous standby keeps its locks. It comes first, because no other commit
+--- could finish either.
+local STORE_BLOCKER = ([[SELECT %s, mode || ' on ' || relname AS lock, awaits_standby
   FROM pg_locks l JOIN pg_class c ON c.oid = l.relation LEFT JOIN pg_stat_activity a USING (pid),
-    LATERAL (SELECT mode ~ '^(Share|ShareRowExclusive|Exclusive|AccessExclusive)Lock$' AS is_strong) kind
-  WHERE l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+    LATERAL (SELECT mode ~ '^(Share|ShareRowExclusive|Exclusive|AccessExclusive)Lock$' AS is_strong,
+      (wait_event = 'SyncRep' AND query_start < now() - interval '1 s') IS TRUE AS awaits_standby) kind
+  WHERE locktype = 'relation'
+    AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
     AND relkind = 'r' AND relname::text ~ $1 AND pg_table_is_visible(c.oid)
-    AND (is_strong OR mode IN ('RowShareLock', 'RowExclusiveLock') AND granted
+    AND (awaits_standby OR is_strong OR mode IN ('RowShareLock', 'RowExclusiveLock') AND granted
       AND coalesce(xact_start < now() - interval '1 s', state IS NULL)
       AND wait_event_type IS DISTINCT FROM 'Lock' AND wait_event IS DISTINCT FROM 'SyncRep')
-  ORDER BY is_strong DESC, granted DESC, xact_start LIMIT 1]]):format(COLUMNS)
+  ORDER BY awaits_standby DESC, is_strong DESC, granted DESC, xact_start LIMIT 1]]):format(COLUMNS)
 
 local function open_and_ask(url, sql, parameter, must_be_primary)
   local connection = pg.new(url) ---@cast connection dozor.pg.ConnectionImpl
@@ -111,7 +118,9 @@ function M.log_store_blocker(name)
     process.sleep(1000)
     blocker = M.store_blocker()
   end
-  if blocker then
+  if blocker and blocker.awaits_standby then
+    log.warn(M.STANDBY_WAIT)
+  elseif blocker then
     log.warn(
       "another database session has locked the store",
       { lock = blocker.lock, cause = M.describe(blocker) }

@@ -779,6 +779,7 @@ row "lease_invalid" {
   end,
   cure = function(w)
     w.await(w.check_promptness)
+    w.await(function() assert(select(2, w.command("logs", "lease")):find "cannot renew its lease") end)
     w.freeze(false)
   end,
 }

@@ -59,6 +59,8 @@ local foreign_node -- a node that has used the cluster's store, if this node use
 local obstacle -- { text, since, is_logged }: why this node has no lease
 local outage -- { since, has_cost_the_lease }, while some connection for records does not work
 local login_failure -- { cause, since }, while the store refuses new connections
+local renewal_failure -- why the last renewal has failed, if it has
+local is_lapse_logged = false
 local last_valid_at -- when this node last saw its lease valid, in Unix ms
 local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
@@ -303,6 +305,18 @@ local function is_isolated()
   return has_lapsed() and (next(missing) ~= nil or not sees_all_holders())
 end
 
+--- Logs that the lease has lapsed, or that it has been renewed since. `give_up` logs the loss of a lease.
+local function log_lapse()
+  if has_lapsed() == is_lapse_logged then return end
+  is_lapse_logged = not is_lapse_logged
+  if is_lapse_logged then
+    local message = "this node cannot renew its lease; pausing its durable processes and shared children"
+    log.warn(message, { cause = renewal_failure or "no renewal has completed in time" })
+  elseif state.valid_until > 0 then
+    log.info "this node has renewed its lease"
+  end
+end
+
 --- A lapsed lease only pauses the activations, while their helper processes keep running. A node that can
 --- reach neither the store nor some peer would never learn that the peer has taken over its children, so it
 --- gives up its lease. The function counts checks instead of measuring time, because this node may have been
@@ -310,6 +324,7 @@ end
 local function watch_for_isolation()
   local checks = 0
   while phase == "renewing" or phase == "exclusive" do
+    log_lapse()
     checks = is_isolated() and checks + 1 or 0
     if not state.id or M.is_exclusive() then
       tasks.wait(peers.changed)
@@ -485,6 +500,7 @@ local function renew()
   local unreachable = lease.unreachable(state, is_connected)
   local sent = { id = state.id or false, holder = me.holder, unreachable = unreachable, at = core.boot_ms() }
   local reply, cause = send_renewal(sent)
+  renewal_failure = cause
   if not reply then
     lease.failed(state)
     if outage then outage.since = core.now() end -- the whole database is down

@@ -179,6 +179,16 @@ row "start_failing" {
   end,
 }
 
+row "start_failing: a refusal for max_children clears by itself" {
+  shows = { "^devices/d$", "^its start has failed .*already running", "^dozor why devices/d$" },
+  cause = function()
+    S.start_shared { name = "devices", max_children = 1, child_template = { behavior = "pump" } }
+    S.ensure_child("devices", "other")
+    test.raises("max_children", dozor.call, DEVICE, {})
+  end,
+  cure = leave_alone,
+}
+
 row "calls_crashing" {
   severity = "degraded", ready = true,
   shows = { "^device$", "^has crashed in a call 5 times .*out of order", "^dozor logs crashed$" },

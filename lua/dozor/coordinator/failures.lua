@@ -15,6 +15,7 @@ local M = {}
 
 local MAX_ENTRIES = 1000
 local START_KEPT_MS = 300000 -- indirect evidence of a recovery counts only this long after the last attempt
+local REFUSAL_KEPT_MS = 10000 -- an overload is over when nothing has been refused for this long
 local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 
 ---@class dozor.coordinator.Failure
@@ -129,15 +130,24 @@ local function is_over(entry, is_running)
   return was_claimed_again or (not has_record and has_sibling_started)
 end
 
+--- Whether the start was refused for lack of room, and not recently. That is no fault of the child, so it
+--- need not start before the entry is removed.
+local function is_past_overload(entry)
+  local is_refusal = type(entry.cause) == "table" and entry.cause.code == "overloaded"
+  return is_refusal and core.now() - entry.last_at > REFUSAL_KEPT_MS
+end
+
 --- Returns the starts that keep failing, sorted by path, and removes the entries that are resolved.
 --- Waits for the store.
 ---@param is_running fun(path: string): boolean
+---@param retries table<string, any> has the paths of the children whose start will be tried again
 ---@return dozor.coordinator.Failure[]
-function M.report(is_running)
+function M.report(is_running, retries)
   local keys, failing = util.sorted_keys(entries), {}
   tasks.each(keys, function(key)
     local entry = entries[key]
-    if entry and is_over(entry, is_running) then remove(key) end
+    if not entry then return end
+    if is_past_overload(entry) and not retries[key] or is_over(entry, is_running) then remove(key) end
   end)
   for _, key in ipairs(keys) do
     failing[#failing + 1] = entries[key]

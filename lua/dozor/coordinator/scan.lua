@@ -390,7 +390,7 @@ end
 
 --- Returns the starts that keep failing on this node. Waits for the store.
 ---@return dozor.coordinator.Failure[]
-function M.failing() return failures.report(is_running) end
+function M.failing() return failures.report(is_running, backoffs) end
 
 local function purge_all(operation)
   local from = 0

@@ -82,8 +82,9 @@ local IS_SIMULATED = dozor.sim.seed() ~= nil
 --- guard's descriptor 3, and the guard kills the process group when that end closes. The program does not
 --- inherit the descriptor. The outer parentheses keep the guard from being a child of the program, which
 --- might wait for all of its children. The group gets time to stop only if the program is still running.
+--- The signals are ignored before the guard is forked, because a stop may come before the guard has run.
 local GUARD = [[
-( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3
+(trap '' TERM INT HUP QUIT USR1 USR2; (read -r _ <&3
    kill -0 $$ && kill -TERM 0 && command -p sleep 4; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
 exec "$@"]]

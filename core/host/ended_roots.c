@@ -57,7 +57,9 @@ static bool is_missed(const struct ended_root *e)
 
 static unsigned rank_of(const struct ended_root *e)
 {
-    return 2u * is_missed(e) + read_field_is_true(e->bytes, e->record_len, "named");
+    if (read_find(e->bytes, e->record_len, "parent", &(struct read){0}))
+        return 2;
+    return 3u * is_missed(e) + read_field_is_true(e->bytes, e->record_len, "named");
 }
 
 /* Returns NULL if out of memory, if the value is not [record, spec], or if the record has no path. */
@@ -87,7 +89,8 @@ void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len)
     if (!e)
         return;
     drop(t, smap_get(&t->ends, e->path, e->path_len));
-    if (smap_put(&t->ends, e->path, e->path_len, e)) {
+    if (read_field_is_true(e->bytes, e->record_len, "is_running") ||
+        smap_put(&t->ends, e->path, e->path_len, e)) {
         mem_free(e);
         return;
     }

@@ -4,7 +4,8 @@
  * Threads: one at a time.
  * Fails:   a record is dropped if memory runs out.
  * When a limit is exceeded the oldest records are dropped. Those of normal exits go first, and within each
- * kind those of unnamed supervisors. */
+ * kind those of unnamed supervisors. The temporary child supervisors that have given up are remembered too, and
+ * go between the two kinds, so that thousands of them cannot evict a root that is missed. */
 #ifndef HOST_ENDED_ROOTS_H
 #define HOST_ENDED_ROOTS_H
 
@@ -14,7 +15,7 @@
 
 #define ENDED_ROOTS_MAX   1000u
 #define ENDED_ROOTS_BYTES (8u << 20)
-#define ENDED_ROOTS_RANKS 4u
+#define ENDED_ROOTS_RANKS 5u
 
 struct ended_roots {
     struct smap ends;                       /* by path */
@@ -24,7 +25,7 @@ struct ended_roots {
 
 void ended_roots_init(struct ended_roots *t);
 void ended_roots_fini(struct ended_roots *t);
-/* Records the value of a REQ_ROOT_ENDED notice. */
+/* Records the value of a REQ_ROOT_ENDED notice. One with `is_running` only removes the record of its path. */
 void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len);
 /* Removes the record for `path`. Called when a supervisor with that path has started. */
 void ended_roots_remove(struct ended_roots *t, const char *path, size_t len);

@@ -24,6 +24,10 @@ enum request {
     REQ_PIN_OF = 14,        /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
     REQ_UPDATE = 15,        /* { spec=, ... } -> nil or a list of changes: see sup_update_request */
 
+    /* A request to a supervisor: id -> the child's entry in the current spec; true if it has functions; nil if the
+     * spec does not list the child. */
+    REQ_LISTED_SPEC = 30,
+
     /* A request to a Lua or C process: { mode =, root = } -> bool; see handover.h. */
     REQ_HAND_OVER = 31,
 
@@ -67,6 +71,8 @@ enum request {
     REQ_HISTORY = 67,     /* { types = list or nil, since = ms since 1970 } -> the stored events;
                       * { counts = true, since } -> restarts and moves per quarter of an hour */
     REQ_ROOT_ENDED = 68,  /* NOTICE: [{ path, named, at, reason, gave_up, again, is_dynamic }, spec or nil];
+                      * a nested supervisor's record also has `parent` and `is_listed`: see info_report_nested;
+                      * [{ path, named, at, is_running = true }, nil] removes the path's record;
                       * from another node's hub: that record alone -> nil */
     /* nil -> list of the records of ended root supervisors (host/ended_roots.h); path -> that root's spec, or
      * nil */

@@ -9,6 +9,7 @@
 #include "proc/request.h"
 #include "proc/send.h"
 #include "supervisor/machine/place.h"
+#include "supervisor/machine/plan.h"
 #include "supervisor/starts.h"
 
 #define TEXT_MAX 1024
@@ -17,6 +18,13 @@
 #define EVENT_BYTES 256u
 /* A root supervisor's spec is retained after its exit only up to this size. */
 #define ENDED_SPEC_BYTES (1u << 20)
+
+/* `c` is NULL if the child has been removed since its event. */
+static void put_down_since(struct build *b, const struct sup *sup, const struct sup_child *c)
+{
+    build_kint(b, "down_since",
+               (int64_t)(sup->born_wall_ms + ((c ? c->down_ms : sup->now_ms) - sup->born_ms)));
+}
 
 static const char *node_text(const struct supervisor *s, uint32_t node)
 {
@@ -73,7 +81,7 @@ static void put_history(struct build *b, const struct supervisor *s, const struc
     if (c->failure.data)
         build_kraw(b, "last_failure", c->failure.data, c->failure.len);
     if (!child_has_process(c))
-        build_kint(b, "down_since", (int64_t)(s->sup->born_wall_ms + (c->down_ms - s->sup->born_ms)));
+        put_down_since(b, s->sup, c);
     if (retry_ms)
         build_kint(b, "retry_in_ms", retry_ms > now ? (int64_t)(retry_ms - now) : 0);
 }
@@ -278,6 +286,21 @@ static void put_stats(struct build *b, const struct supervisor *s)
     build_kint(b, "uptime_ms", wall > sup->born_wall_ms ? (int64_t)(wall - sup->born_wall_ms) : 0);
 }
 
+static void put_listed_spec(struct build *b, const struct sup_spec *spec, const struct msg *m)
+{
+    struct read r;
+    const char *id;
+    size_t len;
+    read_init(&r, m->data, m->len);
+    const struct child_spec *listed = read_string(&r, &id, &len) ? NULL : smap_get(&spec->by_id, id, len);
+    if (listed == NULL)
+        build_nil(b);
+    else if (listed->function_at)
+        build_bool(b, true);
+    else
+        build_raw(b, listed->source, listed->source_len);
+}
+
 static bool put_reply(struct build *b, const struct supervisor *s, const struct msg *m)
 {
     switch (m->code) {
@@ -298,6 +321,9 @@ static bool put_reply(struct build *b, const struct supervisor *s, const struct 
         return true;
     case REQ_PIN_OF:
         build_cstring(b, pin_name(s->sup, requested_child(s->sup, m)));
+        return true;
+    case REQ_LISTED_SPEC:
+        put_listed_spec(b, s->sup->spec, m);
         return true;
     case REQ_IS_SUPERVISOR:
         build_bool(b, (s->sup->phase == PHASE_READY));
@@ -336,19 +362,20 @@ enum shown {
     SHOW_CAUSE,
     SHOW_NODES,
     SHOW_AFFECTED,
+    SHOW_DOWN_SINCE,
 };
 
 static const struct {
     const char *name;
-    uint8_t shown[7];
+    uint8_t shown[8];
 } events[] = {
     [EVENT_SUPERVISOR_STARTED] = {"supervisor_started", {SHOW_REF, SHOW_OWN_PID}},
     [EVENT_SUPERVISOR_STOPPED] = {"supervisor_stopped", {SHOW_REF, SHOW_REASON}},
     [EVENT_CHILD_STARTED] = {"child_started", {SHOW_SUPERVISOR, SHOW_CHILD, SHOW_NODE, SHOW_PID, SHOW_EPOCH}},
     [EVENT_CHILD_STOPPED] = {"child_stopped", {SHOW_SUPERVISOR, SHOW_CHILD, SHOW_REASON, SHOW_ENDED}},
     [EVENT_CHILD_RESTARTED] = {"child_restarted",
-                               {SHOW_SUPERVISOR, SHOW_CHILD, SHOW_NODE, SHOW_ATTEMPT, SHOW_REASON,
-                                SHOW_ENDED}},
+                               {SHOW_SUPERVISOR, SHOW_CHILD, SHOW_NODE, SHOW_ATTEMPT, SHOW_REASON, SHOW_ENDED,
+                                SHOW_DOWN_SINCE}},
     [EVENT_CHILD_MIGRATED] = {"child_migrated", {SHOW_SUPERVISOR, SHOW_CHILD, SHOW_FROM_NODE, SHOW_TO_NODE}},
     [EVENT_CHILD_PENDING] = {"child_pending", {SHOW_SUPERVISOR, SHOW_CHILD, SHOW_CAUSE, SHOW_NODES}},
     [EVENT_NODE_FAILURE_DETECTED] = {"node_failure_detected", {SHOW_SUPERVISOR, SHOW_NODE, SHOW_AFFECTED}},
@@ -420,6 +447,9 @@ static void put_shown(struct build *b, const struct supervisor *s, const struct 
         return;
     case SHOW_AFFECTED:
         put_affected(b, e);
+        return;
+    case SHOW_DOWN_SINCE:
+        put_down_since(b, s->sup, children_find(s->sup, e->child_id, strlen(e->child_id)));
         return;
     }
 }
@@ -532,6 +562,74 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     else
         build_nil(&b);
     notify_hub(t, s, REQ_ROOT_ENDED, &b, EVENT_KEEP);
+}
+
+/* Returns the child of an event, if it has just been removed. Its record lasts until all actions are taken. */
+static const struct sup_child *removed_child(const struct sup *sup, const struct sup_event *e)
+{
+    for (struct list *it = sup->removed.prev; it != &sup->removed; it = it->prev) {
+        const struct sup_child *c = list_entry(it, struct sup_child, order);
+        if (c->id == e->child_id)
+            return c;
+    }
+    return NULL;
+}
+
+static void report_given_up(struct thread *t, struct supervisor *s, const struct sup_child *c)
+{
+    const struct child_spec *spec = c->spec;
+    bool again =
+        !spec->function_at && !c->functions.data && spec->source_len + c->args.len <= ENDED_SPEC_BYTES;
+    bool has_args = spec == s->sup->spec->child_template && c->args.data;
+    struct build b = BUILD_EMPTY;
+    build_array(&b, 2);
+    build_map(&b, 8);
+    build_kint(&b, "at", (int64_t)rt_wall_ms(t->rt));
+    build_kbool(&b, "is_dynamic", true);
+    build_kpid(&b, "parent", &t->rt->nodes, supervisor_pid(s));
+    build_kbool(&b, "is_listed", plan_listed(s->sup->spec, c->id) != NULL);
+    build_kbool(&b, "again", again);
+    put_path(&b, &s->path, c->id);
+    build_kbool(&b, "gave_up", true);
+    build_kraw(&b, "reason", c->end.data, c->end.len);
+
+    build_map(&b, again ? 1u + has_args : 0);
+    if (again)
+        build_kraw(&b, "child", spec->source, spec->source_len);
+    if (again && has_args)
+        build_kraw(&b, "args", c->args.data, c->args.len);
+    notify_hub(t, s, REQ_ROOT_ENDED, &b, EVENT_KEEP);
+}
+
+/* A unit may have given up on another node. `named` makes the hub tell the other nodes. */
+static void report_running(struct thread *t, struct supervisor *s, const struct sup_child *c)
+{
+    struct build b = BUILD_EMPTY;
+    build_array(&b, 2);
+    build_map(&b, 4);
+    build_kint(&b, "at", INT64_MAX); /* later than any exit, whatever the clock of that node */
+    build_kbool(&b, "is_running", true);
+    build_kbool(&b, "named", c->unit != NULL && c->spec->restart == TEMPORARY);
+    put_path(&b, &s->path, c->id);
+    build_nil(&b);
+    notify_hub(t, s, REQ_ROOT_ENDED, &b, EVENT_KEEP);
+}
+
+void info_report_nested(struct thread *t, struct supervisor *s, const struct sup_event *e)
+{
+    const struct sup_child *c;
+    if (pid_is_none(t->rt->events) || !e->child_id || s->sup->spec->role == ROLE_TREE_UNIT)
+        return;
+
+    if (e->type == EVENT_CHILD_STOPPED) {
+        c = strcmp(e->reason, err_name(ERR_MAXRESTARTS)) == 0 ? removed_child(s->sup, e) : NULL;
+        if (c && c->is_supervisor && c->spec->restart == TEMPORARY && c->end.data)
+            report_given_up(t, s, c);
+    } else if (s->sup->supervisors > 0) {
+        c = children_find(s->sup, e->child_id, strlen(e->child_id));
+        if (c && c->is_supervisor && c->restart_count == 0)
+            report_running(t, s, c);
+    }
 }
 
 /* --- metrics --- */

@@ -12,6 +12,9 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
 /* Reports a root supervisor's exit to the event hub. The report includes the spec, so that an operator can
  * restart the supervisor. */
 void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);
+/* Tells the event hub if the event shows that a temporary child supervisor has given up, or runs again. The hub
+ * remembers it like an ended root, with { child = its spec, args = its args under a template } as the spec. */
+void info_report_nested(struct thread *t, struct supervisor *s, const struct sup_event *event);
 
 void info_log_event(struct supervisor *s, const struct sup_event *event);
 void info_log_error(struct supervisor *s, const struct sup_logged_error *logged_error);

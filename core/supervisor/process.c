@@ -383,6 +383,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
             break;
         info_log_event(s, &a->as.event);
         info_emit(t, s, &a->as.event);
+        info_report_nested(t, s, &a->as.event);
         break;
     case SUP_RELEASE:
         release(t, s, &a->as.release);

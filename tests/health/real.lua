@@ -10,14 +10,14 @@ local uv = dozor.uv
 local M = {}
 
 local HERE = uv.fs_realpath(arg[0]):match "^(.*)/"
-local NUMBERS = { a = 1, b = 2 }
+local NUMBERS = { a = 1, b = 2, c = 3 } -- a row with "c" cannot use PORT
 local PROMPT_MS = 450 -- below every timeout of a request to the store or to a peer
 
 -- The long timeouts keep a slow or frozen node in the cluster.
 local PRELUDE = [[dozor = require "dozor"
-function join(seed, tls)
+function join(seed, tls, secret, accepted_secret)
   dozor.cluster.start { node_name = %q, port = %d, seeds = { seed }, tls = tls, suspect_after_ms = 200000, down_after_ms = 300000,
-    reconnect_max_delay_ms = 1000 }
+    reconnect_max_delay_ms = 1000, secret = secret, accepted_secret = accepted_secret }
 end
 function share() dozor.supervisor.start_shared { name = "devices", child_template = { behavior = "device" } } end
 A, B, URL, PORT = %q, %q, %q, %d
@@ -71,7 +71,7 @@ end
 local function add_nodes(w)
   local function id(name) return ("%s@127.0.0.1:%d"):format(name, w.port + NUMBERS[name]) end
 
-  --- Starts the node "a" or "b", after killing its predecessor. The script can use the globals of PRELUDE.
+  --- Starts the node "a", "b" or "c", after killing its predecessor. The script can use the globals of PRELUDE.
   function w.start(name, script, ...)
     if w[name] then w[name].kill() end
     uv.fs_mkdir(w.directory .. "/" .. name, tonumber("700", 8))
@@ -79,7 +79,7 @@ local function add_nodes(w)
     w.write(name .. ".lua", prelude .. script .. '\nio.stderr:write "the script has run\\n" dozor.set_ready(true) dozor.sleep "infinity"')
     local words = { "DOZOR_WORKERS=1", "DOZOR_SPIN_US=0", "DOZOR_STORE=" .. (w.url or "memory"), uv.exepath(), "run", ... }
     if name == "a" then util.append(words, { "--dashboard", "127.0.0.1:" .. w.port }) end
-    if name == "b" then table.insert(words, 1, "XDG_RUNTIME_DIR=" .. w.directory .. "/b") end -- as on another machine
+    if name ~= "a" then table.insert(words, 1, "XDG_RUNTIME_DIR=" .. w.directory .. "/" .. name) end -- as on another machine
     w[name] = w.spawn(unpack(util.append(words, { "--behaviors", HERE .. "/behaviors", name .. ".lua" })))
     views.waiter(50, 90000)(function() assert(w[name].output:find "the script has run" or w[name].code, "the node does not start") end)
     assert(not w[name].code, "the node has exited")
@@ -140,7 +140,7 @@ end
 
 local function describe_failure(w, err)
   local parts = { tostring(err), w.a and select(2, w.command "status") }
-  for _, name in ipairs { "a", "b" } do
+  for _, name in ipairs { "a", "b", "c" } do
     if w[name] then table.insert(parts, ("the log of %s:\n%s"):format(name, w[name].output:sub(-1000))) end
   end
   return table.concat(parts, "\n")

@@ -36,6 +36,11 @@ end
 
 local function damage(part) dozor.uv.os_setenv("BROKEN", part) end
 
+local function expect_refusal(w, message, ...)
+  local ok, err = pcall(w.run, ...)
+  assert(not ok and err.is_usage and err.message:find(message, 1, true), "the command is not refused with: " .. message)
+end
+
 local function repair() damage "nothing" end
 
 -- ------------------------------------------------------------------------------------------------------------------- supervisors --
@@ -261,6 +266,210 @@ row "children_down: so does a named helper, whose children can have alarms" {
   cure = "command",
 }
 
+--- A temporary supervisor that gives up at the first crash of its pump.
+local function exports(pump_id)
+  local children = { { id = pump_id or "pump", behavior = "pump", global = "pump" } }
+  return { id = "exports", restart = "temporary", supervisor = { restart_intensity = { max_restarts = 0 }, children = children } }
+end
+
+local function shop(child) return { name = "shop", children = { { id = "till", behavior = "pump" }, child } } end
+
+local function break_exports()
+  dozor.kill(test.eventually(function() return dozor.global.whereis "pump" end))
+  dozor.sleep(1000)
+end
+
+local function give_up_nested()
+  S.start(shop(exports()))
+  break_exports()
+end
+
+row "children_down: a nested supervisor has given up" {
+  shows = { "^shop/exports$", "^gave up at .*killed", "^dozor start shop/exports$" }, lasts_ms = OVER_A_DAY_MS,
+  cause = function(w)
+    give_up_nested()
+    test.equal(#S.children "shop", 1)
+    w.expect("\n  exports  gave up at [%d:]+: killed\n", "tree")
+    w.expect("supervisor `shop/exports` gave up at .*dozor start shop/exports\n.* pump stopped  killed", "why", "shop/exports")
+    w.expect("supervisor `shop/exports` gave up", "why", "shop/exports/pump")
+    assert(w.get("/metrics").body:find "\ndozor_supervisors_failed{[^}]*} 0\n", "it is counted as a root")
+  end,
+  cure = function(w)
+    w.expect("\n  exports  running\n    pump  running\n$", "tree")
+    break_exports()
+    w.run("start", "shop/exports")
+  end,
+}
+
+local function nested_row(name, fields)
+  local shows = { "^shop/exports$", "^gave up at .*killed", "^dozor start shop/exports$" }
+  row("children_down: a nested supervisor " .. name)(util.merge({ shows = shows, cause = give_up_nested, cure = "command" }, fields))
+end
+
+nested_row("is dismissed, and can still be started", {
+  ignores_command = true,
+  cure = function(w)
+    w.run("dismiss", "shop/exports")
+    w.await_health()
+    assert(not w.expect("till", "tree"):find "exports", "the tree still shows it")
+    w.expect("running on", "start", "shop/exports")
+  end,
+})
+
+nested_row("is forgotten when its parent restarts", {
+  shows = { "^top/shop/exports$", "^gave up at ", "^dozor start top/shop/exports$" },
+  cause = function()
+    local pid = S.start { name = "top", children = { { id = "shop", supervisor = { children = { { id = "till", behavior = "pump" } } } } } }
+    S.start_child(S.child(pid, "shop").pid, exports())
+    break_exports()
+  end,
+  ignores_command = true,
+  cure = function(w) w.run("restart", "top/shop") end,
+})
+
+nested_row("is forgotten when an update removes it", { ignores_command = true, cure = function() S.update("shop", shop()) end })
+
+nested_row("starts with the spec of the last update", {
+  cause = function()
+    give_up_nested()
+    S.update("shop", shop(exports "new_pump"))
+  end,
+  cure = function(w)
+    w.expect("new_pump  running", "tree")
+    S.update("shop", shop(exports "new_pump"))
+  end,
+})
+
+nested_row("on another node", {
+  cause = function()
+    S.start(shop(util.merge(exports(), { node_selector = { node = test.start_node() } })))
+    break_exports()
+  end,
+  cure = function(w) w.expect("exports  running on node%-2", "tree") end,
+})
+
+nested_row("of a shared tree", {
+  cause = function()
+    S.start_shared(util.merge(shop(exports()), { strategy = "one_for_all" }))
+    break_exports()
+  end,
+})
+
+row "children_down: a nested supervisor of a shared supervisor starts on another node" {
+  shows = { "^shop/exports$", "^gave up at .*killed", "^dozor start shop/exports$" }, with = { "child_stopped" },
+  cause = function(w)
+    test.start_node()
+    S.start_shared(shop(exports()))
+    w.node = dozor.node_of(test.eventually(function() return dozor.global.whereis "pump" end))
+    break_exports()
+    assert(not w.expect("exports  gave up at", "tree"):find "stopped", "the tree shows it twice")
+    w.expect("max_restarts_exceeded", "why", "shop/exports")
+  end,
+  ignores_command = true,
+  cure = function(w)
+    w.run("drain", w.node)
+    w.run("start", "shop/exports")
+    assert(dozor.node_of(dozor.global.whereis "pump") ~= w.node, "it has not moved")
+    w.run("undrain", w.node)
+  end,
+}
+
+nested_row("that was added to a shared supervisor", {
+  cause = function()
+    S.start_shared(shop())
+    S.start_child("shop", exports())
+    break_exports()
+  end,
+})
+
+for kind, start in pairs { plain = S.start, shared = S.start_shared } do
+  nested_row("of a " .. kind .. " template keeps its id and its args", {
+    cause = function()
+      dozor.behaviors.register("exports", function(prefix, id, extra) return exports(prefix .. id .. (extra or "")).supervisor end)
+      start_devices()
+      start { name = "shop", child_template = { supervisor = "exports", restart = "temporary", args = { "big_" } } }
+      S.ensure_child("shop", "exports", { "pump" })
+      break_exports()
+    end,
+    cure = function(w) w.expect("exports  running[^\n]*\n    big_pump  running", "tree") end,
+  })
+end
+
+row "children_down: many nested supervisors are one problem" {
+  shows = { "^shop$", "^60 of its child supervisors gave up, the last at .*killed", "^dozor why shop/child_60$" },
+  cause = function(w)
+    start_devices()
+    S.start { name = "shop", child_template = { supervisor = exports().supervisor, restart = "temporary" } }
+    for _ = 1, 60 do
+      S.start_child("shop", {})
+      break_exports()
+    end
+    w.expect("%.%.%. 10 more gave up", "tree")
+  end,
+  cure = function() S.stop "shop" end,
+}
+
+local function start_recycled(run_ms, backoff)
+  damage "recycling"
+  local children = { { id = "pump", behavior = "recycled", args = { run_ms }, backoff = backoff } }
+  S.start { name = "plant", children = children, restart_intensity = { max_restarts = "infinity" } }
+end
+
+row "child_flapping: normal exits at once, but not after some time" {
+  shows = { "^plant/pump$", "^has restarted %d+ times .*normal", "^dozor why plant/pump$" },
+  cause = function(w)
+    start_recycled(3000)
+    dozor.sleep(60000)
+    assert(S.child("plant", "pump").restart_count > 10)
+    w.await_health()
+    S.stop "plant"
+    start_recycled(200)
+  end,
+  cure = repair,
+}
+
+row "child_flapping: a backoff does not count as running" {
+  shows = { "^plant/pump$", "^has restarted %d+ times .*normal", "^dozor why plant/pump$" },
+  cause = function()
+    start_recycled(10, { first_ms = 3000, max_ms = 3000 })
+    dozor.sleep(20000)
+    repair()
+  end,
+  cure = leave_alone,
+}
+
+-- -------------------------------------------------------------------------------------------------------------------- dismissals --
+
+row "child_flapping: a dismissal lasts until the cause has gone and come again, unobserved" {
+  cause = function(w)
+    S.start(plant(1))
+    kill_pump(5, 21000)
+    expect_refusal(w, "plant/pump is not the subject of a problem tree_down", "dismiss", "plant/pump", "tree_down")
+    w.expect("child_flapping dismissed", "dismiss", "plant/pump")
+    kill_pump(100, 21000) -- longer than the events are read, and than an unused monitor lives
+    w.await_problems { "dismissed child_flapping" }
+    w.expect("^healthy.*info +child_flapping +plant/pump +dismissed: has restarted", "status")
+    dozor.sleep(120000)
+    kill_pump(5, 21000)
+  end,
+  shows = { "^plant/pump$", "^has restarted %d+ times", "^dozor why plant/pump$" },
+}
+
+row "child_stopped: a problem without a time is dismissed until it has gone and come again" {
+  shows = { "^devices/d$", "^stopped$", "^dozor start devices/d$" },
+  cause = function(w)
+    start_devices()
+    dozor.call(DEVICE, {})
+    w.run("stop", "devices/d")
+    w.run("dismiss", "devices/d", "child_stopped")
+    dozor.sleep(60000)
+    w.expect("dismissed: stopped", "status")
+    w.run("start", "devices/d")
+    dozor.sleep(15000)
+    w.run("stop", "devices/d")
+  end,
+}
+
 row "handler_stuck" {
   severity = "degraded", ready = true,
   shows = { "^devices/d$", "^has been in handle_call for .* waiting$", "^dozor why devices/d$" },
@@ -346,6 +555,16 @@ row "no_node_ready" {
   cure = become_ready,
 }
 
+row "node_not_ready: it cannot be dismissed" {
+  with = { "no_node_ready" },
+  cause = function(w)
+    dozor.set_ready(true)
+    dozor.set_ready(false, "warming up")
+    expect_refusal(w, "node_not_ready of local cannot be dismissed, because it means that a node is not ready", "dismiss", "local")
+    expect_refusal(w, "no_node_ready of cluster cannot be dismissed", "dismiss", "cluster")
+  end,
+}
+
 row "node_draining" {
   severity = "info", ready = false,
   shows = { "^node%-1$", "^is draining", "^dozor undrain node%-1$" },
@@ -370,6 +589,88 @@ row "node_lost" {
 }
 
 row "node_lost: it returns" { ignores_command = true, cure = function() test.start_node() end }
+
+row "node_lost: a dismissal reaches a node that joins later" {
+  shows = { "^node%-3$", "^lost at ", "^dozor nodes forget node%-3$" },
+  cause = function(w)
+    local nodes, key = require "dozor.control.nodes", "node_lost node-3"
+    local peer, lost = test.start_node(), test.start_node()
+    test.crash_node(lost)
+    w.run("dismiss", "node-3")
+    test.crash_node(peer)
+    test.start_node() -- the peer again, which has lost its memory
+    w.await(function() assert(nodes.query_one("summary", nil, peer).dismissals[key], "the peer has no copy") end)
+    w.await_problems { "dismissed node_lost" }
+    test.crash_node(test.start_node()) -- it is lost again at once
+  end,
+}
+
+row "node_flapping" {
+  severity = "degraded", ready = true,
+  shows = { "^node%-2$", "^has been lost 5 times since ", "^dozor events$" },
+  cause = function(w)
+    local peer = test.start_node()
+    test.start_node() -- a second observer must not double the count
+    for _ = 1, 5 do
+      w.await_health()
+      dozor.sleep(20000)
+      test.crash_node(peer)
+      test.start_node()
+    end
+  end,
+  cure = function() dozor.sleep(120000) end,
+}
+
+local function leave(node)
+  dozor.cast(dozor.spawn("leaver", {}, { node = node }), "leave")
+  test.eventually(function() return #dozor.cluster.nodes() == 1 end)
+end
+
+row "node_left" {
+  severity = "info", ready = true, lasts_ms = 40000,
+  shows = { "^node%-2$", "^left the cluster at ", "^dozor nodes$" },
+  cause = function() leave(test.start_node()) end,
+  cure = leave_alone,
+}
+
+row "node_left: graceful restarts are not flapping, and an expected node is missing only after a minute" {
+  cause = function(w)
+    require("dozor.routing.expected_nodes").set_listed({}, 2)
+    for _ = 1, 6 do
+      require("dozor.core").sim_power(1, false)
+      local peer = test.start_node()
+      w.await_health()
+      leave(peer)
+      w.expect("^healthy  1 of 2 nodes up", "status")
+      test.equal((w.command("status", "--expect-nodes=2")), 1)
+    end
+  end,
+  cure = function(w)
+    dozor.sleep(60000)
+    w.await_problems { "nodes_missing" }
+    require("dozor.core").sim_power(1, false)
+    test.start_node()
+  end,
+}
+
+local SECRETS = 'local old, new = ("1"):rep(64), ("2"):rep(64) '
+
+row "nodes_partitioned" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^a,c$", "^a and c are not connected to each other", "^dozor logs node$" },
+  cause = function(w)
+    w.start("b", SECRETS .. "join(nil, nil, old, new)")
+    w.start("a", SECRETS .. "join(B, nil, old)")
+    w.start("c", SECRETS .. "join(B, nil, new)")
+    for _, name in ipairs { "b", "c" } do
+      w.await(function()
+        local _, output = w.spawn("XDG_RUNTIME_DIR=" .. w.directory .. "/" .. name, dozor.uv.exepath(), "status").wait()
+        assert(output:find "degraded +nodes_partitioned +a,c", output)
+      end)
+    end
+  end,
+  cure = function(w) w.start("c", SECRETS .. "join(B, nil, old)") end,
+}
 
 row "node_lost: with its supervisors" {
   needs = "nodes",
@@ -422,7 +723,7 @@ row "node_on_loopback" {
   end,
   cure = function(w)
     assert(w.a.output:find "this node's id has a loopback address", "the node has not logged it")
-    w.b.handle:kill "sigterm"
+    w.b.kill()
   end,
 }
 

@@ -16,7 +16,8 @@ function world.get(path) return test.request("dashboard", "GET " .. path, { args
 function world.command(command, ...)
   local client, output = { command = command, words = {}, options = {}, audit = function() end }, {}
   for _, word in ipairs { ... } do
-    if word:find "^%-%-" then client.options[word:sub(3)] = true else table.insert(client.words, word) end
+    local option, value = word:match "^%-%-([^=]+)=?(.*)"
+    if option then client.options[option] = value == "" or value else table.insert(client.words, word) end
   end
   function client.out(...) table.insert(output, text.format(...)) end
   function client.json(value) client.out(text.json(value)) end

@@ -49,11 +49,12 @@ local function check_readiness(world, expected, is_on_peer)
   same("the status of /readyz", response.status, unready[1] and 503 or 200)
 end
 
---- Raises unless every view has exactly these codes. Returns the problems of `dozor status`, and then the dashboard's.
+--- Raises unless every view has exactly these codes, each of which may follow the word "dismissed". Returns the problems of `dozor status`, and then the dashboard's.
 local function check_views(world, codes, is_on_peer)
   local expected, exit_code = {}, 0
   for i, code in ipairs(codes) do
-    expected[i] = rows.by_code[code]
+    local dismissed = code:match "^dismissed (.*)"
+    expected[i] = dismissed and { code = dismissed, severity = "info", ready = true } or rows.by_code[code]
     exit_code = math.max(exit_code, EXIT_CODES[expected[i].severity])
   end
   same("dozor_problems", listed(scrape(world), "code severity"), listed(expected, "code severity"))
@@ -90,7 +91,15 @@ end
 
 function M.play(world, row)
   local began_at = dozor.wall_ms()
-  function world.await_health() world.await(function() check_views(world, {}) end) end
+  function world.await_problems(codes) world.await(function() check_views(world, codes) end) end
+  function world.await_health() world.await_problems {} end
+  --- Runs a command, which must succeed and print a match of the pattern. Returns its output.
+  function world.expect(pattern, ...)
+    local code, output = world.command(...)
+    matches("the output", output, pattern)
+    same("the exit code", code, 0)
+    return output
+  end
   function world.run(...)
     local code, output = world.command(...)
     assert(code == 0, output)

@@ -37,7 +37,7 @@ local STRINGS = {
   { "process", "lua/dozor/commands/reload.lua", 'node = node, name = "(.-)"' },
   { "process", "lua/dozor/groups.lua", 'local NAME = "(.-)"' },
   { "process", "lua/dozor/groups.lua", 'spawn%.unless_running%("(.-)"' },
-  { "process", "lua/dozor/health/monitor.lua", 'local NAME = "(.-)"' },
+  { "process", "lua/dozor/inspect/dismissals.lua", 'M.MONITOR = "(.-)"' },
   { "process", "lua/dozor/routing/coordinator.lua", 'NAME = "(.-)"' },
   { "tls digest", "core/net/tls.c", 'digest%[%] = "(.-)"' },
   { "tls identity", "core/net/tls.c", 'identity%[%] = "(.-)"' },

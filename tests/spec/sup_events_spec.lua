@@ -11,7 +11,7 @@ local FIELDS = {
   child_started = { supervisor_id = "string", child_id = "string", path = "string", node_id = "string", pid = "string", epoch = "any" },
   child_stopped = { supervisor_id = "string", child_id = "string", path = "string", reason = "string", ended = "string" },
   child_restarted = { supervisor_id = "string", child_id = "string", path = "string", node_id = "string", attempt = "number", reason = "string",
-    ended = "string" },
+    ended = "string", down_since = "number" },
 }
 
 local function check(event)

@@ -924,7 +924,8 @@ function Flow.queue(supervisor, id) end
 ---| "child_started" A child has started. Fields: `supervisor_id`, `child_id`, `node_id`, `pid`, `epoch`.
 ---A child has ended, and will not restart. Fields: `supervisor_id`, `child_id`, `reason`, `ended`.
 ---| "child_stopped"
----A child has restarted. Fields: `supervisor_id`, `child_id`, `node_id`, `attempt`, `reason`, `ended`.
+---A child has restarted. Fields: `supervisor_id`, `child_id`, `node_id`, `attempt`, `reason`, `ended`, and
+---`down_since`: when it last ended a run of at least a second, or else was added, in ms since 1970.
 ---| "child_restarted"
 ---A child has moved to another node. Fields: `supervisor_id`, `child_id`, `from_node`, `to_node`. If a shared
 ---tree has moved as a whole, `child_id` is its name.

@@ -162,8 +162,8 @@ local function restart_fresh(client, target)
   return ok and 0 or 1
 end
 
---- Starts a root supervisor that gave up or was stopped, on the node where it last ran. Returns false if no
---- node remembers such a supervisor.
+--- Starts a supervisor that gave up or was stopped: a root on the node where it last ran, and a nested one
+--- under its parent. Returns false if no node remembers such a supervisor.
 local function start_ended(client, word)
   local last
   for _, reply in ipairs((nodes.query("ended", word))) do
@@ -256,7 +256,9 @@ function M.start(client)
     client.out("%s  is already running\n", target.path)
     return 0
   end
-  if shared_view.is_at_rest(target.child) then return print_at_rest(client, target) end
+  if shared_view.is_at_rest(target.child) then
+    return start_ended(client, target.path) and 0 or print_at_rest(client, target)
+  end
   client.audit("start", target.path)
   return patiently(client, target.path, function() return restart_child(client, target) and 0 or 1 end)
 end

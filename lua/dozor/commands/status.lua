@@ -1,7 +1,9 @@
 --- status.lua - `dozor status`: lists the cluster's problems (health/checks.lua) on one screen, worst first.
---- `dozor dismiss` removes a root supervisor that has ended from that list.
+--- `dozor dismiss` removes a supervisor that has ended from that list, or lowers a problem to `info`.
 
 local core = require "dozor.core"
+local checks = require "dozor.health.checks"
+local dismissals = require "dozor.inspect.dismissals"
 local messages = require "dozor.inspect.messages"
 local nodes = require "dozor.control.nodes"
 local refuse = require("dozor.control.serve").refuse
@@ -14,6 +16,7 @@ local M = {}
 
 local LINES = 15
 local EXIT_CODES = { healthy = 0, degraded = 1, down = 2 }
+local IS_ABOUT_ENDED = util.set_of { "supervisor_failed", "supervisor_stopped", "children_down" }
 
 local function headline(sum)
   local state = sum.state
@@ -51,14 +54,20 @@ local function expected_by(client)
   return refuse("--expect-nodes must be an integer from 1 to 4096, not '%s'", value)
 end
 
----@param client dozor.control.Client
-function M.status(client)
+local function report_for(client)
   local expected = expected_by(client)
   local replies, silent = nodes.query("summary", { reader = messages.reader() }, client.options.node)
   for _, reply in ipairs(replies) do
     reply.value.expect_nodes = expected or reply.value.expect_nodes
+    -- A script uses the option to wait for a node's return, so a node that has just left is missing.
+    if expected then reply.value.membership.left = {} end
   end
-  local report = reports.build(replies, silent, client.options.silent)
+  return (reports.build(replies, silent, client.options.silent))
+end
+
+---@param client dozor.control.Client
+function M.status(client)
+  local report = report_for(client)
   if client.options.json then
     client.json(report)
   else
@@ -67,20 +76,57 @@ function M.status(client)
   return EXIT_CODES[report.state]
 end
 
----@param client dozor.control.Client
-function M.dismiss(client)
-  local path, is_found = client.words[1], false
+--- Dismisses an ended supervisor. Returns the silent nodes, or nil if no node reports the supervisor.
+local function dismiss_ended(client, path)
   local replies, silent = nodes.query("dismiss_root", path, client.options.node)
+  local is_found = false
   for _, reply in ipairs(replies) do
     if reply.value then client.out("%s  dismissed on %s\n", text.name(path), text.short(reply.node)) end
     is_found = is_found or reply.value
   end
-  if is_found then client.audit("dismiss", path) end
-  nodes.print_silent(client.err, silent)
-  if not is_found then
-    refuse("%s is not a root supervisor that has given up or was stopped; see dozor status", path)
+  if not is_found then return nil end
+  client.audit("dismiss", path)
+  return silent
+end
+
+--- Dismisses a subject's problems that leave the nodes ready, on all nodes. The monitors copy the dismissal
+--- to a node that does not reply now.
+local function dismiss_problems(client, subject, code)
+  local chosen, unready = {}, nil
+  for _, problem in ipairs(report_for(client).problems) do
+    if problem.subject == subject and problem.code == (code or problem.code) then
+      if not checks.may_dismiss(problem.code) then
+        unready = unready or problem
+      else
+        -- The problem may be dated by a node whose clock is ahead.
+        chosen[dismissals.key(problem)] = math.max(core.wall_ms(), problem.since)
+      end
+    end
   end
-  return silent[1] and 1 or 0
+  if not next(chosen) and unready then
+    local form = "%s of %s cannot be dismissed, because it means that a node is not ready; see %s"
+    refuse(form, unready.code, subject, unready.command)
+  elseif not next(chosen) then
+    refuse("%s is not the subject of a problem%s; see dozor status", subject, code and " " .. code or "")
+  end
+
+  client.audit("dismiss", subject)
+  nodes.query("dismiss_problems", chosen)
+  for _, key in ipairs(util.sorted_keys(chosen)) do
+    client.out("%s  %s dismissed until it has gone and come again\n", text.name(subject), key:match "^%S+")
+  end
+end
+
+---@param client dozor.control.Client
+function M.dismiss(client)
+  local subject, code = unpack(client.words)
+  local silent = (not code or IS_ABOUT_ENDED[code]) and dismiss_ended(client, subject)
+  if silent then
+    nodes.print_silent(client.err, silent)
+    return silent[1] and 1 or 0
+  end
+  dismiss_problems(client, subject, code)
+  return 0
 end
 
 return M

@@ -1,18 +1,51 @@
 --- tree.lua - `dozor tree`: shows the supervisors and their children on all nodes.
 
-local child_path = require("dozor.runtime.path").join
 local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
+local paths = require "dozor.runtime.path"
 local serve = require "dozor.control.serve"
 local shared_view = require "dozor.inspect.shared_view"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
 local FOLD = 50
+local child_path = paths.join
 
 local function because(cause) return cause and ": " .. text.line(text.cause(cause), 80) or "" end
+
+--- Adds each nested supervisor that has given up to the list `given_up` of its parent.
+local function add_given_up(trees, replies)
+  for _, ended in ipairs(nodes.concat_replies(replies, "ended")) do
+    local parent = ended.parent and trees[paths.parent_of(ended.path)]
+    if parent then
+      parent.given_up = parent.given_up or {}
+      table.insert(
+        parent.given_up,
+        { id = paths.last(ended.path), at = ended.at, cause = text.reason(ended.reason) }
+      )
+    end
+  end
+end
+
+--- Prints the children that have given up, and returns their ids as a set.
+local function show_given_up(out, list, indent)
+  local ids = {}
+  for _, child in ipairs(util.first(list, FOLD)) do
+    out(
+      "%s%s  gave up at %s: %s\n",
+      indent,
+      text.name(child.id),
+      text.clock(child.at),
+      text.line(child.cause, 80)
+    )
+    ids[child.id] = true
+  end
+  if #list > FOLD then out("%s... %s more gave up\n", indent, text.number(#list - FOLD)) end
+  return ids
+end
 
 local function show(out, trees, tree, indent)
   for _, child in ipairs(tree.children) do
@@ -25,10 +58,11 @@ local function show(out, trees, tree, indent)
   if tree.count > #tree.children then
     out("%s... %s more\n", indent, text.number(tree.count - #tree.children))
   end
+  local has_given_up = show_given_up(out, tree.given_up or {}, indent)
   local all = tree.local_supervisors and tree.shared
   if not all then return end
   for _, id in ipairs(all.stopped_ids) do
-    out("%s%s  stopped\n", indent, text.name(id))
+    if not has_given_up[id] then out("%s%s  stopped\n", indent, text.name(id)) end
   end
   local rest = { shared_view.sleeping_text(all) }
   local unnamed = all.stopped - #all.stopped_ids
@@ -78,9 +112,10 @@ function M.tree(client)
     local is_pending = all.is_tree and shared_view.missing_status(all) == "pending"
     if is_pending then trees[all.path] = trees[all.path] or pending_tree(all) end
   end
+  add_given_up(trees, replies)
   for path, tree in pairs(trees) do
     local is_root = path == only
-    if not only then is_root = not trees[path:match "^(.*)/[^/]*$"] end
+    if not only then is_root = not trees[paths.parent_of(path)] end
     if is_root then roots[#roots + 1] = tree end
   end
   table.sort(roots, function(a, b) return a.path < b.path end)

@@ -90,18 +90,21 @@ Exit code 0: healthy, 1: degraded, 2: down or no node responds, 3: usage error.]
 
   {
     name = "dismiss",
-    usage = "dismiss SUPERVISOR",
+    usage = "dismiss SUBJECT [CODE]",
     module = "commands.status",
     options = { JSON, NODE },
     acts = true,
     steps = true,
     least = 1,
-    most = 1,
-    missing = "missing SUPERVISOR",
-    summary = "stop reporting a supervisor that has given up",
+    most = 2,
+    missing = "missing SUBJECT",
+    summary = "accept a problem, or a supervisor that has given up",
     help = [[
 A root supervisor that has given up, or was killed or stopped, keeps its node unready until it runs
-again. Dismiss it if the node should serve without it. `dozor start` can still start it.]],
+again. Dismiss it if the node should serve without it. `dozor start` can still start it.
+A nested supervisor that has given up is dismissed in the same way.
+For any other SUBJECT in `dozor status`, its problems, or the one with this CODE, become `info` on
+all nodes, until their cause has gone and come again. A problem that makes a node unready is refused.]],
   },
 
   {

@@ -25,6 +25,8 @@ M.ALL = {
 
   { code = "node_not_responding", severity = "degraded" },
   { code = "node_lost", severity = "degraded" },
+  { code = "node_flapping", severity = "degraded" },
+  { code = "nodes_partitioned", severity = "degraded" },
   { code = "nodes_missing", severity = "degraded" },
   { code = "node_on_loopback", severity = "degraded" },
   { code = "node_not_joined", severity = "degraded", is_unready = true },
@@ -65,6 +67,7 @@ M.ALL = {
   { code = "node_stopping", severity = "info", is_unready = true },
   { code = "node_draining", severity = "info", is_unready = true },
   { code = "node_starting", severity = "info", is_unready = true },
+  { code = "node_left", severity = "info" },
   { code = "supervisor_stopped", severity = "info", is_unready = true },
   { code = "code_differs", severity = "info" },
   { code = "children_outdated", severity = "info" },
@@ -93,6 +96,7 @@ end
 ---@field since number Unix ms
 ---@field path? string the child or the supervisor that the command names; the dashboard links to it
 ---@field node? string the id of the node whose own check has found the problem
+---@field is_dismissed? true an operator has dismissed it, so its severity is `info`
 
 ---@alias dozor.health.Command string|{ text: string, path: string }
 
@@ -123,10 +127,18 @@ function M.adder(problems, node)
   end
 end
 
---- Sorts problems by their checks, and otherwise keeps their order.
+--- Whether an operator may dismiss a problem, because it does not mean that a node is unready.
+---@param code string
+---@return boolean
+function M.may_dismiss(code) return not M.BY_CODE[code].is_unready and code ~= "no_node_ready" end
+
+--- Sorts problems by their checks, the dismissed ones last, and otherwise keeps their order.
 ---@param problems dozor.health.Problem[]
 function M.sort(problems)
-  util.stable_sort(problems, function(problem) return M.BY_CODE[problem.code].rank end)
+  util.stable_sort(problems, function(problem)
+    local rank = M.BY_CODE[problem.code].rank
+    return problem.is_dismissed and #M.ALL + rank or rank
+  end)
 end
 
 return M

@@ -1,14 +1,19 @@
---- membership.lua - the checks for nodes that are lost, missing or not responding, or whose code differs.
+--- membership.lua - the checks for nodes that are lost, missing, not responding, dying repeatedly
+--- or cut off from each other, or whose code differs.
 
 local core = require "dozor.core"
 local nodes = require "dozor.control.nodes"
+local recurrence = require "dozor.inspect.recurrence"
 local root_label = require("dozor.runtime.path").root_label
 local text = require "dozor.control.text"
+local timeline = require "dozor.control.timeline"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
 local CODE_DIVERGED_MS = 10 * 60000
+local FLAPPING_MS = 600000 -- the span of a recurrence, as for a child
+local SETTLE_MS = 10000 -- the nodes' lists of members may differ for this long after a change
 
 --- Names the root supervisors that were lost with a node, or returns "".
 local function lost_roots_text(lost)
@@ -33,9 +38,82 @@ local function check_lost(add, lost, expected)
   add("node_lost", name, what .. lost_roots_text(lost), next_command, lost.at)
 end
 
-local function check_count(add, expected)
+--- Reports the nodes that have just left gracefully, and returns their ids as a set.
+local function check_left(add, replies)
+  local left, is_member = {}, util.set_of(nodes.responding())
+  for _, reply in ipairs(replies) do
+    for id, at in pairs(reply.value.membership.left) do
+      if not is_member[id] then left[id] = math.max(at, left[id] or 0) end
+    end
+  end
+  for _, id in ipairs(util.sorted_keys(left)) do
+    add("node_left", text.short(id), "left the cluster at " .. text.clock(left[id]), "dozor nodes", left[id])
+  end
+  return left
+end
+
+--- Reports the nodes that keep dying. Every node sees each death, so their counts are not added up.
+local function check_flapping(add, replies)
+  local longest = {}
+  for _, reply in ipairs(replies) do
+    for _, series in ipairs(reply.value.membership.deaths) do
+      local is_longer = series.count > (longest[series.subject] or { count = 0 }).count
+      if is_longer and recurrence.is_ongoing(series, FLAPPING_MS, core.wall_ms()) then
+        longest[series.subject] = series
+      end
+    end
+  end
+  for _, series in ipairs(util.sorted_values(longest, "subject")) do
+    local form = "has been lost %s since %s: %s"
+    local cause =
+      form:format(text.plural(series.count, "time"), text.clock(series.since), timeline.loss(series.reason))
+    add("node_flapping", text.short(series.subject), cause, "dozor events", series.since)
+  end
+end
+
+--- Returns since when `a` has lacked `b` although some node has had both, or nil if none has both.
+---@param views table<string, dozor.inspect.Membership>
+local function apart_since(views, a, b)
+  local since
+  for _, view in pairs(views) do
+    if (view.members[a] or "suspect") ~= "suspect" and (view.members[b] or "suspect") ~= "suspect" then
+      since = math.min(since or math.huge, math.max(view.changed_at[a] or 0, view.changed_at[b] or 0))
+    end
+  end
+  return since and math.max(since, views[a].changed_at[b] or 0, views[b] and views[b].changed_at[a] or 0)
+end
+
+--- Reports each pair of members that are not connected to each other. Returns their ids as a set.
+local function check_partitions(add, replies)
+  local views, is_member, found, is_apart = {}, {}, {}, {}
+  for _, reply in ipairs(replies) do
+    views[reply.node] = reply.value.membership
+    util.merge(is_member, reply.value.membership.members)
+  end
+  for a, view in pairs(views) do
+    for b in pairs(is_member) do
+      local since = not view.members[b] and apart_since(views, a, b)
+      if since and view.at - since >= SETTLE_MS then
+        local first, second = a < b and a or b, a < b and b or a
+        local key = first .. " " .. second
+        found[key] = { text.short(first), text.short(second), key = key, since = since }
+        is_apart[a], is_apart[b] = true, true
+      end
+    end
+  end
+  for _, pair in ipairs(util.sorted_values(found, "key")) do
+    local cause = ("%s and %s are not connected to each other, but another node reaches both"):format(
+      unpack(pair)
+    )
+    add("nodes_partitioned", table.concat(pair, ","), cause, "dozor logs node", pair.since)
+  end
+  return is_apart
+end
+
+--- A node that has just left is not missing yet, because a rolling restart is about to bring it back.
+local function check_count(add, expected, left)
   local count = #nodes.responding()
-  if count >= expected then return end
+  if count + #util.sorted_keys(left) >= expected then return end
   add("nodes_missing", "cluster", ("has %d of the %d expected nodes"):format(count, expected), "dozor nodes")
 end
 
@@ -157,22 +235,25 @@ function M.check(add, replies, silent, unresponsive)
   for _, lost in ipairs(losses) do
     is_lost[lost.node] = lost
   end
+  local left, is_apart = check_left(add, replies), check_partitions(add, replies)
   for _, line in ipairs(unresponsive) do
     local name = check_unresponsive(add, line, is_lost)
     if name then absent[name] = true end
   end
   for _, node in ipairs(silent) do
-    if not absent[node.node] then
+    if not absent[node.node] and not left[node.node] then
       local code = node.stopping and "node_stopping" or "node_not_responding"
       add(code, text.short(node.node), node.why, "dozor nodes", last_heartbeat(node.node))
     end
     absent[node.node] = true
   end
   for _, lost in ipairs(losses) do
-    if not absent[lost.node] then check_lost(add, lost, expected) end
+    -- Another node still reaches it, so it is the partition that needs attention.
+    if not absent[lost.node] and not is_apart[lost.node] then check_lost(add, lost, expected) end
     absent[lost.node] = true
   end
-  check_count(add, expected)
+  check_count(add, expected, left)
+  check_flapping(add, replies)
   check_code(add, replies)
   for _, reply in ipairs(replies) do
     absent[reply.node] = nil

@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local checks = require "dozor.health.checks"
+local dismissals = require "dozor.inspect.dismissals"
 local messages = require "dozor.inspect.messages"
 local node_checks = require "dozor.health.node"
 local nodes = require "dozor.control.nodes"
@@ -16,7 +17,7 @@ local text = require "dozor.control.text"
 
 local M = {}
 
-local NAME = "$health"
+local NAME = dismissals.MONITOR
 local GATHER_MS = 4000 -- shorter than the life of an idle "@query" process
 local STALE_MS = 30000
 local UNUSED_MS = 600000 -- a monitor that a scrape has started exits this long after the last one
@@ -67,6 +68,40 @@ local function gather()
   return { replies = replies, silent = silent }
 end
 
+--- Forgets the dismissals whose problems have gone or have begun again, and copies the others to the nodes
+--- that lack them. If a fact is missing, a problem that is not in the report may still be there.
+---@param gathered dozor.health.Gathered
+local function review_dismissals(gathered)
+  local report, is_same, kept = M.report(), {}, {}
+  local facts_at = core.wall_ms() -- of the oldest facts
+  for _, reply in ipairs(gathered.replies) do
+    facts_at = math.min(facts_at, reply.value.membership.at)
+  end
+  local is_complete = report.complete and not gathered.silent[1]
+  for _, problem in ipairs(report.problems) do
+    local key = dismissals.key(problem)
+    if problem.code == "node_left" then is_complete = false end -- it may return with its problems
+    is_same[key] = is_same[key] ~= false and problem.is_dismissed == true
+  end
+
+  for key, seen_at in pairs(dismissals.of_node()) do
+    if is_same[key] then
+      kept[key] = math.max(facts_at, seen_at)
+    elseif is_same[key] == nil and not (is_complete and facts_at > seen_at) then
+      kept[key] = seen_at
+    end
+  end
+  dismissals.replace(kept)
+
+  for _, reply in ipairs(gathered.replies) do
+    local lacking = {}
+    for key, seen_at in pairs(kept) do
+      lacking[key] = is_same[key] and not reply.value.dismissals[key] and seen_at or nil
+    end
+    if next(lacking) then nodes.query("dismiss_problems", lacking, reply.node) end
+  end
+end
+
 --- The body of the process "@health".
 ---@param is_permanent boolean
 function M.run(is_permanent)
@@ -75,6 +110,7 @@ function M.run(is_permanent)
     while true do
       gathered = gather()
       gathered_at = core.now()
+      if next(dismissals.of_node()) then review_dismissals(gathered) end
       process.sleep(GATHER_MS)
     end
   end
@@ -88,12 +124,7 @@ function M.run(is_permanent)
 end
 
 --- Starts the monitor, unless it is running.
----@param is_permanent boolean
-function M.start(is_permanent)
-  if core.whereis_dest(NAME) then return end
-  local options = { name = NAME, rank = "service", own_worker = true }
-  spawn.unless_running("@health", { is_permanent }, options)
-end
+M.start = dismissals.start_monitor
 
 local function read_gathered()
   M.start(false)

@@ -4,9 +4,11 @@ local core = require "dozor.core"
 local checks = require "dozor.health.checks"
 local client = require "dozor.store.client"
 local expected_nodes = require "dozor.routing.expected_nodes"
+local parent_of = require("dozor.runtime.path").parent_of
 local shared_view = require "dozor.inspect.shared_view"
 local sql = require "dozor.inspect.sql"
 local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -16,6 +18,7 @@ local STUCK_MS = 60000
 local LONG_MAILBOX, OVERLOADED_MAILBOX = 10000, 100000
 local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/vm.c measures the live heap from this size on
 local RENEWAL_MS = 14 * 24 * 3600000
+local NAMED = 5 -- how many children of one supervisor that have given up are problems of their own
 local NO_POOL_NAME = require("dozor.runtime.pool_names").NONE
 
 -- ---------------------------------------------------------------------------------------------- readiness --
@@ -72,7 +75,7 @@ local function check_store(add, node, facts)
 end
 
 --- Reports a root supervisor that has exited. One that a child has started as its helper does not make the
---- node unready.
+--- node unready, and neither does a nested supervisor.
 local function check_ended_root(add, node, root)
   local command = checks.command(root.again and "start" or "dismiss", root.path)
   if root.by_hand then
@@ -260,6 +263,24 @@ local function check_handlers(add, backlogs)
   end
 end
 
+--- Reports the ended supervisors that leave the node ready. Many children of one parent are a single problem.
+local function check_ended_parts(add, node, ended)
+  local function group_of(root) return root.parent and parent_of(root.path) .. "/" or root.path end
+  for _, group in ipairs(util.group_by(ended, group_of)) do
+    if #group > NAMED then
+      local last = util.top(group, "at", 1)[1]
+      local form = "%s of its child supervisors gave up, the last at %s: %s"
+      local cause =
+        form:format(text.number(#group), text.clock(last.at), text.line(text.reason(last.reason), 80))
+      add("children_down", parent_of(last.path), cause, checks.command("why", last.path), last.at)
+    elseif group[1].is_dynamic then
+      for _, root in ipairs(group) do
+        check_ended_root(add, node, root)
+      end
+    end
+  end
+end
+
 --- Runs all checks of one node.
 ---@param add dozor.health.Add
 ---@param node string the node's name
@@ -276,9 +297,7 @@ function M.check(add, node, facts)
   end
   check_mailboxes(add, facts)
   check_handlers(add, facts.backlogs)
-  for _, root in ipairs(facts.missed_roots) do
-    if root.is_dynamic then check_ended_root(add, node, root) end
-  end
+  check_ended_parts(add, node, facts.missed_roots)
   for _, slow in ipairs(facts.slow_pools or {}) do
     check_slow_pool(add, node, slow)
   end

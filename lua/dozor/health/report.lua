@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local checks = require "dozor.health.checks"
 local cluster = require "dozor.cluster"
+local dismissals = require "dozor.inspect.dismissals"
 local json = require "dozor.json"
 local membership = require "dozor.health.membership"
 local node_checks = require "dozor.health.node"
@@ -128,6 +129,22 @@ end
 
 -- --------------------------------------------------------------------------------------------- the report --
 
+--- Lowers the problems that some node knows to be dismissed to `info`, unless they have begun again since.
+local function apply_dismissals(problems, replies)
+  local seen_at = {}
+  for _, reply in ipairs(replies) do
+    for key, at in pairs(reply.value.dismissals) do
+      seen_at[key] = math.max(at, seen_at[key] or 0)
+    end
+  end
+  for _, problem in ipairs(problems) do
+    local last_seen = seen_at[dismissals.key(problem)]
+    if last_seen and (problem.since or 0) <= last_seen then
+      util.merge(problem, { is_dismissed = true, severity = "info", cause = "dismissed: " .. problem.cause })
+    end
+  end
+end
+
 local first_seen, reported_at = {}, -math.huge
 
 --- Dates each problem whose facts have no time by the first of the consecutive reports that have had it.
@@ -135,7 +152,7 @@ local function fill_in_times(problems)
   local before = core.now() - reported_at < REMEMBERED_MS and first_seen or {}
   first_seen, reported_at = {}, core.now()
   for _, problem in ipairs(problems) do
-    local key = problem.code .. " " .. problem.subject
+    local key = dismissals.key(problem)
     problem.since = math.floor(problem.since or before[key] or core.wall_ms())
     first_seen[key] = problem.since
   end
@@ -164,6 +181,7 @@ function M.build(replies, silent, unresponsive)
     check_any_ready(add, replies, problems)
     if #problems == count and report.running == 0 then check_any_running(add, replies, problems) end
   end
+  apply_dismissals(problems, replies)
   checks.sort(problems)
   fill_in_times(problems)
   for _, problem in ipairs(problems) do

@@ -8,6 +8,7 @@ local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.inspect.workflow_records"
 
 local M = {
+  dismiss_problems = require("dozor.inspect.dismissals").add,
   evaluate = require("dozor.control.literal").evaluate,
   event_hub = core.events,
   has_behavior = require("dozor.runtime.behaviors").has,

@@ -62,6 +62,11 @@ function M.is_named(path) return not path:find "^sup_%d+@" end
 ---@return string
 function M.root_of(path) return path:match "^[^/]*" end
 
+--- The path of a child's supervisor, or nil for a root.
+---@param path string
+---@return string?
+function M.parent_of(path) return path:match "^(.*)/[^/]*$" end
+
 --- Returns a path's root as a metric's label: "billing" for "billing/in". A generated id loses its "@node".
 ---@param path string
 ---@return string

@@ -186,16 +186,19 @@ end
 
 --- Adds the metrics of problems. A check without problems has the value 0, so that alerts see an increase.
 local function problem_families(add, problems, facts)
-  local counts, samples, failed = {}, {}, 0
+  local counts, lowered, samples, failed = {}, {}, {}, 0
   for _, problem in ipairs(problems) do
-    counts[problem.code] = (counts[problem.code] or 0) + 1
+    local is_lowered = problem.severity ~= checks.BY_CODE[problem.code].severity -- by `dozor dismiss`
+    util.add_counts(is_lowered and lowered or counts, { [problem.code] = 1 })
   end
-  for i, check in ipairs(checks.ALL) do
-    samples[i] = { counts[check.code] or 0, "code", check.code, "severity", check.severity }
+  for _, check in ipairs(checks.ALL) do
+    table.insert(samples, { counts[check.code] or 0, "code", check.code, "severity", check.severity })
+    samples[#samples + 1] = lowered[check.code]
+      and { lowered[check.code], "code", check.code, "severity", "info" }
   end
   add("dozor_problems", "gauge", "The cluster's problems, as dozor status lists them.", samples)
   for _, root in ipairs(facts.missed_roots) do
-    failed = failed + (root.by_hand and 0 or 1)
+    failed = failed + ((root.by_hand or root.parent) and 0 or 1)
   end
   add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up or were killed.", failed)
 end

@@ -102,11 +102,32 @@ static void normal_exits_never_evict_a_root_that_is_missed(void **state)
     ended_roots_fini(&t);
 }
 
+static void nested_supervisors_are_bounded_and_never_evict_a_root_that_is_missed(void **state)
+{
+    struct ended_roots t;
+    char path[24];
+    (void)state;
+    ended_roots_init(&t);
+    put(&t, "sup_1", ", gave_up = true", 7);
+    for (unsigned i = 1; i <= 2 * ENDED_ROOTS_MAX; i++) {
+        snprintf(path, sizeof path, "jobs/%u", i);
+        put(&t, path, ", gave_up = true, parent = 1", 1);
+    }
+    assert_int_equal(t.ends.count, ENDED_ROOTS_MAX);
+    expect(&t, "sup_1", "7");
+    expect(&t, path, "1");
+
+    put(&t, path, ", is_running = true", 2);
+    expect(&t, path, "nil");
+    ended_roots_fini(&t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(root_is_listed_with_its_last_exit_until_it_restarts),
         cmocka_unit_test(normal_exits_never_evict_a_root_that_is_missed),
+        cmocka_unit_test(nested_supervisors_are_bounded_and_never_evict_a_root_that_is_missed),
         cmocka_unit_test(unnamed_roots_never_evict_a_named_root),
         cmocka_unit_test(only_a_later_exit_on_another_node_removes_a_record),
     };

@@ -54,7 +54,7 @@ static void events_have_the_documented_fields(void **state)
         &w,
         "end a crash;gone a;init a;"
         "{type=child_restarted,path=top/a,supervisor_id=top,child_id=a,node_id=local@127.0.0.1:0,attempt=1,"
-        "reason=crash,ended=<pid>};");
+        "reason=crash,ended=<pid>,down_since=1000};");
     tree_stop(&w);
     tree_expect(
         &w,

@@ -4,7 +4,7 @@ local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local common = require "dozor.inspect.queries.common"
 local last_id = require("dozor.runtime.path").last
-local root_of = require("dozor.runtime.path").root_of
+local parent_of = require("dozor.runtime.path").parent_of
 local shared_specs = require "dozor.routing.shared_specs"
 local supervisors = require "dozor.inspect.queries.supervisors"
 local timeline = require "dozor.control.timeline"
@@ -62,20 +62,20 @@ function M.past(args)
   end)
 end
 
---- Returns the history of a name that no longer exists: the exit record of its root supervisor, and the
+--- Returns the history of a name that no longer exists: the exit record of its supervisor, and the
 --- events of the children that match the name. `withdrawn` is its root, if that is a shared supervisor that
 --- has stopped on this node.
 ---@param args { word: string, limit: integer }
 function M.departed(args)
   local events, word = {}, args.word
   local root = word:match "^[^/]+" or word
-  local ended, withdrawn = supervisors.ended(root), shared_specs.is_withdrawn(last_id(root)) and root or nil
+  local ended, withdrawn =
+    supervisors.ended_above(word), shared_specs.is_withdrawn(last_id(root)) and root or nil
   for _, past in ipairs(common.history(PAST_TYPES)) do
-    if past.child_id == word or past.path == word or past.supervisor_id == word then
-      events[#events + 1] = past
-    end
+    local is_below = past.supervisor_id == word or ended and ended.parent and parent_of(past.path) == word
+    if past.child_id == word or past.path == word or is_below then events[#events + 1] = past end
   end
-  if not ended and #events > 0 then ended = supervisors.ended(root_of(events[#events].path)) end
+  if not ended and #events > 0 then ended = supervisors.ended_above(events[#events].path) end
   return { events = util.last(events, args.limit), ended = ended, withdrawn = withdrawn }
 end
 

@@ -7,6 +7,7 @@ local expected_nodes = require "dozor.routing.expected_nodes"
 local losses = require "dozor.inspect.losses"
 local nodes = require "dozor.control.nodes"
 local path = require "dozor.runtime.path"
+local recurrence = require "dozor.inspect.recurrence"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
@@ -16,6 +17,8 @@ local M = {}
 
 local MOVE_MS = 60000 -- the children of a lost node are assumed to move within this time of its loss
 local moves = {} -- the results of moved_from for losses older than MOVE_MS, which no longer change
+local LEFT_MS = 60000 -- how long a graceful leave is reported
+local DEATHS_MS = 1800000 -- how far back deaths are counted
 local HISTORY_CHILDREN = 8000 -- the number of child events that a node retains (core/host/history.h)
 
 --- Returns how many children of this node's supervisors have moved off a lost node, how long after the loss
@@ -74,6 +77,37 @@ function M.lost_nodes()
     end
   end
   return reported
+end
+
+---@class dozor.inspect.Membership one node's view of the cluster; all times are in Unix ms
+---@field at number when it was taken
+---@field members table<string, string> the status of each member, by id
+---@field changed_at table<string, number> when each node last joined, left or was lost
+---@field left table<string, number> when nodes left gracefully, if that was within LEFT_MS
+---@field deaths dozor.health.Series[] by node id
+
+---@return dozor.inspect.Membership
+function M.membership()
+  local view = { at = core.wall_ms(), members = {}, changed_at = {}, left = {} }
+  for _, member in ipairs(require("dozor.cluster").nodes()) do
+    view.members[member.id] = member.status
+  end
+
+  -- Only the last loss of an incarnation can be its death. A node that reconnects keeps its incarnation.
+  local events, last_event = common.history { "node_up", "node_down" }, {}
+  local function life_of(event) return ("%s %.0f"):format(event.node_id, event.incarnation) end
+  for _, event in ipairs(events) do
+    local has_just_left = event.reason == "goodbye" and view.at - event.timestamp < LEFT_MS
+    view.left[event.node_id] = has_just_left and event.timestamp or nil
+    view.changed_at[event.node_id] = event.timestamp
+    last_event[life_of(event)] = event
+  end
+  view.deaths = recurrence.group(events, function(event)
+    local is_loss = event.type == "node_down" and event.reason ~= "goodbye"
+    local is_recent = view.at - event.timestamp < DEATHS_MS
+    return is_loss and is_recent and last_event[life_of(event)] == event and event.node_id
+  end)
+  return view
 end
 
 --- Returns how many nodes the cluster lacks, as far as this node knows.

@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local alarms = require "dozor.inspect.alarms"
 local common = require "dozor.inspect.queries.common"
 local coordinator = require "dozor.routing.coordinator"
+local dismissals = require "dozor.inspect.dismissals"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local flagged = require "dozor.inspect.flagged"
 local lost_children = require "dozor.inspect.lost_children"
@@ -127,6 +128,18 @@ local IS_OPERATION = util.set_of { "handle_call", "handle_cast", "an alarm" }
 --- Returns the path of a restarted child, unless a supervisor or an operator had stopped it.
 local function restarted_child(event) return event.reason ~= "shutdown" and event.path end
 
+--- Returns the restarts without the normal exits after a run of at least a second. Only such a run changes a
+--- child's `down_since`, so a backoff does not make a short run look long.
+local function without_recycling(restarts)
+  local list, down_since = {}, {}
+  for _, restart in ipairs(restarts) do
+    local has_run = (down_since[restart.path] or restart.down_since) ~= restart.down_since
+    if not (has_run and restart.reason == "normal") then list[#list + 1] = restart end
+    down_since[restart.path] = restart.down_since
+  end
+  return list
+end
+
 local function crashed_behavior(event) return event["in"] == "handle_call" and event.behavior end
 
 --- Returns the recent restarts by child, and the crashed calls by behaviour. `exits` has the restarts without
@@ -147,7 +160,7 @@ local function read_recurrences()
     return restarted_child(event) and not crash_of[event.ended] and root_of(event.path)
   end
   return {
-    restarts = recurrence.group(restarts, restarted_child),
+    restarts = recurrence.group(without_recycling(restarts), restarted_child),
     crashed_calls = recurrence.group(crashes, crashed_behavior),
     exits = recurrence.group(restarts, root_of_exit),
   }
@@ -244,6 +257,8 @@ function M.local_summary(host)
   util.merge(found, common.cached("recurrences", types, function() return true end, read_recurrences))
   found.outcomes = timings.outcomes(host)
   found.lost = node.lost_nodes()
+  found.membership = node.membership()
+  found.dismissals = dismissals.of_node()
   found.clock_offset_ms = settings.get "wall_offset_ms" or 0
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
   found.long_turns = {}

@@ -1,4 +1,6 @@
 --- supervisors.lua - the queries about this node's supervisors, including root supervisors that have exited.
+--- A temporary child supervisor that has given up counts as such a root, on its parent's node. Its record
+--- has the pid `parent`.
 
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
@@ -6,6 +8,7 @@ local common = require "dozor.inspect.queries.common"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.inspect.find"
 local last_id = require("dozor.runtime.path").last
+local parent_of = require("dozor.runtime.path").parent_of
 local records = require "dozor.inspect.records"
 local request = require "dozor.runtime.request"
 local root_of = require("dozor.runtime.path").root_of
@@ -54,7 +57,9 @@ end
 --- Returns this node's report on shared supervisors.
 function M.shared() return { shared = shared_view.report(common.store_error()) } end
 
-function M.trees(args) return { trees = M.trees_of(args), shared = M.shared().shared } end
+function M.trees(args)
+  return { trees = M.trees_of(args), shared = M.shared().shared, ended = M.missed_roots() }
+end
 
 --- Finds this node's supervisors, children and registered processes that are named `word`. Also finds the
 --- units with that name, unless `only_running` is set.
@@ -122,13 +127,22 @@ function M.roots_reaching_out()
   return paths
 end
 
+--- Whether the parent of a nested supervisor still runs, and no update has removed the child from its spec.
+local function is_wanted(nested)
+  if not nested.is_listed then return core.alive_local(nested.parent) end
+  local ok, spec = pcall(request.call, nested.parent, request.LISTED_SPEC, last_id(nested.path))
+  nested.again = type(spec) == "table" -- it starts with the current spec, unless that has functions
+  return ok and spec ~= nil
+end
+
 --- Lists this node's root supervisors that have exited and have not been started again on any node.
 local function ended_roots()
   local list, registrations = {}, nil
   for _, root in ipairs(request.call(core.events(), request.ENDED_ROOTS)) do
     registrations = registrations or shared_view.registrations()
     local name = root.named and last_id(root.path)
-    if not (name and (registrations[name] or core.global_whereis(name))) then list[#list + 1] = root end
+    local is_running = name and (registrations[name] or core.global_whereis(name))
+    if not is_running and (not root.parent or is_wanted(root)) then list[#list + 1] = root end
   end
   return list
 end
@@ -198,9 +212,26 @@ function M.ended(path)
   return last
 end
 
+--- Returns the exit record of the supervisor at this path, or else of the nearest one above it, or nil.
+---@param path string
+function M.ended_above(path) return M.ended(path) or parent_of(path) and M.ended_above(parent_of(path)) end
+
+--- Starts a nested supervisor under its parent again. An update may have changed the parent's spec since.
+local function start_nested(nested, spec)
+  local id, child = last_id(nested.path), spec.child
+  if nested.is_listed then
+    child = request.call(nested.parent, request.LISTED_SPEC, id)
+  elseif spec.args then -- they begin with those of the template
+    child = { unpack(spec.args, table.maxn(child.args or {}) + 1, table.maxn(spec.args)) }
+  end
+  local stats = supervisor.stats(nested.parent)
+  return (supervisor.ensure_child(stats.is_local_supervisor and stats.id or nested.parent, id, child))
+end
+
 ---@param path string
 function M.start_ended(path)
-  local spec = request.call(core.events(), request.ENDED_ROOTS, path)
+  local ended, spec = M.ended(path), request.call(core.events(), request.ENDED_ROOTS, path)
+  if ended and ended.parent then return start_nested(ended, spec) end
   return start_order.start_again(supervisor, path, spec)
 end
 

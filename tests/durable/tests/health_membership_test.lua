@@ -1,0 +1,49 @@
+--- health_membership_test.lua - when differences between the nodes' lists of members are a partition.
+
+local checks = require "dozor.health.checks"
+local dozor = require "dozor"
+local membership = require "dozor.health.membership"
+local test = require "dozor.test"
+local util = require "dozor.runtime.util"
+
+--- Returns a node's reply. `members` has a letter for each member, and `changed` the ages of the last changes.
+local function reply(node, members, changed, age_ms)
+  local view = { at = dozor.wall_ms() - (age_ms or 0), members = {}, changed_at = {}, left = {}, deaths = {} }
+  for id in members:gmatch "%a" do
+    view.members[id:lower()] = id:find "%u" and "suspect" or "up"
+  end
+  for id, ms in pairs(changed or {}) do
+    view.changed_at[id] = dozor.wall_ms() - ms
+  end
+  return { node = node, value = { membership = view, expect_nodes = 0, lost = {}, code_versions = {} } }
+end
+
+local function problems_of(replies)
+  local problems, lines = {}, {}
+  membership.check(checks.adder(problems), replies, {}, {})
+  for i, problem in ipairs(problems) do
+    lines[i] = problem.code .. " " .. problem.subject
+  end
+  return lines
+end
+
+test("a pair that is not connected is named once, even if only one of the two has replied", function()
+  test.equal(problems_of { reply("a", "ab"), reply("b", "abc"), reply("c", "bc") }, { "nodes_partitioned a,c" })
+  test.equal(problems_of { reply("c", "bc"), reply("b", "abc") }, { "nodes_partitioned a,c" })
+end)
+
+test("a node that another one still reaches is reported as partitioned, and not as lost", function()
+  local a = reply("a", "ab", { c = 20000 })
+  util.append(a.value.lost, { { node = "c", at = 0, moved = 0, moved_ms = 0, roots = {} } })
+  test.equal(problems_of { a, reply("b", "abc") }, { "nodes_partitioned a,c" })
+end)
+
+test("a node that is joining is no partition, even if some facts are a few seconds old", function()
+  test.equal(problems_of { reply("a", "ab"), reply("b", "abc", { c = 9000 }), reply("c", "bc", { b = 9000 }) }, {})
+  test.equal(problems_of { reply("a", "ab", nil, 8000), reply("b", "abc", { c = 12000 }) }, {})
+end)
+
+test("a node that only some have seen leave or die is no partition", function()
+  test.equal(problems_of { reply("a", "ab", { c = 3000 }), reply("b", "abc"), reply("c", "abc") }, {})
+  test.equal(problems_of { reply("a", "ab", { c = 60000 }), reply("b", "abC") }, {})
+end)

@@ -19,6 +19,7 @@
 #include "proc/crash_rate.h"
 #include "proc/dependent.h"
 #include "proc/send.h"
+#include "proc/work.h"
 #include "supervisor/machine/strategy.h"
 #include "term/digest.h"
 #include "vm/hooks/interrupt.h"
@@ -226,6 +227,8 @@ static int enter(struct dz_context *context, enum callback which, dz_reader *val
     int err = OK;
     if (value)
         value->conversions = &conversions;
+    if (which == CALL_CALL || which == CALL_CAST || which == CALL_INFO)
+        work_begin(context->t, &c->proc);
     interrupt_c_begin(context->t->vm, &c->proc);
     if (which == CALL_INIT)
         err = b->init(context, value, &c->instance.state);
@@ -275,6 +278,8 @@ static void after_callback(struct dz_context *context, int err)
         blob_unref(context->exit);
         context->exit = NULL;
     }
+    if ((c->proc.flags & PROC_STARTED) && !(c->proc.flags & PROC_EXITING))
+        work_end(&c->proc);
 }
 
 static struct dz_context context_of(struct thread *t, struct c_process *c)

@@ -11,6 +11,7 @@
 #include "proc/request.h"
 #include "proc/send.h"
 #include "proc/wait.h"
+#include "proc/work.h"
 
 void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, unsigned how)
 {
@@ -190,6 +191,7 @@ void process_finish(struct thread *t, struct proc *p)
         rt->ports.crashed(rt->ports.ctx, t, p, p->exit);
     if ((p->flags & PROC_GLOBAL) && rt->ports.global_end)
         rt->ports.global_end(rt->ports.remote, t, p->pid);
+    work_leave(t, p);
     names_end(&rt->names, &rt->table, p->slot);
     /* A router expects no returned messages after it has seen this kind of exit, so they are sent first. */
     if (p->exit_how == EXIT_NODE_LOST)

@@ -100,6 +100,7 @@ struct wait {
 
 struct handover;
 struct proc;
+struct work_tally;
 
 /* The functions that implement one kind of process (Lua, C or system). */
 struct proc_kind {
@@ -153,6 +154,7 @@ struct proc {
     uint16_t attempt : 15;    /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
     bool has_wakeup : 1;      /* ACTIVATION_DELIVER is in the mailbox */
     struct handover *handover;
+    struct work_tally *tally; /* counts the finished work (work.h); NULL without a supervisor */
 };
 
 static inline enum rank process_rank(const struct proc *p)

@@ -3,6 +3,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/account.h"
 
 static const char *const reason_names[REASON_COUNT] = {
     [REASON_NORMAL] = "normal",
@@ -40,6 +41,9 @@ int rt_init(struct rt *rt, const struct env *env, const struct log *log)
     pthread_mutex_init(&rt->system_processes_lock, NULL);
     map_init(&rt->system_processes);
     table_init(&rt->table);
+    pthread_mutex_init(&rt->work.lock, NULL);
+    pthread_mutex_init(&rt->work.report_lock, NULL);
+    smap_init(&rt->work.accounts);
     names_init(&rt->names);
     addresses_init(&rt->addresses, &rt->nodes, &rt->table);
     /* The host id has 53 bits, so that a Lua or JSON number can represent it exactly. */
@@ -58,6 +62,9 @@ void rt_fini(struct rt *rt)
     for (int i = 0; i < REASON_COUNT; i++)
         blob_unref(rt->reasons[i]);
     addresses_fini(&rt->addresses);
+    smap_fini_with(&rt->work.accounts, account_free);
+    pthread_mutex_destroy(&rt->work.report_lock);
+    pthread_mutex_destroy(&rt->work.lock);
     names_fini(&rt->names);
     table_fini(&rt->table);
     nodes_fini(&rt->nodes);

@@ -174,6 +174,12 @@ struct rt {
         is_held_up;
     pthread_mutex_t system_processes_lock;
     struct map system_processes; /* the system processes, keyed by slot */
+    struct {                     /* see work.h */
+        pthread_mutex_t lock;
+        pthread_mutex_t report_lock; /* admits one work_report at a time; taken before `lock` */
+        struct smap accounts;        /* by the supervisor's path */
+        uint32_t sweep_at;           /* the number of accounts at which the unused ones are freed */
+    } work;
 };
 
 int rt_init(struct rt *rt, const struct env *env, const struct log *log);

@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "proc/proc.h"
+#include "proc/work.h"
 
 /* Upper bound on the size of an error table, excluding a custom message. */
 #define ERROR_ROOM 512u
@@ -37,8 +38,10 @@ static bool is_for_activation(const struct msg *m)
 static int refuse(struct thread *t, struct slot *slot, const struct msg *m)
 {
     struct ports *ports = &t->rt->ports;
-    if (m->kind != MSG_CALL)
+    if (m->kind != MSG_CALL) {
         atomic_fetch_add_explicit(&slot->dropped, 1, memory_order_relaxed);
+        work_drop(t->rt, m->to);
+    }
     if (ports->overflow)
         ports->overflow(ports->ctx, t, m->to);
     return ERR_OVERLOADED;

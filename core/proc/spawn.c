@@ -8,10 +8,12 @@
 #include "proc/links.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "proc/work.h"
 #include "term/build.h"
 #include "term/read.h"
 
-#define FIELDS 20u
+#define FIELDS      20u
+#define WORK_FIELDS 2u /* these follow only if one of them is set */
 
 static void put_str(struct build *b, struct str s)
 {
@@ -32,7 +34,8 @@ static void put_raw(struct build *b, const uint8_t *data, size_t len)
 struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
 {
     struct build b = BUILD_EMPTY;
-    build_array(&b, FIELDS);
+    bool has_work_fields = s->max_work_ms || s->is_temporary;
+    build_array(&b, has_work_fields ? FIELDS + WORK_FIELDS : FIELDS);
     build_uint(&b, s->what);
     build_uint(&b, s->flags);
     put_str(&b, s->name);
@@ -53,6 +56,10 @@ struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
     build_uint(&b, s->shutdown_ms);
     build_uint(&b, s->attempt);
     put_str(&b, s->grant);
+    if (has_work_fields) {
+        build_uint(&b, s->max_work_ms);
+        build_uint(&b, s->is_temporary);
+    }
     struct msg *m = msg_from_build(MSG_SPAWN, &b);
     if (m)
         m->code = (uint16_t)s->flags;
@@ -145,14 +152,14 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
 {
     struct read r;
     uint32_t count;
-    uint64_t what, flags, messages, attempt;
+    uint64_t what, flags, messages, attempt, is_temporary = 0;
     if (m->flags & MSG_HOST) {
         *s = *spawn_held(m);
         return 0;
     }
     memset(s, 0, sizeof *s);
     read_init(&r, m->data, m->len);
-    if (read_array(&r, &count) || count != FIELDS)
+    if (read_array(&r, &count) || (count != FIELDS && count != FIELDS + WORK_FIELDS))
         return ERR_FORMAT;
     if (read_uint(&r, &what) || what > SPAWN_SUPERVISOR || read_uint(&r, &flags) || flags > UINT16_MAX)
         return ERR_FORMAT;
@@ -169,6 +176,9 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
         return ERR_FORMAT;
     if (read_uint(&r, &s->shutdown_ms) || read_uint(&r, &attempt) || get_str(&r, &s->grant))
         return ERR_FORMAT;
+    if (count > FIELDS && (read_uint(&r, &s->max_work_ms) || read_uint(&r, &is_temporary)))
+        return ERR_FORMAT;
+    s->is_temporary = is_temporary != 0;
     s->max_messages = messages < UINT32_MAX ? (uint32_t)messages : UINT32_MAX;
     s->attempt = attempt < UINT32_MAX ? (uint32_t)attempt : UINT32_MAX;
     return 0;
@@ -259,6 +269,10 @@ int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct 
         if (!nodes_is_self(&rt->nodes, s->parent.node))
             err = join_parent(t, p, s->parent, s->shutdown_ms);
     }
+    if (!err && p->path && !pid_is_none(s->parent))
+        err = work_join(t, p, s->max_work_ms, s->is_temporary);
+    else if (!err && (p->path || (s->flags & SPAWN_LINK) || !pid_is_none(s->parent)))
+        err = work_inherit(t, p, from);
     if (!err && (s->flags & SPAWN_LINK)) {
         struct proc_link *link;
         err = links_add(t, p, LINK_MUTUAL, from, 0, &link);

@@ -89,6 +89,8 @@ struct spawn {
     struct str hash;  /* SHA-256 (32 bytes) of the behaviour file on the requesting node; or absent */
     struct str grant; /* the packed record that the coordinator has claimed for a unit; or absent */
     uint64_t shutdown_ms; /* time a child has to exit once its supervisor is gone; 0: unknown */
+    uint64_t max_work_ms; /* after this time, the child's work is stalled (work.h); 0: default */
+    bool is_temporary;    /* the child is never restarted, so it counts as work itself */
     /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a local supervisor, which runs a
      * shared supervisor's units on this node and reports to this process. */
     struct pid coordinator;
@@ -133,7 +135,7 @@ size_t spawn_show_path(struct str path, char *out);
 /* Records the process's parent in its slot of the process table. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
 /* Applies a spawn request to a new process before init runs. Sets the mailbox limits, the local name, the
- * path and the supervisor. Also creates the new process's side of the link and the monitor. The spawner
+ * path, the supervisor and the owner of its work. Also creates the new process's side of the link and the monitor. The spawner
  * creates its own side before it sends the request, so that an exit during init is reported to the spawner.
  * Returns 0, ERR_NAMETAKEN (and sets *owner), ERR_NOCONNECTION (the supervisor's node is lost) or ERR_NOMEM.
  * After an error the caller must fail the start. Use process_refuse if process_init has not been called yet,

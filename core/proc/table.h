@@ -17,6 +17,7 @@
 #define MAILBOX_MAX_BYTES    (256u * 1024u * 1024u)
 
 struct proc;
+struct work_owner;
 
 /* How the host treats a process. Each rank has the properties of those before it. */
 enum rank {
@@ -47,6 +48,10 @@ struct slot {
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;
+    /* See work.h. Both are zero in a free slot. */
+    _Atomic uint64_t work_began_ns; /* when the current handler or attempt began, or 0 */
+    _Atomic(struct work_owner *)
+        owner; /* the child that the process is, or is a part of; set under rt.work.lock */
 };
 
 #define PARENT_REMOTE 1ull

@@ -64,6 +64,15 @@ static uint64_t load_of(struct worker *w, uint64_t now_ns)
     return now_ns > started ? load + (now_ns - started) / 1000000u * LONG_TURN_LOAD_PER_MS : load;
 }
 
+uint64_t sched_turn_ns(struct rt *rt, uint32_t thread, struct pid pid, uint64_t now_ns)
+{
+    struct worker *w = sched_worker(rt->ports.sched, thread);
+    if (!w || table_key(worker_running(w)) != table_key(pid))
+        return 0;
+    uint64_t started = atomic_load_explicit(&w->turn_started_ns, memory_order_relaxed);
+    return now_ns > started ? now_ns - started : 0;
+}
+
 static bool takes_processes(struct worker *w)
 {
     /* relaxed: the flag is set before the worker is published. */

@@ -45,5 +45,7 @@ int sched_listener_worker(struct sched *s);
 /* Returns the first shared worker from *position on that is not clearly busier than another, and advances
  * *position past it. A worker that is a few milliseconds into a turn counts as busy. Any thread. */
 uint32_t sched_rotate(struct sched *s, uint32_t *position);
+/* Returns the age of the thread's current turn if that is a turn of `pid`, and otherwise 0. Any thread. */
+uint64_t sched_turn_ns(struct rt *rt, uint32_t thread, struct pid pid, uint64_t now_ns);
 
 #endif

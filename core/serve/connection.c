@@ -15,6 +15,7 @@
 #include "proc/send.h"
 #include "proc/spawn.h"
 #include "proc/tracer.h"
+#include "proc/work.h"
 #include "sched/sched.h"
 #include "serve/stream.h"
 #include "serve/timing.h"
@@ -1170,7 +1171,8 @@ static struct connection *open_connection(struct thread *t, struct serve_options
 
 static void start_serving(struct thread *t, struct connection *c, const char *peer)
 {
-    int err = start_handler(t, c, peer);
+    int err = work_inherit(t, &c->proc, c->proc.parent);
+    err = err ? err : start_handler(t, c, peer);
     if (!err)
         return;
     log_error(t->rt->log, "a connection's handler process failed to start", "reason", err_text(err), NULL);

@@ -67,6 +67,8 @@ static int describe_child(const struct child_spec *c, struct spawn *spawn, struc
     spawn->global_name = str_of(c->global_name);
     spawn->max_messages = c->mailbox_messages < UINT32_MAX ? (uint32_t)c->mailbox_messages : UINT32_MAX;
     spawn->max_bytes = c->mailbox_bytes;
+    spawn->max_work_ms = c->max_work_ms;
+    spawn->is_temporary = c->restart == TEMPORARY;
     return err;
 }
 

@@ -194,9 +194,9 @@ row "start_failing: a refusal for max_children clears by itself" {
   cure = leave_alone,
 }
 
-row "calls_crashing" {
+row "work_failing" {
   severity = "degraded", ready = true,
-  shows = { "^device$", "^has crashed in a call 5 times .*out of order", "^dozor logs crashed$" },
+  shows = { "^devices$", "^5 failures recently .*out of order", "^dozor why devices$" },
   cause = function()
     start_devices()
     damage "call"
@@ -205,7 +205,8 @@ row "calls_crashing" {
   cure = repair,
 }
 
-row "calls_crashing: slowly, but each one" {
+row "work_failing: slowly, but each one" {
+  shows = { "^devices$", "^%d failures recently %(100 %% of its work%).*out of order", "^dozor why devices$" },
   cause = function()
     start_devices()
     damage "call"
@@ -217,11 +218,40 @@ row "calls_crashing: slowly, but each one" {
   cure = function() dozor.sleep(3 * 16000) end,
 }
 
-row "calls_crashing: by exits" {
-  shows = { "^devices$", "^its children have exited 5 times .*unplugged", "^dozor why devices$" },
+row "work_failing: by exits" {
+  shows = { "^devices$", "^5 failures recently .*unplugged", "^dozor why devices$" },
   cause = function()
     start_devices()
     for i = 1, 5 do test.raises("unplugged", dozor.call, dozor.address("devices", "d" .. i), { exit = "unplugged" }) end
+  end,
+}
+
+row "work_failing: every job of a pool" {
+  shows = { "^plant$", "^5 failures recently .*out of order", "^dozor why plant$" },
+  cause = function()
+    local member = { init = function() return {} end, handle_call = function() error("out of order", 0) end }
+    dozor.behaviors.register("member", member)
+    S.start { name = "plant", children = { { id = "p", name = "p", behavior = "pool", args = { { behavior = "member" } } } } }
+    for _ = 1, 5 do test.raises("out of order", dozor.call, "p", {}) end
+  end,
+}
+
+row "work_failing: dropped messages" {
+  shows = { "^plant$", "^90 failures recently .*mailbox of plant/pump has dropped", "^dozor why plant$" },
+  cause = function()
+    local pump = { init = function() return {} end, handle_cast = function() dozor.sleep(1000) end }
+    S.start { name = "plant", children = { { id = "pump", name = "pump", behavior = pump, mailbox_limit = 10 } } }
+    dozor.cast("pump", {})
+    dozor.sleep(10)
+    for _ = 1, 100 do dozor.cast("pump", {}) end
+  end,
+}
+
+row "work_failing: without a supervisor" {
+  shows = { "^loner$", "^5 failures recently; .*out of order", "^dozor events$" },
+  cause = function()
+    dozor.behaviors.register("loner", { init = function() return {} end, handle_call = function() error("out of order", 0) end })
+    for _ = 1, 5 do test.raises("out of order", dozor.call, dozor.spawn "loner", {}) end
   end,
 }
 
@@ -470,7 +500,7 @@ row "child_stopped: a problem without a time is dismissed until it has gone and 
   end,
 }
 
-row "handler_stuck" {
+row "work_stalled" {
   severity = "degraded", ready = true,
   shows = { "^devices/d$", "^has been in handle_call for .* waiting$", "^dozor why devices/d$" },
   cause = function()
@@ -478,6 +508,17 @@ row "handler_stuck" {
     for _ = 1, 5 do test.raises("timeout", dozor.call, DEVICE, { sleep_ms = "infinity" }) end
   end,
   cure = function(w) w.run("kill", "devices/d") end,
+}
+
+row "work_stalled: without a supervisor" {
+  shows = { "^<", "^has been in handle_cast for .*, with 1 message waiting$", "^dozor why " },
+  ignores_command = true,
+  cause = function()
+    dozor.spawn({ init = function() return {} end, handle_cast = function() dozor.sleep "infinity" end }, {}, { name = "loner" })
+    for _ = 1, 2 do dozor.cast("loner", {}) end
+    dozor.sleep(60000)
+  end,
+  cure = function() dozor.kill "loner" end,
 }
 
 row "supervisor_conflict" {
@@ -844,6 +885,19 @@ row "worker_blocked" {
   cure = function(w) w.shell ": >gate" end,
 }
 
+row "work_stalled: a child blocks its own worker" {
+  needs = "nodes",
+  shows = { "^plant/pump$", "^has been in a handler for ", "^dozor why plant/pump$" },
+  cause = function(w)
+    w.shell "mkfifo gate"
+    w.start("a", [[join()
+      local child = { id = "pump", behavior = "pump", name = "pump", own_worker = true, max_work_ms = 500 }
+      dozor.supervisor.start { name = "plant", children = { child } }
+      dozor.cast("pump", "gate")]], "--max-turn-ms", "600000")
+  end,
+  cure = function(w) w.shell ": >gate" end,
+}
+
 row "worker_lost" {
   severity = "degraded", ready = true, needs = "nodes",
   shows = { "^a$", "^abandoned 1 stuck worker.*plant/pump", "^dozor logs worker$" },
@@ -1008,13 +1062,20 @@ row "workflow_steps_failing" {
   end,
 }
 
-row "workflow_steps_failing: the workflows catch the error" {
-  shows = { "^jobs$", "^the last 10 attempts of the step work have failed$", "^dozor workflows$" },
+row "work_failing: the workflows catch the error of a step" {
+  shows = { "^jobs$", "^10 failures recently .*step work: out of order$", "^dozor why jobs$" },
   cause = function() start_jobs(10, { compensates = true }) end,
-  cure = function()
-    repair()
-    dozor.ref("jobs", "next"):start {}
+}
+
+row "work_stalled: a step hangs" {
+  shows = { "^jobs/j%d$", "^has been in a step for .*; 2 more stalled$", "^dozor why jobs/j%d$" },
+  cause = function(w)
+    start_jobs(3, { hangs = true })
+    dozor.sleep(61000)
+    local _, output = w.command "workflows"
+    assert(output:find "3 steps are stalled, for up to .*: dozor why jobs/j", output)
   end,
+  cure = repair,
 }
 
 row "workflows_failed" {

@@ -130,7 +130,7 @@ tests:
   - name: crashes that fail their requests and end their supervisor
     interval: 1m
     input_series:
-      - { series: 'dozor_problems{job="shop", instance="a", code="calls_crashing", severity="degraded"}', values: 0x11 1x8 0x9 }
+      - { series: 'dozor_problems{job="shop", instance="a", code="work_failing", severity="degraded"}', values: 0x11 1x8 0x9 }
       - { series: 'dozor_problems{job="shop", instance="a", code="supervisor_failed", severity="degraded"}', values: 0x11 1x8 0x9 }
       - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /", status="2xx"}', values: 0+60x30 }
       - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /", status="5xx"}', values: 0x11 30+30x8 270x9 }

@@ -364,6 +364,20 @@ describe("http_server", function()
     stop(server)
   end)
 
+  it("the requests of a supervised server are the work of its supervisor", function()
+    local child = { id = "http", name = "spec_http", behavior = "http_server", args = { { port = 0, behavior = "spec_page" } } }
+    local sup = dozor.supervisor.start { name = "spec_site", children = { child } }
+    local port = http_server.port "spec_http"
+    local function figures() return require("dozor.inspect.work").of_node().work.spec_site end
+    equal((get(client.connect(port), "/crash")), 500)
+    wait_until(function() return figures().failed == 1 end)
+    local finished = figures().finished
+    equal((get(client.connect(port), "/")), 200)
+    wait_until(function() return figures().finished == finished + 1 end)
+    client.close_all()
+    dozor.supervisor.stop(sup)
+  end)
+
   it("a crash returns 500, a split header is never sent, and other connections are unaffected", function()
     local server, port = start()
     local good = client.connect(port)

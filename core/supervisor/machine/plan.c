@@ -43,6 +43,8 @@ uint64_t plan_digest(const struct child_spec *c)
     digest = add_function(add_text(digest, c->what), &c->function);
     digest = add_text(add_text(digest, c->name), c->global_name);
     digest = add_number(add_number(digest, c->mailbox_messages), c->mailbox_bytes);
+    if (c->max_work_ms) /* without the field, the digest equals that in the saved records */
+        digest = add_number(digest, c->max_work_ms);
     return add_number(digest, c->own_worker);
 }
 
@@ -304,6 +306,7 @@ static const char *const child_fields[] = {"behavior",
                                            "global",
                                            "own_worker",
                                            "mailbox_limit",
+                                           "max_work_ms",
                                            "node_selector",
                                            "restart",
                                            "backoff",

@@ -376,6 +376,7 @@ static const struct field child_fields[] = {
     {"shutdown_timeout_ms", FIELD_OWN, .mark = GIVEN_SHUTDOWN, .read = child_shutdown},
     {"start_timeout_ms", FIELD_TIME, AT(start_local_ms), .mark = GIVEN_START_TIMEOUT},
     {"mailbox_limit", FIELD_OWN, .read = child_mailbox},
+    {"max_work_ms", FIELD_TIME, AT(max_work_ms), .least = 1},
     {"significant", FIELD_BOOL, AT(significant)},
     {"own_worker", FIELD_BOOL, AT(own_worker)},
     {"backoff", FIELD_OWN, AT(backoff), .read = read_backoff},
@@ -441,6 +442,8 @@ static int check_child(struct fields *x, const struct child_spec *c, const struc
         return fail_at(x, "own_worker",
                        "a dedicated worker requires a behaviour name, because tables and functions cannot be "
                        "moved to another worker");
+    if (c->max_work_ms && c->kind == CHILD_SUPERVISOR)
+        return fail_at(x, "max_work_ms", "a supervisor does no work itself; set this field for its children");
     if (c->significant && (c->given & GIVEN_RESTART) && c->restart == PERMANENT)
         return fail_at(
             x, "significant",

@@ -81,6 +81,7 @@ struct child_spec {
     uint64_t start_remote_ms;
     uint64_t mailbox_messages; /* 0 selects the default */
     uint64_t mailbox_bytes;    /* 0 selects the default */
+    uint64_t max_work_ms;      /* 0 selects the default */
     bool significant;
     bool is_server;  /* the behaviour is tcp_server or http_server */
     bool own_worker; /* the child's process runs on a dedicated worker */

@@ -1,11 +1,17 @@
-/* metrics.c - Lua functions for the host's metrics, and for the connection data that dozor.http needs.
- * Metrics and series live as long as the host, so they are passed to Lua as light userdata. */
+/* metrics.c - Lua functions for the host's metrics and work (proc/work.h), and for the connection data that
+ * dozor.http needs. Metrics and series live as long as the host, so they are passed to Lua as light userdata. */
 #include <lauxlib.h>
 #include <math.h>
 
+#include "base/err.h"
 #include "base/metrics.h"
+#include "proc/work.h"
+#include "sched/sched.h"
 #include "serve/connection.h"
+#include "vm/codec/decode.h"
+#include "vm/codec/encode.h"
 #include "vm/codec/ident.h"
+#include "vm/state/error.h"
 #include "vm/state/lib.h"
 #include "vm/state/state.h"
 
@@ -140,10 +146,54 @@ static int caller_of(lua_State *L)
     return 1;
 }
 
+/* work_accounts() -> the list of work_report */
+static int work_accounts(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct build b;
+    build_init(&b, encode_scratch(vm));
+    work_report(vm->shared->rt, sched_turn_ns, &b);
+    int err = build_done(&b);
+    if (err)
+        return vm_raise(L, err, "%s", err_text(err));
+    decode_value(L, b.buf->data, b.buf->len, 0);
+    return 1;
+}
+
+/* begin_attempt([limit_ms]) */
+static int begin_attempt(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    lua_Number ms = ceil(luaL_optnumber(L, 1, 0));
+    if (vm->current && work_begin_attempt(vm->thread, vm->current, ms < 1e15 ? (uint64_t)ms : TIME_FOREVER))
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    return 0;
+}
+
+/* end_attempt([failure]) */
+static int end_attempt(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    const char *failure = luaL_optstring(L, 1, NULL);
+    if (vm->current && failure)
+        work_fail(vm->thread, vm->current, failure);
+    else if (vm->current)
+        work_end(vm->current);
+    return 0;
+}
+
 const luaL_Reg lib_metrics[] = {
-    {"metric_define", metric_define}, {"metric_series", metric_series},
-    {"series_add", series_add},       {"series_observe", series_observe},
-    {"series_set", series_set},       {"metrics_read", metrics_read},
-    {"name_route", name_route},       {"caller_of", caller_of},
-    {"lease_left_ms", lease_left_ms}, {NULL, NULL},
+    {"work_accounts", work_accounts},
+    {"begin_attempt", begin_attempt},
+    {"end_attempt", end_attempt},
+    {"metric_define", metric_define},
+    {"metric_series", metric_series},
+    {"series_add", series_add},
+    {"series_observe", series_observe},
+    {"series_set", series_set},
+    {"metrics_read", metrics_read},
+    {"name_route", name_route},
+    {"caller_of", caller_of},
+    {"lease_left_ms", lease_left_ms},
+    {NULL, NULL},
 };

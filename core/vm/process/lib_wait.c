@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "proc/deadline.h"
 #include "proc/relay.h"
+#include "proc/work.h"
 #include "sched/sched.h"
 #include "vm/codec/decode.h"
 #include "vm/state/error.h"
@@ -219,6 +220,7 @@ static bool give_message(struct vm *vm, struct co *co, struct proc *p)
     process_unwait(vm->thread, p);
     follow_trace(co, m);
     thread_free_message(vm->thread, process_take(p));
+    work_receive(p);
     return true;
 }
 
@@ -376,6 +378,7 @@ static void take_out(struct co *co, struct proc *p, struct msg *prev, struct msg
 {
     mailbox_take(&p->mail, prev, m);
     process_taken(p, m);
+    work_receive(p);
     follow_trace(co, m);
     co->seen = NULL;
 }

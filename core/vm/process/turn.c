@@ -10,6 +10,7 @@
 #include "proc/deadline.h"
 #include "proc/handover.h"
 #include "proc/lease.h"
+#include "proc/work.h"
 #include "sched/sched.h"
 #include "vm/hooks/activity.h"
 #include "vm/process/coroutine.h"
@@ -177,10 +178,12 @@ static void returned(lua_State *L, struct vm *vm, struct co *co)
     switch (co->phase) {
     case PHASE_CALL:
         call_returned(L, vm, co);
+        work_end(co->proc);
         break;
     case PHASE_CAST:
     case PHASE_INFO:
         store_state(L, vm, co, 1);
+        work_end(co->proc);
         break;
     case PHASE_INIT:
         start_init_returned(L, vm, co);
@@ -377,8 +380,10 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
         }
         begin_turn(vm, co, m);
         int n = push_turn(L, vm, co, m);
-        if (n)
+        if (n) {
+            work_begin(vm->thread, p);
             return n;
+        }
     }
 }
 
@@ -462,6 +467,7 @@ static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, stru
 {
     push_state(co->L, vm, p);
     begin_turn(vm, co, m);
+    work_begin(vm->thread, p);
     if (m->kind == MSG_CALL) {
         calls_add(&p->calls, m);
         co->phase = PHASE_CALL;

@@ -1509,4 +1509,16 @@ function core.timing_layout() end
 ---@return number window_ms
 function core.recent_timings(series) end
 
+---Returns this node's accounts of work, without waiting for any worker.
+---@return dozor.inspect.Account[]
+function core.work_accounts() end
+
+---Counts this process as an unfinished attempt of the workflow that has spawned it with a link.
+---@param limit_ms? number when the attempt is stalled; by default after the child's `max_work_ms`
+function core.begin_attempt(limit_ms) end
+
+---Counts an attempt as finished, or as failed for this reason.
+---@param failure? string
+function core.end_attempt(failure) end
+
 return core

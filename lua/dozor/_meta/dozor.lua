@@ -680,7 +680,8 @@ function supervisor.stop(sup, reason) end
 ---The new spec is compared with the running spec. Children are matched by id, functions by identity, and
 ---tables by value.
 ---
----- A child whose `behavior`, `start`, `args`, names, `own_worker` or `mailbox_limit` has changed restarts.
+---- A child whose `behavior`, `start`, `args`, names, `own_worker`, `mailbox_limit` or `max_work_ms` has
+---  changed restarts.
 ---  So does one whose node is excluded by a new `where` or `node`. An added child starts at its position, and
 ---  a removed child stops and keeps its saved state.
 ---- Such a child takes its siblings along as the new strategy says, and so does a change of the order.

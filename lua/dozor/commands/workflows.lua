@@ -29,7 +29,13 @@ local PROBLEMS = { "stuck", "failed" }
 ---@field supervisor string
 ---@field counts table<string, integer> by status, and `stuck`, which is a part of the unfinished ones
 ---@field lower_bounds string[] the counts that the store has not completed in time
+---@field stalled? dozor.commands.StalledSteps[] one for each node that has any
 ---@field causes dozor.commands.WorkflowCause[] from up to SAMPLE stuck and SAMPLE failed workflows
+
+---@class dozor.commands.StalledSteps
+---@field count integer
+---@field example string the path of the workflow with the oldest
+---@field age_ms number
 
 ---@class dozor.commands.WorkflowCause
 ---@field problem "stuck"|"failed"
@@ -165,6 +171,12 @@ local function print_summaries(out, summaries)
     is_partial = is_partial or summary.lower_bounds[1] ~= nil
   end
   out(rows[1] and text.columns(rows, { [2] = true }) or "no shared supervisor has workflows\n")
+  for _, summary in ipairs(summaries) do
+    for _, stalled in ipairs(summary.stalled or {}) do
+      local steps, age = text.plural(stalled.count, "step is", "steps are"), text.duration(stalled.age_ms)
+      out("%s stalled, for up to %s: dozor why %s\n", steps, age, text.quoted(stalled.example))
+    end
+  end
   if is_partial then
     out 'counting took too long, so some may be missing; add indexes = { { "workflow.status" } }\n'
   end
@@ -176,9 +188,23 @@ local function print_summaries(out, summaries)
   end
 end
 
+--- Adds the attempts that have run for too long, which only their nodes know.
+local function add_stalled(summaries)
+  local stalled = nodes.concat_replies(nodes.query "work", "stalled")
+  for _, summary in ipairs(summaries) do
+    for _, work in ipairs(stalled) do
+      if work.is_attempt and work.path:match "^(.*)/" == summary.supervisor then
+        summary.stalled = summary.stalled or {}
+        table.insert(summary.stalled, { count = work.count, example = work.path, age_ms = work.age_ms })
+      end
+    end
+  end
+end
+
 local function overview(client)
   local supervisors, silent = workflow_records.supervisors_everywhere()
   local summaries = json.list(nodes.run_all(util.sorted_keys(supervisors), M.summarize))
+  add_stalled(summaries)
   nodes.print_silent(client.err, silent)
   if client.options.json then return client.json { supervisors = summaries } end
   print_summaries(client.out, summaries)

@@ -14,7 +14,6 @@ local M = {}
 
 M.STARTING_MS = 60000 -- a start that takes longer needs a person
 
-local STUCK_MS = 60000
 local LONG_MAILBOX, OVERLOADED_MAILBOX = 10000, 100000
 local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/vm.c measures the live heap from this size on
 local RENEWAL_MS = 14 * 24 * 3600000
@@ -241,28 +240,6 @@ local function check_mailboxes(add, facts)
   end
 end
 
---- Reports the handlers that are stuck while messages wait. Waits for the store have their own checks.
-local function check_handlers(add, backlogs)
-  for _, info in ipairs(backlogs) do
-    local activity = info.activity or {}
-    if activity.callback and activity.callback_ms >= STUCK_MS and activity.waits_for ~= "store" then
-      local subject, waiting = info.child or info.name or info.pid, text.plural(info.mailbox, "message")
-      local cause = ("has been in %s for %s, with %s waiting"):format(
-        activity.callback,
-        text.duration(activity.callback_ms),
-        waiting
-      )
-      add(
-        "handler_stuck",
-        subject,
-        cause,
-        checks.command("why", subject),
-        core.wall_ms() - activity.callback_ms
-      )
-    end
-  end
-end
-
 --- Reports the ended supervisors that leave the node ready. Many children of one parent are a single problem.
 local function check_ended_parts(add, node, ended)
   local function group_of(root) return root.parent and parent_of(root.path) .. "/" or root.path end
@@ -296,7 +273,6 @@ function M.check(add, node, facts)
     check_certificate(add, node, certificate)
   end
   check_mailboxes(add, facts)
-  check_handlers(add, facts.backlogs)
   check_ended_parts(add, node, facts.missed_roots)
   for _, slow in ipairs(facts.slow_pools or {}) do
     check_slow_pool(add, node, slow)

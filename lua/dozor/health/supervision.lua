@@ -5,8 +5,8 @@ local child_path = require("dozor.runtime.path").join
 local command = require("dozor.health.checks").command
 local errors = require "dozor.runtime.errors"
 local nodes = require "dozor.control.nodes"
+local parent_of = require("dozor.runtime.path").parent_of
 local recurrence = require "dozor.inspect.recurrence"
-local root_label = require("dozor.runtime.path").root_label
 local shared_view = require "dozor.inspect.shared_view"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
@@ -15,7 +15,7 @@ local M = {}
 
 local PROMPT_RESTART_MS = 1000
 local OFTEN_MS, REPEATEDLY_MS = 60000, 600000 -- the spans of a recurrence
-local RARE, FREQUENT = 0.01, 0.05 -- shares of a supervisor's operations
+local RARE, FREQUENT = 0.01, 0.05 -- shares of a supervisor's work
 local NAMED = 5 -- how many flapping children are named
 
 --- Returns the child's last start failure or exit reason as one line, or nil.
@@ -141,19 +141,17 @@ function M.merge_notable(replies)
   return list
 end
 
---- Returns the root supervisors with recent operations, and the share of those that have failed.
+--- Returns the share of failures in the recent work of each supervisor that has had any.
 local function failure_rates(replies)
-  local counts, failures, roots = {}, {}, {}
-  for _, timing in ipairs(nodes.concat_replies(replies, "outcomes")) do
-    if timing.kind == "operation" then
-      util.add_counts(counts, { [timing.supervisor] = timing.count })
-      util.add_counts(failures, { [timing.supervisor] = timing.failures })
-    end
+  local counts, failures, rates = {}, {}, {}
+  for _, series in ipairs(nodes.concat_replies(replies, "failures")) do
+    util.add_counts(counts, { [series.path] = series.count + series.finished })
+    util.add_counts(failures, { [series.path] = series.count })
   end
-  for root, count in pairs(counts) do
-    roots[root] = failures[root] / count
+  for path, count in pairs(counts) do
+    rates[path] = failures[path] / count
   end
-  return roots
+  return rates
 end
 
 ---@param series dozor.health.Series
@@ -163,12 +161,12 @@ local function recurrence_text(verb, series)
 end
 
 --- Reports the children that keep restarting. A busy entity hits even a rare bug repeatedly, so such restarts
---- are left to the checks of calls, messages and alarms.
+--- are left to the checks of work, messages and alarms.
 local function check_flapping(add, replies, rates)
   local named = 0
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "restarts"))) do
     local path = series.subject
-    local is_usual = series.worked_at >= series.times[1] and (rates[root_label(path)] or 1) < FREQUENT
+    local is_usual = series.worked_at >= series.times[1] and (rates[parent_of(path)] or 1) < FREQUENT
     if named < NAMED and not is_usual and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
       named = named + 1
       add(
@@ -182,24 +180,34 @@ local function check_flapping(add, replies, rates)
   end
 end
 
---- Reports calls that keep crashing. The higher their failure rate, the less often they need to crash.
-local function check_crashes(add, replies, rates)
-  for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "crashed_calls"))) do
-    local rate = rates[root_label(series.path)] or RARE
-    if
-      rate >= RARE
-      and recurrence.is_ongoing(series, rate >= FREQUENT and REPEATEDLY_MS or OFTEN_MS, core.wall_ms())
-    then
-      local cause = recurrence_text("has crashed in a call", series)
-      add("calls_crashing", series.subject, cause, "dozor logs crashed", series.since)
+--- Reports work that keeps failing. The higher its share, the less often it needs to fail. The share is
+--- unknown for processes without a supervisor.
+local function check_work_failing(add, replies, rates)
+  for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "failures"))) do
+    local is_supervised = series.path ~= ""
+    local rate = is_supervised and rates[series.path] or RARE
+    local span_ms = rate >= FREQUENT and REPEATEDLY_MS or OFTEN_MS
+    if rate >= RARE and recurrence.is_ongoing(series, span_ms, core.wall_ms()) then
+      local share = is_supervised and (" (%d %% of its work)"):format(100 * rate + 0.5) or ""
+      local form = "%s recently%s; the last: %s"
+      local cause = form:format(text.plural(series.count, "failure"), share, text.line(series.reason, 120))
+      local next_command = is_supervised and command("why", series.path) or "dozor events"
+      add("work_failing", series.subject, cause, next_command, series.since)
     end
   end
-  for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "exits"))) do
-    local is_frequent = (rates[root_label(series.subject)] or 0) >= FREQUENT
-    if is_frequent and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
-      local cause = recurrence_text("its children have exited", series)
-      add("calls_crashing", series.subject, cause, command("why", series.subject), series.since)
+end
+
+--- Names the child with the oldest stalled work of each supervisor on each node.
+local function check_work_stalled(add, replies)
+  for _, work in ipairs(nodes.concat_replies(replies, "stalled")) do
+    local place = work.is_attempt and "a step" or work.callback or "a handler"
+    local cause = ("has been in %s for %s"):format(place, text.duration(work.age_ms))
+    if work.mailbox > 0 then
+      cause = ("%s, with %s waiting"):format(cause, text.plural(work.mailbox, "message"))
     end
+    if work.count > 1 then cause = ("%s; %s more stalled"):format(cause, text.number(work.count - 1)) end
+    local subject = work.path or tostring(work.pid)
+    add("work_stalled", subject, cause, command("why", subject), core.wall_ms() - work.age_ms)
   end
 end
 
@@ -225,7 +233,8 @@ function M.check(add, replies, notable, all_shared, is_starting)
   end
   local rates = failure_rates(replies)
   check_flapping(add, replies, rates)
-  check_crashes(add, replies, rates)
+  check_work_failing(add, replies, rates)
+  check_work_stalled(add, replies)
 end
 
 return M

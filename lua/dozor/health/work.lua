@@ -4,7 +4,6 @@ local core = require "dozor.core"
 local command = require("dozor.health.checks").command
 local locks = require "dozor.pg.locks"
 local messages = require "dozor.inspect.messages"
-local nodes = require "dozor.control.nodes"
 local parking = require "dozor.durable.parking"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
@@ -16,7 +15,6 @@ local LATE_MS = 60000 -- a durable message or an alarm that has waited for this 
 local ALARMS = 10 -- how many failing alarms are named
 local RECEIVERS = 5 -- how many receivers of failing messages are named
 local FAILED_WORKFLOWS = 3 -- fewer that have failed in a step may be a coincidence
-local FAILED_ATTEMPTS = 10 -- of one step in the last minutes, if none has succeeded
 
 --- Reports a lock that blocks the store, once for all nodes.
 local function check_store_lock(add, replies)
@@ -131,8 +129,7 @@ end
 local function workflows_command(path) return { text = "dozor workflows", path = path } end
 
 ---@param group dozor.inspect.Flagged
----@param is_reported table<string, true> gets the supervisors whose steps are reported as failing
-local function check_flagged(add, group, is_reported)
+local function check_flagged(add, group)
   local bound = group.is_partial and "at least " or ""
   if group.flag == "large" then
     local what = ("its saved state is %s; the limit is 1 MiB"):format(text.bytes(group.size))
@@ -142,30 +139,8 @@ local function check_flagged(add, group, is_reported)
   local needs_person = group.flag == "step" and group.count >= FAILED_WORKFLOWS
   local what = bound .. text.plural(group.count, "workflow has failed", "workflows have failed")
   if group.cause then what = ("%s; the last cause: %s"):format(what, group.cause) end
-  if needs_person then is_reported[group.supervisor] = true end
   local code = needs_person and "workflow_steps_failing" or "workflows_failed"
   add(code, group.supervisor, what, workflows_command(group.supervisor), group.since)
-end
-
---- Finds the failing steps that leave no workflow to retry, as in a child or before a compensation.
-local function check_attempts(add, replies, is_reported)
-  local by_step = {}
-  for _, timing in ipairs(nodes.concat_replies(replies, "outcomes")) do
-    if timing.kind == "step" and not is_reported[timing.supervisor] then
-      local key = timing.supervisor .. "/" .. timing.name
-      by_step[key] = by_step[key] or { key = key, supervisor = timing.supervisor, name = timing.name }
-      util.add_counts(by_step[key], { count = timing.count, failures = timing.failures })
-    end
-  end
-  for _, step in ipairs(util.sorted_values(by_step, "key")) do
-    if step.failures >= FAILED_ATTEMPTS and step.failures == step.count then
-      local what = ("the last %s of the step %s have failed"):format(
-        text.plural(step.count, "attempt"),
-        text.name(step.name)
-      )
-      add("workflow_steps_failing", step.supervisor, what, workflows_command(step.supervisor))
-    end
-  end
 end
 
 local CHILD_PROBLEMS = { stopped = "has been stopped", lost = "has no unfinished record and no message" }
@@ -203,7 +178,6 @@ M.totals_of = totals_of
 ---@param add dozor.health.Add
 ---@param replies { value: table }[]
 function M.check(add, replies)
-  local is_reported = {}
   check_store_lock(add, replies)
   check_lost_children(add, replies)
   for _, totals in ipairs(totals_of(replies, "alarms")) do
@@ -215,10 +189,9 @@ function M.check(add, replies)
   end
   for _, totals in ipairs(totals_of(replies, "flagged")) do
     for _, group in ipairs(totals.groups) do
-      check_flagged(add, group, is_reported)
+      check_flagged(add, group)
     end
   end
-  check_attempts(add, replies, is_reported)
 end
 
 return M

@@ -24,6 +24,7 @@ local M = {
   stored_work = incident.stored,
   supervisors = require("dozor.supervisor").list,
   timings = require("dozor.inspect.timings").of_node,
+  work = require("dozor.inspect.work").of_node,
   workflow_supervisors = workflow_records.supervisors,
 }
 

@@ -66,18 +66,6 @@ function M.of_node(supervisor, host)
   return list
 end
 
---- Returns how often each of this node's recent operations and steps has run and failed.
----@return { kind: string, supervisor: string, name: string, count: integer, failures: integer }[]
-function M.outcomes(host)
-  local list = {}
-  for i, series in ipairs(M.of_node(nil, host)) do
-    list[i] = { kind = series.kind, supervisor = series.supervisor, name = series.name }
-    list[i].count = timings.count(series.cells, DURATION)
-    list[i].failures = series.cells[FAILURES]
-  end
-  return list
-end
-
 --- Interpolates within a bucket, as Prometheus' histogram_quantile does. Returns nil if there are no values.
 local function quantile_ms(cells, at, fraction)
   local rank = fraction * timings.count(cells, at)

@@ -15,6 +15,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
+local MAX_ROOTS = 1000
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
 
 -- --------------------------------------------------------------------------------------------- the format --
@@ -184,6 +185,19 @@ local function supervisor_families(add, recorded)
   add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
 end
 
+local function work_families(add)
+  local roots = require("dozor.inspect.work").by_root(MAX_ROOTS)
+  local finished, failed, oldest = {}, {}, {}
+  for i, name in ipairs(util.sorted_keys(roots)) do
+    finished[i] = { roots[name].finished, "supervisor", name }
+    failed[i] = { roots[name].failed, "supervisor", name }
+    oldest[i] = { roots[name].oldest_ms / 1000, "supervisor", name }
+  end
+  add("dozor_work_finished", "counter", "Messages, temporary children and attempts that finished.", finished)
+  add("dozor_work_failed", "counter", "Work that failed, including dropped messages.", failed)
+  add("dozor_work_oldest_age_seconds", "gauge", "Age of the oldest unfinished work.", oldest)
+end
+
 --- Adds the metrics of problems. A check without problems has the value 0, so that alerts see an increase.
 local function problem_families(add, problems, facts)
   local counts, lowered, samples, failed = {}, {}, {}, 0
@@ -318,6 +332,7 @@ function M.text(node_id, plain)
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", host.cluster.messages_out)
   local recorded = queries.metrics()
   supervisor_families(add, recorded)
+  work_families(add)
   server_families(add, host.servers)
   if store.is_open() then
     help = "1 if this node can save state, otherwise 0."

@@ -71,6 +71,14 @@ local function outcome_of_function(attempt, ok, result, err)
   return { status = "failed", error = result.error }
 end
 
+--- Returns why an attempt counts as failed work, or nil. A receiver's refusal and a final error are answers.
+---@param outcome dozor.workflow.Outcome
+local function failure_of(attempt, outcome)
+  local err = outcome.status == "failed" and outcome.error
+  if not err or err.final == true or err.is_reply and outcome.verdict then return nil end
+  return core.redact(("step %s: %s"):format(attempt.name, tostring(err.message or err.code)))
+end
+
 local function timed_out()
   return {
     status = "failed",
@@ -85,6 +93,7 @@ local function run_with_timeout(attempt, ...)
   local function expire()
     process.sleep(timeout_ms)
     attempt.outcome = timed_out()
+    core.end_attempt(failure_of(attempt, attempt.outcome))
     process.kill(attempt.pid)
   end
   local timer = process.spawn(expire, nil, { link = true })
@@ -168,6 +177,7 @@ function M.start(command, task, key)
   local attempt = { name = command.name, command = command, workflow = core.own_path() }
   local function body()
     process.receive()
+    core.begin_attempt(command.timeout_ms)
     if timings.begin("step", timings.INTERNAL, attempt.workflow, command.name) then
       core.describe_span(command.name, "dozor.attempt", task.attempts)
     end
@@ -178,6 +188,7 @@ function M.start(command, task, key)
     else
       attempt.outcome = run_function(attempt, key)
     end
+    core.end_attempt(failure_of(attempt, attempt.outcome))
     core.end_measurement(error_type_of(attempt.outcome))
   end
   attempt.pid = request.without_flush(process.spawn, body, nil, { link = true })

@@ -37,6 +37,8 @@ static struct spawn sample(struct stepped_runtime *runtime)
                           .hash = {"\xff\0\1", 3},
                           .grant = str("record"),
                           .shutdown_ms = 1234,
+                          .max_work_ms = 4321,
+                          .is_temporary = true,
                           .attempt = 7};
 }
 
@@ -58,6 +60,8 @@ static void assert_is_sample(struct stepped_runtime *runtime, const struct msg *
     assert_true(out.monitor_ref == 99 && out.max_messages == 7 && out.max_bytes == 1ull << 40);
     assert_true(out.timeout_ms == TIME_FOREVER);
     assert_int_equal(out.shutdown_ms, 1234);
+    assert_int_equal(out.max_work_ms, 4321);
+    assert_int_equal(out.is_temporary, true);
     assert_int_equal(out.attempt, 7);
     assert_true(pid_eq(out.parent, in.parent));
     assert_str(out.child_id, "c1");

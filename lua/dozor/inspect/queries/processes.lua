@@ -131,17 +131,18 @@ end
 
 local BACKLOGS = 10
 
---- Returns the processes with the longest mailboxes, longest first, and what each is doing.
+--- Returns the processes with the longest mailboxes, longest first.
 function M.longest_backlogs()
   local list = {}
   for _, info in ipairs(rank({ by = "mailbox", limit = BACKLOGS }).list) do
     if info.mailbox > 0 then table.insert(list, info) end
   end
   list = util.top(list, "mailbox", BACKLOGS)
-  nodes.at_once(list, function(info)
-    info.activity = deadlock.activity(info.pid, nil, NAME_MS)
-    info.child = info.activity and info.activity.path
-  end, NAME_MS)
+  nodes.at_once(
+    list,
+    function(info) info.child = (deadlock.activity(info.pid, nil, NAME_MS) or {}).path end,
+    NAME_MS
+  )
   return list
 end
 

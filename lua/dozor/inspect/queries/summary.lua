@@ -15,7 +15,6 @@ local outdated = require "dozor.inspect.outdated"
 local processes = require "dozor.inspect.queries.processes"
 local recurrence = require "dozor.inspect.recurrence"
 local request = require "dozor.runtime.request"
-local root_of = require("dozor.runtime.path").root_of
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
 local sources = require "dozor.runtime.sources"
@@ -25,6 +24,7 @@ local supervisors = require "dozor.inspect.queries.supervisors"
 local text = require "dozor.control.text"
 local timings = require "dozor.inspect.timings"
 local util = require "dozor.runtime.util"
+local work = require "dozor.inspect.work"
 local workflow_records = require "dozor.inspect.workflow_records"
 
 local M = {}
@@ -140,30 +140,19 @@ local function without_recycling(restarts)
   return list
 end
 
-local function crashed_behavior(event) return event["in"] == "handle_call" and event.behavior end
-
---- Returns the recent restarts by child, and the crashed calls by behaviour. `exits` has the restarts without
---- a crash report, by root supervisor.
+--- Returns the recent restarts by child.
 local function read_recurrences()
   local since, crash_of = core.wall_ms() - RECURRENCE_MS, {}
   local crashes, restarts =
     common.history({ "process_crashed" }, since), common.history({ "child_restarted" }, since)
   for _, crash in ipairs(crashes) do
-    crash.path = crash.child
     crash_of[crash.pid] = crash
   end
   for _, restart in ipairs(restarts) do
     local crash = crash_of[restart.ended]
     restart.follows_work = crash and IS_OPERATION[crash["in"]] and crash.handled > FEW_MESSAGES
   end
-  local function root_of_exit(event)
-    return restarted_child(event) and not crash_of[event.ended] and root_of(event.path)
-  end
-  return {
-    restarts = recurrence.group(without_recycling(restarts), restarted_child),
-    crashed_calls = recurrence.group(crashes, crashed_behavior),
-    exits = recurrence.group(restarts, root_of_exit),
-  }
+  return { restarts = recurrence.group(without_recycling(restarts), restarted_child) }
 end
 
 --- Returns the worker with the largest live heap, or nil if there is no limit.
@@ -255,7 +244,7 @@ function M.local_summary(host)
   found.overloads = common.history({ "child_overloaded" }, core.wall_ms() - OVERLOAD_MS)
   local types = { "process_crashed", "child_restarted" }
   util.merge(found, common.cached("recurrences", types, function() return true end, read_recurrences))
-  found.outcomes = timings.outcomes(host)
+  util.merge(found, work.of_node())
   found.lost = node.lost_nodes()
   found.membership = node.membership()
   found.dismissals = dismissals.of_node()

@@ -1,0 +1,363 @@
+#include "proc/work.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "base/err.h"
+#include "term/read.h"
+#include "term/term.h"
+
+#define NS_PER_MS    UINT64_C(1000000)
+#define UNSUPERVISED "/" /* begins the key of an account without a supervisor; no path begins like this */
+
+/* A child, or one of its attempts. Each slot that points to it holds a reference. */
+struct work_owner {
+    struct account *account;
+    uint64_t limit_ms;
+    uint32_t refs;
+    bool is_temporary, is_attempt;
+    char path[];
+};
+
+/* --- accounts --- */
+
+static uint64_t now_ms(const struct rt *rt)
+{
+    return env_now_ns(rt->env) / NS_PER_MS;
+}
+
+/* Frees the accounts that have no child, no running supervisor on this host and no recent failure. */
+static void sweep(struct rt *rt)
+{
+    struct smap *accounts = &rt->work.accounts;
+    uint64_t now = now_ms(rt);
+    const char *path;
+    void *value;
+    for (uint32_t it = 0; smap_next(accounts, &it, &path, &value);) {
+        struct account *a = value;
+        if (a->owners || now < a->kept_until_ms || rt_slot(rt, a->supervisor))
+            continue;
+        struct account *root = smap_get(accounts, path, strcspn(path, "/"));
+        if (root && root != a) { /* the root's counters in /metrics must not decrease */
+            root->former_finished += account_finished(a);
+            root->former_failed += a->failed;
+        }
+        account_free(smap_remove(accounts, path, strlen(path)));
+    }
+    rt->work.sweep_at = 2 * accounts->count + 16;
+}
+
+static struct account *open_account(struct rt *rt, const char *key, size_t len)
+{
+    struct account *a = smap_get(&rt->work.accounts, key, len);
+    if (a)
+        return a;
+
+    if (rt->work.accounts.count >= rt->work.sweep_at)
+        sweep(rt);
+    a = mem_zalloc(1, sizeof *a);
+    if (a && smap_put(&rt->work.accounts, key, len, a) == OK)
+        return a;
+    mem_free(a);
+    return NULL;
+}
+
+static struct work_owner *owner_of(const struct slot *slot)
+{
+    return slot ? atomic_load_explicit(&slot->owner, memory_order_relaxed) : NULL;
+}
+
+/* Returns the account of the slot's supervisor, or else that of the unsupervised processes with this name. */
+static struct account *account_of(struct rt *rt, const struct slot *slot, const char *name)
+{
+    char key[NAME_BYTES_MAX + sizeof UNSUPERVISED];
+    if (owner_of(slot))
+        return owner_of(slot)->account;
+    snprintf(key, sizeof key, UNSUPERVISED "%s", name);
+    return open_account(rt, key, strlen(key));
+}
+
+/* --- owners --- */
+
+static struct work_owner *new_owner(const char *path, uint64_t limit_ms)
+{
+    size_t size = strlen(path) + 1;
+    struct work_owner *o = mem_alloc(sizeof *o + size);
+    if (!o)
+        return NULL;
+    *o = (struct work_owner){.limit_ms = limit_ms};
+    memcpy(o->path, path, size);
+    return o;
+}
+
+/* Replaces the slot's owner. `o` may be NULL. */
+static void set_owner(struct slot *slot, struct work_owner *o)
+{
+    struct work_owner *old = atomic_load_explicit(&slot->owner, memory_order_relaxed);
+    if (o && o->refs++ == 0)
+        o->account->owners++;
+    atomic_store_explicit(&slot->owner, o, memory_order_relaxed);
+    if (old && --old->refs == 0) {
+        old->account->owners--;
+        mem_free(old);
+    }
+}
+
+/* Supervisors and hidden processes do no work of their own. They only pass their owner on. */
+static bool does_work(const struct slot *slot)
+{
+    return table_rank(slot) == RANK_USER && !slot_is_system(slot);
+}
+
+static int attach(struct thread *t, struct proc *p, struct work_owner *o)
+{
+    struct work_tally **tally = &o->account->tallies;
+    while (*tally && (*tally)->thread != t->index)
+        tally = &(*tally)->next;
+    if (!*tally && (*tally = mem_zalloc(1, sizeof **tally)) == NULL)
+        return ERR_NOMEM;
+
+    (*tally)->thread = t->index;
+    p->tally = does_work(p->slot) ? *tally : NULL;
+    set_owner(p->slot, o);
+    return OK;
+}
+
+int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_temporary)
+{
+    struct rt *rt = t->rt;
+    const char *slash = strrchr(p->path, '/');
+    if (!slash) /* the root of a shared tree */
+        return OK;
+    struct work_owner *o = new_owner(p->path, limit_ms ? limit_ms : WORK_LIMIT_MS);
+    if (!o)
+        return ERR_NOMEM;
+    o->is_temporary = is_temporary;
+
+    pthread_mutex_lock(&rt->work.lock);
+    o->account = open_account(rt, p->path, (size_t)(slash - p->path));
+    int err = o->account ? attach(t, p, o) : ERR_NOMEM;
+    if (!err)
+        o->account->supervisor = p->parent;
+    pthread_mutex_unlock(&rt->work.lock);
+    if (err)
+        mem_free(o);
+    return err;
+}
+
+int work_inherit(struct thread *t, struct proc *p, struct pid spawner)
+{
+    struct rt *rt = t->rt;
+    if (!owner_of(rt_slot(rt, spawner)))
+        return OK;
+
+    pthread_mutex_lock(&rt->work.lock);
+    struct work_owner *o = owner_of(rt_slot(rt, spawner)); /* the spawner may have exited meanwhile */
+    int err = o ? attach(t, p, o) : OK;
+    pthread_mutex_unlock(&rt->work.lock);
+    return err;
+}
+
+int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms)
+{
+    const struct work_owner *child = owner_of(p->slot);
+    if (!child)
+        return OK;
+    struct work_owner *o = new_owner(child->path, limit_ms ? limit_ms : child->limit_ms);
+    if (!o)
+        return ERR_NOMEM;
+    o->account = child->account;
+    o->is_attempt = true;
+
+    pthread_mutex_lock(&t->rt->work.lock);
+    set_owner(p->slot, o);
+    pthread_mutex_unlock(&t->rt->work.lock);
+    work_begin(t, p);
+    return OK;
+}
+
+/* --- outcomes --- */
+
+static void add_failure(struct rt *rt, const struct slot *slot, const char *name, const char *reason)
+{
+    struct account *a = account_of(rt, slot, name);
+    if (a)
+        account_fail(a, now_ms(rt), reason);
+}
+
+void work_fail(struct thread *t, struct proc *p, const char *reason)
+{
+    const char *behavior = NULL;
+    size_t memory = 0;
+    p->kind->describe(t, p, &behavior, &memory);
+    atomic_store_explicit(&p->slot->work_began_ns, 0, memory_order_relaxed);
+
+    pthread_mutex_lock(&t->rt->work.lock);
+    add_failure(t->rt, p->slot, behavior ? behavior : "(function)", reason);
+    pthread_mutex_unlock(&t->rt->work.lock);
+}
+
+void work_drop(struct rt *rt, struct pid pid)
+{
+    char name[PID_TEXT_MAX], reason[ACCOUNT_REASON_BYTES];
+    name[pid_format(&rt->nodes, pid, name)] = '\0';
+
+    pthread_mutex_lock(&rt->work.lock);
+    const struct slot *slot = table_find(&rt->table, pid);
+    if (slot && does_work(slot)) {
+        const struct work_owner *o = owner_of(slot);
+        snprintf(reason, sizeof reason, "the full mailbox of %.110s has dropped a message",
+                 o ? o->path : name);
+        add_failure(rt, slot, name, reason);
+    }
+    pthread_mutex_unlock(&rt->work.lock);
+}
+
+/* True if the process is exiting for a reason that says nothing about its work. A kill cancels work, but a
+ * child that is killed in a handler has failed to handle its message. */
+static bool is_interrupted(const struct proc *p, bool is_handling)
+{
+    const struct blob *reason = p->exit;
+    if (reason_is(reason->data, reason->len, "killed"))
+        return !(is_handling && p->path);
+
+    /* A linked process has only a copy of its child's reason, so the texts are compared. */
+    static const char *const orderly[] = {"shutdown", "superseded", "fenced", "idle", "noconnection", NULL};
+    for (const char *const *text = orderly; *text; text++)
+        if (reason_is(reason->data, reason->len, *text))
+            return true;
+    return p->exit_how == EXIT_FENCED || p->exit_how == EXIT_NODE_LOST || p->exit_how == EXIT_WORKER_LOST ||
+           read_field_is(reason->data, reason->len, "code", "shutdown");
+}
+
+static void count_exit(struct thread *t, struct proc *p, bool is_busy, bool is_job)
+{
+    char reason[ACCOUNT_REASON_BYTES];
+    if (reason_is(p->exit->data, p->exit->len, "normal")) {
+        if (is_busy)
+            work_count(p);
+        if (is_job && (p->flags & PROC_STARTED))
+            work_count(p);
+    } else if (!is_interrupted(p, is_busy)) {
+        term_error_text(p->exit->data, p->exit->len, reason, sizeof reason);
+        work_fail(t, p, reason);
+    }
+}
+
+void work_leave(struct thread *t, struct proc *p)
+{
+    struct rt *rt = t->rt;
+    const struct work_owner *o = atomic_load_explicit(&p->slot->owner, memory_order_relaxed);
+    bool is_busy = atomic_load_explicit(&p->slot->work_began_ns, memory_order_relaxed) != 0;
+    bool is_job = o && o->is_temporary && p->path;
+    /* Without a supervisor, a process's own dozor.exit is its result, and no failure. */
+    bool counts = o ? is_busy || is_job : p->exit_how == EXIT_BY_MESSAGE;
+    if (counts && does_work(p->slot))
+        count_exit(t, p, is_busy, is_job);
+    atomic_store_explicit(&p->slot->work_began_ns, 0, memory_order_relaxed);
+    if (!o)
+        return;
+
+    pthread_mutex_lock(&rt->work.lock);
+    /* A supervisor on another node cannot be looked up, and may soon start its next child here. */
+    if (!nodes_is_self(&rt->nodes, o->account->supervisor.node))
+        o->account->kept_until_ms = now_ms(rt) + ACCOUNT_KEPT_MS;
+    set_owner(p->slot, NULL);
+    pthread_mutex_unlock(&rt->work.lock);
+    p->tally = NULL;
+}
+
+/* --- the report --- */
+
+/* Adds the process's unfinished work to its account. A handler that waits while no message waits for it is a
+ * long poll, so only the time for which it has held its thread counts. */
+static void examine(struct rt *rt, struct pid pid, work_turn_ns *turn_ns)
+{
+    const struct slot *slot = table_find(&rt->table, pid);
+    uint64_t began_ns = slot ? atomic_load_explicit(&slot->work_began_ns, memory_order_relaxed) : 0;
+    if (!began_ns)
+        return;
+
+    const struct work_owner *o = owner_of(slot);
+    uint64_t now_ns = env_now_ns(rt->env), age_ns = now_ns > began_ns ? now_ns - began_ns : 0;
+    if (!(o && o->is_attempt) && table_messages(slot) == 0) {
+        uint64_t held_ns =
+            turn_ns(rt, atomic_load_explicit(&slot->thread, memory_order_relaxed), pid, now_ns);
+        age_ns = held_ns < age_ns ? held_ns : age_ns;
+    }
+
+    uint64_t age_ms = (age_ns + 1) / NS_PER_MS; /* work_begin may have added 1 ns */
+    struct account *a = age_ms ? account_of(rt, slot, "") : NULL;
+    if (a && age_ms > a->found.oldest_ms)
+        a->found.oldest_ms = age_ms;
+    if (!a || age_ms <= (o ? o->limit_ms : WORK_LIMIT_MS))
+        return;
+    a->found.stalled_count++;
+    if (age_ms > a->found.stalled_ms) {
+        a->found.stalled_ms = age_ms;
+        a->found.stalled = pid;
+    }
+}
+
+static void build_stalled(struct build *b, const struct rt *rt, const struct account *a)
+{
+    const struct slot *slot = table_find(&rt->table, a->found.stalled);
+    const struct work_owner *o = owner_of(slot);
+    if (!slot) {
+        build_nil(b);
+        return;
+    }
+
+    build_map(b, 6);
+    build_kint(b, "count", a->found.stalled_count);
+    build_kint(b, "age_ms", (int64_t)a->found.stalled_ms);
+    build_kint(b, "mailbox", table_messages(slot));
+    build_kpid(b, "pid", &rt->nodes, a->found.stalled);
+    build_kstring(b, "path", o ? o->path : NULL);
+    build_kbool(b, "is_attempt", o && o->is_attempt);
+}
+
+static void build_account(struct build *b, const struct rt *rt, const char *key, struct account *a)
+{
+    bool is_supervised = key[0] != UNSUPERVISED[0];
+    build_map(b, 8);
+    build_kstring(b, is_supervised ? "path" : "name", is_supervised ? key : key + 1);
+    build_kint(b, "finished", (int64_t)account_finished(a));
+    build_kint(b, "failed", (int64_t)a->failed);
+    build_kint(b, "former_finished", (int64_t)a->former_finished);
+    build_kint(b, "former_failed", (int64_t)a->former_failed);
+    build_kint(b, "oldest_ms", (int64_t)a->found.oldest_ms);
+    build_key(b, "recent");
+    account_build_recent(b, a, now_ms(rt));
+    build_key(b, "stalled");
+    build_stalled(b, rt, a);
+    memset(&a->found, 0, sizeof a->found);
+}
+
+void work_report(struct rt *rt, work_turn_ns *turn_ns, struct build *b)
+{
+    struct pid pid;
+    const char *key;
+    void *account;
+    pthread_mutex_lock(&rt->work.report_lock);
+    pthread_mutex_lock(&rt->work.lock);
+    sweep(rt);
+    pthread_mutex_unlock(&rt->work.lock);
+
+    /* The lock is taken only for busy processes, so that a million idle ones delay no start or exit. */
+    for (uint32_t index = 0; table_next(&rt->table, &index, &pid);) {
+        if (!atomic_load_explicit(&table_slot(&rt->table, index)->work_began_ns, memory_order_relaxed))
+            continue;
+        pthread_mutex_lock(&rt->work.lock);
+        examine(rt, pid, turn_ns);
+        pthread_mutex_unlock(&rt->work.lock);
+    }
+
+    pthread_mutex_lock(&rt->work.lock);
+    build_array(b, rt->work.accounts.count);
+    for (uint32_t it = 0; smap_next(&rt->work.accounts, &it, &key, &account);)
+        build_account(b, rt, key, account);
+    pthread_mutex_unlock(&rt->work.lock);
+    pthread_mutex_unlock(&rt->work.report_lock);
+}

@@ -1,0 +1,60 @@
+/* work.h - counts the work of each supervisor's children on this host, and finds the oldest that is unfinished.
+ * Work is a message, a temporary child or a workflow's attempt. A process that a child spawns with a link is a
+ * part of that child, and so are a server's connections and their handlers.
+ * Owns:    an account for each supervisor, and an owner for each child.
+ * Threads: work_drop and work_report run on any thread; the others on the thread of the process.
+ * Fails:   ERR_NOMEM. A failure outside a supervisor is not counted if there is no memory for its account. */
+#ifndef PROC_WORK_H
+#define PROC_WORK_H
+
+#include "proc/account.h"
+#include "proc/proc.h"
+
+#define WORK_LIMIT_MS 60000u /* the default of max_work_ms */
+
+/* Makes p a child of the supervisor whose path precedes the last slash of p->path. A `limit_ms` of 0 selects
+ * the default. */
+int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_temporary);
+/* Makes p a part of the child that `spawner` belongs to, if there is one on this host. */
+int work_inherit(struct thread *t, struct proc *p, struct pid spawner);
+/* Counts the outcome of an exiting process, and removes it from its account. Call it before the slot is freed. */
+void work_leave(struct thread *t, struct proc *p);
+
+/* A handler begins. relaxed, here and below: the readers only make statistics. */
+static inline void work_begin(const struct thread *t, struct proc *p)
+{
+    atomic_store_explicit(&p->slot->work_began_ns, t->now_ns | 1, memory_order_relaxed);
+}
+static inline void work_count(struct proc *p)
+{
+    if (!p->tally)
+        return;
+    uint64_t finished = atomic_load_explicit(&p->tally->finished, memory_order_relaxed);
+    atomic_store_explicit(&p->tally->finished, finished + 1, memory_order_relaxed);
+}
+/* The handler has returned. If its process exits instead, work_leave counts the outcome. */
+static inline void work_end(struct proc *p)
+{
+    atomic_store_explicit(&p->slot->work_began_ns, 0, memory_order_relaxed);
+    work_count(p);
+}
+/* A child that runs a function has no handler, so a message counts as finished when it is received. */
+static inline void work_receive(struct proc *p)
+{
+    if (p->path && (p->flags & PROC_PLAIN))
+        work_count(p);
+}
+
+/* Begins a workflow's attempt in p, which is a part of that workflow. A `limit_ms` of 0 keeps the child's. */
+int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms);
+/* Ends the work of p as failed. */
+void work_fail(struct thread *t, struct proc *p, const char *reason);
+/* Counts a message that the full mailbox of this process has dropped. */
+void work_drop(struct rt *rt, struct pid pid);
+
+/* Returns for how long the process has been running on this thread without a pause, or 0. */
+typedef uint64_t work_turn_ns(struct rt *rt, uint32_t thread, struct pid pid, uint64_t now_ns);
+/* Appends the list of accounts (dozor.inspect.Account in lua/dozor/inspect/work.lua). Waits for no worker. */
+void work_report(struct rt *rt, work_turn_ns *turn_ns, struct build *b);
+
+#endif

@@ -1,0 +1,231 @@
+--- work_test.lua - which work counts as finished, failed or stalled, and which of it is a problem, in simulated time.
+
+local dozor = require "dozor"
+local core = require "dozor.core"
+local metrics = require "dozor.telemetry.metrics"
+local queries = require "dozor.inspect.queries"
+local reports = require "dozor.health.report"
+local request = require "dozor.runtime.request"
+local test = require "dozor.test"
+
+local S = dozor.supervisor
+
+local LONG_MS = 300000
+
+local function act(message)
+  if message.sleep_ms then dozor.sleep(message.sleep_ms) end
+  if message.crashes then error("out of order", 0) end
+  if message.exit then dozor.exit(message.exit) end
+end
+
+dozor.behaviors.register("clerk", {
+  init = function() return {} end,
+  handle_call = function(message, _, from)
+    act(message)
+    if message.refuses then dozor.reply_error(from, { code = "sold_out", message = "none left" }) end
+    return (message.defers or message.refuses) and dozor.NOREPLY or true
+  end,
+  handle_cast = act,
+})
+
+dozor.behaviors.register("picky", dozor.entity { buy = function() dozor.reject "sold_out" end })
+
+dozor.behaviors.register("errand", dozor.workflow {
+  run = function(flow, input)
+    if input.sleeps then return flow.sleep("rest", 2 * LONG_MS) end
+    if input.waits then return flow.wait "go" end
+    if input.buys then return (flow.try(flow.call, "buy", dozor.address(input.buys, "p"), "buy")) end
+    local function work()
+      if input.is_final then error { code = "declined", final = true } end
+      act(input)
+    end
+    flow.try(flow.step, "work", work, { interruptible = true, max_attempts = 1, timeout_ms = input.timeout_ms })
+  end,
+})
+
+local supervisors = 0
+
+--- Starts a supervisor with a new name, because a node remembers the failures of earlier tests.
+local function supervise(kind, template)
+  supervisors = supervisors + 1
+  local name = "work" .. supervisors
+  S[kind] { name = name, child_template = template, restart_intensity = { max_restarts = 1000, within_ms = 1 } }
+  return name
+end
+
+--- Returns the child, and its id, which an ordinary supervisor chooses.
+local function start_child(kind, name, id)
+  if kind == "start" then
+    local pid = S.start_child(name, {})
+    return pid, request.call(dozor.info(pid).supervisor, request.CHILD, pid).id
+  end
+  dozor.call(dozor.address(name, id), {})
+  return dozor.address(name, id), id
+end
+
+--- Returns the problems with the work of a supervisor, as "code subject".
+local function problems_of(name)
+  local list = {}
+  for _, problem in ipairs(reports.build({ { node = core.node(), value = queries.summary() } }, {}).problems) do
+    local is_own = problem.subject == name or problem.subject:find("^" .. name .. "/")
+    if is_own and problem.code:find "^work_" then table.insert(list, problem.code .. " " .. problem.subject) end
+  end
+  return list
+end
+
+local function figures_of(name) return queries.summary().work[name] or { finished = 0, failed = 0 } end
+
+--- Checks that no work has failed, and that none is unfinished after a long time.
+local function expect_no_trouble(name)
+  for _, ms in ipairs { 100, LONG_MS } do
+    dozor.sleep(ms)
+    test.equal(problems_of(name), {})
+    test.equal(figures_of(name).failed, 0)
+  end
+  test.equal(figures_of(name).oldest_ms, nil)
+end
+
+local function call_in_background(to, message) dozor.spawn(function() pcall(dozor.call, to, message, "infinity") end) end
+
+for _, kind in ipairs { "start", "start_shared" } do
+  local function case(title, fields, body)
+    test(("under supervisor.%s, %s"):format(kind, title), function()
+      fields.behavior = "clerk"
+      local name = supervise(kind, fields)
+      body(name, start_child(kind, name, "c"))
+    end)
+  end
+
+  case("an idle process is no problem", {}, expect_no_trouble)
+
+  case("a long-lived temporary child is no problem", { restart = "temporary" }, expect_no_trouble)
+
+  case("a long poll is no problem", {}, function(name, child)
+    call_in_background(child, { sleep_ms = 2 * LONG_MS })
+    expect_no_trouble(name)
+  end)
+
+  case("a deferred reply is no problem", {}, function(name, child)
+    for _ = 1, 10 do call_in_background(child, { defers = true }) end
+    expect_no_trouble(name)
+  end)
+
+  case("a refusal is no problem", {}, function(name, child)
+    for _ = 1, 10 do test.raises("sold_out", dozor.call, child, { refuses = true }) end
+    expect_no_trouble(name)
+  end)
+
+  case("a cancelled job is no problem", { restart = "temporary" }, function(name)
+    for i = 1, 10 do
+      local job, id = start_child(kind, name, "j" .. i)
+      dozor.cast(job, { sleep_ms = 1000 })
+      S.terminate_child(name, id)
+    end
+    expect_no_trouble(name)
+  end)
+
+  case("each message counts once", {}, function(name, child)
+    local before = figures_of(name).finished
+    for _ = 1, 10 do
+      dozor.cast(child, {})
+      dozor.call(child, {})
+    end
+    test.equal(figures_of(name), { finished = before + 20, failed = 0 })
+  end)
+
+  case("jobs that crash are failing until that stops", { restart = "temporary" }, function(name)
+    test.expect_crash "out of order"
+    for i = 1, 5 do dozor.cast(start_child(kind, name, "j" .. i), { crashes = true }) end
+    dozor.sleep(100)
+    test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 5 })
+    dozor.sleep(16000)
+    test.equal({ problems_of(name), figures_of(name).failed }, { {}, 5 })
+  end)
+
+  case("a rare crash under load is no problem", { restart = "temporary" }, function(name, child)
+    test.expect_crash "out of order"
+    for i = 1, 10 do
+      for _ = 1, 300 do dozor.call(child, {}) end
+      test.raises("out of order", dozor.call, start_child(kind, name, "j" .. i), { crashes = true })
+      test.equal(problems_of(name), {})
+    end
+    test.equal(figures_of(name).failed, 10)
+  end)
+
+  case("a handler with a message behind it is stalled after max_work_ms", { max_work_ms = LONG_MS }, function(name, child, id)
+    dozor.cast(child, { sleep_ms = 2 * LONG_MS })
+    dozor.cast(child, {})
+    dozor.sleep(LONG_MS - 1000)
+    test.equal(problems_of(name), {})
+    assert(figures_of(name).oldest_ms >= LONG_MS - 2000)
+    dozor.sleep(2000)
+    test.equal(problems_of(name), { "work_stalled " .. name .. "/" .. id })
+  end)
+end
+
+local function start_errands(count, input, template)
+  local name = supervise("start_shared", template or { behavior = "errand" })
+  for i = 1, count do dozor.ref(name, "e" .. i):start(input) end
+  return name
+end
+
+test("flow.sleep is no problem", function() expect_no_trouble(start_errands(10, { sleeps = true })) end)
+
+test("flow.wait is no problem", function() expect_no_trouble(start_errands(10, { waits = true })) end)
+
+test("a step's final error is no problem", function() expect_no_trouble(start_errands(10, { is_final = true })) end)
+
+test("an entity's rejection is no problem for it, or for a workflow that has called it", function()
+  local shop = supervise("start_shared", { behavior = "picky" })
+  expect_no_trouble(start_errands(10, { buys = shop }))
+  assert(figures_of(shop).finished >= 10)
+  expect_no_trouble(shop)
+end)
+
+test("a cancelled step is no problem", function()
+  local name = start_errands(10, { sleep_ms = 2 * LONG_MS })
+  dozor.sleep(1000)
+  assert(figures_of(name).oldest_ms)
+  for i = 1, 10 do dozor.ref(name, "e" .. i):cancel() end
+  expect_no_trouble(name)
+end)
+
+test("a step with a timeout_ms is not stalled before that, and then has failed", function()
+  local name = start_errands(5, { sleep_ms = 2 * LONG_MS, timeout_ms = LONG_MS })
+  dozor.sleep(LONG_MS - 1000)
+  test.equal(problems_of(name), {})
+  dozor.sleep(2000)
+  test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 5 })
+end)
+
+test("max_work_ms applies to a workflow's attempts", function()
+  local name = start_errands(1, { sleep_ms = LONG_MS }, { behavior = "errand", max_work_ms = 5000 })
+  dozor.sleep(6000)
+  test.equal(problems_of(name), { "work_stalled " .. name .. "/e1" })
+end)
+
+test("a temporary child counts as work itself", function()
+  local name = supervise("start", { behavior = "clerk", restart = "temporary" })
+  dozor.cast(start_child("start", name, "a"), { exit = "normal" })
+  dozor.stop(start_child("start", name, "b"), "unplugged")
+  dozor.sleep(100)
+  test.equal(figures_of(name), { finished = 2, failed = 1 }) -- the message and `a`; `b`
+end)
+
+test("the child of a start function has its spec's max_work_ms", function()
+  local function start() return (dozor.spawn("clerk", {}, { name = "made" })) end
+  S.start { name = "makers", children = { { id = "c", start = start, max_work_ms = 1000 } } }
+  for _ = 1, 2 do dozor.cast("made", { sleep_ms = 3000 }) end
+  dozor.sleep(2000)
+  test.equal(problems_of "makers", { "work_stalled makers/c" })
+end)
+
+test("the counters of a root include a nested supervisor, also after that has stopped", function()
+  local inner = { children = { { id = "c", behavior = "clerk", name = "nested" } } }
+  S.start { name = "outer", children = { { id = "inner", supervisor = inner } } }
+  local function scraped() return metrics.text("n"):match 'dozor_work_finished_total{node="n",supervisor="outer"} (%d+)' end
+  for _ = 1, 3 do dozor.call("nested", {}) end
+  test.equal({ figures_of("outer/inner").finished, figures_of("outer").finished, scraped() }, { 3, 0, "3" })
+  S.terminate_child("outer", "inner")
+  test.equal({ figures_of("outer/inner").finished, scraped() }, { 0, "3" })
+end)

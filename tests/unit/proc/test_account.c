@@ -1,0 +1,60 @@
+/* test_account.c - which of an account's work counts as recent. */
+#include "proc/account.h"
+#include "stepped_runtime.h"
+#include "term/read.h"
+
+/* Returns a number of the account's `recent`, or -1 if it has none. */
+static int64_t recent(const struct account *a, uint64_t now_ms, const char *field)
+{
+    struct build b = BUILD_EMPTY;
+    struct read r;
+    uint64_t value = 0;
+    account_build_recent(&b, a, now_ms);
+    assert_int_equal(build_done(&b), 0);
+    bool has_field = read_find(b.buf->data, b.buf->len, field, &r) && read_uint(&r, &value) == 0;
+    build_fini(&b);
+    return has_field ? (int64_t)value : -1;
+}
+
+static void a_busy_past_does_not_dilute_new_failures(void **state)
+{
+    (void)state;
+    struct work_tally tally = {.finished = 1000000};
+    struct account a = {.tallies = &tally};
+    account_fail(&a, 1000, "rare");
+    assert_int_equal(recent(&a, 1000, "finished"), 0);
+
+    tally.finished += 5000;
+    account_fail(&a, 100000, "frequent");
+    assert_int_equal(recent(&a, 100000, "finished"), 5000);
+    assert_int_equal(recent(&a, 100000, "failed"), 2);
+
+    account_fail(&a, 120000, "frequent");
+    account_fail(&a, 130000, "frequent");
+    assert_int_equal(recent(&a, 130000, "finished"), 0);
+    assert_int_equal(recent(&a, 130000, "failed"), 3);
+    assert_int_equal(a.failed, 4);
+}
+
+static void failures_are_forgotten_after_a_long_pause(void **state)
+{
+    (void)state;
+    struct account a = {.tallies = NULL};
+    assert_int_equal(recent(&a, 0, "failed"), -1);
+    account_fail(&a, 0, "old");
+    assert_int_equal(recent(&a, ACCOUNT_KEPT_MS - 1, "failed"), 1);
+    assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "failed"), -1);
+
+    account_fail(&a, ACCOUNT_KEPT_MS, "new");
+    assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "failed"), 1);
+    assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "first_ms"), 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_busy_past_does_not_dilute_new_failures),
+        cmocka_unit_test(failures_are_forgotten_after_a_long_pause),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -206,18 +206,23 @@ void history_build(const struct history *h, struct build *b, uint64_t since_ms,
         }
 }
 
+static bool has_counts(const struct history_slot *slot, uint64_t since_ms)
+{
+    return slot->at_ms >= since_ms && (slot->restarts > 0 || slot->moves > 0);
+}
+
 void history_build_counts(const struct history *h, struct build *b, uint64_t since_ms)
 {
-    const struct history_slot *wanted[HISTORY_SLOTS];
     uint32_t count = 0;
-    for (const struct history_slot *slot = h->slots; slot < h->slots + HISTORY_SLOTS; slot++)
-        if (slot->at_ms >= since_ms && (slot->restarts > 0 || slot->moves > 0))
-            wanted[count++] = slot;
+    for (uint32_t i = 0; i < HISTORY_SLOTS; i++)
+        count += has_counts(&h->slots[i], since_ms);
     build_array(b, count);
-    for (uint32_t i = 0; i < count; i++) {
+    for (const struct history_slot *slot = h->slots; slot < h->slots + HISTORY_SLOTS; slot++) {
+        if (!has_counts(slot, since_ms))
+            continue;
         build_map(b, 3);
-        build_kint(b, "at", (int64_t)wanted[i]->at_ms);
-        build_kint(b, "restarts", wanted[i]->restarts);
-        build_kint(b, "moves", wanted[i]->moves);
+        build_kint(b, "at", (int64_t)slot->at_ms);
+        build_kint(b, "restarts", slot->restarts);
+        build_kint(b, "moves", slot->moves);
     }
 }

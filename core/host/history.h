@@ -17,10 +17,10 @@
 /* The byte limit for each of these four kinds. */
 #define HISTORY_BYTES (4u << 20)
 
-/* Restarts and moves are also counted in 15-minute slots, which are kept for one day. The counts are needed
+/* Restarts and moves are also counted in one-minute slots, which are kept for one day. The counts are needed
  * because a crash loop can evict the events themselves in less than a day. */
-#define HISTORY_SLOT_MS 900000u
-#define HISTORY_SLOTS   96u
+#define HISTORY_SLOT_MS 60000u
+#define HISTORY_SLOTS   1440u
 
 struct history_slot {
     uint64_t at_ms; /* start of the slot, in Unix time */

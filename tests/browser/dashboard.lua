@@ -99,9 +99,13 @@ call "plug"
 page:wait_until "document.querySelector('.node.gone')?.innerText.includes('box-2')"
 page:wait_until "document.querySelector('.state-of-all.degraded')"
 page:wait_until "document.querySelector('.node.gone').innerText.includes('at least')" -- not all events were kept
-page:wait_until [[document.querySelector('[aria-label="moves between nodes in the last 24 hours: 10,000"] rect')]]
-page:wait_until [[document.querySelector('[aria-label="restarts in the last 24 hours: 1"] rect')]]
+page:wait_until [[document.querySelector('[aria-label="moves between nodes in the last hour: 10,000"] rect')]]
+page:wait_until [[document.querySelector('[aria-label="restarts in the last hour: 1"] rect title')?.textContent.includes('in the 1 min')]]
 assert(page:run "return window.same === document.querySelector('.sups')", "the page changes in place")
+
+step "the charts can cover a day instead of an hour"
+page:run "[...document.querySelectorAll('.lanes button')].find(button => button.innerText === 'last 24 hours').click()"
+page:wait_until [[document.querySelector('[aria-label="restarts in the last 24 hours: 1"] rect title')?.textContent.includes('in the 15 min')]]
 
 step "the timeline has a lane for each node"
 page:run "location.hash = 'events'"

@@ -106,10 +106,11 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
-  it("keeps the worst value of each 15-minute interval for a day", function()
-    local ring = {}
-    for minute = 0, 25 * 60 - 1 do require("dozor.inspect.pulse").note(ring, minute * 60000, minute, 15 - minute % 15) end
-    equal({ #ring, ring[1] }, { 96, { at = 3600000, mailbox = 74, response_ms = 15 } })
+  it("keeps the worst value of each minute for an hour, and of each 15 minutes for a day", function()
+    local rings = { hour = {}, day = {} }
+    for minute = 0, 25 * 60 - 1 do require("dozor.inspect.pulse").note(rings, minute * 60000, minute, 15 - minute % 15) end
+    equal({ #rings.day, rings.day[1] }, { 96, { at = 3600000, mailbox = 74, response_ms = 15 } })
+    equal(rings.hour[#rings.hour - 59], { at = 24 * 3600000, mailbox = 24 * 60, response_ms = 15 })
   end)
 
   it("needs the key for all data and actions, also from its own user, and sets no cookie", function()

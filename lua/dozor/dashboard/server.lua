@@ -23,7 +23,7 @@ local M = {}
 
 local FOLD = 20 -- a supervisor with more children is sent without them; the page loads them on demand
 local ROWS = 500 -- the maximum number of events or log lines in a reply
-local DAY_MS = 86400000
+local HOUR_MS, DAY_MS = 3600000, 86400000
 local IDLE_MS = 60000
 
 -- ---------------------------------------------------------------------------------------------------- now --
@@ -105,8 +105,10 @@ local function describe_supervisors(replies, entries)
 end
 
 --- Returns the state of the whole cluster, as this node sees it.
-function M.now()
+---@param period? string "day" for the restarts and moves of a day, instead of an hour
+function M.now(period)
   local args = { fold = FOLD, reader = messages.reader(), is_polled = true }
+  args.period_ms = period == "day" and DAY_MS or HOUR_MS
   local replies, silent = nodes.query("board", args, nil, true)
   local summaries = {}
   for i, reply in ipairs(replies) do
@@ -133,7 +135,9 @@ end
 --- that the read-only key may run.
 local queries = {}
 
-function queries.now(_, session) return util.merge(M.now(), { is_read_only = session.is_read_only }) end
+function queries.now(params, session)
+  return util.merge(M.now(params.period), { is_read_only = session.is_read_only })
+end
 
 --- Returns one page of children. `of` is a supervisor's pid, or the pids of several local supervisors.
 local function page_of(of, after, limit, state)
@@ -180,10 +184,10 @@ end
 
 --- Returns the probe results of all nodes as one list. The nodes keep probing until the server's process
 --- exits or, if there is none, until this node stops.
-function queries.pulse(_, session)
+function queries.pulse(params, session)
   local slots = {}
   for _, reply in ipairs((nodes.query("pulse", session.server or core.system(), nil, true))) do
-    for _, slot in ipairs(reply.value) do
+    for _, slot in ipairs(reply.value[params.period] or reply.value.hour) do
       slots[#slots + 1] = slot
       slot.node = text.short(reply.node)
     end

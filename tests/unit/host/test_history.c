@@ -122,7 +122,7 @@ static void any_number_of_restarts_and_moves_is_counted_for_a_day(void **state)
     assert_int_equal(build_done(&b), OK);
     term_print(buf.data, buf.len, got, sizeof got);
     assert_string_equal(
-        got, "{{at = 86400000, restarts = 0, moves = 1}, {at = 1800000, restarts = 8001, moves = 0}}");
+        got, "{{at = 86400000, restarts = 0, moves = 1}, {at = 120000, restarts = 8001, moves = 0}}");
     buf_fini(&buf);
     history_fini(&h);
 }

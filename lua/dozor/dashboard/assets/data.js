@@ -19,7 +19,8 @@ export const state = {
   fault: null,        // the error of the last poll, if it failed
   live: false,        // true while the WebSocket is connected
   events: null,       // the rows of the timeline, newest last
-  pulse: [],          // each node's worst probe results per 15 minutes
+  period: 'hour',     // what the charts cover: 'hour' or 'day'
+  pulse: [],          // each node's worst probe results for each bar of a chart
   routine: { since: Date.now(), starts: 0, sleeps: 0 }, // the events that are counted instead of listed
   fresh: 0,           // how many rows of `events` arrived over the WebSocket
   children: new Map() // pid of a supervisor -> { status, pages: Map(from -> rows), loading: Set }
@@ -102,7 +103,7 @@ async function renewPulse() {
   if (state.pulse.length > 0 && Date.now() - pulseRequestedAt < PULSE_MS) return
   pulseRequestedAt = Date.now()
   try {
-    state.pulse = list((await query('pulse')).slots)
+    state.pulse = list((await query('pulse', { period: state.period })).slots)
     changed()
   } catch { /* retried after the next poll */ }
 }
@@ -115,7 +116,7 @@ export async function refresh() {
   refreshing = true
   clearTimeout(timer)
   try {
-    state.now = await query('now')
+    state.now = await query('now', { period: state.period })
     state.receivedAt = Date.now()
     state.fault = null
     renewChildren()
@@ -127,6 +128,13 @@ export async function refresh() {
   changed()
   timer = setTimeout(refresh, again ? SOON_MS : document.hidden ? HIDDEN_MS : POLL_MS)
   again = false
+}
+
+export function setPeriod(period) {
+  state.period = period
+  pulseRequestedAt = 0
+  changed()
+  refresh()
 }
 
 /** Schedules an early poll after an event. A burst of events causes at most one poll per SOON_MS. */

@@ -4,7 +4,7 @@ import { h } from './dom.js'
 import { bytes, list, number, plural, short } from './format.js'
 import { resource, state } from './data.js'
 import { empty, hashOf, loading, nodeMark, whyLink } from './parts.js'
-import { axis, lane, newest } from './overview.js'
+import { axis, lane, newest, periodButtons } from './overview.js'
 
 const BY = { mailbox: 'mailbox', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
@@ -58,7 +58,7 @@ export function processes(route, render) {
 /** Returns the node whose chart counts the row. A node_up or node_down counts for its subject, not for the observer. */
 const placeOf = row => row.type.startsWith('node_') ? row.subject : row.node
 
-const lanes = () => h('div', { class: 'lanes' },
+const lanes = () => h('div', { class: 'lanes' }, periodButtons(),
   list(state.now.nodes).map(node => lane(state.events.filter(row => placeOf(row) === node.name), 'count', node.name, 'info', count => plural(count, 'event'))),
   axis())
 

@@ -2,7 +2,7 @@
 
 import { h } from './dom.js'
 import { bytes, clock, duration, idOf, list, number, plural, rootOf, short } from './format.js'
-import { childrenOf, forgetChildren, state } from './data.js'
+import { childrenOf, forgetChildren, setPeriod, state } from './data.js'
 import { colourOf, empty, link, loading, longList, nodeMark, shareBar, sign, whyLink } from './parts.js'
 import { workTable } from './work.js'
 
@@ -153,27 +153,28 @@ export function supervisors(some, render) {
 // ----------------------------------------------------------------------------------------------------------------- events --
 
 const WIDTH = 360, LANE = 34
-const BARS = 96, BAR_MS = 900000 // 24 hours in 15-minute bars
+const PERIODS = { hour: { name: 'hour', ago: '1 hour ago', count: 60, ms: 60000 }, day: { name: '24 hours', ago: '24 hours ago', count: 96, ms: 900000 } }
+const period = () => PERIODS[state.period] // has `count` bars of `ms` each
 
 /** Returns the index of the bar for a time. The index is negative if the time is too far in the past. */
-const barOf = at => BARS - 1 - Math.max(0, Math.floor(state.now.time / BAR_MS) - Math.floor(at / BAR_MS))
-const during = i => `in the 15 min from ${clock((Math.floor(state.now.time / BAR_MS) - (BARS - 1 - i)) * BAR_MS)}`
+const barOf = (at, { count, ms } = period()) => count - 1 - Math.max(0, Math.floor(state.now.time / ms) - Math.floor(at / ms))
+const during = (i, { count, ms } = period()) => `in the ${ms / 60000} min from ${clock((Math.floor(state.now.time / ms) - (count - 1 - i)) * ms)}`
 
 /** Draws a chart with a bar for each `{ value, title }`. The full height is the largest value or `scale`, whichever is greater. */
 function bars(items, label, summary, kind, scale) {
-  const most = Math.max(scale, ...items.map(item => item?.value || 0)), step = WIDTH / BARS
+  const most = Math.max(scale, ...items.map(item => item?.value || 0)), step = WIDTH / items.length
   const bar = ({ value, title }, i) => {
     const height = value > 0 ? Math.max(3, value / most * (LANE - 2)) : 1
     return h('rect', { key: i, class: kind, x: i * step + 0.5, width: step - 1, y: LANE - 1 - height, height }, h('title', {}, title))
   }
   return h('div', { class: 'lane' }, h('span', {}, label), h('b', {}, summary),
-    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last 24 hours: ${summary}` },
+    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last ${period().name}: ${summary}` },
       h('line', { class: 'ground', x1: 0, x2: WIDTH, y1: LANE - 0.5, y2: LANE - 0.5 }), items.map((item, i) => item && bar(item, i))))
 }
 
 /** Draws a chart of the sum of `row[key]` in each interval. */
 export function lane(rows, key, label, kind, asText = number) {
-  const counts = new Array(BARS).fill(0)
+  const counts = new Array(period().count).fill(0)
   for (const row of rows) {
     if (barOf(row.at) >= 0) counts[barOf(row.at)] += row[key]
   }
@@ -183,7 +184,7 @@ export function lane(rows, key, label, kind, asText = number) {
 
 /** Draws a chart of the largest `slot[key]` of any node in each interval. An interval without probes has no bar. */
 function worstLane(key, label, asText) {
-  const worst = new Array(BARS).fill(null)
+  const worst = new Array(period().count).fill(null)
   for (const slot of state.pulse) {
     const i = barOf(slot.at)
     if (i >= 0 && (!worst[i] || slot[key] > worst[i][key])) worst[i] = slot
@@ -193,7 +194,10 @@ function worstLane(key, label, asText) {
   return bars(items, label, values.length > 0 ? asText(Math.max(...values)) : 'not probed yet', 'info', 100)
 }
 
-export const axis = () => h('div', { class: 'lane axis' }, h('span', {}, '24 hours ago'), h('span', {}, 'now'))
+export const axis = () => h('div', { class: 'lane axis' }, h('span', {}, period().ago), h('span', {}, 'now'))
+
+export const periodButtons = () => h('div', { class: 'filter', role: 'group', 'aria-label': 'period of the charts' },
+  Object.entries(PERIODS).map(([key, { name }]) => h('button', { 'aria-pressed': String(key === state.period), onclick: () => setPeriod(key) }, `last ${name}`)))
 
 /** Replaces a generated supervisor id, such as sup_7@box-1@10.0.0.1:4369, with the supervisor's path or a shorter form. */
 function pathOf(subject) {
@@ -219,7 +223,7 @@ export function newest(count) {
 function happenings() {
   if (!state.events) return loading()
   const counts = list(state.now.counts), { starts, sleeps, since } = state.routine
-  return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves between nodes', 'info'),
+  return [h('div', { class: 'lanes' }, periodButtons(), lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves between nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
     worstLane('response_ms', 'slowest probe response', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
     h('small', {}, 'Mailboxes and workers are probed every 10 s while the dashboard or the metrics endpoint is enabled.')),
@@ -240,5 +244,5 @@ export function overview(_, render) {
       others.length > 0 && h('section', { key: 'trees' }, h('h2', {}, 'Supervision trees'), supervisors(others, render)),
       !hasWork && others.length === 0 && empty('No supervisor is running. Start one with dozor.supervisor.start_shared.'),
       now.queue?.count > 0 && queueSection(now.queue)),
-    h('section', { class: 'side' }, h('h2', {}, 'Last 24 hours'), happenings()))
+    h('section', { class: 'side' }, h('h2', {}, 'Activity'), happenings()))
 }

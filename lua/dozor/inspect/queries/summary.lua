@@ -312,10 +312,10 @@ function M.summary(args)
   return found
 end
 
---- Returns the summary, the trees, the timings, the counts of restarts and moves in the last day, and the
---- supervisors that have workflows, for the dashboard.
+--- Returns the summary, the trees, the timings, the counts of restarts and moves in the last
+--- `args.period_ms`, and the supervisors that have workflows, for the dashboard.
 function M.board(args)
-  local since = math.floor(core.wall_ms() - common.DAY_MS)
+  local since = math.floor(core.wall_ms() - args.period_ms)
   local counts = request.call(core.events(), request.HISTORY, { counts = true, since = since })
   local board = { counts = counts, timings = timings.of_node() }
   in_parallel {

@@ -286,6 +286,23 @@ describe("the dashboard's first screen", function()
       socket:close()
     end)
   end)
+
+  it("counts normal exits, and does not list them", function()
+    with_accounts(function(page)
+      local sup = S.start { name = "chores", children = {
+        { id = "job", behavior = "counter", restart = "temporary" }, { id = "poller", behavior = "counter" } } }
+      local socket, exits = page.live(), 0
+      for _, child in ipairs(S.children(sup)) do dozor.stop(child.pid, "normal") end
+      repeat
+        local news = dozor.json.decode(socket:receive("}\n"):match '{".*')
+        equal(#news.rows, 0)
+        exits = exits + news.exits
+      until exits == 2
+      equal(dozor.json.encode(page.get "events"):match "poller", nil)
+      socket:close()
+      S.stop(sup)
+    end)
+  end)
 end)
 
 describe("the dashboard's page of an entity", function()

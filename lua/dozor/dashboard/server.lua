@@ -175,10 +175,18 @@ function queries.children(params)
   return { from = from, children = list }
 end
 
+--- Whether the event only reports that a child has exited normally. The page counts those, and lists none.
+function M.is_normal_exit(event)
+  if event.type == "child_stopped" then return event.reason == "normal" or event.reason == "shutdown" end
+  return event.type == "child_restarted" and event.reason == "normal"
+end
+
 --- Returns the most recent events of the last 24 hours.
 function queries.events()
-  local since = core.wall_ms() - DAY_MS
-  local events = logs.collect((nodes.query("history", { since = since })))
+  local since, events = core.wall_ms() - DAY_MS, {}
+  for _, event in ipairs(logs.collect((nodes.query("history", { since = since })))) do
+    if not M.is_normal_exit(event) then events[#events + 1] = event end
+  end
   return { rows = util.last(timeline.rows(events), ROWS), since = since }
 end
 

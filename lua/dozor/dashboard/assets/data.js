@@ -21,7 +21,7 @@ export const state = {
   events: null,       // the rows of the timeline, newest last
   period: 'hour',     // what the charts cover: 'hour' or 'day'
   pulse: [],          // each node's worst probe results for each bar of a chart
-  routine: { since: Date.now(), starts: 0, sleeps: 0 }, // the events that are counted instead of listed
+  routine: { since: Date.now(), starts: 0, sleeps: 0, exits: 0 }, // the events that are counted instead of listed
   fresh: 0,           // how many rows of `events` arrived over the WebSocket
   children: new Map() // pid of a supervisor -> { status, pages: Map(from -> rows), loading: Set }
 }
@@ -191,9 +191,10 @@ function joined(events, rows) {
   return all
 }
 
-function take({ rows, starts, sleeps }) {
+function take({ rows, starts, sleeps, exits }) {
   state.routine.starts += starts
   state.routine.sleeps += sleeps
+  state.routine.exits += exits
   if (list(rows).length === 0) return // the next poll shows the counts
   const before = state.events || []
   const all = joined(before, list(rows))

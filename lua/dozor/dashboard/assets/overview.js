@@ -222,12 +222,13 @@ export function newest(count) {
 
 function happenings() {
   if (!state.events) return loading()
-  const counts = list(state.now.counts), { starts, sleeps, since } = state.routine
+  const counts = list(state.now.counts), { starts, sleeps, exits, since } = state.routine
   return [h('div', { class: 'lanes' }, periodButtons(), lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves between nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
     worstLane('response_ms', 'slowest probe response', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
     h('small', {}, 'Mailboxes and workers are probed every 10 s while the dashboard or the metrics endpoint is enabled.')),
-    starts + sleeps > 0 && h('p', { key: 'routine', class: 'routine' }, sign('sleeping'), `${plural(starts, 'start or wake', 'starts and wakes')}, ${plural(sleeps, 'sleep')} since ${clock(since)}`),
+    starts + sleeps + exits > 0 && h('p', { key: 'routine', class: 'routine' }, sign('sleeping'),
+      `${plural(starts, 'start or wake', 'starts and wakes')}, ${plural(sleeps, 'sleep')}, ${plural(exits, 'normal exit')} since ${clock(since)}`),
     state.events.length === 0 ? empty('No events in the last 24 hours.') : h('ol', { class: 'events' }, newest(40))]
 }
 

@@ -69,12 +69,12 @@ end
 -- -------------------------------------------------------------------------------------------- live events --
 
 --- Subscribes to the cluster's events, and gathers them for the WebSocket. Entities wake and sleep all the
---- time, so those events are only counted.
+--- time, and jobs start and end, so those events are only counted.
 local function follow(state)
   local me = dozor.self()
   dozor.on_event(function(event)
     if not state.batch then
-      state.batch = { events = {}, starts = 0, sleeps = 0 }
+      state.batch = { events = {}, starts = 0, sleeps = 0, exits = 0 }
       dozor.send_after(GATHER_MS, me, "flush")
     end
     local batch = state.batch
@@ -82,6 +82,8 @@ local function follow(state)
       batch.starts = batch.starts + 1
     elseif event.type == "child_stopped" and event.reason == "idle" then
       batch.sleeps = batch.sleeps + 1
+    elseif dashboard.is_normal_exit(event) then
+      batch.exits = batch.exits + 1
     else
       event.node = event.node or dozor.node()
       table.insert(batch.events, event)
@@ -94,6 +96,7 @@ function M.handle_info(message, state)
   if message ~= "flush" or not batch then return end
   state.batch = nil
   local news = { rows = timeline.rows(batch.events), starts = batch.starts, sleeps = batch.sleeps }
+  news.exits = batch.exits
   if news.rows[1] then redactor.refresh() end
   -- json_line replaces invalid UTF-8, which would make the browser close the WebSocket.
   dozor.cast(state.connection, json_line(redactor.clean(news)))

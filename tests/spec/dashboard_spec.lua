@@ -78,6 +78,27 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
+  it("reports the last crash of each child, and of a job that is gone", function()
+    local server, port = start()
+    local sup = S.start { name = "crashing", children = {
+      { id = "a/b", behavior = "counter" }, { id = "calm", behavior = "counter" }, { id = "job", behavior = "counter", restart = "temporary" } } }
+    local began = math.floor(dozor.wall_ms())
+    for restarts, child in ipairs { { "a/b", "first" }, { "a/b", "second" }, { "calm", "normal" } } do
+      dozor.stop(S.child(sup, child[1]).pid, child[2])
+      wait_until(function() return S.stats(sup).total_restarts == restarts and S.child(sup, child[1]).status == "running" end)
+    end
+    dozor.stop(S.child(sup, "job").pid, "password=HIDDEN")
+    local tree = wait_until(function()
+      for _, tree in ipairs(select(3, ask(port, "GET /query/now")).supervisors) do
+        if tree.path == "crashing" and tree.last_crash.path == "crashing/job" then return tree end
+      end
+    end)
+    equal({ tree.last_crash.reason, tree.children[1].last_crash.reason, tree.children[2].last_crash }, { "password=<redacted>", "second", nil })
+    truthy(tree.children[1].last_crash.at >= began)
+    S.stop(sup)
+    dozor.stop(server)
+  end)
+
   it("shows the text of an error that is a table", function()
     local _, silent = require("dozor.control.nodes").on_each(nil, 5000, function() error { message = { status = 503 } } end)
     equal(silent[1].why, 'replied with an error: {"status":503}')

@@ -2,8 +2,10 @@
 --- and other commands as data. Also starts the listeners for the host options `dashboard` and `metrics`.
 
 local core = require "dozor.core"
+local child_path = require("dozor.runtime.path").join
 local commands = require "dozor.dashboard.commands"
 local contains_any = require("dozor.inspect.queries.log").contains_any
+local crashes = require "dozor.inspect.crashes"
 local entities = require "dozor.dashboard.entities"
 local membership = require "dozor.health.membership"
 local messages = require "dozor.inspect.messages"
@@ -104,15 +106,35 @@ local function describe_supervisors(replies, entries)
   return list
 end
 
+--- Sets `last_crash` in each supervisor, for any of its children, and in each child that it lists.
+---@param only? table<string, boolean> the nodes to ask
+local function add_crashes(trees, only)
+  local paths, owners = {}, {}
+  for _, tree in ipairs(trees) do
+    paths[#paths + 1], owners[#owners + 1] = tree.path .. "/", tree
+    for _, child in ipairs(tree.children) do
+      paths[#paths + 1], owners[#owners + 1] = child_path(tree.path, child.id), child
+    end
+  end
+
+  for _, reply in ipairs((nodes.query("last_crashes", paths, only, true))) do
+    for i, crash in pairs(reply.value) do
+      crash.reason = text.line(text.reason(crash.reason), 200)
+      owners[i].last_crash = crashes.latest(owners[i].last_crash, crash)
+    end
+  end
+end
+
 --- Returns the state of the whole cluster, as this node sees it.
 ---@param period? string "day" for the restarts and moves of a day, instead of an hour
 function M.now(period)
   local args = { fold = FOLD, reader = messages.reader(), is_polled = true }
   args.period_ms = period == "day" and DAY_MS or HOUR_MS
   local replies, silent = nodes.query("board", args, nil, true)
-  local summaries = {}
+  local summaries, has_replied = {}, {}
   for i, reply in ipairs(replies) do
     summaries[i] = { node = reply.node, value = reply.value.summary }
+    has_replied[reply.node] = true
   end
   local sum, notable = reports.build(summaries, silent)
   sum.node = core.node()
@@ -120,6 +142,7 @@ function M.now(period)
   sum.nodes_known = sum.nodes
   sum.nodes = describe_nodes(summaries, silent)
   sum.supervisors = describe_supervisors(replies, notable)
+  add_crashes(sum.supervisors, has_replied)
   sum.counts = nodes.concat_replies(replies, "counts")
   sum.work = work.describe(sum, replies, summaries)
   return sum
@@ -156,7 +179,8 @@ local function page_of(of, after, limit, state)
   return page
 end
 
---- Returns one page of a supervisor's children, or nil if the supervisor has exited.
+--- Returns one page of a supervisor's children, or nil if the supervisor has exited. Their crashes are
+--- found by `params.path`, which is the supervisor's.
 function queries.children(params)
   local list = {}
   local from = count_of(params.from, 1, 2 ^ 40)
@@ -172,6 +196,7 @@ function queries.children(params)
       behavior = type(child.spec) == "table" and child.spec.behavior or nil,
     }
   end
+  add_crashes { { path = params.path or "", children = list } }
   return { from = from, children = list }
 end
 

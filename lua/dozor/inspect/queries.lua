@@ -14,6 +14,7 @@ local M = {
   has_behavior = require("dozor.runtime.behaviors").has,
   has_store = require("dozor.store.client").may_exist,
   history_page = records.history_page,
+  last_crashes = require("dozor.inspect.crashes").of_paths,
   live_state = require("dozor.inspect.live_state").read,
   pulse = require("dozor.inspect.pulse").keep,
   record = records.read,

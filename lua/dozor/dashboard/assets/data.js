@@ -23,7 +23,7 @@ export const state = {
   pulse: [],          // each node's worst probe results for each bar of a chart
   routine: { since: Date.now(), starts: 0, sleeps: 0, exits: 0 }, // the events that are counted instead of listed
   fresh: 0,           // how many rows of `events` arrived over the WebSocket
-  children: new Map() // pid of a supervisor -> { status, pages: Map(from -> rows), loading: Set }
+  children: new Map() // pid of a supervisor -> { path, status, pages: Map(from -> rows), loading: Set }
 }
 
 export let changed = () => {}
@@ -228,7 +228,7 @@ async function loadPage(pid, known, from) {
   if (known.loading.has(from)) return
   known.loading.add(from)
   try {
-    const response = await query('children', { of: pid, from, limit: PAGE, status: known.status })
+    const response = await query('children', { of: pid, path: known.path, from, limit: PAGE, status: known.status })
     known.pages.set(from, list(response.children))
   } catch { // show placeholders, and retry after the next poll
     known.mark = null
@@ -239,10 +239,10 @@ async function loadPage(pid, known, from) {
 }
 
 /** Returns a supervisor's children from index `first` to `last`. A child that is still loading is undefined. */
-export function childrenOf(pid, status, first, last) {
+export function childrenOf({ pid, path }, status, first, last) {
   let known = state.children.get(pid)
   if (!known || known.status !== status) {
-    known = { status, pages: new Map(), loading: new Set(), seen: [1, 1] }
+    known = { path, status, pages: new Map(), loading: new Set(), seen: [1, 1] }
     state.children.set(pid, known)
   }
   known.seen = [first, last]

@@ -3,7 +3,7 @@
 import { h } from './dom.js'
 import { bytes, clock, duration, idOf, list, number, plural, rootOf, short } from './format.js'
 import { childrenOf, forgetChildren, setPeriod, state } from './data.js'
-import { colourOf, empty, link, loading, longList, nodeMark, shareBar, sign, whyLink } from './parts.js'
+import { colourOf, empty, isSerious, link, loading, longList, nodeMark, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
 import { workTable } from './work.js'
 
 // --------------------------------------------------------------------------------------------------------------- problems --
@@ -57,17 +57,35 @@ const open = new Map()    // path -> whether the supervisor is expanded, if the 
 const filters = new Map() // path -> the status by which its children are filtered
 const escape = id => id.replace(/%/g, '%25').replace(/\//g, '%2F')
 
-function childRow(tree, child, index) {
-  if (!child) return h('div', { key: index, class: 'child', role: 'listitem' }, h('span', { class: 'wait' }))
-  return h('div', { key: index, class: 'child', role: 'listitem' }, whyLink(`${tree.path}/${escape(child.id)}`,
-    sign(child.status), h('b', {}, child.id), h('span', { class: 'text' }, child.status,
-      child.restarts > 0 && `, restarted ${plural(child.restarts, 'time')}`), child.node && child.status === 'running' && h('span', { class: 'on' }, nodeMark(child.node), short(child.node))))
+const pathIn = (tree, child) => `${tree.path}/${escape(child.id)}`
+
+const problemNote = ({ severity, code, cause }) => h('small', { class: `note ${severity}`, title: cause }, h('b', {}, `${code}:`), ` ${cause}`)
+
+const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
+  `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
+
+/** A child with its problems and its last crash. Only a child that has never restarted, and has no problem, gets a tick. */
+function childRow(tree, child, key = child.id) {
+  if (!child) return h('div', { key, class: 'child', role: 'listitem' }, h('span', { class: 'wait' }))
+  const problems = problemsOf(pathIn(tree, child)), worst = problems.find(isSerious)
+  const { is_stopped_manually, retry_in_ms, cause } = list(tree.unhealthy).find(one => one.id === child.id && one.status === child.status) ?? {}
+  const isRunning = child.status === 'running', crash = child.last_crash
+  const how = [is_stopped_manually ? 'stopped manually' : child.status, child.restarts > 0 && `restarted ${plural(child.restarts, 'time')}`,
+    retry_in_ms && `retrying in ${duration(retry_in_ms)}`].filter(Boolean).join(', ')
+  return h('div', { key, class: 'child', role: 'listitem' }, whyLink(pathIn(tree, child),
+    sign(worst?.severity ?? (isRunning && (child.restarts > 0 || crash) ? 'restarted' : child.status ?? 'note')), h('b', {}, child.id),
+    h('span', { class: 'text' }, how, cause && !crash && `: ${cause}`),
+    child.node && isRunning && h('span', { class: 'on' }, nodeMark(child.node), short(child.node)),
+    h('span', { class: 'remarks' }, problems.map(problemNote), crash && crashNote(crash))))
 }
 
-function unhealthyRow(tree, child) {
-  const how = child.is_stopped_manually ? 'stopped manually' : child.status + (child.retry_in_ms ? `, retrying in ${duration(child.retry_in_ms)}` : '')
-  return h('div', { key: child.id, class: 'child', role: 'listitem' }, whyLink(`${tree.path}/${escape(child.id)}`,
-    sign(child.status), h('b', {}, child.id), h('span', { class: 'text' }, how, child.cause && `: ${child.cause}`)))
+/** The children that are not running or have a problem, except those in `shown`, a set of paths. */
+function troubled(tree, shown) {
+  const found = new Map(list(tree.unhealthy).map(child => [pathIn(tree, child), child]))
+  for (const { path } of problemsBelow(tree.path)) {
+    if (path === pathIn(tree, { id: idOf(path) }) && !found.has(path)) found.set(path, { id: idOf(path) })
+  }
+  return [...found].filter(([path]) => !shown.has(path)).map(([path, child]) => list(tree.children).find(one => pathIn(tree, one) === path) ?? child)
 }
 
 function allChildren(tree, render) {
@@ -82,7 +100,7 @@ function allChildren(tree, render) {
   return [states.length > 1 && h('div', { key: 'filter', class: 'filter', role: 'group', 'aria-label': 'show children' },
     h('button', { 'aria-pressed': String(!status), onclick: choose(undefined) }, `all ${number(tree.count)}`),
     states.map(name => h('button', { 'aria-pressed': String(status === name), onclick: choose(name) }, `${name} ${number(tree.by_status[name])}`))),
-  longList(tree.path, count, (first, last) => childrenOf(tree.pid, status, first, last).map((child, i) => childRow(tree, child, first + i)), render)]
+  longList(tree.path, count, (first, last) => childrenOf(tree, status, first, last).map((child, i) => childRow(tree, child, first + i)), render)]
 }
 
 /** Rows for the children of a shared supervisor that have no process on any node. */
@@ -93,7 +111,7 @@ function restingRows(tree) {
   const text = (status, count, words) => [sign(status), h('b', {}, count), h('span', { class: 'text' }, words)]
   const rows = [
     unlisted > 0 && row('missing', whyLink(first_missing?.path ?? tree.path, text('missing', number(unlisted), 'missing'))),
-    ...ids.map(id => unhealthyRow(tree, { id, status: 'stopped' })),
+    ...ids.map(id => childRow(tree, { id, status: 'stopped' })),
     stopped > ids.length && row('stopped', whyLink(tree.path, text('stopped', number(stopped - ids.length), 'more stopped'))),
     sleeping > 0 && row('sleeping', whyLink(tree.path, text('sleeping', `${is_partial ? 'at least ' : ''}${number(sleeping)}`, 'sleeping')))
   ].filter(Boolean)
@@ -105,12 +123,13 @@ function placeOf(tree) {
   return tree.node ? ` on ${short(tree.node)}${shared}` : shared
 }
 
-function supervisor(tree, below, render) {
+/** `asChild` is the entry that a nested supervisor has in its parent. */
+function supervisor(tree, below, render, asChild) {
   const few = list(tree.children)
   const isOpen = open.get(tree.path) ?? few.length > 0
   const unsure = list(state.now.nodes).reduce((sum, node) => sum + (node.status === 'silent' && tree.by_node[node.id] || 0), 0)
   const running = Math.max(0, (tree.by_status.running || 0) - unsure) // the header also excludes silent nodes
-  const unhealthy = list(tree.unhealthy)
+  const problems = problemsOf(tree.path), worst = problems.find(isSerious), inner = problemsBelow(tree.path).filter(isSerious)
   const units = tree.local_supervisors && tree.shared
   const count = tree.count + (units ? units.unlisted + units.stopped : 0)
   const toggle = () => {
@@ -120,22 +139,29 @@ function supervisor(tree, below, render) {
   // A nested supervisor takes the place of its row, so the children appear in start order. If the rows are folded or in a long
   // list, the nested supervisors follow them.
   const nested = below.get(tree.path)
-  const subtreeOf = child => nested.get(`${tree.path}/${escape(child.id)}`)
+  const subtreeOf = child => nested.get(pathIn(tree, child))
   const listed = few.map(subtreeOf).filter(Boolean)
   const following = [...(isOpen ? [] : listed), ...[...nested.values()].filter(subtree => !listed.includes(subtree))]
   const inside = few.length > 0
-    ? isOpen && few.map(child => subtreeOf(child) ? supervisor(subtreeOf(child), below, render) : childRow(tree, child, child.id))
+    ? isOpen && few.map(child => subtreeOf(child) ? supervisor(subtreeOf(child), below, render, child) : childRow(tree, child))
     : tree.count > 0 && allChildren(tree, render)
+  const rows = [...(isOpen ? few : []), ...list(units?.stopped_ids).map(id => ({ id }))].map(child => pathIn(tree, child))
+  const others = troubled(tree, new Set([...rows, ...nested.keys()]))
+  const isCrashShown = (isOpen ? few : others).some(child => child.last_crash && pathIn(tree, child) === tree.last_crash?.path)
+  const crash = !isCrashShown && tree.last_crash // a job that has crashed has no row
   return h('div', { key: `/${tree.path}`, class: 'sup', role: 'listitem' },
     h('div', { class: 'head' },
       h('button', { class: 'fold', 'aria-expanded': String(isOpen), 'aria-label': `children of ${tree.path}`, disabled: tree.count === 0, onclick: toggle },
         h('svg', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M6 4l4 4-4 4' }))),
-      whyLink(tree.path, h('b', {}, idOf(tree.path))),
-      h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`),
-      h('span', { class: `count ${running < count ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
+      whyLink(tree.path, worst && sign(worst.severity), h('b', {}, idOf(tree.path))),
+      h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`, asChild?.restarts > 0 && `, restarted ${plural(asChild.restarts, 'time')}`),
+      h('span', { class: `count ${running < count && (worst || inner.length > 0 || unsure > 0) ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
       shareBar(tree.by_node, tree.count)),
-    !isOpen && unhealthy.length > 0 && h('div', { class: 'children', role: 'list' }, unhealthy.map(child => unhealthyRow(tree, child))),
-    isOpen && h('div', { class: 'children', role: few.length > 0 ? 'list' : undefined }, inside),
+    h('div', { class: 'remarks' }, problems.map(problemNote),
+      inner.length > 0 && h('small', { class: `note ${inner[0].severity}` }, h('b', {}, `${plural(inner.length, 'problem')} below`)),
+      asChild?.last_crash && crashNote(asChild.last_crash), crash && crashNote(crash, ` in ${idOf(crash.path)}`)),
+    others.length > 0 && h('div', { key: 'troubled', class: 'children', role: 'list' }, others.map(child => childRow(tree, child))),
+    isOpen && h('div', { key: 'all', class: 'children', role: few.length > 0 ? 'list' : undefined }, inside),
     following.length > 0 && h('div', { key: 'nested', class: 'children', role: 'list' }, following.map(subtree => supervisor(subtree, below, render))),
     units && restingRows(tree))
 }

@@ -10,6 +10,7 @@ const SIGNS = {
   bad: ['bad', 'M4 4l8 8M12 4l-8 8'],
   warn: ['warn', 'M8 3.5v5.5M8 12v.5'],
   turn: ['warn', 'M12.5 8A4.5 4.5 0 1 1 8 3.5h3M9 1.2l2.4 2.3L9 5.8'],
+  again: ['info', 'M12.5 8A4.5 4.5 0 1 1 8 3.5h3M9 1.2l2.4 2.3L9 5.8'],
   wait: ['warn', 'M8 4v4l2.5 2M8 1.8a6.2 6.2 0 1 0 0 12.4A6.2 6.2 0 0 0 8 1.8'],
   clock: ['info', 'M8 4v4l2.5 2M8 1.8a6.2 6.2 0 1 0 0 12.4A6.2 6.2 0 0 0 8 1.8'],
   stop: ['dim', 'M4.5 4.5h7v7h-7z'],
@@ -22,7 +23,7 @@ const SIGNS = {
 const OF_STATE = {
   healthy: 'fine', degraded: 'warn', down: 'bad',
   up: 'fine', suspect: 'warn', draining: 'move', silent: 'warn', lost: 'bad',
-  note: 'note',
+  note: 'note', restarted: 'again',
   done: 'fine', failed: 'bad', stuck: 'turn', waiting: 'clock', paused: 'stop', cancelled: 'stop', blocked: 'wait', signal: 'move', 'not started': 'sleep',
   running: 'fine', starting: 'start', restarting: 'turn', stopping: 'stop', stopped: 'stop', pending: 'wait',
   sleeping: 'sleep', absent: 'sleep', failing: 'bad', missing: 'wait', unreachable: 'bad', unknown: 'warn',
@@ -40,6 +41,11 @@ export function sign(status) {
 }
 
 export const pill = status => h('span', { class: `pill ${signOf(status)[0]}` }, status)
+
+/** The problems of `path`, and those of anything below it. Both lists begin with the worst. */
+export const problemsOf = path => list(state.now.problems).filter(problem => problem.path === path)
+export const problemsBelow = path => list(state.now.problems).filter(problem => problem.path?.startsWith(`${path}/`))
+export const isSerious = problem => problem.severity !== 'info'
 
 /** The index of each node's colour, which stays the same while the page is open. */
 const colours = new Map()
@@ -94,7 +100,7 @@ export const loading = () => h('div', { class: 'loading', role: 'status', 'aria-
 
 // ------------------------------------------------------------------------------------------------------------ long lists --
 
-const ROW = 30, SHOWN = 12
+const ROW = 44, SHOWN = 9
 const tops = new Map()
 
 /** A list of `count` rows that renders only the visible ones. `rowsOf(first, last)` returns them; indexes start at 0. */

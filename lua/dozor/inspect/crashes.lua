@@ -1,0 +1,50 @@
+--- crashes.lua - finds the last crash of children in the events that the nodes retain.
+
+local common = require "dozor.inspect.queries.common"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local TYPES = { "process_crashed", "child_restarted", "child_stopped" }
+local IS_ORDERLY = util.set_of { "normal", "shutdown", "idle" }
+
+---@alias dozor.inspect.Crash { path: string, pid: dozor.Pid?, at: number, reason: string }
+
+--- Returns the later of two crashes. If both are of one process, the earlier is its crash report, and the
+--- later is only its restart.
+---@param known? dozor.inspect.Crash
+---@param crash dozor.inspect.Crash
+function M.latest(known, crash)
+  if not known then return crash end
+  if crash.pid and known.pid == crash.pid then return known.at <= crash.at and known or crash end
+  return known.at > crash.at and known or crash
+end
+
+local function read_all()
+  local by_path = {}
+  for _, event in ipairs(common.history(TYPES)) do
+    local path = event.child or event.path or ""
+    if path ~= "" and not IS_ORDERLY[event.reason] then
+      local crash = { path = path, pid = event.ended or event.pid, at = event.timestamp }
+      crash.reason = event.reason
+      for _, key in ipairs { path, path:match "^.*/" } do
+        by_path[key] = M.latest(by_path[key], crash)
+      end
+    end
+  end
+  return by_path
+end
+
+--- Returns the last crash that this node knows for each path. A supervisor's path with a final "/" stands for
+--- any of its children, including those that are gone.
+---@param paths string[]
+---@return table<integer, dozor.inspect.Crash> by the index of the path
+function M.of_paths(paths)
+  local all, found = common.cached("crashes", TYPES, function() return true end, read_all), {}
+  for i, path in ipairs(paths) do
+    found[i] = all[path]
+  end
+  return found
+end
+
+return M

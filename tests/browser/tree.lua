@@ -1,0 +1,111 @@
+--- tree.lua - tests in Chromium that the dashboard's tree shows what is wrong and why, also on a phone.
+--- Run: dozor run --store memory tests/browser/tree.lua [FOLDER]. It saves screenshots in the folder, if one is given.
+--- The exit code is 77 if no browser is installed.
+
+local here = require("dozor").uv.fs_realpath(arg[0]:match "^(.*)/[^/]*$" or ".")
+package.path = here .. "/?.lua;" .. package.path
+
+local dozor = require "dozor"
+local browser = require "browser"
+local wait = require "support.wait"
+local S = dozor.supervisor
+
+local missing = browser.missing()
+if missing then
+  print("skipped: there is no " .. missing)
+  os.exit(77)
+end
+
+local folder = ...
+
+dozor.behaviors.register("machine", {
+  init = function() return {} end,
+  handle_call = function(order)
+    if order ~= "work" then error(order) end
+    return "done"
+  end,
+})
+local function machine(id) return { id = id, behavior = "machine", backoff = { first_ms = 1, max_ms = 1 } } end
+
+local function crash(sup, id, reason)
+  local before = S.child(sup, id)
+  assert(not pcall(dozor.call, before.pid, reason))
+  wait.wait_until(function() return S.child(sup, id).restart_count > before.restart_count end,
+    { what = "the child restarts", limit_ms = 60000, pause_ms = 1 })
+end
+
+local meters = {}
+for i = 1, 30 do meters[i] = machine("meter-" .. i) end
+S.start { name = "meters", children = meters }
+S.start { name = "plant", children = {
+  machine "gate",
+  { id = "setup", behavior = "machine", restart = "transient" },
+  { id = "line", supervisor = { restart_intensity = { max_restarts = 1000 }, children = { machine "press", machine "oven" } } },
+} }
+local line = S.child("plant", "line").pid
+dozor.stop(S.child("plant", "setup").pid, "normal")
+
+local server = dozor.spawn("http_server", { { port = 0, behavior = "dashboard", args = { { key = "k" } } } })
+local page = browser.open(("http://127.0.0.1:%d/?key=k"):format(dozor.behaviors.get("http_server").port(server)), [[
+  window.errors = []
+  addEventListener('error', event => errors.push(event.message))
+  window.all = selector => [...document.querySelectorAll(selector)]
+  window.row = id => all('.child').find(one => one.querySelector('b')?.innerText === id)
+  window.sup = id => all('.sup').find(one => one.querySelector('b').innerText === id)
+  window.remarks = id => sup(id)?.querySelector('.remarks').innerText ?? ''
+  window.isWarm = colour => (([red, green, blue]) => red > blue + 15 && green > blue)(colour.match(/[\d.]+/g).map(Number))
+]])
+
+local began = dozor.now()
+local function step(text) print(("%5.1f s  %s"):format((dozor.now() - began) / 1000, text)) end
+
+local function save_pictures(name)
+  for _, width in ipairs(folder and { 390, 1280 } or {}) do
+    page:resize(width, 900)
+    page:resize(width, math.min(2400, page:run "return document.documentElement.scrollHeight"))
+    page:save_picture(("%s/%s-%d.png"):format(folder, name, width))
+  end
+end
+
+--- Asserts that no element is selected by a JavaScript predicate.
+local function assert_none(selector, predicate, what)
+  local found = page:run(("return all(arguments[0]).filter(%s).map(one => one.outerHTML.slice(0, 200)).join('\\n')"):format(predicate), selector)
+  assert(found == "", what .. ":\n" .. found)
+end
+
+step "nothing is amber while all is well, whichever colour a node gets"
+page:wait_until "all('.state-of-all.healthy')[0] && all('.how.ok')[0] && row('press')?.querySelector('.sign.ok')"
+page:wait_until "sup('plant').innerText.includes('2 of 3 running')"
+for _, is_dark in ipairs { true, false } do
+  page:dark(is_dark)
+  for colour = 8, 1, -1 do
+    page:run("all('.node .mark')[0].className = 'mark c' + arguments[0]", colour)
+    assert_none("#app *", "one => isWarm(getComputedStyle(one).color) || isWarm(getComputedStyle(one).backgroundColor)", "amber")
+  end
+end
+save_pictures "healthy"
+
+step "a child that has crashed once has no tick, and shows when and why, without credentials"
+crash("plant", "gate", "cannot reach smtp://gate:HIDDEN@mail")
+page:wait_until [[/last crash \d\d:\d\d:\d\d.*cannot reach smtp:..gate:<redacted>/.test(row('gate').innerText)]]
+assert(page:run "return !row('gate').querySelector('.sign.ok, .sign.warn') && !document.body.innerHTML.includes('HIDDEN')")
+
+step "so does a child in a long list, and its folded supervisor names it"
+crash("meters", "meter-2", "no signal")
+page:wait_until "/last crash .* in meter-2: .*no signal/.test(remarks('meters'))"
+page:run "sup('meters').querySelector('.fold').click()"
+page:wait_until "/last crash .*no signal/.test(row('meter-2')?.innerText) && row('meter-1').querySelector('.sign.ok')"
+
+step "a flapping child shows its problem, and so does each supervisor above it"
+for _ = 1, 24 do crash(line, "press", "the die is jammed") end
+page:wait_until "/restarted 24 times[^]*child_flapping[^]*last crash .*the die is jammed/.test(row('press').innerText)"
+page:wait_until "row('press').querySelector('.sign.warn') && row('oven').querySelector('.sign.ok')"
+page:wait_until "/problems? below/.test(remarks('plant')) && /problems? below/.test(remarks('line')) && !/below/.test(remarks('meters'))"
+page:run "sup('line').querySelector('.fold').click()"
+page:wait_until "!row('oven') && row('press').innerText.includes('restarted 24 times')"
+save_pictures "trouble"
+
+assert(page:run "return errors.join()" == "", "the script has no errors")
+page:close()
+step "done"
+os.exit(0)

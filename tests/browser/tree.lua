@@ -45,6 +45,12 @@ S.start { name = "plant", children = {
 local line = S.child("plant", "line").pid
 dozor.stop(S.child("plant", "setup").pid, "normal")
 
+dozor.behaviors.register("order", dozor.workflow { run = function(flow)
+  flow.step("charge", function() return true end)
+end })
+S.start_shared { name = "orders", child_template = { behavior = "order" } }
+dozor.ref("orders", "o1"):start {}
+
 local server = dozor.spawn("http_server", { { port = 0, behavior = "dashboard", args = { { key = "k" } } } })
 local page = browser.open(("http://127.0.0.1:%d/?key=k"):format(dozor.behaviors.get("http_server").port(server)), [[
   window.errors = []
@@ -104,6 +110,19 @@ page:wait_until "/problems? below/.test(remarks('plant')) && /problems? below/.t
 page:run "sup('line').querySelector('.fold').click()"
 page:wait_until "!row('oven') && row('press').innerText.includes('restarted 24 times')"
 save_pictures "trouble"
+
+step "on a phone, nothing scrolls sideways, the tabs fit one line, and text and targets are large enough"
+page:resize(390, 844)
+for _, view in ipairs { { "supervisor=orders", ".entities" }, { "entity=orders/o1", ".timeline" }, { "service", ".metrics" },
+  { "processes", ".ranking" }, { "events", ".events.all" }, { "overview", ".work" }, { "why=plant/line/press", ".panel .past" } } do
+  page:run("location.hash = arguments[0]", view[1])
+  page:wait_until(("all('%s')[0]"):format(view[2]))
+  assert_none("html, nav, .scrolls, .sups, .long, .card, .panel", "one => one.scrollWidth > one.clientWidth", "too wide")
+  assert_none("nav a", "one => one.offsetTop !== all('nav a')[0].offsetTop", "on a second line")
+  assert_none("#app *", "one => parseFloat(getComputedStyle(one).fontSize) < 11.5", "small text")
+  assert_none("button, input, nav a, .tab, .close, .sups a, .findings a, .events a, td > a", "one => Math.min(one.offsetWidth, one.offsetHeight) < 44", "small targets")
+  if folder then page:save_picture(("%s/phone-%s.png"):format(folder, view[1]:match "%a+")) end
+end
 
 assert(page:run "return errors.join()" == "", "the script has no errors")
 page:close()

@@ -80,6 +80,9 @@ export const traceLink = id => link({ log: id }, { class: 'trace', title: `the l
 
 export const card = (title, ...inside) => h('section', { key: title, 'aria-label': title }, h('h2', {}, title), h('div', { class: 'card' }, inside))
 
+/** A table row. On a phone the table has no head, so each cell but the first carries its column's name. */
+export const tableRow = (key, heads, cells) => h('tr', { key }, cells.map((cell, i) => h('td', { 'data-head': i > 0 && heads[i] }, cell)))
+
 /** Remembers the cursors of the pages that lead to the current one. A new `subject` begins at its first page. */
 export function pager() {
   let cursors = [], shown = null

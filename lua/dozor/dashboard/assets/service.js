@@ -3,7 +3,7 @@
 import { h } from './dom.js'
 import { list, number, plural, short, span } from './format.js'
 import { resource } from './data.js'
-import { empty, loading, nodeMark } from './parts.js'
+import { empty, loading, nodeMark, tableRow } from './parts.js'
 
 const WINDOW_MS = 60000 // rates and latencies cover the last minute, or the time since the view was opened
 const MOST_ROWS = 200
@@ -74,7 +74,7 @@ function table(title, heads, rows, cellsOf) {
   return rows.length > 0 && h('section', { key: title, 'aria-label': title }, h('h2', {}, title),
     h('div', { class: 'scrolls' }, h('table', { class: 'metrics' },
       h('thead', {}, h('tr', {}, heads.map(head => h('th', {}, head)))),
-      h('tbody', {}, rows.slice(0, MOST_ROWS).map(row => h('tr', { key: row.key }, cellsOf(row).map(cell => h('td', {}, cell))))))),
+      h('tbody', {}, rows.slice(0, MOST_ROWS).map(row => tableRow(row.key, heads, cellsOf(row)))))),
     rows.length > MOST_ROWS && h('small', {}, `${number(rows.length - MOST_ROWS)} more rows are available at /metrics.`))
 }
 

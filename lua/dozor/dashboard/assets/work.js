@@ -4,7 +4,7 @@ import { h } from './dom.js'
 import { clock, duration, idOf, list, number, plural, span } from './format.js'
 import { resource, state } from './data.js'
 import { actionBar, bulkOffer } from './actions.js'
-import { card, empty, hashOf, link, loading, pager, pill, sign, whyLink } from './parts.js'
+import { card, empty, hashOf, link, loading, pager, pill, sign, tableRow, whyLink } from './parts.js'
 
 const entities = resource('entities') // never polled, because a list may need a scan
 const summary = resource('workflows')
@@ -43,11 +43,12 @@ function population({ count, shared }) {
 }
 
 export function workTable(now) {
-  const row = entry => h('tr', { key: entry.path },
-    h('td', {}, link({ supervisor: entry.path }, { class: 'why' }, h('b', {}, idOf(entry.path))), h('small', {}, population(treeOf(entry.path)))),
-    timingCells(entry.timing).map(cell => h('td', {}, cell)), h('td', {}, backlog(entry)))
+  const heads = ['supervisor', 'per second', 'median', 'p99', 'errors/s', 'backlog']
+  const row = entry => tableRow(entry.path, heads, [
+    [link({ supervisor: entry.path }, { class: 'why' }, h('b', {}, idOf(entry.path))), h('small', {}, population(treeOf(entry.path)))],
+    ...timingCells(entry.timing), backlog(entry)])
   return [h('div', { class: 'scrolls' }, h('table', { class: 'work' },
-    h('thead', {}, h('tr', {}, ['supervisor', 'per second', 'median', 'p99', 'errors/s', 'backlog'].map(head => h('th', {}, head)))),
+    h('thead', {}, h('tr', {}, heads.map(head => h('th', {}, head)))),
     h('tbody', {}, list(now.work).map(row)))),
   h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts.')]
 }

@@ -110,6 +110,8 @@ page:wait_until "/problems? below/.test(remarks('plant')) && /problems? below/.t
 page:run "sup('line').querySelector('.fold').click()"
 page:wait_until "!row('oven') && row('press').innerText.includes('restarted 24 times')"
 save_pictures "trouble"
+page:run "row('press').querySelector('a').click()"
+page:wait_until "all('.panel .facts')[0]?.innerText.includes('child_flapping') && !all('.panel .facts .sign.ok')[0]"
 
 step "on a phone, nothing scrolls sideways, the tabs fit one line, and text and targets are large enough"
 page:resize(390, 844)

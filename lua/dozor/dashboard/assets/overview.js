@@ -3,7 +3,7 @@
 import { h } from './dom.js'
 import { bytes, clock, duration, idOf, list, number, plural, rootOf, short } from './format.js'
 import { childrenOf, forgetChildren, setPeriod, state } from './data.js'
-import { colourOf, empty, isSerious, link, loading, longList, nodeMark, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
+import { childSign, colourOf, empty, isSerious, link, loading, longList, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
 import { workTable } from './work.js'
 
 // --------------------------------------------------------------------------------------------------------------- problems --
@@ -59,24 +59,21 @@ const escape = id => id.replace(/%/g, '%25').replace(/\//g, '%2F')
 
 const pathIn = (tree, child) => `${tree.path}/${escape(child.id)}`
 
-const problemNote = ({ severity, code, cause }) => h('small', { class: `note ${severity}`, title: cause }, h('b', {}, `${code}:`), ` ${cause}`)
-
 const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
   `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
 
-/** A child with its problems and its last crash. Only a child that has never restarted, and has no problem, gets a tick. */
+/** A child with its problems and its last crash. */
 function childRow(tree, child, key = child.id) {
   if (!child) return h('div', { key, class: 'child', role: 'listitem' }, h('span', { class: 'wait' }))
-  const problems = problemsOf(pathIn(tree, child)), worst = problems.find(isSerious)
   const { is_stopped_manually, retry_in_ms, cause } = list(tree.unhealthy).find(one => one.id === child.id && one.status === child.status) ?? {}
-  const isRunning = child.status === 'running', crash = child.last_crash
+  const path = pathIn(tree, child), crash = child.last_crash
   const how = [is_stopped_manually ? 'stopped manually' : child.status, child.restarts > 0 && `restarted ${plural(child.restarts, 'time')}`,
     retry_in_ms && `retrying in ${duration(retry_in_ms)}`].filter(Boolean).join(', ')
-  return h('div', { key, class: 'child', role: 'listitem' }, whyLink(pathIn(tree, child),
-    sign(worst?.severity ?? (isRunning && (child.restarts > 0 || crash) ? 'restarted' : child.status ?? 'note')), h('b', {}, child.id),
+  return h('div', { key, class: 'child', role: 'listitem' }, whyLink(path,
+    childSign(path, child), h('b', {}, child.id),
     h('span', { class: 'text' }, how, cause && !crash && `: ${cause}`),
-    child.node && isRunning && h('span', { class: 'on' }, nodeMark(child.node), short(child.node)),
-    h('span', { class: 'remarks' }, problems.map(problemNote), crash && crashNote(crash))))
+    child.node && child.status === 'running' && h('span', { class: 'on' }, nodeMark(child.node), short(child.node)),
+    h('span', { class: 'remarks' }, problemsOf(path).map(problemNote), crash && crashNote(crash))))
 }
 
 /** The children that are not running or have a problem, except those in `shown`, a set of paths. */
@@ -132,6 +129,7 @@ function supervisor(tree, below, render, asChild) {
   const problems = problemsOf(tree.path), worst = problems.find(isSerious), inner = problemsBelow(tree.path).filter(isSerious)
   const units = tree.local_supervisors && tree.shared
   const count = tree.count + (units ? units.unlisted + units.stopped : 0)
+  const isShort = running + (tree.by_status.stopped || 0) < count && (worst || inner.length > 0 || unsure > 0)
   const toggle = () => {
     open.set(tree.path, !isOpen)
     render()
@@ -155,7 +153,7 @@ function supervisor(tree, below, render, asChild) {
         h('svg', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M6 4l4 4-4 4' }))),
       whyLink(tree.path, worst && sign(worst.severity), h('b', {}, idOf(tree.path))),
       h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`, asChild?.restarts > 0 && `, restarted ${plural(asChild.restarts, 'time')}`),
-      h('span', { class: `count ${running < count && (worst || inner.length > 0 || unsure > 0) ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
+      h('span', { class: `count ${isShort ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
       shareBar(tree.by_node, tree.count)),
     h('div', { class: 'remarks' }, problems.map(problemNote),
       inner.length > 0 && h('small', { class: `note ${inner[0].severity}` }, h('b', {}, `${plural(inner.length, 'problem')} below`)),

@@ -47,6 +47,16 @@ export const problemsOf = path => list(state.now.problems).filter(problem => pro
 export const problemsBelow = path => list(state.now.problems).filter(problem => problem.path?.startsWith(`${path}/`))
 export const isSerious = problem => problem.severity !== 'info'
 
+export const problemNote = ({ severity, code, cause }) => h('small', { class: `note ${severity}`, title: cause }, h('b', {}, `${code}:`), ` ${cause}`)
+
+/** The icon of a child. Only one that has no problem, and has never restarted, gets a tick. */
+export function childSign(path, { status, restarts, last_crash }) {
+  const [worst] = problemsOf(path)
+  if (worst && isSerious(worst)) return sign(worst.severity)
+  if (status && status !== 'running') return sign(status)
+  return sign(restarts > 0 || last_crash ? 'restarted' : worst ? 'note' : 'running')
+}
+
 /** The index of each node's colour, which stays the same while the page is open. */
 const colours = new Map()
 export function colourOf(node) {

@@ -4,7 +4,7 @@ import { h } from './dom.js'
 import { bytes, clock, duration, list, number, plural, reason, short } from './format.js'
 import { resource, state } from './data.js'
 import { actionBar, childOffer } from './actions.js'
-import { link, loading, nodeMark, sign, traceLink, whyLink } from './parts.js'
+import { childSign, link, loading, nodeMark, problemNote, problemsOf, sign, traceLink, whyLink } from './parts.js'
 
 const LINKS = 5
 
@@ -55,10 +55,11 @@ export const childOffers = (found, target) => availableActions(found).map(name =
 export function facts(found, info, others) {
   const child = found.child, rows = []
   const add = (name, ...value) => rows.push(h('dt', {}, name), h('dd', {}, value))
+  for (const problem of problemsOf(found.path)) add('problem', problemNote(problem))
   for (const [name, value] of others) add(name, value)
   if (child) {
     const since = child.status === 'running' && child.started_at ? ` for ${duration(state.now.time - child.started_at)}` : ''
-    add('process', sign(child.status), child.is_stopped_manually ? 'stopped manually' : child.status + since)
+    add('process', childSign(found.path, child), child.is_stopped_manually ? 'stopped manually' : child.status + since)
     if (found.explanation) add('meaning', found.explanation)
     if (child.retry_in_ms) add('next attempt', `in ${duration(child.retry_in_ms)}`)
     if (child.node) add(child.pid || found.placement?.is_claimed ? 'node' : 'last node', nodeMark(child.node), short(child.node))

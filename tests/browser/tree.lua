@@ -34,6 +34,16 @@ local function crash(sup, id, reason)
     { what = "the child restarts", limit_ms = 60000, pause_ms = 1 })
 end
 
+--- Repeats an action until the test ends, because a problem goes away soon after its cause.
+local function keep_doing(action)
+  dozor.spawn(function()
+    while true do
+      dozor.sleep(1000)
+      action()
+    end
+  end, {}, { link = true })
+end
+
 local meters = {}
 for i = 1, 30 do meters[i] = machine("meter-" .. i) end
 S.start { name = "meters", children = meters }
@@ -84,10 +94,10 @@ page:wait_until "all('.state-of-all.healthy')[0] && all('.how.ok')[0] && row('pr
 page:wait_until "sup('plant').innerText.includes('2 of 3 running')"
 for _, is_dark in ipairs { true, false } do
   page:dark(is_dark)
-  for colour = 8, 1, -1 do
-    page:run("all('.node .mark')[0].className = 'mark c' + arguments[0]", colour)
-    assert_none("#app *", "one => isWarm(getComputedStyle(one).color) || isWarm(getComputedStyle(one).backgroundColor)", "amber")
-  end
+  page:wait_until [[['c8', 'c7', 'c6', 'c5', 'c4', 'c3', 'c2', 'c1'].every(colour => {
+    all('.node .mark')[0].className = `mark ${colour}`
+    return !all('#app *').map(one => getComputedStyle(one)).some(style => isWarm(style.color) || isWarm(style.backgroundColor))
+  })]]
 end
 save_pictures "healthy"
 
@@ -104,11 +114,13 @@ page:wait_until "/last crash .*no signal/.test(row('meter-2')?.innerText) && row
 
 step "a flapping child shows its problem, and so does each supervisor above it"
 for _ = 1, 24 do crash(line, "press", "the die is jammed") end
-page:wait_until "/restarted 24 times[^]*child_flapping[^]*last crash .*the die is jammed/.test(row('press').innerText)"
+page:wait_until "/restarted 24 times[^]*last crash .*the die is jammed/.test(row('press').innerText) && !row('press').querySelector('.sign.ok')"
+keep_doing(function() crash(line, "press", "the die is jammed") end)
+page:wait_until "row('press').innerText.includes('child_flapping')"
 page:wait_until "row('press').querySelector('.sign.warn') && row('oven').querySelector('.sign.ok')"
 page:wait_until "/problems? below/.test(remarks('plant')) && /problems? below/.test(remarks('line')) && !/below/.test(remarks('meters'))"
 page:run "sup('line').querySelector('.fold').click()"
-page:wait_until "!row('oven') && row('press').innerText.includes('restarted 24 times')"
+page:wait_until "!row('oven') && row('press').innerText.includes('child_flapping')"
 save_pictures "trouble"
 page:run "row('press').querySelector('a').click()"
 page:wait_until "all('.panel .facts')[0]?.innerText.includes('child_flapping') && !all('.panel .facts .sign.ok')[0]"

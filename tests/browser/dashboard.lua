@@ -71,7 +71,7 @@ page:run "window.same = document.querySelector('.sups')"
 
 step "the page and `dozor tree` show a tree in its start order"
 local ORDER = "supply yard gate crane sorter depot shelf courier"
-page:wait_until(("[...document.querySelectorAll('.sups b')].map(name => name.innerText).join(' ').includes('%s')"):format(ORDER))
+page:wait_until(("[...document.querySelectorAll('.sups a > b')].map(name => name.innerText).join(' ').includes('%s')"):format(ORDER))
 local tree = assert(io.popen(("%s tree --node box-1@127.0.0.1:%d supply"):format(dozor.uv.exepath(), port + 2)))
 local printed = tree:read "*a"
 tree:close()

@@ -21,6 +21,7 @@ local folder = ...
 dozor.behaviors.register("machine", {
   init = function() return {} end,
   handle_call = function(order)
+    if order == "hang" then dozor.sleep "infinity" end
     if order ~= "work" then error(order) end
     return "done"
   end,
@@ -52,14 +53,17 @@ S.start { name = "plant", children = {
   { id = "setup", behavior = "machine", restart = "transient" },
   { id = "line", supervisor = { restart_intensity = { max_restarts = 1000 }, children = { machine "press", machine "oven" } } },
 } }
+S.start { name = "jobs", child_template = { behavior = "machine", restart = "temporary" } }
+S.start { name = "dock", children = { { id = "crane", behavior = "machine", max_work_ms = 500 } } }
 local line = S.child("plant", "line").pid
 dozor.stop(S.child("plant", "setup").pid, "normal")
 
-dozor.behaviors.register("order", dozor.workflow { run = function(flow)
-  flow.step("charge", function() return true end)
+dozor.behaviors.register("order", dozor.workflow { run = function(flow, order)
+  flow.step("charge", function() if order.hangs then dozor.sleep "infinity" end end)
 end })
-S.start_shared { name = "orders", child_template = { behavior = "order" } }
+S.start_shared { name = "orders", child_template = { behavior = "order", max_work_ms = 500 } }
 dozor.ref("orders", "o1"):start {}
+dozor.ref("orders", "o1"):result()
 
 local server = dozor.spawn("http_server", { { port = 0, behavior = "dashboard", args = { { key = "k" } } } })
 local page = browser.open(("http://127.0.0.1:%d/?key=k"):format(dozor.behaviors.get("http_server").port(server)), [[
@@ -111,6 +115,25 @@ crash("meters", "meter-2", "no signal")
 page:wait_until "/last crash .* in meter-2: .*no signal/.test(remarks('meters'))"
 page:run "sup('meters').querySelector('.fold').click()"
 page:wait_until "/last crash .*no signal/.test(row('meter-2')?.innerText) && row('meter-1').querySelector('.sign.ok')"
+
+step "a supervisor shows its three figures"
+local crane = S.child("dock", "crane").pid
+for _ = 1, 3 do dozor.call(crane, "work") end
+page:wait_until "remarks('dock').includes('3 finished, 0 failed, none unfinished')"
+
+step "a stalled child has no tick, and hung orders are a backlog"
+page:wait_until "all('.work tbody td').at(-1).innerText === 'none'"
+for _ = 1, 2 do dozor.spawn(function() dozor.call(crane, "hang", "infinity") end) end -- one call would be a long poll
+dozor.ref("orders", "o2"):start { hangs = true }
+page:wait_until "row('crane').innerText.includes('work_stalled') && row('crane').querySelector('.sign.warn')"
+page:wait_until [[/oldest unfinished \d[^]*1 problem below/.test(remarks('dock'))]]
+page:wait_until [[/stalled, oldest \d/.test(all('.work .pill.warn')[0]?.innerText)]]
+
+step "failing jobs are a problem of their supervisor, although they are gone"
+local function fail_job() assert(not pcall(dozor.call, S.start_child("jobs", {}), "out of paper")) end
+for _ = 1, 10 do fail_job() end
+keep_doing(fail_job)
+page:wait_until "/[1-9]\\d* failed[^]*work_failing[^]*last crash .* in .*: .*out of paper/.test(remarks('jobs'))"
 
 step "a flapping child shows its problem, and so does each supervisor above it"
 for _ = 1, 24 do crash(line, "press", "the die is jammed") end

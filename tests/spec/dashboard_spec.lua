@@ -99,6 +99,16 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
+  it("adds up the nodes' work, and takes the oldest", function()
+    local replies = {
+      { value = { work = { pool = { finished = 5, failed = 1, oldest_ms = 70 } } } },
+      { value = { work = {} } },
+      { value = { work = { pool = { finished = 2, failed = 3, oldest_ms = 9 } } } },
+    }
+    local figures = require("dozor.dashboard.work").figures
+    equal({ figures(replies, "pool"), figures(replies, "idle") }, { { finished = 7, failed = 4, oldest_ms = 70 }, { finished = 0, failed = 0 } })
+  end)
+
   it("shows the text of an error that is a table", function()
     local _, silent = require("dozor.control.nodes").on_each(nil, 5000, function() error { message = { status = 503 } } end)
     equal(silent[1].why, 'replied with an error: {"status":503}')

@@ -142,6 +142,9 @@ function M.now(period)
   sum.nodes_known = sum.nodes
   sum.nodes = describe_nodes(summaries, silent)
   sum.supervisors = describe_supervisors(replies, notable)
+  for _, tree in ipairs(sum.supervisors) do
+    tree.work = work.figures(summaries, tree.path)
+  end
   add_crashes(sum.supervisors, has_replied)
   sum.counts = nodes.concat_replies(replies, "counts")
   sum.work = work.describe(sum, replies, summaries)

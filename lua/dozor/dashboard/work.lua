@@ -67,6 +67,19 @@ local function totals_of(replies)
   return totals
 end
 
+--- Adds up the nodes' figures for the work of one supervisor's children.
+---@param summaries { value: table }[]
+---@return { finished: integer, failed: integer, oldest_ms: integer? }
+function M.figures(summaries, path)
+  local sum = { finished = 0, failed = 0 }
+  for _, reply in ipairs(summaries) do
+    local part = reply.value.work[path] or {}
+    util.add_counts(sum, { finished = part.finished, failed = part.failed })
+    if part.oldest_ms then sum.oldest_ms = math.max(sum.oldest_ms or 0, part.oldest_ms) end
+  end
+  return sum
+end
+
 --- Returns an entry for each shared supervisor of entities, and for any other root that has timings.
 ---@param sum table the health report, with the `supervisors`
 ---@param replies { value: table }[] to the query `board`

@@ -1,7 +1,7 @@
 // overview.js - the default view: problems, the work of the entities, nodes, supervision trees and recent events.
 
 import { h } from './dom.js'
-import { bytes, clock, duration, idOf, list, number, plural, rootOf, short } from './format.js'
+import { bytes, clock, duration, idOf, list, number, plural, rootOf, short, span } from './format.js'
 import { childrenOf, forgetChildren, setPeriod, state } from './data.js'
 import { childSign, colourOf, empty, isSerious, link, loading, longList, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
 import { workTable } from './work.js'
@@ -58,6 +58,9 @@ const filters = new Map() // path -> the status by which its children are filter
 const escape = id => id.replace(/%/g, '%25').replace(/\//g, '%2F')
 
 const pathIn = (tree, child) => `${tree.path}/${escape(child.id)}`
+
+const figures = ({ finished, failed, oldest_ms }) => h('small', { class: 'note figures' }, h('b', {}, number(finished)), ' finished, ', h('b', {}, number(failed)), ' failed, ',
+  oldest_ms === undefined ? 'none unfinished' : ['oldest unfinished ', h('b', {}, span(oldest_ms))])
 
 const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
   `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
@@ -155,7 +158,7 @@ function supervisor(tree, below, render, asChild) {
       h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`, asChild?.restarts > 0 && `, restarted ${plural(asChild.restarts, 'time')}`),
       h('span', { class: `count ${isShort ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
       shareBar(tree.by_node, tree.count)),
-    h('div', { class: 'remarks' }, problems.map(problemNote),
+    h('div', { class: 'remarks' }, figures(tree.work), problems.map(problemNote),
       inner.length > 0 && h('small', { class: `note ${inner[0].severity}` }, h('b', {}, `${plural(inner.length, 'problem')} below`)),
       asChild?.last_crash && crashNote(asChild.last_crash), crash && crashNote(crash, ` in ${idOf(crash.path)}`)),
     others.length > 0 && h('div', { key: 'troubled', class: 'children', role: 'list' }, others.map(child => childRow(tree, child))),

@@ -1,10 +1,10 @@
 // work.js - the supervisors of entities: their table on the overview, the page of one, and the search.
 
 import { h } from './dom.js'
-import { clock, duration, idOf, list, number, plural, span } from './format.js'
+import { clock, duration, idOf, list, number, plural, rootOf, span } from './format.js'
 import { resource, state } from './data.js'
 import { actionBar, bulkOffer } from './actions.js'
-import { card, empty, hashOf, link, loading, pager, pill, sign, tableRow, whyLink } from './parts.js'
+import { card, empty, hashOf, isSerious, link, loading, pager, pill, problemsBelow, problemsOf, sign, tableRow, whyLink } from './parts.js'
 
 const entities = resource('entities') // never polled, because a list may need a scan
 const summary = resource('workflows')
@@ -18,9 +18,23 @@ const treeOf = path => list(state.now.supervisors).find(tree => tree.path === pa
 
 // ---------------------------------------------------------------------------------------------------------------- overview --
 
+const BRIEF_MS = 1000 // younger work is no backlog
+
+/** The figures of a root supervisor, including the supervisors below it. */
+function figuresOf(root) {
+  const all = list(state.now.supervisors).filter(tree => rootOf(tree.path) === root).map(tree => tree.work)
+  const sum = key => all.reduce((total, work) => total + work[key], 0)
+  return { finished: sum('finished'), failed: sum('failed'), oldest_ms: all.reduce((most, work) => Math.max(most, work.oldest_ms ?? 0), 0) }
+}
+
+const seriousOf = path => [...problemsOf(path), ...problemsBelow(path)].filter(isSerious)
+
 function backlog({ path, messages, overdue, failing_alarms, has_more_alarms, workflows }) {
   const chip = (kind, count, isPartial, words, status) => count > 0 && link({ supervisor: path, status }, { class: `pill ${kind}` }, `${atLeast(count, isPartial)} ${words}`)
+  const { oldest_ms } = figuresOf(path), isStalled = seriousOf(path).some(problem => problem.code === 'work_stalled')
   const chips = [
+    (isStalled || oldest_ms >= BRIEF_MS) && link({ supervisor: path, status: workflows && 'running' }, { class: `pill ${isStalled ? 'warn' : 'info'}` },
+      `${isStalled ? 'stalled, ' : ''}oldest ${duration(oldest_ms)}`),
     chip('bad', workflows?.failed, workflows?.has_more_failed, 'failed', 'failed'),
     chip('warn', workflows?.stuck, has_more_alarms, 'stuck', 'stuck'),
     chip('bad', messages?.failing, messages?.is_partial, messages?.failing === 1 ? 'message failing' : 'messages failing'),
@@ -43,14 +57,15 @@ function population({ count, shared }) {
 }
 
 export function workTable(now) {
-  const heads = ['supervisor', 'per second', 'median', 'p99', 'errors/s', 'backlog']
+  const heads = ['supervisor', 'per second', 'median', 'p99', 'errors/s', 'finished', 'failed', 'backlog']
   const row = entry => tableRow(entry.path, heads, [
-    [link({ supervisor: entry.path }, { class: 'why' }, h('b', {}, idOf(entry.path))), h('small', {}, population(treeOf(entry.path)))],
-    ...timingCells(entry.timing), backlog(entry)])
+    [link({ supervisor: entry.path }, { class: 'why' }, seriousOf(entry.path).length > 0 && sign('degraded'), h('b', {}, idOf(entry.path))), h('small', {}, population(treeOf(entry.path)))],
+    ...timingCells(entry.timing), number(figuresOf(entry.path).finished), number(figuresOf(entry.path).failed), backlog(entry)])
   return [h('div', { class: 'scrolls' }, h('table', { class: 'work' },
     h('thead', {}, h('tr', {}, heads.map(head => h('th', {}, head)))),
     h('tbody', {}, list(now.work).map(row)))),
-  h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts.')]
+  h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts. '
+    + 'Finished and failed work is counted since the supervisor started.')]
 }
 
 // ---------------------------------------------------------------------------------------------------------- one supervisor --

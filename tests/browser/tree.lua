@@ -135,6 +135,12 @@ for _ = 1, 10 do fail_job() end
 keep_doing(fail_job)
 page:wait_until "/[1-9]\\d* failed[^]*work_failing[^]*last crash .* in .*: .*out of paper/.test(remarks('jobs'))"
 
+step "a nested supervisor that has given up keeps a row, although it is no child any more"
+local lift = S.start_child("dock", { id = "lift", restart = "temporary",
+  supervisor = { restart_intensity = { max_restarts = 0 }, children = { machine "motor" } } })
+assert(not pcall(dozor.call, S.child(lift, "motor").pid, "overheated"))
+page:wait_until "/gave up.*overheated/.test(row('lift')?.innerText) && sup('dock').contains(row('lift')) && row('lift').querySelector('.sign.warn')"
+
 step "a flapping child shows its problem, and so does each supervisor above it"
 for _ = 1, 24 do crash(line, "press", "the die is jammed") end
 page:wait_until "/restarted 24 times[^]*last crash .*the die is jammed/.test(row('press').innerText) && !row('press').querySelector('.sign.ok')"

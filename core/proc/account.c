@@ -25,9 +25,9 @@ void account_free(void *account)
 }
 
 /* Only failures move the marks, so the recent share of failures does not depend on when it is read. */
-void account_fail(struct account *a, uint64_t now_ms, const char *reason)
+void account_fail(struct account *a, uint64_t now_ms, bool is_attempt, const char *reason)
 {
-    struct account_mark now = {now_ms, account_finished(a), a->failed};
+    struct account_mark now = {now_ms, account_finished(a), a->failed, a->failed_attempts};
     if (!a->series_count ||
         now.at_ms - a->failed_at_ms[(a->series_count - 1) % ACCOUNT_TIMES] >= ACCOUNT_KEPT_MS) {
         a->marks[0] = a->marks[1] = now;
@@ -39,6 +39,7 @@ void account_fail(struct account *a, uint64_t now_ms, const char *reason)
     }
 
     a->failed++;
+    a->failed_attempts += is_attempt;
     a->failed_at_ms[a->series_count++ % ACCOUNT_TIMES] = now.at_ms;
     a->kept_until_ms = now.at_ms + ACCOUNT_KEPT_MS;
     snprintf(a->reason, sizeof a->reason, "%s", reason);
@@ -52,9 +53,10 @@ void account_build_recent(struct build *b, const struct account *a, uint64_t now
         return;
     }
 
-    build_map(b, 5);
+    build_map(b, 6);
     build_kint(b, "finished", (int64_t)(account_finished(a) - a->marks[0].finished));
     build_kint(b, "failed", (int64_t)(a->failed - a->marks[0].failed));
+    build_kint(b, "failed_attempts", (int64_t)(a->failed_attempts - a->marks[0].failed_attempts));
     build_kint(b, "first_ms", (int64_t)(now - a->series_began_ms));
     build_kstring(b, "reason", a->reason);
     build_key(b, "ages_ms");

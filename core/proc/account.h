@@ -23,7 +23,7 @@ struct work_tally {
 
 /* An account's totals just before a failure. */
 struct account_mark {
-    uint64_t at_ms, finished, failed;
+    uint64_t at_ms, finished, failed, failed_attempts;
 };
 
 struct account {
@@ -32,6 +32,7 @@ struct account {
     uint64_t kept_until_ms;
     struct work_tally *tallies;
     uint64_t failed;
+    uint64_t failed_attempts;                /* the part of `failed` that were attempts of workflows */
     uint64_t former_finished, former_failed; /* of a root: the totals of the freed accounts below it */
     struct account_mark marks[2];            /* the recent work is that since marks[0] */
     uint64_t series_began_ms, series_count;  /* the failures since the last pause of ACCOUNT_KEPT_MS */
@@ -47,7 +48,7 @@ struct account {
 void account_free(void *account);
 uint64_t account_finished(const struct account *a);
 /* Counts a failure, and keeps the account for ACCOUNT_KEPT_MS. A long reason is cut. */
-void account_fail(struct account *a, uint64_t now_ms, const char *reason);
+void account_fail(struct account *a, uint64_t now_ms, bool is_attempt, const char *reason);
 /* Appends the field `recent` of dozor.inspect.Account (lua/dozor/inspect/work.lua), or nil. */
 void account_build_recent(struct build *b, const struct account *a, uint64_t now);
 

@@ -183,7 +183,7 @@ static void add_failure(struct rt *rt, const struct slot *slot, const char *name
 {
     struct account *a = account_of(rt, slot, name);
     if (a)
-        account_fail(a, now_ms(rt), reason);
+        account_fail(a, now_ms(rt), owner_of(slot) && owner_of(slot)->is_attempt, reason);
 }
 
 void work_fail(struct thread *t, struct proc *p, const char *reason)

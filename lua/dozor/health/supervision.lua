@@ -141,17 +141,21 @@ function M.merge_notable(replies)
   return list
 end
 
---- Returns the share of failures in the recent work of each supervisor that has had any.
+--- Returns the share of failures in the recent work of each supervisor that has had any, and the same shares
+--- without the failed attempts of workflows.
 local function failure_rates(replies)
-  local counts, failures, rates = {}, {}, {}
+  local totals, rates, crash_rates = {}, {}, {}
   for _, series in ipairs(nodes.concat_replies(replies, "failures")) do
-    util.add_counts(counts, { [series.path] = series.count + series.finished })
-    util.add_counts(failures, { [series.path] = series.count })
+    local counts = { all = series.count + series.finished, failed = series.count, attempts = series.attempts }
+    totals[series.path] = totals[series.path] or {}
+    util.add_counts(totals[series.path], counts)
   end
-  for path, count in pairs(counts) do
-    rates[path] = failures[path] / count
+
+  for path, total in pairs(totals) do
+    rates[path] = total.failed / total.all
+    crash_rates[path] = (total.failed - total.attempts) / total.all
   end
-  return rates
+  return rates, crash_rates
 end
 
 ---@param series dozor.health.Series
@@ -182,12 +186,15 @@ end
 
 --- Reports work that keeps failing. The higher its share, the less often it needs to fail. The share is
 --- unknown for processes without a supervisor.
-local function check_work_failing(add, replies, rates)
+local function check_work_failing(add, replies, rates, crash_rates)
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "failures"))) do
     local is_supervised = series.path ~= ""
     local rate = is_supervised and rates[series.path] or RARE
     local span_ms = rate >= FREQUENT and REPEATEDLY_MS or OFTEN_MS
-    if rate >= RARE and recurrence.is_ongoing(series, span_ms, core.wall_ms()) then
+
+    -- A workflow expects some attempts to fail, and retries them, so a small share of those is normal.
+    local is_notable = not is_supervised or rate >= FREQUENT or crash_rates[series.path] >= RARE
+    if is_notable and recurrence.is_ongoing(series, span_ms, core.wall_ms()) then
       local share = is_supervised and (" (%d %% of its work)"):format(100 * rate + 0.5) or ""
       local form = "%s recently%s; the last: %s"
       local cause = form:format(text.plural(series.count, "failure"), share, text.line(series.reason, 120))
@@ -231,9 +238,9 @@ function M.check(add, replies, notable, all_shared, is_starting)
   for _, failure in ipairs(shared_view.merge_failing(replies)) do
     if not is_reported[failure.path] then check_failing(add, failure) end
   end
-  local rates = failure_rates(replies)
+  local rates, crash_rates = failure_rates(replies)
   check_flapping(add, replies, rates)
-  check_work_failing(add, replies, rates)
+  check_work_failing(add, replies, rates, crash_rates)
   check_work_stalled(add, replies)
 end
 

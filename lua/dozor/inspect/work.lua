@@ -22,10 +22,17 @@ local MAX_FAILING = 100
 ---@field former_finished integer of a root: the totals of the supervisors below it that are gone
 ---@field former_failed integer
 ---@field oldest_ms integer the age of the oldest unfinished work, or 0
----If work has failed in the last 10 minutes: the counts since a failure some time before the last one,
----the ages of the first failure and of the last five, and the last reason.
----@field recent? { finished: number, failed: number, first_ms: number, ages_ms: number[], reason: string }
+---@field recent? dozor.inspect.RecentWork if work has failed in the last 10 minutes
 ---@field stalled? dozor.inspect.Stalled
+
+--- The work since a failure some time before the last one.
+---@class dozor.inspect.RecentWork
+---@field finished integer
+---@field failed integer
+---@field failed_attempts integer the part of `failed` that were attempts of workflows
+---@field first_ms integer the age of the first failure
+---@field ages_ms integer[] of the last five failures
+---@field reason string of the last failure
 
 --- The oldest work of an account that has exceeded its limit.
 ---@class dozor.inspect.Stalled
@@ -45,6 +52,7 @@ local MAX_FAILING = 100
 
 ---@class dozor.inspect.Failures: dozor.health.Series `subject` is the supervisor, if `path` is not empty
 ---@field finished integer in the same time as the `count` failures
+---@field attempts integer the part of `count` that were attempts of workflows
 
 ---@param account dozor.inspect.Account
 ---@return dozor.inspect.Failures
@@ -55,7 +63,7 @@ local function failures_of(account)
   for i, age_ms in ipairs(recent.ages_ms) do
     series.times[i] = now - age_ms
   end
-  series.since = now - recent.first_ms
+  series.since, series.attempts = now - recent.first_ms, recent.failed_attempts
   return util.merge(series, { count = recent.failed, finished = recent.finished, reason = recent.reason })
 end
 

@@ -198,6 +198,14 @@ test("a step with a timeout_ms is not stalled before that, and then has failed",
   test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 5 })
 end)
 
+test("a small share of failed attempts is no problem", function()
+  local name = start_errands(1, {})
+  for i = 1, 100 do dozor.ref(name, "more" .. i):start { crashes = i % 10 == 1 } dozor.sleep(100) end
+  local figures = figures_of(name)
+  test.equal({ figures.failed, problems_of(name) }, { 10, {} })
+  assert(figures.failed > 0.01 * figures.finished, "the same share of crashes would be no problem either")
+end)
+
 test("max_work_ms applies to a workflow's attempts", function()
   local name = start_errands(1, { sleep_ms = LONG_MS }, { behavior = "errand", max_work_ms = 5000 })
   dozor.sleep(6000)

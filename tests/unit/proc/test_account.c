@@ -21,16 +21,16 @@ static void a_busy_past_does_not_dilute_new_failures(void **state)
     (void)state;
     struct work_tally tally = {.finished = 1000000};
     struct account a = {.tallies = &tally};
-    account_fail(&a, 1000, "rare");
+    account_fail(&a, 1000, false, "rare");
     assert_int_equal(recent(&a, 1000, "finished"), 0);
 
     tally.finished += 5000;
-    account_fail(&a, 100000, "frequent");
+    account_fail(&a, 100000, false, "frequent");
     assert_int_equal(recent(&a, 100000, "finished"), 5000);
     assert_int_equal(recent(&a, 100000, "failed"), 2);
 
-    account_fail(&a, 120000, "frequent");
-    account_fail(&a, 130000, "frequent");
+    account_fail(&a, 120000, false, "frequent");
+    account_fail(&a, 130000, false, "frequent");
     assert_int_equal(recent(&a, 130000, "finished"), 0);
     assert_int_equal(recent(&a, 130000, "failed"), 3);
     assert_int_equal(a.failed, 4);
@@ -41,11 +41,11 @@ static void failures_are_forgotten_after_a_long_pause(void **state)
     (void)state;
     struct account a = {.tallies = NULL};
     assert_int_equal(recent(&a, 0, "failed"), -1);
-    account_fail(&a, 0, "old");
+    account_fail(&a, 0, false, "old");
     assert_int_equal(recent(&a, ACCOUNT_KEPT_MS - 1, "failed"), 1);
     assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "failed"), -1);
 
-    account_fail(&a, ACCOUNT_KEPT_MS, "new");
+    account_fail(&a, ACCOUNT_KEPT_MS, false, "new");
     assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "failed"), 1);
     assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "first_ms"), 0);
 }

@@ -1047,9 +1047,19 @@ end
 
 row "workflows_stuck" {
   severity = "degraded", ready = true,
-  shows = { "^jobs/j1$", "^the workflow is stuck .*out of order", "^dozor why jobs/j1$" },
+  shows = { "^jobs/j1$", "^the workflow is stuck .*out of order", "^dozor why jobs/j1$" }, with = { "work_failing" },
   cause = function() start_jobs(1, {}) end,
   cure = repair,
+}
+
+row "workflows_stuck: not while a step has failed only a few times" {
+  cause = function(w)
+    start_jobs(1, { backoff = { first_ms = 20000, max_ms = 20000 } })
+    dozor.sleep(45000)
+    w.expect("1 stuck", "workflows")
+    w.expect("^healthy", "status")
+    dozor.sleep(20000)
+  end,
 }
 
 row "workflow_steps_failing" {

@@ -6,7 +6,6 @@ local locks = require "dozor.pg.locks"
 local messages = require "dozor.inspect.messages"
 local parking = require "dozor.durable.parking"
 local text = require "dozor.control.text"
-local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -14,6 +13,7 @@ local MAX_COUNTED = require("dozor.store.common.operations").MAX_COUNTED
 local LATE_MS = 60000 -- a durable message or an alarm that has waited for this long is stuck
 local ALARMS = 10 -- how many failing alarms are named
 local RECEIVERS = 5 -- how many receivers of failing messages are named
+local FAILED_ATTEMPTS = 5 -- in a row; fewer may be bad luck with a service that sometimes fails
 local FAILED_WORKFLOWS = 3 -- fewer that have failed in a step may be a coincidence
 
 --- Reports a lock that blocks the store, once for all nodes.
@@ -103,9 +103,24 @@ local function check_overdue(add, overdue, is_partial)
   add("alarms_overdue", overdue.path, what, command("state show", overdue.path), overdue.at)
 end
 
+--- Whether the alarm retries a workflow's step that has failed only a few times, and only recently.
+---@param alarm dozor.inspect.FailingAlarm
+local function is_ordinary_retry(alarm)
+  local is_recent = core.wall_ms() - (alarm.since or core.wall_ms()) < LATE_MS
+  return alarm.is_step and alarm.count < FAILED_ATTEMPTS and is_recent
+end
+
 ---@param totals dozor.inspect.AlarmTotals
 local function check_alarms(add, totals)
-  local unnamed, examples = totals.failing, util.first(totals.examples, ALARMS)
+  local unnamed, examples = totals.failing, {}
+  for _, alarm in ipairs(totals.examples) do
+    if is_ordinary_retry(alarm) then
+      unnamed = unnamed - 1
+    elseif #examples < ALARMS then
+      table.insert(examples, alarm)
+    end
+  end
+
   local has_workflows = false
   for _, alarm in ipairs(examples) do
     has_workflows = has_workflows or alarm.is_workflow
@@ -114,7 +129,7 @@ local function check_alarms(add, totals)
     unnamed = unnamed - (alarm.name and 1 or alarm.count)
   end
   local bound, more = totals.failing >= MAX_COUNTED and "at least " or "", examples[1] and "more " or ""
-  if unnamed > 0 and has_workflows then
+  if unnamed > 0 and (has_workflows or totals.examples[1] and not examples[1]) then
     local subject = text.plural(unnamed, "more alarm or workflow is", "more alarms or workflows are")
     add("workflows_stuck", "workflows", bound .. subject .. " failing", "dozor workflows")
   elseif unnamed > 0 then

@@ -25,6 +25,7 @@ local WORKFLOW_ALARM = require("dozor.workflow.driver").ALARM
 ---@field cause? string
 ---@field since? number Unix ms
 ---@field is_workflow? boolean the alarm is that of a stuck workflow
+---@field is_step? boolean that workflow has failed in a step, and not in `run`
 
 ---@class dozor.inspect.Overdue the records of one root supervisor whose earliest alarm is overdue
 ---@field path string the record with the oldest alarm
@@ -76,8 +77,15 @@ local function is_stopped(states, path)
   return false
 end
 
---- Whether the record is a workflow's. The alarm's name is no proof, because an entity may use it too.
-local function is_workflow(path) return workflow_records.read(path) ~= nil end
+--- Adds the fields of a workflow's alarm. The alarm's name is no proof, because an entity may use it too.
+---@param example dozor.inspect.FailingAlarm
+local function with_workflow(example)
+  local workflow = workflow_records.read(example.path)
+  if workflow then
+    example.is_workflow, example.is_step = true, not workflow.dozor_run.bug
+  end
+  return example
+end
 
 local function add_examples(examples, row)
   local ok, alarms = pcall(core.unpack, row.alarms)
@@ -87,11 +95,8 @@ local function add_examples(examples, row)
     local alarm = alarms[name]
     if alarm_failures.is_failing(alarm) and listed < operations.EXAMPLES then
       local count = alarm_failures.count(alarm)
-      table.insert(
-        examples,
-        { path = row.key, name = name, count = count, cause = alarm.cause, since = alarm.since }
-      )
-      examples[#examples].is_workflow = name == WORKFLOW_ALARM and is_workflow(row.key) or nil
+      local example = { path = row.key, name = name, count = count, cause = alarm.cause, since = alarm.since }
+      table.insert(examples, name == WORKFLOW_ALARM and with_workflow(example) or example)
       listed = listed + 1
     end
   end

@@ -17,6 +17,6 @@ return dozor.workflow {
     if job.hangs then return flow.step("work", hang) end
     if job.rejects then return flow.fail "sold_out" end
     if job.compensates then return (flow.try(flow.step, "work", work, { max_attempts = 1 })) end
-    flow.step("work", work, { max_attempts = job.attempts })
+    flow.step("work", work, { max_attempts = job.attempts, backoff = job.backoff })
   end,
 }

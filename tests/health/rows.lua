@@ -1078,7 +1078,7 @@ row "work_failing: the workflows catch the error of a step" {
 }
 
 row "work_stalled: a step hangs" {
-  shows = { "^jobs/j%d$", "^has been in a step for .*; 2 more stalled$", "^dozor why jobs/j%d$" },
+  shows = { "^jobs$", "^jobs/j%d has been in a step for .*; 2 more stalled$", "^dozor why jobs/j%d$" },
   cause = function(w)
     start_jobs(3, { hangs = true })
     dozor.sleep(61000)

@@ -167,20 +167,22 @@ end
 --- Reports the children that keep restarting. A busy entity hits even a rare bug repeatedly, so such restarts
 --- are left to the checks of work, messages and alarms.
 local function check_flapping(add, replies, rates)
-  local named = 0
+  local flapping = {}
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "restarts"))) do
     local path = series.subject
     local is_usual = series.worked_at >= series.times[1] and (rates[parent_of(path)] or 1) < FREQUENT
-    if named < NAMED and not is_usual and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
-      named = named + 1
-      add(
-        "child_flapping",
-        path,
-        recurrence_text("has restarted", series),
-        command("why", path),
-        series.since
-      )
+    if not is_usual and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
+      table.insert(flapping, series)
     end
+  end
+
+  for _, series in ipairs(util.first(flapping, NAMED)) do
+    local cause = recurrence_text("has restarted", series)
+    add("child_flapping", series.subject, cause, command("why", series.subject), series.since)
+  end
+  if #flapping > NAMED then
+    local cause = text.plural(#flapping - NAMED, "more child keeps", "more children keep") .. " restarting"
+    add("child_flapping", "children", cause, "dozor ps --by restarts")
   end
 end
 
@@ -212,9 +214,13 @@ local function check_work_stalled(add, replies)
     if work.mailbox > 0 then
       cause = ("%s, with %s waiting"):format(cause, text.plural(work.mailbox, "message"))
     end
+
+    -- Several are a problem of their supervisor, so that the dismissal of one child does not hide the others.
+    local oldest = work.path or tostring(work.pid)
+    local subject = work.count > 1 and parent_of(oldest) or oldest
+    if subject ~= oldest then cause = ("%s %s"):format(oldest, cause) end
     if work.count > 1 then cause = ("%s; %s more stalled"):format(cause, text.number(work.count - 1)) end
-    local subject = work.path or tostring(work.pid)
-    add("work_stalled", subject, cause, command("why", subject), core.wall_ms() - work.age_ms)
+    add("work_stalled", subject, cause, command("why", oldest), core.wall_ms() - work.age_ms)
   end
 end
 

@@ -152,6 +152,14 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.equal(figures_of(name).failed, 10)
   end)
 
+  case("several stalled children are a problem of their supervisor", {}, function(name, child)
+    for _, one in ipairs { child, (start_child(kind, name, "d")) } do
+      for _ = 1, 2 do dozor.cast(one, { sleep_ms = LONG_MS }) end
+    end
+    dozor.sleep(61000)
+    test.equal(problems_of(name), { "work_stalled " .. name })
+  end)
+
   case("a handler with a message behind it is stalled after max_work_ms", { max_work_ms = LONG_MS }, function(name, child, id)
     dozor.cast(child, { sleep_ms = 2 * LONG_MS })
     dozor.cast(child, {})
@@ -210,6 +218,21 @@ test("max_work_ms applies to a workflow's attempts", function()
   local name = start_errands(1, { sleep_ms = LONG_MS }, { behavior = "errand", max_work_ms = 5000 })
   dozor.sleep(6000)
   test.equal(problems_of(name), { "work_stalled " .. name .. "/e1" })
+end)
+
+test("the flapping children that are not named are counted", function()
+  local children = {}
+  for i = 1, 7 do children[i] = { id = "c" .. i, name = "flapper" .. i, behavior = "clerk" } end
+  S.start { name = "flappers", children = children, restart_intensity = { max_restarts = "infinity" } }
+  for _ = 1, 5 do
+    for i = 1, 7 do dozor.kill("flapper" .. i) end
+    dozor.sleep(100)
+  end
+  local causes = {}
+  for _, problem in ipairs(reports.build({ { node = core.node(), value = queries.summary() } }, {}).problems) do
+    if problem.code == "child_flapping" then table.insert(causes, problem.cause) end
+  end
+  test.equal({ #causes, causes[6] }, { 6, "2 more children keep restarting" })
 end)
 
 test("a temporary child counts as work itself", function()

@@ -94,7 +94,8 @@ end
 ---@param all dozor.inspect.Shared
 local function check_shared(add, all, is_starting)
   local first = all.first_missing or { path = all.path }
-  local awaits_start = is_starting and not first.cause
+  local lacks_node = type(first.cause) == "table" and first.cause.code == "no_available_node"
+  local awaits_start = is_starting and (lacks_node or not first.cause)
   if all.is_tree then return check_tree(add, all, awaits_start) end
   if all.missing > 0 and not awaits_start then
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"

@@ -24,13 +24,23 @@ void account_free(void *account)
     mem_free(a);
 }
 
+/* Returns a mark from MARK_MS before `now`. Nothing was recorded then, so the work since the last mark is
+ * assumed to have been spread evenly. */
+static struct account_mark mark_before(const struct account *a, struct account_mark now)
+{
+    uint64_t span_ms = now.at_ms - a->marks[1].at_ms, finished = now.finished - a->marks[1].finished;
+    now.finished -= span_ms > MARK_MS ? (uint64_t)((double)finished * MARK_MS / (double)span_ms) : finished;
+    return now;
+}
+
 /* Only failures move the marks, so the recent share of failures does not depend on when it is read. */
 void account_fail(struct account *a, uint64_t now_ms, bool is_attempt, const char *reason)
 {
     struct account_mark now = {now_ms, account_finished(a), a->failed, a->failed_attempts};
     if (!a->series_count ||
         now.at_ms - a->failed_at_ms[(a->series_count - 1) % ACCOUNT_TIMES] >= ACCOUNT_KEPT_MS) {
-        a->marks[0] = a->marks[1] = now;
+        a->marks[0] = mark_before(a, now);
+        a->marks[1] = now;
         a->series_began_ms = now.at_ms;
         a->series_count = 0;
     } else if (now.at_ms - a->marks[1].at_ms >= MARK_MS) {

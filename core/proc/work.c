@@ -57,10 +57,12 @@ static struct account *open_account(struct rt *rt, const char *key, size_t len)
     if (rt->work.accounts.count >= rt->work.sweep_at)
         sweep(rt);
     a = mem_zalloc(1, sizeof *a);
-    if (a && smap_put(&rt->work.accounts, key, len, a) == OK)
-        return a;
-    mem_free(a);
-    return NULL;
+    if (!a || smap_put(&rt->work.accounts, key, len, a) != OK) {
+        mem_free(a);
+        return NULL;
+    }
+    a->marks[1].at_ms = now_ms(rt);
+    return a;
 }
 
 static struct work_owner *owner_of(const struct slot *slot)

@@ -152,6 +152,13 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.equal(figures_of(name).failed, 10)
   end)
 
+  case("one burst of crashes under load is no problem", { restart = "temporary" }, function(name, child)
+    test.expect_crash "out of order"
+    for _ = 1, 1000 do dozor.call(child, {}) end
+    for i = 1, 8 do test.raises("out of order", dozor.call, start_child(kind, name, "j" .. i), { crashes = true }) end
+    test.equal({ problems_of(name), figures_of(name).failed }, { {}, 8 })
+  end)
+
   case("several stalled children are a problem of their supervisor", {}, function(name, child)
     for _, one in ipairs { child, (start_child(kind, name, "d")) } do
       for _ = 1, 2 do dozor.cast(one, { sleep_ms = LONG_MS }) end

@@ -16,23 +16,23 @@ static int64_t recent(const struct account *a, uint64_t now_ms, const char *fiel
     return has_field ? (int64_t)value : -1;
 }
 
-static void a_busy_past_does_not_dilute_new_failures(void **state)
+static void a_busy_past_dilutes_only_the_first_failures(void **state)
 {
     (void)state;
     struct work_tally tally = {.finished = 1000000};
     struct account a = {.tallies = &tally};
-    account_fail(&a, 1000, false, "rare");
-    assert_int_equal(recent(&a, 1000, "finished"), 0);
+    account_fail(&a, 3000000, false, "rare");
+    assert_int_equal(recent(&a, 3000000, "finished"), 10000); /* the average of 30 s */
 
     tally.finished += 5000;
-    account_fail(&a, 100000, false, "frequent");
-    assert_int_equal(recent(&a, 100000, "finished"), 5000);
-    assert_int_equal(recent(&a, 100000, "failed"), 2);
+    account_fail(&a, 3100000, false, "frequent");
+    assert_int_equal(recent(&a, 3100000, "finished"), 5000);
+    assert_int_equal(recent(&a, 3100000, "failed"), 2);
 
-    account_fail(&a, 120000, false, "frequent");
-    account_fail(&a, 130000, false, "frequent");
-    assert_int_equal(recent(&a, 130000, "finished"), 0);
-    assert_int_equal(recent(&a, 130000, "failed"), 3);
+    account_fail(&a, 3120000, false, "frequent");
+    account_fail(&a, 3130000, false, "frequent");
+    assert_int_equal(recent(&a, 3130000, "finished"), 0);
+    assert_int_equal(recent(&a, 3130000, "failed"), 3);
     assert_int_equal(a.failed, 4);
 }
 
@@ -53,7 +53,7 @@ static void failures_are_forgotten_after_a_long_pause(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_busy_past_does_not_dilute_new_failures),
+        cmocka_unit_test(a_busy_past_dilutes_only_the_first_failures),
         cmocka_unit_test(failures_are_forgotten_after_a_long_pause),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -192,6 +192,9 @@ void work_fail(struct thread *t, struct proc *p, const char *reason)
 {
     const char *behavior = NULL;
     size_t memory = 0;
+    if (!does_work(p->slot))
+        return;
+
     p->kind->describe(t, p, &behavior, &memory);
     atomic_store_explicit(&p->slot->work_began_ns, 0, memory_order_relaxed);
 

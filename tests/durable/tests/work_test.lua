@@ -242,6 +242,20 @@ test("the flapping children that are not named are counted", function()
   test.equal({ #causes, causes[6] }, { 6, "2 more children keep restarting" })
 end)
 
+test("calls to a pool fail by their timeouts, but not by their callers' exits", function()
+  S.start { name = "pooled", children = { { id = "p", name = "p", behavior = "pool", args = { { behavior = "clerk", size = 2 } } } } }
+  for _ = 1, 5 do
+    local caller = dozor.spawn(function() dozor.call("p", { sleep_ms = LONG_MS }) end)
+    dozor.sleep(100)
+    dozor.kill(caller)
+  end
+  expect_no_trouble "pooled"
+
+  for _ = 1, 5 do test.raises("timeout", dozor.call, "p", { sleep_ms = LONG_MS }) end
+  dozor.sleep(100)
+  test.equal(problems_of "pooled", { "work_failing pooled" })
+end)
+
 test("a temporary child counts as work itself", function()
   local name = supervise("start", { behavior = "clerk", restart = "temporary" })
   dozor.cast(start_child("start", name, "a"), { exit = "normal" })

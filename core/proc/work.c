@@ -14,7 +14,7 @@
 /* A child, or one of its attempts. Each slot that points to it holds a reference. */
 struct work_owner {
     struct account *account;
-    uint64_t limit_ms;
+    uint64_t limit_ms; /* 0 unless the spec or the step states one */
     uint32_t refs;
     bool is_temporary, is_attempt;
     char path[];
@@ -132,7 +132,7 @@ int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_tempo
     const char *slash = strrchr(p->path, '/');
     if (!slash) /* the root of a shared tree */
         return OK;
-    struct work_owner *o = new_owner(p->path, limit_ms ? limit_ms : WORK_LIMIT_MS);
+    struct work_owner *o = new_owner(p->path, limit_ms);
     if (!o)
         return ERR_NOMEM;
     o->is_temporary = is_temporary;
@@ -276,7 +276,7 @@ void work_leave(struct thread *t, struct proc *p)
 /* --- the report --- */
 
 /* Adds the process's unfinished work to its account. A handler that waits while no message waits for it is a
- * long poll, so only the time for which it has held its thread counts. */
+ * long poll, so only the time for which it has held its thread counts, unless its spec states a limit. */
 static void examine(struct rt *rt, struct pid pid, work_turn_ns *turn_ns)
 {
     const struct slot *slot = table_find(&rt->table, pid);
@@ -286,7 +286,8 @@ static void examine(struct rt *rt, struct pid pid, work_turn_ns *turn_ns)
 
     const struct work_owner *o = owner_of(slot);
     uint64_t now_ns = env_now_ns(rt->env), age_ns = now_ns > began_ns ? now_ns - began_ns : 0;
-    if (!(o && o->is_attempt) && table_messages(slot) == 0) {
+    bool counts_waits = o && (o->is_attempt || o->limit_ms);
+    if (!counts_waits && table_messages(slot) == 0) {
         uint64_t held_ns =
             turn_ns(rt, atomic_load_explicit(&slot->thread, memory_order_relaxed), pid, now_ns);
         age_ns = held_ns < age_ns ? held_ns : age_ns;
@@ -296,7 +297,7 @@ static void examine(struct rt *rt, struct pid pid, work_turn_ns *turn_ns)
     struct account *a = age_ms ? account_of(rt, slot, "") : NULL;
     if (a && age_ms > a->found.oldest_ms)
         a->found.oldest_ms = age_ms;
-    if (!a || age_ms <= (o ? o->limit_ms : WORK_LIMIT_MS))
+    if (!a || age_ms <= (o && o->limit_ms ? o->limit_ms : WORK_LIMIT_MS))
         return;
     a->found.stalled_count++;
     if (age_ms > a->found.stalled_ms) {

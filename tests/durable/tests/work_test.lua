@@ -167,9 +167,8 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.equal(problems_of(name), { "work_stalled " .. name })
   end)
 
-  case("a handler with a message behind it is stalled after max_work_ms", { max_work_ms = LONG_MS }, function(name, child, id)
+  case("a handler is stalled after max_work_ms, even with no message behind it", { max_work_ms = LONG_MS }, function(name, child, id)
     dozor.cast(child, { sleep_ms = 2 * LONG_MS })
-    dozor.cast(child, {})
     dozor.sleep(LONG_MS - 1000)
     test.equal(problems_of(name), {})
     assert(figures_of(name).oldest_ms >= LONG_MS - 2000)

@@ -226,6 +226,18 @@ row "work_failing: by exits" {
   end,
 }
 
+row "work_failing: every temporary job" {
+  shows = { "^jobs$", "^5 failures recently .*out of order", "^dozor why jobs$" },
+  cause = function(w)
+    local job = { init = function() return {} end, handle_call = function() error("out of order", 0) end }
+    S.start { name = "jobs", child_template = { behavior = job, restart = "temporary" } }
+    for _ = 1, 5 do test.raises("out of order", dozor.call, S.start_child("jobs", {}), {}) end
+    dozor.sleep(100)
+    w.expect("child_5 ended: .*dozor why jobs/child_5\n", "why", "jobs")
+    w.expect("out of order", "why", "jobs/child_5")
+  end,
+}
+
 row "work_failing: every job of a pool" {
   shows = { "^plant$", "^5 failures recently .*out of order", "^dozor why plant$" },
   cause = function()

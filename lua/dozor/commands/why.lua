@@ -297,7 +297,8 @@ local function print_supervisor(out, target)
   end
   for _, child in ipairs(target.restarted) do
     local at, reason = text.clock(child.at), text.line(text.reason(child.reason), 100)
-    out("  %s  %s restarted: %s    dozor why %s\n", at, child.id, reason, text.quoted(child.path))
+    local verb = child.is_gone and "ended" or "restarted"
+    out("  %s  %s %s: %s    dozor why %s\n", at, child.id, verb, reason, text.quoted(child.path))
   end
   timings.print(out, target.timings or {})
   if target.neighbour then timings.print_neighbour(out, target.neighbour) end

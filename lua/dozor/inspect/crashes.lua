@@ -7,6 +7,7 @@ local M = {}
 
 local TYPES = { "process_crashed", "child_restarted", "child_stopped" }
 local IS_ORDERLY = util.set_of { "normal", "shutdown", "idle" }
+M.IS_ORDERLY = IS_ORDERLY
 
 ---@alias dozor.inspect.Crash { path: string, pid: dozor.Pid?, at: number, reason: string }
 

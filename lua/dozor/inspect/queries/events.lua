@@ -12,6 +12,8 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
+local IS_ORDERLY = require("dozor.inspect.crashes").IS_ORDERLY
+
 --- Returns this node's retained events, oldest first.
 ---@param args { since: number, types?: string[], limit?: integer }
 function M.history(args)
@@ -31,16 +33,20 @@ function M.restarts(args)
   return { count = #list, list = list, silent = 0 }
 end
 
---- Returns the last restart of each of a supervisor's children, newest first.
+--- Returns the last restart of each of a supervisor's children, newest first. The crash of a child that is
+--- not restarted counts too, and has `is_gone`.
 ---@param args { supervisor: string, limit: integer }
 function M.last_restarts(args)
-  local events, seen, list = common.history { "child_restarted" }, {}, {}
+  local events, seen, list = common.history { "child_restarted", "child_stopped" }, {}, {}
   for i = #events, 1, -1 do
     local event = events[i]
-    if event.supervisor_id == args.supervisor and not seen[event.path] and #list < args.limit then
+    local is_gone = event.type == "child_stopped" or nil
+    local is_wanted = event.supervisor_id == args.supervisor and not (is_gone and IS_ORDERLY[event.reason])
+    if is_wanted and not seen[event.path] and #list < args.limit then
       seen[event.path] = true
-      list[#list + 1] =
-        { path = event.path, id = event.child_id, at = event.timestamp, reason = event.reason }
+      local entry = { path = event.path, id = event.child_id, at = event.timestamp, reason = event.reason }
+      entry.is_gone = is_gone
+      table.insert(list, entry)
     end
   end
   return list

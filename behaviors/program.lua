@@ -152,18 +152,20 @@ local function address_of(argument, target)
   return host, port, request:format(path == "" and "/" or path, host)
 end
 
-local function check_count(argument, value)
+local function check_count(argument, value, example)
   local is_count = type(value) == "number" and value >= 1 and value % 1 == 0
-  if value ~= nil and not is_count then check.fail(argument, "an integer greater than 0", value) end
+  if value ~= nil and not is_count then
+    check.fail(argument, ("an integer greater than 0, such as %s"):format(example), value)
+  end
 end
 
 local function check_watches(o)
-  check_count("max_memory_bytes", o.max_memory_bytes)
+  check_count("max_memory_bytes", o.max_memory_bytes, "512 * 2^20")
   if o.alive ~= nil then
     check.options("alive", o.alive, { "http", "interval_ms", "timeout_ms", "failures" })
     address_of("alive", o.alive)
-    for name in pairs(ALIVE_DEFAULTS) do
-      check_count("alive." .. name, o.alive[name])
+    for name, default in pairs(ALIVE_DEFAULTS) do
+      check_count("alive." .. name, o.alive[name], default)
     end
   end
   local name = o.alive and "alive" or o.max_memory_bytes and "max_memory_bytes"

@@ -486,7 +486,7 @@ row "child_flapping: a dismissal lasts until the cause has gone and come again, 
   cause = function(w)
     S.start(plant(1))
     kill_pump(5, 21000)
-    expect_refusal(w, "plant/pump is not the subject of a problem tree_down", "dismiss", "plant/pump", "tree_down")
+    expect_refusal(w, "plant/pump is not the subject of a problem tree_down; for example: dozor dismiss plant/pump child_flapping", "dismiss", "plant/pump", "tree_down")
     w.expect("child_flapping dismissed", "dismiss", "plant/pump")
     kill_pump(100, 21000) -- longer than the events are read, and than an unused monitor lives
     w.await_problems { "dismissed child_flapping" }

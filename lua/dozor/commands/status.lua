@@ -92,8 +92,11 @@ end
 --- Dismisses a subject's problems that leave the nodes ready, on all nodes. The monitors copy the dismissal
 --- to a node that does not reply now.
 local function dismiss_problems(client, subject, code)
-  local chosen, unready = {}, nil
+  local chosen, unready, others = {}, nil, {}
   for _, problem in ipairs(report_for(client).problems) do
+    if checks.may_dismiss(problem.code) then
+      table.insert(others, ("dozor dismiss %s %s"):format(text.quoted(problem.subject), problem.code))
+    end
     if problem.subject == subject and problem.code == (code or problem.code) then
       if not checks.may_dismiss(problem.code) then
         unready = unready or problem
@@ -107,13 +110,19 @@ local function dismiss_problems(client, subject, code)
     local form = "%s of %s cannot be dismissed, because it means that a node is not ready; see %s"
     refuse(form, unready.code, subject, unready.command)
   elseif not next(chosen) then
-    refuse("%s is not the subject of a problem%s; see dozor status", subject, code and " " .. code or "")
+    local hint = others[1] and "for example: " .. table.concat(util.first(others, 3), "; ")
+      or "see dozor status"
+    refuse("%s is not the subject of a problem%s; %s", subject, code and " " .. code or "", hint)
   end
 
   client.audit("dismiss", subject)
   nodes.query("dismiss_problems", chosen)
   for _, key in ipairs(util.sorted_keys(chosen)) do
-    client.out("%s  %s dismissed until it has gone and come again\n", text.name(subject), key:match "^%S+")
+    client.out(
+      "%s  %s dismissed; it is reported again if it clears and returns\n",
+      text.name(subject),
+      key:match "^%S+"
+    )
   end
 end
 

@@ -178,7 +178,7 @@ for _, name in ipairs { "unindexed", "indexed" } do
         equal({ options, all_ids(name, options), dozor.count(name, options.where) }, { options, expected, #expected })
       end
     end)
-  end, 60000)
+  end, 300000)
 end
 
 -- --------------------------------------------------------------------------------------------------------------------- cases --

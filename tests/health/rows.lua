@@ -397,6 +397,28 @@ nested_row("of a shared tree", {
   end,
 })
 
+for kind, start in pairs { ["plain supervisor"] = S.start, ["shared tree"] = S.start_shared } do
+  local function spec(first)
+    local children = { first }
+    table.insert(children, { id = "till", behavior = "pump" })
+    return { name = "shop", strategy = "rest_for_one", children = children }
+  end
+
+  nested_row("of a " .. kind .. " is listed again after its start", {
+    cause = function()
+      start(spec(exports()))
+      break_exports()
+    end,
+    cure = function(w)
+      w.expect("\n  exports  running.*\n  till  running", "tree")
+      S.update("shop", spec(exports "new_pump"))
+      w.expect("new_pump  running", "tree")
+      S.update("shop", spec())
+      assert(not w.expect("till", "tree"):find "exports", "the update has not removed it")
+    end,
+  })
+end
+
 row "children_down: a nested supervisor of a shared supervisor starts on another node" {
   shows = { "^shop/exports$", "^gave up at .*killed", "^dozor start shop/exports$" }, with = { "child_stopped" },
   cause = function(w)

@@ -10,6 +10,7 @@
 #include "term/read.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/place.h"
+#include "supervisor/machine/plan.h"
 #include "supervisor/machine/report.h"
 #include "supervisor/machine/restart.h"
 #include "supervisor/machine/target.h"
@@ -108,26 +109,28 @@ bool requests_is_id(const char *id, size_t len)
 
 /* The decoded arguments of start_child or ensure_child. */
 struct start_request {
-    const uint8_t *term; /* a child spec, or the list of args under simple_one_for_one */
+    const uint8_t *term; /* a child spec, the list of args under simple_one_for_one, or NULL */
     size_t len;
     char *id; /* the id given to ensure_child; NULL for start_child */
 };
 
 /* Decodes the request. start_child sends the term itself, and ensure_child sends { ensure = id, with = term
- * }. */
+ * }. Without `with`, the request is for the listed child with that id. */
 static int read_start_request(const struct sup_blob *term, struct start_request *out)
 {
     struct read with;
     const char *id;
     size_t len;
     *out = (struct start_request){.term = term->data, .len = term->len};
-    if (!read_find_string(term->data, term->len, "ensure", &id, &len) ||
-        !read_find(term->data, term->len, "with", &with))
+    if (!read_find_string(term->data, term->len, "ensure", &id, &len))
         return OK;
     if (!requests_is_id(id, len))
         return ERR_ARGUMENT;
-    out->id = mem_strndup(id, len);
-    return out->id ? read_skip(&with, &out->term, &out->len) : ERR_NOMEM;
+
+    *out = (struct start_request){.id = mem_strndup(id, len)};
+    if (out->id == NULL)
+        return ERR_NOMEM;
+    return read_find(term->data, term->len, "with", &with) ? read_skip(&with, &out->term, &out->len) : OK;
 }
 
 /* Adds a child of the template. On failure, replies with the error and returns NULL. */
@@ -178,6 +181,26 @@ static struct sup_child *add_given(struct sup *s, uint64_t requester, const uint
     }
     c->own_spec = spec;
     return c;
+}
+
+/* Adds a listed child that has no record, at its position in the spec. On failure, replies with the error and
+ * returns NULL. */
+static struct sup_child *add_listed(struct sup *s, uint64_t requester, const char *id)
+{
+    const struct child_spec *spec = plan_listed(s->spec, id);
+    struct sup_child *added = spec ? children_add(s, id, spec) : NULL;
+    if (added == NULL) {
+        report_error(s, requester, spec ? ERR_NOMEM : ERR_NOCHILD, id);
+        return NULL;
+    }
+
+    /* The later listed children follow it, and so do those that were added at run time. */
+    for (struct sup_child *c = children_first(s), *next; c != added; c = next) {
+        next = children_next(s, c);
+        if (c->own_spec != NULL || plan_listed(s->spec, c->id) > spec)
+            children_move_last(s, c);
+    }
+    return added;
 }
 
 struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
@@ -258,6 +281,8 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e, const str
         ensure_known(s, e, known);
         return NULL;
     }
+    if (request->id != NULL && request->term == NULL)
+        return add_listed(s, e->requester, request->id);
     return requests_add(s, e->requester, request->id, request->term, request->len);
 }
 

@@ -219,12 +219,16 @@ function M.ended_above(path) return M.ended(path) or parent_of(path) and M.ended
 --- Starts a nested supervisor under its parent again. An update may have changed the parent's spec since.
 local function start_nested(nested, spec)
   local id, child = last_id(nested.path), spec.child
+  local stats = supervisor.stats(nested.parent)
+  if nested.is_listed and not stats.is_local_supervisor then -- without a spec of its own, it stays listed
+    return request.call(nested.parent, request.START_CHILD, { ensure = id }, "infinity")[1]
+  end
+
   if nested.is_listed then
     child = request.call(nested.parent, request.LISTED_SPEC, id)
   elseif spec.args then -- they begin with those of the template
     child = { unpack(spec.args, table.maxn(child.args or {}) + 1, table.maxn(spec.args)) }
   end
-  local stats = supervisor.stats(nested.parent)
   return (supervisor.ensure_child(stats.is_local_supervisor and stats.id or nested.parent, id, child))
 end
 

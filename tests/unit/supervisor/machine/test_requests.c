@@ -331,6 +331,25 @@ static void template_child_may_have_an_explicit_id(void **state)
     world_delete(w);
 }
 
+static void listed_child_is_added_again_at_its_position(void **state)
+{
+    (void)state;
+    struct world *w = world_started(WORLD_THREE);
+    world_start_child(w, 1, "{ id = \"d\", behavior = \"w\" }");
+    world_run(w);
+    world_terminate_child(w, 2, "b");
+    world_run(w);
+    world_forget(w);
+
+    world_start_child(w, 3, "{ ensure = \"b\" }");
+    world_expect(w, "start b@0\n+ started b\nreply 3 ok b\n");
+    world_expect_children(w, "a:running b:running c:running d:running");
+    world_start_child(w, 4, "{ ensure = \"b\" }");
+    world_start_child(w, 5, "{ ensure = \"x\" }");
+    world_expect(w, "reply 4 duplicate_child\nreply 5 child_not_found\n");
+    world_delete(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -353,6 +372,7 @@ int main(void)
         cmocka_unit_test(a_restart_without_a_node_leaves_the_child_running),
         cmocka_unit_test(ensure_child_starts_a_missing_child_or_returns_the_existing_one),
         cmocka_unit_test(template_child_may_have_an_explicit_id),
+        cmocka_unit_test(listed_child_is_added_again_at_its_position),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

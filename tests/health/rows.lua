@@ -420,7 +420,7 @@ for kind, start in pairs { ["plain supervisor"] = S.start, ["shared tree"] = S.s
 end
 
 row "children_down: a nested supervisor of a shared supervisor starts on another node" {
-  shows = { "^shop/exports$", "^gave up at .*killed", "^dozor start shop/exports$" }, with = { "child_stopped" },
+  shows = { "^shop/exports$", "^gave up at .*killed", "^dozor start shop/exports$" },
   cause = function(w)
     test.start_node()
     S.start_shared(shop(exports()))
@@ -437,6 +437,41 @@ row "children_down: a nested supervisor of a shared supervisor starts on another
     w.run("undrain", w.node)
   end,
 }
+
+--- Lets a listed child of a shared supervisor give up on another node, which it returns.
+local function give_up_on_peer()
+  local peer = test.start_node()
+  S.start_shared(shop(util.merge(exports(), { node_selector = { node = peer } })))
+  break_exports()
+  return peer
+end
+
+nested_row("of a shared supervisor stays down when its node restarts", {
+  shows = { "^shop/exports$", "^gave up$", "^dozor start shop/exports$" },
+  cause = function()
+    test.crash_node(give_up_on_peer())
+    test.start_node()
+  end,
+  cure = function(w)
+    w.await_health()
+    w.run("stop", "shop/exports")
+    w.await_problems { "child_stopped" }
+    w.run("start", "shop/exports")
+  end,
+})
+
+nested_row("of a shared supervisor stays dismissed when its node restarts", {
+  cause = function(w) w.node = give_up_on_peer() end,
+  ignores_command = true,
+  cure = function(w)
+    w.run("dismiss", "shop/exports")
+    w.await_problems { "dismissed children_down" }
+    test.crash_node(w.node)
+    test.start_node()
+    w.await_problems { "dismissed children_down" }
+    S.update("shop", shop())
+  end,
+})
 
 nested_row("that was added to a shared supervisor", {
   cause = function()

@@ -86,6 +86,13 @@ local function dismiss_ended(client, path)
   end
   if not is_found then return nil end
   client.audit("dismiss", path)
+
+  -- The record of a shared supervisor's child still shows that it has given up.
+  for _, problem in ipairs(report_for(client).problems) do
+    if problem.subject == path and IS_ABOUT_ENDED[problem.code] then
+      nodes.query("dismiss_problems", { [dismissals.key(problem)] = core.wall_ms() })
+    end
+  end
   return silent
 end
 

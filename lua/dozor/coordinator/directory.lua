@@ -274,7 +274,7 @@ local function load_saved_spec(request)
   if not request.with then
     local record = client.call("read", units.key(request.name, request.id))
     local args = record and record.args
-    if args and not shared_specs.is_removed(args) then request.with = specs.decode_saved(args) end
+    if args and not shared_specs.is_mark(args) then request.with = specs.decode_saved(args) end
   end
   request.is_dynamic = request.with ~= nil
 end

@@ -298,6 +298,13 @@ local function has_finished(unit)
   return M.is_registered(unit) and not unit.registration.is_stopping
 end
 
+--- Whether the unit is a supervisor that has given up. When the local supervisor gives up, its units get the
+--- same code, but with its id.
+local function has_given_up(unit)
+  local reason = type(unit.reason) == "table" and unit.reason or {}
+  return reason.code == "max_restarts_exceeded" and reason.supervisor_id ~= unit.registration.name
+end
+
 --- Takes the report of a unit's process that is exiting.
 ---@param report dozor.durable.ExitReport
 function M.note_exit(report)
@@ -315,6 +322,8 @@ local function clean_up(unit)
     mark_finished(unit)
   elseif is_listed_temporary(unit) and unit.registration.is_stopping then
     set_desired_state(unit, false, false) -- the next `start_shared` begins a new life of the supervisor
+  elseif is_listed_temporary(unit) and has_given_up(unit) then
+    set_desired_state(unit, "stopped", shared_specs.GAVE_UP) -- health reports it after this node has gone
   end
   claims.release(unit)
   if unit.has_work then
@@ -600,6 +609,10 @@ local function claim_and_start(unit, request)
   if shared_specs.is_removed(record.args) then revive(unit, request, record) end
   if record.desired_state == "stopped" and not request.is_manual then
     M.fail(request, "noproc", "is stopped")
+  end
+  if record.args == shared_specs.GAVE_UP then
+    record.args = false
+    set_desired_state(unit, record.desired_state, false)
   end
   unit.record = record
   if is_static(unit) then

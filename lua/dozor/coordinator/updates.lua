@@ -125,7 +125,7 @@ function M.check_added(job)
 
   tasks.each(job.ids, function(id)
     local record = client.try("read", units.key(job.name, id))
-    if record and record.args and not shared_specs.is_removed(record.args) then result.taken = id end
+    if record and record.args and not shared_specs.is_mark(record.args) then result.taken = id end
   end, AT_ONCE)
   return result
 end

@@ -102,8 +102,23 @@ local function check_shared(add, all, is_starting)
     local what = ("%s: %s"):format(shared_view.missing_text(all, all.missing), cause)
     add("children_down", all.path, what, command("why", first.path))
   end
+end
+
+--- Reports the children whose records are marked as stopped, except the paths in `is_remembered`. A node
+--- remembers when and why those gave up, and its own check reports them.
+---@param all dozor.inspect.Shared
+local function check_stopped_units(add, all, is_remembered)
+  local has_given_up = util.set_of(all.given_up_ids or {})
+  for _, id in ipairs(all.given_up_ids or {}) do
+    local path = child_path(all.path, id)
+    if not is_remembered[path] then add("children_down", path, "gave up", command("start", path)) end
+  end
+
   for _, id in ipairs(all.stopped_ids) do
-    add("child_stopped", child_path(all.path, id), "stopped", command("start", child_path(all.path, id)))
+    local path = child_path(all.path, id)
+    if not (has_given_up[id] or is_remembered[path]) then
+      add("child_stopped", path, "stopped", command("start", path))
+    end
   end
 end
 
@@ -237,9 +252,13 @@ function M.check(add, replies, notable, all_shared, is_starting)
     check_limit(add, sup)
     check_stopped(add, sup)
   end
-  local is_reported = {}
+  local is_reported, is_remembered = {}, {}
+  for _, ended in ipairs(nodes.concat_replies(replies, "missed_roots")) do
+    is_remembered[ended.path] = true
+  end
   for _, all in ipairs(all_shared) do
     check_shared(add, all, is_starting)
+    check_stopped_units(add, all, is_remembered)
     if all.first_missing and all.first_missing.cause then is_reported[all.first_missing.path] = true end
   end
   for _, failure in ipairs(shared_view.merge_failing(replies)) do

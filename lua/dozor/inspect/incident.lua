@@ -89,7 +89,7 @@ function M.stored(path)
   record = record or { value = false, alarms = false, args = false }
   if not (record.value or record.alarms or message) then return nil end
   local work = { value = record.value, alarms = record.alarms, args = record.args, message = message }
-  if shared_specs.is_removed(work.args) then work.args = false end
+  if shared_specs.is_mark(work.args) then work.args = false end
   work.rows = record.value and rows_of(path, record.value) or nil
   return work
 end

@@ -53,6 +53,14 @@ local function is_removed(name, key)
   return shared_specs.is_removed((client.try("read", key) or {}).args)
 end
 
+--- Whether a record that is marked as stopped belongs to a listed supervisor that has given up.
+local function has_given_up(name, key)
+  local spec = shared_specs.get(name)
+  local child = spec and spec.children[paths.last(key)]
+  if not child or child.behavior then return false end
+  return (client.try("read", key) or {}).args == shared_specs.GAVE_UP
+end
+
 --- Counts a supervisor's sleeping and stopped children in the store. Reads only the first page of records.
 local function count_resting(name)
   local known = large_counts[name]
@@ -67,6 +75,9 @@ local function count_resting(name)
     if is_free and row.desired_state == "stopped" and not is_removed(name, row.key) then
       counts.stopped = counts.stopped + 1
       if counts.stopped <= EXAMPLES then counts.stopped_ids[counts.stopped] = paths.last(row.key) end
+      if has_given_up(name, row.key) then
+        counts.given_up_ids = util.append(counts.given_up_ids or {}, { paths.last(row.key) })
+      end
     elseif is_free and has_data and not row.desired_state then
       counts.sleeping = counts.sleeping + 1
     end
@@ -271,6 +282,7 @@ end
 ---@field sleeping integer children with saved state or an alarm, and no process
 ---@field stopped integer
 ---@field stopped_ids string[] the ids of the first few stopped children
+---@field given_up_ids? string[] the ids of the stopped children that are supervisors and have given up
 ---@field is_partial? boolean `sleeping` and `stopped` are lower bounds
 ---@field tree? dozor.ChildRecord the record of a shared tree, if a node holds the tree
 ---@field is_running? boolean the shared tree's global name is registered, on any node

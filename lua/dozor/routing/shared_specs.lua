@@ -27,6 +27,14 @@ M.REMOVED, M.REMOVED_WHILE_STOPPED = core.pack "removed", core.pack "removed whi
 ---@return boolean
 function M.is_removed(args) return args == M.REMOVED or args == M.REMOVED_WHILE_STOPPED end
 
+--- The saved arguments of a listed temporary supervisor that has given up, whose record is marked as stopped.
+M.GAVE_UP = core.pack "gave up"
+
+--- Whether a record's saved arguments are one of the marks above, and so are not a child's arguments or spec.
+---@param args string|false|nil
+---@return boolean
+function M.is_mark(args) return args == M.GAVE_UP or M.is_removed(args) end
+
 local function summary_of(child) return { behavior = child.behavior, is_durable = child.is_durable } end
 
 ---@param registration dozor.coordinator.Registration

@@ -743,6 +743,21 @@ row "node_left" {
   cure = leave_alone,
 }
 
+row "node_left: a shared child that is pinned to the node is missing only after a minute" {
+  cause = function(w)
+    local peer = test.start_node()
+    local spec = { name = "pagers", children = { { id = "p", behavior = "pump", node_selector = { node = peer } } } }
+    S.start_shared(spec)
+    leave(peer)
+    dozor.sleep(30000)
+  end,
+  cure = function(w)
+    dozor.sleep(30000)
+    w.await(function() assert(select(2, w.command "status"):find "degraded +children_down +pagers") end)
+    S.stop "pagers"
+  end,
+}
+
 row "node_left: graceful restarts are not flapping, and an expected node is missing only after a minute" {
   cause = function(w)
     require("dozor.routing.expected_nodes").set_listed({}, 2)

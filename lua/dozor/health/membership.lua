@@ -71,6 +71,18 @@ local function check_flapping(add, replies)
   end
 end
 
+--- Whether a node has joined so recently that it may still be starting its children.
+---@return boolean
+function M.has_new_member(replies)
+  for _, reply in ipairs(replies) do
+    local view = reply.value.membership
+    for id in pairs(view.members) do
+      if view.at - (view.changed_at[id] or 0) < SETTLE_MS then return true end
+    end
+  end
+  return false
+end
+
 --- Returns since when `a` has lacked `b` although some node has had both, or nil if none has both.
 ---@param views table<string, dozor.inspect.Membership>
 local function apart_since(views, a, b)

@@ -18,6 +18,7 @@ local M = {}
 
 local REMEMBERED_MS = 300000 -- after a longer time between two reports, a problem may be a new one
 local STATE_OF = { info = "healthy", degraded = "degraded", down = "down" }
+local IS_RESTART = util.set_of { "node_starting", "node_stopping", "node_left" }
 local STOPS_CHILDREN =
   util.set_of { "supervisor_failed", "supervisor_conflict", "tree_down", "children_down" }
 
@@ -111,6 +112,14 @@ local function has_starting_node(problems)
   end
 end
 
+--- Whether a node is starting, leaving or away after a graceful stop, or has only just joined.
+local function has_restarting_node(replies, problems)
+  for _, problem in ipairs(problems) do
+    if IS_RESTART[problem.code] then return true end
+  end
+  return membership.has_new_member(replies)
+end
+
 --- Reports that the cluster is down if a problem explains why no child is running. It is not down while a
 --- node is starting, or if a supervisor can start children on demand.
 local function check_any_running(add, replies, problems)
@@ -172,7 +181,7 @@ function M.build(replies, silent, unresponsive)
   for _, reply in ipairs(replies) do
     node_checks.check(checks.adder(problems, reply.node), text.short(reply.node), reply.value)
   end
-  supervision.check(add, replies, notable, all_shared, has_starting_node(problems))
+  supervision.check(add, replies, notable, all_shared, has_restarting_node(replies, problems))
   work.check(add, replies)
   local report = add_up(replies, absent, all_shared)
   local covers_cluster = replies[1] and #replies + #silent >= #cluster.nodes()

@@ -92,10 +92,10 @@ local function check_tree(add, all, awaits_start)
 end
 
 ---@param all dozor.inspect.Shared
-local function check_shared(add, all, is_starting)
+local function check_shared(add, all, is_restarting)
   local first = all.first_missing or { path = all.path }
   local lacks_node = type(first.cause) == "table" and first.cause.code == "no_available_node"
-  local awaits_start = is_starting and (lacks_node or not first.cause)
+  local awaits_start = is_restarting and (lacks_node or not first.cause)
   if all.is_tree then return check_tree(add, all, awaits_start) end
   if all.missing > 0 and not awaits_start then
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
@@ -244,8 +244,8 @@ end
 ---@param replies { value: table }[]
 ---@param notable table[] the result of `merge_notable`
 ---@param all_shared dozor.inspect.Shared[]
----@param is_starting? boolean a node has the problem `node_starting`, which covers starts in progress
-function M.check(add, replies, notable, all_shared, is_starting)
+---@param is_restarting? boolean a node is restarting, which explains a shared child that has no node yet
+function M.check(add, replies, notable, all_shared, is_restarting)
   for _, sup in ipairs(notable) do
     check_group(add, sup, "pending")
     check_group(add, sup, "restarting")
@@ -257,7 +257,7 @@ function M.check(add, replies, notable, all_shared, is_starting)
     is_remembered[ended.path] = true
   end
   for _, all in ipairs(all_shared) do
-    check_shared(add, all, is_starting)
+    check_shared(add, all, is_restarting)
     check_stopped_units(add, all, is_remembered)
     if all.first_missing and all.first_missing.cause then is_reported[all.first_missing.path] = true end
   end

@@ -332,7 +332,7 @@ end
 ---@field size integer the most members
 ---@field max_queue integer
 ---@field queue_timeout_ms? number
----@field start_member fun(): dozor.Pid, dozor.Monitor starts a member with a link and a monitor
+---@field start_member function returns the pid and the monitor of a new member that is linked to the caller
 ---@field spawn function starts a proxy, like `dozor.spawn`
 ---@field log function logs that a member is being replaced
 ---@field overloaded string the format of that error, with the numbers of members and of queued calls

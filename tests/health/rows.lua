@@ -744,7 +744,7 @@ row "node_left" {
 }
 
 row "node_left: a shared child that is pinned to the node is missing only after a minute" {
-  cause = function(w)
+  cause = function()
     local peer = test.start_node()
     local spec = { name = "pagers", children = { { id = "p", behavior = "pump", node_selector = { node = peer } } } }
     S.start_shared(spec)

@@ -214,7 +214,10 @@ end
 
 --- Returns the exit record of the supervisor at this path, or else of the nearest one above it, or nil.
 ---@param path string
-function M.ended_above(path) return M.ended(path) or parent_of(path) and M.ended_above(parent_of(path)) end
+function M.ended_above(path)
+  local parent = parent_of(path)
+  return M.ended(path) or parent and M.ended_above(parent)
+end
 
 --- Starts a nested supervisor under its parent again. An update may have changed the parent's spec since.
 local function start_nested(nested, spec)

@@ -135,8 +135,9 @@ size_t spawn_show_path(struct str path, char *out);
 /* Records the process's parent in its slot of the process table. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
 /* Applies a spawn request to a new process before init runs. Sets the mailbox limits, the local name, the
- * path, the supervisor and the owner of its work. Also creates the new process's side of the link and the monitor. The spawner
- * creates its own side before it sends the request, so that an exit during init is reported to the spawner.
+ * path, the supervisor and the owner of its work. Also creates the new process's side of the link and the
+ * monitor. The spawner creates its own side before it sends the request, so that an exit during init is
+ * reported to the spawner.
  * Returns 0, ERR_NAMETAKEN (and sets *owner), ERR_NOCONNECTION (the supervisor's node is lost) or ERR_NOMEM.
  * After an error the caller must fail the start. Use process_refuse if process_init has not been called yet,
  * and process_begin_exit otherwise. */

@@ -451,7 +451,7 @@ function Flow.queue(supervisor, id) end
 ---The mailbox limit. The default is 1,000,000 messages and 256 MiB.
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
 ---How long a handler or a workflow's attempt may take before `dozor status` reports `work_stalled`. The work
----is not interrupted. The default is 60000, which spares a handler that waits with no message behind it.
+---is not interrupted. The default is 60000, which spares a handler that waits with an empty mailbox.
 ---A step's `timeout_ms` takes precedence.
 ---@field max_work_ms? dozor.Time
 ---@field significant? boolean if true, the child's exit can trigger the supervisor's `auto_shutdown`

@@ -74,7 +74,13 @@ failed_and_stuck_workflows_are_listed_and_retried() {
   matches '^orders +no workflows$'
   lacks hunter2 && lacks $'\e' && lacks boxes
   run 1 "$dozor" status
-  matches 'refunds/s1 +the workflow is stuck after 2 failures: .*dozor why refunds/s1' && lacks hunter2
+  lacks workflows_stuck # a step may fail a few times
+  for _ in 3 4 5; do
+    run 0 "$dozor" workflows retry refunds s1
+    lua "dozor.ref('refunds', 's1'):await()"
+  done
+  sees "stuck after 5 failures" status
+  matches 'refunds/s1 +the workflow is stuck after 5 failures: .*dozor why refunds/s1' && lacks hunter2
   matches 'workflow_steps_failing +refunds +4 workflows have failed.* dozor workflows$'
   run 0 "$dozor" why refunds/f1
   matches '^    pay_back +step +failed +[0-9:]+ .* 1 attempt +.*status 503' && lacks hunter2

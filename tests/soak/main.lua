@@ -9,8 +9,8 @@ local growth = require "growth"
 local report = require "report"
 local wait = require "support.wait"
 
-local minutes, out, service, port = tonumber(arg[1]), arg[2], arg[3], tonumber(arg[4])
-assert(minutes and minutes >= 1, "MINUTES must be a number, at least 1")
+local minutes, out, service, port = tonumber(arg[1]), arg[2], arg[3], tonumber(os.getenv "SOAK_PORT")
+assert(minutes and minutes >= 3, "MINUTES must be a number, at least 3")
 
 local ROUNDS_PER_SECOND, CLIENTS, CRASH_EVERY = 8, 8, 25
 local DURATION_MS = minutes * 60000
@@ -37,7 +37,7 @@ local function write(path, text)
 end
 
 local function start(node)
-  node:start(a.id)
+  node:start()
   local has_replied = wait.poll(function() return node.exit_code or pcall(node.request, node, "/ready") end, PATIENTLY)
   assert(has_replied and not node.exit_code, node.name .. " did not start")
 end
@@ -61,16 +61,25 @@ local function client(node, peer)
   end
 end
 
+local function set_release(file_name, release)
+  local path = service .. "/" .. file_name
+  local file = assert(io.open(path))
+  local source = file:read("*a"):gsub("local RELEASE = %-?%d+", "local RELEASE = " .. release)
+  file:close()
+  write(path, source)
+end
+
+--- Changes the config, a module and a behaviour. The first attempt has a module with which a child cannot start.
 local function reload()
   reloads = reloads + 1
-  for _, name in ipairs { "account", "order", "ledger" } do
-    local path = ("%s/behaviors/%s.lua"):format(service, name)
-    local file = assert(io.open(path))
-    local source = file:read("*a"):gsub("RELEASE = %d+", "RELEASE = " .. reloads)
-    file:close()
-    write(path, source .. "\n")
-    assert(a:command("reload", name), "the reload of " .. name .. " has failed")
-  end
+  set_release("cluster.lua", reloads)
+  set_release("behaviors/ledger.lua", reloads)
+
+  set_release("pricing.lua", -reloads)
+  assert(a:command "reload" == 1, "a reload with a failing child was not undone")
+
+  set_release("pricing.lua", reloads)
+  assert(a:command "reload" == 0, "a reload has failed")
 end
 
 local function restart()
@@ -132,7 +141,9 @@ local function check_work()
   total("workflows", rounds)
   total("credits", rounds)
   total("cents", rounds * (rounds + 1) / 2)
-  total("release", reloads)
+  total("behavior_release", reloads)
+  total("module_release", reloads)
+  total("spec_release", reloads)
 end
 
 local function check_growth(node)

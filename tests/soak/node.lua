@@ -3,8 +3,6 @@
 local dozor = require "dozor"
 local uv = dozor.uv
 
-local WORKERS = "2"
-
 local Node = {}
 Node.__index = Node
 
@@ -42,7 +40,7 @@ function Node.new(name, port, service, out)
     name = name,
     id = ("%s@127.0.0.1:%d"):format(name, port),
     http_port = tostring(port + 1),
-    script = service .. "/main.lua",
+    config = service .. "/cluster.lua",
     log = assert(uv.fs_open(("%s/%s.log"):format(out, name), "a", tonumber("644", 8))),
     samples = {},
   }, Node)
@@ -59,19 +57,15 @@ function Node:spawn(args, on_exit)
   return pid
 end
 
-function Node:start(seed)
-  local args = {
-    "run", "--node", self.id, "--seeds", seed, "--store", os.getenv "POSTGRES",
-    "--workers", WORKERS, "--spin-us", "0", "--log-level", "warn", self.script, self.http_port, WORKERS,
-  }
+function Node:start()
   self.exit_code = nil
-  self.pid = self:spawn(args, function(code) self.exit_code = code end)
+  self.pid = self:spawn({ "up", "--node", self.id, self.config }, function(code) self.exit_code = code end)
 end
 
---- Runs a command such as `dozor status` through this node. Returns true if it has succeeded.
+--- Runs a command such as `dozor status` through this node. Returns its exit code.
 function Node:command(name, ...)
   local args = { name, "--node", self.id, ... }
-  return dozor.await(function(done) self:spawn(args, done) end) == 0
+  return dozor.await(function(done) self:spawn(args, done) end)
 end
 
 --- Sends a POST if there is a body, and otherwise a GET. Raises an error unless the status is 200.

@@ -1,4 +1,4 @@
--- The service under test, the same on every node. The arguments are its HTTP port and its number of workers.
+-- The script of every node. Its arguments are its HTTP port and its number of workers.
 local dozor = require "dozor"
 
 dozor.every_worker(assert(loadstring(os.getenv "SOAK_SETUP" or "", "SOAK_SETUP")))
@@ -10,14 +10,6 @@ for i = 1, 4 * arg[2] do
 end
 dozor.supervisor.start { node_selector = "local", children = probes }
 
-for _, name in ipairs { "account", "order", "ledger" } do
-  dozor.supervisor.start_shared {
-    name = name .. "s",
-    child_template = { behavior = name },
-    idle_timeout_ms = 2000,
-    rebalance = true,
-  }
-end
 local web = { host = "127.0.0.1", port = tonumber((...)), behavior = "api" }
 dozor.supervisor.start {
   node_selector = "local",

@@ -1,5 +1,6 @@
 -- An account. Each round uses a new one.
 local dozor = require "dozor"
+require "pricing" -- so that each reload loads this file again
 
 local Account = { balance = 0 }
 

@@ -17,18 +17,21 @@ local function round(request)
     has_crashed = tostring(err):find "a planned crash" ~= nil
   end
   local order = dozor.ref("orders", id, RETRY)
-  order:start { cents = number }
+  order:start { cents = dozor.compute("pricing", "price", { number }) }
   return { cents = order:result(), has_crashed = has_crashed }
 end
 
 local function totals()
   local ledger = dozor.ref("ledgers", "main", RETRY):read()
+  local stage = dozor.call(dozor.address("pipeline", "first"), "read", RETRY)
   return {
     accounts = dozor.count("accounts", { { "balance", "=", 1 } }),
     workflows = dozor.count("orders", { { "workflow.status", "=", "done" } }),
     credits = ledger.orders,
     cents = ledger.cents,
-    release = ledger.release,
+    behavior_release = ledger.release,
+    module_release = stage.module,
+    spec_release = stage.spec,
   }
 end
 

@@ -7,14 +7,33 @@ local uv = dozor.uv
 
 local TIMEOUT_MS = 300
 
---- Spawns a neighbour that runs as soon as the caller has begun to wait. It calls `cause_arrival`, and then keeps the worker
---- until the caller's timeout has passed.
-local function delay_after(cause_arrival)
-  dozor.spawn(function()
-    for _ = 1, 5 do dozor.sleep(0) end -- call_all needs a few rounds to send its calls
-    cause_arrival()
-    uv.sleep(TIMEOUT_MS + 20)
-  end, {}, { link = true })
+--- Returns the results of `wait`, which must time out after TIMEOUT_MS. As soon as it waits, a neighbour calls `cause_arrival`, and
+--- then keeps the worker until that time has passed. If a busy machine starts the neighbour too late, the attempt is repeated.
+local function wait_during_long_turn(cause_arrival, wait)
+  while true do
+    local deadline, has_arrived = dozor.now() + TIMEOUT_MS, false
+    local neighbour = dozor.spawn(function()
+      for _ = 1, 5 do dozor.sleep(0) end -- call_all needs a few rounds to send its calls
+      if dozor.now() >= deadline then return end
+      cause_arrival()
+      has_arrived = true
+      uv.sleep(TIMEOUT_MS + 20)
+    end, {}, { link = true })
+
+    local results = { pcall(wait) }
+    if has_arrived then return select(2, assert(unpack(results))) end
+    assert(dozor.now() >= deadline, results[2])
+    wait_until(function() return not dozor.info(neighbour) end)
+  end
+end
+
+--- Repeats `prepare` until it has taken less than `limit_ms`, and returns its results. A slower attempt may have failed.
+local function within(limit_ms, prepare)
+  while true do
+    local began = dozor.now()
+    local results = { pcall(prepare) }
+    if dozor.now() - began < limit_ms then return select(2, assert(unpack(results))) end
+  end
 end
 
 --- Lets a `gated` process answer, and blocks the worker until it has.
@@ -40,8 +59,7 @@ describe("after a neighbour's long turn", function()
     for _, match in ipairs { false, function(msg) return msg[1] == "in time" end } do
       local gated = dozor.spawn("gated", { dozor.self() }, { spread = true })
       local open, sink = opener(gated)
-      delay_after(open)
-      equal(dozor.receive(TIMEOUT_MS, match or nil), { "in time" })
+      equal(wait_during_long_turn(open, function() return dozor.receive(TIMEOUT_MS, match or nil) end), { "in time" })
       dozor.stop(gated)
       dozor.stop(sink)
     end
@@ -53,16 +71,15 @@ describe("after a neighbour's long turn", function()
       pending = from
       return dozor.NOREPLY
     end })
-    delay_after(function() dozor.reply(pending, "in time") end)
-    equal(dozor.call(callee, "question", TIMEOUT_MS), "in time")
+    local function reply() dozor.reply(pending, "in time") end
+    equal(wait_during_long_turn(reply, function() return dozor.call(callee, "question", TIMEOUT_MS) end), "in time")
     dozor.stop(callee)
   end)
 
   it("a call to another worker returns a reply that is queued behind many messages", function()
     local gated = dozor.spawn("gated", {}, { spread = true })
     local open, sink = opener(gated)
-    delay_after(open)
-    equal(dozor.call(gated, "question", TIMEOUT_MS), "in time")
+    equal(wait_during_long_turn(open, function() return dozor.call(gated, "question", TIMEOUT_MS) end), "in time")
     dozor.stop(gated)
     dozor.stop(sink)
   end)
@@ -71,8 +88,8 @@ describe("after a neighbour's long turn", function()
     local sup = dozor.supervisor.start { name = "gates", children = { { id = "a", behavior = "gated" } } }
     local address = dozor.address("gates", "a")
     local open, sink = opener(dozor.call(address, "pid"))
-    delay_after(open)
-    equal({ dozor.call_all({ address }, "question", TIMEOUT_MS) }, { { [address] = "in time" }, {} })
+    local function call_all() return dozor.call_all({ address }, "question", TIMEOUT_MS) end
+    equal({ wait_during_long_turn(open, call_all) }, { { [address] = "in time" }, {} })
     dozor.supervisor.stop(sup)
     dozor.stop(sink)
   end)
@@ -80,8 +97,11 @@ describe("after a neighbour's long turn", function()
   it("await returns the input of a dozor.uv socket", function()
     local tcp = uv.new_tcp()
     local peer = accept(function(port) dozor.await(function(done) tcp:connect("127.0.0.1", port, done) end) end)
-    delay_after(function() peer:try_write "in time" end)
-    equal(select(2, dozor.await(function(done) tcp:read_start(done) end, TIMEOUT_MS)), "in time")
+    local function read()
+      tcp:read_stop()
+      return (select(2, dozor.await(function(done) tcp:read_start(done) end, TIMEOUT_MS)))
+    end
+    equal(wait_during_long_turn(function() peer:try_write "in time" end, read), "in time")
   end)
 
   it("LuaSocket returns input that takes several reads", function()
@@ -89,8 +109,8 @@ describe("after a neighbour's long turn", function()
     local peer = accept(function(port) assert(tcp:connect("127.0.0.1", port)) end)
     peer:send_buffer_size(200000)
     tcp:settimeout(TIMEOUT_MS / 1000)
-    delay_after(function() equal(peer:try_write(text), #text) end)
-    local received, err = tcp:receive(#text)
+    local function write() equal(peer:try_write(text), #text) end
+    local received, err = wait_during_long_turn(write, function() return tcp:receive(#text) end)
     equal({ received == text, err }, { true })
     tcp:close()
   end)
@@ -99,8 +119,8 @@ describe("after a neighbour's long turn", function()
     local gated = dozor.spawn("gated", {}, { spread = true })
     local url = "http://127.0.0.1:" .. dozor.call(gated, "listen")
     local open, sink = opener(gated)
-    delay_after(open)
-    equal(dozor.http.request({ url = url, timeout_ms = TIMEOUT_MS }).body, "in time")
+    local function request() return dozor.http.request { url = url, timeout_ms = TIMEOUT_MS } end
+    equal(wait_during_long_turn(open, request).body, "in time")
     dozor.stop(gated)
     dozor.stop(sink)
   end)
@@ -118,24 +138,30 @@ describe("after a neighbour's long turn", function()
     end
     local tcp_server, tcp_port = connect "tcp_server"
     local http_server, http_port = connect "http_server"
-    local idle, slow, http, socket = client.connect(tcp_port), client.connect(tcp_port), client.connect(http_port), client.connect(http_port)
-    slow:send "first\nin "
-    assert(slow:receive "first\n")
-    socket:send("GET /socket HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
-      .. "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
-    assert(socket:receive "^HTTP/1.1 101.-\r\n\r\n")
+    local idle, slow, http, socket = within(TIMEOUT_MS, function()
+      local idle, slow, http, socket = client.connect(tcp_port), client.connect(tcp_port), client.connect(http_port), client.connect(http_port)
+      slow:send "first\nin "
+      assert(slow:receive "first\n")
+      socket:send("GET /socket HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+        .. "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
+      assert(socket:receive "^HTTP/1.1 101.-\r\n\r\n")
 
-    idle.socket:try_write "in time\n"
-    slow.socket:try_write "time\n"
-    http.socket:try_write "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
-    socket.socket:try_write "\x81\x87\0\0\0\0in time"
+      idle.socket:try_write "in time\n"
+      slow.socket:try_write "time\n"
+      http.socket:try_write "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
+      socket.socket:try_write "\x81\x87\0\0\0\0in time"
+      return idle, slow, http, socket
+    end)
     uv.sleep(2 * TIMEOUT_MS + 20)
     for _, connection in ipairs { idle, slow, http } do assert(connection:receive "in time") end
     equal(socket:receive "in time", "\x81\7in time") -- with no ping before it
 
-    local blocked = client.connect(tcp_port) -- the idle time begins with the reply, and not with the long turn before it
-    assert(blocked:send("block\n"):receive "block\n")
-    assert(blocked:send("again\n"):receive "again\n")
+    -- The idle time begins with the reply, and not with the long turn before it.
+    within(4 * TIMEOUT_MS, function()
+      local blocked = client.connect(tcp_port)
+      assert(blocked:send("block\n"):receive "block\n")
+      assert(blocked:send("again\n"):receive "again\n")
+    end)
     client.close_all()
     dozor.stop(tcp_server)
     dozor.stop(http_server)
@@ -180,13 +206,16 @@ describe("after a neighbour's long turn", function()
     script:write [[
       local dozor, folder = require "dozor", ...
       dozor.cluster.start { node_name = "peer", port = 0 }
-      dozor.spawn({ init = function() return {} end, handle_call = function(sink, _, from)
-        if sink == "ping" then return "pong" end
-        while not dozor.uv.fs_stat(folder .. "/go") do dozor.sleep(1) end
+      local function answer(from, sink, gate)
+        while not dozor.uv.fs_stat(gate) do dozor.sleep(1) end
         for _ = 1, 5000 do dozor.send(sink, "noise") end
         dozor.reply(from, "in time")
         dozor.info { name = "nobody", node = dozor.node_of(sink) } -- returns after the reply has arrived there
         io.open(folder .. "/answered", "w"):close()
+      end
+      dozor.spawn({ init = function() return {} end, handle_call = function(msg, _, from)
+        if msg == "ping" then return "pong" end
+        dozor.spawn(answer, { from, msg.sink, msg.gate })
         return dozor.NOREPLY
       end }, {}, { name = "gated" })
       print(dozor.node())
@@ -200,11 +229,16 @@ describe("after a neighbour's long turn", function()
     wait_until(function() return pcall(dozor.call, gated, "ping") end)
 
     local sink = dozor.spawn(function() dozor.sleep "infinity" end, {}, { link = true })
-    delay_after(function()
-      assert(io.open(folder .. "/go", "w")):close()
+    local gate = folder .. "/go"
+    local function call()
+      gate = gate .. "+" -- a repeated call has a gate of its own
+      return dozor.call(gated, { sink = sink, gate = gate }, TIMEOUT_MS)
+    end
+    local function open()
+      assert(io.open(gate, "w")):close()
       while not uv.fs_stat(folder .. "/answered") do uv.sleep(1) end
-    end)
-    equal(dozor.call(gated, sink, TIMEOUT_MS), "in time")
+    end
+    equal(wait_during_long_turn(open, call), "in time")
     dozor.stop(sink)
   end)
 end)

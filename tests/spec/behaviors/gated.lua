@@ -23,23 +23,20 @@ function M.handle_call(msg, state, from)
   if msg == "pid" then return dozor.self() end
   if msg == "listen" then
     return (require("peers").tcp(function(connection, bytes)
-      if not bytes then return mark(state.go) end -- the client has read the response
-      state.connection = connection
+      state.connection = bytes and connection
+      if not bytes then return state.go and mark(state.go) end -- the client has read the response, or has given up
       respond_if_ready(state)
     end))
   end
 
-  local request = dozor.receive()
-  flood(request.sink)
-  dozor.reply(from, "in time")
-  mark(request.go)
+  state.caller = from -- replaces a call that has timed out
   return dozor.NOREPLY
 end
 
 function M.handle_info(msg, state)
-  if state.receiver then
+  if state.receiver or state.caller then
     flood(msg.sink)
-    dozor.send(state.receiver, { "in time" })
+    if state.caller then dozor.reply(state.caller, "in time") else dozor.send(state.receiver, { "in time" }) end
     return mark(msg.go)
   end
   state.go = msg.go

@@ -224,8 +224,9 @@ local function stick(where)
   end
   local reason = dozor.receive(60000, function(m) return m.ref == down.stuck end).reason
   while not restarted(sup, before) do dozor.sleep(5) end
-  local took = where == "blocked" and dozor.now() - began or cpu_ms() -- the time that the watchdog counts
-  print(where, reason, dozor.call(dozor.supervisor.child(sup, "stuck").pid, "hello"), took < 5000 or took)
+  -- A busy machine can delay a blocked worker's end without limit, so test_watchdog.c checks that it is not late.
+  local is_on_time = dozor.now() - began >= 300 and cpu_ms() < 5000
+  print(where, reason, dozor.call(dozor.supervisor.child(sup, "stuck").pid, "hello"), is_on_time)
   dozor.supervisor.stop(sup)
 end
 for _, where in ipairs { "own code", "core", "heap", "blocked" } do stick(where) end

@@ -133,6 +133,10 @@ dry run: nothing was changed
 PLAN
   run 0 "$dozor" reload --dry-run --json
   for field in '"outcome":"planned"' '"because":"shop/second"' '"action":"stop"' '"field":"args"'; do expect out "$field"; done
+  edit behaviors/audit.lua 's/too high/excessive/'
+  run 0 "$dozor" reload --dry-run
+  grep -qE '^- office/audit +stops$' "$work/out.log" || fail "the plan gives its code as the reason why a removed child stops"
+  edit behaviors/audit.lua 's/excessive/too high/'
   expect_untouched
 
   run 0 "$dozor" reload --node c

@@ -90,9 +90,11 @@ local function merge(steps, outdated)
       by_key[key] = known
       if change.action ~= "apply" then known.action = change.action end
       if change.node then add_once(known.nodes, change.node) end
+      -- A child that stops for good does so whether or not its code has changed.
+      local process = change.action ~= "stop" and outdated[change.outdated]
       util.merge(known, {
         fields = json.list(change.fields),
-        file = outdated[change.outdated] and outdated[change.outdated].file,
+        file = process and process.file or nil,
         because = change.because and paths.join(change.supervisor, change.because),
         pending = change.pending,
         is_job = change.is_job,

@@ -1,5 +1,4 @@
--- Reports on the Lua state of its worker. The first probe on each worker registers a name.
-local dozor = require "dozor"
+-- Reports on the Lua state of its worker.
 local traceinfo = require("jit.util").traceinfo
 
 local MAX_TRACE_NUMBER = 65535
@@ -12,10 +11,4 @@ local function measure()
   return { traces = traces, heap_mib = collectgarbage "count" / 1024 }
 end
 
-local function init()
-  local name = "probe" .. dozor.info(dozor.self()).worker
-  if not dozor.whereis(name) then dozor.register(name, dozor.self()) end
-  return {}
-end
-
-return { init = init, handle_call = measure }
+return { init = function() return {} end, handle_call = measure }

@@ -207,7 +207,7 @@ static void boot_outcome(struct sup *s, struct sup_child *c, enum sup_outcome ou
     if (outcome == OUTCOME_UP || is_pending)
         boot_next(s, restart_blocks_group(s, c));
     else
-        shutdown_boot_failed(s, c, outcome == OUTCOME_BROKEN ? report_broken_off() : failure);
+        shutdown_boot_failed(s, c, outcome == OUTCOME_ABORTED ? report_aborted() : failure);
 }
 
 void sup_start(struct sup *s, uint64_t now_ms)
@@ -330,7 +330,7 @@ static void stopped(struct sup *s, struct sup_child *c)
     if (c->eviction == EVICTION_STOPPING)
         evicted(s, c);
     else if (c->stop_reason != STOP_OWN)
-        outcome_of(s, c, OUTCOME_BROKEN, NULL);
+        outcome_of(s, c, OUTCOME_ABORTED, NULL);
     else if (c->late != NULL)
         on_start_result(s, place_late_gone(s, c));
     else if (s->op.kind == OP_RESTART_GROUP)
@@ -443,8 +443,8 @@ static void end_child(struct sup *s, uint64_t requester, const char *id, size_t 
     c->stop_requester = requester;
     if (reason != NULL)
         sup_reason_set(&c->stop_with, reason, len);
-    if (!place_break_off(s, c))
-        outcome_of(s, c, OUTCOME_BROKEN, NULL);
+    if (!place_abort(s, c))
+        outcome_of(s, c, OUTCOME_ABORTED, NULL);
 }
 
 void sup_end_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,

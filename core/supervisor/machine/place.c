@@ -191,7 +191,7 @@ static void give_up_start(struct sup *s, struct sup_child *c)
     children_set_phase(s, c, IS_IDLE);
 }
 
-bool place_break_off(struct sup *s, struct sup_child *c)
+bool place_abort(struct sup *s, struct sup_child *c)
 {
     c->late = NULL;
     if (c->phase == IS_UNWANTED)
@@ -209,7 +209,7 @@ bool place_break_off(struct sup *s, struct sup_child *c)
 
 void place_abandon(struct sup *s, struct sup_child *c)
 {
-    if (place_break_off(s, c))
+    if (place_abort(s, c))
         give_up_start(s, c);
 }
 
@@ -410,7 +410,7 @@ struct start_result place_started(struct sup *s, uint64_t token, const struct su
     if (c->phase == IS_CANCELLED) {
         children_attach(s, c, started);
         if (s->phase == PHASE_STOPPING)
-            return (struct start_result){c, OUTCOME_BROKEN, NULL};
+            return (struct start_result){c, OUTCOME_ABORTED, NULL};
         children_stop(s, c);
         return undecided;
     }
@@ -453,7 +453,7 @@ struct start_result place_failed(struct sup *s, uint64_t token, const struct sup
         return undecided;
     bool broken_off = c->phase == IS_CANCELLED && c->late == NULL;
     give_up_start(s, c);
-    return broken_off ? (struct start_result){c, OUTCOME_BROKEN, NULL} : failed(s, c, failure);
+    return broken_off ? (struct start_result){c, OUTCOME_ABORTED, NULL} : failed(s, c, failure);
 }
 
 struct start_result place_lost(struct sup *s, struct sup_child *c)

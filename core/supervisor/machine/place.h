@@ -14,8 +14,8 @@ enum place_how {
 void place_launch(struct sup *s, struct sup_child *c, enum place_how how);
 /* Aborts a start. Returns true if the result of a START action is still outstanding, or false if the abort is
  * complete. */
-bool place_break_off(struct sup *s, struct sup_child *c);
-/* Like place_break_off, but does not wait for the result. */
+bool place_abort(struct sup *s, struct sup_child *c);
+/* Like place_abort, but does not wait for the result. */
 void place_abandon(struct sup *s, struct sup_child *c);
 /* Selects another node for each child that was waiting to start on the lost node `n`. */
 void place_release_throttled(struct sup *s, struct sup_node *n);

@@ -467,7 +467,7 @@ void report_start_failed(struct sup *s, uint64_t requester, struct sup_child *c,
     reply_error(s, requester, code, &error);
 }
 
-const struct sup_failure *report_broken_off(void)
+const struct sup_failure *report_aborted(void)
 {
     static const uint8_t shutdown[] = {0xa8, 's', 'h', 'u', 't', 'd', 'o', 'w', 'n'};
     static const struct sup_failure broken_off = {

@@ -49,6 +49,6 @@ void report_start_failed(struct sup *s, uint64_t requester, struct sup_child *c,
 int report_start_error(struct sup *s, struct sup_child *c, const struct sup_failure *failure,
                        struct sup_blob *out);
 /* Returns the failure that describes an aborted start. */
-const struct sup_failure *report_broken_off(void);
+const struct sup_failure *report_aborted(void);
 
 #endif

@@ -317,7 +317,7 @@ static void start_outcome(struct sup *s, struct sup_child *c, enum sup_outcome o
         report_pid(s, s->op.requester, c);
     else
         report_start_failed(s, s->op.requester, c, failure);
-    if (outcome == OUTCOME_BROKEN)
+    if (outcome == OUTCOME_ABORTED)
         children_end_terminate(s, c);
     else if (outcome != OUTCOME_UP)
         children_remove(s, c);
@@ -341,7 +341,7 @@ void requests_handle_terminate(struct sup *s, struct sup_entry *e)
     if (e->term.data != NULL)
         sup_reason_set(&c->stop_with, e->term.data, e->term.len);
     if (!children_stop_for_op(s, c))
-        requests_outcome(s, c, OUTCOME_BROKEN, NULL);
+        requests_outcome(s, c, OUTCOME_ABORTED, NULL);
 }
 
 /* --- restart_child --- */
@@ -374,7 +374,7 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
         report_child_stopped(s, c);
         children_set_status(s, c, CHILD_STOPPED);
     }
-    if (outcome == OUTCOME_BROKEN)
+    if (outcome == OUTCOME_ABORTED)
         children_end_terminate(s, c);
     end_request(s, restart_blocks_group(s, c) ? c : next);
 }
@@ -383,8 +383,8 @@ void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outco
                       const struct sup_failure *failure)
 {
     ASSERT(s->op.child == c);
-    if (outcome == OUTCOME_BROKEN)
-        failure = report_broken_off();
+    if (outcome == OUTCOME_ABORTED)
+        failure = report_aborted();
     if (s->op.kind == OP_START_CHILD) {
         start_outcome(s, c, outcome, failure);
     } else if (s->op.kind == OP_RESTART_CHILD) {

@@ -88,7 +88,7 @@ static void try_elsewhere(struct sup *s, struct sup_child *c)
     }
     sup_declines_add(&c->declines, c->at.node, &too_old);
     sup_op_begin(s, OP_RESTART);
-    s->op.under_way = 1;
+    s->op.outstanding_starts = 1;
     children_set_status(s, c, CHILD_RESTARTING);
     place_launch(s, c, PLACE_ELSEWHERE);
 }
@@ -288,7 +288,7 @@ static bool launch_next(struct sup *s)
     bool unplaced = c->status == CHILD_PENDING;
     if (!unplaced)
         children_set_status(s, c, CHILD_RESTARTING);
-    s->op.under_way += c->unit == NULL;
+    s->op.outstanding_starts += c->unit == NULL;
     s->op.resume |= restart_blocks_group(s, c);
     place_launch(s, c, unplaced && !c->superseded ? PLACE_SELECT : PLACE_SAME_NODE);
     return true;
@@ -307,21 +307,21 @@ void restart_begin(struct sup *s, bool serial)
 void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                            const struct sup_failure *failure)
 {
-    ASSERT(s->op.under_way > 0 || c->unit != NULL);
-    s->op.under_way -= c->unit == NULL;
+    ASSERT(s->op.outstanding_starts > 0 || c->unit != NULL);
+    s->op.outstanding_starts -= c->unit == NULL;
     if (outcome == OUTCOME_FAILED)
         restart_failed_attempt(s, c, failure);
     else if (outcome == OUTCOME_NO_NODE)
         restart_wait_for_node(s, c, failure);
-    else if (outcome == OUTCOME_BROKEN)
+    else if (outcome == OUTCOME_ABORTED)
         children_end_terminate(s, c);
     if (s->op.kind != OP_RESTART)
         return;
     if (s->op.serial && launch_next(s))
         return;
-    if (s->op.under_way == 0 && s->op.resume)
+    if (s->op.outstanding_starts == 0 && s->op.resume)
         restart_resume_group(s, children_first(s));
-    else if (s->op.under_way == 0)
+    else if (s->op.outstanding_starts == 0)
         sup_op_end(s);
 }
 
@@ -430,7 +430,7 @@ void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
         restart_failed_attempt(s, c, failure);
     else if (outcome == OUTCOME_NO_NODE)
         restart_wait_for_node(s, c, failure);
-    else if (outcome == OUTCOME_BROKEN)
+    else if (outcome == OUTCOME_ABORTED)
         children_end_terminate(s, c);
 
     if (s->op.kind != OP_RESTART_GROUP) /* the supervisor has begun to stop */

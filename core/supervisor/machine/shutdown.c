@@ -136,7 +136,7 @@ static void break_off_starts(struct sup *s)
     void *value;
     while (map_next(&s->by_token, &it, &token, &value)) {
         struct sup_child *c = value;
-        place_break_off(s, c);
+        place_abort(s, c);
     }
 }
 
@@ -153,14 +153,14 @@ static struct sup_child *starting_child(struct sup *s)
  * it. */
 static void reply_to_waiting(struct sup *s, const uint8_t *reason, size_t len)
 {
-    struct sup_failure own = *report_broken_off();
+    struct sup_failure own = *report_aborted();
     struct sup_child *c = s->op.child;
     if (reason_is(reason, len, "superseded")) {
         own.detail = reason;
         own.detail_len = len;
     }
     if (s->op.kind == OP_START_CHILD || s->op.kind == OP_RESTART_CHILD)
-        report_start_failed(s, s->op.requester, c, report_broken_off());
+        report_start_failed(s, s->op.requester, c, report_aborted());
     if (s->was_ready || s->start_error_code != OK)
         return;
     s->start_error_code = report_start_error(s, starting_child(s), &own, &s->start_error);
@@ -171,7 +171,7 @@ static void reply_to_units(struct sup *s)
 {
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
         if (c->unit->job != JOB_NONE)
-            report_start_failed(s, c->unit->requester, c, report_broken_off());
+            report_start_failed(s, c->unit->requester, c, report_aborted());
         c->unit->job = JOB_NONE;
         children_requeue(s, c);
     }

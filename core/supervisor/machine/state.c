@@ -88,7 +88,7 @@ void sup_op_begin(struct sup *s, enum sup_op_kind kind)
 
 void sup_op_end(struct sup *s)
 {
-    ASSERT(list_empty(&s->op.todo) && s->op.under_way == 0);
+    ASSERT(list_empty(&s->op.todo) && s->op.outstanding_starts == 0);
     s->op.kind = OP_NONE;
 }
 

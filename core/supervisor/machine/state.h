@@ -135,7 +135,7 @@ enum sup_outcome {
     OUTCOME_UP,
     OUTCOME_FAILED,
     OUTCOME_NO_NODE,
-    OUTCOME_BROKEN, /* terminate_child aborted the start; no process remains */
+    OUTCOME_ABORTED, /* the child was stopped, or its start aborted, on request or because of a shutdown */
 };
 
 struct sup_entry;
@@ -277,18 +277,18 @@ struct sup_target {
 struct sup_op {
     enum sup_op_kind kind;
     uint64_t requester;
-    struct sup_child *child;   /* the target of the request; for RESTART_GROUP, the child that crashed */
-    struct sup_child *waiting; /* the child whose STOP is outstanding */
-    struct sup_child *cursor;  /* RESTART_GROUP: the next child to stop (in reverse order) or start */
-    struct sup_child *last;    /* RESTART_GROUP: the last child to stop, or NULL to stop all */
-    bool starting;             /* RESTART_GROUP: stopping is complete, and starting has begun */
-    uint64_t delay_ms;         /* RESTART_GROUP: the delay between stopping and starting */
-    struct sup_target target;  /* RESTART_CHILD */
-    bool resume;               /* when done, resume the group restart that a child was blocking */
-    bool was_active;           /* RESTART_CHILD: the child was not stopped before the request */
-    struct list todo;          /* RESTART: the children to start */
-    uint32_t under_way;        /* RESTART: the number of starts in progress */
-    bool serial;               /* RESTART: start the children one at a time */
+    struct sup_child *child;     /* the target of the request; for RESTART_GROUP, the child that crashed */
+    struct sup_child *waiting;   /* the child whose STOP is outstanding */
+    struct sup_child *cursor;    /* RESTART_GROUP: the next child to stop (in reverse order) or start */
+    struct sup_child *last;      /* RESTART_GROUP: the last child to stop, or NULL to stop all */
+    bool starting;               /* RESTART_GROUP: stopping is complete, and starting has begun */
+    uint64_t delay_ms;           /* RESTART_GROUP: the delay between stopping and starting */
+    struct sup_target target;    /* RESTART_CHILD */
+    bool resume;                 /* when done, resume the group restart that a child was blocking */
+    bool was_active;             /* RESTART_CHILD: the child was not stopped before the request */
+    struct list todo;            /* RESTART: the children to start */
+    uint32_t outstanding_starts; /* RESTART: the number of starts in progress */
+    bool serial;                 /* RESTART: start the children one at a time */
     size_t boot_index;
 };
 

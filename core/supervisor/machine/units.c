@@ -144,10 +144,10 @@ void units_handle_start(struct sup *s, const struct sup_entry *e)
 static void end_child(struct sup *s, struct sup_child *c)
 {
     if (child_is_starting(c) || c->phase == IS_UNWANTED) {
-        if (!place_break_off(s, c))
-            units_outcome(s, c, OUTCOME_BROKEN, NULL);
+        if (!place_abort(s, c))
+            units_outcome(s, c, OUTCOME_ABORTED, NULL);
     } else if (!child_has_process(c)) {
-        units_outcome(s, c, OUTCOME_BROKEN, NULL);
+        units_outcome(s, c, OUTCOME_ABORTED, NULL);
     } else if (c->status != CHILD_STOPPING) {
         children_stop(s, c);
     }
@@ -225,12 +225,12 @@ void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
         return;
     }
     /* The coordinator must be notified that the record is gone before the requester receives the error. */
-    if (outcome == OUTCOME_BROKEN) {
+    if (outcome == OUTCOME_ABORTED) {
         children_end_terminate(s, c);
     } else {
         report_child_stopped(s, c);
         sup_reason_failure(&c->end, failure);
         children_remove(s, c);
     }
-    report_start_failed(s, unit->requester, c, outcome == OUTCOME_BROKEN ? report_broken_off() : failure);
+    report_start_failed(s, unit->requester, c, outcome == OUTCOME_ABORTED ? report_aborted() : failure);
 }

@@ -23,7 +23,7 @@ void units_handle_start(struct sup *s, const struct sup_entry *e);
 void units_handle_terminate(struct sup *s, const struct sup_entry *e);
 void units_handle_restart(struct sup *s, const struct sup_entry *e);
 void units_handle_give_up(struct sup *s, const struct sup_entry *e);
-/* Handles the result of a start. Also called with OUTCOME_BROKEN when a child that was asked to stop has
+/* Handles the result of a start. Also called with OUTCOME_ABORTED when a child that was asked to stop has
  * exited. */
 void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                    const struct sup_failure *failure);

@@ -625,13 +625,13 @@ void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome
                     const struct sup_failure *failure)
 {
     struct sup_update *u = &s->update;
-    bool is_failure = failure != NULL && outcome != OUTCOME_BROKEN && !sup_lacks_only_node(outcome, failure);
+    bool is_failure = failure != NULL && outcome != OUTCOME_ABORTED && !sup_lacks_only_node(outcome, failure);
     if (is_failure && !has_failed(s))
         u->code = report_start_error(s, c, failure, &u->error);
 
     if (outcome == OUTCOME_UP) {
         u->start_count++;
-    } else if (outcome == OUTCOME_BROKEN) {
+    } else if (outcome == OUTCOME_ABORTED) {
         children_end_terminate(s, c);
     } else if (is_failure && !u->is_undo) {
         sup_reason_failure(&c->failure, failure);

@@ -108,7 +108,7 @@ static void any_other_failure_is_child_start_failed_with_its_cause(void **state)
     assert_non_null(strstr(text, "cause = {code = \"error\", message = \"boom\"}"));
     start_error(ERR_NOMEM, NULL, text, sizeof text);
     assert_non_null(strstr(text, "cause = \"out_of_memory\""));
-    assert_int_equal(report_broken_off()->code, ERR_SHUTDOWN);
+    assert_int_equal(report_aborted()->code, ERR_SHUTDOWN);
 }
 
 static void actions_are_returned_in_order_and_their_memory_is_released(void **state)

@@ -16,15 +16,26 @@ static enum strategy_scope scope_of(const struct sup *s)
 
 bool restart_blocks_group(const struct sup *s, const struct sup_child *c)
 {
-    bool awaits_match = c->phase == IS_UNPLACED && sup_spec_selector(s->spec, c->spec)->where.data != NULL;
-    return scope_of(s) != SCOPE_SELF && (child_will_restart(c) || awaits_match);
+    if (sup_has_independent_children(s))
+        return false;
+
+    bool has_where = sup_spec_selector(s->spec, c->spec)->where.data != NULL;
+    bool awaits_matching_node = c->phase == IS_UNPLACED && has_where;
+    return child_will_restart(c) || awaits_matching_node;
 }
 
-static uint64_t next_delay(struct sup *s, struct sup_child *c)
+/* Returns the delay before the child's next restart, and advances its backoff. */
+static uint64_t next_backoff_ms(struct sup *s, struct sup_child *c)
 {
     if (c->spec->backoff.first_ms == 0)
         return 0;
     return backoff_delay(&c->spec->backoff, c->backoff_step++, sup_random(s));
+}
+
+static void raise_delay(uint64_t *delay_ms, uint64_t minimum_ms)
+{
+    if (*delay_ms < minimum_ms)
+        *delay_ms = minimum_ms;
 }
 
 void restart_later(struct sup *s, struct sup_child *c, uint64_t delay_ms)
@@ -32,13 +43,17 @@ void restart_later(struct sup *s, struct sup_child *c, uint64_t delay_ms)
     ASSERT(c->queued == NULL);
     children_set_phase(s, c, delay_ms > 0 ? IS_DELAYED : IS_RETRYING);
     children_set_status(s, c, CHILD_RESTARTING);
-    if (c->unit != NULL)
-        report_unit(s, c, UNIT_RESTARTING, c->failure.data ? &c->failure : &c->end)->retry_in_ms = delay_ms;
-    if (delay_ms > 0) {
-        heap_push_must(&s->timers, &c->timer, s->now_ms + delay_ms);
-        return;
+
+    if (c->unit != NULL) {
+        /* A successful start clears `failure`, so a failure is always more recent than the last exit. */
+        const struct sup_blob *reason = c->failure.data ? &c->failure : &c->end;
+        report_unit(s, c, UNIT_RESTARTING, reason)->retry_in_ms = delay_ms;
     }
-    sup_enqueue_retry(s, c);
+
+    if (delay_ms > 0)
+        heap_push_must(&s->timers, &c->timer, s->now_ms + delay_ms);
+    else
+        sup_enqueue_retry(s, c);
 }
 
 static void restart_one(struct sup *s, struct sup_child *c)
@@ -50,9 +65,9 @@ static void restart_one(struct sup *s, struct sup_child *c)
 
 /* --- exits and due retries --- */
 
-/* Leaves the child stopped. As in OTP, simple_one_for_one removes the child's record, because thousands of
- * such children may come and go. */
-static void stay_ended(struct sup *s, struct sup_child *c)
+/* Leaves the child stopped. As in OTP, temporary children and those of simple_one_for_one lose their record,
+ * because thousands of them may come and go. So does a unit, which returns to its coordinator. */
+static void leave_stopped(struct sup *s, struct sup_child *c)
 {
     report_child_stopped(s, c);
     if (s->spec->strategy == SIMPLE_ONE_FOR_ONE || c->spec->restart == TEMPORARY || c->unit != NULL)
@@ -67,26 +82,31 @@ static void stay_ended(struct sup *s, struct sup_child *c)
  * refuses it while the newer copy is alive. */
 static void wait_for_rival(struct sup *s, struct sup_child *c)
 {
-    const struct sup_failure superseded = {
-        .code = ERR_SUPERSEDED, .detail = c->end.data, .detail_len = c->end.len};
     if (c->spec->restart == TEMPORARY) {
-        stay_ended(s, c);
+        leave_stopped(s, c);
         return;
     }
+
+    const struct sup_failure superseded = {
+        .code = ERR_SUPERSEDED, .detail = c->end.data, .detail_len = c->end.len};
     c->superseded = true;
     restart_wait_for_node(s, c, &superseded);
 }
 
-/* The child's record is too new for the code on its node. Other nodes may already run the newer code. */
+/* Starts the child on another node, because its saved state is too new for the code on its last node. Other
+ * nodes may already run the newer code. */
 static void try_elsewhere(struct sup *s, struct sup_child *c)
 {
-    const struct sup_failure too_old = {
-        .code = ERR_INITFAILED, .detail = c->end.data, .detail_len = c->end.len};
     if (c->spec->restart == TEMPORARY) {
-        stay_ended(s, c);
+        leave_stopped(s, c);
         return;
     }
+
+    /* The declines accumulate, so the child tries each node once and then becomes pending. */
+    const struct sup_failure too_old = {
+        .code = ERR_INITFAILED, .detail = c->end.data, .detail_len = c->end.len};
     sup_declines_add(&c->declines, c->at.node, &too_old);
+
     sup_op_begin(s, OP_RESTART);
     s->op.outstanding_starts = 1;
     children_set_status(s, c, CHILD_RESTARTING);
@@ -95,7 +115,7 @@ static void try_elsewhere(struct sup *s, struct sup_child *c)
 
 void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
 {
-    if (scope_of(s) != SCOPE_SELF)
+    if (!sup_has_independent_children(s))
         restart_group(s, c, delay_ms);
     else if (delay_ms > 0)
         restart_later(s, c, delay_ms);
@@ -104,21 +124,26 @@ void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
 }
 
 /* Counts a restart against the child's own limit. Returns how long to pause before the restart, or 0. */
-static uint64_t count_alone(struct sup *s, struct sup_child *c, const struct sup_blob *cause)
+static uint64_t count_against_own_limit(struct sup *s, struct sup_child *c, const struct sup_blob *cause)
 {
-    static const struct backoff pauses = {SUP_PAUSE_INITIAL_MS, SUP_PAUSE_MAX_MS, 2.0, 0.0,
-                                          SUP_PAUSE_RESET_MS};
+    static const struct backoff pauses = {.first_ms = SUP_PAUSE_INITIAL_MS,
+                                          .max_ms = SUP_PAUSE_MAX_MS,
+                                          .factor = 2.0,
+                                          .reset_after_ms = SUP_PAUSE_RESET_MS};
     struct child_limit *limit = c->limit;
     if (limit == NULL) {
         limit = c->limit = zalloc_must(1, sizeof *limit);
         intensity_init(&limit->intensity, s->spec->max_restarts, s->spec->within_ms);
     }
+
+    /* The limit's clock excludes the pauses. Otherwise a long pause would count as time without a crash. */
     uint64_t clock_ms = s->now_ms - limit->paused_ms;
     ASSERT(s->now_ms >= limit->paused_ms + limit->last_crash_ms);
     limit->pause_step = backoff_step_after(&pauses, limit->pause_step, clock_ms - limit->last_crash_ms);
     limit->last_crash_ms = clock_ms;
     if (intensity_add(&limit->intensity, clock_ms))
         return 0;
+
     uint64_t pause_ms = backoff_delay(&pauses, limit->pause_step++, 0);
     limit->paused_ms += pause_ms;
     report_logged_error(s, SUP_ERROR_PAUSES, c, cause)->pause_ms = pause_ms;
@@ -133,42 +158,60 @@ static bool is_protected(const struct sup *s, const struct sup_child *c)
 
 bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *cause, uint64_t *delay_ms)
 {
+    /* No limit applies to a protected child, so only a delay keeps it from restarting in a tight loop. */
     if (is_protected(s, c)) {
-        bool keeps_failing = c->failure.data != NULL || s->now_ms - c->started_ms < SUP_PROTECTED_RETRY_MS;
-        if (keeps_failing && *delay_ms < SUP_PROTECTED_RETRY_MS)
-            *delay_ms = SUP_PROTECTED_RETRY_MS;
+        bool has_failed_to_start = c->failure.data != NULL;
+        bool has_run_briefly = s->now_ms - c->started_ms < SUP_PROTECTED_RETRY_MS;
+        if (has_failed_to_start || has_run_briefly)
+            raise_delay(delay_ms, SUP_PROTECTED_RETRY_MS);
         return true;
     }
+
     if (sup_counts_alone(s, c)) {
-        uint64_t pause_ms = count_alone(s, c, cause);
-        *delay_ms = pause_ms > *delay_ms ? pause_ms : *delay_ms;
+        raise_delay(delay_ms, count_against_own_limit(s, c, cause));
         return true;
     }
+
     if (intensity_add(&s->intensity, s->now_ms))
         return true;
     shutdown_excess(s, c, cause);
     return false;
 }
 
-/* True if the unit is removed from its local supervisor after this exit. The coordinator decides what happens
- * next. */
-static bool leaves_local_supervisor(const struct sup_child *c, unsigned how)
+/* True if the child is a unit that its local supervisor must not restart after this exit. The coordinator
+ * decides what happens next. */
+static bool returns_to_coordinator(const struct sup_child *c, unsigned how)
 {
+    if (c->unit == NULL)
+        return false;
     return (how & (SUP_IDLE | SUP_FENCED | SUP_SUPERSEDED)) ||
            strategy_reason_is_too_old(c->end.data, c->end.len);
 }
 
+/* True if the exit counts towards a restart limit. */
 static bool is_counted(const struct sup *s, const struct sup_child *c, unsigned how)
 {
-    return !(how & SUP_FENCED) && !((how & SUP_BY_MESSAGE) && sup_counts_alone(s, c));
+    /* The loss of a lease is a failure of the node, and not of the child. */
+    if (how & SUP_FENCED)
+        return false;
+
+    /* One sender's bad messages must not pause the child for all other senders. */
+    if ((how & SUP_BY_MESSAGE) && sup_counts_alone(s, c))
+        return false;
+    return true;
 }
 
 void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
 {
     children_set_phase(s, c, IS_IDLE);
     c->durable = how & SUP_DURABLE;
+
+    /* A child that was superseded (or has requested a pause), or whose code is too old, is started again
+     * without its siblings, and the restart is not counted. For a unit, the coordinator does that instead. */
+    bool is_superseded = c->unit == NULL && (how & SUP_SUPERSEDED);
     c->too_old = c->unit == NULL && strategy_reason_is_too_old(c->end.data, c->end.len);
-    if (c->too_old || ((how & SUP_SUPERSEDED) && c->unit == NULL)) {
+    if (c->too_old || is_superseded) {
+        /* A new process may soon exit for the same reason, so only a long run resets the backoff. */
         if (s->now_ms - c->started_ms >= SUP_PENDING_MAX_MS)
             c->superseded_step = 0;
         if (c->too_old)
@@ -177,38 +220,45 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
             wait_for_rival(s, c);
         return;
     }
-    if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) ||
-        (c->unit && leaves_local_supervisor(c, how))) {
+
+    if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) || returns_to_coordinator(c, how)) {
+        /* An auto-shutdown has a normal reason, even if a significant child's failure has caused it. */
         bool has_failed = (how & SUP_CHILD_FAILED) || !strategy_reason_is_normal(c->end.data, c->end.len);
-        stay_ended(s, c);
+        leave_stopped(s, c);
         shutdown_check_auto(s, c->spec, has_failed);
         return;
     }
+
     uint64_t delay_ms = 0;
     if (is_counted(s, c, how) && !restart_count(s, c, &c->end, &delay_ms))
-        return;
+        return; /* the supervisor has given up */
+
     s->total_restarts++;
-    uint64_t backoff_ms = next_delay(s, c);
-    restart_after(s, c, delay_ms > backoff_ms ? delay_ms : backoff_ms);
+    raise_delay(&delay_ms, next_backoff_ms(s, c));
+    restart_after(s, c, delay_ms);
 }
 
 static void retry(struct sup *s, struct sup_child *c)
 {
-    bool counted = c->phase == IS_DELAYED || sup_counts_alone(s, c);
+    /* Only an immediate retry against the supervisor's limit is counted here (see restart_failed_attempt). */
+    bool was_counted = c->phase == IS_DELAYED || sup_counts_alone(s, c);
     children_set_phase(s, c, IS_IDLE);
-    if (counted || restart_count(s, c, &c->failure, &(uint64_t){0}))
+
+    uint64_t unused_delay_ms = 0;
+    if (was_counted || restart_count(s, c, &c->failure, &unused_delay_ms))
         restart_after(s, c, 0);
 }
 
-/* As in OTP, a retry applies to whichever child has this id now. It is ignored if the child is waiting for a
- * timer. */
+/* As in OTP, a retry applies to whichever child has this id now. */
 void restart_handle_retry(struct sup *s, const char *id)
 {
+    /* While the retry was queued, the child may have been removed, started or given a new deadline. */
     struct sup_child *c = children_find(s, id, strlen(id));
     if (c == NULL || heap_holds(&c->timer))
         return;
+
     if (c->status == CHILD_PENDING)
-        restart_one(s, c);
+        restart_one(s, c); /* another attempt to find a node is not counted */
     else if (child_will_restart(c))
         retry(s, c);
 }
@@ -218,48 +268,72 @@ void restart_failed_attempt(struct sup *s, struct sup_child *c, const struct sup
     if (failure->superseded) {
         sup_reason_text(&c->end, "superseded");
         if (c->unit != NULL)
-            stay_ended(s, c);
+            leave_stopped(s, c);
         else
             wait_for_rival(s, c);
         return;
     }
+
+    /* A unit whose saved state is too new needs another node, and only its coordinator can move it. The
+     * coordinator receives `end` as the reason. */
     sup_reason_failure(&c->failure, failure);
     if (c->unit != NULL && strategy_reason_is_too_old(c->failure.data, c->failure.len)) {
         sup_reason_failure(&c->end, failure);
-        stay_ended(s, c);
+        leave_stopped(s, c);
         return;
     }
+
     c->failed = node_set_append(c->failed, c->target.node);
     report_logged_error(s, SUP_ERROR_RESTART_FAILED, c, &c->failure);
-    if (c->spec->restart == TEMPORARY) { /* its first start was put off, and it gets no second one */
-        stay_ended(s, c);
+
+    /* A temporary child gets here if its first start was postponed. It gets no second attempt. */
+    if (c->spec->restart == TEMPORARY) {
+        leave_stopped(s, c);
         shutdown_check_auto(s, c->spec, true);
         return;
     }
 
-    uint64_t delay_ms = next_delay(s, c);
     /* As in OTP, an immediate retry is counted when it is taken from the queue. A delayed retry is counted
-     * now, so the supervisor gives up without waiting for the delay. */
+     * now, so the supervisor gives up without waiting for the delay. So is a retry that restart_count itself
+     * may delay. */
+    uint64_t delay_ms = next_backoff_ms(s, c);
     bool counts_now = delay_ms > 0 || sup_counts_alone(s, c) || is_protected(s, c);
-    if (!counts_now || restart_count(s, c, &c->failure, &delay_ms))
-        restart_later(s, c, delay_ms);
+    if (counts_now && !restart_count(s, c, &c->failure, &delay_ms))
+        return; /* the supervisor has given up */
+    restart_later(s, c, delay_ms);
 }
 
 /* --- children without a node --- */
 
+static uint64_t next_placement_delay_ms(struct sup *s, struct sup_child *c)
+{
+    static const struct backoff default_backoff = {
+        .first_ms = SUP_PENDING_INITIAL_MS, .max_ms = SUP_PENDING_MAX_MS, .factor = 2.0, .jitter = 0.1};
+    const struct backoff *backoff = c->spec->backoff.first_ms > 0 ? &c->spec->backoff : &default_backoff;
+
+    /* Every successful start resets unplaced_step. A child that starts, only to exit again for the same
+     * reason, needs a step that keeps growing. */
+    uint32_t step = c->unplaced_step;
+    if (c->superseded || c->too_old)
+        step = c->superseded_step++;
+    return backoff_delay(backoff, step, sup_random(s));
+}
+
 void restart_wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
-    static const struct backoff usual = {SUP_PENDING_INITIAL_MS, SUP_PENDING_MAX_MS, 2.0, 0.1, 0};
-    const struct backoff *b = c->spec->backoff.first_ms > 0 ? &c->spec->backoff : &usual;
-    uint32_t step = c->superseded || c->too_old ? c->superseded_step++ : c->unplaced_step;
-    uint64_t delay_ms = backoff_delay(b, step, sup_random(s));
+    uint64_t delay_ms = next_placement_delay_ms(s, c);
     children_set_phase(s, c, IS_UNPLACED);
     children_set_status(s, c, CHILD_PENDING);
-    c->excluded = SUP_NO_NODE;
+    c->excluded = SUP_NO_NODE; /* the excluded node may be back by the next attempt */
+
+    /* The next attempt begins when a node comes up or the timer expires, whichever is first. */
     list_push_back(&s->unplaced, &c->group);
     heap_push_must(&s->timers, &c->timer, s->now_ms + delay_ms);
+
     sup_reason_failure(&c->failure, failure); /* for `dozor why` */
-    if (c->unplaced_step++ == 0)
+    bool is_newly_pending = c->unplaced_step == 0;
+    c->unplaced_step++;
+    if (is_newly_pending)
         report_pending(s, c, failure);
 }
 
@@ -267,6 +341,7 @@ void restart_handle_node_up(struct sup *s)
 {
     if (list_empty(&s->unplaced))
         return;
+
     children_sort(&s->unplaced);
     sup_op_begin(s, OP_RESTART);
     list_each(&s->unplaced, node)
@@ -274,54 +349,84 @@ void restart_handle_node_up(struct sup *s)
         struct sup_child *c = list_entry(node, struct sup_child, group);
         list_push_back(&s->op.todo, &c->todo);
     }
-    restart_begin(s, scope_of(s) != SCOPE_SELF);
+
+    bool serial = !sup_has_independent_children(s);
+    restart_begin(s, serial);
 }
 
 /* --- RESTART: children start again, all at once or one after another --- */
 
+/* Begins the start of the first child in op.todo. Returns false if the list is empty. */
 static bool launch_next(struct sup *s)
 {
     struct list *node = list_pop_front(&s->op.todo);
     if (node == NULL)
         return false;
     struct sup_child *c = list_entry(node, struct sup_child, todo);
-    bool unplaced = c->status == CHILD_PENDING;
-    if (!unplaced)
+
+    /* A pending child keeps its status during the attempt. */
+    bool is_pending = c->status == CHILD_PENDING;
+    if (!is_pending)
         children_set_status(s, c, CHILD_RESTARTING);
-    s->op.outstanding_starts += c->unit == NULL;
-    s->op.resume |= restart_blocks_group(s, c);
-    place_launch(s, c, unplaced && !c->superseded ? PLACE_SELECT : PLACE_SAME_NODE);
+
+    if (c->unit == NULL) /* a local supervisor does not wait for the results */
+        s->op.outstanding_starts++;
+    if (restart_blocks_group(s, c))
+        s->op.resume = true;
+
+    /* A superseded child is pending too, but is retried on its old node (see wait_for_rival). */
+    bool needs_node = is_pending && !c->superseded;
+    place_launch(s, c, needs_node ? PLACE_SELECT : PLACE_SAME_NODE);
     return true;
 }
 
 void restart_begin(struct sup *s, bool serial)
 {
-    s->op.serial = serial;
     ASSERT(!list_empty(&s->op.todo));
-    while (launch_next(s) && !serial) {
-    }
-    if (sup_is_local_supervisor(s)) /* a local supervisor does not wait for the results */
+    s->op.serial = serial;
+
+    /* In a serial restart, restart_child_outcome launches each further child. */
+    launch_next(s);
+    while (!serial && !list_empty(&s->op.todo))
+        launch_next(s);
+
+    /* No operation may block the queue of a local supervisor (see units.h). */
+    if (sup_is_local_supervisor(s))
         sup_op_end(s);
 }
 
-void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
-                           const struct sup_failure *failure)
+/* Decides what happens next to a child after an automatic start. The supervisor may begin to stop. */
+static void apply_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                          const struct sup_failure *failure)
 {
-    ASSERT(s->op.outstanding_starts > 0 || c->unit != NULL);
-    s->op.outstanding_starts -= c->unit == NULL;
     if (outcome == OUTCOME_FAILED)
         restart_failed_attempt(s, c, failure);
     else if (outcome == OUTCOME_NO_NODE)
         restart_wait_for_node(s, c, failure);
     else if (outcome == OUTCOME_ABORTED)
         children_end_terminate(s, c);
+}
+
+void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                           const struct sup_failure *failure)
+{
+    if (c->unit == NULL) {
+        ASSERT(s->op.outstanding_starts > 0);
+        s->op.outstanding_starts--;
+    }
+    apply_outcome(s, c, outcome, failure);
+
+    /* The supervisor may have begun to stop. A local supervisor has ended the operation in restart_begin. */
     if (s->op.kind != OP_RESTART)
         return;
     if (s->op.serial && launch_next(s))
         return;
-    if (s->op.outstanding_starts == 0 && s->op.resume)
+    if (s->op.outstanding_starts > 0)
+        return;
+
+    if (s->op.resume)
         restart_resume_group(s, children_first(s));
-    else if (s->op.outstanding_starts == 0)
+    else
         sup_op_end(s);
 }
 
@@ -330,56 +435,69 @@ void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
 /* Adds a child that has no process to the group that is being restarted. */
 static void join_group(struct sup *s, struct sup_child *c)
 {
+    /* After stop_child, only restart_child starts the child again. */
     if (c->phase == IS_HELD)
         return;
+
+    /* This also drops a queued exit of the child, so simultaneous crashes cause only one group restart. */
     children_forget_plans(s, c);
+
+    /* A temporary child runs only once. It stays in the group if it is still waiting for that run. */
     if (c->spec->restart == TEMPORARY && c->ever_started) {
         report_child_stopped(s, c);
         children_remove(s, c);
         return;
     }
+
     children_set_phase(s, c, IS_IN_GROUP);
     children_set_status(s, c, CHILD_RESTARTING);
 }
 
-static void start_step(struct sup *s)
+/* Starts the next child of the group; restart_group_outcome continues. Ends the operation if no child is
+ * left, or if the remaining children must wait for an earlier one. */
+static void start_next_in_group(struct sup *s)
 {
     struct sup_child *c;
-    while ((c = s->op.cursor) != NULL) {
-        if (restart_blocks_group(s, c))
-            break;
+    while ((c = s->op.cursor) != NULL && !restart_blocks_group(s, c)) {
         s->op.cursor = children_next(s, c);
-        if (c->phase != IS_IN_GROUP)
-            continue;
-        place_launch(s, c, PLACE_SAME_NODE);
-        return;
+        if (c->phase == IS_IN_GROUP) {
+            place_launch(s, c, PLACE_SAME_NODE);
+            return;
+        }
     }
     sup_op_end(s);
 }
 
-static void start_half(struct sup *s)
+/* Continues the group restart after all of its children have stopped. */
+static void begin_group_starts(struct sup *s)
 {
     struct sup_child *from = s->op.child;
     s->op.starting = true;
+
+    /* The operation ends for the length of the delay, so that the supervisor can serve requests. The retry
+     * then begins a new group restart. */
     if (s->op.delay_ms > 0) {
         restart_later(s, from, s->op.delay_ms);
         sup_op_end(s);
         return;
     }
+
     s->op.cursor = scope_of(s) == SCOPE_ALL ? children_first(s) : from;
-    start_step(s);
+    start_next_in_group(s);
 }
 
-static void stop_step(struct sup *s)
+/* Stops the next child of the group that has a process; restart_stopped continues. */
+static void stop_next_in_group(struct sup *s)
 {
     struct sup_child *c;
     while ((c = s->op.cursor) != NULL) {
+        /* The cursor moves first, because join_group may remove the child. */
         s->op.cursor = c == s->op.last ? NULL : children_before(s, c);
         if (children_stop_for_op(s, c))
             return;
         join_group(s, c);
     }
-    start_half(s);
+    begin_group_starts(s);
 }
 
 void restart_group(struct sup *s, struct sup_child *from, uint64_t delay_ms)
@@ -390,7 +508,7 @@ void restart_group(struct sup *s, struct sup_child *from, uint64_t delay_ms)
     s->op.delay_ms = delay_ms;
     s->op.last = scope_of(s) == SCOPE_ALL ? NULL : from;
     s->op.cursor = children_last(s);
-    stop_step(s);
+    stop_next_in_group(s);
 }
 
 void restart_resume_group(struct sup *s, struct sup_child *cursor)
@@ -398,7 +516,7 @@ void restart_resume_group(struct sup *s, struct sup_child *cursor)
     sup_op_begin(s, OP_RESTART_GROUP);
     s->op.starting = true;
     s->op.cursor = scope_of(s) == SCOPE_ALL ? children_first(s) : cursor;
-    start_step(s);
+    start_next_in_group(s);
 }
 
 static bool group_has_significant(const struct sup *s)
@@ -409,34 +527,38 @@ static bool group_has_significant(const struct sup *s)
     return false;
 }
 
+/* Checks for an auto-shutdown after a group restart has removed an evicted temporary child. */
+static void check_auto_shutdown_in_group(struct sup *s, const struct sup_child *removed)
+{
+    /* The children in the group do not count as active, although they are about to start again. */
+    if (s->spec->auto_shutdown == AUTO_ALL_SIGNIFICANT && group_has_significant(s))
+        return;
+    shutdown_check_auto(s, removed->spec, true);
+}
+
 void restart_stopped(struct sup *s, struct sup_child *c)
 {
     ASSERT(!s->op.starting);
     join_group(s, c);
 
     /* Unlike a sibling that only the group has stopped, an evicted temporary child counts as lost. */
-    bool is_lost = c->eviction != EVICTION_NONE && c->spec->restart == TEMPORARY;
-    if (is_lost && !(s->spec->auto_shutdown == AUTO_ALL_SIGNIFICANT && group_has_significant(s)))
-        shutdown_check_auto(s, c->spec, true);
+    if (c->eviction != EVICTION_NONE && c->spec->restart == TEMPORARY)
+        check_auto_shutdown_in_group(s, c);
+
     if (s->phase == PHASE_READY)
-        stop_step(s);
+        stop_next_in_group(s);
 }
 
 void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                            const struct sup_failure *failure)
 {
     ASSERT(s->op.starting);
-    if (outcome == OUTCOME_FAILED)
-        restart_failed_attempt(s, c, failure);
-    else if (outcome == OUTCOME_NO_NODE)
-        restart_wait_for_node(s, c, failure);
-    else if (outcome == OUTCOME_ABORTED)
-        children_end_terminate(s, c);
-
+    apply_outcome(s, c, outcome, failure);
     if (s->op.kind != OP_RESTART_GROUP) /* the supervisor has begun to stop */
         return;
+
     if (restart_blocks_group(s, c))
-        sup_op_end(s);
+        sup_op_end(s); /* the later children wait for this child's next attempt */
     else
-        start_step(s);
+        start_next_in_group(s);
 }

@@ -2,6 +2,14 @@
  * Owns:    the operations RESTART (starts children again) and RESTART_GROUP (stops a group of children, then
  *          starts them again).
  *
+ *  1. restart_handle_exit decides whether the child restarts, and restart_count checks the restart limit.
+ *  2. restart_after applies the strategy:
+ *      - An independent child starts at once (restart_begin), or after a delay (restart_later).
+ *      - restart_group stops the group in reverse order (restart_stopped), and then starts it in order.
+ *  3. restart_child_outcome or restart_group_outcome gets the outcome of each start. restart_failed_attempt
+ *     schedules another attempt, and restart_wait_for_node makes a child without a node pending.
+ *  4. restart_handle_retry begins that attempt. For pending children, so does restart_handle_node_up.
+ *
  * A child that fails to start prevents a group restart from finishing. While that child waits for its next
  * attempt, the later children stay in the IS_IN_GROUP state. Meanwhile, the supervisor can run other
  * operations. The next attempt begins a new group restart, which includes the later children. A pending

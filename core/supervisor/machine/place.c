@@ -19,7 +19,8 @@ static uint64_t hash_id(const char *id)
     return hash_fnv64(id, strlen(id));
 }
 
-static void select_node(struct sup *s, struct sup_child *c)
+/* Queues the child for place_select. */
+static void queue_selection(struct sup *s, struct sup_child *c)
 {
     children_set_phase(s, c, IS_SELECTING);
     list_push_back(&s->selecting, &c->todo);
@@ -27,7 +28,8 @@ static void select_node(struct sup *s, struct sup_child *c)
 
 static void set_deadline(struct sup *s, struct sup_child *c, uint64_t timeout_ms)
 {
-    if (timeout_ms < TIME_INFINITY - s->now_ms)
+    bool is_finite = timeout_ms < TIME_INFINITY - s->now_ms;
+    if (is_finite)
         heap_push_must(&s->timers, &c->timer, s->now_ms + timeout_ms);
 }
 
@@ -45,36 +47,35 @@ static void cancel(struct sup *s, struct sup_child *c)
     report_action(s, SUP_CANCEL)->as.cancel = (struct sup_cancel){c->token, c};
 }
 
-/* A tree unit is a root, so its epoch has only one number. Its restarts are therefore added to the root
- * epoch. */
+/* Returns the value for sup_start.root_epoch. */
 static uint64_t root_epoch_of(const struct sup *s, const struct sup_child *c)
 {
     uint64_t base = c->unit ? c->unit->root_epoch : 0;
     if (base == 0 || s->spec->role != ROLE_TREE_UNIT)
         return base;
+
+    /* A tree unit is a root, so its epoch has only one number, to which its restarts are added. The sum must
+     * stay below the root epoch of the next fencing token. */
     return base + (c->epoch < SUP_TOKEN_STEP ? c->epoch : SUP_TOKEN_STEP - 1);
 }
 
 static bool is_dynamic(const struct sup *s, const struct sup_child *c)
 {
     bool was_added = c->own_spec != NULL || c->spec == s->spec->child_template;
-    return was_added && !(c->unit != NULL && c->unit->is_always_on);
+    bool is_always_on = c->unit != NULL && c->unit->is_always_on;
+    return was_added && !is_always_on;
 }
 
-static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
+/* True if the current operation is a restart_child request for this child. */
+static bool is_restart_child_for(const struct sup *s, const struct sup_child *c)
 {
-    uint64_t timeout_ms = c->target.local ? c->spec->start_local_ms : c->spec->start_remote_ms;
-    n->starting++;
-    c->eviction = EVICTION_NONE;
-    c->update = (struct child_update){.change = c->update.change,
-                                      .is_watched = c->update.is_watched,
-                                      .is_misplaced = c->update.is_misplaced};
-    c->has_start_function = c->spec->kind == CHILD_FUNCTION;
-    children_set_phase(s, c, IS_STARTING);
-    set_deadline(s, c, timeout_ms);
-    c->epoch++;
-    struct sup_action *a = report_action(s, SUP_START);
-    a->as.start = (struct sup_start){
+    return s->op.kind == OP_RESTART_CHILD && s->op.child == c;
+}
+
+static void emit_start(struct sup *s, struct sup_child *c, uint64_t timeout_ms)
+{
+    struct sup_start *start = &report_action(s, SUP_START)->as.start;
+    *start = (struct sup_start){
         .token = c->token,
         .child_id = c->id,
         .spec = c->spec,
@@ -86,49 +87,76 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
         .epoch = c->epoch,
         .root_epoch = root_epoch_of(s, c),
         .attempt = child_attempt(c),
-        .fresh =
-            c->unit ? c->unit->job == JOB_RESTART_CHILD : s->op.kind == OP_RESTART_CHILD && s->op.child == c,
+        .fresh = c->unit ? c->unit->job == JOB_RESTART_CHILD : is_restart_child_for(s, c),
         .is_by_update = sup_starts_for_update(s),
         .has_generated_id = c->has_generated_id,
         .is_dynamic = is_dynamic(s, c),
     };
+
+    /* The grant moves into the action, because it is only for the unit's first process. */
     if (c->unit != NULL && c->unit->grant.data != NULL) {
-        a->as.start.grant = report_own(s, c->unit->grant.data);
-        a->as.start.grant_len = c->unit->grant.len;
+        start->grant = report_own(s, c->unit->grant.data);
+        start->grant_len = c->unit->grant.len;
         c->unit->grant = (struct sup_blob){NULL, 0};
     }
+}
+
+/* Starts the child on `n`, which is the node in c->target. */
+static void start_on_node(struct sup *s, struct sup_child *c, struct sup_node *n)
+{
+    /* Reset the fields that describe the previous process. */
+    c->eviction = EVICTION_NONE;
+    c->update = (struct child_update){.change = c->update.change,
+                                      .is_watched = c->update.is_watched,
+                                      .is_misplaced = c->update.is_misplaced};
+    c->has_start_function = c->spec->kind == CHILD_FUNCTION;
+
+    uint64_t timeout_ms = c->target.local ? c->spec->start_local_ms : c->spec->start_remote_ms;
+    n->starting++;
+    children_set_phase(s, c, IS_STARTING);
+    set_deadline(s, c, timeout_ms);
+
+    /* Every attempt gets a new epoch, so it supersedes any process that an earlier attempt has left. */
+    c->epoch++;
+    emit_start(s, c, timeout_ms);
 }
 
 static void start_or_throttle(struct sup *s, struct sup_child *c)
 {
     struct sup_node *n = children_node(s, c->target.node);
     if (n->starting < SUP_STARTS_PER_NODE && !s->holds_starts) {
-        start(s, c, n);
+        start_on_node(s, c, n);
         return;
     }
+
     children_set_phase(s, c, IS_THROTTLED);
     list_push_back(&n->throttled, &c->todo);
 }
 
+/* Starts as many of the node's throttled children as the limit allows. */
 static void start_throttled(struct sup *s, struct sup_node *n)
 {
     if (s->phase == PHASE_STOPPING || s->holds_starts)
         return;
-    while (n->starting < SUP_STARTS_PER_NODE && !list_empty(&n->throttled))
-        start(s, list_entry(list_pop_front(&n->throttled), struct sup_child, todo), n);
+
+    while (n->starting < SUP_STARTS_PER_NODE && !list_empty(&n->throttled)) {
+        struct sup_child *c = list_entry(list_pop_front(&n->throttled), struct sup_child, todo);
+        start_on_node(s, c, n);
+    }
 }
 
 void place_resume(struct sup *s)
 {
+    s->holds_starts = false;
+
     uint32_t it = 0;
     uint64_t key;
     void *node;
-    s->holds_starts = false;
     while (map_next(&s->nodes, &it, &key, &node))
         start_throttled(s, node);
 }
 
-static void give_token(struct sup *s, struct sup_child *c)
+static void assign_token(struct sup *s, struct sup_child *c)
 {
     c->token = atomic_fetch_add_explicit(s->tokens, 1, memory_order_relaxed);
     map_put_must(&s->by_token, c->token, c);
@@ -138,17 +166,26 @@ static void begin_start(struct sup *s, struct sup_child *c)
 {
     ASSERT(!child_is_starting(c) && !child_has_process(c));
     children_forget_plans(s, c);
-    give_token(s, c);
+    assign_token(s, c);
 }
 
-/* A local supervisor starts its children on its own node. The coordinator limits the number of concurrent
- * starts. */
+/* Starts a unit on the node of its local supervisor. The start is never throttled, because the coordinator
+ * limits the number of concurrent starts. */
 static void start_here(struct sup *s, struct sup_child *c)
 {
     const struct candidate *nodes;
     s->candidates->get(s->candidates, &nodes);
-    c->target = (struct child_place){nodes[0].node, c->at.worker, hash_id(nodes[0].id), true};
-    start(s, c, children_node(s, c->target.node));
+    const struct candidate *local = &nodes[0];
+
+    c->target = (struct child_place){
+        .node = local->node, .worker = c->at.worker, .node_hash = hash_id(local->id), .local = true};
+    start_on_node(s, c, children_node(s, c->target.node));
+}
+
+/* True if the child has run before, and may start on the same node again. */
+static bool can_reuse_node(const struct sup_child *c)
+{
+    return c->at.node != SUP_NO_NODE && !c->lost && !c->update.is_misplaced;
 }
 
 void place_launch(struct sup *s, struct sup_child *c, enum place_how how)
@@ -158,15 +195,18 @@ void place_launch(struct sup *s, struct sup_child *c, enum place_how how)
         start_here(s, c);
         return;
     }
+
+    /* The nodes that have refused or declined an earlier start get another chance. */
     c->refusals = 0;
     if (how != PLACE_ELSEWHERE)
         sup_declines_clear(&c->declines);
-    if (how != PLACE_SAME_NODE || c->lost || c->update.is_misplaced || c->at.node == SUP_NO_NODE) {
-        select_node(s, c);
-        return;
+
+    if (how == PLACE_SAME_NODE && can_reuse_node(c)) {
+        c->target = c->at;
+        start_or_throttle(s, c);
+    } else {
+        queue_selection(s, c);
     }
-    c->target = c->at;
-    start_or_throttle(s, c);
 }
 
 /* Ends a start attempt, and begins the next throttled start on its node. The caller changes the phase. */
@@ -175,10 +215,13 @@ static void end_start(struct sup *s, struct sup_child *c)
     map_remove(&s->by_token, c->token);
     heap_remove(&s->timers, &c->timer);
     list_remove(&c->todo);
-    if (c->phase < IS_THROTTLED)
+
+    bool has_node = c->phase >= IS_THROTTLED;
+    if (!has_node)
         return;
+
     struct sup_node *n = children_node(s, c->target.node);
-    if (c->phase != IS_THROTTLED) {
+    if (c->phase != IS_THROTTLED) { /* a throttled start has not been counted */
         n->starting--;
         start_throttled(s, n);
     }
@@ -193,18 +236,22 @@ static void give_up_start(struct sup *s, struct sup_child *c)
 
 bool place_abort(struct sup *s, struct sup_child *c)
 {
+    /* The outcome is OUTCOME_ABORTED, even if the start has already timed out. */
     c->late = NULL;
-    if (c->phase == IS_UNWANTED)
+    if (c->phase == IS_UNWANTED) /* the late process is already being stopped */
         return true;
+
     ASSERT(child_is_starting(c));
     if (c->phase == IS_STARTING || c->phase == IS_AWAITING_SELECTOR)
         cancel(s, c);
-    if (c->phase < IS_STARTING) {
+
+    /* A START may create a process despite the CANCEL, so its result must be awaited. */
+    bool has_sent_start = c->phase >= IS_STARTING;
+    if (has_sent_start)
+        children_set_phase(s, c, IS_CANCELLED);
+    else
         give_up_start(s, c);
-        return false;
-    }
-    children_set_phase(s, c, IS_CANCELLED);
-    return true;
+    return has_sent_start;
 }
 
 void place_abandon(struct sup *s, struct sup_child *c)
@@ -219,11 +266,12 @@ void place_release_throttled(struct sup *s, struct sup_node *n)
     while ((node = list_pop_front(&n->throttled)) != NULL) {
         struct sup_child *c = list_entry(node, struct sup_child, todo);
         c->excluded = n->node;
-        select_node(s, c);
+        queue_selection(s, c);
     }
 }
 
-static void build_function(struct build *b, const char *function_at)
+/* Adds the two fields that name the part of the spec that contains a function. */
+static void build_function_error(struct build *b, const char *function_at)
 {
     char message[512];
     snprintf(message, sizeof message,
@@ -249,9 +297,18 @@ enum place_pin place_pin_of(const struct sup *s, const struct sup_child *c, bool
     const struct child_place *place = child_has_process(c) ? &c->at : &c->target;
     if (names_node(s, selector, place->node_hash))
         return PIN_TO_NODE;
-    bool stays =
-        has_local_state ? selector->kind == SELECT_LOCAL_FIRST : c->pinned_to != 0 || c->spec->function_at;
-    return place->local && (stays || selector->kind == SELECT_LOCAL) ? PIN_TO_SUPERVISOR : PIN_NONE;
+
+    if (!place->local)
+        return PIN_NONE;
+    if (selector->kind == SELECT_LOCAL)
+        return PIN_TO_SUPERVISOR;
+
+    bool is_pinned;
+    if (has_local_state)
+        is_pinned = selector->kind == SELECT_LOCAL_FIRST;
+    else
+        is_pinned = c->pinned_to != 0 || c->spec->function_at != NULL;
+    return is_pinned ? PIN_TO_SUPERVISOR : PIN_NONE;
 }
 
 /* The failure's detail contains the cause and each node's reason. For invalid_spec, it also names the field
@@ -261,58 +318,64 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
                                         const uint8_t *term, size_t len)
 {
     char nodes[NODES_TEXT], unmatched[SELECTOR_CAUSE_MAX];
-    struct build b = BUILD_EMPTY;
-    bool stays = code == ERR_SPEC;
     bool is_unmatched = term == NULL && selector_is_unmatched(q, unmatched);
     selector_explain(q, nodes, sizeof nodes);
-    /* This reads the candidates again, so `q` is no longer valid. */
-    bool pinned = child_has_process(c) && place_pin_of(s, c, false) != PIN_NONE;
 
-    build_map(&b, (stays ? 4 : 2) + pinned);
+    /* place_pin_of reads the candidates again, so `q` is no longer valid after this. */
+    bool is_pinned = child_has_process(c) && place_pin_of(s, c, false) != PIN_NONE;
+    bool has_function = code == ERR_SPEC;
+
+    struct build b = BUILD_EMPTY;
+    build_map(&b, (has_function ? 4 : 2) + is_pinned);
     build_kstring(&b, "nodes", nodes);
-    if (stays)
-        build_function(&b, c->spec->function_at);
-    if (pinned)
+    if (has_function)
+        build_function_error(&b, c->spec->function_at);
+    if (is_pinned)
         build_kbool(&b, "pinned", true);
     if (term != NULL)
         build_kraw(&b, "cause", term, len);
     else
         build_kstring(&b, "cause", is_unmatched ? unmatched : text);
+
     struct sup_failure *failure = report_own(s, zalloc_must(1, sizeof *failure));
     *failure = (struct sup_failure){.code = code, .own = true, .unmatched = is_unmatched};
-    if (build_done(&b) == OK)
+    if (build_done(&b) == OK) /* if memory has run out, the failure has no detail */
         failure->detail = report_own(s, buf_detach(b.buf, &failure->detail_len));
     build_fini(&b);
     return failure;
 }
 
 /* True during an automatic restart. No caller is waiting then, so a child without a node becomes pending. */
-static bool is_replacing(const struct sup *s)
+static bool is_automatic_restart(const struct sup *s)
 {
     return s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP || sup_starts_for_update(s);
 }
 
-/* Ends a start for which no node is left. If any nodes declined the child, the first node's reason is the
- * cause. */
-static struct start_result no_node(struct sup *s, struct sup_child *c, const struct selector_query *q,
-                                   int code, const char *text, const uint8_t *term, size_t len)
+/* Ends a start for which no node is left. */
+static struct start_result fail_without_node(struct sup *s, struct sup_child *c,
+                                             const struct selector_query *q, int code, const char *text,
+                                             const uint8_t *term, size_t len)
 {
-    const struct declines *d = &c->declines;
+    const struct declines *declines = &c->declines;
     give_up_start(s, c);
-    if (d->set == NULL)
+    if (declines->set == NULL)
         return (struct start_result){c, OUTCOME_NO_NODE, place_no_node(s, c, q, code, text, term, len)};
+
+    /* Some nodes have declined the child. The first node's error, such as behavior_not_found, is reported
+     * instead of no_available_node. */
     struct sup_failure *failure = report_own(s, zalloc_must(1, sizeof *failure));
-    *failure = (struct sup_failure){.code = d->code,
-                                    .detail = report_keep_copy(s, &d->detail),
-                                    .detail_len = d->detail.len,
+    *failure = (struct sup_failure){.code = declines->code,
+                                    .detail = report_keep_copy(s, &declines->detail),
+                                    .detail_len = declines->detail.len,
                                     .declined = true};
     sup_declines_clear(&c->declines);
-    return (struct start_result){c, is_replacing(s) ? OUTCOME_NO_NODE : OUTCOME_FAILED, failure};
+    return (struct start_result){c, is_automatic_restart(s) ? OUTCOME_NO_NODE : OUTCOME_FAILED, failure};
 }
 
-static void chosen(struct sup *s, struct sup_child *c, const struct candidate *node)
+static void start_on_candidate(struct sup *s, struct sup_child *c, const struct candidate *node)
 {
-    c->target = (struct child_place){node->node, SUP_ANY_WORKER, hash_id(node->id), node->local};
+    c->target = (struct child_place){
+        .node = node->node, .worker = SUP_ANY_WORKER, .node_hash = hash_id(node->id), .local = node->local};
     start_or_throttle(s, c);
 }
 
@@ -326,9 +389,11 @@ struct selector_query place_query(const struct sup *s, const struct sup_child *c
                                .local_only = c->spec->function_at != NULL};
     q.is_excluded_leaving = c->eviction != EVICTION_NONE && c->excluded == c->at.node;
 
-    bool has_named_node = s->op.kind == OP_RESTART_CHILD && s->op.child == c && s->op.target.to != 0;
+    /* A node that restart_child names overrides the selector, including its `where`. */
+    bool has_named_node = is_restart_child_for(s, c) && s->op.target.to != 0;
     if (!has_named_node)
         q.where = sup_spec_selector(s->spec, c->spec)->where;
+
     q.count = s->candidates->get(s->candidates, &q.nodes);
     return q;
 }
@@ -337,123 +402,185 @@ static const struct start_result undecided;
 
 int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, const char **cause)
 {
-    size_t i = 0;
-    while (i < q->count && hash_id(q->nodes[i].id) != hash)
-        i++;
-    return selector_check_result(q, i < q->count ? q->nodes[i].id : "?", at, cause);
+    for (size_t i = 0; i < q->count; i++)
+        if (hash_id(q->nodes[i].id) == hash)
+            return selector_check_result(q, q->nodes[i].id, at, cause);
+
+    /* No node has this id, so the selector reports an unknown node. */
+    return selector_check_result(q, "?", at, cause);
+}
+
+/* Chooses the child's node. The results are those of selector_choose. */
+static int choose_node(struct sup *s, const struct sup_child *c, struct selector_query *q, size_t *at,
+                       const char **cause)
+{
+    if (s->op.kind == OP_RESTART_CHILD) {
+        /* restart_child has found a node before it stopped the child. If that node is no longer eligible,
+         * the selector may choose another, unless the request has named the node. */
+        int verdict = place_check_node(q, s->op.target.found, at, cause);
+        bool has_named_node = s->op.target.to != 0;
+        if (verdict == OK || has_named_node)
+            return verdict;
+    } else {
+        /* Prefer other nodes to those where a restart has failed, so that one broken node does not exhaust
+         * the restart intensity. */
+        q->failed = c->failed;
+    }
+
+    const struct dz_selector *selector = sup_spec_selector(s->spec, c->spec);
+    return selector_choose(selector, q, &s->round_robin, sup_random(s), at, cause);
 }
 
 struct start_result place_select(struct sup *s)
 {
     struct sup_child *c = list_entry(list_pop_front(&s->selecting), struct sup_child, todo);
+    struct selector_query q = place_query(s, c, &c->declines);
     const char *cause = NULL;
     size_t at = 0;
-    struct selector_query q = place_query(s, c, &c->declines);
-    /* restart_child has already found a node. If that node is no longer eligible, the selector may choose
-     * another. */
-    bool found = s->op.kind == OP_RESTART_CHILD;
-    if (!found)
-        q.failed = c->failed;
-    int verdict = found ? place_check_node(&q, s->op.target.found, &at, &cause) : ERR_NONODE;
-    if (verdict != OK && !(found && s->op.target.to != 0))
-        verdict = selector_choose(sup_spec_selector(s->spec, c->spec), &q, &s->round_robin, sup_random(s),
-                                  &at, &cause);
+
+    int verdict = choose_node(s, c, &q, &at, &cause);
     if (verdict == SELECTOR_MUST_CALL)
         call_selector(s, c);
     else if (verdict == OK)
-        chosen(s, c, &q.nodes[at]);
+        start_on_candidate(s, c, &q.nodes[at]);
     else
-        return no_node(s, c, &q, verdict, cause, NULL, 0);
+        return fail_without_node(s, c, &q, verdict, cause, NULL, 0);
     return undecided;
 }
 
 struct start_result place_selected(struct sup *s, uint64_t token, const char *node_id, const uint8_t *failure,
                                    size_t failure_len)
 {
+    /* The SELECT may have timed out or been cancelled. */
     struct sup_child *c = map_get(&s->by_token, token);
-    const char *cause = NULL;
-    size_t at = 0;
     if (c == NULL || c->phase != IS_AWAITING_SELECTOR)
         return undecided;
+
+    /* The result is checked against the current nodes, which may have changed while the selector ran. */
     struct selector_query q = place_query(s, c, &c->declines);
     if (node_id == NULL && failure != NULL)
-        return no_node(s, c, &q, ERR_NONODE, NULL, failure, failure_len);
+        return fail_without_node(s, c, &q, ERR_NONODE, NULL, failure, failure_len);
+
+    const char *cause = NULL;
+    size_t at = 0;
     int verdict = selector_check_result(&q, node_id, &at, &cause);
     if (verdict != OK)
-        return no_node(s, c, &q, verdict, cause, NULL, 0);
-    end_start(s, c); /* the SELECT is complete; the START gets a new token */
-    give_token(s, c);
-    chosen(s, c, &q.nodes[at]);
+        return fail_without_node(s, c, &q, verdict, cause, NULL, 0);
+
+    /* The SELECT is complete, and the START gets a new token. */
+    end_start(s, c);
+    assign_token(s, c);
+    start_on_candidate(s, c, &q.nodes[at]);
     return undecided;
 }
 
 /* Returns the child whose outstanding START has this token, or NULL. */
-static struct sup_child *starting(const struct sup *s, uint64_t token)
+static struct sup_child *find_starting(const struct sup *s, uint64_t token)
 {
     struct sup_child *c = map_get(&s->by_token, token);
-    return c != NULL && c->phase >= IS_STARTING && c->phase <= IS_CANCELLED ? c : NULL;
+    bool has_sent_start = c != NULL && (c->phase == IS_STARTING || c->phase == IS_CANCELLED);
+    return has_sent_start ? c : NULL;
 }
 
 static const struct sup_failure too_late = {.code = ERR_TIMEOUT};
 static const struct sup_failure no_connection = {.code = ERR_NOCONNECTION, .refused = true};
 
-struct start_result place_started(struct sup *s, uint64_t token, const struct sup_started *started)
+/* Stops the process that a cancelled START has created. The start has no outcome until that process has
+ * exited, so that the child never has two processes. */
+static struct start_result stop_unwanted(struct sup *s, struct sup_child *c,
+                                         const struct sup_started *started)
 {
-    struct sup_child *c = starting(s, token);
-    if (c == NULL)
-        return undecided;
-    end_start(s, c);
-    if (started->elsewhere && c->phase == IS_STARTING) {
-        c->late = &no_connection;
-        children_set_phase(s, c, IS_CANCELLED);
-    }
-    if (c->phase == IS_CANCELLED) {
-        children_attach(s, c, started);
-        if (s->phase == PHASE_STOPPING)
-            return (struct start_result){c, OUTCOME_ABORTED, NULL};
-        children_stop(s, c);
-        return undecided;
-    }
-    report_child_started(s, c, started);
-    c->update.is_misplaced &= c->unit != NULL; /* only its coordinator can move a unit */
     children_attach(s, c, started);
-    children_set_status(s, c, CHILD_RUNNING);
+
+    /* A supervisor that is stopping stops this process in its turn, like any other. */
+    if (s->phase == PHASE_STOPPING)
+        return (struct start_result){c, OUTCOME_ABORTED, NULL};
+
+    children_stop(s, c);
+    return undecided;
+}
+
+/* Clears what the failed attempts before a successful start have recorded. */
+static void forget_failures(struct sup_child *c)
+{
     sup_blob_clear(&c->failure);
     mem_free(c->failed);
     c->failed = NULL;
     if (!c->too_old) /* keep the declines, because this node's code may prove too old as well */
         sup_declines_clear(&c->declines);
+}
+
+struct start_result place_started(struct sup *s, uint64_t token, const struct sup_started *started)
+{
+    struct sup_child *c = find_starting(s, token);
+    if (c == NULL)
+        return undecided;
+    end_start(s, c);
+
+    /* The node was lost and has rejoined since the START. The process is stopped, and the start then fails
+     * as if the node had not been connected. */
+    if (started->elsewhere && c->phase == IS_STARTING) {
+        c->late = &no_connection;
+        children_set_phase(s, c, IS_CANCELLED);
+    }
+    if (c->phase == IS_CANCELLED)
+        return stop_unwanted(s, c, started);
+
+    report_child_started(s, c, started);
+    if (c->unit == NULL) /* a unit stays misplaced until its coordinator moves it */
+        c->update.is_misplaced = false;
+    children_attach(s, c, started);
+    children_set_status(s, c, CHILD_RUNNING);
+    forget_failures(c);
     return (struct start_result){c, OUTCOME_UP, NULL};
 }
 
-/* Handles a failed start that has left no process. If the node declined the child, or is lost, draining or
- * not connected, another node is selected. */
-static struct start_result failed(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
+/* True if the failure is the node's, so that the child may be started on another node. */
+static bool allows_other_node(const struct sup *s, const struct sup_failure *failure)
 {
-    bool refused = failure->draining || (failure->refused && is_replacing(s));
+    if (failure->declined || failure->draining)
+        return true;
+
+    /* A node that does not respond may have begun the start. If a caller is waiting, it gets the error. */
+    return failure->refused && is_automatic_restart(s);
+}
+
+/* Handles a failed start that has left no process. Either selects another node, or returns the outcome. */
+static struct start_result handle_failure(struct sup *s, struct sup_child *c,
+                                          const struct sup_failure *failure)
+{
     c->late = NULL;
-    if (c->unit != NULL || !(refused || failure->declined))
+
+    /* A local supervisor has no other node. */
+    if (c->unit != NULL || !allows_other_node(s, failure))
         return (struct start_result){c, OUTCOME_FAILED, failure};
-    if (failure->declined) {
+
+    /* Every node that has declined stays excluded, so the selector runs out of nodes. Only the last node that
+     * has refused is excluded, so two such nodes could alternate forever without a limit. */
+    if (failure->declined)
         sup_declines_add(&c->declines, c->target.node, failure);
-    } else if (c->refusals++ < SUP_REFUSALS_MAX) {
+    else if (c->refusals++ < SUP_REFUSALS_MAX)
         c->excluded = c->target.node;
-    } else {
+    else
         return (struct start_result){c, OUTCOME_NO_NODE, failure};
-    }
+
     begin_start(s, c);
-    select_node(s, c);
+    queue_selection(s, c);
     return undecided;
 }
 
 struct start_result place_failed(struct sup *s, uint64_t token, const struct sup_failure *failure)
 {
-    struct sup_child *c = starting(s, token);
+    struct sup_child *c = find_starting(s, token);
     if (c == NULL)
         return undecided;
-    bool broken_off = c->phase == IS_CANCELLED && c->late == NULL;
+
+    /* A timeout also cancels a start, but it sets `late`, and is an ordinary failure. */
+    bool was_aborted = c->phase == IS_CANCELLED && c->late == NULL;
     give_up_start(s, c);
-    return broken_off ? (struct start_result){c, OUTCOME_ABORTED, NULL} : failed(s, c, failure);
+    if (was_aborted)
+        return (struct start_result){c, OUTCOME_ABORTED, NULL};
+    return handle_failure(s, c, failure);
 }
 
 struct start_result place_lost(struct sup *s, struct sup_child *c)
@@ -464,18 +591,19 @@ struct start_result place_lost(struct sup *s, struct sup_child *c)
 
 struct start_result place_late_gone(struct sup *s, struct sup_child *c)
 {
-    return failed(s, c, c->late);
+    return handle_failure(s, c, c->late);
 }
 
-/* After a timeout, a START's result is still awaited, because a process may have been created. A selector
- * function's result is not. */
+/* The result of an overdue selector function is not awaited, because that function has started no child. */
 struct start_result place_overdue(struct sup *s, struct sup_child *c)
 {
     cancel(s, c);
     if (c->phase == IS_AWAITING_SELECTOR) {
         struct selector_query q = place_query(s, c, &c->declines);
-        return no_node(s, c, &q, ERR_NONODE, SUP_SELECT_OVERDUE, NULL, 0);
+        return fail_without_node(s, c, &q, ERR_NONODE, SUP_SELECT_OVERDUE, NULL, 0);
     }
+
+    /* The START's result is still awaited, because a process may have been created. */
     c->late = &too_late;
     children_set_phase(s, c, IS_CANCELLED);
     return undecided;

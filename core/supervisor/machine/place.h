@@ -1,6 +1,14 @@
 /* place.h - starts a child: selects its node, throttles the starts on that node, and handles the result.
- * place_launch -> place_select [-> SELECT -> place_selected] -> START -> place_started or place_failed.
- * A restart on the child's previous node skips the selector. */
+ *
+ *  1. place_launch begins the start. A unit, or a child that restarts on its previous node, skips step 2.
+ *  2. place_select chooses a node. A selector function runs in a SELECT action, and place_selected gets its
+ *     result.
+ *  3. start_or_throttle emits the START, as soon as the node has fewer than SUP_STARTS_PER_NODE in progress.
+ *  4. place_started or place_failed gets the result. If another node may succeed, the start returns to
+ *     step 2. Otherwise the outcome goes to the operation that has requested the start.
+ *
+ * A timeout (place_overdue) or place_abort cancels the START, but its result is still awaited. If it has
+ * created a process, that process is stopped first. */
 #ifndef SUPERVISOR_MACHINE_PLACE_H
 #define SUPERVISOR_MACHINE_PLACE_H
 
@@ -12,8 +20,8 @@ enum place_how {
     PLACE_ELSEWHERE, /* selects among the nodes that have not declined the child yet */
 };
 void place_launch(struct sup *s, struct sup_child *c, enum place_how how);
-/* Aborts a start. Returns true if the result of a START action is still outstanding, or false if the abort is
- * complete. */
+/* Aborts a start. Returns true if the result of a START action or the exit of its process is still
+ * outstanding, or false if the abort is complete. */
 bool place_abort(struct sup *s, struct sup_child *c);
 /* Like place_abort, but does not wait for the result. */
 void place_abandon(struct sup *s, struct sup_child *c);

@@ -7,12 +7,18 @@
 #include "base/err.h"
 #include "proc/table.h"
 
+/* The size of one number in an epoch. */
+#define EPOCH_NUMBER_BYTES 8
+/* The value of `supervisor_node` for a supervisor on this node. */
+#define THIS_NODE 0u
+
+/* One running instance of a supervisor or child. */
 struct copy {
-    struct copy *next;
+    struct copy *next; /* the next copy at the same place */
     struct place *place;
     struct pid pid;
-    uint32_t by; /* the node of the copy's supervisor, or 0 for this node */
-    bool tentative;
+    uint32_t supervisor_node;
+    bool tentative; /* the copy is a named root that has not registered its name yet */
     bool has_token; /* the copy is a root that a local supervisor started with a fencing token */
     uint32_t epoch_len;
     char epoch[];
@@ -52,6 +58,7 @@ void placement_fini(struct placement *p)
         }
         mem_free(place);
     }
+
     smap_fini(&p->by_path);
     map_fini(&p->by_pid);
     pthread_mutex_destroy(&p->lock);
@@ -59,6 +66,16 @@ void placement_fini(struct placement *p)
 
 /* --- keys --- */
 
+/* Returns the first number of the epoch, which belongs to the root supervisor. */
+static uint64_t root_number(const char *epoch)
+{
+    uint64_t number = 0;
+    for (int i = 0; i < EPOCH_NUMBER_BYTES; i++)
+        number = number << 8 | (uint8_t)epoch[i];
+    return number;
+}
+
+/* Returns the number of segments in the path, or 0 if a '/' has an empty segment beside it. */
 static size_t count_segments(const char *path, size_t len)
 {
     size_t segments = 1;
@@ -76,11 +93,13 @@ int placement_check_key(const struct place_key *key)
 {
     if (!key->path || !key->epoch || key->path_len == 0 || key->path_len > PLACEMENT_PATH_MAX)
         return ERR_FORMAT;
+
     size_t segments = count_segments(key->path, key->path_len);
-    if (segments == 0 || segments > PLACEMENT_DEPTH_MAX || key->epoch_len != segments * 8)
+    if (segments == 0 || segments > PLACEMENT_DEPTH_MAX || key->epoch_len != segments * EPOCH_NUMBER_BYTES)
         return ERR_FORMAT;
+
     /* Real root numbers never get this high, and accepting one could make the next number overflow. */
-    if ((uint8_t)key->epoch[0] > 0x7f)
+    if (root_number(key->epoch) > INT64_MAX)
         return ERR_FORMAT;
     return memchr(key->path, 0, key->path_len) ? ERR_FORMAT : 0;
 }
@@ -91,14 +110,23 @@ int epoch_compare(const char *a, size_t a_len, const char *b, size_t b_len)
     return memcmp(a, b, common); /* big-endian numbers of equal size sort like their bytes */
 }
 
-static uint64_t first_number(const char *epoch)
+static int compare_to_key(const struct copy *c, const struct place_key *key)
 {
-    uint64_t v = 0;
-    for (int i = 0; i < 8; i++)
-        v = v << 8 | (uint8_t)epoch[i];
-    return v;
+    return epoch_compare(c->epoch, c->epoch_len, key->epoch, key->epoch_len);
 }
 
+static bool is_root(const struct place_key *key)
+{
+    return !memchr(key->path, '/', key->path_len);
+}
+
+/* The id of a root supervisor without a name contains a node id, and therefore an '@'. */
+static bool is_unnamed(const char *root, size_t len)
+{
+    return memchr(root, '@', len) != NULL;
+}
+
+/* Returns the length of the parent's path, or 0 for a root. */
 static size_t parent_len(const char *path, size_t len)
 {
     const char *slash = memrchr(path, '/', len);
@@ -112,16 +140,24 @@ static bool is_alive(const struct placement *p, const struct copy *c)
 
 /* --- the tree; the caller must hold the lock --- */
 
+/* Returns the latest copy of the process, or NULL. */
+static struct copy *copy_of(const struct placement *p, struct pid pid)
+{
+    return map_get(&p->by_pid, table_key(pid));
+}
+
 static struct place *place_new(struct placement *p, struct place *parent, const char *path, size_t len)
 {
     struct place *place = mem_zalloc(1, sizeof *place + len + 1);
     if (!place)
         return NULL;
+
     memcpy(place->path, path, len);
     place->len = (uint32_t)len;
     place->parent = parent;
     list_init(&place->siblings);
     list_init(&place->children);
+
     if (smap_put(&p->by_path, path, len, place)) {
         mem_free(place);
         return NULL;
@@ -131,11 +167,11 @@ static struct place *place_new(struct placement *p, struct place *parent, const 
     return place;
 }
 
-/* A named root may be started again, so its highest number must be remembered. The id of an unnamed root
- * contains the '@' of a node id, and is never reused. */
+/* A named root may be started again, so its highest number must be remembered. The id of an unnamed root is
+ * never reused. */
 static bool is_remembered(const struct place *place)
 {
-    return place->highest && !memchr(place->path, '@', place->len);
+    return place->highest && !is_unnamed(place->path, place->len);
 }
 
 /* Removes the place if it is empty, then each ancestor that has become empty. */
@@ -150,39 +186,49 @@ static void prune(struct placement *p, struct place *place)
     }
 }
 
-/* Finds or creates the place and its ancestors. placement_check_key limits the depth of the recursion. */
-static struct place *obtain(struct placement *p, const char *path, size_t len)
+/* Finds or creates the place and its ancestors. Returns NULL when out of memory. placement_check_key limits
+ * the depth of the recursion. */
+static struct place *find_or_create(struct placement *p, const char *path, size_t len)
 {
     struct place *place = smap_get(&p->by_path, path, len);
     if (place)
         return place;
-    size_t above = parent_len(path, len);
-    struct place *parent = above ? obtain(p, path, above) : NULL;
-    if (above && !parent)
-        return NULL;
+
+    struct place *parent = NULL;
+    size_t parent_path_len = parent_len(path, len);
+    if (parent_path_len > 0) {
+        parent = find_or_create(p, path, parent_path_len);
+        if (!parent)
+            return NULL;
+    }
+
     place = place_new(p, parent, path, len);
     if (!place)
-        prune(p, parent);
+        prune(p, parent); /* the ancestors may have been created only for this place */
     return place;
 }
 
+/* Removes the copies whose process has exited. The table is not notified of exits, so a dead copy stays until
+ * the next sweep or the next copy at its path. Every search therefore has to skip dead copies. */
 static void drop_dead(struct placement *p, struct place *place)
 {
-    struct copy **at = &place->copies;
-    while (*at) {
-        struct copy *c = *at;
+    struct copy **link = &place->copies;
+    while (*link) {
+        struct copy *c = *link;
         if (is_alive(p, c)) {
-            at = &c->next;
+            link = &c->next;
             continue;
         }
-        *at = c->next;
-        if (map_get(&p->by_pid, table_key(c->pid)) == c)
+
+        *link = c->next;
+        if (copy_of(p, c->pid) == c) /* by_pid may point to a later copy of the same process */
             map_remove(&p->by_pid, table_key(c->pid));
         mem_free(c);
         p->copies--;
     }
 }
 
+/* Removes all dead copies, and the places that are empty without them. */
 static void sweep(struct placement *p)
 {
     uint32_t it = 0;
@@ -190,18 +236,23 @@ static void sweep(struct placement *p)
     void *value;
     while (smap_next(&p->by_path, &it, &key, &value))
         drop_dead(p, value);
+
     /* The table lists parents before their children, so an empty parent is removed with its last child. */
     it = 0;
     while (smap_next(&p->by_path, &it, &key, &value))
         prune(p, value);
+
+    /* The next sweep waits until the table has doubled, so the average cost for each copy is constant. */
     p->sweep_at = p->copies * 2 > PLACEMENT_SWEEP_MIN ? p->copies * 2 : PLACEMENT_SWEEP_MIN;
 }
 
+/* Records the first number of the key's epoch in the root above `place`. */
 static void raise_highest(struct place *place, const struct place_key *key)
 {
     while (place->parent)
         place = place->parent;
-    uint64_t number = first_number(key->epoch);
+
+    uint64_t number = root_number(key->epoch);
     if (number > place->highest)
         place->highest = number;
 }
@@ -214,54 +265,70 @@ static size_t root_len(const char *path, size_t len)
 
 static int record_remote(struct placement *p, const struct place_key *key)
 {
+    /* An unnamed root never starts again, so its number is not needed. */
     size_t len = root_len(key->path, key->path_len);
-    if (memchr(key->path, '@', len))
+    if (is_unnamed(key->path, len))
         return 0;
-    struct place *place = obtain(p, key->path, len);
-    if (!place)
+
+    struct place *root = find_or_create(p, key->path, len);
+    if (!root)
         return ERR_NOMEM;
-    raise_highest(place, key);
+    raise_highest(root, key);
     return 0;
 }
 
 /* --- older copies --- */
 
-static bool is_of_remote(const struct placement *p, const struct copy *c, bool lost)
+enum node_filter { ANY_OTHER_NODE, LOST_NODE };
+
+static bool has_supervisor_on(const struct placement *p, const struct copy *c, enum node_filter filter)
 {
-    return c->by && (!lost || p->ports.lost(p->ports.ctx, c->by));
+    if (c->supervisor_node == THIS_NODE)
+        return false;
+    return filter == ANY_OTHER_NODE || p->ports.lost(p->ports.ctx, c->supervisor_node);
 }
 
-/* True if the copy's supervisor runs on another node, or if the same holds for a local ancestor of the copy.
- * If `lost` is true, only lost nodes count. */
-static bool is_remote(const struct placement *p, const struct copy *c, bool lost)
+/* True if the supervisor of the copy, or of one of its ancestors on this node, is on a node that
+ * matches the filter. */
+static bool is_supervised_from(const struct placement *p, const struct copy *c, enum node_filter filter)
 {
-    if (is_of_remote(p, c, lost))
+    if (has_supervisor_on(p, c, filter))
         return true;
-    for (const struct place *up = c->place->parent; up; up = up->parent)
-        for (const struct copy *above = up->copies; above; above = above->next)
-            if (is_of_remote(p, above, lost) &&
-                epoch_compare(above->epoch, above->epoch_len, c->epoch, c->epoch_len) == 0)
+
+    for (const struct place *above = c->place->parent; above; above = above->parent) {
+        for (const struct copy *other = above->copies; other; other = other->next) {
+            /* A path may have several copies. The ancestor is the one whose epoch is a prefix of this one. */
+            bool is_ancestor = epoch_compare(other->epoch, other->epoch_len, c->epoch, c->epoch_len) == 0;
+            if (is_ancestor && has_supervisor_on(p, other, filter))
                 return true;
+        }
+    }
     return false;
 }
 
 static bool is_orphan(const struct placement *p, const struct copy *c)
 {
-    return is_remote(p, c, true);
+    return is_supervised_from(p, c, LOST_NODE);
+}
+
+/* True if the copy may supersede other copies. */
+static bool can_supersede(const struct placement *p, const struct copy *c)
+{
+    return !c->tentative && !is_orphan(p, c);
 }
 
 static bool has_newer(const struct placement *p, const struct place *place, const struct place_key *key)
 {
     for (const struct copy *c = place->copies; c; c = c->next)
-        if (!c->tentative && epoch_compare(c->epoch, c->epoch_len, key->epoch, key->epoch_len) > 0 &&
-            is_alive(p, c) && !is_orphan(p, c))
+        if (compare_to_key(c, key) > 0 && is_alive(p, c) && can_supersede(p, c))
             return true;
     return false;
 }
 
-static int may(const struct placement *p, const struct place_key *key)
+static int check_not_superseded(const struct placement *p, const struct place_key *key)
 {
-    for (size_t len = key->path_len; len; len = parent_len(key->path, len)) {
+    /* A newer copy of an ancestor supersedes its whole tree, so every path up to the root is checked. */
+    for (size_t len = key->path_len; len > 0; len = parent_len(key->path, len)) {
         const struct place *place = smap_get(&p->by_path, key->path, len);
         if (place && has_newer(p, place, key))
             return ERR_SUPERSEDED;
@@ -272,13 +339,14 @@ static int may(const struct placement *p, const struct place_key *key)
 int placement_may(struct placement *p, const struct place_key *key)
 {
     pthread_mutex_lock(&p->lock);
-    int err = may(p, key);
+    int err = check_not_superseded(p, key);
     pthread_mutex_unlock(&p->lock);
     return err;
 }
 
-struct older {
-    const struct placement *p;
+/* The arguments and results of a search for the live copies that a key supersedes. */
+struct older_search {
+    const struct placement *table;
     const struct place_key *key;
     bool lose_ties;
     uint32_t count;
@@ -286,41 +354,58 @@ struct older {
     int err;
 };
 
-static void find_older(struct older *o, const struct place *place)
+static bool is_older(const struct older_search *search, const struct copy *c)
 {
-    for (const struct copy *c = place->copies; c; c = c->next) {
-        int order = epoch_compare(c->epoch, c->epoch_len, o->key->epoch, o->key->epoch_len);
-        bool tie = order == 0 && o->lose_ties && c->epoch_len == o->key->epoch_len;
-        if ((order >= 0 && !tie && !is_orphan(o->p, c)) || !is_alive(o->p, c))
-            continue;
-        o->count++;
-        if (o->pids && buf_append(o->pids, &c->pid, sizeof c->pid))
-            o->err = ERR_NOMEM;
-    }
-    list_each(&place->children, it) find_older(o, list_entry(it, struct place, siblings));
+    int order = compare_to_key(c, search->key);
+    if (order < 0)
+        return true;
+
+    /* A descendant of the key also compares as equal, but its epoch is longer. */
+    bool is_tie = order == 0 && c->epoch_len == search->key->epoch_len;
+    if (is_tie && search->lose_ties)
+        return true;
+
+    /* An orphan is older whatever its epoch, because the restarted supervisor may not know that epoch. */
+    return is_orphan(search->table, c);
 }
 
-static void find_all_older(struct older *o)
+static void find_older(struct older_search *search, const struct place *place)
 {
-    const struct place *place = smap_get(&o->p->by_path, o->key->path, o->key->path_len);
+    for (const struct copy *c = place->copies; c; c = c->next) {
+        if (!is_older(search, c) || !is_alive(search->table, c))
+            continue;
+        search->count++;
+        if (search->pids && buf_append(search->pids, &c->pid, sizeof c->pid))
+            search->err = ERR_NOMEM;
+    }
+
+    list_each(&place->children, it) find_older(search, list_entry(it, struct place, siblings));
+}
+
+static void find_all_older(struct older_search *search)
+{
+    const struct place *place = smap_get(&search->table->by_path, search->key->path, search->key->path_len);
     if (place)
-        find_older(o, place);
+        find_older(search, place);
 }
 
 /* Stops the older copies, and appends their pids to `found`, which must be empty. */
 static int supersede(struct placement *p, const struct place_key *key, bool lose_ties, struct buf *found,
                      uint32_t *older)
 {
-    struct older o = {.p = p, .key = key, .lose_ties = lose_ties, .pids = found};
+    struct older_search search = {.table = p, .key = key, .lose_ties = lose_ties, .pids = found};
     pthread_mutex_lock(&p->lock);
     int err = record_remote(p, key);
-    find_all_older(&o);
+    find_all_older(&search);
     pthread_mutex_unlock(&p->lock);
+
+    /* The callback runs without the lock. Even after an error, the copies that were found are stopped. */
     const struct pid *pids = (const struct pid *)(const void *)found->data;
     for (size_t i = 0; i < found->len / sizeof *pids; i++)
         p->ports.supersede(p->ports.ctx, pids[i]);
-    *older = o.count;
-    return err ? err : o.err;
+
+    *older = search.count;
+    return err ? err : search.err;
 }
 
 int placement_supersede(struct placement *p, const struct place_key *key, bool lose_ties, uint32_t *older)
@@ -336,21 +421,26 @@ int placement_supersede_root(struct placement *p, const char *path, size_t len, 
                              struct buf *pids)
 {
     /* The numbers after the root's are 0, so that only the root's number can make a copy older. */
-    char epoch[PLACEMENT_DEPTH_MAX * 8] = {0};
-    for (int i = 0; i < 8; i++)
+    char epoch[PLACEMENT_DEPTH_MAX * EPOCH_NUMBER_BYTES] = {0};
+    for (int i = 0; i < EPOCH_NUMBER_BYTES; i++)
         epoch[i] = (char)(root_epoch >> (56 - 8 * i));
-    struct place_key key = {path, len, epoch, count_segments(path, len) * 8};
+
+    struct place_key key = {path, len, epoch, count_segments(path, len) * EPOCH_NUMBER_BYTES};
     int err = placement_check_key(&key);
-    return err ? err : supersede(p, &key, false, pids, &(uint32_t){0});
+    if (err)
+        return err;
+
+    uint32_t unused_count;
+    return supersede(p, &key, false, pids, &unused_count);
 }
 
 bool placement_waits(struct placement *p, const struct place_key *key)
 {
-    struct older o = {.p = p, .key = key};
+    struct older_search search = {.table = p, .key = key};
     pthread_mutex_lock(&p->lock);
-    find_all_older(&o);
+    find_all_older(&search);
     pthread_mutex_unlock(&p->lock);
-    return o.count > 0;
+    return search.count > 0;
 }
 
 /* --- changes --- */
@@ -360,14 +450,18 @@ static bool same_epoch(const struct copy *c, const struct place_key *key)
     return c->epoch_len == key->epoch_len && memcmp(c->epoch, key->epoch, key->epoch_len) == 0;
 }
 
-/* Returns the node of the copy's supervisor. A start may continue as a second process on another worker; that
- * process inherits the node from the first. */
-static uint32_t for_whom(const struct place *place, const struct place_key *key, uint32_t by)
+/* Returns the node of a new copy's supervisor. `given` is the node that the caller knows of. */
+static uint32_t supervisor_node_of(const struct place *place, const struct place_key *key, uint32_t given)
 {
-    for (const struct copy *c = place->copies; c && !by; c = c->next)
-        if (same_epoch(c, key))
-            by = c->by;
-    return by;
+    if (given != THIS_NODE)
+        return given;
+
+    /* A start may continue as a second process on another worker. That process inherits the node from the
+     * first one, which has the same epoch. */
+    for (const struct copy *c = place->copies; c; c = c->next)
+        if (same_epoch(c, key) && c->supervisor_node != THIS_NODE)
+            return c->supervisor_node;
+    return THIS_NODE;
 }
 
 static bool has_copy(const struct place *place, const struct place_key *key, struct pid pid)
@@ -378,48 +472,50 @@ static bool has_copy(const struct place *place, const struct place_key *key, str
     return false;
 }
 
-static int add(struct placement *p, const struct place_key *key, struct pid pid, uint32_t by)
+static int add_copy(struct placement *p, const struct place_key *key, struct pid pid,
+                    uint32_t supervisor_node)
 {
+    /* The sweep comes first, because it would remove a new place that has no copy yet. */
     if (p->copies >= p->sweep_at)
         sweep(p);
-    struct place *place = obtain(p, key->path, key->path_len);
+
+    struct place *place = find_or_create(p, key->path, key->path_len);
     if (!place)
         return ERR_NOMEM;
     drop_dead(p, place);
     raise_highest(place, key);
     if (has_copy(place, key, pid))
         return 0;
+
     struct copy *c = mem_zalloc(1, sizeof *c + key->epoch_len);
     if (!c || map_put(&p->by_pid, table_key(pid), c)) {
         mem_free(c);
         prune(p, place);
         return ERR_NOMEM;
     }
+
     c->pid = pid;
-    c->by = for_whom(place, key, by);
+    c->supervisor_node = supervisor_node_of(place, key, supervisor_node);
     c->place = place;
     c->epoch_len = (uint32_t)key->epoch_len;
     memcpy(c->epoch, key->epoch, key->epoch_len);
+
     c->next = place->copies;
     place->copies = c;
     p->copies++;
     return 0;
 }
 
-int placement_add(struct placement *p, const struct place_key *key, struct pid pid, uint32_t by)
+int placement_add(struct placement *p, const struct place_key *key, struct pid pid, uint32_t supervisor_node)
 {
     pthread_mutex_lock(&p->lock);
-    int err = add(p, key, pid, by);
-    if (!err && !memchr(key->path, '/', key->path_len))
-        ((struct copy *)map_get(&p->by_pid, table_key(pid)))->has_token = true;
+    int err = add_copy(p, key, pid, supervisor_node);
+
+    /* Only a local supervisor starts a root in this way. Any other root is recorded by placement_note. */
+    if (!err && is_root(key))
+        copy_of(p, pid)->has_token = true;
     pthread_mutex_unlock(&p->lock);
     return err;
-}
-
-/* The id of an unnamed root contains a node id, and therefore an '@'. */
-static bool is_named_root(const struct place_key *key)
-{
-    return !memchr(key->path, '/', key->path_len) && !memchr(key->path, '@', key->path_len);
 }
 
 int placement_note(struct placement *p, const struct place_key *key, struct pid pid)
@@ -427,12 +523,17 @@ int placement_note(struct placement *p, const struct place_key *key, struct pid 
     int err = placement_check_key(key);
     if (err)
         return err;
+
     pthread_mutex_lock(&p->lock);
-    bool again = map_get(&p->by_pid, table_key(pid)) != NULL;
-    err = may(p, key);
-    err = err ? err : add(p, key, pid, 0);
-    if (!err && !again)
-        ((struct copy *)map_get(&p->by_pid, table_key(pid)))->tentative = is_named_root(key);
+    bool was_recorded = copy_of(p, pid) != NULL;
+    err = check_not_superseded(p, key);
+    if (!err)
+        err = add_copy(p, key, pid, THIS_NODE);
+
+    /* A named root may still fail to register its name, and must not supersede the name's owner meanwhile.
+     * A process that is already recorded does not become tentative. */
+    if (!err && !was_recorded)
+        copy_of(p, pid)->tentative = is_root(key) && !is_unnamed(key->path, key->path_len);
     pthread_mutex_unlock(&p->lock);
     return err;
 }
@@ -440,7 +541,7 @@ int placement_note(struct placement *p, const struct place_key *key, struct pid 
 void placement_confirm(struct placement *p, struct pid pid)
 {
     pthread_mutex_lock(&p->lock);
-    struct copy *c = map_get(&p->by_pid, table_key(pid));
+    struct copy *c = copy_of(p, pid);
     if (c)
         c->tentative = false;
     pthread_mutex_unlock(&p->lock);
@@ -449,7 +550,7 @@ void placement_confirm(struct placement *p, struct pid pid)
 bool placement_has_token(struct placement *p, struct pid pid)
 {
     pthread_mutex_lock(&p->lock);
-    const struct copy *c = map_get(&p->by_pid, table_key(pid));
+    const struct copy *c = copy_of(p, pid);
     bool has_token = c && c->has_token;
     pthread_mutex_unlock(&p->lock);
     return has_token;
@@ -463,6 +564,7 @@ int placement_record_remote(struct placement *p, const struct place_key *key)
     return err;
 }
 
+/* Returns the smallest number above `highest` that has the remainder `node` modulo PLACEMENT_NODES. */
 static uint64_t next_number(uint64_t highest, uint32_t node)
 {
     uint64_t number = highest - highest % PLACEMENT_NODES + node;
@@ -473,11 +575,12 @@ uint64_t placement_next_root(struct placement *p, const char *path, size_t len, 
 {
     uint64_t number = 0;
     ASSERT(node < PLACEMENT_NODES);
+
     pthread_mutex_lock(&p->lock);
-    struct place *place = obtain(p, path, root_len(path, len));
-    if (place) {
-        number = place->highest = next_number(place->highest, node);
-        prune(p, place);
+    struct place *root = find_or_create(p, path, root_len(path, len));
+    if (root) {
+        number = root->highest = next_number(root->highest, node);
+        prune(p, root); /* only a named root is remembered */
     }
     pthread_mutex_unlock(&p->lock);
     return number;
@@ -488,7 +591,7 @@ uint64_t placement_next_root(struct placement *p, const char *path, size_t len, 
 bool placement_of(struct placement *p, struct pid pid, struct place_key *key, struct place_text *text)
 {
     pthread_mutex_lock(&p->lock);
-    const struct copy *c = map_get(&p->by_pid, table_key(pid));
+    const struct copy *c = copy_of(p, pid);
     if (c) {
         memcpy(text->path, c->place->path, c->place->len);
         memcpy(text->epoch, c->epoch, c->epoch_len);
@@ -501,15 +604,21 @@ bool placement_of(struct placement *p, struct pid pid, struct place_key *key, st
 /* Advances *c to the next live copy, or to the first one if *c is NULL. Returns false at the end. */
 static bool next_copy(const struct placement *p, uint32_t *it, const struct copy **c)
 {
-    const char *path;
-    void *value;
-    *c = *c ? (*c)->next : NULL;
+    if (*c)
+        *c = (*c)->next;
+
     for (;;) {
         while (*c && !is_alive(p, *c))
             *c = (*c)->next;
-        if (*c || !smap_next(&p->by_path, it, &path, &value))
-            return *c != NULL;
-        *c = ((const struct place *)value)->copies;
+        if (*c)
+            return true;
+
+        /* This place has no further live copy, so continue with the next place. */
+        const char *path;
+        void *place;
+        if (!smap_next(&p->by_path, it, &path, &place))
+            return false;
+        *c = ((const struct place *)place)->copies;
     }
 }
 
@@ -519,7 +628,7 @@ void placement_each(struct placement *p, void (*visit)(void *ctx, const struct p
     const struct copy *c = NULL;
     pthread_mutex_lock(&p->lock);
     while (next_copy(p, &it, &c))
-        if (!c->tentative && !is_orphan(p, c))
+        if (can_supersede(p, c))
             visit(ctx, &(struct place_key){c->place->path, c->place->len, c->epoch, c->epoch_len});
     pthread_mutex_unlock(&p->lock);
 }
@@ -531,7 +640,7 @@ void placement_each_supervised_by(struct placement *p, uint32_t node,
     const struct copy *c = NULL;
     pthread_mutex_lock(&p->lock);
     while (next_copy(p, &it, &c))
-        if (c->by == node)
+        if (c->supervisor_node == node)
             visit(ctx, &(struct place_key){c->place->path, c->place->len, c->epoch, c->epoch_len});
     pthread_mutex_unlock(&p->lock);
 }
@@ -541,14 +650,17 @@ uint32_t placement_of_others(struct placement *p, struct pid **pids)
     uint32_t it = 0;
     const struct copy *c = NULL;
     struct buf found;
-    size_t len;
     buf_init(&found);
+
     pthread_mutex_lock(&p->lock);
-    while (next_copy(p, &it, &c))
-        if (is_remote(p, c, false))
-            /* If memory runs out, the omitted process is stopped later, with all other processes. */
+    while (next_copy(p, &it, &c)) {
+        /* If memory runs out, the omitted process is stopped later, with all other processes. */
+        if (is_supervised_from(p, c, ANY_OTHER_NODE))
             (void)buf_append(&found, &c->pid, sizeof c->pid);
+    }
     pthread_mutex_unlock(&p->lock);
+
+    size_t len;
     *pids = (struct pid *)(void *)buf_detach(&found, &len);
     return (uint32_t)(len / sizeof **pids);
 }

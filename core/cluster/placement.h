@@ -13,7 +13,15 @@
  * older copies of itself.
  *
  * An *orphan* is a copy whose supervisor was lost with its node. An orphan is about to exit. Every orphan is
- * treated as older than any other copy, because the restarted supervisor may not know the orphan's epoch. */
+ * treated as older than any other copy, because the restarted supervisor may not know the orphan's epoch.
+ *
+ * When start_server.c starts a child on this node:
+ *  1. placement_may refuses the start if a newer copy is running.
+ *  2. placement_supersede stops the older copies.
+ *  3. The start is delayed while placement_waits returns true.
+ *  4. placement_add records the new copy.
+ * When two nodes connect, each sends its copies (placement_each), and the other passes them to
+ * placement_supersede (see exchange.c). */
 #ifndef CLUSTER_PLACEMENT_H
 #define CLUSTER_PLACEMENT_H
 
@@ -78,9 +86,9 @@ int placement_supersede_root(struct placement *p, const char *path, size_t len, 
                              struct buf *pids);
 /* True if copies older than the key are still running. */
 bool placement_waits(struct placement *p, const struct place_key *key);
-/* Records a copy that is now running on this node. `by` is the node of its supervisor, or 0 for this node.
+/* Records a copy that is now running on this node. `supervisor_node` is 0 for a supervisor on this node.
  * Adding the same copy twice is not an error. Errors: ERR_NOMEM. */
-int placement_add(struct placement *p, const struct place_key *key, struct pid pid, uint32_t by);
+int placement_add(struct placement *p, const struct place_key *key, struct pid pid, uint32_t supervisor_node);
 /* Like placement_add, for a process that this node started itself. A named root supervisor supersedes other
  * copies only after its name is registered and placement_confirm is called. Errors: ERR_FORMAT,
  * ERR_SUPERSEDED, ERR_NOMEM. */

@@ -16,37 +16,47 @@
 #include "supervisor/machine/units.h"
 #include "supervisor/machine/update.h"
 
+/* An event takes these steps:
+ *  1. begin_event advances the clock.
+ *  2. An event that the current operation is waiting for continues that operation: on_start_result after a
+ *     start, and on_stopped after a stop. Requests and unexpected exits are added to the queue.
+ *  3. run_queue handles the queued entries, until one of them begins an operation that has to wait.
+ *  4. The driver takes the resulting actions from sup_next_action. */
+
 /* --- creation and deletion --- */
 
 void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options *options)
 {
     struct sup *s = zalloc_must(1, sizeof *s);
-    s->id = strndup_must(options->id, strlen(options->id));
     s->spec = s->update.specs = *spec;
     *spec = NULL;
+
+    s->id = strndup_must(options->id, strlen(options->id));
     s->random = options->seed;
     s->is_shared = options->is_shared;
     s->is_by_update = options->is_by_update;
     s->now_ms = s->born_ms = options->now_ms;
     s->born_wall_ms = options->wall_ms;
-    s->announced_deadline = TIME_INFINITY;
+    s->candidates = options->nodes;
+    atomic_init(&s->own_tokens, 1);
+    s->tokens = options->tokens ? options->tokens : &s->own_tokens;
+
     list_init(&s->children);
     list_init(&s->removed);
     list_init(&s->unplaced);
     list_init(&s->selecting);
-    s->candidates = options->nodes;
     list_init(&s->queue);
     list_init(&s->op.todo);
     smap_init(&s->by_id);
     map_init(&s->by_token);
-    atomic_init(&s->own_tokens, 1);
-    s->tokens = options->tokens ? options->tokens : &s->own_tokens;
     map_init(&s->nodes);
+    smap_init(&s->update.ended);
+    intensity_init(&s->intensity, s->spec->max_restarts, s->spec->within_ms);
+
     heap_init(&s->timers);
     heap_node_init(&s->target_timer);
     heap_node_init(&s->update.timer);
-    smap_init(&s->update.ended);
-    intensity_init(&s->intensity, s->spec->max_restarts, s->spec->within_ms);
+    s->announced_deadline = TIME_INFINITY;
     *out = s;
 }
 
@@ -62,10 +72,12 @@ void sup_delete(struct sup *s)
     struct list *node;
     while ((node = list_pop_front(&s->queue)) != NULL)
         sup_entry_delete(list_entry(node, struct sup_entry, node));
+
     /* The heap must be finalized first, because its nodes are embedded in the children. */
     heap_fini(&s->timers);
     free_children(&s->children);
     free_children(&s->removed);
+
     smap_fini(&s->by_id);
     pid_map_fini(&s->by_pid);
     map_fini(&s->by_token);
@@ -135,31 +147,36 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
     }
 }
 
-/* An entry waits for the current operation, except that an evicted child is replaced while others restart. */
+/* True if the first entry of the queue can be handled now. */
 static bool can_handle_next(const struct sup *s)
 {
     if (s->phase != PHASE_READY || list_empty(&s->queue))
         return false;
+    if (s->op.kind == OP_NONE)
+        return true;
+
+    /* An evicted child is replaced while others restart, so that their slow starts do not keep it down. */
     enum sup_entry_type type = list_entry(s->queue.next, struct sup_entry, node)->type;
-    bool is_independent_eviction = type == ENTRY_EVICTED && sup_has_independent_children(s);
-    return s->op.kind == OP_NONE || (s->op.kind == OP_RESTART && is_independent_eviction);
+    return s->op.kind == OP_RESTART && type == ENTRY_EVICTED && sup_has_independent_children(s);
 }
 
 /* Called at the end of every event. Handles queued entries until an operation has to wait. */
-static void pump(struct sup *s)
+static void run_queue(struct sup *s)
 {
+    /* An update in progress must learn of an exit now, because the exit's entry waits for the update. */
     update_notice_exits(s);
+
     while (can_handle_next(s)) {
         struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
         if (sup_is_local_supervisor(s) && units_defer(s, e))
-            continue;
+            continue; /* the busy child owns the entry now */
         handle_entry(s, e);
         sup_entry_delete(e);
     }
 }
 
-/* Called at the start of every event. Returns false if the supervisor has ended. */
-static bool enter(struct sup *s, uint64_t now_ms)
+/* Called at the start of every event. Advances the clock, and returns false if the supervisor has ended. */
+static bool begin_event(struct sup *s, uint64_t now_ms)
 {
     if (now_ms > s->now_ms)
         s->now_ms = now_ms;
@@ -169,17 +186,34 @@ static bool enter(struct sup *s, uint64_t now_ms)
 /* --- start --- */
 
 /* Starts the next child. With `is_blocked`, the remaining children wait, as they do in a group restart. */
+static void finish_boot(struct sup *s)
+{
+    sup_op_end(s);
+    s->phase = PHASE_READY;
+    s->was_ready = true;
+    report_supervisor(s, EVENT_SUPERVISOR_STARTED);
+    report_action(s, SUP_READY);
+
+    /* A node may have announced its departure during the boot, when no child is evicted. */
+    loss_evict_all_independent(s);
+}
+
+/* Starts the next listed child; boot_outcome continues. With `is_blocked`, the remaining children are only
+ * added, and wait as they do in a group restart. */
 static void boot_next(struct sup *s, bool is_blocked)
 {
-    const struct sup_spec *spec = s->spec;
-    while (s->op.boot_index < spec->child_count && !sup_is_local_supervisor(s)) {
-        const struct child_spec *child = &spec->children[s->op.boot_index++];
-        struct sup_child *c = children_add(s, child->id, child);
+    /* A local supervisor starts children only on request. */
+    size_t count = sup_is_local_supervisor(s) ? 0 : s->spec->child_count;
+
+    while (s->op.boot_index < count) {
+        const struct child_spec *spec = &s->spec->children[s->op.boot_index++];
+        struct sup_child *c = children_add(s, spec->id, spec);
         if (c == NULL) {
             shutdown_boot_failed(s, NULL, &(struct sup_failure){.code = ERR_NOMEM});
             return;
         }
         c->update.is_watched = true; /* the update of a parent may have started this supervisor */
+
         if (!is_blocked) {
             children_set_status(s, c, CHILD_STARTING);
             place_launch(s, c, PLACE_SELECT);
@@ -189,51 +223,61 @@ static void boot_next(struct sup *s, bool is_blocked)
         children_set_status(s, c, CHILD_RESTARTING);
     }
 
-    sup_op_end(s);
-    s->phase = PHASE_READY;
-    s->was_ready = true;
-    report_supervisor(s, EVENT_SUPERVISOR_STARTED);
-    report_action(s, SUP_READY);
-    loss_evict_all_independent(s);
+    finish_boot(s);
+}
+
+/* True if a child that could not be started becomes pending, instead of failing the supervisor's start. */
+static bool may_wait_at_boot(const struct sup *s, enum sup_outcome outcome, const struct sup_failure *failure)
+{
+    /* The nodes that have the attributes in `where` may start later than this one. */
+    if (outcome == OUTCOME_NO_NODE && failure->unmatched)
+        return true;
+
+    /* A missing node does not fail an update. */
+    return s->is_by_update && sup_lacks_only_node(outcome, failure);
 }
 
 static void boot_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                          const struct sup_failure *failure)
 {
-    bool is_pending = (outcome == OUTCOME_NO_NODE && failure->unmatched) ||
-                      (s->is_by_update && sup_lacks_only_node(outcome, failure));
-    if (is_pending)
+    if (may_wait_at_boot(s, outcome, failure)) {
         restart_wait_for_node(s, c, failure);
-    if (outcome == OUTCOME_UP || is_pending)
-        boot_next(s, restart_blocks_group(s, c));
-    else
+    } else if (outcome != OUTCOME_UP) {
         shutdown_boot_failed(s, c, outcome == OUTCOME_ABORTED ? report_aborted() : failure);
+        return;
+    }
+
+    boot_next(s, restart_blocks_group(s, c));
 }
 
 void sup_start(struct sup *s, uint64_t now_ms)
 {
-    enter(s, now_ms);
+    begin_event(s, now_ms);
     ASSERT(s->phase == PHASE_NEW);
     s->phase = PHASE_BOOTING;
     sup_op_begin(s, OP_BOOT);
     boot_next(s, false);
-    pump(s);
+    run_queue(s);
 }
 
 /* --- results of starts and stops, by operation --- */
 
 /* Passes the result of a start to the operation that requested the start. */
-static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
-                       const struct sup_failure *failure)
+static void dispatch_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                             const struct sup_failure *failure)
 {
+    /* The shutdown has replaced that operation, and has already replied to its requester. */
     if (s->phase == PHASE_STOPPING) {
         shutdown_child_gone(s, c);
         return;
     }
+
+    /* A local supervisor tracks its requests for each child, and not in `op`. */
     if (c->unit != NULL) {
         units_outcome(s, c, outcome, failure);
         return;
     }
+
     switch (s->op.kind) {
     case OP_BOOT:
         boot_outcome(s, c, outcome, failure);
@@ -260,23 +304,27 @@ static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outc
     ASSERT(!"the current operation does not start children");
 }
 
-static void on_start_result(struct sup *s, struct start_result r)
+static void on_start_result(struct sup *s, struct start_result result)
 {
-    if (r.child == NULL)
+    if (result.child == NULL) /* the start is still in progress */
         return;
-    outcome_of(s, r.child, r.outcome, r.failure);
+    dispatch_outcome(s, result.child, result.outcome, result.failure);
 
-    /* The outcome may have removed the child. It is freed only after all actions have been taken, and it is not
-     * running, so it is not evicted. */
-    loss_evict_if_independent(s, r.child);
+    /* The child's node may have announced its departure during the start. The outcome may have removed the
+     * child, but it is freed only after all actions have been taken, and is not evicted unless it runs. */
+    loss_evict_if_independent(s, result.child);
 }
 
 /* Queues the exit of a child. Until the exit is handled, the child's status shows the expected outcome. */
 static void queue_exit(struct sup *s, struct sup_child *c, unsigned how)
 {
-    bool again = how & SUP_SUPERSEDED ? c->spec->restart != TEMPORARY
-                                      : strategy_restarts(c->spec->restart, c->end.data, c->end.len);
-    children_set_status(s, c, again ? CHILD_RESTARTING : CHILD_STOPPED);
+    bool will_restart;
+    if (how & SUP_SUPERSEDED)
+        will_restart = c->spec->restart != TEMPORARY;
+    else
+        will_restart = strategy_restarts(c->spec->restart, c->end.data, c->end.len);
+    children_set_status(s, c, will_restart ? CHILD_RESTARTING : CHILD_STOPPED);
+
     c->queued = sup_enqueue(s, ENTRY_EXIT);
     c->queued->child = c;
     c->queued->how = how;
@@ -288,7 +336,7 @@ static bool has_finished(const struct sup_child *c)
     return c->spec->restart != PERMANENT && sup_blob_is(&c->end, "normal");
 }
 
-static void evicted(struct sup *s, struct sup_child *c)
+static void stopped_by_eviction(struct sup *s, struct sup_child *c)
 {
     if (s->op.kind == OP_EVICT)
         sup_op_end(s);
@@ -318,8 +366,8 @@ static void stopped_by_update(struct sup *s, struct sup_child *c)
     update_stopped(s, c);
 }
 
-/* Continues the current operation after a stopped process has exited. The child is already detached. */
-static void stopped(struct sup *s, struct sup_child *c)
+/* Continues the work for which a process was stopped, after it has exited. The child is already detached. */
+static void on_stopped(struct sup *s, struct sup_child *c)
 {
     if (s->phase == PHASE_STOPPING) {
         shutdown_child_gone(s, c);
@@ -327,10 +375,12 @@ static void stopped(struct sup *s, struct sup_child *c)
     }
     if (s->op.waiting == c)
         s->op.waiting = NULL;
+
+    /* The child's own reasons come first, because they can apply during an unrelated operation. */
     if (c->eviction == EVICTION_STOPPING)
-        evicted(s, c);
-    else if (c->stop_reason != STOP_OWN)
-        outcome_of(s, c, OUTCOME_ABORTED, NULL);
+        stopped_by_eviction(s, c);
+    else if (c->stop_reason != STOP_OWN) /* terminate_child, stop_child, or a local supervisor gave up */
+        dispatch_outcome(s, c, OUTCOME_ABORTED, NULL);
     else if (c->late != NULL)
         on_start_result(s, place_late_gone(s, c));
     else if (s->op.kind == OP_RESTART_GROUP)
@@ -338,38 +388,40 @@ static void stopped(struct sup *s, struct sup_child *c)
     else if (s->op.kind == OP_UPDATE)
         stopped_by_update(s, c);
     else
-        requests_start_again(s, c); /* the operation is restart_child */
+        requests_start_again(s, c); /* the request is restart_child */
 }
 
 /* --- events --- */
 
 void sup_exit_signal(struct sup *s, uint64_t now_ms, const uint8_t *reason, size_t len)
 {
-    if (enter(s, now_ms))
+    if (begin_event(s, now_ms))
         shutdown_begin(s, reason, len);
 }
 
 void sup_abandon(struct sup *s, uint64_t now_ms, const uint8_t *reason, size_t len)
 {
-    if (enter(s, now_ms))
+    if (begin_event(s, now_ms))
         shutdown_abandon(s, reason, len);
 }
 
-static void time_is_over(struct sup *s, struct sup_child *c)
+/* A child has only one timer, whose meaning depends on the child's phase. */
+static void on_child_timer(struct sup *s, struct sup_child *c)
 {
-    if (child_has_process(c))
+    if (child_has_process(c)) /* the shutdown timeout */
         children_kill(s, c);
-    else if (child_is_starting(c))
+    else if (child_is_starting(c)) /* the timeout of a START or SELECT */
         on_start_result(s, place_overdue(s, c));
-    else if (s->phase != PHASE_STOPPING)
+    else if (s->phase != PHASE_STOPPING) /* the delay before a restart or the next placement */
         sup_enqueue_retry(s, c);
 }
 
 void sup_tick(struct sup *s, uint64_t now_ms)
 {
-    struct heap_node *due;
-    if (!enter(s, now_ms))
+    if (!begin_event(s, now_ms))
         return;
+
+    struct heap_node *due;
     while ((due = heap_top(&s->timers)) != NULL && due->key <= s->now_ms) {
         heap_pop(&s->timers);
         if (due == &s->target_timer)
@@ -377,22 +429,25 @@ void sup_tick(struct sup *s, uint64_t now_ms)
         else if (due == &s->update.timer)
             update_watch_over(s);
         else
-            time_is_over(s, container_of(due, struct sup_child, timer));
+            on_child_timer(s, container_of(due, struct sup_child, timer));
     }
+
+    /* The driver's timer has expired, so any remaining deadline needs a new TIMER action. */
     s->announced_deadline = TIME_INFINITY;
-    pump(s);
+    run_queue(s);
 }
 
-/* Returns false, and replies with an error, if the supervisor is stopping or has ended. */
-static bool takes_requests(struct sup *s, uint64_t now_ms, uint64_t requester)
+/* Like begin_event, for a request. Returns false, and replies with an error, if the supervisor is stopping or
+ * has ended. */
+static bool begin_request(struct sup *s, uint64_t now_ms, uint64_t requester)
 {
-    if (enter(s, now_ms) && s->phase != PHASE_STOPPING)
+    if (begin_event(s, now_ms) && s->phase != PHASE_STOPPING)
         return true;
     report_error(s, requester, ERR_NOSUPERVISOR, NULL);
     return false;
 }
 
-static struct sup_entry *request(struct sup *s, enum sup_entry_type type, uint64_t requester)
+static struct sup_entry *enqueue_request(struct sup *s, enum sup_entry_type type, uint64_t requester)
 {
     struct sup_entry *e = sup_enqueue(s, type);
     e->requester = requester;
@@ -401,136 +456,159 @@ static struct sup_entry *request(struct sup *s, enum sup_entry_type type, uint64
 
 void sup_start_child(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *term, size_t len)
 {
-    struct sup_blob copy = {NULL, 0};
-    if (!takes_requests(s, now_ms, requester))
+    if (!begin_request(s, now_ms, requester))
         return;
+
+    struct sup_blob copy = {NULL, 0};
     if (!sup_blob_set(&copy, term, len)) {
         report_error(s, requester, ERR_NOMEM, NULL);
         return;
     }
-    request(s, ENTRY_START_CHILD, requester)->term = copy;
-    pump(s);
+
+    enqueue_request(s, ENTRY_START_CHILD, requester)->term = copy;
+    run_queue(s);
 }
 
 /* Queues a request for the child `id`. When out of memory, replies with an error and returns NULL. */
-static struct sup_entry *request_by_id(struct sup *s, enum sup_entry_type type, uint64_t requester,
-                                       const char *id, size_t len)
+static struct sup_entry *enqueue_child_request(struct sup *s, enum sup_entry_type type, uint64_t requester,
+                                               const char *id, size_t len)
 {
     char *copy = mem_strndup(id, len);
     if (copy == NULL) {
         report_error(s, requester, ERR_NOMEM, NULL);
         return NULL;
     }
-    struct sup_entry *e = request(s, type, requester);
+
+    struct sup_entry *e = enqueue_request(s, type, requester);
     e->id = copy;
     return e;
+}
+
+/* True if a request to end the child aborts its start at once. In the queue, the request would wait for the
+ * very start that it is meant to end. */
+static bool can_bypass_queue(const struct sup *s, const struct sup_child *c)
+{
+    /* No start blocks the queue of a local supervisor, so units.c aborts the start. */
+    if (c == NULL || sup_is_local_supervisor(s))
+        return false;
+
+    /* A start is still in progress while its late process is being stopped. */
+    bool is_starting = child_is_starting(c) || c->late != NULL;
+    bool has_earlier_request = c->stop_reason != STOP_OWN;
+    return is_starting && !has_earlier_request;
 }
 
 static void end_child(struct sup *s, uint64_t requester, const char *id, size_t id_len, bool hold,
                       const uint8_t *reason, size_t len)
 {
     struct sup_child *c = children_find(s, id, id_len);
-    bool starts = c != NULL && (child_is_starting(c) || c->late != NULL);
-    if (!starts || c->stop_reason != STOP_OWN || sup_is_local_supervisor(s)) {
-        struct sup_entry *e =
-            request_by_id(s, hold ? ENTRY_STOP_CHILD : ENTRY_TERMINATE_CHILD, requester, id, id_len);
+    if (!can_bypass_queue(s, c)) {
+        enum sup_entry_type type = hold ? ENTRY_STOP_CHILD : ENTRY_TERMINATE_CHILD;
+        struct sup_entry *e = enqueue_child_request(s, type, requester, id, id_len);
         if (e != NULL && reason != NULL)
             sup_reason_set(&e->term, reason, len);
         return;
     }
-    /* A request to end a starting child bypasses the queue, and aborts the start immediately. */
+
     c->stop_reason = hold ? STOP_AND_HOLD : STOP_AND_REMOVE;
     c->stop_requester = requester;
     if (reason != NULL)
         sup_reason_set(&c->stop_with, reason, len);
-    if (!place_abort(s, c))
-        outcome_of(s, c, OUTCOME_ABORTED, NULL);
+
+    bool must_wait = place_abort(s, c);
+    if (!must_wait)
+        dispatch_outcome(s, c, OUTCOME_ABORTED, NULL);
 }
 
 void sup_end_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                    bool hold)
 {
-    if (takes_requests(s, now_ms, requester))
+    if (begin_request(s, now_ms, requester))
         end_child(s, requester, id, id_len, hold, NULL, 0);
-    pump(s);
+    run_queue(s);
 }
 
 void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                         const uint8_t *reason, size_t len)
 {
-    if (takes_requests(s, now_ms, requester))
+    if (begin_request(s, now_ms, requester))
         end_child(s, requester, id, id_len, false, reason, len);
-    pump(s);
+    run_queue(s);
 }
 
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                        const char *node, size_t node_len)
 {
-    if (!takes_requests(s, now_ms, requester))
+    if (!begin_request(s, now_ms, requester))
         return;
-    struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
+    struct sup_entry *e = enqueue_child_request(s, ENTRY_RESTART_CHILD, requester, id, id_len);
     if (e != NULL && node != NULL)
         e->to = hash_fnv64(node, node_len);
-    pump(s);
+    run_queue(s);
 }
 
 void sup_restart_unit(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len)
 {
-    if (!takes_requests(s, now_ms, requester))
+    if (!begin_request(s, now_ms, requester))
         return;
-    struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
+    struct sup_entry *e = enqueue_child_request(s, ENTRY_RESTART_CHILD, requester, id, id_len);
     if (e != NULL)
         e->keeps_code = true;
-    pump(s);
+    run_queue(s);
 }
 
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len)
 {
-    if (enter(s, now_ms))
+    if (begin_event(s, now_ms))
         shutdown_begin(s, reason, len);
+
+    /* The shutdown replies to the queued stop requests when it has finished, which it may already have. */
     if (s->phase == PHASE_ENDED)
         report_ok(s, requester);
     else
-        request(s, ENTRY_STOP, requester);
+        enqueue_request(s, ENTRY_STOP, requester);
 }
 
 void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len)
 {
-    if (!takes_requests(s, now_ms, requester))
+    if (!begin_request(s, now_ms, requester))
         return;
-    struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
+    struct sup_entry *e = enqueue_child_request(s, ENTRY_RESTART_CHILD, requester, id, id_len);
     if (e != NULL)
         e->dry_run = true;
-    pump(s);
+    run_queue(s);
 }
 
 void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct sup_update_request *update)
 {
-    struct sup_blob term = {NULL, 0}, pids = {NULL, 0};
-    size_t size = update->outdated_count * sizeof *update->outdated;
-    if (!takes_requests(s, now_ms, requester))
+    if (!begin_request(s, now_ms, requester))
         return;
-    if (!sup_blob_set(&term, update->term, update->len) ||
-        (size > 0 && !sup_blob_set(&pids, (const uint8_t *)update->outdated, size))) {
+
+    struct sup_blob term = {NULL, 0}, pids = {NULL, 0};
+    size_t pids_size = update->outdated_count * sizeof *update->outdated;
+    bool is_copied = sup_blob_set(&term, update->term, update->len);
+    if (is_copied && pids_size > 0)
+        is_copied = sup_blob_set(&pids, (const uint8_t *)update->outdated, pids_size);
+    if (!is_copied) {
         sup_blob_clear(&term);
         report_error(s, requester, ERR_NOMEM, NULL);
         return;
     }
 
-    struct sup_entry *e = request(s, ENTRY_UPDATE, requester);
+    struct sup_entry *e = enqueue_request(s, ENTRY_UPDATE, requester);
     e->term = term;
     e->pids = pids;
     e->id = strndup_must(update->path, strlen(update->path));
-    pump(s);
+    run_queue(s);
 }
 
 void sup_nested_replied(struct sup *s, uint64_t now_ms, uint64_t token, bool is_error, const uint8_t *term,
                         size_t len)
 {
-    if (!enter(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_NESTED)
+    if (!begin_event(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_NESTED)
         return;
     update_replied(s, is_error, term, len);
-    pump(s);
+    run_queue(s);
 }
 
 void sup_protect(struct sup *s, bool is_protected)
@@ -541,10 +619,12 @@ void sup_protect(struct sup *s, bool is_protected)
 void sup_pin_child(struct sup *s, const char *id, size_t len)
 {
     struct sup_child *c = children_find(s, id, len);
-    if (c != NULL && c->phase >= IS_STARTING)
+    bool is_on_node = c != NULL && c->phase >= IS_STARTING;
+    if (is_on_node)
         c->pinned_to = c->target.local ? SELECTOR_HERE : c->target.node_hash;
 }
 
+/* True if the token belongs to restart_child's search for a node (target.h), and not to a start. */
 static bool is_target_token(const struct sup *s, uint64_t token)
 {
     return token != 0 && token == s->op.target.token;
@@ -556,28 +636,33 @@ enum sup_wait sup_waits_for(const struct sup *s, uint64_t token)
         return s->op.target.probing ? WAITS_FOR_PROBE : WAITS_FOR_SELECTOR;
     if (s->update.nested != NULL && token == s->update.token)
         return WAITS_FOR_NESTED;
+
     const struct sup_child *c = map_get(&s->by_token, token);
-    return c == NULL                          ? WAITS_FOR_NOTHING
-           : c->phase == IS_AWAITING_SELECTOR ? WAITS_FOR_SELECTOR
-                                              : WAITS_FOR_START;
+    if (c == NULL)
+        return WAITS_FOR_NOTHING;
+    return c->phase == IS_AWAITING_SELECTOR ? WAITS_FOR_SELECTOR : WAITS_FOR_START;
 }
 
 bool sup_select_query(const struct sup *s, uint64_t token, struct selector_query *query)
 {
-    const struct sup_child *c = map_get(&s->by_token, token);
-    if (is_target_token(s, token))
+    if (is_target_token(s, token)) {
         *query = place_query(s, s->op.child, &s->target_declines);
-    else if (c != NULL)
-        *query = place_query(s, c, &c->declines);
-    return is_target_token(s, token) || c != NULL;
+        return true;
+    }
+
+    const struct sup_child *c = map_get(&s->by_token, token);
+    if (c == NULL)
+        return false;
+    *query = place_query(s, c, &c->declines);
+    return true;
 }
 
 void sup_probed(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_failure *failure)
 {
-    if (!enter(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_PROBE)
+    if (!begin_event(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_PROBE)
         return;
     requests_target_found(s, target_probed(s, failure));
-    pump(s);
+    run_queue(s);
 }
 
 void sup_sent(struct sup *s, uint64_t token, struct pid starter)
@@ -590,91 +675,105 @@ void sup_sent(struct sup *s, uint64_t token, struct pid starter)
 void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *node_id, const uint8_t *failure,
                   size_t failure_len)
 {
-    if (!enter(s, now_ms))
+    if (!begin_event(s, now_ms))
         return;
     if (is_target_token(s, token) && !s->op.target.probing)
         requests_target_found(s, target_selected(s, node_id, failure, failure_len));
     else
         on_start_result(s, place_selected(s, token, node_id, failure, failure_len));
-    pump(s);
+    run_queue(s);
 }
 
 void sup_starts_tree(struct sup *s, uint64_t now_ms, const char *id, size_t len)
 {
-    struct sup_child *c = enter(s, now_ms) ? children_find(s, id, len) : NULL;
+    struct sup_child *c = begin_event(s, now_ms) ? children_find(s, id, len) : NULL;
     if (c != NULL && c->phase == IS_STARTING && !(c->spec->given & GIVEN_START_TIMEOUT))
         heap_remove(&s->timers, &c->timer);
 }
 
 void sup_started(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_started *started)
 {
-    if (!enter(s, now_ms))
+    if (!begin_event(s, now_ms))
         return;
     on_start_result(s, place_started(s, token, started));
-    pump(s);
+    run_queue(s);
 }
 
 void sup_start_failed(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_failure *failure)
 {
-    if (!enter(s, now_ms))
+    if (!begin_event(s, now_ms))
         return;
     ASSERT(failure->code != OK);
     on_start_result(s, place_failed(s, token, failure));
-    pump(s);
+    run_queue(s);
+}
+
+/* True if the exit is a failure of the child itself, which fails an update that is watching the child. */
+static bool is_crash(const struct sup_child *c, unsigned how)
+{
+    if (how & (SUP_SUPERSEDED | SUP_FENCED | SUP_IDLE))
+        return false;
+    return !strategy_reason_is_normal(c->end.data, c->end.len);
 }
 
 void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *reason, size_t len,
                 unsigned how)
 {
-    if (!enter(s, now_ms))
+    if (!begin_event(s, now_ms))
         return;
     struct sup_child *c = children_by_pid(s, pid);
     if (c == NULL)
         return;
-    bool was_stopping = c->status == CHILD_STOPPING;
-    children_detach(s, c, was_stopping || s->phase == PHASE_STOPPING ? IS_IDLE : IS_ENDED, reason, len);
-    if (s->phase == PHASE_STOPPING)
-        children_set_status(s, c, CHILD_STOPPED);
-    if (was_stopping || s->phase == PHASE_STOPPING) {
-        stopped(s, c);
+
+    /* An exit that the supervisor is waiting for is handled at once. Any other exit waits in the queue. */
+    bool is_expected = c->status == CHILD_STOPPING || s->phase == PHASE_STOPPING;
+    if (is_expected) {
+        children_detach(s, c, IS_IDLE, reason, len);
+        if (s->phase == PHASE_STOPPING)
+            children_set_status(s, c, CHILD_STOPPED);
+        on_stopped(s, c);
     } else {
-        if (!(how & (SUP_SUPERSEDED | SUP_FENCED | SUP_IDLE)) &&
-            !strategy_reason_is_normal(c->end.data, c->end.len))
+        children_detach(s, c, IS_ENDED, reason, len);
+        if (is_crash(c, how))
             update_note_crash(s, c);
         queue_exit(s, c, how);
     }
-    pump(s);
+
+    run_queue(s);
 }
 
 void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node)
 {
-    struct list gone, starting, *it;
-    if (!enter(s, now_ms))
+    if (!begin_event(s, now_ms))
         return;
-    list_init(&gone);
+
+    struct list stopped, starting, *it;
+    list_init(&stopped);
     list_init(&starting);
-    loss_node(s, node, &gone, &starting);
-    while ((it = list_pop_front(&gone)) != NULL)
-        stopped(s, list_entry(it, struct sup_child, group));
+    loss_node(s, node, &stopped, &starting);
+
+    /* No result will arrive from the node, so the loss completes the stops and starts in progress there. */
+    while ((it = list_pop_front(&stopped)) != NULL)
+        on_stopped(s, list_entry(it, struct sup_child, group));
     while ((it = list_pop_front(&starting)) != NULL)
         on_start_result(s, place_lost(s, list_entry(it, struct sup_child, group)));
-    pump(s);
+    run_queue(s);
 }
 
 void sup_node_leaving(struct sup *s, uint64_t now_ms, uint32_t node)
 {
-    if (!enter(s, now_ms) || s->phase == PHASE_STOPPING)
+    if (!begin_event(s, now_ms) || s->phase == PHASE_STOPPING)
         return;
     loss_node_leaving(s, node);
-    pump(s);
+    run_queue(s);
 }
 
 void sup_prepared(struct sup *s, uint64_t now_ms, const struct pid *pids, uint32_t count)
 {
-    if (!enter(s, now_ms) || s->phase == PHASE_STOPPING)
+    if (!begin_event(s, now_ms) || s->phase == PHASE_STOPPING)
         return;
     loss_prepared(s, pids, count);
-    pump(s);
+    run_queue(s);
 }
 
 bool sup_hold_starts(struct sup *s, uint32_t node)
@@ -687,35 +786,44 @@ bool sup_hold_starts(struct sup *s, uint32_t node)
 
 void sup_resume_starts(struct sup *s, uint64_t now_ms)
 {
-    if (!enter(s, now_ms))
+    if (!begin_event(s, now_ms))
         return;
     place_resume(s);
-    pump(s);
+    run_queue(s);
 }
 
 void sup_node_up(struct sup *s, uint64_t now_ms)
 {
-    if (!enter(s, now_ms) || s->phase == PHASE_STOPPING || s->node_up_queued)
+    if (!begin_event(s, now_ms) || s->phase == PHASE_STOPPING)
+        return;
+
+    /* One entry retries all pending children, however many nodes have come up. */
+    if (s->node_up_queued)
         return;
     s->node_up_queued = true;
     sup_enqueue(s, ENTRY_NODE_UP);
-    pump(s);
+    run_queue(s);
 }
 
 void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, size_t count,
                      const struct pid *running, const uint8_t *reason, size_t len)
 {
-    struct list gone, *it;
-    if (!enter(s, now_ms))
+    if (!begin_event(s, now_ms))
         return;
-    list_init(&gone);
+
+    /* The child is looked up first, because loss_worker removes its pid from the index. */
     struct sup_child *culprit = running ? children_by_pid(s, *running) : NULL;
-    loss_worker(s, pids, count, running, reason, len, &gone);
+    struct list stopped, *it;
+    list_init(&stopped);
+    loss_worker(s, pids, count, running, reason, len, &stopped);
+
+    /* Only the child that was executing has crashed, and only if it was not being stopped anyway. */
     if (culprit != NULL && culprit->phase == IS_ENDED)
         update_note_crash(s, culprit);
-    while ((it = list_pop_front(&gone)) != NULL)
-        stopped(s, list_entry(it, struct sup_child, group));
-    pump(s);
+
+    while ((it = list_pop_front(&stopped)) != NULL)
+        on_stopped(s, list_entry(it, struct sup_child, group));
+    run_queue(s);
 }
 
 const struct sup_action *sup_next_action(struct sup *s)
@@ -724,14 +832,16 @@ const struct sup_action *sup_next_action(struct sup *s)
      * start. */
     while (!report_has_action(s) && !list_empty(&s->selecting)) {
         on_start_result(s, place_select(s));
-        pump(s);
+        run_queue(s);
     }
-    const struct sup_action *a = report_next_action(s);
-    if (a == NULL) {
+
+    const struct sup_action *action = report_next_action(s);
+    if (action == NULL) {
+        /* No action can point to the removed children and the dropped specs any longer. */
         free_children(&s->removed);
         update_free_dropped(s);
     }
-    return a;
+    return action;
 }
 
 const struct sup_child *sup_starting(const struct sup *s, uint64_t token)

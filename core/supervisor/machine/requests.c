@@ -30,32 +30,43 @@ void requests_start_again(struct sup *s, struct sup_child *c)
     c->lost = c->superseded = c->too_old = false;
     c->backoff_step = c->superseded_step = 0;
     children_forget_limit(c);
+
     children_set_status(s, c, CHILD_STARTING);
     place_launch(s, c, PLACE_SELECT);
 }
 
-void requests_target_found(struct sup *s, struct start_result r)
+void requests_target_found(struct sup *s, struct start_result result)
 {
-    struct sup_child *c = r.child;
-    if (c == NULL)
+    struct sup_child *c = result.child;
+    if (c == NULL) /* the search is still in progress */
         return;
+
+    /* A dry run must not change which node the next start gets. */
     if (s->op.target.dry_run)
         s->round_robin = s->op.target.round_robin;
-    if (r.outcome != OUTCOME_UP) {
-        report_start_failed(s, s->op.requester, c, r.failure);
+
+    /* The child has not been stopped yet, so it is left as it was. */
+    if (result.outcome != OUTCOME_UP) {
+        report_start_failed(s, s->op.requester, c, result.failure);
         sup_op_end(s);
-    } else if (s->op.target.dry_run) {
+        return;
+    }
+    if (s->op.target.dry_run) {
         report_ok(s, s->op.requester);
         sup_op_end(s);
-    } else {
-        s->op.resume = restart_blocks_group(s, c);
-        s->op.was_active = c->status != CHILD_STOPPED;
-        if (!children_stop_for_op(s, c))
-            requests_start_again(s, c);
+        return;
     }
+
+    s->op.resume = restart_blocks_group(s, c);
+    s->op.was_active = c->status != CHILD_STOPPED;
+
+    /* If the child has a process, machine.c calls requests_start_again after that process has exited. */
+    if (!children_stop_for_op(s, c))
+        requests_start_again(s, c);
 }
 
-static void restart(struct sup *s, const struct sup_entry *e, struct sup_child *c)
+/* Begins the RESTART_CHILD operation with the search for a node. */
+static void begin_restart(struct sup *s, const struct sup_entry *e, struct sup_child *c)
 {
     sup_op_begin(s, OP_RESTART_CHILD);
     s->op.requester = e->requester;
@@ -67,7 +78,7 @@ static void restart(struct sup *s, const struct sup_entry *e, struct sup_child *
 /* --- start_child --- */
 
 /* True for a table with named fields, which is a child spec and not a list of args. */
-static bool has_names(const uint8_t *term, size_t len)
+static bool has_named_fields(const uint8_t *term, size_t len)
 {
     struct read r;
     struct value key;
@@ -90,12 +101,13 @@ static int refuse_child_spec(struct field_error *error)
 static int read_args(struct sup *s, const uint8_t *term, size_t len, struct sup_blob *out,
                      struct field_error *error)
 {
-    const struct child_spec *t = s->spec->child_template;
-    struct buf buf;
-    if (has_names(term, len))
+    if (has_named_fields(term, len))
         return refuse_child_spec(error);
+
+    const struct child_spec *child_template = s->spec->child_template;
+    struct buf buf;
     buf_init(&buf);
-    int err = args_join(&buf, t->args, t->args_len, term, len, error);
+    int err = args_join(&buf, child_template->args, child_template->args_len, term, len, error);
     if (err == OK)
         out->data = buf_detach(&buf, &out->len);
     buf_fini(&buf);
@@ -114,11 +126,10 @@ struct start_request {
     char *id; /* the id given to ensure_child; NULL for start_child */
 };
 
-/* Decodes the request. start_child sends the term itself, and ensure_child sends { ensure = id, with = term
- * }. Without `with`, the request is for the listed child with that id. */
+/* Decodes the request. start_child sends the term itself, and ensure_child sends
+ * { ensure = id, with = term }. Without `with`, the request is for the listed child with that id. */
 static int read_start_request(const struct sup_blob *term, struct start_request *out)
 {
-    struct read with;
     const char *id;
     size_t len;
     *out = (struct start_request){.term = term->data, .len = term->len};
@@ -130,24 +141,38 @@ static int read_start_request(const struct sup_blob *term, struct start_request 
     *out = (struct start_request){.id = mem_strndup(id, len)};
     if (out->id == NULL)
         return ERR_NOMEM;
-    return read_find(term->data, term->len, "with", &with) ? read_skip(&with, &out->term, &out->len) : OK;
+
+    struct read with;
+    if (!read_find(term->data, term->len, "with", &with))
+        return OK;
+    return read_skip(&with, &out->term, &out->len);
+}
+
+/* Writes the next id of the form child_<n>. Skips the ids that ensure_child has given to other children. */
+static void generate_id(struct sup *s, char *id, size_t size)
+{
+    do {
+        snprintf(id, size, "child_%llu", (unsigned long long)++s->next_generated);
+    } while (children_find(s, id, strlen(id)) != NULL);
 }
 
 /* Adds a child of the template. On failure, replies with the error and returns NULL. */
-static struct sup_child *add_simple(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
-                                    size_t len)
+static struct sup_child *add_from_template(struct sup *s, uint64_t requester, const char *id,
+                                           const uint8_t *term, size_t len)
 {
-    char generated[40];
     struct field_error error;
     struct sup_blob args = {NULL, 0};
     if (read_args(s, term, len, &args, &error) != OK) {
         report_spec_error(s, requester, &error);
         return NULL;
     }
-    while (id == NULL) {
-        snprintf(generated, sizeof generated, "child_%llu", (unsigned long long)++s->next_generated);
-        id = children_find(s, generated, strlen(generated)) ? NULL : generated;
+
+    char generated[40];
+    if (id == NULL) {
+        generate_id(s, generated, sizeof generated);
+        id = generated;
     }
+
     struct sup_child *c = children_add(s, id, s->spec->child_template);
     if (c == NULL) {
         sup_blob_clear(&args);
@@ -159,23 +184,26 @@ static struct sup_child *add_simple(struct sup *s, uint64_t requester, const cha
     return c;
 }
 
-static struct sup_child *add_given(struct sup *s, uint64_t requester, const uint8_t *term, size_t len)
+/* Adds a child that has a spec of its own. On failure, replies with the error and returns NULL. */
+static struct sup_child *add_from_spec(struct sup *s, uint64_t requester, const uint8_t *term, size_t len)
 {
     struct field_error error;
     struct child_spec *spec = NULL;
-    struct sup_child *c = NULL;
     if (child_spec_read(&spec, s->spec, term, len, &error) != OK) {
         report_spec_error(s, requester, &error);
         return NULL;
     }
-    const struct sup_child *other = children_find(s, spec->id, strlen(spec->id));
-    if (other == NULL)
-        c = children_add(s, spec->id, spec);
+
+    const struct sup_child *existing = children_find(s, spec->id, strlen(spec->id));
+    if (existing != NULL) {
+        report_duplicate(s, requester, existing);
+        child_spec_delete(spec);
+        return NULL;
+    }
+
+    struct sup_child *c = children_add(s, spec->id, spec);
     if (c == NULL) {
-        if (other != NULL)
-            report_duplicate(s, requester, other);
-        else
-            report_error(s, requester, ERR_NOMEM, NULL);
+        report_error(s, requester, ERR_NOMEM, NULL);
         child_spec_delete(spec);
         return NULL;
     }
@@ -194,7 +222,8 @@ static struct sup_child *add_listed(struct sup *s, uint64_t requester, const cha
         return NULL;
     }
 
-    /* The later listed children follow it, and so do those that were added at run time. */
+    /* The new child is the last now. The later listed children are moved after it, and so are those that were
+     * added at run time. The listed specs are in one array, so their addresses give their order. */
     for (struct sup_child *c = children_first(s), *next; c != added; c = next) {
         next = children_next(s, c);
         if (c->own_spec != NULL || plan_listed(s->spec, c->id) > spec)
@@ -206,8 +235,9 @@ static struct sup_child *add_listed(struct sup *s, uint64_t requester, const cha
 struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
                                size_t len)
 {
-    return s->spec->strategy == SIMPLE_ONE_FOR_ONE ? add_simple(s, requester, id, term, len)
-                                                   : add_given(s, requester, term, len);
+    if (s->spec->strategy == SIMPLE_ONE_FOR_ONE)
+        return add_from_template(s, requester, id, term, len);
+    return add_from_spec(s, requester, term, len);
 }
 
 /* Reads the args of a child spec. Leaves `out` empty if they are meant for another behaviour. */
@@ -218,9 +248,13 @@ static int read_spec_args(struct sup *s, const struct sup_child *c, const uint8_
     int err = child_spec_read(&spec, s->spec, term, len, error);
     if (err)
         return err;
-    if (spec->what && c->spec->what && strcmp(spec->what, c->spec->what) == 0)
-        *out =
-            (struct sup_blob){memcpy(alloc_must(spec->args_len), spec->args, spec->args_len), spec->args_len};
+
+    bool is_same_behavior = spec->what && c->spec->what && strcmp(spec->what, c->spec->what) == 0;
+    if (is_same_behavior) {
+        out->data = alloc_must(spec->args_len);
+        out->len = spec->args_len;
+        memcpy(out->data, spec->args, spec->args_len);
+    }
     child_spec_delete(spec);
     return OK;
 }
@@ -230,14 +264,18 @@ void requests_replace_args(struct sup *s, uint64_t requester, struct sup_child *
 {
     struct field_error error;
     struct sup_blob args = {NULL, 0};
-    int err = s->spec->strategy == SIMPLE_ONE_FOR_ONE ? read_args(s, term, len, &args, &error)
-                                                      : read_spec_args(s, c, term, len, &args, &error);
+    int err;
+    if (s->spec->strategy == SIMPLE_ONE_FOR_ONE)
+        err = read_args(s, term, len, &args, &error);
+    else
+        err = read_spec_args(s, c, term, len, &args, &error);
     if (err) {
         report_spec_error(s, requester, &error);
         return;
     }
+
     if (args.data) {
-        report_own(s, c->args.data);
+        report_own(s, c->args.data); /* a queued START may still point to the old args */
         c->args = args;
     }
     report_ok(s, requester);
@@ -247,15 +285,16 @@ struct sup_blob requests_functions_in(const uint8_t *term, size_t len)
 {
     struct buf buf;
     struct read r;
-    struct value v;
-    struct sup_blob found = {NULL, 0};
+    struct value value;
     buf_init(&buf);
     read_init(&r, term, len);
-    while (!read_at_end(&r) && read_next(&r, &v) == OK) {
+    while (!read_at_end(&r) && read_next(&r, &value) == OK) {
         /* If memory runs out, the function is not released until the supervisor exits. */
-        if (v.type == TERM_FUNCTION)
-            (void)buf_append(&buf, v.as.str.bytes, v.as.str.len);
+        if (value.type == TERM_FUNCTION)
+            (void)buf_append(&buf, value.as.str.bytes, value.as.str.len);
     }
+
+    struct sup_blob found = {NULL, 0};
     if (buf.len > 0)
         found.data = buf_detach(&buf, &found.len);
     buf_fini(&buf);
@@ -264,23 +303,26 @@ struct sup_blob requests_functions_in(const uint8_t *term, size_t len)
 
 /* Handles ensure_child for an existing child. A child that exited on its own is started again. Otherwise the
  * reply is a duplicate_child error, which includes the pid if the child is running. */
-static void ensure_known(struct sup *s, const struct sup_entry *e, struct sup_child *c)
+static void ensure_existing(struct sup *s, const struct sup_entry *e, struct sup_child *c)
 {
-    if (c->status != CHILD_STOPPED || c->phase == IS_HELD || child_has_process(c)) {
+    /* After stop_child, only restart_child starts the child again. */
+    bool has_exited = c->status == CHILD_STOPPED && !child_has_process(c);
+    if (has_exited && c->phase != IS_HELD)
+        begin_restart(s, e, c);
+    else
         report_duplicate(s, e->requester, c);
-        return;
-    }
-    restart(s, e, c);
 }
 
-/* Adds the requested child. Returns NULL if the request has failed, or was handled by ensure_known. */
-static struct sup_child *add(struct sup *s, const struct sup_entry *e, const struct start_request *request)
+/* Adds the requested child. Returns NULL if the request has failed, or was handled by ensure_existing. */
+static struct sup_child *add_requested(struct sup *s, const struct sup_entry *e,
+                                       const struct start_request *request)
 {
-    struct sup_child *known = request->id ? children_find(s, request->id, strlen(request->id)) : NULL;
-    if (known) {
-        ensure_known(s, e, known);
+    struct sup_child *existing = request->id ? children_find(s, request->id, strlen(request->id)) : NULL;
+    if (existing) {
+        ensure_existing(s, e, existing);
         return NULL;
     }
+
     if (request->id != NULL && request->term == NULL)
         return add_listed(s, e->requester, request->id);
     return requests_add(s, e->requester, request->id, request->term, request->len);
@@ -288,21 +330,25 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e, const str
 
 void requests_handle_start(struct sup *s, struct sup_entry *e)
 {
-    struct start_request request;
     struct sup_blob functions = requests_functions_in(e->term.data, e->term.len);
+
+    struct start_request request;
     struct sup_child *c = NULL;
     int err = read_start_request(&e->term, &request);
     if (err == OK)
-        c = add(s, e, &request);
+        c = add_requested(s, e, &request);
     else
         report_error(s, e->requester, err, NULL);
     mem_free(request.id);
+
+    /* A new record keeps the request's functions until it is removed. Without one, they are released now. */
     if (c == NULL) {
         report_release(s, &functions);
         report_own(s, functions.data);
         return;
     }
     c->functions = functions;
+
     sup_op_begin(s, OP_START_CHILD);
     s->op.requester = e->requester;
     s->op.child = c;
@@ -317,9 +363,10 @@ static void start_outcome(struct sup *s, struct sup_child *c, enum sup_outcome o
         report_pid(s, s->op.requester, c);
     else
         report_start_failed(s, s->op.requester, c, failure);
-    if (outcome == OUTCOME_ABORTED)
+
+    if (outcome == OUTCOME_ABORTED) /* the request that has aborted the start needs its reply too */
         children_end_terminate(s, c);
-    else if (outcome != OUTCOME_UP)
+    else if (outcome != OUTCOME_UP) /* as in OTP, a failed start_child leaves no record */
         children_remove(s, c);
     sup_op_end(s);
 }
@@ -333,15 +380,26 @@ void requests_handle_terminate(struct sup *s, struct sup_entry *e)
         report_error(s, e->requester, ERR_NOCHILD, e->id);
         return;
     }
+
     sup_op_begin(s, OP_TERMINATE_CHILD);
     s->op.child = c;
     s->op.resume = restart_blocks_group(s, c);
+
     c->stop_reason = e->type == ENTRY_STOP_CHILD ? STOP_AND_HOLD : STOP_AND_REMOVE;
     c->stop_requester = e->requester;
     if (e->term.data != NULL)
         sup_reason_set(&c->stop_with, e->term.data, e->term.len);
+
+    /* If the child has a process, machine.c calls requests_outcome after that process has exited. */
     if (!children_stop_for_op(s, c))
         requests_outcome(s, c, OUTCOME_ABORTED, NULL);
+}
+
+static void terminate_outcome(struct sup *s, struct sup_child *c)
+{
+    struct sup_child *next = children_next(s, c); /* read before the child is removed */
+    children_end_terminate(s, c);
+    end_request(s, next);
 }
 
 /* --- restart_child --- */
@@ -353,19 +411,30 @@ void requests_handle_restart(struct sup *s, struct sup_entry *e)
         report_error(s, e->requester, ERR_NOCHILD, e->id);
         return;
     }
-    restart(s, e, c);
+    begin_restart(s, e, c);
+}
+
+/* True if the child becomes pending after restart_child has failed to start it. */
+static bool becomes_pending(const struct sup *s, const struct sup_child *c, enum sup_outcome outcome,
+                            const struct sup_failure *failure)
+{
+    if (!s->op.was_active || c->spec->restart == TEMPORARY)
+        return false;
+
+    /* A problem with the new node or with the store must not stop the child permanently. */
+    if (outcome == OUTCOME_FAILED)
+        return failure->refused || failure->declined || s->is_shared;
+    return outcome == OUTCOME_NO_NODE;
 }
 
 static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                             const struct sup_failure *failure)
 {
-    struct sup_child *next = children_next(s, c);
-    bool tries_again = outcome == OUTCOME_NO_NODE ||
-                       (outcome == OUTCOME_FAILED && (failure->refused || failure->declined || s->is_shared));
+    struct sup_child *next = children_next(s, c); /* read before the child may be removed */
+
     if (outcome == OUTCOME_UP) {
         report_pid(s, s->op.requester, c);
-    } else if (tries_again && s->op.was_active && c->spec->restart != TEMPORARY) {
-        /* A problem with the new node or with the store must not stop the child permanently. */
+    } else if (becomes_pending(s, c, outcome, failure)) {
         report_start_failed(s, s->op.requester, c, failure);
         restart_wait_for_node(s, c, failure);
     } else {
@@ -374,8 +443,11 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
         report_child_stopped(s, c);
         children_set_status(s, c, CHILD_STOPPED);
     }
-    if (outcome == OUTCOME_ABORTED)
+
+    if (outcome == OUTCOME_ABORTED) /* the request that has aborted the start needs its reply too */
         children_end_terminate(s, c);
+
+    /* If the child still blocks a group restart, that restart must not continue after it. */
     end_request(s, restart_blocks_group(s, c) ? c : next);
 }
 
@@ -385,13 +457,11 @@ void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outco
     ASSERT(s->op.child == c);
     if (outcome == OUTCOME_ABORTED)
         failure = report_aborted();
-    if (s->op.kind == OP_START_CHILD) {
+
+    if (s->op.kind == OP_START_CHILD)
         start_outcome(s, c, outcome, failure);
-    } else if (s->op.kind == OP_RESTART_CHILD) {
+    else if (s->op.kind == OP_RESTART_CHILD)
         restart_outcome(s, c, outcome, failure);
-    } else {
-        struct sup_child *next = children_next(s, c);
-        children_end_terminate(s, c);
-        end_request(s, next);
-    }
+    else
+        terminate_outcome(s, c);
 }

@@ -1,5 +1,11 @@
 /* requests.h - handles queued start_child, terminate_child, stop_child and restart_child requests.
- * Owns:    the operations that serve these requests. Each operation ends with exactly one reply. */
+ * Owns:    the operations that serve these requests. Each operation ends with exactly one reply.
+ *
+ * restart_child finds a node first, so that a child that cannot move keeps running:
+ *  1. requests_handle_restart begins the search for a node (target.h).
+ *  2. requests_target_found stops the child.
+ *  3. requests_start_again starts it (place.h).
+ *  4. requests_outcome replies. */
 #ifndef SUPERVISOR_MACHINE_REQUESTS_H
 #define SUPERVISOR_MACHINE_REQUESTS_H
 
@@ -24,7 +30,7 @@ void requests_handle_start(struct sup *s, struct sup_entry *e);
 void requests_handle_terminate(struct sup *s, struct sup_entry *e);
 void requests_handle_restart(struct sup *s, struct sup_entry *e);
 /* Continues restart_child after one step of its search for a node (target.h). */
-void requests_target_found(struct sup *s, struct start_result r);
+void requests_target_found(struct sup *s, struct start_result result);
 void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                       const struct sup_failure *failure);
 

@@ -1,6 +1,14 @@
 /* shutdown.h - handles every way in which the supervisor itself can exit: a stop request, an exit signal, a
  * failed start, too many restarts, auto-shutdown, and being killed.
- * Owns:    the SHUTDOWN operation, the exit reason, and the stop requests that await a reply. */
+ * Owns:    the SHUTDOWN operation, the exit reason, and the stop requests that await a reply.
+ *
+ *  1. shutdown_begin fails the requests that are queued or in progress, and aborts all starts.
+ *  2. shutdown_step stops the children in reverse order. simple_one_for_one and a local supervisor stop all
+ *     of them at once.
+ *  3. shutdown_child_gone continues after each exit, and after the result of each aborted start.
+ *  4. When no child is left, `finish` emits the EXIT and replies to the stop requests.
+ *
+ * shutdown_abandon skips steps 2 and 3, because a killed supervisor does not wait for its children. */
 #ifndef SUPERVISOR_MACHINE_SHUTDOWN_H
 #define SUPERVISOR_MACHINE_SHUTDOWN_H
 

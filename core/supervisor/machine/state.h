@@ -289,7 +289,8 @@ struct sup_op {
     struct list todo;            /* RESTART: the children to start */
     uint32_t outstanding_starts; /* RESTART: the number of starts in progress */
     bool serial;                 /* RESTART: start the children one at a time */
-    size_t boot_index;
+    bool has_sent_stops;         /* SHUTDOWN: all children have been asked to stop at once */
+    size_t boot_index;           /* BOOT: the next child in the spec */
 };
 
 enum update_step {

@@ -185,7 +185,6 @@ static bool begin_event(struct sup *s, uint64_t now_ms)
 
 /* --- start --- */
 
-/* Starts the next child. With `is_blocked`, the remaining children wait, as they do in a group restart. */
 static void finish_boot(struct sup *s)
 {
     sup_op_end(s);

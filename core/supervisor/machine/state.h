@@ -111,7 +111,7 @@ enum child_change {
     CHANGE_REMOVE,
 };
 
-/* A child's state in updates. A start resets the fields after `is_misplaced`. */
+/* A child's state in updates. A start resets all fields but `change`, `is_watched` and `is_misplaced`. */
 struct child_update {
     enum child_change change; /* valid during an update */
     bool has_nested_spec; /* likewise: the child compares its own spec, even if a sibling takes it along */

@@ -434,7 +434,7 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
     m->trace = NULL;
     switch (m->kind) {
     case MSG_CALL:
-        if (m->code)
+        if (m->activation)
             process_refuse_request_id(t, &c->proc, m);
         else if (!deadline_shed(t, &c->proc, m))
             on_call(t, c, m);

@@ -491,7 +491,7 @@ static int refuse(dz_context *context, dz_from from, const dz_builder *error)
     m->from = context->c->pid;
     m->ref = from.number;
     m->flags |= MSG_FAILED;
-    m->code = REPLY_REFUSAL;
+    m->reply_type = REPLY_REFUSAL;
     msg_free(calls_remove(&context->c->proc->calls, m->to, m->ref));
     proc_send_must(context->t, m);
     return leave_core(context, OK);

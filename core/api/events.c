@@ -264,7 +264,7 @@ static int start(struct dz_subscription *s, struct msg **take)
     *take = NULL;
     m->to = s->host->core.rt.events;
     m->from = s->pid;
-    m->code = REQ_SUBSCRIBE;
+    m->operation = REQ_SUBSCRIBE;
     m->ref = rt_next_ref(&s->host->core.rt);
     atomic_fetch_add_explicit(&s->host->core.rt.event_listeners, 1, memory_order_release);
     proc_send_must(&t, m);

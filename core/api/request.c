@@ -123,7 +123,7 @@ int api_request_send(dz_host *host, struct pid to, uint16_t code, const dz_build
     static const uint8_t nil[] = {0xc0};
     struct msg *m = value ? message_of(MSG_REQUEST, value) : msg_new_copy(MSG_REQUEST, nil, sizeof nil);
     if (m)
-        m->code = code;
+        m->operation = code;
     return send_request(api_request_new(host, kind, done, ctx), m, to, TIME_FOREVER);
 }
 
@@ -198,7 +198,7 @@ int dz_host_stop_process(dz_host *host, dz_process process, const dz_builder *re
     struct msg *m =
         reason ? message_of(MSG_STOP, reason) : msg_new_blob(MSG_STOP, host->core.rt.reasons[REASON_NORMAL]);
     if (m)
-        m->code = stop_code(timeout_ms);
+        m->stop_code = stop_code(timeout_ms);
     struct api_request *a = api_request_new(host, API_REPLY_PLAIN, done, ctx);
     if (a)
         a->target = pid;

@@ -129,7 +129,7 @@ void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)
     for (uint32_t i = 0; i < threads; i++) {
         struct msg *m = msg_new_must(MSG_NODE_LOST, NULL, 0); /* if dropped, processes would wait forever */
         m->ref = node;
-        m->code = given_up;
+        m->given_up = given_up;
         s->rt->ports.post(s->rt->ports.ctx, s->system, i, m);
 
         /* A job has no link or call to another node, and must not delay the next session. */

@@ -380,7 +380,7 @@ static void end_child(void *ctx, struct thread *t, struct pid pid)
 {
     struct msg *m = msg_new_must(MSG_PARENT_EXIT, t->rt->reasons[REASON_NOCONNECTION], 0);
     m->to = pid;
-    m->code = EXIT_NODE_LOST;
+    m->exit_how = EXIT_NODE_LOST;
     await_child(ctx, t, pid);
     proc_send_must(t, m);
 }

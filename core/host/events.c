@@ -145,7 +145,7 @@ static bool send_to_peer(struct thread *t, struct hub *h, const struct peer *pee
     struct msg *m = ports->wire_named ? msg_new_copy(MSG_REQUEST, data, len) : NULL;
     if (!m)
         return false;
-    m->code = code;
+    m->operation = code;
     m->from = h->process->proc.pid;
     m->ref = rt_next_ref(t->rt);
     int err =
@@ -355,24 +355,24 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
     struct pid self = h->process->proc.pid;
     struct build b = BUILD_EMPTY;
     int err = OK;
-    if (m->code == REQ_SUBSCRIBE) {
+    if (m->operation == REQ_SUBSCRIBE) {
         bool counted = is_counted(t, m);
         err = subscribe(t, h, m, counted);
         if (err && counted)
             atomic_fetch_sub_explicit(&t->rt->event_listeners, 1, memory_order_release);
-    } else if (m->code == REQ_UNSUBSCRIBE) {
+    } else if (m->operation == REQ_UNSUBSCRIBE) {
         struct subscriber *s = find_subscriber(h, m->from);
         if (s)
             drop_subscriber(t, h, s);
-    } else if (m->code == REQ_EVENT) {
+    } else if (m->operation == REQ_EVENT) {
         /* As in supervisor/info.c, the history leaves this event to those of the affected children. */
         bool is_repeated = read_field_is(m->data, m->len, "type", "node_failure_detected");
         err = on_event(t, h, m, is_repeated ? EVENT_PUBLISH : EVENT_PUBLISH_AND_STORE);
-    } else if (m->code == REQ_HISTORY) {
+    } else if (m->operation == REQ_HISTORY) {
         err = build_history(h, m, &b);
-    } else if (m->code == REQ_ENDED_ROOTS) {
+    } else if (m->operation == REQ_ENDED_ROOTS) {
         build_ended_roots(h, m, &b);
-    } else if (m->code == REQ_ROOT_ENDED) {
+    } else if (m->operation == REQ_ROOT_ENDED) {
         ended_roots_remove_earlier(&h->ended_roots, m->data, m->len);
     } else {
         err = ERR_ARGUMENT;
@@ -396,11 +396,11 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
 {
     struct hub *h = n->data;
     h->process = n;
-    if (m->kind == MSG_NOTICE && m->code == REQ_EVENT)
+    if (m->kind == MSG_NOTICE && m->operation == REQ_EVENT)
         (void)on_event(t, h, m, (enum event_use)m->ref);
-    else if (m->kind == MSG_NOTICE && m->code == REQ_ROOT_ENDED)
+    else if (m->kind == MSG_NOTICE && m->operation == REQ_ROOT_ENDED)
         on_root_ended(t, h, m);
-    else if (m->kind == MSG_NOTICE && m->code == REQ_NODE_UP)
+    else if (m->kind == MSG_NOTICE && m->operation == REQ_NODE_UP)
         on_node_up(t, h, m);
     else if (m->kind == MSG_REQUEST)
         on_request(t, h, m);

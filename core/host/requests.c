@@ -250,7 +250,7 @@ static void notify(struct requests *r, struct thread *t, enum notice code, uint6
 {
     struct msg *m = msg_new_must(MSG_NOTICE, NULL, 0);
     m->to = r->pid;
-    m->code = (uint16_t)code;
+    m->operation = (uint16_t)code;
     m->ref = ref;
     proc_send(t, &m);
     msg_free(m);
@@ -358,11 +358,11 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
         on_down(r, t, m);
     else if (m->kind == MSG_NODE_LOST)
         end_all(t, take_all(r, &t->rt->nodes, &(uint32_t){(uint32_t)m->ref}), ERR_NOCONNECTION);
-    else if (m->kind == MSG_NOTICE && m->code == REQ_TICK)
+    else if (m->kind == MSG_NOTICE && m->operation == REQ_TICK)
         tick(r, t);
-    else if (m->kind == MSG_NOTICE && m->code == NOTICE_MONITOR)
+    else if (m->kind == MSG_NOTICE && m->operation == NOTICE_MONITOR)
         make_monitor(r, t, n, m->ref);
-    else if (m->kind == MSG_NOTICE && m->code == NOTICE_DEMONITOR)
+    else if (m->kind == MSG_NOTICE && m->operation == NOTICE_DEMONITOR)
         drop_monitor(r, t, n, m->ref);
     msg_free(m);
 }

@@ -424,13 +424,13 @@ static void dispatch(struct service_parts *host, struct thread *t, const struct 
         [REQ_DUMP] = dump,
         [REQ_PROTECT_SUPERVISORS] = protect_supervisors,
     };
-    bool known = m->code < sizeof handlers / sizeof handlers[0] && handlers[m->code];
+    bool known = m->operation < sizeof handlers / sizeof handlers[0] && handlers[m->operation];
     struct service_request q = {.t = t,
                                 .from = m->from,
                                 .reply = BUILD_EMPTY,
                                 .why = known ? NULL : "the host does not support this request"};
     read_init(&q.value, m->data, m->len);
-    int err = known ? handlers[m->code](host, &q) : ERR_ARGUMENT;
+    int err = known ? handlers[m->operation](host, &q) : ERR_ARGUMENT;
     if (err)
         proc_send_error(t, m->to, m->from, m->ref, err, q.why);
     else
@@ -441,21 +441,21 @@ static void dispatch(struct service_parts *host, struct thread *t, const struct 
 /* Takes ownership of the message. */
 static void on_request(struct service_parts *host, struct thread *t, struct msg *m)
 {
-    if (m->code == REQ_CLUSTER_START && !host_shutdown_begun(host->shutdown)) {
+    if (m->operation == REQ_CLUSTER_START && !host_shutdown_begun(host->shutdown)) {
         host_cluster_start(host->cluster, t, m);
         return;
     }
-    if (m->code == REQ_CLUSTER_STOP) {
+    if (m->operation == REQ_CLUSTER_STOP) {
         leave_cluster(host, t, m);
         return;
     }
-    if (m->code == REQ_CLUSTER_START)
+    if (m->operation == REQ_CLUSTER_START)
         proc_send_error(t, m->to, m->from, m->ref, ERR_SHUTDOWN, "the host is shutting down");
-    else if (m->code == REQ_GLOBAL_REGISTER)
+    else if (m->operation == REQ_GLOBAL_REGISTER)
         register_name(host, t, m);
-    else if (m->code == REQ_SUPERSEDE)
+    else if (m->operation == REQ_SUPERSEDE)
         supersede(host, t, m);
-    else if (m->code == REQ_PROCESSES)
+    else if (m->operation == REQ_PROCESSES)
         ranking_request(host->sched, t, m);
     else
         dispatch(host, t, m);

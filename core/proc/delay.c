@@ -20,7 +20,7 @@ static void send_delayed(struct thread *t, struct delayed *d)
 {
     struct msg *m = msg_new_must(d->kind, NULL, 0);
     m->to = d->to;
-    m->code = d->code;
+    m->operation = d->code;
     m->ref = d->ref;
     proc_send_must(t, m);
 }

@@ -45,7 +45,7 @@ static const char *interruption_of(const struct rt *rt, const struct proc *p, co
 {
     if (p->exit_how == EXIT_FENCED)
         return "fenced";
-    if (request->kind == MSG_CALL && request->code == ACTIVATION_REPEATABLE)
+    if (request->kind == MSG_CALL && request->activation == ACTIVATION_REPEATABLE)
         return may_follow_from_call(p) ? "crashed" : "deferred";
     bool is_superseded = p->exit == rt->reasons[REASON_SUPERSEDED] ||
                          (p->exit_how == EXIT_SUPERSEDED && (p->flags & PROC_SYSTEM));
@@ -78,13 +78,13 @@ static void send_back(struct thread *t, struct msg *m)
         return;
     }
     m->flags &= MSG_SMALL | MSG_ADDRESSED;
-    if (m->ref == 0 && m->code != t->index && m->code < rt_thread_count(rt) &&
+    if (m->ref == 0 && m->return_thread != t->index && m->return_thread < rt_thread_count(rt) &&
         nodes_is_self(&rt->nodes, m->to.node)) {
-        rt->ports.post(rt->ports.ctx, t, m->code, m);
+        rt->ports.post(rt->ports.ctx, t, m->return_thread, m);
         return;
     }
-    if (m->kind != MSG_CAST || m->code != ACTIVATION_DELIVER)
-        m->code = m->kind;
+    if (m->kind != MSG_CAST || m->activation != ACTIVATION_DELIVER)
+        m->returned_kind = m->kind;
     m->kind = MSG_INFO;
     m->from = m->to;
     m->to = from;
@@ -261,7 +261,7 @@ void process_bounce_with(struct thread *t, struct msg *m, int err)
         proc_send_signal(t, MSG_EXIT, m->to, m->from, 0, reason);
         break;
     case MSG_REPLY:
-        if (m->code == REPLY_CHILD)
+        if (m->reply_type == REPLY_CHILD)
             end_pid_in(t, m, 0);
         break;
     case MSG_DEPENDENT:

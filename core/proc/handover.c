@@ -68,7 +68,7 @@ static bool is_sent_by(const struct msg *m, struct pid pid)
 static bool owes_reply(const struct proc *p)
 {
     const struct msg *m = calls_next(&p->calls, NULL);
-    while (m && m->kind == MSG_CALL && m->code == ACTIVATION_REPEATABLE)
+    while (m && m->kind == MSG_CALL && m->activation == ACTIVATION_REPEATABLE)
         m = calls_next(&p->calls, m);
     return m != NULL;
 }
@@ -168,7 +168,7 @@ static int begin(struct proc *p)
         mem_free(h);
         return ERR_NOMEM;
     }
-    marker->code = REQ_HAND_OVER;
+    marker->operation = REQ_HAND_OVER;
     mailbox_push(&p->mail, marker);
     mailbox_init(&h->aside);
     h->marker = marker;

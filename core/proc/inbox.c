@@ -8,7 +8,7 @@
 static void deliver_to_thread(struct thread *t, struct msg *m)
 {
     if (m->kind == MSG_NODE_LOST) {
-        loss_of_links(t, (uint32_t)m->ref, m->code != 0);
+        loss_of_links(t, (uint32_t)m->ref, m->given_up != 0);
         loss_of_calls(t, (uint32_t)m->ref);
         msg_free(m);
     } else if (m->kind == MSG_TASK) {

@@ -193,7 +193,7 @@ int process_become_parent(struct thread *t, struct proc *p, struct pid other, en
     build_uint(&b, shutdown_ms);
     struct msg *m = msg_from_build(MSG_MONITOR, &b);
     if (m)
-        m->code = attempt < PROC_MAX_ATTEMPT ? (uint16_t)attempt : PROC_MAX_ATTEMPT;
+        m->attempt = attempt < PROC_MAX_ATTEMPT ? (uint16_t)attempt : PROC_MAX_ATTEMPT;
     return add_and_signal(t, p, LINK_MONITORS, other, rt_next_ref(t->rt), dependent, m);
 }
 
@@ -248,7 +248,7 @@ void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsi
     struct msg *m = msg_new_must(MSG_CHILD_EXIT, reason, 0);
     m->from = p->pid;
     m->to = p->parent;
-    m->code = (uint16_t)(how | (p->flags & PROC_DURABLE ? EXIT_DURABLE : 0));
+    m->exit_how = (uint16_t)(how | (p->flags & PROC_DURABLE ? EXIT_DURABLE : 0));
     proc_send_must(t, m);
 }
 

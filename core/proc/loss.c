@@ -23,7 +23,7 @@ static void lose(struct thread *t, struct proc *p, struct proc_link *l, bool giv
     m->from = l->other;
     m->to = p->pid;
     m->ref = l->ref;
-    m->code = DOWN_NODE_LOST;
+    m->down_cause = DOWN_NODE_LOST;
     msg_set_blob(m, reason);
     process_deliver(t, p, m); /* also drops the record */
 }

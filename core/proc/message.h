@@ -24,17 +24,16 @@ enum msg_kind {
     MSG_CAST = 2, /* data: the value */
     MSG_CALL = 3, /* data: the value; from + ref: the reply address */
     MSG_INFO = 4, /* a notification from the core to handle_info, such as name_conflict; data: the value */
-    /* Graceful stop. data: reason; from + ref: reply address (ref 0: no reply); code: stop_code (send.h). */
+    /* Graceful stop. data: reason; from + ref: reply address (ref 0: no reply). */
     MSG_STOP = 5,
-    /* A request to a system process; code: the operation; data: the arguments; from + ref: the reply
+    /* A request to a system process to perform `operation`; data: the arguments; from + ref: the reply
      * address. */
     MSG_REQUEST = 6,
-    MSG_NOTICE = 7, /* like MSG_REQUEST, but gets no reply; code: see request.h */
+    MSG_NOTICE = 7, /* like MSG_REQUEST, but gets no reply */
 
     /* The following kinds are handled on the thread of the process instead of being queued directly. */
 
-    /* ref: the ref of the request; data: the value, or an error table with MSG_FAILED; code: 0 or one
-     * of the REPLY_ constants below */
+    /* ref: the ref of the request; data: the value, or an error table with MSG_FAILED */
     MSG_REPLY = 8,
     /* ref: the monitor; from: the process that exited; data: reason. Queued in the mailbox unchanged if the
      * monitor is still active; the recipient sees it as { type="down", ref=, pid=, reason= }. */
@@ -45,9 +44,8 @@ enum msg_kind {
     MSG_KILL = 11,
     MSG_LINK = 12, /* `from` requests a link to the recipient */
     MSG_UNLINK = 13,
-    /* `from` monitors the recipient under `ref`. With a nonzero code, `from` is a supervisor that adopts the
-     * recipient. The code is then the child's attempt number, starting at 1, and the data is the child's
-     * shutdown timeout in ms. */
+    /* `from` monitors the recipient under `ref`. With a nonzero `attempt`, `from` is a supervisor that adopts
+     * the recipient, and the data is the child's shutdown timeout in ms. */
     MSG_MONITOR = 14,
     MSG_DEMONITOR = 15,
     /* The request `ref` of `from` is no longer pending: another process replied, or the request was
@@ -57,10 +55,10 @@ enum msg_kind {
     /* sent to a reserved slot; data: a struct spawn, either encoded or copied as is (spawn.h) */
     MSG_SPAWN = 18,
     /* The supervisor has exited without stopping its children. The recipient exits immediately, and its
-     * `terminate` callback runs. data: reason. If the code is EXIT_NODE_LOST, the supervisor is still alive,
+     * `terminate` callback runs. data: reason. If `exit_how` is EXIT_NODE_LOST, the supervisor is still alive,
      * but this host is about to leave the supervisor's cluster. */
     MSG_PARENT_EXIT = 19,
-    /* Notifies a supervisor that its child `from` has exited; data: reason; code: enum exit_how. */
+    /* Notifies a supervisor that its child `from` has exited; data: reason. */
     MSG_CHILD_EXIT = 20,
     /* Local only. data: the pid of a process that becomes a dependent of the recipient (dependent.h); ref:
      * the time the dependent is given to exit, in ms. */
@@ -68,13 +66,12 @@ enum msg_kind {
 
     /* The following kinds are addressed to a thread (slot 0) rather than to a process. */
 
-    /* code: 1 if the other node declared this node lost; ref: the node's number. Breaks links and monitors
-     * with that node. */
+    /* ref: the node's number. Breaks links and monitors with that node. */
     MSG_NODE_LOST = 22,
     MSG_TASK = 23, /* a function for the thread to run; see thread_post in rt.h */
 };
 
-/* The `code` of an EXIT or DOWN that this host generated because the node of `from` was lost. */
+/* The `down_cause` of an EXIT or DOWN that this host generated because the node of `from` was lost. */
 #define DOWN_NODE_LOST 1u
 
 enum msg_flag {
@@ -87,16 +84,15 @@ enum msg_flag {
     MSG_HOST = 64, /* a SPAWN in the unencoded form, which is valid only on this host (spawn.h) */
     /* A SEND, CAST or CALL that was sent to an address. If no process starts handling the message, a CALL
      * fails with noproc. A SEND or CAST is instead returned to `from` as an INFO. The INFO has this flag and
-     * the original `ref`, and its `code` is the original message kind, or ACTIVATION_DELIVER. A SEND with `ref` 0 is a marker. A
-     * marker is returned through the thread whose index is `code`. The marker therefore arrives after the
-     * messages already queued on that thread. */
+     * the original `ref`. A SEND with `ref` 0 is a marker. A marker is returned through its `return_thread`,
+     * and therefore arrives after the messages already queued on that thread. */
     MSG_ADDRESSED = 128,
     /* The block has room for MSG_SMALL_ROOM bytes regardless of `len`, so a thread can reuse the block
      * (rt.h). */
     MSG_SMALL = 8,
 };
 
-/* The `code` of a CALL or CAST that is handled by the failover wrapper around a behaviour's callbacks
+/* The `activation` of a CALL or CAST that is handled by the failover wrapper around a behaviour's callbacks
  * (lua/dozor/durable/activation.lua). */
 enum activation_code {
     /* CALL; data: { id, message }, with named fields because crash reports show the data. */
@@ -118,14 +114,14 @@ enum activation_code {
 };
 
 #define MSG_SMALL_ROOM 48u
-#define REPLY_STARTED  1u /* the `code` of a REPLY whose value is the sender's own pid */
+#define REPLY_STARTED  1u /* the `reply_type` of a REPLY whose value is the sender's own pid */
 
-/* The `code` of a REPLY that carries the pid of a new process. Such a reply comes from a start function or a
- * relay (relay.h). If the spawner has exited or given up before it receives the reply, the new process is
+/* The `reply_type` of a REPLY that carries the pid of a new process. Such a reply comes from a start function
+ * or a relay (relay.h). If the spawner has exited or given up before it receives the reply, the new process is
  * terminated. */
 #define REPLY_CHILD 2u
 
-/* The `code` of a failed REPLY that the callee's own code has sent with reply_error. The call was handled,
+/* The `reply_type` of a failed REPLY that the callee's own code has sent with reply_error. The call was handled,
  * whatever the error says. */
 #define REPLY_REFUSAL 3u
 
@@ -146,7 +142,7 @@ enum exit_how {
     /* a supervisor that shut down automatically after a significant child had failed */
     EXIT_CHILD_FAILED = 8,
 };
-/* Added to the `code` of a CHILD_EXIT if the process had PROC_DURABLE. */
+/* Added to the `exit_how` of a CHILD_EXIT if the process had PROC_DURABLE. */
 #define EXIT_DURABLE 256u
 
 /* Reference-counted bytes shared by many messages, usually an exit reason. */
@@ -164,7 +160,24 @@ struct msg {
     uint32_t len;
     uint8_t kind;  /* enum msg_kind */
     uint8_t flags; /* enum msg_flag */
-    uint16_t code;
+    /* One number whose meaning depends on `kind`. It is 0 in the kinds that are not listed here. */
+    union {
+        uint16_t activation;    /* CALL, CAST: enum activation_code, or 0 for an ordinary message */
+        uint16_t return_thread; /* a SEND that is a marker (MSG_ADDRESSED): the index of a thread */
+        /* An INFO that returns a message (MSG_ADDRESSED): MSG_SEND, MSG_CAST, or ACTIVATION_DELIVER for a
+         * wakeup. */
+        uint16_t returned_kind;
+        uint16_t stop_code;  /* STOP: the shutdown timeout, as encoded by stop_code (send.h) */
+        uint16_t operation;  /* REQUEST, NOTICE: enum request, or a number that is private to the recipient */
+        uint16_t reply_type; /* REPLY: REPLY_STARTED, REPLY_CHILD, REPLY_REFUSAL or 0 */
+        uint16_t down_cause; /* DOWN, EXIT: DOWN_NODE_LOST or 0 */
+        uint16_t attempt;    /* MONITOR: the attempt number of an adopted child, starting at 1; otherwise 0 */
+        uint16_t spawn_flags; /* SPAWN: enum spawn_flag (spawn.h) */
+        /* CHILD_EXIT: enum exit_how, possibly with EXIT_DURABLE. PARENT_EXIT: EXIT_NODE_LOST or 0. */
+        uint16_t exit_how;
+        uint16_t given_up; /* NODE_LOST: 1 if the other node has declared this node lost */
+        uint16_t code;     /* any of the above; only for copying or encoding messages of several kinds */
+    };
     uint32_t expires_ms; /* a CALL to an address: when its caller stops waiting; 0: never (deadline.h) */
     uint32_t sheds_ms;   /* with `expires_ms`: when the call has waited for half its timeout */
     uint32_t queued_ms;  /* a message to an address: see deadline_age_ms */

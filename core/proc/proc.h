@@ -247,7 +247,7 @@ static inline bool process_receives(const struct proc *p, const struct msg *m)
 /* Appends the message to the mailbox, and wakes the process if it is waiting for a message. */
 static inline void process_mail(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (m->code == ACTIVATION_DELIVER && m->kind == MSG_CAST) {
+    if (m->activation == ACTIVATION_DELIVER && m->kind == MSG_CAST) {
         slot_give_back(p->slot, m);
         if (p->has_wakeup || !(p->flags & PROC_DURABLE)) {
             msg_free(m);
@@ -255,7 +255,7 @@ static inline void process_mail(struct thread *t, struct proc *p, struct msg *m)
         }
         p->has_wakeup = true;
     }
-    if (m->code == ACTIVATION_RESUME && m->kind == MSG_CAST)
+    if (m->activation == ACTIVATION_RESUME && m->kind == MSG_CAST)
         mailbox_push_front(&p->mail, m);
     else
         mailbox_push(&p->mail, m);

@@ -46,7 +46,7 @@ static void reply_started(struct thread *t, struct pid pid, struct msg *m)
         return;
     }
     m->kind = MSG_REPLY;
-    m->code = REPLY_STARTED;
+    m->reply_type = REPLY_STARTED;
     m->flags = 0;
     m->len = (uint32_t)room.len;
     m->to = m->from;
@@ -207,7 +207,7 @@ void process_heed_stop(struct thread *t, struct proc *p)
 static void limit_stop(struct thread *t, struct proc *p, const struct msg *m)
 {
     const struct wait *w = p->state == PROC_WAITING ? p->wait : NULL;
-    uint64_t patience = stop_patience_ms(m->code);
+    uint64_t patience = stop_patience_ms(m->stop_code);
     if (patience != TIME_FOREVER)
         delay_notice(t, p->pid, REQ_BREAK_OFF, 0, patience);
     if (w && w->kind == WAIT_REPLY && pid_same(&t->rt->nodes, w->target, m->from))
@@ -254,11 +254,11 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
 
 static void on_request(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (m->code == REQ_HAND_OVER) {
+    if (m->operation == REQ_HAND_OVER) {
         handover_request(t, p, m);
         return;
     }
-    if (p->kind->handle_at_once && (m->code == REQ_ACTIVITY || m->code == REQ_REFUSE_CALL)) {
+    if (p->kind->handle_at_once && (m->operation == REQ_ACTIVITY || m->operation == REQ_REFUSE_CALL)) {
         p->kind->handle_at_once(t, p, m);
         return;
     }
@@ -273,7 +273,7 @@ static void on_request(struct thread *t, struct proc *p, struct msg *m)
 
 static void on_notice(struct thread *t, struct proc *p, struct msg *m)
 {
-    switch (m->code) {
+    switch (m->operation) {
     case REQ_BREAK_OFF:
         on_break_off(t, p, m);
         break;
@@ -334,7 +334,7 @@ static void set_parent(struct thread *t, struct proc *p, const struct msg *m)
     if (read_uint(&r, &shutdown_ms))
         shutdown_ms = 0; /* 0 means unknown */
     p->parent = m->from;
-    p->attempt = m->code & PROC_MAX_ATTEMPT;
+    p->attempt = m->attempt & PROC_MAX_ATTEMPT;
     p->flags |= PROC_ADOPTED;
     if (nodes_is_self(&t->rt->nodes, m->from.node))
         return;
@@ -361,7 +361,7 @@ static void on_link_signal(struct thread *t, struct proc *p, struct msg *m)
         process_bounce_with(t, m, ERR_NOCONNECTION);
         return;
     }
-    if (m->kind == MSG_MONITOR && m->code && pid_is_none(p->parent))
+    if (m->kind == MSG_MONITOR && m->attempt && pid_is_none(p->parent))
         set_parent(t, p, m);
     if (l && (m->kind == MSG_UNLINK || m->kind == MSG_DEMONITOR))
         links_drop(p, l);
@@ -370,7 +370,7 @@ static void on_link_signal(struct thread *t, struct proc *p, struct msg *m)
 
 bool process_leaves(struct proc *p, const struct msg *m)
 {
-    bool leaves = m->code == EXIT_NODE_LOST && !(m->flags & MSG_WIRE) && !(p->flags & PROC_EXITING);
+    bool leaves = m->exit_how == EXIT_NODE_LOST && !(m->flags & MSG_WIRE) && !(p->flags & PROC_EXITING);
     if (leaves)
         p->exit_how = EXIT_NODE_LOST;
     return leaves;

@@ -45,6 +45,6 @@ void relay_reply(struct proc *p, const uint8_t *pid, size_t len)
 {
     struct msg *m = msg_new_must(MSG_REPLY, NULL, len);
     memcpy(m->bytes, pid, len);
-    m->code = REPLY_CHILD;
+    m->reply_type = REPLY_CHILD;
     process_defer_start_reply(p, m);
 }

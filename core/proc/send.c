@@ -32,7 +32,7 @@ static int send_remote(struct thread *t, struct msg **take)
  * them. A mailbox never holds more than one cast of each code. */
 static bool is_for_activation(const struct msg *m)
 {
-    return m->kind == MSG_CAST && m->code != 0;
+    return m->kind == MSG_CAST && m->activation != 0;
 }
 
 static int refuse(struct thread *t, struct slot *slot, const struct msg *m)
@@ -148,7 +148,7 @@ void proc_send_notice(struct thread *t, struct pid from, struct pid to, uint16_t
         memcpy(m->bytes, data->data, len);
     m->from = from;
     m->to = to;
-    m->code = code;
+    m->operation = code;
     proc_send_must(t, m);
 }
 
@@ -160,7 +160,7 @@ void proc_send_event(struct thread *t, struct build *take, enum event_use use)
         return;
     }
     m->to = t->rt->events;
-    m->code = REQ_EVENT;
+    m->operation = REQ_EVENT;
     m->ref = use;
     proc_send_must(t, m);
 }
@@ -189,7 +189,7 @@ void proc_send_stop(struct thread *t, struct pid from, struct pid to, struct blo
     struct msg *m = msg_new_must(MSG_STOP, reason, 0);
     m->from = from;
     m->to = to;
-    m->code = stop_code(timeout_ms);
+    m->stop_code = stop_code(timeout_ms);
     proc_send_must(t, m);
 }
 
@@ -230,7 +230,7 @@ int proc_send_child_reply(struct thread *t, struct pid by, struct pid to, uint64
     struct msg *m = make_reply(by, to, ref, data, len);
     if (!m)
         return ERR_NOMEM;
-    m->code = REPLY_CHILD;
+    m->reply_type = REPLY_CHILD;
     proc_send_must(t, m);
     return 0;
 }
@@ -319,7 +319,7 @@ void proc_send_to_activation(struct thread *t, struct pid to, enum activation_co
     struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);
     memcpy(m->bytes, nil, sizeof nil);
     m->to = to;
-    m->code = code;
+    m->activation = code;
     m->flags |= code == ACTIVATION_TIMER || code == ACTIVATION_DELIVER || code == ACTIVATION_RESUME
                     ? MSG_ADDRESSED
                     : 0;

@@ -12,8 +12,7 @@
 #include "proc/proc.h"
 #include "proc/request.h"
 
-/* Sends a message whose `to`, `from`, `kind`, `ref`, `code` and `data` are set. On success, sets *take to
- * NULL. */
+/* Sends a message whose `to`, `from`, `kind`, `ref` and `data` are set. On success, sets *take to NULL. */
 int proc_send(struct thread *t, struct msg **take);
 /* Like proc_send, for a local process whose slot the caller has already looked up with table_find. */
 int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take);
@@ -39,8 +38,8 @@ void proc_send_event(struct thread *t, struct build *take, enum event_use use);
 /* Sends a STOP that expects no reply. The process has `timeout_ms` to exit; TIME_FOREVER means no limit. */
 void proc_send_stop(struct thread *t, struct pid from, struct pid to, struct blob *reason,
                     uint64_t timeout_ms);
-/* stop_code encodes the shutdown timeout as the `code` of a STOP. stop_patience_ms returns how long a handler
- * may continue to wait, which is half of the timeout. */
+/* stop_code encodes the shutdown timeout for the field `stop_code` of a STOP. stop_patience_ms returns how long
+ * a handler may continue to wait, which is half of the timeout. */
 uint16_t stop_code(uint64_t timeout_ms);
 uint64_t stop_patience_ms(uint16_t code);
 /* Replies to the request (to, ref) with a value, or nil if `len` is 0. `by` is the replying process. */
@@ -50,7 +49,7 @@ int proc_send_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref
  * operation and therefore must not be lost. */
 void proc_send_small_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *data,
                            size_t len);
-/* Like proc_send_reply, but sets the code REPLY_CHILD. */
+/* Like proc_send_reply, but sets `reply_type` to REPLY_CHILD. */
 int proc_send_child_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *data,
                           size_t len);
 /* Replies with a pid. */

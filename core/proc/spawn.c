@@ -62,7 +62,7 @@ struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
     }
     struct msg *m = msg_from_build(MSG_SPAWN, &b);
     if (m)
-        m->code = (uint16_t)s->flags;
+        m->spawn_flags = (uint16_t)s->flags;
     return m;
 }
 
@@ -98,7 +98,7 @@ struct msg *spawn_hold(const struct spawn *s)
     struct spawn *held = (struct spawn *)(void *)m->bytes;
     uint8_t *at = m->bytes + sizeof *s;
     m->flags = MSG_HOST;
-    m->code = (uint16_t)s->flags;
+    m->spawn_flags = (uint16_t)s->flags;
     *held = *s;
     held->name = copy_str(&at, s->name);
     held->function = copy_field(&at, s->function, s->function_len);
@@ -201,7 +201,7 @@ int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid 
     ASSERT(m->kind == MSG_SPAWN);
     if (is_supervisor(&rt->nodes, m))
         thread = THREAD_SYSTEM;
-    int err = table_reserve(&rt->table, thread, spawn_rank(m->code), node, &slot, &m->to);
+    int err = table_reserve(&rt->table, thread, spawn_rank(m->spawn_flags), node, &slot, &m->to);
     if (err)
         return err;
     if (pid)
@@ -306,7 +306,7 @@ int spawn_request_global(struct thread *t, struct proc *p, struct str name, uint
     struct msg *m = msg_from_build(MSG_REQUEST, &b);
     if (!m)
         return ERR_NOMEM;
-    m->code = REQ_GLOBAL_REGISTER;
+    m->operation = REQ_GLOBAL_REGISTER;
     m->from = p->pid;
     m->to = t->rt->system;
     m->ref = *ref = rt_next_ref(t->rt);

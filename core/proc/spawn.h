@@ -124,9 +124,9 @@ int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid 
 /* Sets the role that the SPAWN requests. Call it before the new process first runs. */
 static inline void spawn_set_role(const struct rt *rt, struct proc *p, const struct msg *spawn)
 {
-    if (!(spawn->code & SPAWN_GUARDED))
+    if (!(spawn->spawn_flags & SPAWN_GUARDED))
         return;
-    p->role = ROLE_GUARDED | (spawn->code & SPAWN_REMOTE_CHILD ? ROLE_REMOTE_CHILD : 0);
+    p->role = ROLE_GUARDED | (spawn->spawn_flags & SPAWN_REMOTE_CHILD ? ROLE_REMOTE_CHILD : 0);
     p->lease_generation = lease_generation(rt);
 }
 /* Copies a path as users see it: without the "#..." that tells the unnamed roots of different hosts apart.

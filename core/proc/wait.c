@@ -46,9 +46,9 @@ static struct pid started_by(struct thread *t, const struct msg *reply)
 {
     if (reply->flags & (MSG_FAILED | MSG_WIRE))
         return PID_NONE;
-    if (reply->code == REPLY_STARTED)
+    if (reply->reply_type == REPLY_STARTED)
         return reply->from;
-    return reply->code == REPLY_CHILD ? msg_read_pid(&t->rt->nodes, reply) : PID_NONE;
+    return reply->reply_type == REPLY_CHILD ? msg_read_pid(&t->rt->nodes, reply) : PID_NONE;
 }
 
 void process_drop_late(struct thread *t, struct msg *reply)

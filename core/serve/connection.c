@@ -982,7 +982,7 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
         process_stop(t, &c->proc, m);
         return;
     case MSG_NOTICE:
-        if (m->code == REQ_DRAIN_SERVER)
+        if (m->operation == REQ_DRAIN_SERVER)
             drain(c);
         break;
     case MSG_SEND:

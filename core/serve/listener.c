@@ -306,7 +306,7 @@ static void forget_lost(struct listener *l, const struct msg *m)
     const char *pids;
     size_t len;
     read_init(&r, m->data, m->len);
-    if (m->code != REQ_WORKER_LOST || read_array(&r, &count) || read_skip(&r, NULL, NULL) ||
+    if (m->operation != REQ_WORKER_LOST || read_array(&r, &count) || read_skip(&r, NULL, NULL) ||
         read_string(&r, &pids, &len))
         return;
     for (size_t at = 0; at + sizeof(struct pid) <= len; at += sizeof(struct pid)) {
@@ -328,7 +328,7 @@ static void reply_stats(struct thread *t, const struct listener *l, const struct
 
 static void on_message(struct thread *t, struct listener *l, struct msg *m)
 {
-    if (m->kind == MSG_STOP || (m->kind == MSG_REQUEST && m->code == REQ_DRAIN_SERVER)) {
+    if (m->kind == MSG_STOP || (m->kind == MSG_REQUEST && m->operation == REQ_DRAIN_SERVER)) {
         l->stops |= m->kind == MSG_STOP;
         if (m->kind == MSG_REQUEST) {
             l->caller = m->from;
@@ -342,7 +342,7 @@ static void on_message(struct thread *t, struct listener *l, struct msg *m)
         forget(l, m->from);
     else if (m->kind == MSG_REQUEST)
         proc_send_error(t, l->proc.pid, m->from, m->ref, ERR_UNHANDLED, NULL);
-    else if (m->kind == MSG_NOTICE && m->code == REQ_CUT_OFF)
+    else if (m->kind == MSG_NOTICE && m->operation == REQ_CUT_OFF)
         cut_off(t, l);
     else if (m->kind == MSG_NOTICE && !(m->flags & MSG_WIRE)) /* a peer cannot know of a lost worker */
         forget_lost(l, m);

@@ -303,7 +303,7 @@ static void put_listed_spec(struct build *b, const struct sup_spec *spec, const 
 
 static bool put_reply(struct build *b, const struct supervisor *s, const struct msg *m)
 {
-    switch (m->code) {
+    switch (m->operation) {
     case REQ_CHILDREN:
         put_children(b, s, m);
         return true;
@@ -488,7 +488,7 @@ static void notify_hub(struct thread *t, struct supervisor *s, uint16_t code, st
     struct msg *m = msg_from_build(MSG_NOTICE, take);
     if (!m)
         return;
-    m->code = code;
+    m->operation = code;
     m->ref = use;
     m->from = supervisor_pid(s);
     m->to = t->rt->events;

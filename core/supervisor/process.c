@@ -93,7 +93,7 @@ static uint64_t save_request(struct supervisor *s, const struct msg *m)
     list_push_back(&s->requests, &q->open);
     q->from = m->from;
     q->ref = m->ref;
-    q->code = m->kind == MSG_REQUEST ? m->code : 0;
+    q->code = m->kind == MSG_REQUEST ? m->operation : 0;
     return (uint64_t)(uintptr_t)q;
 }
 
@@ -216,7 +216,7 @@ static void update_nested(struct thread *t, struct supervisor *s, const struct s
     struct msg *m = a->term ? msg_new_copy(MSG_REQUEST, a->term, a->len) : NULL;
     int err = ERR_NOMEM;
     if (m) {
-        m->code = REQ_UPDATE;
+        m->operation = REQ_UPDATE;
         m->from = supervisor_pid(s);
         m->to = a->pid;
         m->ref = a->token;
@@ -453,9 +453,9 @@ static unsigned how_of(enum exit_how code)
 static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t now)
 {
     struct pid pid = m->from;
-    unsigned code = m->code & ~EXIT_DURABLE;
+    unsigned code = m->exit_how & ~EXIT_DURABLE;
     bool lost = code == EXIT_WORKER_LOST || code == EXIT_WORKER_STUCK;
-    unsigned how = how_of(code) | (m->code & EXIT_DURABLE ? SUP_DURABLE : 0);
+    unsigned how = how_of(code) | (m->exit_how & EXIT_DURABLE ? SUP_DURABLE : 0);
     if (code == EXIT_NODE_LOST)
         return; /* NODE_LOST reports all children of that node at once */
     if (s->sup->by_token.count > 0 && !children_by_pid(s->sup, pid)) {
@@ -497,7 +497,7 @@ static bool id_of(const struct msg *m, const char **id, size_t *len)
 
 static bool ends_child(const struct msg *m)
 {
-    return m->code == REQ_TERMINATE_CHILD || m->code == REQ_STOP_CHILD;
+    return m->operation == REQ_TERMINATE_CHILD || m->operation == REQ_STOP_CHILD;
 }
 
 /* True if the request ends a child that is starting. Such a request bypasses the queue, so it cannot
@@ -515,11 +515,11 @@ static void end_child(struct supervisor *s, const struct msg *m, uint64_t now, c
     struct read r;
     const uint8_t *reason;
     size_t reason_len;
-    if (m->code == REQ_TERMINATE_CHILD && read_find(m->data, m->len, "reason", &r) &&
+    if (m->operation == REQ_TERMINATE_CHILD && read_find(m->data, m->len, "reason", &r) &&
         read_skip(&r, &reason, &reason_len) == OK)
         sup_end_child_with(s->sup, now, save_request(s, m), id, len, reason, reason_len);
     else
-        sup_end_child(s->sup, now, save_request(s, m), id, len, m->code == REQ_STOP_CHILD);
+        sup_end_child(s->sup, now, save_request(s, m), id, len, m->operation == REQ_STOP_CHILD);
 }
 
 static void on_request(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
@@ -528,22 +528,22 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     size_t len = 0, node_len = 0;
     if (info_reply(t, s, m))
         return;
-    if (m->code == REQ_RETRY_PENDING) {
+    if (m->operation == REQ_RETRY_PENDING) {
         sup_node_up(s->sup, now);
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
         return;
     }
-    if (m->code == REQ_HAND_OVER) {
+    if (m->operation == REQ_HAND_OVER) {
         static const uint8_t no[] = {0xc2};
         proc_send_small_reply(t, supervisor_pid(s), m->from, m->ref, no, sizeof no);
         return;
     }
-    if (m->code == REQ_PIN_CHILD && id_of(m, &id, &len)) {
+    if (m->operation == REQ_PIN_CHILD && id_of(m, &id, &len)) {
         sup_pin_child(s->sup, id, len);
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
         return;
     }
-    if (m->code == REQ_SELECT_NODE) {
+    if (m->operation == REQ_SELECT_NODE) {
         choice_request(t, s, m);
         return;
     }
@@ -551,15 +551,15 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         refuse_to_wait(t, s, m->from, m->ref);
         return;
     }
-    if (m->code == REQ_UPDATE) {
+    if (m->operation == REQ_UPDATE) {
         on_update(t, s, m, now);
         return;
     }
-    if (m->code == REQ_START_CHILD) {
+    if (m->operation == REQ_START_CHILD) {
         sup_start_child(s->sup, now, save_request(s, m), m->data, m->len);
         return;
     }
-    bool is_supported = ends_child(m) || m->code == REQ_RESTART_CHILD;
+    bool is_supported = ends_child(m) || m->operation == REQ_RESTART_CHILD;
     if (!is_supported || !id_of(m, &id, &len)) {
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
                         is_supported ? "the child id must be a string"
@@ -607,7 +607,7 @@ static void handle_parent_exit(struct thread *t, struct supervisor *s, const str
  * that. */
 static void on_child_down(struct supervisor *s, const struct msg *m)
 {
-    if (m->code != DOWN_NODE_LOST || m->flags & MSG_WIRE)
+    if (m->down_cause != DOWN_NODE_LOST || m->flags & MSG_WIRE)
         sup_exited(s->sup, supervisor_now(s), m->from, m->data, m->len, SUP_EXITED);
 }
 
@@ -699,17 +699,17 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
         end_preparations_on(s, (uint32_t)m->ref, now);
         break;
     case MSG_NOTICE:
-        if (m->code == REQ_TICK && m->ref != 0)
+        if (m->operation == REQ_TICK && m->ref != 0)
             choice_overdue(t, s, m->ref);
-        else if (m->code == REQ_TICK)
+        else if (m->operation == REQ_TICK)
             on_tick(t, s, now);
-        else if (m->code == REQ_STARTS_TREE && id_of(m, &id, &len))
+        else if (m->operation == REQ_STARTS_TREE && id_of(m, &id, &len))
             sup_starts_tree(s->sup, now, id, len);
-        else if (m->code == REQ_NODE_UP)
+        else if (m->operation == REQ_NODE_UP)
             sup_node_up(s->sup, now);
-        else if (m->code == REQ_NODE_LEAVING && !(m->flags & MSG_WIRE))
+        else if (m->operation == REQ_NODE_LEAVING && !(m->flags & MSG_WIRE))
             on_node_leaving(s, (uint32_t)m->ref, now);
-        else if (m->code == REQ_WORKER_LOST && !(m->flags & MSG_WIRE))
+        else if (m->operation == REQ_WORKER_LOST && !(m->flags & MSG_WIRE))
             on_worker_lost(s, m, now);
         break;
     case MSG_CALL:

@@ -564,7 +564,7 @@ void starts_keep_early(struct supervisor *s, const struct msg *end)
     if (end->len)
         memcpy(m->bytes, end->data, end->len);
     m->from = end->from;
-    m->code = end->code;
+    m->exit_how = end->exit_how;
     mailbox_push(&s->early, m);
 }
 
@@ -606,7 +606,7 @@ static void start_succeeded(struct thread *t, struct supervisor *s, const struct
                                   .is_supervisor = c->spec->kind == CHILD_SUPERVISOR};
     struct read r;
     read_init(&r, m->data, m->len);
-    if (m->code == REPLY_STARTED && !(m->flags & MSG_WIRE)) {
+    if (m->reply_type == REPLY_STARTED && !(m->flags & MSG_WIRE)) {
         started.pid = m->from;
     } else if (read_pid_of(&r, &rt->nodes, &started.pid) || pid_is_none(started.pid)) {
         /* A supervisor that was stopped during its startup replies without a pid. */

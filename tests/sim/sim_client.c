@@ -282,7 +282,7 @@ static void ask_supervisor(struct thread *t, struct sim_client *c)
         note_restart(c, found, id);
     struct msg *m = msg_new_copy(MSG_REQUEST, data.data, data.len);
     buf_fini(&data);
-    m->code = (uint16_t)code;
+    m->operation = (uint16_t)code;
     describe_asked(c, pid, "request %d %s of", (int)code, id);
     sim_note(c->life->sim, "h%d client %llu: %s", c->life->index, (unsigned long long)c->uid, c->what);
     ask(t, c, m, ASKING, pid, TIME_FOREVER);

@@ -32,7 +32,7 @@ static void take_register(struct sim_life *l, struct thread *t, const struct msg
 
 static void take(struct service *s, struct thread *t, struct msg *m)
 {
-    if (m->kind == MSG_REQUEST && m->code == REQ_GLOBAL_REGISTER)
+    if (m->kind == MSG_REQUEST && m->operation == REQ_GLOBAL_REGISTER)
         take_register(s->life, t, m);
     else if (m->ref)
         proc_send_error(t, m->to, m->from, m->ref, ERR_UNHANDLED, NULL);
@@ -101,7 +101,7 @@ static void handle_event(struct thread *t, struct system_process *n, struct msg 
     struct sim_life *l = n->data;
     char line[800] = "";
     (void)t;
-    if (m->kind == MSG_NOTICE && m->code == REQ_EVENT && !l->ending) {
+    if (m->kind == MSG_NOTICE && m->operation == REQ_EVENT && !l->ending) {
         for (size_t i = 0; i < sizeof keys / sizeof keys[0] && sim_trace_records_notes(&l->sim->trace); i++)
             put_field(m, keys[i], line, sizeof line);
         sim_note(l->sim, "h%d event%s", l->index, line);

@@ -308,7 +308,7 @@ static inline int send_request(struct requests *r, struct thread *t, struct pid 
     static const uint8_t nil[] = {0xc0};
     struct msg *m = msg_new_copy(MSG_REQUEST, data ? data : nil, data ? len : sizeof nil);
     m->to = to;
-    m->code = code;
+    m->operation = code;
     int err = requests_send(r, t, &m, timeout_ms, done, ctx);
     msg_free(m);
     return err;

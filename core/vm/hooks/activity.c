@@ -61,8 +61,8 @@ const char *activity_callback(const struct co *co)
     case PHASE_CALL:
         return "handle_call";
     case PHASE_CAST:
-        if (co->msg && co->msg->code && co->msg->code != ACTIVATION_DELIVER)
-            return co->msg->code == ACTIVATION_LOAD ? "restoring its state" : "an alarm";
+        if (co->msg && co->msg->activation && co->msg->activation != ACTIVATION_DELIVER)
+            return co->msg->activation == ACTIVATION_LOAD ? "restoring its state" : "an alarm";
         return "handle_cast";
     case PHASE_INFO:
         return "handle_info";
@@ -325,7 +325,7 @@ static bool refuse_call(struct thread *t, struct proc *p, const struct msg *requ
 void activity_reply(struct thread *t, struct proc *p, struct msg *request)
 {
     struct build b = BUILD_EMPTY;
-    if (request->code == REQ_ACTIVITY)
+    if (request->operation == REQ_ACTIVITY)
         build_activity(&b, t->rt, p, request);
     else
         build_bool(&b, refuse_call(t, p, request));

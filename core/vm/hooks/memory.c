@@ -89,7 +89,7 @@ static void list_sleeper(void *ctx, struct thread *t, struct proc *p)
     struct sleepers *s = ctx;
     const struct msg *next = mailbox_peek(&p->mail);
     (void)t;
-    s->has_pending |= next && next->kind == MSG_CAST && next->code == ACTIVATION_SLEEP;
+    s->has_pending |= next && next->kind == MSG_CAST && next->activation == ACTIVATION_SLEEP;
     if (p->may_sleep && p->state == PROC_IDLE && p->calls.count == 0)
         (void)buf_append(&s->idle, &p, sizeof(struct proc *)); /* out of memory: this one stays awake */
 }

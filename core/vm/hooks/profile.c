@@ -121,7 +121,7 @@ static void print_message(const struct co *co, char *out, size_t cap)
     const struct msg *m = report_message_of(co);
     struct read r;
     out[0] = '\0';
-    if (m && m->kind == MSG_CALL && m->code && read_find(m->data, m->len, "message", &r))
+    if (m && m->kind == MSG_CALL && m->activation && read_find(m->data, m->len, "message", &r))
         term_print_redacted(r.at, (size_t)(r.end - r.at), out, cap);
     else if (m)
         term_print_redacted(m->data, m->len, out, cap);

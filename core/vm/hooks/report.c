@@ -97,7 +97,7 @@ const struct msg *report_message_of(const struct co *co)
     const struct msg *m = co ? co->msg : NULL;
     if (co && co->phase == PHASE_CALL)
         m = calls_find(&co->proc->calls, co->from, co->ref);
-    else if (m && co->phase == PHASE_CAST && m->code && !m->blob) /* see describe_turn */
+    else if (m && co->phase == PHASE_CAST && m->activation && !m->blob) /* see describe_turn */
         return NULL;
     return m && m->len ? m : NULL;
 }
@@ -108,7 +108,8 @@ static void print_message(const struct co *co, char *out, size_t cap)
     const struct msg *m = report_message_of(co);
     struct read r;
     out[0] = '\0';
-    bool has_automatic_id = m && m->kind == MSG_CALL && m->code && read_find(m->data, m->len, "keep_ms", &r);
+    bool has_automatic_id =
+        m && m->kind == MSG_CALL && m->activation && read_find(m->data, m->len, "keep_ms", &r);
     if (has_automatic_id && read_find(m->data, m->len, "message", &r))
         term_print_redacted(r.at, (size_t)(r.end - r.at), out, cap);
     else if (m)
@@ -193,14 +194,14 @@ static void build_saved_value(struct build *b, struct vm *vm, const struct proc 
 static const char *kind_of(const struct co *co, const struct msg *m)
 {
     if (co && (co->phase == PHASE_PREPARE || co->phase == PHASE_INIT ||
-               (co->msg && co->msg->code == ACTIVATION_LOAD)))
+               (co->msg && co->msg->activation == ACTIVATION_LOAD)))
         return "start";
     if (!m)
         return NULL;
     if (co->phase == PHASE_CALL)
-        return m->code ? "request" : "call";
-    if (co->phase == PHASE_CAST && m->code)
-        return m->code == ACTIVATION_DELIVER ? "enqueue" : "alarm";
+        return m->activation ? "request" : "call";
+    if (co->phase == PHASE_CAST && m->activation)
+        return m->activation == ACTIVATION_DELIVER ? "enqueue" : "alarm";
     if (co->phase == PHASE_CAST)
         return "cast";
     return co->phase == PHASE_INFO ? "send" : NULL;

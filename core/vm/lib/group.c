@@ -57,7 +57,7 @@ static int has_stop_request(lua_State *L)
 static int has_mail(lua_State *L)
 {
     const struct msg *m = mailbox_peek(&vm_self(L)->mail);
-    while (m && m->kind == MSG_CAST && m->code)
+    while (m && m->kind == MSG_CAST && m->activation)
         m = msg_next(m);
     lua_pushboolean(L, m != NULL);
     return 1;
@@ -72,7 +72,7 @@ static int describe_turn(lua_State *L)
     const char *bytes = luaL_checklstring(L, 2, &len);
     if (!m)
         return 0; /* the turn precedes a call, which keeps its own description */
-    m->code = (uint16_t)luaL_checkint(L, 1);
+    m->activation = (uint16_t)luaL_checkint(L, 1);
     blob_unref(m->blob);
     m->blob = blob_new((const uint8_t *)bytes, len);
     m->data = m->blob ? m->blob->data : m->bytes;
@@ -86,7 +86,7 @@ static int mark_backlog(lua_State *L)
     struct proc *p = vm_self(L);
     struct msg *m = msg_new_must(MSG_CAST, NULL, 0);
     m->to = p->pid;
-    m->code = ACTIVATION_COMMIT;
+    m->activation = ACTIVATION_COMMIT;
     mailbox_push(&p->mail, m);
     return 0;
 }
@@ -167,7 +167,7 @@ static int waiting_ids(lua_State *L)
     for (const struct msg *m = mailbox_peek(&p->mail); m && limit > 0; m = msg_next(m), limit--) {
         const char *id;
         size_t len;
-        bool has_id = m->kind == MSG_CALL && m->code == ACTIVATION_REQUEST;
+        bool has_id = m->kind == MSG_CALL && m->activation == ACTIVATION_REQUEST;
         if (!has_id || !read_find_string(m->data, m->len, "id", &id, &len))
             continue;
         if (count == 0)
@@ -194,8 +194,8 @@ static int mark_repeatable(lua_State *L)
     uint16_t code = (uint16_t)luaL_optint(L, 2, ACTIVATION_REPEATABLE);
     if (!m)
         return 0;
-    lua_pushnumber(L, m->code);
-    m->code = code;
+    lua_pushnumber(L, m->activation);
+    m->activation = code;
     return 1;
 }
 

@@ -380,7 +380,7 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
     }
     m->to = to;
     m->flags |= flags;
-    m->code = code;
+    m->activation = code;
     trace_attach(vm->running, m);
     return named ? request_named(L, named, &m, timeout) : call_local(L, vm, &m, timeout);
 }
@@ -458,7 +458,7 @@ static int send_control(lua_State *L)
     struct msg *m = encode_message(L, vm_thread(L), 3, "reason", 0, kind);
     m->to = to;
     if (kind == MSG_STOP)
-        m->code = stop_code(timeout == TIME_FOREVER ? timeout : timeout / 1000000u);
+        m->stop_code = stop_code(timeout == TIME_FOREVER ? timeout : timeout / 1000000u);
     return remote ? request_named(L, &n, &m, timeout) : vm_request(L, &m, timeout);
 }
 
@@ -476,7 +476,7 @@ static int send_reply(lua_State *L, bool failed)
     m->ref = from.num;
     if (failed) {
         m->flags |= MSG_FAILED;
-        m->code = REPLY_REFUSAL;
+        m->reply_type = REPLY_REFUSAL;
     }
     if (vm->running && vm->running->holds_outgoing)
         return held_add(L, vm->running, &m, NULL);
@@ -597,7 +597,7 @@ static int request(lua_State *L)
         flags = 0;
     struct msg *m = encode_message(L, vm_thread(L), 3, "argument", flags, MSG_REQUEST);
     m->to = to;
-    m->code = code;
+    m->operation = code;
     if (flags)
         function_hold(L, to);
     return remote ? request_named(L, &n, &m, timeout) : vm_request(L, &m, timeout);

@@ -308,7 +308,7 @@ static int spawn_result(lua_State *L)
     struct pid pid = PID_NONE;
     uint64_t monitor = co->token;
     const struct msg *m = p->wait ? co->wait.reply : NULL;
-    if (m && m->code == REPLY_STARTED && !(m->flags & MSG_FAILED) && pid_eq(m->from, slot)) {
+    if (m && m->reply_type == REPLY_STARTED && !(m->flags & MSG_FAILED) && pid_eq(m->from, slot)) {
         push_started(L, vm, co, p);
     } else {
         if (!m || (m->flags & MSG_FAILED))

@@ -28,7 +28,7 @@ static bool has_terminate(const struct proc *p)
 static void blame_durable_work(struct proc *p, const struct co *co)
 {
     const struct msg *m = co->msg;
-    bool is_work = m && m->kind == MSG_CAST && m->code && (m->flags & MSG_ADDRESSED);
+    bool is_work = m && m->kind == MSG_CAST && m->activation && (m->flags & MSG_ADDRESSED);
     if (is_work && p->exit_how == EXIT_BY_ITSELF)
         p->exit_how = EXIT_BY_MESSAGE;
 }

@@ -220,7 +220,7 @@ static int post_wakeup(lua_State *L)
         return 0;
     (void)router_of(L, vm);
     struct msg *m = encode_message(L, vm->thread, 1, "address", 0, MSG_CAST);
-    m->code = ACTIVATION_DELIVER;
+    m->activation = ACTIVATION_DELIVER;
     return post_to(L, target.pid, m);
 }
 
@@ -237,7 +237,7 @@ static int post_marker(lua_State *L)
         m->flags = MSG_ADDRESSED;
         m->from = vm->router;
         m->to = to;
-        m->code = worker;
+        m->return_thread = worker;
     }
     int err = m ? proc_send(vm->thread, &m) : ERR_NOMEM;
     msg_free(m);

@@ -121,7 +121,7 @@ static int raise_reply(lua_State *L, const struct msg *m, int dest)
         }
         error_complete(L);
     }
-    if (m->code == REPLY_REFUSAL) {
+    if (m->reply_type == REPLY_REFUSAL) {
         lua_pushvalue(L, -1);
         lua_setfield(L, LUA_REGISTRYINDEX, last_refusal);
     }
@@ -314,9 +314,9 @@ static void push_returned(lua_State *L, const struct msg *m)
     lua_setfield(L, -2, "pid");
     lua_pushnumber(L, (lua_Number)m->ref);
     lua_setfield(L, -2, "number");
-    lua_pushboolean(L, m->code == MSG_CAST);
+    lua_pushboolean(L, m->returned_kind == MSG_CAST);
     lua_setfield(L, -2, "is_cast");
-    if (m->code == ACTIVATION_DELIVER) {
+    if (m->returned_kind == ACTIVATION_DELIVER) {
         decode_value(L, m->data, m->len, 0);
         lua_setfield(L, -2, "wakeup_for");
         return;
@@ -387,7 +387,7 @@ static void take_out(struct co *co, struct proc *p, struct msg *prev, struct msg
  * and pushes nothing if the message is not for Lua code. */
 static bool deliver(lua_State *L, struct vm *vm, struct co *co, struct proc *p, struct msg *m)
 {
-    if (m->kind == MSG_CALL && m->code) {
+    if (m->kind == MSG_CALL && m->activation) {
         process_refuse_request_id(vm->thread, p, m);
         return false;
     }

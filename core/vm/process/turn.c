@@ -84,7 +84,7 @@ static void reply_bytes(lua_State *L, struct vm *vm, struct co *co, const uint8_
         m->len = (uint32_t)len;
         m->kind = MSG_REPLY;
         m->flags &= MSG_SMALL;
-        m->code = 0;
+        m->reply_type = 0;
     }
     m->to = m->from;
     m->from = p->pid;
@@ -220,13 +220,13 @@ static inline void push_function(lua_State *L, const struct vm *vm, int referenc
 /* handle_activation receives (code, state) for a cast, and (message, state, from) for a call. */
 static int push_for_activation(lua_State *L, struct vm *vm, struct co *co, const struct msg *m, int handler)
 {
-    if (m->code == ACTIVATION_DELIVER)
+    if (m->activation == ACTIVATION_DELIVER)
         co->proc->has_wakeup = false;
     push_function(L, vm, handler);
     if (m->kind == MSG_CALL)
         decode_message(L, vm, m->data, m->len);
     else
-        lua_pushinteger(L, m->code);
+        lua_pushinteger(L, m->activation);
     push_state(L, vm, co->proc);
     if (m->kind != MSG_CALL)
         return 3;
@@ -244,12 +244,12 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
         process_refuse_call(vm->thread, p, m);
         return 0;
     }
-    if (m->code && h->handle_activation == LUA_NOREF) {
+    if (m->activation && h->handle_activation == LUA_NOREF) {
         process_refuse_request_id(vm->thread, p, m);
         return 0;
     }
     calls_add(&p->calls, m);
-    if (h->handle_call == LUA_NOREF && !m->code) {
+    if (h->handle_call == LUA_NOREF && !m->activation) {
         refuse_call(vm, p, m->from, m->ref, ERR_UNHANDLED, NULL);
         return 0;
     }
@@ -261,7 +261,7 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
     co->phase = PHASE_CALL;
     co->from = m->from;
     co->ref = m->ref;
-    if (m->code)
+    if (m->activation)
         return push_for_activation(L, vm, co, m, h->handle_activation);
     push_function(L, vm, h->handle_call);
     decode_message(L, vm, m->data, m->len);
@@ -287,7 +287,7 @@ static inline int push_one_way(lua_State *L, struct vm *vm, struct co *co, struc
         return 0;
     }
     co->phase = (uint8_t)phase;
-    if (phase == PHASE_CAST && m->code)
+    if (phase == PHASE_CAST && m->activation)
         return push_for_activation(L, vm, co, m, handler);
     push_function(L, vm, handler);
     if (phase == PHASE_CAST)
@@ -307,7 +307,7 @@ static int push_turn(lua_State *L, struct vm *vm, struct co *co, struct msg *m)
     case MSG_CALL:
         return push_call(L, vm, co, m, h);
     case MSG_CAST:
-        return push_one_way(L, vm, co, m, m->code ? h->handle_activation : h->handle_cast, PHASE_CAST);
+        return push_one_way(L, vm, co, m, m->activation ? h->handle_activation : h->handle_cast, PHASE_CAST);
     case MSG_SEND:
     case MSG_INFO:
     case MSG_DOWN:
@@ -492,8 +492,8 @@ static inline bool takes_any_message(const struct rt *rt, const struct proc *p)
 static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);
-    bool ready = m && (p->flags & PROC_STARTED) && p->kind_state && process_may_take_call(p) && !m->code &&
-                 !m->expires_ms && takes_any_message(vm->thread->rt, p);
+    bool ready = m && (p->flags & PROC_STARTED) && p->kind_state && process_may_take_call(p) &&
+                 !m->activation && !m->expires_ms && takes_any_message(vm->thread->rt, p);
     int handler = ready ? plain_handler(p->kind_state, m->kind) : LUA_NOREF;
     if (handler == LUA_NOREF)
         return 0;

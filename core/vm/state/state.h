@@ -174,7 +174,7 @@ struct handlers {
     int handle_cast;
     int handle_info;
     int terminate;
-    int handle_activation; /* handles messages whose `code` is an enum activation_code */
+    int handle_activation; /* handles calls and casts with a nonzero `activation` */
     bool local;        /* the behaviour belongs to this Lua state and cannot be spawned on another worker */
     bool takes_from;   /* handle_call has a third parameter */
     bool routes;       /* handle_call was created by dozor.http.routes */

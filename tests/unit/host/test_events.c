@@ -11,7 +11,7 @@ static void ask_hub(struct hosted *f, dz_process who, uint16_t code, const char 
     m->to = f->host->core.rt.events;
     m->from = pid_from_process(who);
     m->ref = rt_next_ref(&f->host->core.rt);
-    m->code = code;
+    m->operation = code;
     proc_send_must(&f->thread, m);
     buf_fini(&term);
 }

@@ -210,7 +210,7 @@ static void send_by_address(struct stepped_runtime *runtime, enum msg_kind kind,
 {
     struct msg *m = actor_msg(kind, from, to, ref, n);
     m->flags |= MSG_ADDRESSED;
-    m->code = ref ? 0 : 2;
+    m->return_thread = ref ? 0 : 2;
     assert_int_equal(proc_send(&runtime->threads[1], &m), 0);
 }
 

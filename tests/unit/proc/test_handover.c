@@ -33,7 +33,7 @@ static void ask(struct fixture *s, const char *mode)
     assert_int_equal(build_done(&b), 0);
     struct msg *m = msg_new_copy(MSG_REQUEST, buf.data, buf.len);
     buf_fini(&buf);
-    m->code = REQ_HAND_OVER;
+    m->operation = REQ_HAND_OVER;
     m->from = s->k->proc.pid;
     m->to = s->a->proc.pid;
     m->ref = rt_next_ref(&s->runtime.rt);

@@ -80,7 +80,7 @@ static struct msg *adoption(struct stepped_runtime *runtime, const struct actor 
     assert_int_equal(build_done(&b), 0);
     struct msg *m = msg_new_copy(MSG_MONITOR, buf.data, buf.len);
     buf_fini(&buf);
-    m->code = 1;
+    m->attempt = 1;
     m->from = stepped_remote_pid(runtime);
     m->to = a->proc.pid;
     m->ref = 7 + shutdown_ms;

@@ -46,7 +46,7 @@ static void assert_is_sample(struct stepped_runtime *runtime, const struct msg *
 {
     struct spawn in = sample(runtime), out;
     assert_int_equal(m->kind, MSG_SPAWN);
-    assert_int_equal(m->code, in.flags);
+    assert_int_equal(m->spawn_flags, in.flags);
     assert_int_equal(spawn_unpack(&runtime->rt.nodes, m, &out), 0);
     assert_int_equal(out.what, in.what);
     assert_int_equal(out.flags, in.flags);

@@ -43,7 +43,7 @@ static void process_that_starts_after_the_spawn_timeout_is_stopped(void **state)
     stepped_init(&runtime);
     struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
     struct msg *m = msg_new_must(MSG_REPLY, NULL, 0);
-    m->code = REPLY_STARTED;
+    m->reply_type = REPLY_STARTED;
     m->from = b->proc.pid;
     m->to = a->proc.pid;
     m->ref = 77;

@@ -143,7 +143,7 @@ static inline void parent_handle(struct thread *t, struct system_process *n, str
     assert_int_not_equal(m->kind, MSG_CHILD_EXIT);
     if (m->kind == MSG_STOP)
         system_process_finish(t, n, t->rt->reasons[REASON_SHUTDOWN]);
-    if (m->kind == MSG_NOTICE && m->code == REQ_WORKER_LOST) {
+    if (m->kind == MSG_NOTICE && m->operation == REQ_WORKER_LOST) {
         struct read r;
         uint32_t fields;
         const char *bytes;

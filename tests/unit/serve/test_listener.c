@@ -51,7 +51,7 @@ static void worker_loss_reported_by_another_node_is_ignored(void **state)
     build_cstring(&b, "worker_stuck");
     build_string(&b, (const char *)pids, sizeof pids);
     struct msg *m = msg_from_build_must(MSG_NOTICE, &b);
-    m->code = REQ_WORKER_LOST;
+    m->operation = REQ_WORKER_LOST;
     m->flags |= MSG_WIRE;
     m->to = listener;
     proc_send_must(&world.foreign, m);

@@ -306,7 +306,7 @@ static void superseded_remote_child_is_retried_until_the_newer_copy_ends(void **
     struct msg *m = msg_new_blob(MSG_CHILD_EXIT, w.runtime.rt.reasons[REASON_SUPERSEDED]);
     m->from = a->pid;
     m->to = a->parent;
-    m->code = EXIT_SUPERSEDED;
+    m->exit_how = EXIT_SUPERSEDED;
     a->alive = false;
     proc_send_must(&w.runtime.threads[0], m);
     stepped_turn(&w.runtime);

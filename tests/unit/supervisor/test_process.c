@@ -143,7 +143,7 @@ static void report_lost_worker(struct tree *w, struct pid child, struct pid runn
     buf_fini(&buf);
     assert_non_null(m);
 
-    m->code = REQ_WORKER_LOST;
+    m->operation = REQ_WORKER_LOST;
     m->flags |= flags;
     m->from = running;
     m->to = w->sup;

@@ -363,7 +363,7 @@ static void lose_both(struct tree *w)
     build_cstring(&b, "worker_stuck");
     build_string(&b, (const char *)pids, sizeof pids);
     struct msg *m = msg_new_copy(MSG_NOTICE, buf.data, buf.len);
-    m->code = REQ_WORKER_LOST;
+    m->operation = REQ_WORKER_LOST;
     m->to = w->sup;
     proc_send_must(&w->runtime.threads[0], m);
     buf_fini(&buf);

@@ -645,9 +645,9 @@ static inline void tree_client_handle(struct thread *t, struct system_process *n
     char text[256];
     if (m->kind == MSG_REPLY)
         tree_take_reply(w, m);
-    else if (m->kind == MSG_NOTICE && m->code == REQ_EVENT)
+    else if (m->kind == MSG_NOTICE && m->operation == REQ_EVENT)
         tree_take_event(w, m);
-    else if (m->kind == MSG_REQUEST && m->code == REQ_GLOBAL_REGISTER)
+    else if (m->kind == MSG_REQUEST && m->operation == REQ_GLOBAL_REGISTER)
         tree_take_name(w, t, m);
     else if (m->kind == MSG_DOWN || m->kind == MSG_EXIT)
         tree_note(w, "%s %s", m->kind == MSG_DOWN ? "down" : "exit", stepped_payload(m, text, sizeof text));
@@ -671,7 +671,7 @@ static inline uint64_t tree_ask_raw(struct tree *w, enum msg_kind kind, enum req
 {
     struct msg *m = msg_new_copy(kind, data, len);
     assert_non_null(m);
-    m->code = (uint16_t)code;
+    m->operation = (uint16_t)code;
     m->from = w->client;
     m->to = w->sup;
     m->ref = ++w->asked;

@@ -1,3 +1,9 @@
+/* exit.c - a process exits in these steps:
+ *   1. process_begin_exit records the reason and schedules the process. It may be called at any time.
+ *   2. In the process's next turn, its kind runs `terminate` (for Lua, vm/process/exit.c).
+ *   3. process_finish waits for the dependents, frees the names and the slot, and notifies the links, the
+ *      monitors and the supervisor. It then fails the calls and returns the messages that are left.
+ *   4. process_bounce handles the messages that arrive after that. */
 #include "proc/exit.h"
 
 #include "base/alloc.h"
@@ -13,18 +19,22 @@
 #include "proc/wait.h"
 #include "proc/work.h"
 
-void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, unsigned how)
+void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, unsigned how_flags)
 {
-    bool kill = how & PROC_NO_TERMINATE;
-    if (((p->flags & PROC_EXITING) && !kill) || dependent_is_awaited(p))
+    /* Only a kill replaces an earlier reason, and not once the exit waits for nothing but the dependents. */
+    bool is_kill = how_flags & PROC_NO_TERMINATE;
+    if (((p->flags & PROC_EXITING) && !is_kill) || dependent_is_awaited(p))
         return;
+
     if (p->exit)
         blob_unref(p->exit);
     p->exit = blob_ref(reason);
     table_set_ending(p->slot);
     if (p->role & ROLE_LEAVING)
         handover_end(t, p);
-    p->flags |= PROC_EXITING | (kill ? PROC_NO_TERMINATE : 0);
+    p->flags |= PROC_EXITING | (is_kill ? PROC_NO_TERMINATE : 0);
+
+    /* The exit continues in a turn of the process, even if the process was waiting or paused. */
     if (p->state == PROC_IDLE || p->state == PROC_WAITING) {
         p->state = PROC_IDLE;
         process_ready(t, p);
@@ -32,21 +42,29 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
     lease_resume(t, p);
 }
 
-/* True for a crash that no call or cast has caused, such as that of a helper which a deferred call began. */
-static bool may_follow_from_call(const struct proc *p)
+static bool reason_equals(const struct blob *reason, const char *text)
 {
-    const struct blob *reason = p->exit;
-    return p->exit_how == EXIT_BY_ITSELF && !reason_is(reason->data, reason->len, "shutdown") &&
-           !reason_is(reason->data, reason->len, "killed");
+    return reason_is(reason->data, reason->len, text);
 }
 
-/* Returns why a request may be sent again after the exit of its process, or NULL. */
+/* True if a deferred call may have caused the exit, which is the case unless the cause is known to be another
+ * message, a stop or a kill. For example, the call may have started a linked process that then crashed. */
+static bool may_be_caused_by_call(const struct proc *p)
+{
+    return p->exit_how == EXIT_BY_ITSELF && !reason_equals(p->exit, "shutdown") &&
+           !reason_equals(p->exit, "killed");
+}
+
+/* Returns the field `interrupted` of a failed request's error, or NULL. The caller of an address uses it to
+ * decide whether to send the request again (lua/dozor/routing/address.lua). */
 static const char *interruption_of(const struct rt *rt, const struct proc *p, const struct msg *request)
 {
     if (p->exit_how == EXIT_FENCED)
         return "fenced";
     if (request->kind == MSG_CALL && request->activation == ACTIVATION_REPEATABLE)
-        return may_follow_from_call(p) ? "crashed" : "deferred";
+        return may_be_caused_by_call(p) ? "crashed" : "deferred";
+
+    /* EXIT_SUPERSEDED alone is not enough, because it also stands for PROC_PAUSES; see process_exit_how. */
     bool is_superseded = p->exit == rt->reasons[REASON_SUPERSEDED] ||
                          (p->exit_how == EXIT_SUPERSEDED && (p->flags & PROC_SYSTEM));
     return is_superseded ? "superseded" : NULL;
@@ -63,7 +81,15 @@ static void fail_with_reason(struct thread *t, struct proc *p, struct msg *reque
     if (interruption)
         build_kstring(&b, "interrupted", interruption);
     build_kraw(&b, "reason", p->exit->data, p->exit->len);
+
     proc_send_built_error(t, p->pid, request->from, request->ref, err, &b);
+}
+
+/* True if this SEND or CAST with MSG_ADDRESSED is a router's marker. When the marker comes back, the router
+ * knows that all its earlier messages to the exited process have come back. */
+static bool is_marker(const struct msg *m)
+{
+    return m->ref == 0;
 }
 
 /* Returns an unhandled MSG_ADDRESSED message to its sender (see message.h). Takes ownership of the
@@ -72,19 +98,27 @@ static void send_back(struct thread *t, struct msg *m)
 {
     struct rt *rt = t->rt;
     struct pid from = m->from;
+
+    /* `noproc` means that no handler has seen the call, so the caller may send it again. A cast from the core
+     * has no sender, and is only freed. */
     if (m->kind == MSG_CALL || pid_is_none(from)) {
         proc_send_error(t, m->to, from, m->ref, ERR_NOPROC, NULL);
         msg_free(m);
         return;
     }
+
     m->flags &= MSG_SMALL | MSG_ADDRESSED;
-    if (m->ref == 0 && m->return_thread != t->index && m->return_thread < rt_thread_count(rt) &&
+
+    /* A marker must not overtake the messages in the inbox of the exited process's thread, so it passes
+     * through that inbox. The index may come from another node, so it is checked. */
+    if (is_marker(m) && m->return_thread != t->index && m->return_thread < rt_thread_count(rt) &&
         nodes_is_self(&rt->nodes, m->to.node)) {
         rt->ports.post(rt->ports.ctx, t, m->return_thread, m);
         return;
     }
-    if (m->kind != MSG_CAST || m->activation != ACTIVATION_DELIVER)
-        m->returned_kind = m->kind;
+
+    bool is_wakeup = m->kind == MSG_CAST && m->activation == ACTIVATION_DELIVER;
+    m->returned_kind = is_wakeup ? ACTIVATION_DELIVER : m->kind;
     m->kind = MSG_INFO;
     m->from = m->to;
     m->to = from;
@@ -93,18 +127,21 @@ static void send_back(struct thread *t, struct msg *m)
 
 /* Disposes of a message that the exiting process has not answered. A request fails, a STOP is acknowledged,
  * and a deferred reply is sent. Takes ownership of the message. */
-static void fail_call(struct thread *t, struct proc *p, struct msg *m)
+static void settle_unanswered(struct thread *t, struct proc *p, struct msg *m)
 {
     if (m->kind == MSG_REPLY && pid_eq(m->from, p->pid)) { /* from process_defer_start_reply */
         proc_send_must(t, m);
         return;
     }
-    if (m->kind == MSG_STOP && m->ref)
+
+    if (m->kind == MSG_STOP && m->ref) {
         proc_send_reply(t, p->pid, m->from, m->ref, NULL, 0);
-    else if (m->kind == MSG_SPAWN && m->ref)
+    } else if (m->kind == MSG_SPAWN && m->ref) {
+        /* If the start ends because this host leaves the cluster, the child's `init` is not at fault. */
         fail_with_reason(t, p, m, p->exit_how == EXIT_NODE_LOST ? ERR_NOCONNECTION : ERR_INITFAILED);
-    else if (m->kind == MSG_CALL || m->kind == MSG_REQUEST)
+    } else if (m->kind == MSG_CALL || m->kind == MSG_REQUEST) {
         fail_with_reason(t, p, m, ERR_CALLFAILED);
+    }
     msg_free(m);
 }
 
@@ -129,6 +166,7 @@ void process_fail_start(struct proc *p, const uint8_t *error, size_t len, int er
         m->flags = MSG_FAILED;
     else
         m = proc_send_make_error(PID_NONE, PID_NONE, 0, error ? ERR_NOMEM : err, NULL);
+
     process_defer_start_reply(p, m);
 }
 
@@ -136,32 +174,48 @@ void process_fail_undelivered(struct thread *t, struct proc *p, struct msg *m)
 {
     ASSERT(m->kind == MSG_CALL && (p->flags & PROC_EXITING));
     fail_with_reason(t, p, m, ERR_CALLFAILED);
-    m->kind = MSG_CAST; /* a cast needs no reply */
+
+    /* As a plain cast, the message is neither failed again nor returned to its sender. */
+    m->kind = MSG_CAST;
     m->flags &= (uint8_t)~MSG_ADDRESSED;
 }
 
 /* The core's own reasons are recognized by the identity of their blobs, because a process may exit with any
- * string. A supervisor's state machine copies the reason that it ends with. */
+ * string. */
 enum exit_how process_exit_how(const struct rt *rt, const struct proc *p)
 {
     const struct blob *reason = p->exit;
-    if (p->exit_how != EXIT_BY_ITSELF && p->exit_how != EXIT_BY_MESSAGE)
+    bool is_classified = p->exit_how != EXIT_BY_ITSELF && p->exit_how != EXIT_BY_MESSAGE;
+    if (is_classified)
         return p->exit_how;
-    if (reason == rt->reasons[REASON_SUPERSEDED] ||
-        ((p->flags & PROC_SYSTEM) && reason_is(reason->data, reason->len, "superseded")))
+
+    if (reason == rt->reasons[REASON_SUPERSEDED])
+        return EXIT_SUPERSEDED;
+    /* A supervisor's state machine copies its exit reason, so the strings are compared. */
+    if ((p->flags & PROC_SYSTEM) && reason_equals(reason, "superseded"))
         return EXIT_SUPERSEDED;
     if (reason == rt->reasons[REASON_IDLE])
         return EXIT_IDLE;
-    if (reason_is(reason->data, reason->len, "normal") || reason_is(reason->data, reason->len, "shutdown"))
+    if (reason_equals(reason, "normal") || reason_equals(reason, "shutdown"))
         return p->exit_how;
-    /* A process that is stopped during an alarm or a durable message also has EXIT_BY_MESSAGE. */
-    bool has_failed = p->exit_how == EXIT_BY_MESSAGE && !reason_is(reason->data, reason->len, "fenced");
-    if (reason == rt->reasons[REASON_FENCED] || (lease_is_lost(rt, p) && !has_failed))
+
+    /* Once the lease is lost, every abnormal exit is attributed to that loss, unless a handler has failed.
+     * EXIT_BY_MESSAGE does not prove such a failure: a process also has it if it is stopped during an alarm
+     * or a durable message. */
+    bool has_handler_failed = p->exit_how == EXIT_BY_MESSAGE && !reason_equals(reason, "fenced");
+    if (reason == rt->reasons[REASON_FENCED] || (lease_is_lost(rt, p) && !has_handler_failed))
         return EXIT_FENCED;
+
+    /* The process cannot use its record in the store. It has not been superseded, but it needs the same
+     * reaction: the supervisor makes the child pending, tries again later, and does not count the crash. */
     if (p->flags & PROC_PAUSES)
         return EXIT_SUPERSEDED;
-    bool exhausted = (p->flags & PROC_NO_TERMINATE) || reason_is(reason->data, reason->len, "out_of_memory");
-    return exhausted ? EXIT_BY_ITSELF : p->exit_how;
+
+    /* A kill or a lack of memory is not blamed on the current message, so it counts towards the restart
+     * limit. */
+    if ((p->flags & PROC_NO_TERMINATE) || reason_equals(reason, "out_of_memory"))
+        return EXIT_BY_ITSELF;
+    return p->exit_how;
 }
 
 static void empty_mailbox(struct thread *t, struct proc *p)
@@ -171,7 +225,15 @@ static void empty_mailbox(struct thread *t, struct proc *p)
         if (msg_is_addressed(m))
             send_back(t, m);
         else
-            fail_call(t, p, m);
+            settle_unanswered(t, p, m);
+    }
+}
+
+static void settle_pending_calls(struct thread *t, struct proc *p)
+{
+    for (struct msg *m = calls_take_all(&p->calls), *next; m; m = next) {
+        next = msg_next(m);
+        settle_unanswered(t, p, m);
     }
 }
 
@@ -182,26 +244,30 @@ void process_finish(struct thread *t, struct proc *p)
     ASSERT(p->exit);
     if (dependent_end_all(t, p))
         return; /* called again when the last dependent has exited */
+
     p->exit_how = process_exit_how(rt, p);
     if (p->wait)
         process_unwait(t, p);
     list_remove(&p->run);
     p->state = PROC_ENDED;
+
     if (rt->ports.crashed)
         rt->ports.crashed(rt->ports.ctx, t, p, p->exit);
+
+    /* The names are released before any process learns of the exit, so that a successor can register them. */
     if ((p->flags & PROC_GLOBAL) && rt->ports.global_end)
         rt->ports.global_end(rt->ports.remote, t, p->pid);
     work_leave(t, p);
     names_end(&rt->names, &rt->table, p->slot);
-    /* A router expects no returned messages after it has seen this kind of exit, so they are sent first. */
+
+    /* After a router has seen this kind of exit, it expects no more returned messages, so they are sent
+     * first. */
     if (p->exit_how == EXIT_NODE_LOST)
         empty_mailbox(t, p);
     links_break_all(t, p, p->exit, p->exit_how);
-    for (struct msg *m = calls_take_all(&p->calls), *next; m; m = next) {
-        next = msg_next(m);
-        fail_call(t, p, m);
-    }
+    settle_pending_calls(t, p);
     empty_mailbox(t, p);
+
     blob_unref(p->exit);
     p->exit = NULL;
     char *path = p->path; /* freed last, because `dispose` runs callbacks that may log the path */
@@ -227,8 +293,8 @@ void process_refuse_with(struct thread *t, struct slot *slot, struct msg *spawn,
     msg_free(spawn);
 }
 
-/* The data of `m` is the pid of a process that was started for a parent that has since exited. */
-static void end_pid_in(struct thread *t, const struct msg *m, uint64_t shutdown_ms)
+/* Ends the process whose pid is the data of `m`. It was started for the recipient of `m`, which is gone. */
+static void end_unclaimed_child(struct thread *t, const struct msg *m, uint64_t shutdown_ms)
 {
     struct pid pid = msg_read_pid(&t->rt->nodes, m);
     proc_send_signal(t, MSG_PARENT_EXIT, m->to, pid, shutdown_ms, t->rt->reasons[REASON_KILLED]);
@@ -241,14 +307,15 @@ void process_bounce_with(struct thread *t, struct msg *m, int err)
         send_back(t, m);
         return;
     }
+
     switch (m->kind) {
     case MSG_CALL:
     case MSG_REQUEST:
     case MSG_SPAWN:
         proc_send_error(t, m->to, m->from, m->ref, err, NULL);
         break;
-    case MSG_STOP: /* the process is gone, so the stop has succeeded */
-    case MSG_GET_INFO:
+    case MSG_STOP:     /* the process is gone, so the stop has succeeded */
+    case MSG_GET_INFO: /* dozor.info returns nil for a process that is gone */
         if (m->ref && (err == ERR_NOPROC || err == ERR_NOCONNECTION))
             proc_send_reply(t, m->to, m->from, m->ref, NULL, 0);
         else if (m->ref) /* the process may still be alive */
@@ -262,10 +329,10 @@ void process_bounce_with(struct thread *t, struct msg *m, int err)
         break;
     case MSG_REPLY:
         if (m->reply_type == REPLY_CHILD)
-            end_pid_in(t, m, 0);
+            end_unclaimed_child(t, m, 0);
         break;
     case MSG_DEPENDENT:
-        end_pid_in(t, m, m->ref);
+        end_unclaimed_child(t, m, m->ref);
         break;
     default:
         break;
@@ -278,15 +345,17 @@ void process_bounce(struct thread *t, struct msg *m)
     process_bounce_with(t, m, ERR_NOPROC);
 }
 
-/* --- without a supervisor --- */
+/* --- orphans: processes whose supervisor is gone --- */
 
 /* Longer timeouts are treated as infinite, because they would overflow in nanoseconds. */
 #define ORPHAN_MS_MAX UINT64_C(1000000000000)
 
+/* Schedules the kill that the supervisor would have sent after the shutdown timeout. */
 static void limit_orphan(struct thread *t, struct proc *p, uint64_t allowed_ms)
 {
-    const unsigned never = PROC_NO_TERMINATE | PROC_SYSTEM | PROC_ORPHAN;
-    if (allowed_ms < ORPHAN_MS_MAX && (p->flags & PROC_STARTED) && !(p->flags & never)) {
+    bool may_run_terminate = (p->flags & PROC_STARTED) && !(p->flags & (PROC_NO_TERMINATE | PROC_SYSTEM));
+    bool is_limited_already = p->flags & PROC_ORPHAN;
+    if (allowed_ms < ORPHAN_MS_MAX && may_run_terminate && !is_limited_already) {
         p->flags |= PROC_ORPHAN;
         delay_notice(t, p->pid, REQ_END_ORPHAN, 0, allowed_ms ? allowed_ms : ORPHAN_LIMIT_MS);
     }

@@ -55,8 +55,8 @@ enum msg_kind {
     /* sent to a reserved slot; data: a struct spawn, either encoded or copied as is (spawn.h) */
     MSG_SPAWN = 18,
     /* The supervisor has exited without stopping its children. The recipient exits immediately, and its
-     * `terminate` callback runs. data: reason. If `exit_how` is EXIT_NODE_LOST, the supervisor is still alive,
-     * but this host is about to leave the supervisor's cluster. */
+     * `terminate` callback runs. data: reason. If `exit_how` is EXIT_NODE_LOST, the supervisor is still
+     * alive, but this host is about to leave the supervisor's cluster. */
     MSG_PARENT_EXIT = 19,
     /* Notifies a supervisor that its child `from` has exited; data: reason. */
     MSG_CHILD_EXIT = 20,
@@ -117,12 +117,12 @@ enum activation_code {
 #define REPLY_STARTED  1u /* the `reply_type` of a REPLY whose value is the sender's own pid */
 
 /* The `reply_type` of a REPLY that carries the pid of a new process. Such a reply comes from a start function
- * or a relay (relay.h). If the spawner has exited or given up before it receives the reply, the new process is
- * terminated. */
+ * or a relay (relay.h). If the spawner has exited or given up before it receives the reply, the new process
+ * is terminated. */
 #define REPLY_CHILD 2u
 
-/* The `reply_type` of a failed REPLY that the callee's own code has sent with reply_error. The call was handled,
- * whatever the error says. */
+/* The `reply_type` of a failed REPLY that the callee's own code has sent with reply_error. The call was
+ * handled, whatever the error says. */
 #define REPLY_REFUSAL 3u
 
 /* How a process exited, as reported to its supervisor. */
@@ -130,6 +130,8 @@ enum exit_how {
     EXIT_BY_ITSELF = 0,    /* returned, raised an error, called exit, or was killed */
     EXIT_WORKER_LOST = 1,  /* its worker was lost while this process was not running */
     EXIT_WORKER_STUCK = 2, /* its worker was lost while this process was running */
+    /* a newer instance of the child has replaced it, or it has crashed with PROC_PAUSES; neither counts
+     * towards the restart limit */
     EXIT_SUPERSEDED = 3,
     /* its host is about to leave the cluster; the supervisor reacts later, when it detects the loss of the
      * node */
@@ -222,6 +224,11 @@ void msg_free(struct msg *m); /* accepts NULL */
 
 /* Returns the pid that is the message's data, or PID_NONE if the data is anything else. */
 struct pid msg_read_pid(const struct nodes *nodes, const struct msg *m);
+/* True for a SEND, CAST, CALL or INFO. The core only queues these, whereas it acts on the other kinds. */
+static inline bool msg_is_ordinary(const struct msg *m)
+{
+    return m->kind <= MSG_INFO;
+}
 /* True for a SEND, CAST or CALL that was sent to an address. */
 static inline bool msg_is_addressed(const struct msg *m)
 {

@@ -1,3 +1,11 @@
+/* send.c - proc_send takes a message along one of these paths:
+ *   1. To another node: send_remote passes it to the cluster (ports.wire).
+ *   2. To a local process that has exited: ports.deliver bounces it (process_bounce in exit.c).
+ *   3. To a process of another thread: proc_send_to_slot reserves room in the mailbox, and posts the message
+ *      to that thread's inbox (inbox.c).
+ *   4. To a process of this thread: proc_send_to_slot reserves room, and appends the message to the mailbox.
+ *      Signals and replies go to process_deliver instead.
+ * The other functions build one kind of message each, and send it with proc_send. */
 #include "proc/send.h"
 
 #include <string.h>
@@ -11,6 +19,11 @@
 #define ERROR_ROOM 512u
 #define PID_ROOM   (PID_TEXT_MAX + 8u)
 
+static const uint8_t encoded_nil[] = {0xc0};
+
+/* --- choosing the path --- */
+
+/* True if the message counts towards the limits of a mailbox or a link. */
 static bool is_counted(const struct msg *m)
 {
     return m->kind <= MSG_CALL; /* SEND, CAST, CALL */
@@ -20,11 +33,19 @@ static int send_remote(struct thread *t, struct msg **take)
 {
     struct ports *ports = &t->rt->ports;
     int err = ports->wire ? ports->wire(ports->remote, t, take) : ERR_NOCONNECTION;
-    if (!err || is_counted(*take) || (err == ERR_OVERLOADED && (*take)->flags & MSG_PATIENT))
-        return err;
+    if (!err)
+        return 0;
+
     struct msg *m = *take;
+    bool sender_retries = err == ERR_OVERLOADED && (m->flags & MSG_PATIENT);
+    if (is_counted(m) || sender_retries)
+        return err;
+
+    /* The sender of any other message expects no error, so the message bounces. For example, a request gets
+     * an error reply, and a MONITOR gets a DOWN. */
+    bool is_out_of_room = err == ERR_OVERLOADED || err == ERR_NOMEM;
     *take = NULL;
-    ports->deliver(t, NULL, m, err == ERR_OVERLOADED || err == ERR_NOMEM ? err : ERR_NOCONNECTION);
+    ports->deliver(t, NULL, m, is_out_of_room ? err : ERR_NOCONNECTION);
     return 0;
 }
 
@@ -35,24 +56,30 @@ static bool is_for_activation(const struct msg *m)
     return m->kind == MSG_CAST && m->activation != 0;
 }
 
-static int refuse(struct thread *t, struct slot *slot, const struct msg *m)
+static int refuse_for_full_mailbox(struct thread *t, struct slot *slot, const struct msg *m)
 {
     struct ports *ports = &t->rt->ports;
+
+    /* A refused call does not count as dropped, because its caller gets the error. */
     if (m->kind != MSG_CALL) {
         atomic_fetch_add_explicit(&slot->dropped, 1, memory_order_relaxed);
         work_drop(t->rt, m->to);
     }
+
     if (ports->overflow)
         ports->overflow(ports->ctx, t, m->to);
     return ERR_OVERLOADED;
 }
 
-/* True for a signal that would end an essential process. The host itself, which has no pid, ends those of the
- * system thread in that way. */
+/* True for a signal that would end an essential process. Only the host itself, which has no pid, may send
+ * one, and only to a system process. */
 static bool is_forbidden(const struct slot *slot, uint32_t thread, const struct msg *m)
 {
-    bool ends = m->kind == MSG_KILL || m->kind == MSG_STOP || m->kind == MSG_PARENT_EXIT;
-    return ends && table_rank(slot) == RANK_ESSENTIAL && !(thread == THREAD_SYSTEM && pid_is_none(m->from));
+    bool ends_process = m->kind == MSG_KILL || m->kind == MSG_STOP || m->kind == MSG_PARENT_EXIT;
+    if (!ends_process || table_rank(slot) != RANK_ESSENTIAL)
+        return false;
+
+    return thread != THREAD_SYSTEM || !pid_is_none(m->from);
 }
 
 static __attribute__((noinline)) int drop_forbidden(struct thread *t, struct msg **take)
@@ -60,10 +87,12 @@ static __attribute__((noinline)) int drop_forbidden(struct thread *t, struct msg
     struct msg *m = *take;
     char pid[PID_TEXT_MAX];
     pid[pid_format(&t->rt->nodes, m->to, pid)] = '\0';
+
     if (m->kind == MSG_STOP && m->ref)
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT, "an essential process cannot be stopped");
     else if (!pid_is_none(m->from))
         log_warn(t->rt->log, "ignored an attempt to end an essential process", "process", pid, NULL);
+
     msg_free(m);
     *take = NULL;
     return 0;
@@ -75,24 +104,37 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
     /* acquire: pairs with table_reserve. If the slot was just reused for this thread, `proc` is seen as
      * NULL. */
     uint32_t thread = atomic_load_explicit(&slot->thread, memory_order_acquire);
-    bool here = thread == t->index && thread != THREAD_SYSTEM;
+    /* A system process handles each message on arrival. Its messages always pass through the inbox, so that
+     * its handler never runs inside a send. */
+    bool is_direct = thread == t->index && thread != THREAD_SYSTEM;
+
     if (is_counted(m)) {
-        if (here ? table_reserve_room_local(slot, m->len) : table_reserve_room(slot, m->to.gen, m->len))
-            m->flags |= here ? MSG_RESERVED_LOCAL : MSG_RESERVED;
+        bool has_room =
+            is_direct ? table_reserve_room_local(slot, m->len) : table_reserve_room(slot, m->to.gen, m->len);
+        if (has_room)
+            m->flags |= is_direct ? MSG_RESERVED_LOCAL : MSG_RESERVED;
         else if (!is_for_activation(m))
-            return refuse(t, slot, m);
+            return refuse_for_full_mailbox(t, slot, m);
     } else if (is_forbidden(slot, thread, m)) {
         return drop_forbidden(t, take);
     } else if (m->kind == MSG_KILL) {
+        /* The KILL may wait in an inbox. Meanwhile, a start that needs this process's name must already see
+         * that the name will soon be free. */
         table_set_ending(slot);
     }
     *take = NULL;
+
     /* If another thread is spawning the process, its SPAWN is still in this thread's inbox. Other messages
      * must be queued behind that SPAWN. */
-    bool starts = here && !slot->proc && m->kind != MSG_SPAWN;
-    if (!here || starts)
+    bool awaits_spawn = is_direct && !slot->proc && m->kind != MSG_SPAWN;
+    if (!is_direct || awaits_spawn) {
         t->rt->ports.post(t->rt->ports.ctx, t, thread, m);
-    else if (slot->proc && m->kind <= MSG_INFO && !(slot->proc->flags & PROC_TERMINATING))
+        return 0;
+    }
+
+    /* The common case skips process_deliver. During `terminate` it cannot, because calls then fail at
+     * once. */
+    if (slot->proc && msg_is_ordinary(m) && !(slot->proc->flags & PROC_TERMINATING))
         process_mail(t, slot->proc, m);
     else
         t->rt->ports.deliver(t, slot, m, 0);
@@ -105,9 +147,11 @@ int proc_send(struct thread *t, struct msg **take)
     ASSERT(m->to.slot != 0);
     if (!nodes_is_self(&t->rt->nodes, m->to.node))
         return send_remote(t, take);
+
     struct slot *slot = table_find(&t->rt->table, m->to);
     if (slot)
         return proc_send_to_slot(t, slot, take);
+
     *take = NULL;
     t->rt->ports.deliver(t, NULL, m, ERR_NOPROC);
     return 0;
@@ -123,16 +167,20 @@ int proc_send_patiently(struct thread *t, struct msg **take)
 void proc_send_must(struct thread *t, struct msg *m)
 {
     ASSERT(!is_counted(m));
-    m->flags &= (uint8_t)~MSG_PATIENT;
+    m->flags &= (uint8_t)~MSG_PATIENT; /* this sender cannot retry */
+
     int err = proc_send(t, &m);
     ASSERT(!err && !m);
 }
+
+/* --- signals and notices --- */
 
 void proc_send_signal(struct thread *t, enum msg_kind kind, struct pid from, struct pid to, uint64_t ref,
                       struct blob *payload)
 {
     if (pid_is_none(to))
         return;
+
     struct msg *m = msg_new_must(kind, payload, 0);
     m->from = from;
     m->to = to;
@@ -146,6 +194,7 @@ void proc_send_notice(struct thread *t, struct pid from, struct pid to, uint16_t
     struct msg *m = msg_new_must(MSG_NOTICE, NULL, len);
     if (len)
         memcpy(m->bytes, data->data, len);
+
     m->from = from;
     m->to = to;
     m->operation = code;
@@ -159,6 +208,7 @@ void proc_send_event(struct thread *t, struct build *take, enum event_use use)
         msg_free(m);
         return;
     }
+
     m->to = t->rt->events;
     m->operation = REQ_EVENT;
     m->ref = use;
@@ -170,17 +220,25 @@ void proc_send_event(struct thread *t, struct build *take, enum event_use use)
 
 uint16_t stop_code(uint64_t timeout_ms)
 {
-    uint64_t half = timeout_ms / 2;
-    if (half < IN_SECONDS)
-        return half ? (uint16_t)half : 1;
-    return half / 1000 < IN_SECONDS ? (uint16_t)(IN_SECONDS | half / 1000) : 0;
+    uint64_t half_ms = timeout_ms / 2;
+    if (half_ms == 0)
+        return 1; /* the shortest limit, since 0 means none */
+    if (half_ms < IN_SECONDS)
+        return (uint16_t)half_ms;
+
+    uint64_t half_s = half_ms / 1000;
+    if (half_s < IN_SECONDS)
+        return (uint16_t)(IN_SECONDS | half_s);
+    return 0; /* a timeout of more than 18 hours */
 }
 
 uint64_t stop_patience_ms(uint16_t code)
 {
     if (code == 0)
         return TIME_FOREVER;
-    return code & IN_SECONDS ? (code & (IN_SECONDS - 1)) * UINT64_C(1000) : code;
+    if (code & IN_SECONDS)
+        return (code & (IN_SECONDS - 1)) * UINT64_C(1000);
+    return code;
 }
 
 void proc_send_stop(struct thread *t, struct pid from, struct pid to, struct blob *reason,
@@ -193,10 +251,14 @@ void proc_send_stop(struct thread *t, struct pid from, struct pid to, struct blo
     proc_send_must(t, m);
 }
 
-static struct msg *address(struct msg *m, struct pid by, struct pid to, uint64_t ref)
+/* --- replies --- */
+
+/* Sets the sender, the recipient and the ref of `m`, which may be NULL, and returns `m`. */
+static struct msg *with_header(struct msg *m, struct pid by, struct pid to, uint64_t ref)
 {
     if (!m)
         return NULL;
+
     m->from = by;
     m->to = to;
     m->ref = ref;
@@ -205,7 +267,7 @@ static struct msg *address(struct msg *m, struct pid by, struct pid to, uint64_t
 
 static struct msg *make_reply(struct pid by, struct pid to, uint64_t ref, const uint8_t *data, size_t len)
 {
-    return address(msg_new_copy(MSG_REPLY, data, len), by, to, ref);
+    return with_header(msg_new_copy(MSG_REPLY, data, len), by, to, ref);
 }
 
 int proc_send_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *data,
@@ -217,6 +279,7 @@ int proc_send_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref
         proc_send_small_reply(t, by, to, ref, NULL, 0);
         return 0;
     }
+
     struct msg *m = make_reply(by, to, ref, data, len);
     if (!m)
         return ERR_NOMEM;
@@ -230,6 +293,7 @@ int proc_send_child_reply(struct thread *t, struct pid by, struct pid to, uint64
     struct msg *m = make_reply(by, to, ref, data, len);
     if (!m)
         return ERR_NOMEM;
+
     m->reply_type = REPLY_CHILD;
     proc_send_must(t, m);
     return 0;
@@ -240,10 +304,15 @@ void proc_send_small_reply(struct thread *t, struct pid by, struct pid to, uint6
 {
     if (pid_is_none(to))
         return;
-    static const uint8_t nil[] = {0xc0}; /* other nodes treat an empty reply as a protocol error */
-    struct msg *m = msg_new_must(MSG_REPLY, NULL, len ? len : sizeof nil);
-    memcpy(m->bytes, len ? data : nil, m->len);
-    proc_send_must(t, address(m, by, to, ref));
+
+    if (len == 0) { /* other nodes treat an empty reply as a protocol error */
+        data = encoded_nil;
+        len = sizeof encoded_nil;
+    }
+
+    struct msg *m = msg_new_must(MSG_REPLY, NULL, len);
+    memcpy(m->bytes, data, len);
+    proc_send_must(t, with_header(m, by, to, ref));
 }
 
 void proc_send_pid_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, struct pid value)
@@ -252,6 +321,7 @@ void proc_send_pid_reply(struct thread *t, struct pid by, struct pid to, uint64_
     buf_reserve_must(b.buf, PID_ROOM);
     build_pid_of(&b, &t->rt->nodes, value);
     ASSERT(!build_done(&b));
+
     proc_send_small_reply(t, by, to, ref, b.buf->data, b.buf->len);
     build_fini(&b);
 }
@@ -268,9 +338,10 @@ struct msg *proc_send_make_error(struct pid by, struct pid to, uint64_t ref, int
     struct build b = BUILD_EMPTY;
     buf_reserve_must(b.buf, ERROR_ROOM + (message ? strlen(message) : 0));
     error_build(&b, err, message);
+
     struct msg *m = msg_from_build_must(MSG_REPLY, &b);
     m->flags |= MSG_FAILED;
-    return address(m, by, to, ref);
+    return with_header(m, by, to, ref);
 }
 
 void proc_send_error(struct thread *t, struct pid by, struct pid to, uint64_t ref, int err,
@@ -285,11 +356,13 @@ void proc_send_failure(struct thread *t, struct pid by, struct pid to, uint64_t 
 {
     if (pid_is_none(to))
         return;
+
     struct msg *m = make_reply(by, to, ref, error, len);
     if (!m) {
         proc_send_error(t, by, to, ref, ERR_NOMEM, NULL);
         return;
     }
+
     m->flags |= MSG_FAILED;
     proc_send_must(t, m);
 }
@@ -297,7 +370,8 @@ void proc_send_failure(struct thread *t, struct pid by, struct pid to, uint64_t 
 void proc_send_built_reply(struct thread *t, struct pid by, struct pid to, uint64_t ref, struct build *take)
 {
     int err = build_done(take);
-    err = err ? err : proc_send_reply(t, by, to, ref, take->buf->data, take->buf->len);
+    if (!err)
+        err = proc_send_reply(t, by, to, ref, take->buf->data, take->buf->len);
     if (err)
         proc_send_error(t, by, to, ref, err, NULL);
     build_fini(take);
@@ -313,16 +387,20 @@ void proc_send_built_error(struct thread *t, struct pid by, struct pid to, uint6
     build_fini(take);
 }
 
+/* --- casts to an activation --- */
+
 void proc_send_to_activation(struct thread *t, struct pid to, enum activation_code code)
 {
-    static const uint8_t nil[] = {0xc0};
-    struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);
-    memcpy(m->bytes, nil, sizeof nil);
+    struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof encoded_nil);
+    memcpy(m->bytes, encoded_nil, sizeof encoded_nil);
     m->to = to;
     m->activation = code;
-    m->flags |= code == ACTIVATION_TIMER || code == ACTIVATION_DELIVER || code == ACTIVATION_RESUME
-                    ? MSG_ADDRESSED
-                    : 0;
+
+    bool runs_durable_work =
+        code == ACTIVATION_TIMER || code == ACTIVATION_DELIVER || code == ACTIVATION_RESUME;
+    if (runs_durable_work)
+        m->flags |= MSG_ADDRESSED;
+
     (void)proc_send(t, &m);
     msg_free(m);
 }

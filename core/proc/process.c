@@ -1,3 +1,9 @@
+/* process.c - the life of a process, up to its exit (exit.c):
+ *   1. process_init installs it in its slot. The SPAWN remains a pending call until process_started replies.
+ *   2. process_deliver queues ordinary messages in its mailbox, and acts on signals and replies as they
+ *      arrive, even while the process waits.
+ *   3. After each batch of turns, process_end_turn makes it ready, waiting or idle.
+ *   4. on_stop begins a graceful stop, usually after the messages that are already in the mailbox. */
 #include "proc/process.h"
 
 #include <stdio.h>
@@ -23,9 +29,12 @@ void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind
     p->started_ms = rt_wall_ms(t->rt);
     mailbox_init(&p->mail);
     list_init(&p->run);
+
     slot->proc = p;
     if (spawn)
         calls_add(&p->calls, spawn);
+
+    /* A system process has no `init` to run, so it needs no first turn. */
     p->state = PROC_IDLE;
     if (!(p->flags & PROC_SYSTEM))
         process_ready(t, p);
@@ -45,6 +54,7 @@ static void reply_started(struct thread *t, struct pid pid, struct msg *m)
         msg_free(m);
         return;
     }
+
     m->kind = MSG_REPLY;
     m->reply_type = REPLY_STARTED;
     m->flags = 0;
@@ -61,6 +71,7 @@ void process_started(struct thread *t, struct proc *p)
     p->flags |= PROC_STARTED;
     if (!spawn)
         return;
+
     if (spawn->ref)
         reply_started(t, p->pid, spawn);
     else
@@ -101,6 +112,7 @@ static __attribute__((noinline)) void fail_queued_calls(struct thread *t, struct
             prev = m;
             continue;
         }
+
         mailbox_take(&p->mail, prev, m);
         slot_give_back(p->slot, m);
         process_fail_undelivered(t, p, m);
@@ -111,17 +123,20 @@ static __attribute__((noinline)) void fail_queued_calls(struct thread *t, struct
 void process_end_turn(struct thread *t, struct proc *p)
 {
     ASSERT(p->state == PROC_RUNNING);
-    bool ending = p->flags & PROC_EXITING;
-    bool terminating = p->flags & PROC_TERMINATING;
-    if (ending && (!terminating || (p->flags & PROC_NO_TERMINATE)))
+    bool is_exiting = p->flags & PROC_EXITING;
+    bool is_in_terminate = p->flags & PROC_TERMINATING;
+
+    /* An exit does not wait for the end of a wait, except in `terminate`. A kill interrupts that too. */
+    if (is_exiting && (!is_in_terminate || (p->flags & PROC_NO_TERMINATE)))
         process_enqueue(t, p);
     else if (p->wait && !p->wait->woken)
         p->state = PROC_WAITING;
-    else if (p->wait || (!terminating && mailbox_peek(&p->mail)))
+    else if (p->wait || (!is_in_terminate && mailbox_peek(&p->mail))) /* woken already, or has messages */
         process_enqueue(t, p);
     else
         p->state = PROC_IDLE;
-    if (terminating)
+
+    if (is_in_terminate)
         fail_queued_calls(t, p);
 }
 
@@ -139,10 +154,16 @@ static void mail_reply(struct thread *t, struct proc *p, struct msg *m)
         process_run_next(t, p);
 }
 
-static void exit_by(struct thread *t, struct proc *p, struct msg *m, unsigned how)
+/* Returns a new reference to the exit reason in the message, or NULL when out of memory. */
+static struct blob *reason_of(const struct msg *m)
 {
-    struct blob *reason = m->blob ? blob_ref(m->blob) : blob_new(m->data, m->len);
-    process_begin_exit(t, p, reason ? reason : t->rt->reasons[REASON_KILLED], how);
+    return m->blob ? blob_ref(m->blob) : blob_new(m->data, m->len);
+}
+
+static void exit_with_reason_of(struct thread *t, struct proc *p, const struct msg *m)
+{
+    struct blob *reason = reason_of(m);
+    process_begin_exit(t, p, reason ? reason : t->rt->reasons[REASON_KILLED], 0);
     blob_unref(reason);
 }
 
@@ -154,12 +175,14 @@ static void on_linked_exit(struct thread *t, struct proc *p, struct msg *m)
         return;
     }
     links_drop(p, link);
+
     if (p->flags & PROC_TRAPS) {
         process_mail(t, p, m);
         return;
     }
+
     if (!reason_is(m->data, m->len, "normal") && process_rank(p) != RANK_ESSENTIAL)
-        exit_by(t, p, m, 0);
+        exit_with_reason_of(t, p, m);
     msg_free(m);
 }
 
@@ -171,19 +194,20 @@ static void on_down(struct thread *t, struct proc *p, struct msg *m)
             process_finish(t, p);
         return;
     }
-    struct proc_link *watch = links_find_monitor(p, m->ref);
-    if (!watch) {
+
+    struct proc_link *monitor = links_find_monitor(p, m->ref);
+    if (!monitor) {
         msg_free(m); /* the monitor was removed after the DOWN was sent */
         return;
     }
-    links_drop(p, watch);
+    links_drop(p, monitor);
     process_mail(t, p, m);
 }
 
 void process_stop(struct thread *t, struct proc *p, struct msg *m)
 {
-    exit_by(t, p, m, 0);
-    calls_add(&p->calls, m);
+    exit_with_reason_of(t, p, m);
+    calls_add(&p->calls, m); /* process_finish acknowledges it */
 }
 
 void process_heed_stop(struct thread *t, struct proc *p)
@@ -193,6 +217,7 @@ void process_heed_stop(struct thread *t, struct proc *p)
     for (struct msg *m = mailbox_peek(&p->mail); m; prev = m, m = msg_next(m)) {
         if (m->kind != MSG_STOP)
             continue;
+
         mailbox_take(&p->mail, prev, m);
         process_taken(p, m);
         process_stop(t, p, m);
@@ -202,23 +227,44 @@ void process_heed_stop(struct thread *t, struct proc *p)
 
 /* How long a stopped process may keep waiting for a reply from the sender of the STOP. That sender may in
  * turn be waiting for the process to exit, which would be a deadlock. */
-#define STANDSTILL_MS 100u
+#define STOP_DEADLOCK_MS 100u
 
+/* Schedules the notices that make a queued STOP take effect even if the handlers before it are still
+ * waiting. */
 static void limit_stop(struct thread *t, struct proc *p, const struct msg *m)
 {
     const struct wait *w = p->state == PROC_WAITING ? p->wait : NULL;
-    uint64_t patience = stop_patience_ms(m->stop_code);
-    if (patience != TIME_FOREVER)
-        delay_notice(t, p->pid, REQ_BREAK_OFF, 0, patience);
-    if (w && w->kind == WAIT_REPLY && pid_same(&t->rt->nodes, w->target, m->from))
-        delay_notice(t, p->pid, REQ_BREAK_OFF, w->ref, STANDSTILL_MS);
+    uint64_t patience_ms = stop_patience_ms(m->stop_code);
+    if (patience_ms != TIME_FOREVER)
+        delay_notice(t, p->pid, REQ_BREAK_OFF, 0, patience_ms);
+
+    bool waits_for_sender = w && w->kind == WAIT_REPLY && pid_same(&t->rt->nodes, w->target, m->from);
+    if (waits_for_sender)
+        delay_notice(t, p->pid, REQ_BREAK_OFF, w->ref, STOP_DEADLOCK_MS);
 }
 
 static void on_break_off(struct thread *t, struct proc *p, const struct msg *m)
 {
-    bool waits_still = p->state == PROC_WAITING && p->wait->kind == WAIT_REPLY && p->wait->ref == m->ref;
-    if (!(p->flags & PROC_EXITING) && (m->ref == 0 || waits_still))
+    bool is_time_up = m->ref == 0;
+    bool still_waits_for_sender =
+        p->state == PROC_WAITING && p->wait->kind == WAIT_REPLY && p->wait->ref == m->ref;
+    if (!(p->flags & PROC_EXITING) && (is_time_up || still_waits_for_sender))
         process_heed_stop(t, p);
+}
+
+/* Queues an EXIT with the reason of the STOP. The STOP remains pending until the process has exited. Returns
+ * false, without taking the STOP, when out of memory. */
+static bool mail_stop_as_exit(struct thread *t, struct proc *p, struct msg *stop)
+{
+    struct msg *notice = msg_new_copy(MSG_EXIT, stop->data, stop->len);
+    if (!notice)
+        return false;
+
+    notice->from = stop->from;
+    notice->to = p->pid;
+    calls_add(&p->calls, stop);
+    process_mail(t, p, notice);
+    return true;
 }
 
 /* A STOP is normally queued behind earlier messages, whose handlers may use up to half of the shutdown
@@ -226,27 +272,25 @@ static void on_break_off(struct thread *t, struct proc *p, const struct msg *m)
  * interruptible wait. */
 static void on_stop(struct thread *t, struct proc *p, struct msg *m)
 {
-    bool by_parent = !pid_is_none(p->parent) && pid_same(&t->rt->nodes, p->parent, m->from);
-    bool plain = p->flags & PROC_PLAIN;
-    if (plain && (p->flags & PROC_TRAPS) && by_parent && !(p->flags & PROC_EXITING)) {
-        struct msg *notice = msg_new_copy(MSG_EXIT, m->data, m->len);
-        if (notice) {
-            notice->from = m->from;
-            notice->to = p->pid;
-            calls_add(&p->calls, m);
-            process_mail(t, p, notice);
-            return;
-        }
-    }
-    bool started = p->flags & PROC_STARTED;
-    bool unborn = !started && p->state == PROC_READY && !p->wait;
-    bool is_interruptible = plain || !started || (p->flags & PROC_INTERRUPTIBLE) || lease_is_lost(t->rt, p);
-    bool waits = p->state == PROC_WAITING && is_interruptible;
-    if (unborn || waits || (p->flags & PROC_EXITING) || (p->role & ROLE_PAUSED)) {
+    /* A process that runs a function has no `terminate`. If it traps exits, its supervisor's STOP becomes an
+     * EXIT message, so that it can clean up and exit by itself. */
+    bool is_from_parent = !pid_is_none(p->parent) && pid_same(&t->rt->nodes, p->parent, m->from);
+    bool is_plain = p->flags & PROC_PLAIN;
+    bool traps_stop = is_plain && (p->flags & PROC_TRAPS) && is_from_parent && !(p->flags & PROC_EXITING);
+    if (traps_stop && mail_stop_as_exit(t, p, m))
+        return;
+
+    bool is_started = p->flags & PROC_STARTED;
+    bool has_never_run = !is_started && p->state == PROC_READY && !p->wait;
+    bool is_interruptible =
+        is_plain || !is_started || (p->flags & PROC_INTERRUPTIBLE) || lease_is_lost(t->rt, p);
+    bool is_in_interruptible_wait = p->state == PROC_WAITING && is_interruptible;
+    if (has_never_run || is_in_interruptible_wait || (p->flags & PROC_EXITING) || (p->role & ROLE_PAUSED)) {
         process_stop(t, p, m);
         return;
     }
-    if (p->state != PROC_IDLE)
+
+    if (p->state != PROC_IDLE) /* an idle process has no work that could delay the STOP */
         limit_stop(t, p, m);
     p->flags |= PROC_STOP_MAILED;
     process_mail(t, p, m);
@@ -266,6 +310,7 @@ static void on_request(struct thread *t, struct proc *p, struct msg *m)
         process_mail(t, p, m);
         return;
     }
+
     proc_send_error(t, p->pid, m->from, m->ref, ERR_UNHANDLED,
                     "this process does not handle system requests");
     msg_free(m);
@@ -299,6 +344,7 @@ static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
     build_kstring(&b, "type", "abandoned");
     build_key(&b, "from");
     build_ref(&b, text, ref_format(&t->rt->nodes, from, text));
+
     struct msg *m = msg_from_build(MSG_INFO, &b);
     if (!m) /* the notice is optional: without it, the process only does needless work */
         return;
@@ -310,9 +356,11 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
 {
     if (p->role & ROLE_WATCHES_CALLERS)
         mail_abandoned(t, p, (struct ref){m->from, m->ref});
+
     struct msg *request = calls_remove(&p->calls, m->from, m->ref);
     if (request && request->kind == MSG_SPAWN) {
-        /* Put the request back, so that the spawner gets its error only after this process has exited. */
+        /* The spawner has given up, which cancels the start. The request is put back, so that the spawner
+         * gets its error only after this process has exited. */
         calls_add(&p->calls, request);
         if (process_rank(p) < RANK_SERVICE) /* others may already depend on a service */
             process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
@@ -320,6 +368,9 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
         msg_free(request);
     }
     msg_free(m);
+
+    /* This may have been the last call that held up a handover, and an idle process has no turn to notice
+     * that. */
     if ((p->role & ROLE_LEAVING) && p->state == PROC_IDLE)
         handover_sift(t, p);
 }
@@ -333,11 +384,13 @@ static void set_parent(struct thread *t, struct proc *p, const struct msg *m)
     read_init(&r, m->data, m->len);
     if (read_uint(&r, &shutdown_ms))
         shutdown_ms = 0; /* 0 means unknown */
+
     p->parent = m->from;
     p->attempt = m->attempt & PROC_MAX_ATTEMPT;
     p->flags |= PROC_ADOPTED;
     if (nodes_is_self(&t->rt->nodes, m->from.node))
         return;
+
     /* Without the record, p could not detect the loss of the parent's node, so it must exit. */
     if (links_add(t, p, LINK_PARENT, m->from, 0, &l))
         process_end_orphan(t, p, t->rt->reasons[REASON_NOCONNECTION], shutdown_ms);
@@ -357,11 +410,14 @@ static void on_link_signal(struct thread *t, struct proc *p, struct msg *m)
         l = links_find(p, LINK_MUTUAL, m->from, 0);
     else
         l = links_find(p, LINK_MONITORED, m->from, m->ref);
+
     if (err) { /* out of memory: treat this process as unreachable */
         process_bounce_with(t, m, ERR_NOCONNECTION);
         return;
     }
-    if (m->kind == MSG_MONITOR && m->attempt && pid_is_none(p->parent))
+
+    bool is_adoption = m->kind == MSG_MONITOR && m->attempt;
+    if (is_adoption && pid_is_none(p->parent))
         set_parent(t, p, m);
     if (l && (m->kind == MSG_UNLINK || m->kind == MSG_DEMONITOR))
         links_drop(p, l);
@@ -378,15 +434,20 @@ bool process_leaves(struct proc *p, const struct msg *m)
 
 static void on_parent_exit(struct thread *t, struct proc *p, struct msg *m)
 {
-    struct blob *reason = m->blob ? blob_ref(m->blob) : blob_new(m->data, m->len);
-    bool leaves = process_leaves(p, m);
-    const struct proc_link *l = leaves ? links_find(p, LINK_PARENT, p->parent, 0) : NULL;
+    struct blob *reason = reason_of(m);
+    bool is_host_leaving = process_leaves(p, m);
+
+    /* A leaving host does not put the shutdown timeout into the message, but the link to the parent records
+     * it. */
+    const struct proc_link *l = is_host_leaving ? links_find(p, LINK_PARENT, p->parent, 0) : NULL;
     uint64_t allowed_ms = l ? l->allowed_ms : m->ref;
+
     /* A node that leaves gracefully lets its behaviours reply to the calls that they have received. */
-    if (leaves && reason && (p->flags & PROC_STARTED) && !(p->flags & PROC_PLAIN))
+    if (is_host_leaving && reason && (p->flags & PROC_STARTED) && !(p->flags & PROC_PLAIN))
         process_stop_orphan(t, p, reason, allowed_ms);
     else
         process_end_orphan(t, p, reason ? reason : t->rt->reasons[REASON_KILLED], allowed_ms);
+
     dependent_hurry(t, p);
     blob_unref(reason);
 }
@@ -395,6 +456,7 @@ static void reply_info(struct thread *t, struct proc *p, struct msg *m)
 {
     struct buf buf;
     buf_init(&buf);
+
     /* A killed process is reported as gone even before its exit is complete. */
     int err = p->flags & PROC_NO_TERMINATE ? ERR_NOPROC : process_info(t, p, &buf);
     if (!err)
@@ -445,7 +507,8 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
         process_bounce(t, m);
         return;
     }
-    if (m->kind <= MSG_INFO) {
+
+    if (msg_is_ordinary(m)) {
         process_mail(t, p, m);
         return;
     }
@@ -456,8 +519,12 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
             process_on_reply(t, p, m);
         return;
     }
-    if ((relay_is_active(p) && relay_forward(t, p, m)) || process_deliver_signal(t, p, m))
+
+    if (relay_is_active(p) && relay_forward(t, p, m))
         return;
+    if (process_deliver_signal(t, p, m))
+        return;
+
     switch (m->kind) {
     case MSG_EXIT:
         on_linked_exit(t, p, m);
@@ -532,6 +599,7 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
     const char *behavior = NULL;
     size_t memory = sizeof *p + sizeof *p->slot;
     p->kind->describe(t, p, &behavior, &memory);
+
     build_init(&b, out);
     bool system = p->flags & PROC_SYSTEM; /* system processes have no worker */
     build_map(&b, system ? 15 : 17);
@@ -540,17 +608,20 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
         build_kint(&b, "worker_memory_bytes",
                    (int64_t)atomic_load_explicit(&t->lua_bytes, memory_order_relaxed));
     }
+
     build_kstring(&b, "behavior", behavior);
     build_name(&b, rt, p);
     build_kpid(&b, "pid", &rt->nodes, p->pid);
     build_key(&b, "global"); /* only a flag; the registry has the name itself */
     build_bool(&b, system || (p->flags & PROC_GLOBAL));
     build_kstring(&b, "node_id", nodes_self_id(&rt->nodes));
+
     build_kstring(&b, "status", status_of(p));
     build_kint(&b, "mailbox", table_messages(p->slot));
     build_kint(&b, "mailbox_bytes", (int64_t)table_bytes(p->slot));
     build_kint(&b, "memory_bytes", (int64_t)memory);
     build_kint(&b, "handled", p->handled);
+
     build_key(&b, "links");
     build_others(&b, &rt->nodes, p, LINK_MUTUAL, p->links ? p->links->link_count : 0);
     build_key(&b, "monitors");

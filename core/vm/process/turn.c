@@ -1,6 +1,14 @@
-/* turn.c - a coroutine handles one message after another, and moves from one ready process to the next. The
- * coroutine yields when no process is ready, or when `run` must deal with the next process. It also yields
- * when its process waits, and then stays assigned to that process. */
+/* turn.c - runs the handlers of Lua processes in pooled coroutines.
+ *   1. The scheduler calls `run`. run_process gives the process a coroutine, and resumes it.
+ *   2. The coroutine runs the loop in lua/dozor/boot/boot.lua. That loop calls turn_next for a handler and
+ *      its arguments (push_turn), calls the handler, and passes the results to turn_next again.
+ *   3. on_handler_return sends the reply and stores the new state.
+ *   4. turn_next continues with the process's next message (next_of_process), and then with the next ready
+ *      process (take_next_process), without leaving the coroutine.
+ *   5. The coroutine yields and returns to the pool when no process is ready, the time slice is over, or
+ *      `run` must deal with the next process (vm.pending). If a handler waits, the coroutine yields and stays
+ *      assigned to its process.
+ * A call to an idle process skips step 1: turn_call_direct runs the handler inside the caller's turn. */
 #include "vm/process/turn.h"
 
 #include <string.h>
@@ -29,6 +37,9 @@
 #include "vm/process/unsent.h"
 #include "vm/process/wait.h"
 
+/* The number of values that begin a turn: the handler, the message and the state. `from` may follow them. */
+#define TURN_VALUES 3
+
 /* --- the state of a process --- */
 
 static void push_state(lua_State *L, const struct vm *vm, const struct proc *p)
@@ -45,13 +56,15 @@ static void store_state(lua_State *L, struct vm *vm, struct co *co, int idx)
     struct proc *p = co->proc;
     if (stack_get(L, idx) == TVALUE_NIL)
         return;
+
     if (!lua_istable(L, idx)) {
         push_state(L, vm, p);
-        bool lost = lua_istable(L, -1);
+        bool was_table = lua_istable(L, -1);
         lua_pop(L, 1);
-        if (lost)
+        if (was_table)
             report_lost_state(vm, co, luaL_typename(L, idx));
     }
+
     lua_pushvalue(L, idx);
     pages_set(L, &vm->states, p->kind_index);
 }
@@ -65,6 +78,7 @@ static void reply_bytes(lua_State *L, struct vm *vm, struct co *co, const uint8_
     struct msg *m = calls_remove(&p->calls, co->from, co->ref);
     if (!m)
         return; /* the caller has stopped waiting, or the reply was already sent */
+
     size_t room = m->flags & MSG_SMALL ? MSG_SMALL_ROOM : m->len;
     if (m->blob || len > room) {
         struct msg *reply = msg_new_copy(MSG_REPLY, data, len);
@@ -86,9 +100,10 @@ static void reply_bytes(lua_State *L, struct vm *vm, struct co *co, const uint8_
         m->flags &= MSG_SMALL;
         m->reply_type = 0;
     }
+
     m->to = m->from;
     m->from = p->pid;
-    (void)unsent_reply(vm, co, m);
+    (void)unsent_reply(vm, co, m); /* if the link is full, turn_next finds the reply in co->unsent */
 }
 
 static void reply(lua_State *L, struct vm *vm, struct co *co, int idx)
@@ -99,6 +114,7 @@ static void reply(lua_State *L, struct vm *vm, struct co *co, int idx)
         reply_bytes(L, vm, co, scalar, len);
         return;
     }
+
     struct buf *b = encode_scratch(vm);
     encode_value(L, idx, "reply", 0, b);
     reply_bytes(L, vm, co, b->data, b->len);
@@ -139,8 +155,11 @@ bool turn_share(lua_State *L, int idx)
 static bool reply_to_caller(lua_State *L, struct vm *vm, struct co *co)
 {
     struct co *caller = vm->caller;
-    if (!caller || caller->wait.ref != co->ref || !process_awaits(caller->proc, co->ref) || !turn_share(L, 1))
+    if (!caller || caller->wait.ref != co->ref || !process_awaits(caller->proc, co->ref))
         return false;
+    if (!turn_share(L, 1))
+        return false;
+
     thread_free_message(vm->thread, calls_remove(&co->proc->calls, co->from, co->ref));
     lua_xmove(L, caller->L, 1);
     caller->given = true;
@@ -148,33 +167,41 @@ static bool reply_to_caller(lua_State *L, struct vm *vm, struct co *co)
     return true;
 }
 
+/* Handles the results of handle_call, which are the reply and the new state. */
 static void call_returned(lua_State *L, struct vm *vm, struct co *co)
 {
-    if (lua_gettop(L) == 0) {
+    if (lua_gettop(L) == 0) { /* the handler returned nothing, whereas nil is a valid reply */
         refuse_call(vm, co->proc, co->from, co->ref, ERR_UNHANDLED, NULL);
         return;
     }
+
+    /* After dozor.NOREPLY, the call remains pending until the process replies explicitly. */
     if (!reply_to_caller(L, vm, co) && lua_touserdata(L, 1) != vm_noreply())
         reply(L, vm, co, 1);
     store_state(L, vm, co, 2);
 }
 
+/* Completes the exit of a process whose last function has returned. After `terminate`, the process is already
+ * exiting and keeps its original reason. */
 static void end_normally(struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
     co->proc = NULL;
     p->kind_data = NULL;
     vm->current = NULL;
+
     process_begin_exit(vm->thread, p, vm->shared->rt->reasons[REASON_NORMAL], 0);
     process_finish(vm->thread, p);
 }
 
-static void returned(lua_State *L, struct vm *vm, struct co *co)
+/* Handles the results, on the stack, of the function that the coroutine has run for its process. */
+static void on_handler_return(lua_State *L, struct vm *vm, struct co *co)
 {
     /* A wait is left over if it began in a coroutine that a C library resumed, since the library does not
      * pass the wait token on. */
     if (co->proc->wait)
         process_unwait(vm->thread, co->proc);
+
     switch (co->phase) {
     case PHASE_CALL:
         call_returned(L, vm, co);
@@ -199,6 +226,7 @@ static void returned(lua_State *L, struct vm *vm, struct co *co)
     default:
         ASSERT(!"a process cannot return in this phase");
     }
+
     struct msg *msg = co->msg;
     co->msg = NULL;
     co->phase = PHASE_NONE;
@@ -221,7 +249,8 @@ static inline void push_function(lua_State *L, const struct vm *vm, int referenc
 static int push_for_activation(lua_State *L, struct vm *vm, struct co *co, const struct msg *m, int handler)
 {
     if (m->activation == ACTIVATION_DELIVER)
-        co->proc->has_wakeup = false;
+        co->proc->has_wakeup = false; /* the mailbox accepts the next wakeup (process_mail) */
+
     push_function(L, vm, handler);
     if (m->kind == MSG_CALL)
         decode_message(L, vm, m->data, m->len);
@@ -229,15 +258,17 @@ static int push_for_activation(lua_State *L, struct vm *vm, struct co *co, const
         lua_pushinteger(L, m->activation);
     push_state(L, vm, co->proc);
     if (m->kind != MSG_CALL)
-        return 3;
+        return TURN_VALUES;
+
     vm_push_ref(L, (struct ref){m->from, m->ref});
-    return 4;
+    return TURN_VALUES + 1;
 }
 
 static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, const struct handlers *h)
 {
     struct proc *p = co->proc;
     struct ref from = {m->from, m->ref};
+
     if (deadline_shed(vm->thread, p, m))
         return 0;
     if (!process_may_take_call(p)) {
@@ -248,6 +279,8 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
         process_refuse_request_id(vm->thread, p, m);
         return 0;
     }
+
+    /* From here on the call is pending, so its caller gets an error if the process exits. */
     calls_add(&p->calls, m);
     if (h->handle_call == LUA_NOREF && !m->activation) {
         refuse_call(vm, p, m->from, m->ref, ERR_UNHANDLED, NULL);
@@ -258,18 +291,21 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
         refuse_call(vm, p, m->from, m->ref, err, MEMORY_REFUSAL);
         return 0;
     }
+
     co->phase = PHASE_CALL;
     co->from = m->from;
     co->ref = m->ref;
     if (m->activation)
         return push_for_activation(L, vm, co, m, h->handle_activation);
+
     push_function(L, vm, h->handle_call);
     decode_message(L, vm, m->data, m->len);
     push_state(L, vm, p);
     if (!h->takes_from)
-        return 3;
+        return TURN_VALUES;
+
     vm_push_ref(L, from);
-    return 4;
+    return TURN_VALUES + 1;
 }
 
 static inline int push_one_way(lua_State *L, struct vm *vm, struct co *co, struct msg *m, int handler,
@@ -280,25 +316,29 @@ static inline int push_one_way(lua_State *L, struct vm *vm, struct co *co, struc
         msg_free(m);
         return 0;
     }
+
     co->msg = m;
-    if (memory_admit_message(L, vm, m)) {
+    if (memory_admit_message(L, vm, m) != OK) { /* too large to decode, so it is dropped */
         co->msg = NULL;
         msg_free(m);
         return 0;
     }
+
     co->phase = (uint8_t)phase;
     if (phase == PHASE_CAST && m->activation)
         return push_for_activation(L, vm, co, m, handler);
+
     push_function(L, vm, handler);
     if (phase == PHASE_CAST)
         decode_message(L, vm, m->data, m->len);
     else
         wait_push_message(L, vm, co->proc, m);
     push_state(L, vm, co->proc);
-    return 3;
+    return TURN_VALUES;
 }
 
-/* Pushes the message's handler and arguments, and returns their count, or 0 if no handler is to run. */
+/* Pushes the message's handler and arguments, and returns their count, or 0 if no handler is to run. Takes
+ * ownership of the message. */
 static int push_turn(lua_State *L, struct vm *vm, struct co *co, struct msg *m)
 {
     struct proc *p = co->proc;
@@ -327,6 +367,7 @@ static inline void begin_turn(struct vm *vm, struct co *co, struct msg *m)
     trace_adopt(co, m);
     co->turns_left--;
     co->began_ns = vm->thread->now_ns;
+
     /* The watchdog times each message separately, even if the coroutine does not yield between messages. */
     sched_turn_begin(worker_of_thread(vm->thread), co->proc);
     memory_note_turn(&vm->memory, co->proc);
@@ -343,10 +384,18 @@ static void pause_for_lease(struct vm *vm, struct proc *p)
 {
     if (p->flags & PROC_STOP_MAILED)
         process_heed_stop(vm->thread, p);
+
     if (p->flags & PROC_EXITING)
         process_end_turn(vm->thread, p);
     else
         lease_pause(vm->thread, p);
+}
+
+/* True if the process has another message, and its time slice allows it to handle that message now. */
+static inline bool may_take_message(struct vm *vm, const struct co *co, struct proc *p)
+{
+    return co->turns_left && mailbox_peek(&p->mail) &&
+           !sched_must_pause(worker_of_thread(vm->thread), co->turns_left);
 }
 
 /* Pushes the handler and arguments for the next turn of the coroutine's process. If the process has no
@@ -355,34 +404,39 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
     for (;;) {
-        if (p->flags & PROC_EXITING) {
+        if (p->flags & PROC_EXITING) { /* run_process continues the exit, outside this coroutine */
             detach(co);
             vm->pending = p;
             return 0;
         }
+
         bool is_new = !(p->flags & PROC_STARTED);
         if ((p->role & ROLE_LEAVING) && !is_new)
             handover_sift(vm->thread, p);
-        bool goes_on = is_new || (co->turns_left && mailbox_peek(&p->mail) &&
-                                  !sched_must_pause(worker_of_thread(vm->thread), co->turns_left));
-        if (goes_on && !lease_allows(vm->thread->rt, p)) {
+
+        /* The lease is checked last, when the message has already arrived (lease.h explains why). */
+        bool has_turn = is_new || may_take_message(vm, co, p);
+        if (has_turn && !lease_allows(vm->thread->rt, p)) {
             detach(co);
             pause_for_lease(vm, p);
             return 0;
         }
         if (is_new)
             return start_first(L, vm, co);
-        struct msg *m = goes_on ? process_take(p) : NULL;
+
+        struct msg *m = has_turn ? process_take(p) : NULL;
         if (!m) {
             detach(co);
             process_end_turn(vm->thread, p);
             return 0;
         }
+
+        /* If the message needs no handler or is refused, the loop takes the next one. */
         begin_turn(vm, co, m);
-        int n = push_turn(L, vm, co, m);
-        if (n) {
+        int value_count = push_turn(L, vm, co, m);
+        if (value_count) {
             work_begin(vm->thread, p);
-            return n;
+            return value_count;
         }
     }
 }
@@ -391,15 +445,22 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
 static bool take_next_process(struct vm *vm, struct co *co)
 {
     struct worker *w = worker_of_thread(vm->thread);
-    if (vm->pending || vm->nested || !co_is_reusable(vm, co) || sched_should_yield(w))
+    if (vm->pending || vm->nested) /* `run`, or the caller of a nested turn, must continue first */
         return false;
+    if (!co_is_reusable(vm, co) || sched_should_yield(w))
+        return false;
+
     struct proc *p = sched_next_of(w, &vm_kind);
     if (!p)
         return false;
-    if (p->kind_data || (p->flags & PROC_EXITING)) {
+
+    /* Only run_process can resume a process in its own suspended coroutine, or continue an exit. */
+    bool has_coroutine = p->kind_data != NULL;
+    if (has_coroutine || (p->flags & PROC_EXITING)) {
         vm->pending = p;
         return false;
     }
+
     co->proc = p;
     co->turns_left = SLICE_TURNS;
     p->kind_data = co;
@@ -413,10 +474,11 @@ static int push_terminate(lua_State *L, struct vm *vm, struct co *co)
     const struct handlers *h = co->proc->kind_state;
     co->phase = PHASE_TERMINATE;
     co->began_ns = vm->thread->now_ns;
+
     lua_rawgeti(L, LUA_REGISTRYINDEX, h->terminate);
     decode_value(L, co->proc->exit->data, co->proc->exit->len, 0);
     push_state(L, vm, co->proc);
-    return 3;
+    return TURN_VALUES;
 }
 
 int turn_next(lua_State *L)
@@ -426,24 +488,28 @@ int turn_next(lua_State *L)
     if (!co || co->L != L)
         return luaL_error(L, "this function is internal to dozor and cannot be called directly");
     INSIDE(&worker_of_thread(vm->thread)->section);
+
     if (co->phase == PHASE_END)
         return push_terminate(L, vm, co);
     if (co->phase != PHASE_NONE)
-        returned(L, vm, co);
+        on_handler_return(L, vm, co);
     if (co->unsent) { /* the reply is waiting for a full link and must be sent before the next turn */
         unsent_wait(vm);
         return lua_yield(L, 0);
     }
+
     for (;;) {
-        int n = co->proc ? next_of_process(L, vm, co) : 0;
-        if (n)
-            return n;
+        int value_count = co->proc ? next_of_process(L, vm, co) : 0;
+        if (value_count)
+            return value_count;
         if (!take_next_process(vm, co)) {
             vm->current = NULL;
             return lua_yield(L, 0);
         }
     }
 }
+
+/* --- a shortcut: turns that begin without turn_next --- */
 
 /* Returns the handler for this kind of message, or LUA_NOREF if there is no handler or the handler needs more
  * arguments than the message and the state. */
@@ -463,11 +529,12 @@ static int plain_handler(const struct handlers *h, uint8_t kind)
 
 /* Begins a turn whose handler and message are on the coroutine's stack, and pushes the state. Returns the
  * number of values. */
-static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, struct msg *m)
+static inline int begin_pushed_turn(struct vm *vm, struct co *co, struct proc *p, struct msg *m)
 {
     push_state(co->L, vm, p);
     begin_turn(vm, co, m);
     work_begin(vm->thread, p);
+
     if (m->kind == MSG_CALL) {
         calls_add(&p->calls, m);
         co->phase = PHASE_CALL;
@@ -477,10 +544,10 @@ static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, stru
         co->phase = m->kind == MSG_CAST ? PHASE_CAST : PHASE_INFO;
         co->msg = m;
     }
-    return 3;
+    return TURN_VALUES;
 }
 
-/* False if the process's next turn must begin in next_of_process. */
+/* False during a handover or without a valid lease. The next turn must then begin in next_of_process. */
 static inline bool takes_any_message(const struct rt *rt, const struct proc *p)
 {
     return !p->role || (!(p->role & ROLE_LEAVING) && lease_allows(rt, p));
@@ -489,27 +556,33 @@ static inline bool takes_any_message(const struct rt *rt, const struct proc *p)
 /* Pushes the handler for the next message, and its arguments, before the coroutine is resumed. This avoids a
  * call to turn_next. No error may be raised here, so this works only for messages that decode without
  * allocating. Returns the number of values pushed, or 0. */
-static int give_turn(struct vm *vm, struct co *co, struct proc *p)
+static int push_simple_turn(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);
-    bool ready = m && (p->flags & PROC_STARTED) && p->kind_state && process_may_take_call(p) &&
-                 !m->activation && !m->expires_ms && takes_any_message(vm->thread->rt, p);
-    int handler = ready ? plain_handler(p->kind_state, m->kind) : LUA_NOREF;
+    bool is_running_behavior = (p->flags & PROC_STARTED) && p->kind_state;
+    if (!m || !is_running_behavior)
+        return 0;
+
+    /* Whatever might be refused, held back or passed to handle_activation is left to next_of_process. */
+    if (!process_may_take_call(p) || m->activation || m->expires_ms || !takes_any_message(vm->thread->rt, p))
+        return 0;
+
+    int handler = plain_handler(p->kind_state, m->kind);
     if (handler == LUA_NOREF)
         return 0;
+
     push_function(co->L, vm, handler);
     if (!decode_fixed(co->L, vm, m->data, m->len)) {
         lua_pop(co->L, 1);
         return 0;
     }
-    return begin_given(vm, co, p, process_take(p));
+    return begin_pushed_turn(vm, co, p, process_take(p));
 }
 
 /* --- running processes --- */
 
-/* Called when a coroutine has yielded and is still assigned to its process. If the process made a direct
- * call, begin_nested has already ended its turn. */
-static void parked(struct vm *vm, struct co *co)
+/* Called when a coroutine has yielded and is still assigned to its process. */
+static void on_suspended(struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
     if (co->phase == PHASE_TERMINATE && !p->wait) { /* `terminate` called dozor.exit */
@@ -517,8 +590,9 @@ static void parked(struct vm *vm, struct co *co)
         process_finish(vm->thread, p);
         return;
     }
+
     ASSERT(p->wait || co->ended);
-    if (p->state != PROC_RUNNING)
+    if (p->state != PROC_RUNNING) /* the process made a direct call, and begin_nested has ended its turn */
         return;
 
     if (co->ended) { /* the exit is finished next, so that the process does not hold its coroutine in the queue */
@@ -533,16 +607,22 @@ static inline void set_running(struct vm *vm, struct co *co)
 {
     vm->running = co;
     vm->current = co->proc;
-    if (co->proc->is_in_reserve)
+    if (co->proc->is_in_reserve) /* its stack is nearly full, and the hook checks for an overflow */
         interrupt_arm(vm);
 }
 
-static void resume(struct vm *vm, struct co *co, int values)
+/* Runs the coroutine until it yields or raises. By then it may belong to another process, or to none. */
+static void resume(struct vm *vm, struct co *co, int value_count)
 {
     set_running(vm, co);
-    int status = gate_resume(vm, co->L, values);
-    if (status == LUA_YIELD && co->proc && !co->proc->wait && !co->ended && !yield_wait(vm, co))
+    int status = gate_resume(vm, co->L, value_count);
+
+    /* If the process neither waits nor exits, its own code has called coroutine.yield. That is an error
+     * unless a callback can resume it. */
+    bool is_user_yield = status == LUA_YIELD && co->proc && !co->proc->wait && !co->ended;
+    if (is_user_yield && !yield_wait(vm, co))
         status = LUA_ERRRUN;
+
     memory_note_turn(&vm->memory, vm->current);
     vm->running = NULL;
     vm->current = NULL;
@@ -550,52 +630,66 @@ static void resume(struct vm *vm, struct co *co, int values)
         interrupt_disarm(vm);
     /* relaxed: other threads read this value only for statistics. */
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
-    ASSERT(status != 0);
+
+    ASSERT(status != 0); /* the coroutine's loop never returns */
     if (status != LUA_YIELD) {
+        /* The crash report shows the request, which a direct call may not have encoded. */
         if (vm->caller && co->phase == PHASE_CALL)
             report_keep_request(vm->L, vm, co->proc, co->from, co->ref);
         vm_exit_crash(vm, co);
         return;
     }
+
     if (co->proc)
-        parked(vm, co);
+        on_suspended(vm, co);
     else
         co_put(vm, co);
 }
 
-static void out_of_memory(struct vm *vm, struct proc *p)
+static void exit_out_of_memory(struct vm *vm, struct proc *p)
 {
     process_begin_exit(vm->thread, p, vm->shared->rt->reasons[REASON_OUT_OF_MEMORY], PROC_NO_TERMINATE);
     process_finish(vm->thread, p);
 }
 
-static void turn(struct vm *vm, struct proc *p)
+/* Runs a process that has been taken from the run queue: continues its exit, begins a handler, or resumes the
+ * handler that was waiting. */
+static void run_process(struct vm *vm, struct proc *p)
 {
     struct co *co = p->kind_data;
-    bool idle = false; /* the coroutine comes from the pool and is ready for a handler */
-    bool terminating = (p->flags & PROC_TERMINATING) && !(p->flags & PROC_NO_TERMINATE);
-    if ((p->flags & PROC_EXITING) && !terminating) {
+    bool is_from_pool = false;
+
+    /* A `terminate` that has waited is resumed like any other handler, unless a kill has aborted it. */
+    bool is_in_terminate = (p->flags & PROC_TERMINATING) && !(p->flags & PROC_NO_TERMINATE);
+    if ((p->flags & PROC_EXITING) && !is_in_terminate) {
         co = vm_exit_begin(vm, p);
-        if (!co)
+        if (!co) /* there is no `terminate` to run, and the exit is complete */
             return;
     } else if (!co) {
         co = co_get(vm, p);
         if (!co) {
-            out_of_memory(vm, p);
+            exit_out_of_memory(vm, p);
             return;
         }
-        idle = true;
+        is_from_pool = true;
     } else if (!lease_allows(vm->thread->rt, p)) {
         pause_for_lease(vm, p);
         return;
     } else if (co->self_ending && p->wait) {
+        /* No Lua wrapper will call core.result() for this wait, so it is ended here. */
         co->self_ending = false;
         process_unwait(vm->thread, p);
-        if (co->unsent && !unsent_retry(vm, co))
+        if (co->unsent && !unsent_retry(vm, co)) /* the link is still full */
             return;
     }
+
     co->turns_left = SLICE_TURNS;
-    resume(vm, co, co->resume_with ? wait_give(vm, co, p) : idle ? give_turn(vm, co, p) : 0);
+    int value_count = 0;
+    if (co->resume_with != RESUME_WITH_NOTHING)
+        value_count = wait_give(vm, co, p);
+    else if (is_from_pool)
+        value_count = push_simple_turn(vm, co, p);
+    resume(vm, co, value_count);
 }
 
 static void run(struct thread *t, struct proc *p)
@@ -604,7 +698,9 @@ static void run(struct thread *t, struct proc *p)
     struct worker *w = worker_of_thread(t);
     while (p) {
         vm->pending = NULL;
-        turn(vm, p);
+        run_process(vm, p);
+
+        /* A pending process is RUNNING and in no queue, so it runs even if the time slice is over. */
         p = vm->pending;
         if (!p && !sched_should_yield(w))
             p = sched_next_of(w, &vm_kind);
@@ -613,6 +709,8 @@ static void run(struct thread *t, struct proc *p)
 
 /* --- nested turns --- */
 
+/* Each nested turn uses one of the caller's turns, so a loop of direct calls cannot starve other
+ * processes. */
 static bool may_nest(const struct vm *vm)
 {
     return vm->nested < VM_NESTED && vm->running->turns_left &&
@@ -624,10 +722,14 @@ struct proc *turn_idle(struct vm *vm, struct pid to)
     struct rt *rt = vm->shared->rt;
     if (!may_nest(vm))
         return NULL;
+
+    /* An idle process has an empty mailbox, so the direct call overtakes no message. */
     struct proc *p = nodes_is_self(&rt->nodes, to.node) ? vm_process(vm, to) : NULL;
-    if (!p || p->state != PROC_IDLE || (p->flags & (PROC_EXITING | PROC_TERMINATING)) ||
-        !process_may_take_call(p) || !takes_any_message(rt, p))
+    if (!p || p->state != PROC_IDLE || (p->flags & (PROC_EXITING | PROC_TERMINATING)))
         return NULL;
+    if (!process_may_take_call(p) || !takes_any_message(rt, p))
+        return NULL;
+
     return sched_should_yield(worker_of_thread(vm->thread)) ? NULL : p;
 }
 
@@ -636,17 +738,19 @@ bool turn_takes_shared(const struct proc *p)
     return plain_handler(p->kind_state, MSG_CALL) != LUA_NOREF;
 }
 
-/* Passes a call to the nested turn, either directly between the two Lua stacks or through the mailbox. */
-static int give_request(struct vm *vm, struct co *co, struct proc *p, struct msg *m, bool shared)
+/* Passes a call to the nested turn, either directly between the two Lua stacks or through the mailbox.
+ * Returns the number of values pushed. */
+static int pass_request(struct vm *vm, struct co *co, struct proc *p, struct msg *m, bool shared)
 {
     if (!shared) {
         mailbox_push(&p->mail, m);
         return 0;
     }
-    p->handled++;
+
+    p->handled++; /* as process_take would have done */
     push_function(co->L, vm, plain_handler(p->kind_state, MSG_CALL));
     lua_xmove(vm->caller->L, co->L, 1);
-    return begin_given(vm, co, p, m);
+    return begin_pushed_turn(vm, co, p, m);
 }
 
 /* Suspends the running turn for a nested turn of `p`. Returns a coroutine for `p`, or NULL if out of
@@ -659,41 +763,49 @@ static struct co *begin_nested(struct vm *vm, struct proc *p)
     caller->request_idx = 0;
     process_end_turn(vm->thread, caller->proc);
     memory_note_turn(&vm->memory, caller->proc);
+
     process_begin(p);
     vm->caller = caller;
     vm->nested++;
     return co_get(vm, p);
 }
 
-/* Ends a nested turn. Returns true if the outer process's wait is over and its turn continues. */
-static bool end_nested(struct vm *vm, struct co *caller, struct co *around)
+/* Ends a nested turn. `outer_caller` is what vm.caller was before it. Returns true if the caller's wait is
+ * over and its turn continues. */
+static bool end_nested(struct vm *vm, struct co *caller, struct co *outer_caller)
 {
     vm->nested--;
-    vm->caller = around;
+    vm->caller = outer_caller;
     set_running(vm, caller);
+
     if (vm->pending) /* the nested process is exiting, and finishes its exit in a separate turn */
         process_end_turn(vm->thread, vm->pending);
     vm->pending = NULL;
+
     sched_turn_begin(worker_of_thread(vm->thread), caller->proc);
     return process_go_on(caller->proc);
 }
 
 bool turn_call_direct(struct vm *vm, struct proc *p, struct msg *call, bool shared, int idx)
 {
-    struct co *caller = vm->running, *around = vm->caller;
+    struct co *caller = vm->running, *outer_caller = vm->caller;
     struct proc *self = caller->proc;
+
     struct co *co = begin_nested(vm, p);
     caller->request_idx = shared ? idx : 0;
     if (co) {
-        co->turns_left = 1;
-        resume(vm, co, give_request(vm, co, p, call, shared));
+        co->turns_left = 1; /* only this call */
+        resume(vm, co, pass_request(vm, co, p, call, shared));
     } else {
-        calls_add(&p->calls, call);
-        out_of_memory(vm, p);
+        calls_add(&p->calls, call); /* so that the exit fails the call */
+        exit_out_of_memory(vm, p);
     }
+
+    /* The callee has not replied yet. If it crashes later, its report cannot read the request from the
+     * caller's stack, so the request is encoded now. */
     if (!self->wait->woken)
         report_keep_request(vm->L, vm, vm_process(vm, self->wait->target), self->pid, self->wait->ref);
-    return end_nested(vm, caller, around);
+    return end_nested(vm, caller, outer_caller);
 }
 
 bool turn_may_start(const struct vm *vm)
@@ -703,24 +815,28 @@ bool turn_may_start(const struct vm *vm)
 
 bool turn_start(struct vm *vm, struct proc *p)
 {
-    struct co *caller = vm->running, *around = vm->caller;
+    struct co *caller = vm->running, *outer_caller = vm->caller;
+
     struct co *co = begin_nested(vm, p);
     sched_turn_begin(worker_of_thread(vm->thread), p);
     if (co) {
         co->turns_left = 0; /* run only `init`; messages are handled later, from the run queue */
         resume(vm, co, 0);
     } else {
-        out_of_memory(vm, p);
+        exit_out_of_memory(vm, p);
     }
+
     /* If `init` raised, finish the exit now, so that the name is free when the spawner sees the error. */
     struct proc *failed = vm->pending;
     if (failed && !(failed->flags & PROC_STARTED)) {
         vm->pending = NULL;
         struct co *ending = vm_exit_begin(vm, failed);
-        ASSERT(!ending);
+        ASSERT(!ending); /* a process that has not started runs no `terminate` */
     }
-    return end_nested(vm, caller, around);
+    return end_nested(vm, caller, outer_caller);
 }
+
+/* --- the process kind --- */
 
 static void describe(struct thread *t, struct proc *p, const char **behavior, size_t *memory)
 {
@@ -737,10 +853,12 @@ static bool decodes_json(const struct proc *p)
     return h && h->routes;
 }
 
-const struct proc_kind vm_kind = {"lua",
-                                  run,
-                                  vm_exit_dispose,
-                                  describe,
-                                  .no_requests = true,
-                                  .handle_at_once = activity_reply,
-                                  .decodes_json = decodes_json};
+const struct proc_kind vm_kind = {
+    .name = "lua",
+    .run = run,
+    .dispose = vm_exit_dispose,
+    .describe = describe,
+    .no_requests = true,
+    .handle_at_once = activity_reply,
+    .decodes_json = decodes_json,
+};

@@ -39,39 +39,55 @@ static enum watchdog_verdict report(const struct watchdog *d, const struct watch
     return d->age_ns >= 2 * l->report_ns ? WATCHDOG_LOG : WATCHDOG_FINE;
 }
 
-static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_limits *l,
-                                   const struct watchdog_sight *seen, uint64_t gap, uint64_t computed)
+/* Judges a turn that has been interrupted and has not ended. Repeats the interruption until the worker must
+ * be abandoned. `is_only_over_cpu` means that the turn has exceeded shared_cpu_ns and no other limit. */
+static enum watchdog_verdict judge_interrupted(struct watchdog *d, const struct watchdog_limits *l,
+                                               const struct watchdog_sight *seen, uint64_t gap,
+                                               uint64_t computed, bool is_only_over_cpu)
 {
-    bool must_end = seen->killed || d->age_ns >= l->end_ns;
-    bool should_end = !seen->may_block && d->computed_ns >= l->shared_cpu_ns;
-    bool over = must_end || should_end;
-    switch (d->last) {
-    case WATCHDOG_FINE:
-        if (!over)
-            return report(d, l, computed);
-        return seen->killed ? WATCHDOG_END : WATCHDOG_LOG;
-    case WATCHDOG_REPORT:
-        return over || seen->received ? WATCHDOG_LOG : WATCHDOG_FINE;
-    case WATCHDOG_LOG:
-        return over ? WATCHDOG_END : WATCHDOG_FINE;
-    default:
-        break;
-    }
     if (seen->received && !d->received) {
+        /* The grace period begins when the thread receives the interruption. */
         d->received = true;
         d->waited_ns = 0;
     } else if (d->overtime_ns < l->overtime_ns && seen->is_runnable) {
+        /* Only compute threads have overtime. A job may be inside one long C function, such as table.sort,
+         * and no other process waits for its thread. A replacement would only compete with it for a core. */
         d->overtime_ns += computed;
-    } else if (must_end || !should_end) {
+    } else if (!is_only_over_cpu) {
         /* The limit on CPU time protects the neighbours. Losing the worker would end them, so a turn that
          * cannot be interrupted has until end_ns. */
         d->waited_ns += gap;
     }
-    uint64_t patience = (d->received ? WATCHDOG_GRACE_MS : WATCHDOG_DEAF_MS) * (uint64_t)NS_PER_MS;
-    if (d->waited_ns >= patience)
+
+    uint64_t allowed_ms = d->received ? WATCHDOG_GRACE_MS : WATCHDOG_DEAF_MS;
+    if (d->waited_ns >= allowed_ms * NS_PER_MS)
         return WATCHDOG_LOSE;
+
     d->since_end_ns += gap;
     return d->since_end_ns >= WATCHDOG_AGAIN_MS * (uint64_t)NS_PER_MS ? WATCHDOG_END : WATCHDOG_FINE;
+}
+
+/* The verdicts on one turn escalate in the order REPORT, LOG, END, LOSE, and d->last is the latest so far. */
+static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_limits *l,
+                                   const struct watchdog_sight *seen, uint64_t gap, uint64_t computed)
+{
+    bool must_end = seen->killed || d->age_ns >= l->end_ns;
+    bool is_over_cpu = !seen->may_block && d->computed_ns >= l->shared_cpu_ns;
+    bool is_over_limit = must_end || is_over_cpu;
+
+    switch (d->last) {
+    case WATCHDOG_FINE:
+        if (!is_over_limit)
+            return report(d, l, computed);
+        /* A turn that is too long is logged before it is ended. A kill needs no explanation. */
+        return seen->killed ? WATCHDOG_END : WATCHDOG_LOG;
+    case WATCHDOG_REPORT: /* the log entry waits for the traceback, but not beyond the limit */
+        return is_over_limit || seen->received ? WATCHDOG_LOG : WATCHDOG_FINE;
+    case WATCHDOG_LOG:
+        return is_over_limit ? WATCHDOG_END : WATCHDOG_FINE;
+    default:
+        return judge_interrupted(d, l, seen, gap, computed, is_over_cpu && !must_end);
+    }
 }
 
 static enum watchdog_verdict wait_at_prompt(struct watchdog *d, const struct watchdog_limits *l, uint64_t gap)

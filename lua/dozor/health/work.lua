@@ -128,14 +128,20 @@ local function check_alarms(add, totals)
     add(code, alarm.path, failing_text(alarm), command("why", alarm.path), alarm.since)
     unnamed = unnamed - (alarm.name and 1 or alarm.count)
   end
-  local bound, more = totals.failing >= MAX_COUNTED and "at least " or "", examples[1] and "more " or ""
-  if unnamed > 0 and (has_workflows or totals.examples[1] and not examples[1]) then
+
+  -- The remaining alarms are only counted, so the examples decide how they are reported. They probably
+  -- include workflows if one was named above, or if every example was an ordinary retry of a workflow's step.
+  local has_only_retries = #totals.examples > 0 and #examples == 0
+  local bound = totals.failing >= MAX_COUNTED and "at least " or ""
+  if unnamed > 0 and (has_workflows or has_only_retries) then
     local subject = text.plural(unnamed, "more alarm or workflow is", "more alarms or workflows are")
     add("workflows_stuck", "workflows", bound .. subject .. " failing", "dozor workflows")
   elseif unnamed > 0 then
+    local more = #examples > 0 and "more " or ""
     local subject = text.plural(unnamed, more .. "alarm is", more .. "alarms are")
     add("alarms_failing", "alarms", bound .. subject .. " failing", "dozor logs alarm")
   end
+
   for _, overdue in ipairs(totals.overdue) do
     check_overdue(add, overdue, totals.is_partial)
   end

@@ -193,8 +193,8 @@ static void build_saved_value(struct build *b, struct vm *vm, const struct proc 
 
 static const char *kind_of(const struct co *co, const struct msg *m)
 {
-    if (co && (co->phase == PHASE_PREPARE || co->phase == PHASE_INIT ||
-               (co->msg && co->msg->activation == ACTIVATION_LOAD)))
+    bool is_loading = co && co->msg && co->msg->kind == MSG_CAST && co->msg->activation == ACTIVATION_LOAD;
+    if (is_loading || (co && (co->phase == PHASE_PREPARE || co->phase == PHASE_INIT)))
         return "start";
     if (!m)
         return NULL;

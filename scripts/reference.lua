@@ -1,11 +1,12 @@
 --- reference.lua - writes docs/look-up/reference/ from the LuaLS annotations in lua/dozor/_meta, the comments
---- at the top of behaviors/*.lua and the output of `dozor run --help`. Each module gets a page, and
+--- at the top of behaviors/*.lua, the output of `dozor run --help`, and dozor.h. Each module gets a page, and
 --- reference.md.in has the other pages. It fails if the C code has an event type or a field that the
---- annotations leave out.
+--- annotations leave out, or if a declaration in dozor.h has no comment.
 ---
 ---     dozor run scripts/reference.lua            write the pages, and delete any other page in their folder
 ---     dozor run scripts/reference.lua --check    fail if a page is out of date
 
+local c_reference = require "c_reference"
 local dozor = require "dozor"
 
 local ROOT = arg[0]:gsub("[^/]*$", "") .. "../"
@@ -336,6 +337,11 @@ function SECTIONS.behaviors(out)
       if item.kind == "function" and #item.tags > 0 then add_function(out, "###", name, item) end
     end
   end
+end
+
+function SECTIONS.c_api(out)
+  local is_ok, text = pcall(c_reference.render, read "core/include/dozor.h")
+  out[#out + 1] = is_ok and text or fail("%s", text)
 end
 
 -- -------------------------------------------------------------------------------------------------- pages --

@@ -14,27 +14,33 @@
  *         code = dz_host_run(host);
  *     dz_host_free(host);
  *
- * Results   A function that returns int returns 0 (or a documented count) on success, and a negative dz_error
- *           on failure. On failure, output parameters are set to NULL or to the null process id (all zeros).
- * Arguments Passing NULL for a required object or string fails with bad_argument. A function that cannot
- *           return an error returns false, 0 or the null process id instead. Passing a NULL builder or
- *           dz_future fails with out_of_memory. The constructors of these types return NULL only when memory
- *           runs out.
- * Threads   Any thread may call the dz_host_* functions, unless a comment says otherwise. Only one thread at
- *           a time may use a dz_reader or dz_builder. A dz_context is valid only in the callback that
- *           received it, and only on that callback's thread.
- * Callbacks run on the host's threads. The dz_done and dz_down callbacks of a host run one at a time. The
- *           dz_event callbacks of a subscription also run one at a time. Other callbacks may run in parallel.
- *           A callback must not block. A function that is documented as waiting fails with cannot_wait if
- *           called from a callback. All other functions may be called from a callback. If an event handler
- *           does block, a warning is logged, and only that handler's events are delayed.
- * Values    are read with a dz_reader and written with a dz_builder. The types are the same as in Lua
- *           messages: nil, booleans, numbers, byte strings, process ids, and arrays and maps of these.
- * Structs   that begin with `size` may get more fields in later releases. Set `size` to the struct's sizeof,
- *           and zero the fields that you do not need (but see dz_host_options_init). A newer library gives
- *           the fields that your program lacks their defaults. An older library accepts the fields that it
- *           lacks if they are zero, and otherwise fails with bad_argument.
- * Times     are in milliseconds. DZ_FOREVER means no limit. */
+ * Results. A function that returns int returns 0 (or a documented count) on success, and a negative dz_error
+ * on failure. On failure, output parameters are set to NULL or to the null process id (all zeros). The
+ * comments name an error by its code in Lua: bad_argument is DZ_ERROR_BAD_ARGUMENT.
+ *
+ * Arguments. Passing NULL for a required object or string fails with bad_argument. A function that cannot
+ * return an error returns false, 0 or the null process id instead. Passing a NULL builder or dz_future fails
+ * with out_of_memory. The constructors of these types return NULL only when memory runs out.
+ *
+ * Threads. Any thread may call the `dz_host_*` functions, unless a comment says otherwise. Only one thread at
+ * a time may use a dz_reader or dz_builder. A dz_context is valid only in the callback that received it, and
+ * only on that callback's thread.
+ *
+ * Callbacks. Callbacks run on the host's threads. The dz_done and dz_down callbacks of a host run one at a
+ * time. The dz_event callbacks of a subscription also run one at a time. Other callbacks may run in parallel.
+ * A callback must not block. A function that is documented as waiting fails with cannot_wait if called from a
+ * callback. All other functions may be called from a callback. If an event handler does block, a warning is
+ * logged, and only that handler's events are delayed.
+ *
+ * Values. A dz_reader reads values, and a dz_builder writes them. The types are the same as in Lua messages:
+ * nil, booleans, numbers, byte strings, process ids, and arrays and maps of these.
+ *
+ * Structs. A struct that begins with `size` may get more fields in later releases. Set `size` to the struct's
+ * sizeof, and zero the fields that you do not need (but see dz_host_options_init). A newer library gives the
+ * fields that your program lacks their defaults. An older library accepts the fields that it lacks if they
+ * are zero, and otherwise fails with bad_argument.
+ *
+ * Times. All times are in milliseconds. DZ_FOREVER means no limit. */
 #ifndef DOZOR_H
 #define DOZOR_H
 
@@ -46,6 +52,10 @@
 extern "C" {
 #endif
 
+/* --------------------------------------------------------------------------------- version and errors --- */
+
+/* DZ_API marks a function that the library exports. DZ_PRAGMA and DZ_WARNING serve DZ_RENAMED. Programs need
+ * none of these. */
 #if defined(__GNUC__)
 #define DZ_API           __attribute__((visibility("default")))
 #define DZ_PRAGMA(text)  _Pragma(#text)
@@ -55,16 +65,18 @@ extern "C" {
 #define DZ_WARNING(text)
 #endif
 
+/* The version of this header. dz_version returns that of the library. */
 #define DZ_VERSION "1.0.0-rc.1"
+/* A timeout or a duration without a limit. */
 #define DZ_FOREVER UINT64_MAX
 
 /* Returns the version of the library in use, such as "1.0.0", as a static string. Thread-safe. */
 DZ_API const char *dz_version(void);
 
 /* Error codes, as returned by functions and passed to dz_done. Each name is the upper-case form of the `code`
- * field of the corresponding Lua error, which docs/look-up/reference/ describes. DZ_ERROR_APPLICATION stands for
- * every code that is not in this list. The numeric values are stable across releases.
- * The list is generated by scripts/error_codes.lua. */
+ * field of the corresponding Lua error, which docs/look-up/reference/errors.md describes.
+ * DZ_ERROR_APPLICATION stands for every code that is not in this list. The numeric values are stable across
+ * releases. The list is generated by scripts/error_codes.lua. */
 typedef enum dz_error {
     DZ_ERROR_NONE = 0,
     DZ_ERROR_BAD_ARGUMENT = -2,                /* bad argument */
@@ -140,14 +152,16 @@ typedef enum dz_error {
     DZ_ERROR_MEMORY_LIMIT_EXCEEDED = -72,      /* the external program has exceeded its memory limit */
 } dz_error;
 
-/* dz_error_name returns the name of a result code, such as "noproc". The name is "ok" for 0, and "unknown"
- * for an unrecognised code. dz_error_text returns the code's description. Both return static strings.
- * Thread-safe. */
+/* Returns the name of a result code, such as "noproc", as a static string. The name is "ok" for 0, and
+ * "unknown" for an unrecognised code. Thread-safe. */
 DZ_API const char *dz_error_name(int err);
+/* Returns the description of a result code, such as "no such process", as a static string. Thread-safe. */
 DZ_API const char *dz_error_text(int err);
 
 /* ---------------------------------------------------------------------------------------------- hosts --- */
 
+/* One instance of the runtime, with its own threads and processes. dz_host_new creates a host, and a plug-in
+ * receives one in dozor_plugin. */
 typedef struct dz_host dz_host;
 
 /* The value of dz_host_options.max_turn_ms that selects the default limits. */
@@ -170,13 +184,13 @@ typedef struct dz_host_options {
     const char *log_format; /* "text" or "json". Default (also for NULL) "text" */
     int log_fd;             /* the log's descriptor; must stay open until the host is freed. Default 2 */
     const char *const *behaviors; /* directories that are searched for behaviours first, or NULL */
-    size_t behavior_count;
+    size_t behavior_count;        /* the number of directories in `behaviors` */
     /* If not NULL, log lines are passed to this function instead of being written to log_fd. `line` is a
      * zero-terminated string without a line break, formatted according to log_format. The string is valid
      * until the function returns. The function is called on whichever thread is logging, so several calls may
      * run at once. Calls can occur until dz_host_free returns. The function must not block. */
     void (*log)(void *log_ctx, const char *level, const char *line);
-    void *log_ctx;
+    void *log_ctx; /* the first argument of `log` */
     /* Where durable behaviours save their state: a directory, "postgresql://..." or "memory". Default (also
      * for NULL): the directory dozor-state next to the script. The directory is created on first use. */
     const char *store;
@@ -186,18 +200,17 @@ typedef struct dz_host_options {
     /* The path of the `dozor` executable, which a host with a store starts as a helper process (the agent).
      * By default (also for NULL), the executable is looked up in PATH. */
     const char *agent;
-    /* Addresses to listen on, such as "127.0.0.1:9464". `metrics` serves /metrics, /healthz and /readyz, and
-     * `dashboard` serves the dashboard. Port 0 picks a free port, which is logged. Both servers are disabled
-     * by default (also for NULL).
-     * If the dashboard is enabled, dz_host_new reads the dashboard's keys from the environment variables
-     * DOZOR_DASHBOARD_KEY and DOZOR_DASHBOARD_READ_KEY, and then removes those variables. No other thread may
-     * use the environment during that call. */
+    /* The address on which to serve /metrics, /healthz and /readyz, such as "127.0.0.1:9464". Port 0 picks a
+     * free port, which is logged. By default (also for NULL), they are not served. */
     const char *metrics;
+    /* The address on which to serve the dashboard, like `metrics`. If it is set, dz_host_new reads the
+     * dashboard's keys from the environment variables DOZOR_DASHBOARD_KEY and DOZOR_DASHBOARD_READ_KEY, and
+     * then removes those variables. No other thread may use the environment during that call. */
     const char *dashboard;
     /* The time limit for a graceful shutdown, from 1 ms to one day. A shutdown step that exceeds its share of
      * the time is logged and abandoned. Default 25000. */
     uint64_t shutdown_timeout_ms;
-    /* The store's tables are <prefix>_record, <prefix>_lease and so on, so that applications can share a
+    /* The store's tables are `<prefix>_record`, `<prefix>_lease` and so on, so that applications can share a
      * database. The prefix is up to 40 characters (a-z, 0-9 and _), and must start with a letter. Default
      * (also for NULL) "dozor". */
     const char *store_prefix;
@@ -222,7 +235,7 @@ static inline void dz_host_options_init(dz_host_options *options)
  * `size` is 0. */
 DZ_API int dz_host_options_check(const dz_host_options *options, char *why, size_t size);
 
-/* Creates a host without starting any thread. `options` may be NULL for the defaults. The caller frees *out
+/* Creates a host without starting any thread. `options` may be NULL for the defaults. The caller frees `*out`
  * with dz_host_free. Errors: bad_argument, invalid_config (call dz_host_options_check for details),
  * out_of_memory, io (too few file descriptors; each worker needs several). */
 DZ_API int dz_host_new(dz_host **out, const dz_host_options *options);
@@ -300,9 +313,10 @@ DZ_API void dz_host_interrupt(dz_host *host);
  * it. Other hosts reject the id with bad_argument. To pass an id between hosts, send it in a message or
  * convert it to a string. A value of all zeros is the null process id, which refers to no process. */
 typedef struct dz_process {
-    uint32_t opaque[4];
+    uint32_t opaque[4]; /* private */
 } dz_process;
 
+/* Initialises a dz_process to the null process id. */
 #define DZ_NO_PROCESS_INIT                                                                                   \
     {                                                                                                        \
         {                                                                                                    \
@@ -310,12 +324,14 @@ typedef struct dz_process {
         }                                                                                                    \
     }
 
+/* Returns true if both ids refer to the same process, or if both are null. */
 static inline bool dz_process_equal(dz_process a, dz_process b)
 {
     return a.opaque[0] == b.opaque[0] && a.opaque[1] == b.opaque[1] && a.opaque[2] == b.opaque[2] &&
            a.opaque[3] == b.opaque[3];
 }
 
+/* Returns true for the null process id. */
 static inline bool dz_process_is_none(dz_process p)
 {
     return p.opaque[1] == 0;
@@ -330,6 +346,7 @@ DZ_API size_t dz_host_process_text(dz_host *host, dz_process process, char *out,
  * been connected to the process's host). */
 DZ_API int dz_host_process_parse(dz_host *host, const char *text, size_t len, dz_process *out);
 
+/* The type of a value, as dz_reader_type returns it. */
 typedef enum dz_type {
     DZ_TYPE_NONE = 0, /* the end of the data, or malformed data */
     DZ_TYPE_NIL,
@@ -351,8 +368,8 @@ typedef enum dz_type {
  * the function returns false and does not advance. On failure, a number or boolean output is left unchanged,
  * so you can preset it to a default. Output parameters may be NULL if only the type matters. */
 typedef struct dz_reader {
-    const uint8_t *at;
-    const uint8_t *end;
+    const uint8_t *at;                      /* the next value */
+    const uint8_t *end;                     /* the end of the data */
     const dz_host *host;                    /* resolves process ids; NULL if the reader came from a builder */
     struct dz_conversion **conversions;     /* private */
     const struct dz_conversion *conversion; /* private */
@@ -361,10 +378,13 @@ typedef struct dz_reader {
 
 /* Returns the type of the next value, or DZ_TYPE_NONE at the end. */
 DZ_API dz_type dz_reader_type(const dz_reader *reader);
+/* Reads nil. */
 DZ_API bool dz_reader_nil(dz_reader *reader);
+/* Reads a boolean. */
 DZ_API bool dz_reader_bool(dz_reader *reader, bool *out);
 /* Reads an integer that fits in int64_t, including LuaJIT's boxed 64-bit integers. */
 DZ_API bool dz_reader_int(dz_reader *reader, int64_t *out);
+/* Reads a number, which may be an integer, as a double. */
 DZ_API bool dz_reader_number(dz_reader *reader, double *out);
 /* Reads a string. The result is not zero-terminated. This function also accepts a process id or ref and
  * returns its string form. The reason is that ids are strings in Lua, and user input may look like an id. To
@@ -375,19 +395,20 @@ DZ_API bool dz_reader_id_text(dz_reader *reader, const char **out, size_t *len);
 /* Reads a process id. The reader must have come from a host, and that host must have been connected to the
  * process's host. Otherwise use dz_reader_id_text. */
 DZ_API bool dz_reader_process(dz_reader *reader, dz_process *out);
-/* These functions read the header of an array or a map. An array's header is followed by `count` elements. A
- * map's header is followed by `count` key-value pairs, in no particular order.
+/* Reads the header of an array, which is followed by `count` elements.
  *
- * Lua has one type for both, so a value that has passed through Lua or the store may arrive in the other
- * form. Each function therefore accepts both. dz_reader_map reads an array as a map with the keys 1, 2 and so
- * on. dz_reader_array reads a map whose keys are all positive integers, with nil for each of up to 2^20
- * missing keys. Such a read copies the table, and the copy is kept for as long as the reader is valid. To
- * find out in which form a value arrived, call dz_reader_type. */
+ * Lua has one type for arrays and maps, so a value that has passed through Lua or the store may arrive in the
+ * other form. This function therefore also reads a map whose keys are all positive integers, with nil for
+ * each of up to 2^20 missing keys. Such a read copies the table, and the copy is kept for as long as the
+ * reader is valid. To find out in which form a value arrived, call dz_reader_type. */
 DZ_API bool dz_reader_array(dz_reader *reader, uint32_t *count);
+/* Reads the header of a map, which is followed by `count` key-value pairs, in no particular order. This
+ * function also reads an array, as a map with the keys 1, 2 and so on. dz_reader_array explains why, and what
+ * such a read copies. */
 DZ_API bool dz_reader_map(dz_reader *reader, uint32_t *count);
 /* Skips the next value, including any nested values. Returns false at the end of the data. */
 DZ_API bool dz_reader_skip(dz_reader *reader);
-/* Returns true if the next value is a map with this string key, and points *value at the key's value.
+/* Returns true if the next value is a map with this string key, and points `*value` at the key's value.
  * `reader` does not advance. */
 DZ_API bool dz_reader_find(const dz_reader *reader, const char *key, dz_reader *value);
 /* Returns true if the next value equals this string. `reader` does not advance. */
@@ -405,31 +426,40 @@ typedef struct dz_builder dz_builder;
  * functions treat NULL as a builder with the error out_of_memory, so you do not need to check the result. The
  * exception is an optional builder parameter, where NULL means that the argument is omitted. */
 DZ_API dz_builder *dz_builder_new(void);
-DZ_API void dz_builder_free(dz_builder *builder); /* accepts NULL */
+/* Frees a builder, which may be NULL. */
+DZ_API void dz_builder_free(dz_builder *builder);
 /* Empties the builder and resets its error. The memory is kept for reuse. */
 DZ_API void dz_builder_clear(dz_builder *builder);
 /* Returns 0 or the first error: out_of_memory, too_large (16 MiB), too_deep (64 levels), bad_format (the
  * builder does not contain exactly one value, or a map key is nil or NaN), bad_argument (a process id belongs
  * to another host). */
 DZ_API int dz_builder_error(const dz_builder *builder);
+/* Writes nil. */
 DZ_API void dz_builder_nil(dz_builder *builder);
+/* Writes a boolean. */
 DZ_API void dz_builder_bool(dz_builder *builder, bool value);
+/* Writes an integer. Lua receives a boxed 64-bit integer if the magnitude is 2^53 or more, and otherwise a
+ * number. */
 DZ_API void dz_builder_int(dz_builder *builder, int64_t value);
+/* Writes a number. */
 DZ_API void dz_builder_number(dz_builder *builder, double value);
 /* Writes a zero-terminated string, or nil if `text` is NULL. */
 DZ_API void dz_builder_string(dz_builder *builder, const char *text);
+/* Writes a string of `len` bytes, which may contain zeros. The bytes are copied. */
 DZ_API void dz_builder_bytes(dz_builder *builder, const void *data, size_t len);
 /* Writes a process id, or nil if the id is null. */
 DZ_API void dz_builder_process(dz_builder *builder, const dz_host *host, dz_process process);
+/* Begins an array. Write its `count` elements next. */
 DZ_API void dz_builder_array(dz_builder *builder, uint32_t count);
+/* Begins a map. Write its `count` pairs next, each as a key and then a value. */
 DZ_API void dz_builder_map(dz_builder *builder, uint32_t count);
 /* Copies the reader's next value, including any nested values. */
 DZ_API void dz_builder_copy(dz_builder *builder, const dz_reader *value);
-/* Evaluates Lua code and writes its value. The code is an expression, such as
- * "{ children = { { id = 'c', behavior = 'counter' } } }", or a chunk that returns a value. The code runs in
- * a separate Lua state without a host, and the resulting value must not contain functions. Errors (also
- * stored in the builder): script_error, bad_message, out_of_memory. If `why` is not NULL, *why is set to an
- * error message on failure and to NULL on success. Free the message with free(). */
+/* Evaluates Lua code and writes its value. The code is an expression, such as `{ children = { { id = 'c',
+ * behavior = 'counter' } } }`, or a chunk that returns a value. The code runs in a separate Lua state without
+ * a host, and the resulting value must not contain functions. Errors (also stored in the builder):
+ * script_error, bad_message, out_of_memory. If `why` is not NULL, `*why` is set to an error message on
+ * failure and to NULL on success. Free the message with free(). */
 DZ_API int dz_builder_lua(dz_builder *builder, const char *code, char **why);
 /* Returns a reader of the builder's contents, valid until the builder changes. */
 DZ_API dz_reader dz_builder_read(const dz_builder *builder);
@@ -461,12 +491,14 @@ typedef void (*dz_done)(void *ctx, int err, const dz_reader *value);
  * If the request cannot be sent, dz_future_wait returns that error. You therefore need to check only the
  * result of dz_future_wait. */
 typedef struct dz_future dz_future;
-/* Returns NULL when out of memory. Requests and waits with a NULL future fail with out_of_memory. */
+/* Returns a new future, or NULL when out of memory. Free the future with dz_future_free. Requests and waits
+ * with a NULL future fail with out_of_memory. */
 DZ_API dz_future *dz_future_new(void);
+/* The dz_done callback that stores a reply in a future. Pass it to a request, with the future as `ctx`. */
 DZ_API void dz_future_done(void *future, int err, const dz_reader *value);
-/* Waits for the reply and returns its `err`. If `value` is not NULL, *value is set to a reader of the reply.
- * The reader is valid until the next request or dz_future_free. If no request was made, this function waits
- * forever. Returns cannot_wait if called from a callback of the host that received the request. */
+/* Waits for the reply and returns its `err`. If `value` is not NULL, `*value` is set to a reader of the
+ * reply. The reader is valid until the next request or dz_future_free. If no request was made, this function
+ * waits forever. Returns cannot_wait if called from a callback of the host that received the request. */
 DZ_API int dz_future_wait(dz_future *future, dz_reader *value);
 /* Like dz_future_wait, but returns timeout after timeout_ms. The request is not cancelled. You may wait
  * again, free the future, or reuse it for another request. In the last two cases, a late reply is
@@ -486,10 +518,9 @@ typedef struct dz_spawn_options {
     /* The time limit for init. A process that exceeds the limit is stopped. 0 selects the default: 5000 on
      * this node, or 10000 on another node. */
     uint64_t timeout_ms;
-    /* The mailbox limit in messages and in bytes. 0 selects the default. */
-    uint32_t mailbox_limit;
-    uint64_t mailbox_limit_bytes;
-    bool own_worker; /* run on a dedicated worker, for code that blocks */
+    uint32_t mailbox_limit;       /* the mailbox limit in messages; 0 selects the default */
+    uint64_t mailbox_limit_bytes; /* the mailbox limit in bytes; 0 selects the default */
+    bool own_worker;              /* run on a dedicated worker, for code that blocks */
 } dz_spawn_options;
 
 /* Starts a process that runs the named Lua or C behaviour. If `behavior` is the name of a supervisor spec,
@@ -500,11 +531,11 @@ typedef struct dz_spawn_options {
 DZ_API int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
                          const dz_spawn_options *options, dz_done done, void *ctx);
 
-/* These functions send a message without waiting. dz_host_send delivers the message to handle_info, and
- * dz_host_cast delivers it to handle_cast. Sending to a process that has ended is not an error. Errors:
- * overloaded (the mailbox or the send buffer for the receiver's node is full, and nothing was sent),
- * noconnection, bad_argument (`to` belongs to another host), closed, the builder's error. */
+/* Sends a message to a process's handle_info, without waiting. Sending to a process that has ended is not an
+ * error. Errors: overloaded (the mailbox or the send buffer for the receiver's node is full, and nothing was
+ * sent), noconnection, bad_argument (`to` belongs to another host), closed, the builder's error. */
 DZ_API int dz_host_send(dz_host *host, dz_process to, const dz_builder *message);
+/* Like dz_host_send, but delivers the message to handle_cast. */
 DZ_API int dz_host_cast(dz_host *host, dz_process to, const dz_builder *message);
 
 /* Calls a process. The request fails with timeout, noproc, noconnection, overloaded, call_failed or
@@ -533,7 +564,7 @@ DZ_API dz_process dz_host_find_process(dz_host *host, const char *name);
  * reason: "noproc" if the process had already ended, and "noconnection" if its node was lost. */
 typedef void (*dz_down)(void *ctx, dz_process process, const dz_reader *reason);
 
-/* Monitors a process. If `monitor` is not NULL, *monitor is set to a nonzero id for dz_host_demonitor.
+/* Monitors a process. If `monitor` is not NULL, `*monitor` is set to a nonzero id for dz_host_demonitor.
  * Errors: same as dz_host_call. */
 DZ_API int dz_host_monitor(dz_host *host, dz_process process, dz_down down, void *ctx, uint64_t *monitor);
 /* Removes a monitor. Returns true if `down` has not run and never will. Returns false if `down` has run or is
@@ -550,17 +581,20 @@ DZ_API bool dz_host_demonitor(dz_host *host, uint64_t monitor);
  * Sends and casts from one thread or process arrive at an address in order. A call does not overtake an
  * earlier send or cast. As in Lua, a call that is still awaiting its reply may be overtaken by later
  * messages. No ordering is guaranteed between messages to an address and messages to a process id. */
-#define DZ_ADDRESS_MAX 1536 /* enough for any address, including the terminating zero */
+
+/* The size of a buffer that is large enough for any address, including the terminating zero. */
+#define DZ_ADDRESS_MAX 1536
 
 /* Writes the address of a supervisor's child as a zero-terminated string. `supervisor` and `id` must each be
  * 1 to 255 bytes long. Errors: bad_argument, too_large (the address does not fit in `size` bytes).
  * Thread-safe. */
 DZ_API int dz_address(char *out, size_t size, const char *supervisor, const char *id);
 
-/* Like dz_host_send and dz_host_cast, but send to an address. A message that cannot be delivered is dropped,
- * and a warning is logged. A message that is in transit when a node fails may be lost. Errors: bad_argument
- * (not an address), overloaded (too many messages are waiting to be routed), closed, the builder's error. */
+/* Like dz_host_send, but sends to an address. A message that cannot be delivered is dropped, and a warning is
+ * logged. A message that is in transit when a node fails may be lost. Errors: bad_argument (not an address),
+ * overloaded (too many messages are waiting to be routed), closed, the builder's error. */
 DZ_API int dz_host_send_address(dz_host *host, const char *address, const dz_builder *message);
+/* Like dz_host_send_address, but delivers the message to handle_cast. */
 DZ_API int dz_host_cast_address(dz_host *host, const char *address, const dz_builder *message);
 
 /* Options for a call to an address, equivalent to the options of dozor.call. The struct is copied. Example:
@@ -582,14 +616,14 @@ typedef struct dz_call_options {
  * needs to start or move. Choose a timeout that is longer than a failover. The default in Lua is 15000. The
  * call is never sent after its timeout has expired. The request fails with timeout, child_not_found,
  * child_start_failed, noproc (the child is stopped), call_failed, unhandled_call, overloaded, id_conflict,
- * bad_argument or the child's own error. Errors: same as dz_host_cast_address. */
+ * bad_argument or the child's own error. Errors: same as dz_host_send_address. */
 DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_builder *message,
                                 uint64_t timeout_ms, const dz_call_options *options, dz_done done, void *ctx);
 
 /* Sends a *durable message*, as dozor.enqueue does. A committed message changes its receiver's saved state
- * exactly once. The receiver is an entity, or any other durable behaviour that is a shared child (see below).
- * The reply is nil, and is sent when the message is committed. Messages sent with this function have no
- * order. In a durable behaviour, use dz_context_enqueue instead.
+ * exactly once. The receiver is an entity, or any other durable behaviour that is a shared child (see
+ * dz_native_behavior). The reply is nil, and is sent when the message is committed. Messages sent with this
+ * function have no order. In a durable behaviour, use dz_context_enqueue instead.
  *
  * `id` is NULL, or 1 to 255 bytes. A message with the same id for the same receiver within 24 hours is not
  * enqueued again. The request fails with timeout (the message may still be delivered, so repeat it with the
@@ -619,6 +653,11 @@ DZ_API int dz_host_count(dz_host *host, const char *supervisor, const dz_builder
 
 /* ---------------------------------------------------------------------------------------- supervisors --- */
 
+/* A function that takes a supervisor as a dz_process sends a request to that supervisor, on any node. The
+ * supervisor is identified by its process id or by a handle from dz_host_supervisor. The requests fail with
+ * supervisor_not_found if there is no such supervisor. The requests have no timeout of their own; the wait is
+ * bounded by the children's start and shutdown timeouts. */
+
 /* Starts a supervisor. `spec` is the map that dozor.supervisor.start takes (children, strategy, ...). The
  * reply is the supervisor's process id. The reply is sent once the supervisor's children are running. The
  * request fails with invalid_spec, child_start_failed or another error of supervisor.start. Stop the
@@ -632,19 +671,14 @@ DZ_API int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_do
  * the expected nodes has ended. The request fails with invalid_spec or name_taken. */
 DZ_API int dz_host_start_shared_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
-/* Returns a handle that refers to a supervisor by name, for use with the functions below and with
+/* Returns a handle that refers to a supervisor by name, for use with the functions of this section and with
  * dz_host_stop_process. A handle works for any named supervisor. A shared supervisor is not a single process,
  * and can be referred to only by a handle. The name is looked up on each request. The handle is not a process
  * id, so other functions reject it with bad_argument. Each distinct name stays in memory until the host is
  * freed. Returns the null process id if the name is invalid or memory runs out. Does not wait. */
 DZ_API dz_process dz_host_supervisor(dz_host *host, const char *name);
 
-/* The following functions send a request to a supervisor on any node. The supervisor is identified by its
- * process id or by a handle from dz_host_supervisor. The requests fail with supervisor_not_found if there is
- * no such supervisor. The requests have no timeout of their own; the wait is bounded by the children's start
- * and shutdown timeouts.
- *
- * Adds a child after the existing children, and starts it. `child` is a child spec (a map). Under
+/* Adds a child after the existing children, and starts it. `child` is a child spec (a map). Under
  * simple_one_for_one, `child` is instead an array of arguments to append to the template's arguments. The
  * reply is two values: the process id, and then the child's id. The request fails with duplicate_child,
  * child_start_failed or another error of supervisor.start_child. */
@@ -668,17 +702,17 @@ DZ_API int dz_host_terminate_child(dz_host *host, dz_process supervisor, const c
  * fails with child_not_found or child_start_failed. */
 DZ_API int dz_host_restart_child(dz_host *host, dz_process supervisor, const char *id, dz_done done,
                                  void *ctx);
-/* The reply is an array with a record for each child: a map with id, pid, node_id, status, restart_count,
- * started_at, spec and epoch. The records are in start order. A shared supervisor sorts the records by id,
- * and does not list sleeping children. */
+/* Lists a supervisor's children. The reply is an array with a record for each child: a map with id, pid,
+ * node_id, status, restart_count, started_at, spec and epoch. The records are in start order. A shared
+ * supervisor sorts the records by id, and does not list sleeping children. */
 DZ_API int dz_host_children(dz_host *host, dz_process supervisor, dz_done done, void *ctx);
-/* The reply is the record of one child, or nil if there is no such child. */
+/* Looks up one child. The reply is its record, as in dz_host_children, or nil if there is no such child. */
 DZ_API int dz_host_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx);
-/* The reply is a map with the supervisor's statistics: id, strategy, child_count, children_by_node,
+/* Requests a supervisor's statistics. The reply is a map with id, strategy, child_count, children_by_node,
  * total_restarts, node_failure_restarts, started_at (ms since 1970) and uptime_ms. */
 DZ_API int dz_host_supervisor_stats(dz_host *host, dz_process supervisor, dz_done done, void *ctx);
 
-/* ------------------------------------------------------------------------------------ cluster, events --- */
+/* ---------------------------------------------------------------------- cluster, events and selectors --- */
 
 /* Joins a cluster. `config` is the map that dozor.cluster.start takes (node_name, host, port, seeds, secret,
  * ...). The reply is the node id, sent after the first exchange with every seed that responds. The request
@@ -686,7 +720,7 @@ DZ_API int dz_host_supervisor_stats(dz_host *host, dz_process supervisor, dz_don
 DZ_API int dz_host_cluster_start(dz_host *host, const dz_builder *config, dz_done done, void *ctx);
 /* Leaves the cluster. The reply is nil. */
 DZ_API int dz_host_cluster_stop(dz_host *host, dz_done done, void *ctx);
-/* The reply is an array of node records, with this node first. */
+/* Lists the cluster's nodes. The reply is an array of node records, with this node first. */
 DZ_API int dz_host_cluster_nodes(dz_host *host, dz_done done, void *ctx);
 
 /* Called once for each event, in order of sequence number (`seq`). The event is a map with `type`,
@@ -695,6 +729,7 @@ DZ_API int dz_host_cluster_nodes(dz_host *host, dz_done done, void *ctx);
  * running handler. */
 typedef void (*dz_event)(void *ctx, const dz_reader *event);
 
+/* A subscription to events, from dz_host_subscribe. */
 typedef struct dz_subscription dz_subscription;
 
 /* Calls `handler` for the events of this node, or of all nodes if `cluster` is true. `types` lists up to 64
@@ -730,40 +765,42 @@ DZ_API int dz_host_register_selector(dz_host *host, const char *name, dz_selecto
  * a name that both define refers to the same values. */
 typedef struct dz_metric dz_metric;
 
+/* The type of a metric. A counter only increases, a gauge may also decrease or be set, and a histogram counts
+ * values in buckets. */
 typedef enum dz_metric_type { DZ_METRIC_COUNTER = 1, DZ_METRIC_GAUGE, DZ_METRIC_HISTOGRAM } dz_metric_type;
 
 /* The definition of a metric, with the rules of dozor.metrics. The struct and its contents are copied. */
 typedef struct dz_metric_options {
-    size_t size; /* sizeof(dz_metric_options) */
-    dz_metric_type type;
+    size_t size;               /* sizeof(dz_metric_options) */
+    dz_metric_type type;       /* a counter, a gauge or a histogram */
     const char *help;          /* a human-readable description, or NULL */
     const char *const *labels; /* NULL, or up to 16 label names followed by NULL */
     /* A histogram's ascending upper bounds, at most 64. The default, for a count of 0, is 0.001 to 10. */
     const double *buckets;
-    size_t bucket_count;
+    size_t bucket_count; /* the number of bounds in `buckets` */
     /* The limit on distinct combinations of label values, at most 10000. The default, 0, means 1000. Updates
      * beyond the limit are dropped, and are counted in dozor_metrics_dropped_total. */
     uint32_t max_series;
 } dz_metric_options;
 
-/* Defines a metric, or finds the one with this name. The host need not have started. *out is valid until the
- * host is freed. The name consists of letters, digits and _, and must not begin with "dozor_". /metrics
+/* Defines a metric, or finds the one with this name. The host need not have started. `*out` is valid until
+ * the host is freed. The name consists of letters, digits and _, and must not begin with "dozor_". /metrics
  * appends _total to a counter's name. Errors, whose causes are logged: bad_argument, exists (the name has
  * another type, other labels or other buckets, or is used by another metric's samples), too_large (the host
  * has 1000 metrics), out_of_memory. */
 DZ_API int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_options *options,
                                  dz_metric **out);
 
-/* These functions update a metric from any thread. An update takes effect at once, even in a durable callback
- * that later fails. `labels` has one string for each label name, in the same order, and is NULL for a metric
- * without labels. The strings are truncated to 256 bytes. Errors: bad_argument (the wrong type of metric, a
- * number that is not finite, or a NULL label).
+/* Adds to a counter or a gauge. Only a gauge accepts a negative amount.
  *
- * dz_metric_inc adds to a counter or a gauge. Only a gauge accepts a negative amount. */
+ * Any thread may update a metric. An update takes effect at once, even in a durable callback that later
+ * fails. `labels` has one string for each label name, in the same order, and is NULL for a metric without
+ * labels. The strings are truncated to 256 bytes. Errors: bad_argument (the wrong type of metric, a number
+ * that is not finite, or a NULL label). */
 DZ_API int dz_metric_inc(dz_metric *metric, double amount, const char *const *labels);
-/* Sets a gauge. */
+/* Sets a gauge. The rules and errors of dz_metric_inc apply. */
 DZ_API int dz_metric_set(dz_metric *metric, double value, const char *const *labels);
-/* Records a value in a histogram. */
+/* Records a value in a histogram. The rules and errors of dz_metric_inc apply. */
 DZ_API int dz_metric_observe(dz_metric *metric, double value, const char *const *labels);
 
 /* --------------------------------------------------------------------------------------- C behaviours --- */
@@ -774,14 +811,14 @@ typedef struct dz_context dz_context;
 /* Identifies the caller, for a reply that is sent later. A dz_from may be stored and copied. The value can be
  * used for one reply, from any callback of any process of this host. */
 typedef struct dz_from {
-    uint32_t opaque[4];
-    uint64_t number;
+    uint32_t opaque[4]; /* private */
+    uint64_t number;    /* private */
 } dz_from;
 
-/* Special return values of the `call` callback. The callback may also return 0 (the reply has been built) or
- * an error. */
-#define DZ_NO_REPLY  1 /* the reply will be sent later, with dz_context_reply */
-#define DZ_UNHANDLED 2 /* the caller gets unhandled_call, and the process keeps running */
+/* A result of the `call` callback: the reply will be sent later, with dz_context_reply. */
+#define DZ_NO_REPLY 1
+/* A result of the `call` callback: the caller gets unhandled_call, and the process keeps running. */
+#define DZ_UNHANDLED 2
 
 /* A behaviour written in C. All callbacks except `init` may be NULL. Callbacks run on the process's worker
  * thread, one at a time for each process. Callbacks of different processes may run in parallel.
@@ -817,7 +854,7 @@ typedef struct dz_from {
  * omitted. See also dz_reader_map. */
 typedef struct dz_native_behavior {
     size_t size; /* sizeof(dz_native_behavior) */
-    /* Creates the process's state in *state. Free the state in `terminate` or `free_state`. `args` is an
+    /* Creates the process's state in `*state`. Free the state in `terminate` or `free_state`. `args` is an
      * array. If this callback fails, the process fails to start with init_failed. */
     int (*init)(dz_context *context, dz_reader *args, void **state);
     /* Builds the reply and returns 0, or returns DZ_NO_REPLY, DZ_UNHANDLED or an error. If the callback
@@ -858,14 +895,15 @@ typedef struct dz_native_behavior {
      * this is not 0, each turn that changes something gets a row, which is kept for this many milliseconds.
      * DZ_FOREVER keeps it for ever. */
     uint64_t history_keep_ms;
-    /* The operations that get no row, and the keys to leave out of the rows. Each is NULL, or strings
-     * followed by NULL. */
+    /* The operations that get no row in the history: NULL, or strings followed by NULL. */
     const char *const *history_except;
+    /* The keys to leave out of the history's rows: NULL, or strings followed by NULL. */
     const char *const *history_redact;
-    /* The delays before a failed durable message or alarm is tried again, like `backoff` in a Lua behaviour;
-     * see docs/keep-state/messages.md. Each is at most 30 days, and 0 selects the default: 1 s and 1 h. The maximum, if
-     * it is set, must be at least the first delay. */
+    /* The first delay before a failed durable message or alarm is tried again, like `backoff` in a Lua
+     * behaviour; see docs/keep-state/messages.md. It is at most 30 days, and 0 selects the default, 1 s. */
     uint64_t backoff_first_ms;
+    /* The longest such delay. It is at most 30 days, and 0 selects the default, 1 h. If it is set, it must be
+     * at least the first delay. */
     uint64_t backoff_max_ms;
 } dz_native_behavior;
 
@@ -877,7 +915,9 @@ typedef struct dz_native_behavior {
  * history or backoff, which are logged), out_of_memory. */
 DZ_API int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior);
 
+/* Returns the host that runs this process. */
 DZ_API dz_host *dz_context_host(dz_context *context);
+/* Returns this process's id. */
 DZ_API dz_process dz_context_self(dz_context *context);
 /* Returns the `user_data` with which this process's behaviour was registered. */
 DZ_API void *dz_context_user_data(dz_context *context);
@@ -894,12 +934,14 @@ DZ_API int dz_context_fail(dz_context *context, int err, const char *message);
  * the process may first handle other durable messages that it has already read from the store. If `reason` is
  * incomplete or has another dz_builder_error, the callback has failed, whatever it returns. */
 DZ_API void dz_context_exit(dz_context *context, const dz_builder *reason);
-/* These functions send a message. Sending to a process that has ended is not an error. Errors: overloaded
- * (the mailbox or the send buffer for the receiver's node is full, and nothing was sent; use
- * dz_context_start_timer to try again later), noconnection, out_of_memory, bad_argument (`to` belongs to
- * another host), the builder's error. A message that is held back until a commit behaves as in Lua. Such a
- * message waits if the send buffer is full, and is dropped if the mailbox is full. */
+/* Sends a message to a process's handle_info, or to `info` in a C behaviour. Sending to a process that has
+ * ended is not an error. Errors: overloaded (the mailbox or the send buffer for the receiver's node is full,
+ * and nothing was sent; use dz_context_start_timer to try again later), noconnection, out_of_memory,
+ * bad_argument (`to` belongs to another host), the builder's error. A message that is held back until a
+ * commit behaves as in Lua. Such a message waits if the send buffer is full, and is dropped if the mailbox is
+ * full. */
 DZ_API int dz_context_send(dz_context *context, dz_process to, const dz_builder *message);
+/* Like dz_context_send, but delivers the message to handle_cast, or to `cast` in a C behaviour. */
 DZ_API int dz_context_cast(dz_context *context, dz_process to, const dz_builder *message);
 /* Replies to a call, from any process of the host. If the send buffer for the caller's node is full, the
  * caller gets overloaded. Errors: bad_argument (`from` belongs to another host), out_of_memory, the builder's
@@ -917,15 +959,17 @@ DZ_API int dz_context_reply(dz_context *context, dz_from from, const dz_builder 
 DZ_API int dz_context_reply_error(dz_context *context, dz_from from, const char *code, const char *message,
                                   const dz_builder *fields);
 /* Sends a message to this process's `info` after delay_ms. The timer is cancelled when the process ends or
- * goes to sleep. Use an alarm if the timer must outlive the process. If `timer` is not NULL, *timer is set to
- * a nonzero id for dz_context_cancel_timer. */
+ * goes to sleep. Use an alarm if the timer must outlive the process. If `timer` is not NULL, `*timer` is set
+ * to a nonzero id for dz_context_cancel_timer. */
 DZ_API int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message,
                                   uint64_t *timer);
 /* Returns true if the timer was cancelled, and false if it has already fired. The message of a timer that has
  * fired may still be in the mailbox. */
 DZ_API bool dz_context_cancel_timer(dz_context *context, uint64_t timer);
 
+/* An event for dz_context_watch_fd: the descriptor is ready for reading. */
 #define DZ_READABLE 1u
+/* An event for dz_context_watch_fd: the descriptor is ready for writing. */
 #define DZ_WRITABLE 2u
 
 /* Asks for one message when a file descriptor is ready. `events` is DZ_READABLE, DZ_WRITABLE or both, and
@@ -950,23 +994,25 @@ DZ_API int dz_context_watch_fd(dz_context *context, int fd, unsigned events);
  *     { type = "reply", number = N, error = { code = ..., message = ... } }
  *
  * The code is timeout, noproc, noconnection, overloaded, call_failed or unhandled_call. If `number` is not
- * NULL, *number is set to N. A child of a shared supervisor does not go to sleep while it is waiting for a
+ * NULL, `*number` is set to N. A child of a shared supervisor does not go to sleep while it is waiting for a
  * reply. Errors: same as dz_host_call. */
 DZ_API int dz_context_call(dz_context *context, dz_process to, const dz_builder *message, uint64_t timeout_ms,
                            uint64_t *number);
-/* Like dz_host_send_address and dz_host_cast_address. Use these variants in callbacks. Only the dz_context
- * functions hold messages back until a durable process commits. */
+/* Like dz_host_send_address. Use this variant in callbacks, because only the dz_context functions hold
+ * messages back until a durable process commits. */
 DZ_API int dz_context_send_address(dz_context *context, const char *address, const dz_builder *message);
+/* Like dz_context_send_address, but sends a cast. */
 DZ_API int dz_context_cast_address(dz_context *context, const char *address, const dz_builder *message);
-/* Like dz_host_call_address and dz_host_start_shared_supervisor. The reply is delivered to `info`, as with
- * dz_context_call. */
+/* Like dz_host_call_address. The reply is delivered to `info`, as with dz_context_call. */
 DZ_API int dz_context_call_address(dz_context *context, const char *address, const dz_builder *message,
                                    uint64_t timeout_ms, const dz_call_options *options, uint64_t *number);
+/* Like dz_host_start_shared_supervisor. The reply is delivered to `info`, as with dz_context_call. */
 DZ_API int dz_context_start_shared_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number);
-/* Like dz_host_query and dz_host_count. The reply is delivered to `info`, as with dz_context_call. The query
- * of a durable process runs after the callback's changes have been committed. */
+/* Like dz_host_query. The reply is delivered to `info`, as with dz_context_call. The query of a durable
+ * process runs after the callback's changes have been committed. */
 DZ_API int dz_context_query(dz_context *context, const char *supervisor, const dz_builder *options,
                             uint64_t *number);
+/* Like dz_host_count. It runs and replies as dz_context_query does. */
 DZ_API int dz_context_count(dz_context *context, const char *supervisor, const dz_builder *where,
                             uint64_t timeout_ms, uint64_t *number);
 /* Sends a durable message (see dz_host_enqueue) from the `call`, `cast` or `info` callback of a durable
@@ -976,29 +1022,32 @@ DZ_API int dz_context_count(dz_context *context, const char *supervisor, const d
  * MiB, or more than 16 MiB in one callback), out_of_memory, the builder's error. The callback fails after it
  * returns if this node knows that the receiver cannot receive durable messages. */
 DZ_API int dz_context_enqueue(dz_context *context, const char *address, const dz_builder *message);
-/* These functions describe the durable message that `cast` is handling. They return NULL and 0 for an
- * ordinary cast, and in other callbacks. The id is unique and never changes, so it can be an idempotency key
- * for another service. The string is valid until the callback returns. The first attempt is 1. If the
- * callback fails, the message is tried again, after the behaviour's backoff. Any other result, including
- * DZ_UNHANDLED, consumes the message. `enqueued_at` is when the message was saved, in milliseconds since 1970
- * by the database's clock. */
+/* Returns the id of the durable message that `cast` is handling. Returns NULL for an ordinary cast, and in
+ * other callbacks. The id is unique and never changes, so it can be an idempotency key for another service.
+ * The string is valid until the callback returns. */
 DZ_API const char *dz_context_delivery_id(dz_context *context);
+/* Returns the number of this attempt to handle a durable message, or 0 if dz_context_delivery_id returns
+ * NULL. The first attempt is 1. If the callback fails, the message is tried again, after the behaviour's
+ * backoff. Any other result, including DZ_UNHANDLED, consumes the message. */
 DZ_API uint64_t dz_context_delivery_attempt(dz_context *context);
+/* Returns when the durable message was saved, in milliseconds since 1970 by the database's clock, or 0 if
+ * dz_context_delivery_id returns NULL. */
 DZ_API uint64_t dz_context_delivery_enqueued_at(dz_context *context);
 /* Deletes this child's saved state, alarms and always-on setting when the callback's turn is committed, as
  * dozor.forget does. The reply and the enqueued messages still go out, and the process then ends with the
  * reason "idle". Errors: bad_argument (not in the `call`, `cast` or `info` callback of a durable behaviour),
  * out_of_memory. The callback fails after it returns if the process is not a shared child. */
 DZ_API int dz_context_forget(dz_context *context);
-/* These functions set an alarm that fires after a delay or at a Unix time in ms, as dozor.set_alarm does. The
- * new alarm replaces any alarm with the same name. The alarm is saved together with the current callback's
- * state changes, and survives crashes, moves to another node and sleep. When the alarm fires, `info` receives
- * { type = "alarm", name = ... }. The alarm stays set until `info` has handled the alarm successfully.
- * Errors: bad_argument (the process is neither durable nor a shared child, the behaviour has
- * no `info`, the name is not 1 to 255 bytes long, or the time is 2^50 or more), out_of_memory. The callback
- * fails after it returns if nothing would start the child for its alarm, if `unix_ms` can only be in
- * seconds, or if `delay_ms` can only be a Unix time; see docs/look-up/saved-state.md. */
+/* Sets an alarm that fires after a delay, as dozor.set_alarm does. The new alarm replaces any alarm with the
+ * same name. The alarm is saved together with the current callback's state changes, and survives crashes,
+ * moves to another node and sleep. When the alarm fires, `info` receives { type = "alarm", name = ... }. The
+ * alarm stays set until `info` has handled the alarm successfully. Errors: bad_argument (the process is
+ * neither durable nor a shared child, the behaviour has no `info`, the name is not 1 to 255 bytes long, or
+ * the time is 2^50 or more), out_of_memory. The callback fails after it returns if nothing would start the
+ * child for its alarm, or if `delay_ms` can only be a Unix time; see docs/look-up/saved-state.md. */
 DZ_API int dz_context_set_alarm(dz_context *context, const char *name, uint64_t delay_ms);
+/* Like dz_context_set_alarm, but the alarm fires at a Unix time in milliseconds. The callback fails after it
+ * returns if `unix_ms` can only be in seconds. */
 DZ_API int dz_context_set_alarm_at(dz_context *context, const char *name, uint64_t unix_ms);
 /* Cancels an alarm. Cancelling an alarm that is not set is not an error. Errors: same as
  * dz_context_set_alarm. */
@@ -1016,6 +1065,7 @@ DZ_API int dz_context_monitor(dz_context *context, dz_process other);
  * that traps exits receives { type = "exit", pid = ..., reason = ... } in `info` instead. Errors: same as
  * dz_context_monitor. */
 DZ_API int dz_context_link(dz_context *context, dz_process other);
+/* Sets whether this process traps exits; see dz_context_link. */
 DZ_API void dz_context_trap_exit(dz_context *context, bool trap);
 /* Writes a line to the host's log. `level` is "debug", "info", "warn" or "error". */
 DZ_API void dz_context_log(dz_context *context, const char *level, const char *text);
@@ -1040,11 +1090,12 @@ typedef int (*dz_function)(void *ctx, dz_reader *args, dz_builder *result);
  * library such as "bit", is "dozor", or begins with "dozor."), bad_argument, out_of_memory. */
 DZ_API int dz_host_register_function(dz_host *host, const char *name, dz_function function, void *ctx);
 
-struct lua_State;
-/* Like dz_host_register_function, for a module written with Lua's C API. `open` is the module's luaopen_*
+struct lua_State; /* a Lua state, as <dozor/lua.h> declares it */
+
+/* Like dz_host_register_function, for a module written with Lua's C API. `open` is the module's `luaopen_*`
  * function, and is called once on each worker that requires the module. Compile the module with dozor's copy
  * of the LuaJIT headers, <dozor/lua.h> and <dozor/lauxlib.h>. If the source includes <lua.h> instead, add
- * -I$(pkg-config --variable=luaincludedir dozor). These headers bind the module to the LuaJIT inside dozor,
+ * `-I$(pkg-config --variable=luaincludedir dozor)`. These headers bind the module to the LuaJIT inside dozor,
  * even in a program that also links another Lua implementation. */
 DZ_API int dz_host_register_module(dz_host *host, const char *name, int (*open)(struct lua_State *L));
 
@@ -1064,20 +1115,26 @@ DZ_API int dozor_plugin(dz_host *host);
  * compiled with the header. A plug-in with a different number is rejected with version_mismatch instead of
  * crashing the program. */
 #define DZ_ABI 3
+
+/* dozor_plugin_abi embeds DZ_ABI in a plug-in, where dz_host_load_plugin reads it. Programs do not use it. */
 #if defined(__GNUC__)
 extern DZ_API const unsigned dozor_plugin_abi __attribute__((weak));
 const unsigned dozor_plugin_abi = DZ_ABI;
 #endif
 
+/* The type of dozor_plugin. */
 typedef int (*dz_plugin)(dz_host *host);
+/* The name of a plug-in's entry point, as for dlsym(3). */
 #define DZ_PLUGIN_ENTRY "dozor_plugin"
 
 /* Loads a plug-in and calls its dozor_plugin. The library stays loaded until the program ends. If `why` is
- * not NULL, *why is set to an error message on failure and to NULL on success. Free the message with free().
- * Errors: io (the library cannot be loaded), bad_argument (no path, or no entry point), version_mismatch (the
- * plug-in was built for a different DZ_ABI), or the error that dozor_plugin returned. */
+ * not NULL, `*why` is set to an error message on failure and to NULL on success. Free the message with
+ * free(). Errors: io (the library cannot be loaded), bad_argument (no path, or no entry point),
+ * version_mismatch (the plug-in was built for a different DZ_ABI), or the error that dozor_plugin
+ * returned. */
 DZ_API int dz_host_load_plugin(dz_host *host, const char *path, char **why);
 
+/* Called once when the host has stopped; see dz_host_on_stopped. */
 typedef void (*dz_stopped)(void *ctx);
 
 /* Registers a function that runs once when the host has stopped, so that a plug-in can end its own threads
@@ -1097,6 +1154,7 @@ DZ_API int dz_host_on_stopped(dz_host *host, dz_stopped stopped, void *ctx);
 
 /* These names of version 0.3 still compile, with a warning, and will be removed in version 2.0. */
 
+/* Expands to the new name, and makes the compiler warn. Programs do not use it. */
 #define DZ_RENAMED(name) DZ_WARNING(this has been renamed to name) name
 
 #define dz_answer                    DZ_RENAMED(dz_future)

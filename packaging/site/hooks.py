@@ -1,7 +1,7 @@
 """Adapts docs/, which is written to be read in the repository, to mkdocs 1.4 and later.
 
-The navigation follows the lists in the README.md files. A file outside docs/ that a page links to is copied into
-the site, under source/. A warning fails a build with --strict.
+The navigation follows the lists in the README.md files, below the three uses on the home page. A file outside
+docs/ that a page links to is copied into the site, under source/. A warning fails a build with --strict.
 """
 
 import json
@@ -11,14 +11,16 @@ import re
 import tempfile
 from pathlib import Path
 
+import pygments  # without it, codehilite would silently leave all code plain
 from mkdocs.structure.files import File
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 
 INDEX_ENTRY = re.compile(r"^- \[([^]]+)\]\(([\w.-]+\.md|[\w-]+/README\.md)\)", re.M)
-# The first two alternatives skip code. The group is the path of a relative link.
-LINK = re.compile(r"^```.*?^```|`[^`]*`|(?<=\]\()([^\s:#)]+)(?=[#)])", re.M | re.S)
+USE = re.compile(r"^- \*\*\[([^]]+)\]\(([\w/-]+)\.md\)\*\*", re.M)
+# The first three alternatives skip code. The group is the path of a relative link.
+LINK = re.compile(r"^```.*?^```|^~~~.*?^~~~|`[^`]*`|(?<=\]\()([^\s:#)]+)(?=[#)])", re.M | re.S)
 
 log = logging.getLogger("mkdocs.hooks")
 copies = tempfile.TemporaryDirectory()
@@ -71,6 +73,9 @@ def on_config(config):
     config["nav"] = navigation(DOCS / "README.md", unlisted)
     for page in sorted(unlisted):
         log.warning("%s is not in its index; add `- [Title](page.md): ...` to README.md", page.relative_to(ROOT))
+    config["extra"]["uses"] = USE.findall((DOCS / "README.md").read_text("utf-8"))
+    if not config["extra"]["uses"]:
+        log.warning("docs/README.md lists no uses for the menu; write each as `- **[Title](page.md)**`")
     config["mdx_configs"]["toc"] = {"slugify": github_anchor, "permalink": True}
 
 
@@ -81,7 +86,7 @@ def on_files(files, config):
         if path.suffix == ".md":
             text, targets = relink(path)
             paths.extend(sorted(set(targets) - set(paths)))
-            content = text.encode()
+            content = text.replace("\n```teal\n", "\n```lua\n").encode()  # Pygments' "teal" is another language
         elif path.is_dir():
             content = "".join(f"{entry.relative_to(ROOT)}\n" for entry in sorted(path.iterdir())).encode()
         else:
@@ -95,7 +100,9 @@ def on_files(files, config):
 
 
 def on_page_content(html, **_):
-    """Removes the backslash that GitHub needs before a | in a table's code, and lets the line break there."""
+    """Adapts the tables to a narrow screen."""
+    html = re.sub(r"<table>(?=\s*<thead>\s*<tr>\s*(<th>.*\s*){1,2}<th>meaning</th>\s*</tr>)", '<table class="definitions">', html)
+    # Removes the backslash that GitHub needs before a | in a table's code, and lets the line break there.
     return re.sub(r"<td.*?</td>", lambda cell: cell[0].replace("\\|", "|<wbr>"), html)
 
 

@@ -3,6 +3,7 @@
 # A block ```lua or ```c begins with a comment, its file's name; behaviours
 # are checked. In a block ```console each `$ command` is run, and prints what stands
 # below it; `...` stands for any text. A command that ends in & goes on, and those behind it are tried until they print that.
+# A block between ~~~ fences is ignored.
 # A block ```sh is a file, too. cd, export and kill run in this shell, so they affect the later commands.
 # The README runs only when it is named. So does a page that uses $POSTGRES, under with_postgres.sh, and the page that
 # runs luarocks, because scripts/setup does not install its tools. Its blocks ```fennel and ```teal are files.
@@ -110,7 +111,7 @@ mkdir "$work/bin"
 ln -s "$(realpath "$dozor")" "$work/bin/dozor"
 PATH="$work/bin:$PATH"
 pages=("${@:4}")
-[ $# -gt 3 ] || mapfile -t pages < <(grep -LF -e '$POSTGRES' -e 'luarocks --' "$docs"/*/*.md)
+[ $# -gt 3 ] || mapfile -t pages < <(grep -LF -e '$POSTGRES' -e 'luarocks --' "$docs"/README.md "$docs"/*/*.md)
 for page in "${pages[@]}"; do
   echo "$(basename "$page")"
   (trap end_children EXIT; check_page "$(realpath "$page")") || exit 1

@@ -14,7 +14,7 @@ end
 local function without_blocks(text)
   local is_inside = false
   return (text:gsub("[^\n]+", function(line)
-    local is_fence = line:find "^%s*```"
+    local is_fence = line:find "^%s*```" or line:find "^~~~"
     if is_fence then is_inside = not is_inside end
     if is_fence or is_inside then return "" end
   end))

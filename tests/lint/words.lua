@@ -38,7 +38,7 @@ end
 local function check_page(path, text, problem)
   local is_code = false
   each_line(text, function(line, number)
-    if line:find "^ *```" then is_code = not is_code end
+    if line:find "^ *```" or line:find "^~~~" then is_code = not is_code end
     if not is_code and not line:find "^    " then check_text(path, number, line, problem) end
   end)
 end

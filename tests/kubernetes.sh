@@ -277,7 +277,7 @@ first_secret="$(secret_value shop cluster-secret)"
     timeout 120 kubectl "$@" || exit 1
     [ "$2" != status ] || eventually 60 is_one_cluster || exit 1
   }
-  eval "$(sed -n '/^## Changing the secret/,/^## /s/^    //p' "$here/../docs/operate/kubernetes.md")"
+  eval "$(sed -n '/^## Changing the secret/,/^## /{/^~~~sh$/,/^~~~$/{/^~~~/!p}}' "$here/../docs/operate/kubernetes.md")"
 ) >rollout.log 2>&1 || fail "a rollout does not end"
 [ "$(secret_value shop cluster-secret)" != "$first_secret" ] || fail "the secret has not changed"
 ! grep -s secret_mismatch shop-*.log || fail "a pod was refused"

@@ -34,7 +34,7 @@ static void put_raw(struct build *b, const uint8_t *data, size_t len)
 struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
 {
     struct build b = BUILD_EMPTY;
-    bool has_work_fields = s->max_work_ms || s->is_temporary;
+    bool has_work_fields = s->max_work_ms || s->is_job;
     build_array(&b, has_work_fields ? FIELDS + WORK_FIELDS : FIELDS);
     build_uint(&b, s->what);
     build_uint(&b, s->flags);
@@ -58,7 +58,7 @@ struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
     put_str(&b, s->grant);
     if (has_work_fields) {
         build_uint(&b, s->max_work_ms);
-        build_uint(&b, s->is_temporary);
+        build_uint(&b, s->is_job);
     }
     struct msg *m = msg_from_build(MSG_SPAWN, &b);
     if (m)
@@ -152,7 +152,7 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
 {
     struct read r;
     uint32_t count;
-    uint64_t what, flags, messages, attempt, is_temporary = 0;
+    uint64_t what, flags, messages, attempt, is_job = 0;
     if (m->flags & MSG_HOST) {
         *s = *spawn_held(m);
         return 0;
@@ -176,9 +176,9 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
         return ERR_FORMAT;
     if (read_uint(&r, &s->shutdown_ms) || read_uint(&r, &attempt) || get_str(&r, &s->grant))
         return ERR_FORMAT;
-    if (count > FIELDS && (read_uint(&r, &s->max_work_ms) || read_uint(&r, &is_temporary)))
+    if (count > FIELDS && (read_uint(&r, &s->max_work_ms) || read_uint(&r, &is_job)))
         return ERR_FORMAT;
-    s->is_temporary = is_temporary != 0;
+    s->is_job = is_job != 0;
     s->max_messages = messages < UINT32_MAX ? (uint32_t)messages : UINT32_MAX;
     s->attempt = attempt < UINT32_MAX ? (uint32_t)attempt : UINT32_MAX;
     return 0;
@@ -270,7 +270,7 @@ int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct 
             err = join_parent(t, p, s->parent, s->shutdown_ms);
     }
     if (!err && p->path && !pid_is_none(s->parent))
-        err = work_join(t, p, s->max_work_ms, s->is_temporary);
+        err = work_join(t, p, s->max_work_ms, s->is_job);
     else if (!err && (p->path || (s->flags & SPAWN_LINK) || !pid_is_none(s->parent)))
         err = work_inherit(t, p, from);
     if (!err && (s->flags & SPAWN_LINK)) {

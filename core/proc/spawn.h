@@ -90,7 +90,7 @@ struct spawn {
     struct str grant; /* the packed record that the coordinator has claimed for a unit; or absent */
     uint64_t shutdown_ms; /* time a child has to exit once its supervisor is gone; 0: unknown */
     uint64_t max_work_ms; /* after this time, the child's work is stalled (work.h); 0: default */
-    bool is_temporary;    /* the child is never restarted, so it counts as work itself */
+    bool is_job;          /* the child, or a supervisor's subtree, is work of its parent (work.h) */
     /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a local supervisor, which runs a
      * shared supervisor's units on this node and reports to this process. */
     struct pid coordinator;

@@ -16,7 +16,7 @@ struct work_owner {
     struct account *account;
     uint64_t limit_ms; /* 0 unless the spec or the step states one */
     uint32_t refs;
-    bool is_temporary, is_attempt;
+    bool is_job, is_in_job, is_attempt;
     char path[];
 };
 
@@ -126,7 +126,7 @@ static int attach(struct thread *t, struct proc *p, struct work_owner *o)
     return OK;
 }
 
-int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_temporary)
+int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_job)
 {
     struct rt *rt = t->rt;
     const char *slash = strrchr(p->path, '/');
@@ -135,12 +135,17 @@ int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_tempo
     struct work_owner *o = new_owner(p->path, limit_ms);
     if (!o)
         return ERR_NOMEM;
-    o->is_temporary = is_temporary;
+    o->is_job = is_job;
 
     pthread_mutex_lock(&rt->work.lock);
-    o->account = open_account(rt, p->path, (size_t)(slash - p->path));
+    /* A root has no owner of its own, but may have inherited that of the job that has started it. */
+    const struct work_owner *above = owner_of(rt_slot(rt, p->parent));
+    size_t len = (size_t)(slash - p->path);
+    o->is_in_job = above && (above->is_job || above->is_in_job) && strlen(above->path) == len &&
+                   memcmp(above->path, p->path, len) == 0;
+    o->account = o->is_in_job ? above->account : open_account(rt, p->path, len);
     int err = o->account ? attach(t, p, o) : ERR_NOMEM;
-    if (!err)
+    if (!err && !o->is_in_job)
         o->account->supervisor = p->parent;
     pthread_mutex_unlock(&rt->work.lock);
     if (err)
@@ -255,7 +260,7 @@ void work_leave(struct thread *t, struct proc *p)
     struct rt *rt = t->rt;
     const struct work_owner *o = atomic_load_explicit(&p->slot->owner, memory_order_relaxed);
     bool is_busy = atomic_load_explicit(&p->slot->work_began_ns, memory_order_relaxed) != 0;
-    bool is_job = o && o->is_temporary && p->path;
+    bool is_job = o && o->is_job && p->path;
     /* Without a supervisor, a process's own dozor.exit is its result, and no failure. */
     bool counts = o ? is_busy || is_job : p->exit_how == EXIT_BY_MESSAGE;
     if (counts && does_work(p->slot))

@@ -13,8 +13,8 @@
 #define WORK_LIMIT_MS 60000u /* the default of max_work_ms */
 
 /* Makes p a child of the supervisor whose path precedes the last slash of p->path. A `limit_ms` of 0 selects
- * the default. */
-int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_temporary);
+ * the default. If that supervisor is a job, or is below one, on this host, p's work counts for the job's parent. */
+int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_job);
 /* Makes p a part of the child that `spawner` belongs to, if there is one on this host. */
 int work_inherit(struct thread *t, struct proc *p, struct pid spawner);
 /* Counts the outcome of an exiting process, and removes it from its account. Call it before the slot is freed. */

@@ -7,6 +7,7 @@
 #include "proc/lease.h"
 #include "proc/links.h"
 #include "proc/send.h"
+#include "supervisor/machine/plan.h"
 
 int starts_escape(struct buf *path, const char *id, size_t len)
 {
@@ -68,7 +69,6 @@ static int describe_child(const struct child_spec *c, struct spawn *spawn, struc
     spawn->max_messages = c->mailbox_messages < UINT32_MAX ? (uint32_t)c->mailbox_messages : UINT32_MAX;
     spawn->max_bytes = c->mailbox_bytes;
     spawn->max_work_ms = c->max_work_ms;
-    spawn->is_temporary = c->restart == TEMPORARY;
     return err;
 }
 
@@ -178,6 +178,15 @@ static uint32_t flags_of(const struct supervisor *s, const struct sup_start *sta
     return flags;
 }
 
+/* True for a temporary child, and for a supervisor that was added at run time and is meant to end. */
+static bool is_job(const struct supervisor *s, const struct sup_start *start)
+{
+    const struct child_spec *c = start->spec;
+    if (c->kind != CHILD_SUPERVISOR)
+        return c->restart == TEMPORARY;
+    return c->restart != PERMANENT && !plan_listed(s->sup->spec, start->child_id);
+}
+
 static int build_and_send(struct thread *t, struct supervisor *s, const struct sup_start *start,
                           struct pid *starter)
 {
@@ -193,6 +202,7 @@ static int build_and_send(struct thread *t, struct supervisor *s, const struct s
         .timeout_ms = c->what && !(c->given & GIVEN_START_TIMEOUT) ? TIME_INFINITY : start->timeout_ms,
         .parent = supervisor_pid(s),
         .shutdown_ms = c->shutdown_ms,
+        .is_job = is_job(s, start),
         .child_id = str_of(start->child_id),
         .grant = {(const char *)start->grant, start->grant_len},
         .attempt = start->attempt + 1};

@@ -186,7 +186,10 @@ local function check_flapping(add, replies, rates)
   local flapping = {}
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "restarts"))) do
     local path = series.subject
-    local is_usual = series.worked_at >= series.times[1] and (rates[parent_of(path)] or 1) < FREQUENT
+    repeat -- the work in a job's subtree counts for the supervisor of the job
+      path = parent_of(path)
+    until not path or rates[path]
+    local is_usual = series.worked_at >= series.times[1] and (rates[path] or 1) < FREQUENT
     if not is_usual and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
       table.insert(flapping, series)
     end

@@ -142,6 +142,19 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.equal({ problems_of(name), figures_of(name).failed }, { {}, 5 })
   end)
 
+  for _, restart in ipairs { "temporary", "transient" } do
+    test(("under supervisor.%s, jobs that are %s supervisors fail together"):format(kind, restart), function()
+      test.expect_crash "out of order"
+      local inner = { children = { { id = "c", behavior = "clerk", restart = "temporary" } } }
+      local name = supervise(kind, { restart = restart, supervisor = { children = { { id = "inner", supervisor = inner } } } })
+      for i = 1, 5 do
+        local job = kind == "start" and S.start_child(name, {}) or S.ensure_child(name, "j" .. i)
+        test.raises("out of order", dozor.call, S.child(S.child(job, "inner").pid, "c").pid, { crashes = true })
+      end
+      test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 5 })
+    end)
+  end
+
   case("a rare crash under load is no problem", { restart = "temporary" }, function(name, child)
     test.expect_crash "out of order"
     for i = 1, 10 do
@@ -269,6 +282,21 @@ test("the child of a start function has its spec's max_work_ms", function()
   for _ = 1, 2 do dozor.cast("made", { sleep_ms = 3000 }) end
   dozor.sleep(2000)
   test.equal(problems_of "makers", { "work_stalled makers/c" })
+end)
+
+test("rare crashes of a busy child in a job's subtree are not flapping", function()
+  test.expect_crash "out of order"
+  local job = { children = { { id = "c", behavior = "clerk", name = "busy" } }, restart_intensity = { max_restarts = "infinity" } }
+  local name = supervise("start", { restart = "temporary", supervisor = job })
+  S.start_child(name, {})
+  for _ = 1, 5 do
+    for _ = 1, 300 do dozor.call("busy", {}) end
+    test.raises("out of order", dozor.call, "busy", { crashes = true })
+    dozor.sleep(100)
+  end
+  for _, problem in ipairs(reports.build({ { node = core.node(), value = queries.summary() } }, {}).problems) do
+    assert(problem.severity == "info" or not problem.subject:find("^" .. name), problem.code)
+  end
 end)
 
 test("the counters of a root include a nested supervisor, also after that has stopped", function()

@@ -38,7 +38,7 @@ static struct spawn sample(struct stepped_runtime *runtime)
                           .grant = str("record"),
                           .shutdown_ms = 1234,
                           .max_work_ms = 4321,
-                          .is_temporary = true,
+                          .is_job = true,
                           .attempt = 7};
 }
 
@@ -61,7 +61,7 @@ static void assert_is_sample(struct stepped_runtime *runtime, const struct msg *
     assert_true(out.timeout_ms == TIME_FOREVER);
     assert_int_equal(out.shutdown_ms, 1234);
     assert_int_equal(out.max_work_ms, 4321);
-    assert_int_equal(out.is_temporary, true);
+    assert_int_equal(out.is_job, true);
     assert_int_equal(out.attempt, 7);
     assert_true(pid_eq(out.parent, in.parent));
     assert_str(out.child_id, "c1");

@@ -14,7 +14,8 @@
 /* A child, or one of its attempts. Each slot that points to it holds a reference. */
 struct work_owner {
     struct account *account;
-    uint64_t limit_ms; /* 0 unless the spec or the step states one */
+    uint64_t limit_ms;              /* 0 unless the spec or the step states one */
+    _Atomic(struct slot *) backlog; /* a part of the child that is holding calls back, or NULL */
     uint32_t refs;
     bool is_job, is_in_job, is_attempt;
     char path[];
@@ -184,6 +185,13 @@ int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms)
     return OK;
 }
 
+void work_set_backlog(struct proc *p, bool has_backlog)
+{
+    struct work_owner *o = owner_of(p->slot);
+    if (o && (has_backlog || atomic_load_explicit(&o->backlog, memory_order_relaxed) == p->slot))
+        atomic_store_explicit(&o->backlog, has_backlog ? p->slot : NULL, memory_order_relaxed);
+}
+
 /* --- outcomes --- */
 
 static void add_failure(struct rt *rt, const struct slot *slot, const char *name, const char *reason)
@@ -269,6 +277,7 @@ void work_leave(struct thread *t, struct proc *p)
     if (!o)
         return;
 
+    work_set_backlog(p, false);
     pthread_mutex_lock(&rt->work.lock);
     /* A supervisor on another node cannot be looked up, and may soon start its next child here. */
     if (!nodes_is_self(&rt->nodes, o->account->supervisor.node))
@@ -291,7 +300,8 @@ static void examine(struct rt *rt, struct pid pid, work_turn_ns *turn_ns)
 
     const struct work_owner *o = owner_of(slot);
     uint64_t now_ns = env_now_ns(rt->env), age_ns = now_ns > began_ns ? now_ns - began_ns : 0;
-    bool counts_waits = o && (o->is_attempt || o->limit_ms);
+    bool counts_waits =
+        o && (o->is_attempt || o->limit_ms || atomic_load_explicit(&o->backlog, memory_order_relaxed));
     if (!counts_waits && table_messages(slot) == 0) {
         uint64_t held_ns =
             turn_ns(rt, atomic_load_explicit(&slot->thread, memory_order_relaxed), pid, now_ns);

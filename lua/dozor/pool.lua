@@ -158,6 +158,7 @@ end
 local function leave_queue(state, job)
   state.queue[job.position] = nil
   state.queued = state.queued - 1
+  if job.queued_ms then core.set_backlog(state.queued > 0) end
   end_wait(state, job)
   if job.timer then process.cancel_timer(job.timer) end
 end
@@ -212,6 +213,7 @@ local function enqueue(state, job)
   if state.free[1] then return dispatch(state) end
   if #state.slots < state.kind.size then add_slot(state) end
   job.queued_ms = process.now()
+  core.set_backlog(true)
   queue_length:inc(1, state.labels)
   if state.kind.queue_timeout_ms then
     local notice = { [OP] = "pool.queue_timeout", position = job.position }

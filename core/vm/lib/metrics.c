@@ -182,18 +182,19 @@ static int end_attempt(lua_State *L)
     return 0;
 }
 
+/* set_backlog(has_backlog) */
+static int set_backlog(lua_State *L)
+{
+    work_set_backlog(vm_self(L), lua_toboolean(L, 1));
+    return 0;
+}
+
 const luaL_Reg lib_metrics[] = {
-    {"work_accounts", work_accounts},
-    {"begin_attempt", begin_attempt},
-    {"end_attempt", end_attempt},
-    {"metric_define", metric_define},
-    {"metric_series", metric_series},
-    {"series_add", series_add},
-    {"series_observe", series_observe},
-    {"series_set", series_set},
-    {"metrics_read", metrics_read},
-    {"name_route", name_route},
-    {"caller_of", caller_of},
-    {"lease_left_ms", lease_left_ms},
-    {NULL, NULL},
+    {"work_accounts", work_accounts}, {"begin_attempt", begin_attempt},
+    {"end_attempt", end_attempt},     {"set_backlog", set_backlog},
+    {"metric_define", metric_define}, {"metric_series", metric_series},
+    {"series_add", series_add},       {"series_observe", series_observe},
+    {"series_set", series_set},       {"metrics_read", metrics_read},
+    {"name_route", name_route},       {"caller_of", caller_of},
+    {"lease_left_ms", lease_left_ms}, {NULL, NULL},
 };

@@ -1521,4 +1521,8 @@ function core.begin_attempt(limit_ms) end
 ---@param failure? string
 function core.end_attempt(failure) end
 
+---States whether this process holds calls back for other parts of its child, whose waits then count as work.
+---@param has_backlog boolean
+function core.set_backlog(has_backlog) end
+
 return core

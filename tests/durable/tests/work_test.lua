@@ -268,6 +268,18 @@ test("calls to a pool fail by their timeouts, but not by their callers' exits", 
   test.equal(problems_of "pooled", { "work_failing pooled" })
 end)
 
+test("a pool's members are stalled while calls are queued for them, and are long polls otherwise", function()
+  S.start { name = "hung", children = { { id = "p", name = "hung_pool", behavior = "pool", args = { { behavior = "clerk", size = 1 } } } } }
+  call_in_background("hung_pool", { sleep_ms = "infinity" })
+  expect_no_trouble "hung"
+
+  local caller = dozor.spawn(function() dozor.call("hung_pool", {}, "infinity") end)
+  dozor.sleep(61000)
+  test.equal(problems_of "hung", { "work_stalled hung/p" })
+  dozor.kill(caller)
+  expect_no_trouble "hung"
+end)
+
 test("a temporary child counts as work itself", function()
   local name = supervise("start", { behavior = "clerk", restart = "temporary" })
   dozor.cast(start_child("start", name, "a"), { exit = "normal" })

@@ -49,7 +49,7 @@ enum msg_kind {
     MSG_MONITOR = 14,
     MSG_DEMONITOR = 15,
     /* The request `ref` of `from` is no longer pending: another process replied, or the request was
-     * abandoned. */
+     * abandoned. data: the reason "timeout" if it has timed out, and otherwise none. */
     MSG_CALL_ENDED = 16,
     MSG_GET_INFO = 17, /* requests the dozor.info table; the reply carries `ref` */
     /* sent to a reserved slot; data: a struct spawn, either encoded or copied as is (spawn.h) */

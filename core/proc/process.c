@@ -18,6 +18,7 @@
 #include "proc/relay.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "proc/work.h"
 
 void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind, struct slot *slot,
                   struct pid pid, struct msg *spawn)
@@ -354,8 +355,11 @@ static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
 
 static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (p->role & ROLE_WATCHES_CALLERS)
+    if (p->role & ROLE_WATCHES_CALLERS) {
         mail_abandoned(t, p, (struct ref){m->from, m->ref});
+        if (reason_is(m->data, m->len, "timeout"))
+            work_fail(t, p, "a call to a pool has timed out");
+    }
 
     struct msg *request = calls_remove(&p->calls, m->from, m->ref);
     if (request && request->kind == MSG_SPAWN) {

@@ -18,6 +18,7 @@ static const char *const reason_names[REASON_COUNT] = {
     [REASON_RUNAWAY] = "runaway",
     [REASON_WORKER_STUCK] = "worker_stuck",
     [REASON_OUT_OF_MEMORY] = "out_of_memory",
+    [REASON_TIMEOUT] = "timeout",
 };
 
 static int make_reasons(struct rt *rt)

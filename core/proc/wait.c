@@ -29,7 +29,8 @@ void process_unwait(struct thread *t, struct proc *p)
     if (w->listed)
         list_remove(&w->remote);
     if (w->kind == WAIT_REPLY && !w->replied)
-        process_end_call(t, p->pid, w->target, w->ref, PID_NONE);
+        proc_send_signal(t, MSG_CALL_ENDED, p->pid, w->target, w->ref,
+                         w->timed_out ? t->rt->reasons[REASON_TIMEOUT] : NULL);
     if (w->reply)
         msg_free(w->reply);
     w->reply = NULL;

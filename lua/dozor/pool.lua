@@ -265,8 +265,6 @@ local function on_caller_gone(state, job)
   elseif job.lease then
     retire(state, job.slot, "its holder ended inside pool.with")
   elseif job.ok == nil then
-    -- A caller that is still alive has timed out. One that has ended has only cancelled its call.
-    if core.alive_local(core.caller_of(job.from)) then core.end_attempt "a call to a pool has timed out" end
     retire(state, job.slot, "its caller timed out or ended during the call")
   end
 end

@@ -122,7 +122,7 @@ function core.state_of(pid) end
 function core.awaits(from) end
 
 ---From now on, this process receives `{ type = "abandoned", from = }` when a caller stops waiting for it.
----The message also arrives if another process has replied to the call.
+---The message also arrives if another process has replied to the call. A timeout counts as failed work.
 function core.watch_callers() end
 
 ---True if the caller is on another node.
@@ -1517,7 +1517,7 @@ function core.work_accounts() end
 ---@param limit_ms? number when the attempt is stalled; by default after the child's `max_work_ms`
 function core.begin_attempt(limit_ms) end
 
----Counts this process's work, such as an attempt, as finished, or as failed for this reason.
+---Counts this process's attempt as finished, or as failed for this reason.
 ---@param failure? string
 function core.end_attempt(failure) end
 

@@ -268,6 +268,16 @@ test("calls to a pool fail by their timeouts, but not by their callers' exits", 
   test.equal(problems_of "pooled", { "work_failing pooled" })
 end)
 
+test("a call to a pool fails by its timeout, also if that ends the caller, or the caller is on another node", function()
+  local peer = test.start_node()
+  S.start { name = "far", children = { { id = "p", name = "far_pool", behavior = "pool", args = { { behavior = "clerk" } } } } }
+  local pool = dozor.whereis "far_pool"
+  dozor.spawn(function() pcall(dozor.call, pool, { sleep_ms = LONG_MS }) end)
+  dozor.cast(dozor.spawn("forwarder", {}, { node = peer }), { to = pool, message = { sleep_ms = LONG_MS } })
+  dozor.sleep(6000)
+  test.equal(figures_of("far").failed, 2)
+end)
+
 test("a pool's members are stalled while calls are queued for them, and are long polls otherwise", function()
   S.start { name = "hung", children = { { id = "p", name = "hung_pool", behavior = "pool", args = { { behavior = "clerk", size = 1 } } } } }
   call_in_background("hung_pool", { sleep_ms = "infinity" })

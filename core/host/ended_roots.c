@@ -44,11 +44,12 @@ void ended_roots_fini(struct ended_roots *t)
     smap_fini(&t->ends);
 }
 
-/* True if the health checks report the root: it gave up, was killed, or was stopped by an operator. */
+/* True if the health checks report the root: it is nested, gave up, was killed, or was stopped by an operator. */
 static bool is_missed(const struct ended_root *e)
 {
     struct read reason;
-    if (read_field_is_true(e->bytes, e->record_len, "gave_up") ||
+    if (read_find(e->bytes, e->record_len, "parent", &reason) ||
+        read_field_is_true(e->bytes, e->record_len, "gave_up") ||
         read_field_is(e->bytes, e->record_len, "reason", "killed"))
         return true;
     return read_find(e->bytes, e->record_len, "reason", &reason) &&

@@ -575,7 +575,7 @@ static const struct sup_child *removed_child(const struct sup *sup, const struct
     return NULL;
 }
 
-static void report_given_up(struct thread *t, struct supervisor *s, const struct sup_child *c)
+static void report_nested_end(struct thread *t, struct supervisor *s, const struct sup_child *c)
 {
     const struct child_spec *spec = c->spec;
     bool again =
@@ -590,7 +590,7 @@ static void report_given_up(struct thread *t, struct supervisor *s, const struct
     build_kbool(&b, "is_listed", plan_listed(s->sup->spec, c->id) != NULL);
     build_kbool(&b, "again", again);
     put_path(&b, &s->path, c->id);
-    build_kbool(&b, "gave_up", true);
+    build_kbool(&b, "gave_up", !c->lost);
     build_kraw(&b, "reason", c->end.data, c->end.len);
 
     build_map(&b, again ? 1u + has_args : 0);
@@ -622,9 +622,11 @@ void info_report_nested(struct thread *t, struct supervisor *s, const struct sup
         return;
 
     if (e->type == EVENT_CHILD_STOPPED) {
-        c = strcmp(e->reason, err_name(ERR_MAXRESTARTS)) == 0 ? removed_child(s->sup, e) : NULL;
-        if (c && c->is_supervisor && c->spec->restart == TEMPORARY && c->end.data)
-            report_given_up(t, s, c);
+        /* A listed child that has ended with its node is missing like one that has given up. */
+        bool gave_up = strcmp(e->reason, err_name(ERR_MAXRESTARTS)) == 0;
+        c = gave_up || plan_listed(s->sup->spec, e->child_id) ? removed_child(s->sup, e) : NULL;
+        if (c && (gave_up || c->lost) && c->is_supervisor && c->spec->restart == TEMPORARY && c->end.data)
+            report_nested_end(t, s, c);
     } else if (s->sup->supervisors > 0) {
         c = children_find(s->sup, e->child_id, strlen(e->child_id));
         if (c && c->is_supervisor && c->restart_count == 0)

@@ -743,6 +743,25 @@ row "node_left" {
   cure = leave_alone,
 }
 
+for how, ends in pairs { ["leaves"] = leave, ["is lost"] = test.crash_node } do
+  for _, strategy in ipairs { "one_for_one", "one_for_all" } do
+    nested_row(("under %s is removed when its node %s"):format(strategy, how), {
+      shows = { "^shop/exports$", "^exited at .*node_down", "^dozor start shop/exports$" },
+      cause = function(w)
+        local peer = test.start_node()
+        S.start(util.merge(shop(util.merge(exports(), { node_selector = { node = peer } })), { strategy = strategy }))
+        S.start_child("shop", { id = "job", restart = "temporary", supervisor = { children = {} }, node_selector = { node = peer } })
+        ends(peer)
+        require("dozor.core").sim_power(1, false)
+        test.start_node()
+        dozor.sleep(61000)
+        w.expect("\n  exports  exited at [%d:]+: node_down\n", "tree")
+      end,
+      cure = function(w) w.expect("exports  running on node%-2", "tree") end,
+    })
+  end
+end
+
 row "node_left: a shared child that is pinned to the node is missing only after a minute" {
   cause = function()
     local peer = test.start_node()

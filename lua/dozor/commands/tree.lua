@@ -16,16 +16,14 @@ local child_path = paths.join
 
 local function because(cause) return cause and ": " .. text.line(text.cause(cause), 80) or "" end
 
---- Adds each nested supervisor that has given up to the list `given_up` of its parent.
+--- Adds each nested supervisor that has given up, or ended with its node, to its parent's list `given_up`.
 local function add_given_up(trees, replies)
   for _, ended in ipairs(nodes.concat_replies(replies, "ended")) do
     local parent = ended.parent and trees[paths.parent_of(ended.path)]
     if parent then
       parent.given_up = parent.given_up or {}
-      table.insert(
-        parent.given_up,
-        { id = paths.last(ended.path), at = ended.at, cause = text.reason(ended.reason) }
-      )
+      local child = { id = paths.last(ended.path), at = ended.at, cause = text.reason(ended.reason) }
+      table.insert(parent.given_up, util.merge(child, { gave_up = ended.gave_up }))
     end
   end
 end
@@ -34,13 +32,8 @@ end
 local function show_given_up(out, list, indent)
   local ids = {}
   for _, child in ipairs(util.first(list, FOLD)) do
-    out(
-      "%s%s  gave up at %s: %s\n",
-      indent,
-      text.name(child.id),
-      text.clock(child.at),
-      text.line(child.cause, 80)
-    )
+    local ending = ("%s at %s"):format(child.gave_up and "gave up" or "exited", text.clock(child.at))
+    out("%s%s  %s: %s\n", indent, text.name(child.id), ending, text.line(child.cause, 80))
     ids[child.id] = true
   end
   if #list > FOLD then out("%s... %s more gave up\n", indent, text.number(#list - FOLD)) end

@@ -246,9 +246,10 @@ local function check_ended_parts(add, node, ended)
   for _, group in ipairs(util.group_by(ended, group_of)) do
     if #group > NAMED then
       local last = util.top(group, "at", 1)[1]
-      local form = "%s of its child supervisors gave up, the last at %s: %s"
+      local form = "%s of its child supervisors %s, the last at %s: %s"
+      local verb = last.gave_up and "gave up" or "exited"
       local cause =
-        form:format(text.number(#group), text.clock(last.at), text.line(text.reason(last.reason), 80))
+        form:format(text.number(#group), verb, text.clock(last.at), text.line(text.reason(last.reason), 80))
       add("children_down", parent_of(last.path), cause, checks.command("why", last.path), last.at)
     elseif group[1].is_dynamic then
       for _, root in ipairs(group) do

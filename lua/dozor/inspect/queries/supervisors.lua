@@ -1,6 +1,6 @@
 --- supervisors.lua - the queries about this node's supervisors, including root supervisors that have exited.
---- A temporary child supervisor that has given up counts as such a root, on its parent's node. Its record
---- has the pid `parent`.
+--- A temporary child supervisor that has given up, or a listed one that has ended with its node, counts as
+--- such a root, on its parent's node. Its record has the pid `parent`.
 
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
@@ -153,7 +153,7 @@ function M.missed_roots()
   local by_path = {}
   for _, root in ipairs(ended_roots()) do
     local reason = type(root.reason) == "table" and root.reason or {}
-    local is_missed = root.gave_up or root.reason == "killed" or reason.by_hand
+    local is_missed = root.parent or root.gave_up or root.reason == "killed" or reason.by_hand
     root.reason = reason.cause or root.reason
     root.by_hand = reason.by_hand
     by_path[root.path] = is_missed and settings.get("dismissed " .. root.path) ~= root.at and root or nil

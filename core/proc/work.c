@@ -241,8 +241,9 @@ static bool is_interrupted(const struct proc *p, bool is_handling)
         return !(is_handling && p->path);
 
     /* A linked process has only a copy of its child's reason, so the texts are compared. */
-    static const char *const orderly[] = {"shutdown", "superseded", "fenced", "idle", "noconnection", NULL};
-    for (const char *const *text = orderly; *text; text++)
+    static const char *const interruptions[] = {"shutdown", "superseded",   "fenced",
+                                                "idle",     "noconnection", NULL};
+    for (const char *const *text = interruptions; *text; text++)
         if (reason_is(reason->data, reason->len, *text))
             return true;
     return p->exit_how == EXIT_FENCED || p->exit_how == EXIT_NODE_LOST || p->exit_how == EXIT_WORKER_LOST ||

@@ -7,6 +7,7 @@ local check = require "dozor.commands.workflows_check"
 local json = require "dozor.json"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.control.nodes"
+local parent_of = require("dozor.runtime.path").parent_of
 local records = require "dozor.inspect.records"
 local root_of = require("dozor.runtime.path").root_of
 local serve = require "dozor.control.serve"
@@ -193,7 +194,7 @@ local function add_stalled(summaries)
   local stalled = nodes.concat_replies(nodes.query "work", "stalled")
   for _, summary in ipairs(summaries) do
     for _, work in ipairs(stalled) do
-      if work.is_attempt and work.path:match "^(.*)/" == summary.supervisor then
+      if work.is_attempt and parent_of(work.path) == summary.supervisor then
         summary.stalled = summary.stalled or {}
         table.insert(summary.stalled, { count = work.count, example = work.path, age_ms = work.age_ms })
       end

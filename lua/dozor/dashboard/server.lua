@@ -205,7 +205,7 @@ end
 
 --- Whether the event only reports that a child has exited normally. The page counts those, and lists none.
 function M.is_normal_exit(event)
-  if event.type == "child_stopped" then return event.reason == "normal" or event.reason == "shutdown" end
+  if event.type == "child_stopped" then return crashes.IS_ORDERLY[event.reason] end
   return event.type == "child_restarted" and event.reason == "normal"
 end
 

@@ -6,6 +6,9 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local TYPES = { "process_crashed", "child_restarted", "child_stopped" }
+
+--- The exits that an operator need not be shown. `is_interrupted` in core/proc/work.c also excuses those
+--- that a lost node or lease has caused: they are no failure of the work, but they do explain a restart.
 local IS_ORDERLY = util.set_of { "normal", "shutdown", "idle" }
 M.IS_ORDERLY = IS_ORDERLY
 

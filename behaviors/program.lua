@@ -72,7 +72,6 @@ local READ_BYTES = 65536 -- the size of libuv's read buffer
 local LAST_READS = 8 -- enough reads to empty a pipe after the program has exited
 local RETRY_MS = 50
 local ALIVE_DEFAULTS = { interval_ms = 10000, timeout_ms = 5000, failures = 3 }
-local TIMEOUT_TICKS = 20 -- see `probe`
 local MEMORY_INTERVAL_MS = 2000
 local MIB = 2 ^ 20
 local DEFAULT_SHUTDOWN_MS = 5000
@@ -454,24 +453,26 @@ end
 
 -- ---------------------------------------------------------------------------------------------- readiness --
 
---- Connects the socket, and calls `done(true)` or `done(false, cause)`. If there is an HTTP request, the
---- response must also have a status below 400. The result is nil if this host cannot even try, for example
---- because it has no free file descriptor. The caller closes the socket.
-local function try_port(socket, done, host, port, request)
-  local is_trying, failure = socket:connect(host, port, function(err)
-    if err or not request then return done(not err, err) end
-    local response = "" ---@type string? nil while the rest of the response is skipped
-    socket:write(request)
-    socket:read_start(function(read_error, data)
-      if not response then return end
-      response = response .. (data or "")
-      if data and #response < #"HTTP/1.1 200" then return end
-      local status = tonumber(response:match "^HTTP/%d%.%d (%d%d%d)")
-      response = nil
-      done(status ~= nil and status < 400, status and "status " .. status or read_error or "no HTTP response")
-    end)
-  end)
+--- Connects the socket, and calls `done(true)` or `done(false, cause)`. The result is nil if this host cannot
+--- even try, for example because it has no free file descriptor. The caller closes the socket.
+local function connect(socket, done, host, port)
+  local is_trying, failure = socket:connect(host, port, function(err) done(not err, err) end)
   if not is_trying then done(nil, failure) end
+end
+
+--- Sends an HTTP request, and calls `done(true)` after a status below 400, or else `done(false, cause)`.
+local function send_request(socket, done, request)
+  local response = "" ---@type string? nil while the rest of the response is skipped
+  socket:write(request)
+  socket:read_start(function(read_error, data)
+    if not response then return end
+    response = response .. (data or "")
+    if data and #response < #"HTTP/1.1 200" then return end
+    local status = tonumber(response:match "^HTTP/%d%.%d (%d%d%d)")
+    response = nil
+    if not status then return done(false, read_error or "no HTTP response") end
+    done(status < 400, "status " .. status)
+  end)
 end
 
 --- Waits until the program is ready. Raises an error if the program exits first. A program that has become
@@ -494,7 +495,10 @@ local function wait_until_ready(program, ready)
           if line:find(ready.line) then done(true) end
         end
       elseif port then
-        try_port(socket, done, host, port, request)
+        connect(socket, function(is_open)
+          if is_open and request then return send_request(socket, done, request) end
+          done(is_open)
+        end, host, port)
       end
     end, "infinity")
     if socket then socket:close() end
@@ -508,19 +512,20 @@ end
 
 -- ----------------------------------------------------------------------------------------------- watching --
 
---- Sends one request, and returns what `try_port` reports. The timeout counts the ticks of a timer, and the
---- socket is polled between any two of them. However long the worker is blocked, that costs only one tick.
+--- Returns the outcome of one request. Connecting has a timeout of its own, because a blocked worker delays
+--- the request that follows, which is not the program's fault.
 local function probe(socket, alive)
-  local timer, ticks, tick_ms = dozor.uv.new_timer(), 0, math.ceil(alive.timeout_ms / TIMEOUT_TICKS)
-  local is_alive, cause = dozor.await(function(done)
-    timer:start(tick_ms, tick_ms, function()
-      ticks = ticks + 1
-      if ticks > TIMEOUT_TICKS then done(false, ("no response within %d ms"):format(alive.timeout_ms)) end
-    end)
-    try_port(socket, done, address_of("alive", alive))
-  end)
-  timer:close()
-  return is_alive, cause
+  local host, port, request = address_of("alive", alive)
+  local function await(step)
+    local ok, result, cause = pcall(dozor.await, step, alive.timeout_ms)
+    if ok then return result, cause end
+    if result.code ~= "timeout" then error(result, 0) end
+    return false, ("no response within %d ms"):format(alive.timeout_ms)
+  end
+
+  local is_open, cause = await(function(done) connect(socket, done, host, port) end)
+  if not is_open then return is_open, cause end
+  return await(function(done) send_request(socket, done, request) end)
 end
 
 --- Probes the program until it has failed too often, and returns the exit reason.

@@ -528,12 +528,15 @@ local function probe(socket, alive)
   return await(function(done) send_request(socket, done, request) end)
 end
 
---- Probes the program until it has failed too often, and returns the exit reason.
+--- Probes the program until it has failed too often, and returns the exit reason. The program's process logs
+--- the warnings, so that they name the child.
 local function watch_liveness(program, options)
   local alive, failures = setmetatable({}, { __index = ALIVE_DEFAULTS }), 0
   for name, value in pairs(options) do
     alive[name] = value
   end
+  local function warn(text, fields) dozor.send(program.owner, { warning = text, fields = fields }) end
+
   dozor.sleep(alive.interval_ms)
   while true do
     local socket = dozor.uv.new_tcp()
@@ -541,7 +544,7 @@ local function watch_liveness(program, options)
     if is_alive then
       failures = 0
     elseif is_alive == nil then
-      dozor.log.warn("cannot send a liveness probe", { program = program.name, cause = cause })
+      warn("cannot send a liveness probe", { program = program.name, cause = cause })
     else
       failures = failures + 1
       if failures == alive.failures then
@@ -550,7 +553,7 @@ local function watch_liveness(program, options)
           message = program.name .. " failed its liveness probe: " .. cause,
         }
       end
-      dozor.log.warn("liveness probe failed", { program = program.name, cause = cause, failures = failures })
+      warn("liveness probe failed", { program = program.name, cause = cause, failures = failures })
     end
     dozor.sleep(alive.interval_ms)
     socket:close() -- only now, because many servers log an error if they cannot finish their response
@@ -679,12 +682,18 @@ function M.handle_call(msg, program)
   end
 end
 
-function M.handle_info(msg, program)
+--- Handles a message from a watcher, or the exit of a linked process.
+local function on_notice(msg, program)
   -- A linked process's failure becomes a stop, because an exit signal puts no time limit on `terminate`.
-  if type(msg) == "table" and msg.type == "exit" and (msg.reason or "normal") ~= "normal" then
+  if msg.type == "exit" and (msg.reason or "normal") ~= "normal" then
     dozor.spawn(dozor.stop, { dozor.self(), msg.reason })
   end
-  if type(msg) == "table" and msg.failed_check then fail(program, msg.failed_check, msg.kill_after_ms) end
+  if msg.warning then dozor.log.warn(msg.warning, msg.fields) end
+  if msg.failed_check then fail(program, msg.failed_check, msg.kill_after_ms) end
+end
+
+function M.handle_info(msg, program)
+  if type(msg) == "table" then return on_notice(msg, program) end
   if msg ~= "program_ended" or not program.ended then return end
   kill_group(program)
   local reason = reason_of(program)

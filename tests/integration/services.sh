@@ -308,7 +308,55 @@ LUA
   [ "$(grep -c dozor.http.response "$work/limits.log")" = 1 ] || fail "not exactly one warning"
 }
 
+failed_probe_names_its_child_and_restarts_it_under_a_shared_supervisor() {
+  write probed.lua <<'LUA'
+local dozor = require "dozor"
+local alive = { http = "http://127.0.0.1:1/", interval_ms = 10, failures = 2 }
+dozor.on_event(function(event)
+  if event.type == "child_restarted" then print("restarted after " .. event.reason) end
+end)
+dozor.supervisor.start_shared { name = "site", children = {
+  { id = "web", behavior = "program", args = { { command = "exec sleep 1000", alive = alive } } } } }
+dozor.sleep "infinity"
+LUA
+  start probed "$dozor" run --store memory "$work/probed.lua"
+  wait_until grep -q "restarted after .*liveness" "$work/probed.log" || fail "it was not restarted"
+  grep -q "liveness probe failed.*child=site/web" "$work/probed.log" || fail "the warning does not name the child"
+}
+
+probe_does_not_interrupt_a_program_during_a_graceful_stop() {
+  # The program closes its port at once, and takes many of the probe's intervals to stop.
+  local port
+  port="$(free_port)"
+  write server.pl <<'PERL'
+use IO::Socket::INET;
+$| = 1;
+my $listener = IO::Socket::INET->new(LocalAddr => "127.0.0.1:$ARGV[0]", Listen => 16, ReuseAddr => 1) or die;
+$SIG{TERM} = sub { close $listener; select undef, undef, undef, 0.5; print "has saved\n"; exit 0 };
+while (my $client = $listener->accept) {
+  sysread $client, my $request, 1000;
+  print $client "HTTP/1.1 200 OK\r\n\r\n";
+  print "was probed\n";
+}
+PERL
+  write stopping.lua <<'LUA'
+local script, port = ...
+local alive = { http = "http://127.0.0.1:" .. port, interval_ms = 10, timeout_ms = 60000, failures = 1 }
+require("dozor").supervisor.start_shared { name = "site", children = { { id = "web", behavior = "program",
+  args = { { command = { "perl", script, port }, ready = { port = tonumber(port) }, alive = alive } } } } }
+LUA
+  start stopping "$dozor" run --store memory "$work/stopping.lua" "$work/server.pl" "$port"
+  probed_thrice() { [ "$(grep -c "was probed" "$work/stopping.log")" -ge 3 ]; }
+  wait_until probed_thrice || fail "it was not probed"
+  kill -TERM "$started"
+  wait_until has_exited "$started" && wait "$started" || fail "the node did not exit with 0"
+  expect stopping "has saved"
+  ! grep -q "liveness\|failed a check" "$work/stopping.log" || fail "the stop counted as a failure"
+}
+
 run_tests \
+  failed_probe_names_its_child_and_restarts_it_under_a_shared_supervisor \
+  probe_does_not_interrupt_a_program_during_a_graceful_stop \
   host_exits_with_an_error_after_a_significant_child_has_failed \
   failed_job_decides_the_exit_code_unless_it_is_retried \
   error_during_a_shutdown_replaces_only_exit_code_0 \

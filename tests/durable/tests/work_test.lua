@@ -306,6 +306,23 @@ test("the child of a start function has its spec's max_work_ms", function()
   test.equal(problems_of "makers", { "work_stalled makers/c" })
 end)
 
+test("a child on another node has its spec's max_work_ms", function()
+  local peer = test.start_node()
+  local spec = { id = "c", behavior = "forwarder", max_work_ms = 10000, node_selector = { node = peer } }
+  S.start { name = "abroad", children = { spec } }
+  local function stalled()
+    local replies = require("dozor.control.nodes").query "summary"
+    for _, problem in ipairs(reports.build(replies, {}).problems) do
+      if problem.code == "work_stalled" then return problem.subject end
+    end
+  end
+  dozor.cast(S.child("abroad", "c").pid, { to = dozor.spawn "clerk", message = { defers = true }, timeout_ms = LONG_MS })
+  dozor.sleep(9000)
+  test.equal(stalled(), nil)
+  dozor.sleep(2000)
+  test.equal(stalled(), "abroad/c")
+end)
+
 test("rare crashes of a busy child in a job's subtree are not flapping", function()
   test.expect_crash "out of order"
   local job = { children = { { id = "c", behavior = "clerk", name = "busy" } }, restart_intensity = { max_restarts = "infinity" } }

@@ -20,7 +20,7 @@ local ARGS = ("a list of at most %d values, without named fields "):format(MAX_A
   .. "(write { { key = value } } to pass a table; the options come after the arguments)"
 
 --- The modules that `test.stub` has replaced, by name. testing/stubs.lua sets this field.
----@type table<string, { value: any }>
+---@type table<string, dozor.testing.Stub>
 M.stubs = {}
 
 local function check_args(args)
@@ -85,6 +85,14 @@ local function fail(job, err, timeout_ms)
   errors.raise(err.code, err.message)
 end
 
+--- Returns a stub's results, or raises what a job would. `has_replied` is the outcome of the call to the
+--- test, and `ok` that of the stub's function.
+local function stub_results(job, timeout_ms, has_replied, ok, ...)
+  if not has_replied then fail(job, ok, timeout_ms) end
+  if ok then return ... end
+  error(setmetatable(errors.reason(..., debug.traceback(), false), errors.META), 0)
+end
+
 --- See `dozor.compute` in _meta/dozor.lua.
 ---@param module string
 ---@param function_name string
@@ -103,13 +111,19 @@ function M.compute(module, function_name, args, options, extra)
   check.time("options.timeout_ms", timeout_ms)
   core.check_effect "dozor.compute"
 
+  args = args or {}
+  local job, stub = { module = module, name = function_name }, M.stubs[module]
+
   -- A stub's function runs in the test's Lua state, for which a job could not wait.
-  local stub = M.stubs[module] and M.stubs[module].value
-  if type(stub) == "table" and stub[function_name] then
-    return stub[function_name](unpack(args or {}, 1, table.maxn(args or {})))
+  if stub and type(stub.value) == "table" and type(stub.value[function_name]) == "function" then
+    return stub_results(
+      job,
+      timeout_ms,
+      pcall(stub.pcall, function_name, timeout_ms, unpack(args, 1, table.maxn(args)))
+    )
   end
 
-  local job = { module = module, name = function_name, args = core.pack(args or {}, "args") }
+  job.args = core.pack(args, "args")
   if core.simulated then
     job.budget_ms = (timeout_ms == "infinity" or timeout_ms == math.huge) and TIMEOUT_MS or timeout_ms
   end

@@ -141,7 +141,12 @@ end
 
 -- -------------------------------------------------------------------------------------- replacing modules --
 
-local active = {} -- name -> { value = the proxy, is_local = true if this node created the stub }
+---@class dozor.testing.Stub
+---@field value any the proxy
+---@field is_local boolean this node has created the stub
+---@field pcall fun(key: string, timeout_ms: dozor.Time, ...): boolean, ... calls one of its functions
+
+local active = {} ---@type table<string, dozor.testing.Stub>
 local undo = {} -- functions that restore the real modules, oldest first
 local stand_ins = {} -- name -> the table that `require` returned while the real module was not loaded
 
@@ -211,6 +216,7 @@ function M.apply(entry)
   elseif is_local or not (active[name] and active[name].is_local) then
     local node = not is_local and entry.node or nil
     active[name] = { value = import(entry.shape, node, {}), is_local = is_local }
+    active[name].pcall = function(key, ...) return call(node, entry.shape.fields[key].fn, ...) end
     if name == HTTP then
       http_client.handler = function(timeout_ms, sent) return call(node, entry.shape.fn, timeout_ms, sent) end
     else

@@ -122,3 +122,11 @@ test("dozor.compute calls the stub of its module, and a job cannot call another 
   local err = dozor.compute("behaviors.caller", "handle_call", { { "mail", "ann" } }).result
   assert(err.message:find "stub the job's own module", err.message)
 end)
+
+test("a stub of dozor.compute times out and raises like a job", function()
+  test.stub("crunch", { slow = function() dozor.sleep(1000) end, broken = function() error("out of order", 0) end })
+  local err = test.raises("timeout", dozor.compute, "crunch", "slow", {}, { timeout_ms = 10 })
+  test.equal(err.message, "the job crunch.slow did not finish within 10 ms (options.timeout_ms)")
+  err = select(2, pcall(dozor.compute, "crunch", "broken"))
+  test.equal({ err.code, err.message, getmetatable(err) }, { "error", "out of order", require("dozor.runtime.errors").META })
+end)

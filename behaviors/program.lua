@@ -138,8 +138,9 @@ end
 local function address_of(argument, target)
   if target.port then return target.host or "127.0.0.1", target.port end
   local host, port, path = tostring(target.http):match "^http://(%d+%.%d+%.%d+%.%d+):?(%d*)(%S*)$"
-  port = host and (tonumber(port) or 80)
-  local is_valid = host and port >= 1 and port <= 65535 and (path == "" or path:find "^/")
+  port = tonumber(port) or 80
+  if path == "" then path = "/" end
+  local is_valid = host and port >= 1 and port <= 65535 and path:find "^/"
   for octet in (host or ""):gmatch "%d+" do
     is_valid = is_valid and tonumber(octet) <= 255
   end
@@ -148,7 +149,7 @@ local function address_of(argument, target)
     check.fail(argument .. ".http", expected, target.http)
   end
   local request = "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n"
-  return host, port, request:format(path == "" and "/" or path, host)
+  return host, port, request:format(path, host)
 end
 
 local function check_count(argument, value, example)
@@ -167,8 +168,8 @@ local function check_watches(o)
       check_count("alive." .. name, o.alive[name], default)
     end
   end
-  local name = o.alive and "alive" or o.max_memory_bytes and "max_memory_bytes"
-  if name and o.ready and o.ready.exit then
+  local name = o.alive and "alive" or "max_memory_bytes"
+  if o[name] and o.ready and o.ready.exit then
     check.fail(name, "absent with ready.exit, because it applies once the program is ready", o[name])
   end
 end
@@ -181,7 +182,8 @@ end
 --- Checks the options before anything is started.
 local function check_all(o)
   local command = o.command
-  if type(command) ~= "string" and (type(command) ~= "table" or type(command[1]) ~= "string") then
+  local is_list = type(command) == "table" and type(command[1]) == "string"
+  if type(command) ~= "string" and not is_list then
     check.fail("command", "a list that starts with the program name, or a shell command", command)
   end
   local is_valid_cwd = type(o.cwd) == "string" and (IS_SIMULATED or is_directory(o.cwd))

@@ -84,7 +84,8 @@ local function await_replies(reload, deadline)
     local msg = process.receive(CHECK_MS)
     local is_responding = not msg and util.set_of(nodes.responding())
     for _, member in ipairs(reload.members) do
-      if is_responding and (not is_responding[member.node] or member == late and core.now() > deadline) then
+      local is_overdue = member == late and core.now() > deadline
+      if is_responding and (is_overdue or not is_responding[member.node]) then
         member.lost = member.lost or "is not responding"
       elseif msg and msg.pid == member.pid and msg.type == "exit" then
         member.lost = msg.reason == "noconnection" and "has disconnected"
@@ -433,7 +434,8 @@ local function abandon(reload, steps, failure)
   reload.phase = "ending"
   local undo_failure = can_undo and undo(reload, steps)
   local is_cut_off = core.is_stopping() and first_lost(reload) -- the undo may not have reached the others
-  reload.plan.outcome = can_undo and not undo_failure and not is_cut_off and "undone" or "stopped"
+  local is_undone = can_undo and not undo_failure and not is_cut_off
+  reload.plan.outcome = is_undone and "undone" or "stopped"
   client.audit("reload " .. reload.plan.outcome, reload.only)
   if is_cut_off then
     client.err("  the reload may be unfinished on the other nodes; run again on one of them: %s\n", again)

@@ -47,7 +47,8 @@ local start = start_order.config
 --- Compares two values of plain data.
 ---@return boolean
 function M.is_same(a, b)
-  if type(a) ~= "table" or type(b) ~= "table" then return a == b or a ~= a and b ~= b end
+  if a ~= a then return b ~= b end -- NaN
+  if type(a) ~= "table" or type(b) ~= "table" then return a == b end
   for key, value in pairs(a) do
     if not M.is_same(value, b[key]) then return false end
   end
@@ -111,7 +112,8 @@ end
 local function identity_of(item)
   if type(item) ~= "table" then return nil end
   if type(item.id) == "string" then return core.is_node_id(item.id) and text.short(item.id) or item.id end
-  return item.name or type(item[1]) == "string" and item[1] or nil
+  if item.name then return item.name end
+  return type(item[1]) == "string" and item[1] or nil
 end
 
 --- Returns the running counterpart of two evaluations of one field. An edit may have moved a list's item.
@@ -228,9 +230,8 @@ local function entries_of_unlisted(value)
   local entries = start_order.entries_of { shared_supervisors = value.shared_supervisors }
   local has_handed_over = next(value.supervisors or {}) == nil
   for _, entry in ipairs(start_order.entries()) do
-    if entry.list == "own_supervisors" or entry.list == "supervisors" and not has_handed_over then
-      entries[#entries + 1] = util.merge({}, entry)
-    end
+    local is_still_here = entry.list == "supervisors" and not has_handed_over
+    if entry.list == "own_supervisors" or is_still_here then entries[#entries + 1] = util.merge({}, entry) end
   end
   return entries
 end
@@ -245,8 +246,9 @@ function M.read(unchanged)
   local own, running, old_index = origin.config.nodes[start.index], running_config(origin)
   local file, digest = start_order.read_digest()
 
-  local request = { node = own.id, unchanged = unchanged, behaviors = origin.behaviors }
-  request.plugins, request.attributes = origin.plugins, next(origin.attributes) and origin.attributes or nil
+  local request =
+    { node = own.id, unchanged = unchanged, behaviors = origin.behaviors, plugins = origin.plugins }
+  if next(origin.attributes) then request.attributes = origin.attributes end
   local value = evaluate(origin, request)
   if not is_same(value, running) then
     value = keep_running(value, evaluate(origin, { is_repeated = true }), running)
@@ -261,7 +263,7 @@ function M.read(unchanged)
   if not origin.is_launched then
     local is_set = util.contains(origin.host_options, "--expect-nodes")
       or fixed_settings(origin.config, own, origin)["host.expect_nodes"]
-    new.expect_nodes = not is_set and (#new.nodes > 1 and #new.nodes or 0) or nil
+    if not is_set then new.expect_nodes = #new.nodes > 1 and #new.nodes or 0 end
   end
 
   local node = value.nodes[index] or own
@@ -284,7 +286,8 @@ function M.read(unchanged)
   end
 
   local lists = { index = index, shared_supervisors = value.shared_supervisors }
-  lists.supervisors, lists.own_supervisors = index == 1 and value.supervisors or nil, node.supervisors
+  lists.own_supervisors = node.supervisors
+  if index == 1 then lists.supervisors = value.supervisors end
   new.entries = index and start_order.entries_of(lists) or entries_of_unlisted(value)
   return new
 end

@@ -49,7 +49,8 @@ local function printable(changes)
       fields[j] = { field = name, old = value_text(name, field.old), new = value_text(name, field.new) }
     end
     copies[i] = util.merge(util.merge({}, change), { fields = fields })
-    copies[i].keeps_state = change.action == "stop" and change.behavior and is_durable(change.behavior) or nil
+    local stops_behavior = change.action == "stop" and change.behavior
+    copies[i].keeps_state = stops_behavior and is_durable(change.behavior) or nil
   end
   return copies
 end

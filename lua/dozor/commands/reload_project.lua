@@ -236,7 +236,8 @@ end
 local function find_roots(p, roots)
   for _, target in ipairs(p.targets) do
     target.started = target.old and start_order.started(target.old)
-    target.path = target.started and target.started.path or target.name and paths.escape(target.name)
+    local named_path = target.name and paths.escape(target.name)
+    target.path = target.started and target.started.path or named_path
     for i, running in ipairs(roots) do
       if running.path == target.path and running.is_shared == target.is_shared then
         target.root = table.remove(roots, i).root
@@ -253,12 +254,15 @@ end
 local function state_of_absent(p, target, is_held_up)
   -- An uncommitted entry that has left no trace is an addition that was cut short.
   local has_trace = target.started and not target.is_shared and supervisor_queries.ended(target.path)
-  if has_trace or target.started and not target.old.is_uncommitted then return "ended" end
+  local was_committed = target.started and not target.old.is_uncommitted
+  if has_trace or was_committed then return "ended" end
 
   -- A new entry starts with pending children. One that has waited since the node's start goes on waiting.
   target.spec = target.spec or start_order.spec_of(target.entry.given)
   local has_waited, list = target.old and not target.started and not target.is_shared, target.entry.list
-  is_held_up[list] = is_held_up[list] or has_waited and expected_nodes.missing_pinned(target.spec, p.nodes)
+  if has_waited and not is_held_up[list] then
+    is_held_up[list] = expected_nodes.missing_pinned(target.spec, p.nodes)
+  end
   return is_held_up[list] and "waiting" or nil
 end
 
@@ -449,7 +453,7 @@ function M.plan(p, outdated)
     local step =
       { action = "update", changes = {}, is_shared = target.is_shared, is_nested = target.is_nested }
     step.field, step.path = entry.field, path_of(target)
-    step.label = entry.field and not paths.is_named(step.path) and (spec_name_of(entry) or entry.field) or nil
+    if entry.field and not paths.is_named(step.path) then step.label = spec_name_of(entry) or entry.field end
     step.order = rank * RANK + counts[rank] * POSITION
     if rank == RANKS.removed then step.order = (rank - RANKS[entry.list]) * RANK - counts[rank] end
 
@@ -485,11 +489,12 @@ function M.review(steps)
     local is_void, path = false, step.is_nested and step.path
     if path then step.order = (order_of[paths.root_of(path)] or step.order) - #paths.split(path) end
     while path do
-      is_void, path = is_void or is_replaced[path], path:match "^(.*)/"
+      is_void, path = is_void or is_replaced[path], paths.parent_of(path)
     end
+    local is_needed_elsewhere = step.is_shared and is_needed[step.path]
     if not is_void and step.failure then
       if not util.contains(errors, step.failure) then errors[#errors + 1] = step.failure end
-    elseif not is_void and (step.changes[1] or step.state or step.is_shared and is_needed[step.path]) then
+    elseif not is_void and (step.changes[1] or step.state or is_needed_elsewhere) then
       kept[#kept + 1] = step
     end
   end

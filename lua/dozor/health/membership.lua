@@ -83,16 +83,20 @@ function M.has_new_member(replies)
   return false
 end
 
+local function reaches(view, id) return view.members[id] and view.members[id] ~= "suspect" end
+
+local function changed_at(view, id) return view and view.changed_at[id] or 0 end
+
 --- Returns since when `a` has lacked `b` although some node has had both, or nil if none has both.
 ---@param views table<string, dozor.inspect.Membership>
 local function apart_since(views, a, b)
   local since
   for _, view in pairs(views) do
-    if (view.members[a] or "suspect") ~= "suspect" and (view.members[b] or "suspect") ~= "suspect" then
-      since = math.min(since or math.huge, math.max(view.changed_at[a] or 0, view.changed_at[b] or 0))
+    if reaches(view, a) and reaches(view, b) then
+      since = math.min(since or math.huge, math.max(changed_at(view, a), changed_at(view, b)))
     end
   end
-  return since and math.max(since, views[a].changed_at[b] or 0, views[b] and views[b].changed_at[a] or 0)
+  return since and math.max(since, changed_at(views[a], b), changed_at(views[b], a))
 end
 
 --- Reports each pair of members that are not connected to each other. Returns their ids as a set.
@@ -106,7 +110,10 @@ local function check_partitions(add, replies)
     for b in pairs(is_member) do
       local since = not view.members[b] and apart_since(views, a, b)
       if since and view.at - since >= SETTLE_MS then
-        local first, second = a < b and a or b, a < b and b or a
+        local first, second = a, b
+        if b < a then
+          first, second = b, a
+        end
         local key = first .. " " .. second
         found[key] = { text.short(first), text.short(second), key = key, since = since }
         is_apart[a], is_apart[b] = true, true

@@ -147,13 +147,16 @@ dz_failover_mutant(early_reply "${lost}|an alarm is lost|an id is applied twice"
 dz_failover_mutant(old_record "${lost}" crash ${busy})
 dz_failover_mutant(valid_from_reply "two owners|${lost}" freeze ${long})
 dz_failover_mutant(early_expiry "two owners|${lost}" freeze,drift ${long})
-dz_failover_mutant(blind_claim "two owners|${lost}" crash ${busy})
 dz_failover_mutant(claim_of_owned "two owners|${lost}" crash ${busy})
 dz_failover_mutant(blind_save "${lost}" store,partition,tangle ${long})
 dz_failover_mutant(no_guard "two owners|${lost}" freeze ${busy})
 dz_failover_mutant(lost_ids "an id is applied twice" crash ${busy})
 dz_failover_mutant(known_ids_incomplete "an id is applied twice" crash ${busy})
 dz_failover_mutant(known_ids_not_noted "an id is applied twice" crash ${busy})
+
+# Most claims need no look-up, so a random schedule rarely has a rival between the two.
+dz_sim_test(failover_mutant_blind_claim ENVIRONMENT MISTAKE=blind_claim PASS_REGULAR_EXPRESSION "FAIL a claim is refused if another"
+  COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/durable/tests/claim_test.lua)
 
 function(dz_receipt_mutant mistake failing_test)
   dz_sim_test(receipt_mutant_${mistake} ENVIRONMENT MISTAKE=receipt_${mistake} PASS_REGULAR_EXPRESSION "FAIL ${failing_test}"

@@ -54,6 +54,21 @@ test("the look-up that follows a refused blind claim is not repeated", function(
   test.equal(names, { "claim", "look_up", "claim" })
 end)
 
+test("a claim is refused if another lease has claimed the record since the look-up", function()
+  start_shared()
+  call("claim", "nappers/a", 77, 0)
+  local has_rival, claims = false, {}
+  function client.call(name, key, ...)
+    local result = call(name, key, ...)
+    if key == "nappers/a" and name == "claim" and has_rival then table.insert(claims, result and "taken" or "refused") end
+    if key == "nappers/a" and name == "look_up" and not has_rival then has_rival = assert(call("claim", key, 78, result.token)) end
+    return result
+  end
+  dozor.call(napper "a", {})
+  client.call = call
+  test.equal(claims, { "refused", "taken" }) -- the rival's lease does not exist, so the second look-up finds the record free
+end)
+
 test("after a look-up has found a lease that has ended, the next wake looks its record up first", function()
   start_shared()
   for _, id in ipairs { "a", "b" } do call("claim", "nappers/" .. id, 77, 0) end

@@ -25,6 +25,7 @@ local process = require "dozor.process"
 local process_claims = require "dozor.coordinator.process_claims"
 local record_edits = require "dozor.coordinator.record_edits"
 local registrations = require "dozor.coordinator.registrations"
+local requests = require "dozor.coordinator.requests"
 local restart_counts = require "dozor.coordinator.restart_counts"
 local routes = require "dozor.coordinator.routes"
 local scan = require "dozor.coordinator.scan"
@@ -104,7 +105,8 @@ function waiting.route(route)
   local address, router = route[1], route[2]
   local name, id = path.parse_address(address) ---@type any, any the router has validated the address
   await_greeting()
-  local request = { name = name, id = id, origin = me.node, only_for_work = route[3], needs_process = true }
+  local request =
+    requests.new { name = name, id = id, origin = me.node, only_for_work = route[3], needs_process = true }
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then
     outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
@@ -159,7 +161,7 @@ waiting.stop_registration = registrations.stop
 
 function waiting.locate(job)
   local outcome = directory.locate(job[1], job[2])
-  outcome.is_move = job[2].is_move
+  outcome.was_elsewhere = job[2].progress.was_elsewhere
   return outcome
 end
 
@@ -260,15 +262,17 @@ immediate.note_reload = expiry.note_reload
 immediate.count_restarts = restart_counts.update
 waiting.stop = registrations.stop_everywhere
 
---- Runs an operation on a unit for a function of `dozor.supervisor`. `job` is { operation, request }.
+--- Runs an operation on a unit for a function of `dozor.supervisor`. `job` is { operation, asked }.
 function waiting.unit(job)
-  job[2].origin = core.node()
-  return directory.locate_until(job[1], job[2], REQUEST_MS)
+  local operation, asked = job[1], job[2]
+  asked.origin = core.node()
+  return directory.locate_until(operation, requests.new(asked), REQUEST_MS)
 end
 
-function waiting.whereis(request)
+---@param unit dozor.coordinator.UnitName
+function waiting.whereis(unit)
   await_greeting()
-  request.only_if_running = true
+  local request = requests.new { name = unit.name, id = unit.id, only_if_running = true }
   return directory.locate("start", request).pid
 end
 

@@ -131,7 +131,6 @@ end
 ---@return dozor.durable.Edit?
 local function start(key, request)
   if not request then return without_supervisor(key) end
-  request.needs_process = true
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then return not_started(outcome) end
   if outcome.retry_in_ms then return not_started(outcome.cause) end

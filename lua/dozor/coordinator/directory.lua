@@ -16,6 +16,7 @@ local first_placement = require "dozor.coordinator.first_placement"
 local losses = require "dozor.coordinator.losses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
+local requests = require "dozor.coordinator.requests"
 local shared_specs = require "dozor.routing.shared_specs"
 local spelling = require "dozor.runtime.spelling"
 local tasks = require "dozor.coordinator.tasks"
@@ -41,7 +42,7 @@ M.at_holder = { start = units.start, change = units.change }
 
 ---@return dozor.coordinator.Outcome
 local function run_on(profile, operation, request)
-  if request.to and request.to ~= profile.node then request.is_move = true end
+  if request.to and request.to ~= profile.node then request.progress.was_elsewhere = true end
   if profile == me then return M.at_holder[operation](request) end
   return peers.call(profile, operation, request) or { kind = "retry_later" }
 end
@@ -68,7 +69,7 @@ end
 
 --- Whether a node with this registration has a spec from which it can start the unit.
 local function has_spec(registration, request)
-  return is_listed(registration, request) or registration.template or request.is_dynamic
+  return is_listed(registration, request) or registration.template or request.progress.is_dynamic
 end
 
 --- Returns the nodes that can start the unit.
@@ -107,7 +108,8 @@ local function select_root(registration, nodes, request)
   local query = { id = registration.order[1] or registration.name, nodes = nodes }
   local ok, result = call_selector(request, query)
   if ok then return result end
-  if result.unmatched and (registration.needs_match or request.cause == "drain") then return nil, result end
+  local _, cause = requests.departure_of(request)
+  if result.unmatched and (registration.needs_match or cause == "drain") then return nil, result end
   return select_by_hash(nodes, request)
 end
 
@@ -120,7 +122,7 @@ local function select_among(nodes, request)
   local child = registration.children[request.id] or registration.template
   if child and child.is_hashed then return select_by_hash(nodes, request) end
   local query = { id = request.id, nodes = nodes, origin = request.origin }
-  if not child then query.with = request.with end
+  if not child then query.with = requests.with_of(request) end
   local ok, result = call_selector(request, query)
   if ok then return result end
   if result.code == "invalid_spec" then error(result, 0) end
@@ -134,15 +136,15 @@ end
 ---@return string? node
 ---@return dozor.Error? cause
 function M.choose(request, excluded)
-  local updated_at = me.registrations[request.name].updated_at
-  if updated_at then request.updated_at = math.max(updated_at, request.updated_at or 0) end
+  local progress, updated_at = request.progress, me.registrations[request.name].updated_at
+  if updated_at then progress.spec_updated_at = math.max(updated_at, progress.spec_updated_at or 0) end
   local open = candidates(request, excluded, false)
   local node, cause = select_among(open, request)
-  request.is_last_resort = nil
+  progress.is_last_resort = nil
   if node then return node end
   local all = candidates(request, excluded, true)
   if #all == #open then return nil, cause end
-  request.is_last_resort = true
+  progress.is_last_resort = true
   return select_among(all, request)
 end
 
@@ -172,7 +174,7 @@ local function place(request, own_refusal)
     declined[profile.node] = true
     load_error = load_error or outcome.load_error
     if outcome.expects_room then expects_room = true end
-    request.token = nil -- the node may have claimed the record before it declined
+    request.progress.token = nil -- the node may have claimed the record before it declined
     if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
   end
   if expects_room then return { kind = "retry_later" } end
@@ -193,9 +195,12 @@ end
 function M.start_for_peer(request)
   local registration = me.registrations[request.name]
   local child = registration and (registration.children[request.id] or registration.template)
-  local is_misplaced = child and child.excludes_node and registration.updated_at > (request.updated_at or 0)
+  local chosen_by_spec_at = request.progress.spec_updated_at or 0
+  local is_misplaced = child and child.excludes_node and registration.updated_at > chosen_by_spec_at
   if is_misplaced and not (request.to or request.only_if_running or units.find(request)) then
-    return request.is_held and { kind = "retry_now" } or place(request) -- the holder waits for this reply
+    -- The old node waits for this reply.
+    if request.progress.stage == "transferring" then return { kind = "retry_now" } end
+    return place(request)
   end
   return units.start(request)
 end
@@ -211,7 +216,7 @@ local function placer_of(request)
 end
 
 local function place_if_still_free(key, request)
-  if client.call("look_up", key).token ~= request.token then return { kind = "retry_now" } end
+  if client.call("look_up", key).token ~= request.progress.token then return { kind = "retry_now" } end
   return place(request)
 end
 
@@ -239,14 +244,14 @@ end
 
 --- Passes the request to the unit's directory node among `nodes`.
 local function delegate(operation, request, nodes)
-  if request.is_delegated or #nodes == 0 then return { kind = "retry_later" } end
+  if request.progress.stage == "delegated" or #nodes == 0 then return { kind = "retry_later" } end
   local peer = peers.get(assert(core.rendezvous(request.id or request.name, nodes)))
-  request.is_delegated = true
+  request.progress.stage = "delegated"
   local ok, outcome = pcall(peers.call, peer, "locate", { operation, request })
-  request.is_delegated = nil
+  request.progress.stage = "direct"
   if not ok then error(outcome, 0) end
   if not outcome then return { kind = "retry_later" } end
-  request.is_move = outcome.is_move
+  request.progress.was_elsewhere = outcome.was_elsewhere
   return outcome
 end
 
@@ -271,12 +276,12 @@ end
 
 --- Gives the request the spec that `start_child` has saved in the record, unless the request has a spec.
 local function load_saved_spec(request)
-  if not request.with then
+  if not requests.with_of(request) then
     local record = client.call("read", units.key(request.name, request.id))
     local args = record and record.args
-    if args and not shared_specs.is_mark(args) then request.with = specs.decode_saved(args) end
+    if args and not shared_specs.is_mark(args) then request.progress.saved_spec = specs.decode_saved(args) end
   end
-  request.is_dynamic = request.with ~= nil
+  request.progress.is_dynamic = requests.with_of(request) ~= nil
 end
 
 --- Whether the operation has something to act on, given the result of `look_up` for a free record.
@@ -290,7 +295,7 @@ end
 --- Whether the request starts a child whose record is marked as stopped.
 local function overrides_stop(request)
   if request.is_manual then return true end
-  if not (request.revives or request.with) then return false end
+  if not (request.revives or requests.with_of(request)) then return false end
   local record = client.call("read", units.key(request.name, request.id))
   return record and shared_specs.is_removed(record.args)
 end
@@ -308,13 +313,10 @@ local function locate_free(registration, operation, request, seen)
   if seen.desired_state == "stopped" and not overrides_stop(request) then
     units.fail(request, "noproc", "is stopped")
   end
-  request.token = seen.token
-  request.was_released = not seen.last_lease
+  request.progress.token = seen.token
+  request.progress.was_released = not seen.last_lease
   local lost_node = seen.last_lease and losses.note_abandoned(seen.last_lease, request)
-  if lost_node then
-    request.from_node = lost_node
-    request.cause = "node_down"
-  end
+  if lost_node then request.progress.lost_node = lost_node end
   local is_first = is_listed(registration, request) and not first_placement.is_over(request.name)
   if request.to or not is_first then return place(request) end
   local obstacle = first_placement.obstacle(registration, request.id)
@@ -327,9 +329,9 @@ end
 --- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`.
 ---@return dozor.coordinator.Outcome
 local function start_blindly(request)
-  request.token = "blind"
+  request.progress.token = "blind"
   local outcome = units.start(request)
-  request.token = nil
+  request.progress.token = nil
   if outcome.kind == "declined" then return place(request, outcome) end
   return outcome
 end
@@ -342,8 +344,8 @@ end
 
 ---@return dozor.coordinator.Outcome
 local function locate_unit(operation, request)
-  local seen = request.scanned
-  if seen then request.scanned = nil end
+  local seen = request.progress.scanned
+  if seen then request.progress.scanned = nil end
   if is_here(request) then return run_on(me, operation, request) end
   local registration = me.registrations[request.name]
   if not registration or not me.is_ready then
@@ -351,7 +353,7 @@ local function locate_unit(operation, request)
   end
   local is_wake = operation == "start" and not (seen or request.only_if_running)
   local is_own_wake = is_wake and is_hashed_here(registration, request)
-  request.token = nil
+  request.progress.token = nil
   -- A full node must know that the record is free before it puts another child to sleep.
   if is_own_wake and expects_released and not units.refusal(request) then
     local outcome = start_blindly(request)
@@ -413,7 +415,8 @@ end
 local LACKS_NODE = { no_available_node = true, noconnection = true }
 
 local function start_tree(name)
-  local ok, outcome = pcall(locate_unit, "start", { name = name, id = false }) ---@type boolean, table
+  local request = requests.new { name = name, id = false }
+  local ok, outcome = pcall(locate_unit, "start", request) ---@type boolean, table
   if ok and outcome.kind == "running" then return { kind = "retry_later" } end -- its name has not arrived yet
   if ok then return outcome end
   if not LACKS_NODE[outcome.code] then error(outcome, 0) end

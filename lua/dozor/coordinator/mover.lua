@@ -13,6 +13,7 @@ local lifecycle = require "dozor.coordinator.lifecycle"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
+local requests = require "dozor.coordinator.requests"
 local tasks = require "dozor.coordinator.tasks"
 local units = require "dozor.coordinator.units"
 
@@ -44,7 +45,7 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---@field cause? dozor.Error
 
 ---@class dozor.coordinator.MoveOptions
----@field cause string the cause that is reported in the event `child_migrated`
+---@field cause dozor.coordinator.MoveCause the cause that is reported in the event `child_migrated`
 ---The time at which a unit that is still busy is interrupted, on the clock of `core.now`. Without a
 ---deadline, a unit that is busy for REBALANCE_WAIT_MS is not moved.
 ---@field deadline? number
@@ -179,8 +180,9 @@ local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED
 --- state. Such a child is left asleep, because its `init` might save a new record.
 ---@return dozor.coordinator.Outcome
 local function transfer(unit, request, node)
-  request.token = stop_for_move(unit)
-  request.was_released = unit.reason == "shutdown"
+  local progress = request.progress
+  progress.token = stop_for_move(unit)
+  progress.was_released = unit.reason == "shutdown"
   if unit.is_forgotten and request.cause ~= "restart_child" then
     claims.release(unit)
     return { kind = "absent" }
@@ -188,28 +190,28 @@ local function transfer(unit, request, node)
   local peer = peers.get(node)
   local ok, outcome
   if peer then
-    request.is_held = true
+    progress.stage = "transferring"
     ok, outcome = pcall(peers.call, peer, "start", request)
-    request.is_held = nil
+    progress.stage = "direct"
   end
   claims.release(unit)
   if ok and outcome and outcome.kind == "running" then return outcome end
   if peer and not ok and request.cause == "update" then error(outcome, 0) end -- this start fails the update
-  request.to = nil
-  return directory.locate_until("start", request, directory.ROUND_MS)
+  return directory.locate_until("start", requests.for_any_node(request), directory.ROUND_MS)
 end
 
 ---@return dozor.coordinator.Request
 local function request_for(unit, cause, to)
-  return {
+  local request = requests.new {
     name = unit.registration.name,
     id = unit.id,
     with = unit.spec,
-    is_dynamic = unit.spec ~= nil,
     from_node = core.node(),
     cause = cause,
     to = to,
   }
+  request.progress.is_dynamic = unit.spec ~= nil
+  return request
 end
 
 --- Moves a unit if its selector picks another node. Returns the kind of the move, its `to` and its `cause`.
@@ -251,7 +253,7 @@ end
 ---@return dozor.coordinator.Outcome
 function M.restart(request)
   local unit = units.find(request)
-  local has_arrived = request.is_move and request.to == core.node() -- through another move
+  local has_arrived = request.progress.was_elsewhere and request.to == core.node() -- through another move
   if not unit or has_arrived then
     local outcome = units.start(request)
     local must_move_on = outcome.kind == "running" and request.to and request.to ~= core.node()

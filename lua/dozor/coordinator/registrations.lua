@@ -17,6 +17,7 @@ local mover = require "dozor.coordinator.mover"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local restart_counts = require "dozor.coordinator.restart_counts"
+local requests = require "dozor.coordinator.requests"
 local scan = require "dozor.coordinator.scan"
 local shared_specs = require "dozor.routing.shared_specs"
 local stops = require "dozor.coordinator.stops"
@@ -207,14 +208,14 @@ end
 --- failure. Later attempts are left to scan.lua, which finds the unit by its record's desired state.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
----@param revives? true|"undo" see dozor.coordinator.Request
+---@param revives? true|"undo" see dozor.coordinator.Asked
 ---@param on_pause fun(cause: any) is called whenever the unit has to wait for a node or for its restart
 ---@return dozor.Error? failure
 function M.start_once(registration, id, revives, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do
     if id and not registration.children[id] then break end -- an update has removed it
-    local request = { name = registration.name, id = id, origin = me.node, revives = revives }
+    local request = requests.new { name = registration.name, id = id, origin = me.node, revives = revives }
     local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
     if not ok and outcome.code ~= "noproc" then failure = outcome end
     if not ok or outcome.kind == "running" then break end

@@ -21,11 +21,10 @@ local operations = require "dozor.store.common.operations"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
+local requests = require "dozor.coordinator.requests"
 local scan_outage = require "dozor.coordinator.scan_outage"
 local tasks = require "dozor.coordinator.tasks"
 local util = require "dozor.runtime.util"
-
-local table_new = require "table.new"
 
 local M = {}
 
@@ -111,13 +110,14 @@ local function unit_of(key)
 end
 
 ---@return dozor.coordinator.Request
-local function new_request(name, id)
-  local request = table_new(0, 16) -- directory.lua adds more fields
-  request.name = name
-  request.id = id
-  request.only_for_work = true
-  request.has_no_caller = true
-  return request
+local function new_request(source, name, id)
+  return requests.new {
+    name = name,
+    id = id,
+    only_for_work = true,
+    has_no_caller = true,
+    needs_process = source.delivers,
+  }
 end
 
 local function back_off(key, cause, source)
@@ -152,7 +152,7 @@ local function start(key, request, source)
   -- An update could not mark the record of a child that it removed while the child's node was down.
   local removed = me.registrations[request.name].removed
   if not (removed and removed[request.id]) then return back_off(key, unlisted(key), source) end
-  directory.locate("change", { name = request.name, id = request.id, change = "remove" })
+  directory.locate("change", requests.new { name = request.name, id = request.id, change = "remove" })
 end
 
 --- A receiver that fails to start has no backoff here, because its messages are postponed in the store.
@@ -285,8 +285,8 @@ local function is_mine(source, row, directories)
   end
   if name and directories[name][1] then
     if core.rendezvous(id or name, directories[name]) ~= core.node() then return false end
-    local request = new_request(name, id)
-    if row.token then request.scanned = row end
+    local request = new_request(source, name, id)
+    if row.token then request.progress.scanned = row end
     return true, request
   end
   if not source.delivers then return false end
@@ -385,7 +385,8 @@ end
 local function is_running(key)
   local name, id = unit_of(key)
   if not name then return false end
-  return directory.locate("start", { name = name, id = id or false, only_if_running = true }).pid ~= nil
+  local request = requests.new { name = name, id = id or false, only_if_running = true }
+  return directory.locate("start", request).pid ~= nil
 end
 
 --- Returns the starts that keep failing on this node. Waits for the store.

@@ -15,6 +15,7 @@ local path = require "dozor.runtime.path"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
+local requests = require "dozor.coordinator.requests"
 local shared_specs = require "dozor.routing.shared_specs"
 local specs = require "dozor.runtime.spec"
 local tasks = require "dozor.coordinator.tasks"
@@ -48,59 +49,6 @@ local me = peers.me
 
 ---@alias dozor.coordinator.Traits { is_durable: boolean, has_before_move: true? }
 
----@class dozor.coordinator.Request a request to find, start, restart or change a unit
----@field name string the supervisor
----@field id string|false the child's id, or false for a whole tree
----@field token? integer|"blind" see `claims.acquire`
----@field scanned? table the scan's row for the free record, which takes the place of the first `look_up`
----@field has_no_caller? boolean the request may wait for the store even after this node has lost its lease
----@field was_released? boolean see `claims.acquire`
----@field always_on? boolean mark the record, so that the unit runs without being called
----@field with? any[]|dozor.ChildSpec the arguments or the spec of a child that is added at run time
----@field is_manual? boolean start the unit even if it is marked as stopped
----@field only_if_running? boolean do not start the unit
----@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
----@field needs_process? boolean the request is for a message, so a process that has exited is of no use
----@field revives? true|"undo" this node's spec lists the child, so start it even if an update has removed it
----@field updated_at? number that of the registration whose selector has chosen the node
----@field change? "terminate"|"stop"|"forget"|"remove" for the operation "change"
----@field to? string the only node that may start the unit
----@field is_move? boolean the unit was not on the node `to` at first, so it must not be restarted there
----@field origin? string the node that made the request
----@field from_node? string the node on which the unit ran before
----@field is_held? boolean that node keeps its claim until this request has been answered
----@field cause? string why the unit left that node
----@field is_last_resort? boolean only nodes that are shutting down can take the unit
----@field is_dynamic? boolean the child was added at run time, so any node can start it from `with`
----@field is_delegated? boolean another node has passed the request on, so it must not be passed on again
-
----@alias dozor.coordinator.OutcomeKind
----| "running" the unit has a process, or this request has started one: `pid`, `worker`, `lease` and `created`
----| "done" the change has been made
----| "absent" the unit is not running, and the request was not to start it
----| "declined" this node cannot run the unit, but another might: `cause`, `load_error` and `expects_room`
----| "paused" the unit is waiting for its next restart: `retry_in_ms` and `cause`
----| "unplaced" every node has declined the unit: `retry_in_ms` and `cause`
----| "retry_now" the record has changed hands, so look it up again; `seen` after a refused claim
----| "retry_later" try again when a node or a lease has changed; `cause` if it is known
----| "failed" the start has raised `cause`
----| "no_child" like "failed", but the child does not exist or is stopped, so another attempt is pointless
-
----@class dozor.coordinator.Outcome
----@field kind dozor.coordinator.OutcomeKind
----@field seen? table the result of `look_up`
----@field pid? dozor.Pid
----@field worker? integer
----@field lease? integer
----@field is_durable? boolean
----@field created? boolean this request has started the unit
----@field exit_reason? any why the process that this request has started has exited already
----@field is_move? boolean that of a delegated request, for its next round
----@field retry_in_ms? number
----@field cause? any
----@field expects_room? boolean the node is at `max_children`, but a child will probably be idle soon
----@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit
-
 --- Returns the key of a unit's record, which is the unit's path.
 ---@param name string
 ---@param id string|false
@@ -117,7 +65,7 @@ local function get(key)
 end
 
 --- Returns the requested unit, if this node has it.
----@param request dozor.coordinator.Request
+---@param request dozor.coordinator.UnitName
 ---@return dozor.coordinator.Unit?
 function M.find(request) return get(M.key(request.name, request.id)) end
 
@@ -132,7 +80,7 @@ function M.list(name)
 end
 
 --- Raises an error about the requested unit.
----@param request dozor.coordinator.Request
+---@param request dozor.coordinator.UnitName
 function M.fail(request, code, message, cause)
   local text = ("%s %s"):format(M.key(request.name, request.id), message)
   local id = request.id or nil
@@ -327,7 +275,7 @@ local function clean_up(unit)
   end
   claims.release(unit)
   if unit.has_work then
-    pcall(M.start, { name = unit.registration.name, id = unit.id, only_for_work = true })
+    pcall(M.start, requests.new { name = unit.registration.name, id = unit.id, only_for_work = true })
   end
 end
 
@@ -414,7 +362,7 @@ end
 
 local function is_draining_for(request)
   if me.is_closed then return true end
-  if request.is_last_resort then return false end
+  if request.progress.is_last_resort then return false end
   return me.is_draining or core.is_stopping()
 end
 
@@ -529,9 +477,10 @@ local function submit(unit, request, with)
   start.token = unit.token
   start.grant = attach_grant(unit)
   if request.always_on or unit.desired_state == "always" then start.always_on = true end
-  if request.from_node and request.from_node ~= core.node() then
-    start.from_node = request.from_node
-    start.cause = request.cause
+  local from_node, cause = requests.departure_of(request)
+  if from_node and from_node ~= core.node() then
+    start.from_node = from_node
+    start.cause = cause
   end
   local ok, reply = pcall(call_supervisor, unit, core_request.START_CHILD, start)
   gate:leave()
@@ -566,8 +515,9 @@ end
 
 --- Returns the arguments or the spec from which a child that is not in its supervisor's spec is started.
 local function dynamic_start_value(unit, request)
-  if unit.args and not (request.always_on and request.with) then return specs.decode_saved(unit.args) end
-  if request.with then return request.with end
+  local with = requests.with_of(request)
+  if unit.args and not (request.always_on and with) then return specs.decode_saved(unit.args) end
+  if with then return with end
   if unit.registration.template then return { unit.id } end
   M.fail(request, "child_not_found", "is not a child of its supervisor")
 end
@@ -592,7 +542,7 @@ end
 
 --- Clears the mark of a child that an update has removed, if the request brings the child back.
 local function revive(unit, request, record)
-  if not (request.revives or request.with or request.is_manual) then return end
+  if not (request.revives or requests.with_of(request) or request.is_manual) then return end
   local stays_stopped = request.revives == "undo" and record.args == REMOVED_WHILE_STOPPED
   record.desired_state = stays_stopped and "stopped"
   record.args = false
@@ -604,7 +554,7 @@ end
 --- that, nothing is returned, because no other node would take the child over.
 local function claim_and_start(unit, request)
   if not await_stop_check(unit) then return { kind = "retry_later" } end
-  local record, seen = acquire(unit, request.token, request.was_released)
+  local record, seen = acquire(unit, request.progress.token, request.progress.was_released)
   if not record then return { kind = "retry_now", seen = seen } end
   if shared_specs.is_removed(record.args) then revive(unit, request, record) end
   if record.desired_state == "stopped" and not request.is_manual then
@@ -652,7 +602,7 @@ local IS_GONE = { child_not_found = true, supervisor_not_found = true, noproc = 
 --- gone.
 local function make_always_on(unit, request)
   if not M.begin_job(unit, "set_desired_state") then return false end
-  local with = request.with or { unit.id }
+  local with = requests.with_of(request) or { unit.id }
   local ok, err =
     pcall(call_supervisor, unit, core_request.START_CHILD, { ensure = unit.id, next_with = with })
   if ok and unit.spec then unit.spec = with end
@@ -695,8 +645,9 @@ end
 local function needs_desired_state(unit, request)
   if not request.always_on or unit.job or is_static(unit) then return false end
   if unit.mode == "on_demand" then return unit.registration.template ~= nil end
-  if not (unit.args and request.with) or request.is_manual then return false end
-  return core.digest(specs.decode_saved(unit.args)) ~= core.digest(request.with)
+  local with = requests.with_of(request)
+  if not (unit.args and with) or request.is_manual then return false end
+  return core.digest(specs.decode_saved(unit.args)) ~= core.digest(with)
 end
 
 --- Waits until the unit is running, paused or gone.
@@ -744,7 +695,8 @@ function M.start(request, has_room)
   local unit = get(key)
   if unit then
     local outcome = await_outcome(unit, request)
-    if outcome.seen and request.token then return M.start(request) end -- the refused claim lacked this token
+    -- The refused claim lacked this request's token.
+    if outcome.seen and request.progress.token then return M.start(request) end
     local was_needless = outcome == unit.outcome and outcome.kind == "absent" -- for an earlier request
     return was_needless and { kind = "retry_now" } or outcome
   end

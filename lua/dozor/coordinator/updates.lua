@@ -15,6 +15,7 @@ local mover = require "dozor.coordinator.mover"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local registrations = require "dozor.coordinator.registrations"
+local requests = require "dozor.coordinator.requests"
 local scan = require "dozor.coordinator.scan"
 local shared_specs = require "dozor.routing.shared_specs"
 local spawn = require "dozor.runtime.spawn"
@@ -310,7 +311,7 @@ end
 
 --- Stops a removed child if it runs here, and marks its record unless another node owns that.
 local function remove(run, id)
-  local request = { name = run.share.registration.name, id = id, change = "remove" }
+  local request = requests.new { name = run.share.registration.name, id = id, change = "remove" }
   local key = units.key(request.name, id)
   repeat
     local seen = not units.find(request) and (client.try("look_up", key) or { token = 0 })
@@ -329,7 +330,7 @@ end
 --- Starts a child on any node, unless it is running or stopped. Without a node, it becomes pending.
 local function start(run, id, revives)
   local registration = run.share.registration
-  local request = { name = registration.name, id = id, origin = me.node, revives = revives }
+  local request = requests.new { name = registration.name, id = id, origin = me.node, revives = revives }
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then return IS_GONE[outcome.code] or note_failure(run, id, outcome) end
   local reason = outcome.exit_reason -- no supervisor remembers it for a temporary child
@@ -427,7 +428,7 @@ local function retry_down(registration, failed)
   end
   tasks.each(ids, function(id)
     local ok, outcome =
-      pcall(directory.locate, "start", { name = registration.name, id = id, origin = me.node })
+      pcall(directory.locate, "start", requests.new { name = registration.name, id = id, origin = me.node })
     if ok and outcome.pid then failures.clear_start(units.key(registration.name, id)) end
   end, AT_ONCE)
   scan.wake()
@@ -487,7 +488,7 @@ function M.remove_listed(name)
   local registration = me.registrations[name]
   tasks.each(registration and registration.kind == "units" and registration.order or {}, function(id)
     -- This fails if a peer has stopped the supervisor, which has then marked the record itself.
-    pcall(directory.locate, "change", { name = name, id = id, change = "remove" })
+    pcall(directory.locate, "change", requests.new { name = name, id = id, change = "remove" })
   end, AT_ONCE)
 end
 

@@ -382,7 +382,7 @@ end)
 
 test("a move does not end on a node that has released the child since the look-up", function()
   local b, c = three_nodes()
-  local request = { name = "rooms", id = "r1", to = c, is_manual = true }
+  local request = require("dozor.coordinator.requests").new { name = "rooms", id = "r1", to = c, is_manual = true }
   test.equal(call_coordinator(b, "restart", request).kind, "retry_now")
 end)
 

@@ -1,0 +1,123 @@
+--- requests.lua - a request to find, start, restart or change a unit, and its outcome.
+---
+--- A request has two parts. Its own fields say what was asked, and never change after `new`. Its `progress`
+--- says how far it has got, and is written by directory.lua and mover.lua. Another node gets a copy of both,
+--- so what that node adds to the progress does not come back, unless the outcome carries it.
+
+local util = require "dozor.runtime.util"
+
+local table_new = require "table.new"
+
+local M = {}
+
+---@class dozor.coordinator.UnitName identifies a unit
+---@field name string the supervisor
+---@field id string|false the child's id, or false for a whole tree
+
+---@alias dozor.coordinator.MoveCause "drain"|"shutdown"|"rebalance"|"update"|"restart_child"
+
+---@class dozor.coordinator.Asked: dozor.coordinator.UnitName what a request asks for; never changes
+---@field origin? string the node that made the request, for the selector
+---@field only_if_running? boolean find the unit, but do not start it
+---@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
+---@field needs_process? boolean the request is for a message, so a process that has exited is of no use
+---@field has_no_caller? boolean made by the scan, so it may wait for the store even after the lease is lost
+---@field always_on? boolean mark the record, so that the unit runs without being called
+---@field with? any[]|dozor.ChildSpec the arguments or the spec of a dynamic child; read it with `with_of`
+---@field is_manual? boolean start the unit even if it is marked as stopped
+---This node's spec lists the child, so start it even if an update has removed it. "undo" does not start a
+---child that was already stopped when it was removed.
+---@field revives? true|"undo"
+---@field change? "terminate"|"stop"|"forget"|"remove" for the operation "change"
+---@field to? string the only node that may start the unit
+---@field from_node? string for a move: the node that the unit leaves; see also `departure_of`
+---@field cause? dozor.coordinator.MoveCause for a move: why the unit leaves that node
+
+---@class dozor.coordinator.Request: dozor.coordinator.Asked
+---@field progress dozor.coordinator.Progress the only part of a request that changes
+
+---@alias dozor.coordinator.Stage
+---| "direct" the node that made the request looks for the unit itself
+---| "delegated" that node has passed the request to a directory node, which must not pass it on again
+---| "transferring" the unit's old node has stopped it, and keeps its claim until the new node has replied
+
+---@class dozor.coordinator.Progress how far a request has got
+---@field stage dozor.coordinator.Stage
+---@field scanned? table the scan's row for the free record, which takes the place of the first `look_up`
+---The token with which to claim the record: the one that it had when it was seen to be free, or the old
+---node's in a transfer. With nil the claim looks the record up first, with "blind" it does not (claims.lua).
+---@field token? integer|"blind"
+---@field was_released? boolean the process that had `token` has ended gracefully, and not in a crash
+---@field lost_node? string the record was found abandoned by this node, whose lease has ended
+---@field is_dynamic? boolean the child was added at run time, so any node can start it from `with_of`
+---@field saved_spec? any[]|dozor.ChildSpec read from the record of such a child, if the request has no `with`
+---@field spec_updated_at? number the latest `updated_at` of the registrations whose selectors have run
+---@field is_last_resort? boolean the selector has found no node, except among those that are shutting down
+---The request has been sent to a node other than `to`. If the unit is later found on `to`, it has moved there
+---meanwhile, and must not be restarted again.
+---@field was_elsewhere? boolean
+
+---@alias dozor.coordinator.OutcomeKind
+---| "running" the unit has a process, or this request has started one: `pid`, `worker`, `lease` and `created`
+---| "done" the change has been made
+---| "absent" the unit is not running, and the request was not to start it
+---| "declined" this node cannot run the unit, but another might: `cause`, `load_error` and `expects_room`
+---| "paused" the unit is waiting for its next restart: `retry_in_ms` and `cause`
+---| "unplaced" every node has declined the unit: `retry_in_ms` and `cause`
+---| "retry_now" the record has changed hands, so look it up again; `seen` after a refused claim
+---| "retry_later" try again when a node or a lease has changed; `cause` if it is known
+---| "failed" the start has raised `cause`
+---| "no_child" like "failed", but the child does not exist or is stopped, so another attempt is pointless
+
+---@class dozor.coordinator.Outcome the reply to a request
+---@field kind dozor.coordinator.OutcomeKind says which of the other fields are set
+---@field seen? table the result of `look_up`
+---@field pid? dozor.Pid the unit's process
+---@field worker? integer the worker of that process
+---@field lease? integer the lease under which the record is claimed
+---@field is_durable? boolean the process saves its state, and can take durable messages
+---@field created? boolean this request has started the unit
+---@field exit_reason? any why the process that this request has started has exited already
+---@field was_elsewhere? boolean from the progress of a delegated request, for its next round
+---@field retry_in_ms? number how long the caller should wait before it asks again
+---@field cause? any why the unit is not running
+---@field expects_room? boolean the node is at `max_children`, but a child will probably be idle soon
+---@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit
+
+--- Turns the table into a request that has made no progress yet.
+---@param asked dozor.coordinator.Asked
+---@return dozor.coordinator.Request
+function M.new(asked)
+  local progress = table_new(0, 8) -- so that it does not grow during a wake
+  progress.stage = "direct"
+
+  local request = asked --[[@as dozor.coordinator.Request]]
+  request.progress = progress
+  return request
+end
+
+--- Returns a request like this one that any node may serve. It continues with the same progress.
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Request
+function M.for_any_node(request)
+  local copy = util.merge({}, request)
+  copy.to = nil
+  return copy
+end
+
+--- Returns the arguments or the spec of a dynamic child: the request's own, or else those from its record.
+---@param request dozor.coordinator.Request
+---@return any[]|dozor.ChildSpec|nil
+function M.with_of(request) return request.with or request.progress.saved_spec end
+
+--- Returns the node on which the unit ran before, and why it has left that node, if they are known.
+---@param request dozor.coordinator.Request
+---@return string? node
+---@return dozor.coordinator.MoveCause|"node_down"|nil cause
+function M.departure_of(request)
+  local lost_node = request.progress.lost_node
+  if lost_node then return lost_node, "node_down" end
+  return request.from_node, request.cause
+end
+
+return M

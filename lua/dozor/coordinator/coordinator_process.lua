@@ -1,6 +1,50 @@
 --- coordinator_process.lua - the coordinator's process, and the operations that it serves for this node and
---- for other coordinators. A message is { operation, argument }. The operations in `immediate` run in the
---- coordinator's own process and never wait. Each operation in `waiting` runs in its own task.
+--- for other coordinators. Each node has one coordinator. Together they run each child of a shared supervisor
+--- on at most one node at a time. They have no leader: the store decides every conflict.
+---
+--- A message is { operation, argument }. The operations in `immediate` run in the coordinator's own process
+--- and never wait. Each operation in `waiting` runs in its own *task* (tasks.lua).
+---
+--- The terms of this folder:
+---   unit              what fails over as one piece: a single child of a shared supervisor, or its whole tree
+---                     if its strategy or `auto_shutdown` ties the children together. A tree's id is false.
+---   listed, dynamic   a listed unit is in the supervisor's spec, and a dynamic child is added at run time.
+---   always on         a unit that is started again whenever no node runs it. Any other unit that is not
+---                     temporary is *on demand*: it starts for a message or an alarm, and sleeps when idle.
+---   record            a unit's row in the store, with its state, its desired state, a lease and a token.
+---   lease             a row in the store that a node keeps renewing (lease_driver.lua). That node owns the
+---                     records that name the lease. A record that names no existing lease is *free*.
+---   claim, token      a claim is the compare-and-set that writes a node's lease and a new token into a
+---                     record (claims.lua). The store rejects the saves of a process that has an older token.
+---   activation        a process that runs under the lease: a unit's, or another durable one.
+---   registration      a node's entry for a shared supervisor that it has started (registrations.lua).
+---   local supervisor  the process that starts and restarts the units of one registration, on its node only.
+---   selector          the `node_selector` in a unit's spec, which chooses a node for the unit.
+---   router            a worker's process that queues the messages for an address until it has a *route*,
+---                     which is the pid of the unit's process (routing/router.lua).
+---   profile           what a node announces to its *peers*, the other coordinators (peers.lua).
+---   job               one task's exclusive use of a unit, such as its start or its move (lifecycle.lua).
+---
+--- How a unit is started:
+---   1. A request (requests.lua) comes from a router that has a message for the unit (`waiting.route`), from
+---      a function of `dozor.supervisor` (`waiting.unit`), from `start_shared` (`registrations.start_once`),
+---      or from scan.lua, which searches the store for units that should run, such as those of a lost node.
+---   2. `directory.locate` looks the record up. If a node owns it, that node replies with the unit's pid.
+---   3. If the record is free, the selector chooses a node. A peer is asked with `waiting.start`.
+---   4. On that node, `units.start` claims the record, and asks the local supervisor for a process.
+---   5. The process gets the record with its start or from `waiting.grant_unit`. The request gets its pid.
+---
+--- How a unit is moved:
+---   1. On the unit's node, `waiting.drain`, `waiting.rebalance`, `waiting.restart`, an update or the
+---      shutdown (`evacuate`) calls mover.lua.
+---   2. The selector chooses a new node, which is asked whether it would accept the unit (`waiting.refusal`).
+---   3. handover.lua waits until the process can stop without failing a call. The old node then stops it.
+---   4. The old node keeps its claim, and sends the token with `waiting.start`. The new node claims the
+---      record with that token, and goes on as in steps 4 and 5 of a start.
+---   5. The messages that the old process has not handled return to their routers, which ask for a new route.
+---
+--- The units of a lost node are not moved. Their records are free once its lease has ended, and the scan or
+--- the next message starts them.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -105,18 +149,21 @@ function waiting.route(route)
   local address, router = route[1], route[2]
   local name, id = path.parse_address(address) ---@type any, any the router has validated the address
   await_greeting()
+
   local request =
     requests.new { name = name, id = id, origin = me.node, only_for_work = route[3], needs_process = true }
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then
     outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
   end
+
   if outcome.kind == "running" then
     failures.clear_start(units.key(name, id))
     routes.add(address, outcome)
   elseif outcome.kind == "unplaced" or outcome.kind == "failed" then
     failures.note_start(units.key(name, id), outcome.cause)
   end
+
   outcome.type = "route"
   outcome.address = address
   process.send(router, outcome)
@@ -150,6 +197,7 @@ waiting.report_loss = losses.report
 
 immediate.forget_registration = registrations.forget
 
+--- Replies why this node would refuse a unit that a peer is about to move, if it would.
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
 waiting.place_listed = directory.place_listed
@@ -159,12 +207,15 @@ waiting.restart = mover.restart
 waiting.await_release = process_claims.await_release
 waiting.stop_registration = registrations.stop
 
+--- Serves a request that a peer has delegated to this node. `job` is { operation, request }.
 function waiting.locate(job)
-  local outcome = directory.locate(job[1], job[2])
-  outcome.was_elsewhere = job[2].progress.was_elsewhere
+  local operation, request = job[1], job[2]
+  local outcome = directory.locate(operation, request)
+  outcome.was_elsewhere = request.progress.was_elsewhere
   return outcome
 end
 
+--- Stops this node's processes of a tree's older copies, before a peer starts the tree again.
 function waiting.supersede(older)
   core_request.call(core.system(), core_request.SUPERSEDE, older)
   return true
@@ -269,6 +320,7 @@ function waiting.unit(job)
   return directory.locate_until(operation, requests.new(asked), REQUEST_MS)
 end
 
+--- Returns the pid of a child if it is running, and does not start it.
 ---@param unit dozor.coordinator.UnitName
 function waiting.whereis(unit)
   await_greeting()
@@ -385,12 +437,14 @@ local function announce_stopping()
   peers.announce()
 end
 
+--- The shutdown step that moves this node's units to other nodes, and stops those that none accepts.
 local function evacuate(deadline)
   local level = next(peers.others) and log.info or log.debug
   waiting.flush()
   me.is_stopping = true
   me.is_closed = true
   peers.announce()
+
   local count = claims.count_units()
   local began = core.now()
   local moves = mover.evacuate(deadline)
@@ -398,6 +452,7 @@ local function evacuate(deadline)
     local fields = { ended = count, moved = #moves, ms = core.now() - began }
     level("shutdown: stopped this node's children of shared supervisors", fields)
   end
+
   waiting.flush()
   if me.lease then
     tasks.each(peers.list(), function(peer) peers.call(peer, "flush", me.lease) end, nil, FLUSH_MS)
@@ -462,7 +517,10 @@ end
 
 local function dispatch(message, from)
   local name, argument = message[1], message[2]
+
+  -- A grant whose record has been read already does not wait, so it needs no task.
   if name == "grant_unit" and units.has_record(argument[1]) then return serve(units.grant, argument, from) end
+
   if waiting[name] then return tasks.start(serve, waiting[name], argument, from) end
   serve(immediate[name] or function() error("unknown operation " .. tostring(name), 0) end, argument, from)
 end

@@ -1,11 +1,22 @@
---- directory.lua - finds the process of an address, and has a node start it if necessary.
+--- directory.lua - finds the process of an address, and has a node start it if necessary. The terms are
+--- defined in coordinator_process.lua.
 ---
---- The store records which node owns a unit, so a node with a valid lease looks the owner up itself. Any
---- other node passes the request to the unit's *directory node*, which is chosen by rendezvous hash among the
---- nodes that have started the supervisor. A selector only proposes where a unit starts: if two nodes choose
---- differently, the claim decides. A node that the hash of the child's id would choose therefore claims the
---- record at once, and looks it up only if that fails. After a restart or the loss of a node, most of those
---- *blind* claims would fail, so they are made only while the last look-up has found a released record.
+--- `locate` repeats these steps for a unit, until one of them gives a final outcome:
+---   1. `locate_unit`: if this node has the unit, the operation runs here.
+---   2. `delegate`: a node without the supervisor or a valid lease passes the request to the unit's
+---      *directory node*, which is chosen by rendezvous hash among the nodes that have both.
+---   3. `locate_unit` looks the record up in the store. If it names a lease, `run_on_holder` runs the
+---      operation on the node that holds that lease.
+---   4. Otherwise the record is *free*. `locate_free` checks that the unit exists and is not stopped.
+---   5. `place` runs the unit's node selector (`choose`), and asks that node to start the unit
+---      (`units.start`). If the node declines, the selector runs again without it.
+---
+--- A selector only proposes where a unit starts: if two nodes choose differently, the claim decides. A node
+--- that the hash of the child's id would choose can therefore skip steps 3 and 4, and claim the record at
+--- once (`start_blindly`). It looks the record up only if that *blind* claim fails.
+---
+--- The children of a shared tree or of an ordinary supervisor are not units. `locate_child` asks their
+--- supervisor for them.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -26,29 +37,37 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
---- How long `locate` keeps trying before it returns to its caller.
+--- The length of a *round*: how long `locate` keeps trying before it returns to its caller.
 M.ROUND_MS = 1000
 local RECHECK_MS = 250 -- no event reports that a node has stopped being suspect
-local SUPERVISOR_RECHECK_MS = 5
-local NOBODY = {}
+local SUPERVISOR_RECHECK_MS = 5 -- the first pause before a supervisor is asked for a child again
+local NONE_EXCLUDED = {}
 local me = peers.me
 
+--- Whether a blind claim is likely to succeed, because the last record that this node could have claimed
+--- blindly had been released. After a restart or the loss of a node, most records name an ended lease
+--- instead.
 local expects_released = false
 local placing = {} -- key -> a condition that is signalled when `place_listed` has finished with the unit
 
---- The operations that run on the node that owns a unit. mover.lua adds `restart`.
+--- The operations that run on the node that owns a unit. mover.lua adds `restart` when it is loaded.
 ---@type table<string, fun(request: dozor.coordinator.Request): dozor.coordinator.Outcome>
 M.at_holder = { start = units.start, change = units.change }
 
+--- Runs the operation on this node or on a peer. A peer that is lost before it replies gives "retry_later".
 ---@return dozor.coordinator.Outcome
 local function run_on(profile, operation, request)
   if request.to and request.to ~= profile.node then request.progress.was_elsewhere = true end
+
   if profile == me then return M.at_holder[operation](request) end
   return peers.call(profile, operation, request) or { kind = "retry_later" }
 end
 
 --- Returns the outcome for a child whose process cannot be found at the moment.
-local function not_found(request) return { kind = request.only_if_running and "absent" or "retry_later" } end
+local function not_found(request)
+  if request.only_if_running then return { kind = "absent" } end
+  return { kind = "retry_later" }
+end
 
 local function fail_unknown(request)
   local text = "is not a child of its supervisor"
@@ -60,11 +79,12 @@ end
 
 -- ---------------------------------------------------------------------------------------- choosing a node --
 
---- Whether the node's spec lists the requested unit.
+--- Whether the node's spec lists the requested unit. A whole tree counts as listed.
 local function is_listed(registration, request) return not request.id or registration.children[request.id] end
 
+--- Returns the nodes whose specs list the unit. The specs differ while an update is in progress.
 local function nodes_listing(request)
-  return peers.nodes_with(request.name, function(_, theirs) return is_listed(theirs, request) end)
+  return peers.nodes_with(request.name, function(_, registration) return is_listed(registration, request) end)
 end
 
 --- Whether a node with this registration has a spec from which it can start the unit.
@@ -82,6 +102,7 @@ local function candidates(request, excluded, includes_stopping)
   end)
 end
 
+--- Returns the nodes on which the unit's `init` has failed, or nil.
 local function failed_nodes(request) return failures.nodes_of(units.key(request.name, request.id)) end
 
 --- Has the local supervisor run a selector. Returns true and the node, or false and the error.
@@ -98,31 +119,40 @@ local function select_by_hash(nodes, request)
     local ok, node = call_selector(request, { id = id, nodes = nodes, by_hash = true })
     if ok then return node end
   end
+
   return core.rendezvous(id, nodes)
 end
 
---- Returns the node on which a tree's selector would place the first child. If there is none, the root runs
---- on any node, except in a drain. If no child could run either, it waits for a node that matches its
---- `where`, because the loss of the root's node restarts the whole tree.
+--- Chooses the node of a tree's root: the one on which the tree's selector would place the first child.
 local function select_root(registration, nodes, request)
   local query = { id = registration.order[1] or registration.name, nodes = nodes }
   local ok, result = call_selector(request, query)
   if ok then return result end
+
+  -- The selector has found no node, so the root runs on any node, except in a drain. If no child could run
+  -- either, the root waits for a node that matches its `where`, because the loss of the root's node restarts
+  -- the whole tree.
   local _, cause = requests.departure_of(request)
-  if result.unmatched and (registration.needs_match or cause == "drain") then return nil, result end
+  local must_match = registration.needs_match or cause == "drain"
+  if result.unmatched and must_match then return nil, result end
   return select_by_hash(nodes, request)
 end
 
 --- Returns the node that the unit's selector picks, or nil and the selector's error.
 local function select_among(nodes, request)
-  if request.to or #nodes == 0 then return nodes[1] end
+  if request.to or #nodes == 0 then return nodes[1] end -- with `to`, there is no other candidate
+
   local registration = me.registrations[request.name]
-  if not request.id and registration.selects_root then return select_root(registration, nodes, request) end
-  if not request.id then return select_by_hash(nodes, request) end
+  if not request.id then
+    if registration.selects_root then return select_root(registration, nodes, request) end
+    return select_by_hash(nodes, request)
+  end
+
   local child = registration.children[request.id] or registration.template
   if child and child.is_hashed then return select_by_hash(nodes, request) end
+
   local query = { id = request.id, nodes = nodes, origin = request.origin }
-  if not child then query.with = requests.with_of(request) end
+  if not child then query.with = requests.with_of(request) end -- a dynamic child's spec has its selector
   local ok, result = call_selector(request, query)
   if ok then return result end
   if result.code == "invalid_spec" then error(result, 0) end
@@ -136,24 +166,43 @@ end
 ---@return string? node
 ---@return dozor.Error? cause
 function M.choose(request, excluded)
+  -- The chosen node compares this time with that of its own spec; see `start_for_peer`.
   local progress, updated_at = request.progress, me.registrations[request.name].updated_at
   if updated_at then progress.spec_updated_at = math.max(updated_at, progress.spec_updated_at or 0) end
-  local open = candidates(request, excluded, false)
-  local node, cause = select_among(open, request)
+
+  local staying = candidates(request, excluded, false)
+  local node, cause = select_among(staying, request)
   progress.is_last_resort = nil
   if node then return node end
-  local all = candidates(request, excluded, true)
-  if #all == #open then return nil, cause end
+
+  local with_stopping = candidates(request, excluded, true)
+  if #with_stopping == #staying then return nil, cause end
   progress.is_last_resort = true
-  return select_among(all, request)
+  return select_among(with_stopping, request)
 end
 
---- Whether the selector would choose this node. Other selectors than "hash" may have effects, so they run
---- only for a record that is free.
+--- Whether the child's selector is "hash", and chooses this node. Other selectors may have effects, so they
+--- run only for a record that is known to be free.
 local function is_hashed_here(registration, request)
-  if registration.first_placement == "waiting" then return false end
+  if registration.first_placement == "waiting" then return false end -- more nodes are expected
+
   local child = request.id and (registration.children[request.id] or registration.template)
-  return child and child.is_hashed and M.choose(request, NOBODY) == me.node
+  return child and child.is_hashed and M.choose(request, NONE_EXCLUDED) == me.node
+end
+
+--- Returns the outcome for a unit that no node has accepted, or raises the error that its caller must get.
+---@param cause? dozor.Error why a node has declined the unit, or why the selector has found none
+---@param load_error? dozor.Error
+---@return dozor.coordinator.Outcome
+local function outcome_without_node(request, cause, load_error)
+  if cause and cause.code == "overloaded" then error(cause, 0) end
+  if load_error then error(load_error, 0) end
+  local is_last_node_closing = me.is_closed and not next(peers.others)
+  if is_last_node_closing then units.fail(request, "noproc", "cannot start: the host is shutting down") end
+
+  if cause then return { kind = "unplaced", retry_in_ms = M.ROUND_MS, cause = cause } end
+  cause = { code = "no_available_node", message = "no connected node can start the child" }
+  return { kind = "retry_later", cause = cause }
 end
 
 --- Offers a free unit to one node after another, until a node does not decline it.
@@ -162,47 +211,49 @@ end
 local function place(request, own_refusal)
   local declined, expects_room = {}, false
   local cause, load_error
-  while me.registrations[request.name] do
+  while me.registrations[request.name] do -- the supervisor may stop during any wait
     local node, selector_error = M.choose(request, declined)
     local profile = node and peers.get(node)
     if not profile then
       cause = cause or selector_error
       break
     end
-    local outcome = profile == me and own_refusal or run_on(profile, "start", request)
+
+    local outcome = profile == me and own_refusal
+    if not outcome then outcome = run_on(profile, "start", request) end
     if outcome.kind ~= "declined" then return outcome end
+
     declined[profile.node] = true
+    request.progress.token = nil -- the node may have claimed the record before it declined
     load_error = load_error or outcome.load_error
     if outcome.expects_room then expects_room = true end
-    request.progress.token = nil -- the node may have claimed the record before it declined
+    -- A node that is merely unavailable, for example because it is draining, gives no cause to report.
     if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
   end
+
   if expects_room then return { kind = "retry_later" } end
-  if cause and cause.code == "overloaded" then error(cause, 0) end
-  if load_error then error(load_error, 0) end
-  if me.is_closed and not next(peers.others) then
-    units.fail(request, "noproc", "cannot start: the host is shutting down")
-  end
-  if cause then return { kind = "unplaced", retry_in_ms = M.ROUND_MS, cause = cause } end
-  cause = { code = "no_available_node", message = "no connected node can start the child" }
-  return { kind = "retry_later", cause = cause }
+  return outcome_without_node(request, cause, load_error)
 end
 
---- Starts a unit for another node. If that node has chosen this one by an older spec, and the update has
---- excluded this node, the unit is placed again.
+--- Whether the request's node has chosen this one by an older spec, and the update has excluded this node.
+local function is_misplaced(request)
+  local registration = me.registrations[request.name]
+  local child = registration and (registration.children[request.id] or registration.template)
+  return child and child.excludes_node and registration.updated_at > (request.progress.spec_updated_at or 0)
+end
+
+--- Starts a unit for another node. If the unit is misplaced here, it is placed again.
 ---@param request dozor.coordinator.Request
 ---@return dozor.coordinator.Outcome
 function M.start_for_peer(request)
-  local registration = me.registrations[request.name]
-  local child = registration and (registration.children[request.id] or registration.template)
-  local chosen_by_spec_at = request.progress.spec_updated_at or 0
-  local is_misplaced = child and child.excludes_node and registration.updated_at > chosen_by_spec_at
-  if is_misplaced and not (request.to or request.only_if_running or units.find(request)) then
-    -- The old node waits for this reply.
-    if request.progress.stage == "transferring" then return { kind = "retry_now" } end
-    return place(request)
-  end
-  return units.start(request)
+  if not is_misplaced(request) then return units.start(request) end
+  local needs_no_selector = request.to or request.only_if_running or units.find(request)
+  if needs_no_selector then return units.start(request) end
+
+  -- In a transfer, the old node waits for this reply. If the selector chose that node, each would wait for
+  -- the other.
+  if request.progress.stage == "transferring" then return { kind = "retry_now" } end
+  return place(request)
 end
 
 --- Returns the node that runs the selector in the first placement of the listed children. Every node requests
@@ -215,6 +266,7 @@ local function placer_of(request)
   return nodes[1] and peers.get(nodes[1]) or me
 end
 
+--- Every claim changes the token, so the same token means that no node has claimed the record meanwhile.
 local function place_if_still_free(key, request)
   if client.call("look_up", key).token ~= request.progress.token then return { kind = "retry_now" } end
   return place(request)
@@ -228,30 +280,51 @@ function M.place_listed(request)
   if not registration or not is_listed(registration, request) then return { kind = "retry_later" } end
   local obstacle = first_placement.obstacle(registration, request.id)
   if obstacle then return { kind = "retry_later", cause = obstacle } end
+
+  -- Another node's request is placing the child, and the selector must not see the child twice.
   if placing[key] then
     tasks.wait(placing[key], M.ROUND_MS)
     return { kind = "retry_now" }
   end
+
   placing[key] = {}
   local ok, outcome = pcall(place_if_still_free, key, request)
   tasks.wake(placing[key])
   placing[key] = nil
+
   if not ok then error(outcome, 0) end
   return outcome
 end
 
+--- Places a listed unit while the supervisor's first placement (first_placement.lua) is not over.
+---@return dozor.coordinator.Outcome
+local function place_for_first_time(registration, request)
+  local obstacle = first_placement.obstacle(registration, request.id)
+  if obstacle then return { kind = "retry_later", cause = obstacle } end
+
+  -- A hash, a named node and the local node do not depend on where the other children have been placed.
+  local child = request.id and registration.children[request.id]
+  local needs_placer = child and not child.is_hashed and child.needs_nodes == true
+  if not needs_placer then return place(request) end
+  return peers.call(placer_of(request), "place_listed", request, M.ROUND_MS) or { kind = "retry_later" }
+end
+
 -- -------------------------------------------------------------------------------------------------- units --
 
---- Passes the request to the unit's directory node among `nodes`.
+--- Passes the request to the unit's directory node among `nodes`. A request is passed on only once.
 local function delegate(operation, request, nodes)
-  if request.progress.stage == "delegated" or #nodes == 0 then return { kind = "retry_later" } end
+  local progress = request.progress
+  if progress.stage == "delegated" or #nodes == 0 then return { kind = "retry_later" } end
+
+  -- Only the peer's copy stays "delegated", so that this node can delegate again in its next attempt.
   local peer = peers.get(assert(core.rendezvous(request.id or request.name, nodes)))
-  request.progress.stage = "delegated"
+  progress.stage = "delegated"
   local ok, outcome = pcall(peers.call, peer, "locate", { operation, request })
-  request.progress.stage = "direct"
+  progress.stage = "direct"
+
   if not ok then error(outcome, 0) end
   if not outcome then return { kind = "retry_later" } end
-  request.progress.was_elsewhere = outcome.was_elsewhere
+  progress.was_elsewhere = outcome.was_elsewhere
   return outcome
 end
 
@@ -267,8 +340,10 @@ end
 
 --- Runs the operation on the node that holds `lease`.
 local function run_on_holder(lease, operation, request)
+  -- If the holder is not connected, it may still run the unit. No node can take over until the lease ends.
   local holder = peers.holder_of(lease)
   if not holder then return not_found(request) end
+
   local outcome = run_on(holder, operation, request)
   if outcome.kind == "declined" then return { kind = "retry_later" } end
   return outcome
@@ -289,41 +364,51 @@ local function exists(registration, operation, request, seen)
   if is_listed(registration, request) or request.change == "forget" then return true end
   if operation == "change" and seen.desired_state then return true end
   if not has_spec(registration, request) then return false end
-  return operation == "start" or seen.token > 0
+
+  -- A start creates a dynamic child. Any other operation needs one that has a record.
+  local has_record = seen.token > 0
+  return operation == "start" or has_record
 end
 
 --- Whether the request starts a child whose record is marked as stopped.
 local function overrides_stop(request)
   if request.is_manual then return true end
+
+  -- A child that an update has removed is marked as stopped too, but returns with a spec that has it.
   if not (request.revives or requests.with_of(request)) then return false end
   local record = client.call("read", units.key(request.name, request.id))
   return record and shared_specs.is_removed(record.args)
 end
 
 --- Runs the operation for a unit whose record no node owns.
+---@param seen table the result of `look_up` for that record
 local function locate_free(registration, operation, request, seen)
   if request.only_if_running then return { kind = "absent" } end
+
+  -- A child that this node's spec lacks may be in another node's spec, or may have been added at run time.
   if not has_spec(registration, request) then
-    local newer = nodes_listing(request)
-    if #newer > 0 then return delegate(operation, request, newer) end
+    local listing = nodes_listing(request)
+    if #listing > 0 then return delegate(operation, request, listing) end
     load_saved_spec(request)
   end
   if not exists(registration, operation, request, seen) then fail_unknown(request) end
-  if operation == "change" then return units.change(request) end
+
+  if operation == "change" then return units.change(request) end -- it needs no process, so any node will do
   if seen.desired_state == "stopped" and not overrides_stop(request) then
     units.fail(request, "noproc", "is stopped")
   end
-  request.progress.token = seen.token
-  request.progress.was_released = not seen.last_lease
+
+  -- The chosen node claims the record with this token, and needs no look-up of its own. A free record that
+  -- still names a lease was left by a crash or by a lost node.
+  local progress = request.progress
+  progress.token = seen.token
+  progress.was_released = not seen.last_lease
   local lost_node = seen.last_lease and losses.note_abandoned(seen.last_lease, request)
-  if lost_node then request.progress.lost_node = lost_node end
+  if lost_node then progress.lost_node = lost_node end
+
   local is_first = is_listed(registration, request) and not first_placement.is_over(request.name)
-  if request.to or not is_first then return place(request) end
-  local obstacle = first_placement.obstacle(registration, request.id)
-  if obstacle then return { kind = "retry_later", cause = obstacle } end
-  local child = request.id and registration.children[request.id]
-  if not child or child.is_hashed or child.needs_nodes ~= true then return place(request) end
-  return peers.call(placer_of(request), "place_listed", request, M.ROUND_MS) or { kind = "retry_later" }
+  if is_first and not request.to then return place_for_first_time(registration, request) end
+  return place(request)
 end
 
 --- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`.
@@ -332,36 +417,46 @@ local function start_blindly(request)
   request.progress.token = "blind"
   local outcome = units.start(request)
   request.progress.token = nil
+
   if outcome.kind == "declined" then return place(request, outcome) end
   return outcome
 end
 
---- Whether this node has the unit. A claim in progress may yet find that another node runs it.
+--- Whether this node has the unit. A claim in progress may yet find that another node runs the unit, so it
+--- does not count for a request that only looks for the process.
 local function is_here(request)
   local unit = units.find(request)
   return unit and not (request.only_if_running and unit.state == "claiming")
 end
 
+--- Makes one attempt to run the operation for a unit; see the steps at the top of this file.
 ---@return dozor.coordinator.Outcome
 local function locate_unit(operation, request)
-  local seen = request.progress.scanned
-  if seen then request.progress.scanned = nil end
+  local progress = request.progress
+  local seen = progress.scanned
+  if seen then progress.scanned = nil end -- it is out of date by the next attempt
+
   if is_here(request) then return run_on(me, operation, request) end
+
   local registration = me.registrations[request.name]
   if not registration or not me.is_ready then
     return delegate(operation, request, directory_nodes(request))
   end
-  local is_wake = operation == "start" and not (seen or request.only_if_running)
-  local is_own_wake = is_wake and is_hashed_here(registration, request)
-  request.progress.token = nil
-  -- A full node must know that the record is free before it puts another child to sleep.
-  if is_own_wake and expects_released and not units.refusal(request) then
+
+  local may_start_unseen = operation == "start" and not (seen or request.only_if_running)
+  local could_claim_blindly = may_start_unseen and is_hashed_here(registration, request)
+  progress.token = nil -- that of an earlier attempt
+
+  -- A full node has a refusal, and must know that the record is free before it puts another child to sleep.
+  if could_claim_blindly and expects_released and not units.refusal(request) then
     local outcome = start_blindly(request)
     if not outcome.seen then return outcome end
     seen = outcome.seen
   end
+
   seen = seen or client.call("look_up", units.key(request.name, request.id))
-  if is_own_wake then expects_released = not seen.last_lease and seen.desired_state ~= "stopped" end
+  if could_claim_blindly then expects_released = not seen.last_lease and seen.desired_state ~= "stopped" end
+
   if seen.lease then return run_on_holder(seen.lease, operation, request) end
   return locate_free(registration, operation, request, seen)
 end
@@ -374,38 +469,47 @@ local function is_tree_with_template(name)
   return node and peers.get(node).registrations[name].template
 end
 
+--- Returns the outcome for a child that its supervisor reports as running.
 local function route_to(pid)
   local has_replied, info = pcall(process.info, pid) -- the node may be frozen or cut off
   if not has_replied or not info then return { kind = "retry_later" } end
+
   local peer = peers.others[core.node_of(pid)]
   if peer and peer.is_leaving then return { kind = "retry_later" } end
   return { kind = "running", pid = pid, worker = info.worker or 0 }
 end
 
-local function start_from_template(sup, request)
+--- Has a tree's supervisor start the child. The next attempt finds it, also if another request was faster.
+local function start_from_template(supervisor, request)
   local start = { ensure = request.id, with = { request.id } }
-  local ok, err = pcall(core_request.call, sup, core_request.START_CHILD, start)
+  local ok, err = pcall(core_request.call, supervisor, core_request.START_CHILD, start)
   if not ok and err.code ~= "duplicate_child" then error(err, 0) end
   return { kind = "retry_now" }
 end
 
-local function query_supervisor(sup, request)
-  local child = core_request.call(sup, core_request.CHILD, request.id)
+--- Asks the supervisor for the child's status, and turns that into an outcome.
+local function query_supervisor(supervisor, request)
+  local child = core_request.call(supervisor, core_request.CHILD, request.id)
   if request.only_if_running then
     if child and child.pid then return { kind = "running", pid = child.pid } end
     return { kind = "absent" }
   end
-  if not child and is_tree_with_template(request.name) then return start_from_template(sup, request) end
+
+  if not child and is_tree_with_template(request.name) then
+    return start_from_template(supervisor, request)
+  end
   if not child or child.status == "stopped" then
-    if not core_request.call(sup, core_request.STAYS_STOPPED, request.id) then
-      return { kind = "retry_later" }
-    end
+    local is_start_scheduled = not core_request.call(supervisor, core_request.STAYS_STOPPED, request.id)
+    if is_start_scheduled then return { kind = "retry_later" } end
     if not child then fail_unknown(request) end
     units.fail(request, "noproc", "is stopped")
   end
+
   if child.status == "running" then return route_to(child.pid) end
   if child.status == "pending" then return { kind = "retry_later", cause = child.last_failure } end
   if not child.retry_in_ms then return { kind = "retry_later" } end
+
+  -- The child is waiting for its restart.
   local cause = child.last_failure or child.last_exit
   if child.retry_in_ms <= 0 then return { kind = "retry_later", cause = cause } end
   return { kind = "paused", retry_in_ms = child.retry_in_ms, cause = cause }
@@ -414,16 +518,19 @@ end
 --- The errors of a tree's start which mean that one of its children has no node at the moment.
 local LACKS_NODE = { no_available_node = true, noconnection = true }
 
+--- Starts a shared tree, because a request is for one of its children.
 local function start_tree(name)
   local request = requests.new { name = name, id = false }
   local ok, outcome = pcall(locate_unit, "start", request) ---@type boolean, table
   if ok and outcome.kind == "running" then return { kind = "retry_later" } end -- its name has not arrived yet
   if ok then return outcome end
+
   if not LACKS_NODE[outcome.code] then error(outcome, 0) end
   return { kind = "paused", retry_in_ms = M.ROUND_MS, cause = outcome }
 end
 
---- A supervisor that has registered its name and is still starting replies `supervisor_not_found`.
+--- The errors which mean that a supervisor cannot be asked at the moment. One that has registered its name
+--- and is still starting replies `supervisor_not_found`.
 local SUPERVISOR_GONE =
   { noproc = true, noconnection = true, call_failed = true, supervisor_not_found = true }
 
@@ -431,22 +538,27 @@ local SUPERVISOR_GONE =
 ---@return dozor.coordinator.Outcome
 local function locate_child(request)
   local name = request.name
-  local sup = core.whereis_dest(name)
-  if not sup then
+  local supervisor = core.whereis_dest(name)
+  if not supervisor then
     if request.only_if_running then return { kind = "absent" } end
     if peers.kinds[name] == "tree" then return start_tree(name) end
     local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
     error({ code = "supervisor_not_found", message = "no such supervisor: " .. name .. hint }, 0)
   end
-  local store_error = peers.kinds[name] == "tree" and peers.store_error_of(sup)
+
+  local store_error = peers.kinds[name] == "tree" and peers.store_error_of(supervisor)
   if store_error then return util.merge(not_found(request), { cause = store_error }) end
-  local ok, outcome = pcall(query_supervisor, sup, request)
+
+  local ok, outcome = pcall(query_supervisor, supervisor, request)
   if ok then return outcome end
-  if outcome.code == "unhandled_call" then
+
+  local err = outcome --[[@as table]]
+  if err.code == "unhandled_call" then
     error({ code = "supervisor_not_found", message = name .. " is not a supervisor" }, 0)
   end
-  if SUPERVISOR_GONE[outcome.code] and not outcome.child_id then return not_found(request) end
-  error(outcome, 0)
+  local is_about_child = err.child_id -- such as the `noproc` of a child that is stopped
+  if SUPERVISOR_GONE[err.code] and not is_about_child then return not_found(request) end
+  error(err, 0)
 end
 
 -- ------------------------------------------------------------------------------------------------- rounds --
@@ -473,9 +585,17 @@ function M.locate(operation, request)
   while true do
     local is_unit = not request.id or has_units(request.name)
     local change_count = peers.change_count
-    local outcome = is_unit and locate_unit(operation, request) or locate_child(request)
+    local outcome
+    if is_unit then
+      outcome = locate_unit(operation, request)
+    else
+      outcome = locate_child(request)
+    end
     if ENDS_ROUND[outcome.kind] or core.now() >= deadline then return outcome end
-    if outcome.kind ~= "retry_now" and change_count == peers.change_count then
+
+    -- A change during the attempt has been signalled already, so a wait would miss it.
+    local has_cluster_changed = change_count ~= peers.change_count
+    if outcome.kind ~= "retry_now" and not has_cluster_changed then
       tasks.wait(peers.changed, is_unit and RECHECK_MS or pause_ms)
       pause_ms = math.min(2 * pause_ms, RECHECK_MS)
     end
@@ -503,6 +623,7 @@ function M.locate_until(operation, request, timeout_ms)
   while true do
     local outcome = M.locate(operation, request)
     if outcome.kind == "running" or outcome.kind == "done" then return outcome end
+
     local pause_ms = outcome.retry_in_ms or 0
     if core.now() + pause_ms >= deadline then
       local cause = outcome.cause

@@ -1,6 +1,22 @@
---- units.lua - runs the units of shared supervisors on this node. The coordinator claims a unit's record,
---- asks the local supervisor for a process, and releases the record when that process has exited for good.
---- lifecycle.lua defines a unit's states and jobs.
+--- units.lua - runs the units of shared supervisors on this node. A *unit* is what fails over as one piece: a
+--- single child of a shared supervisor, or the supervisor's whole tree. lifecycle.lua defines a unit's states
+--- and jobs, and coordinator_process.lua the other terms.
+---
+--- The life of a unit on the node that directory.lua or mover.lua has chosen:
+---   1. `start` checks that this node can take the unit (`refusal`), and adds it with the job "start". Later
+---      requests for the unit find it, and wait for the same outcome (`await_outcome`).
+---   2. `claim_and_start` claims the record in the store. From then on, no other node can start the unit.
+---   3. `submit` asks the local supervisor for a process.
+---   4. A durable process gets its *grant*: the claimed record, with the token that its saves need. The grant
+---      comes with the start (`attach_grant`), or the process asks for it (`grant`).
+---   5. The local supervisor restarts the process after a crash, and reports that (`on_report`). The record
+---      stays with this node.
+---   6. When the process has exited for good, `clean_up` releases the record. A move or a `change` calls
+---      `stop` and releases the record itself. After the loss of the lease, `fence` releases nothing.
+---
+--- To *mark* a record is to write its desired state. The scan starts a unit that is marked "always" whenever
+--- its record is free. One that is marked "stopped" starts only by hand, unless an update has removed it and
+--- a spec has it again (`revive`). An on-demand unit runs and sleeps without a mark.
 
 local core = require "dozor.core"
 local admission = require "dozor.coordinator.admission"
@@ -24,29 +40,31 @@ local table_new = require "table.new"
 
 local M = {}
 
-local MAX_CHILDREN = 100000
+local DEFAULT_MAX_CHILDREN = 100000
 --- A larger record is not sent along with the start, because thousands could fill the supervisor's mailbox.
 local MAX_ATTACHED_BYTES = 4096
 local ACTIVATION_STAY = core.constants().ACTIVATION_STAY
 local REMOVED, REMOVED_WHILE_STOPPED = shared_specs.REMOVED, shared_specs.REMOVED_WHILE_STOPPED
 local me = peers.me
 
----@class dozor.coordinator.Unit: dozor.coordinator.Claim
+---@class dozor.coordinator.Unit: dozor.coordinator.Claim this node's entry for a unit
 ---@field id string|false the child's id, or false for a whole tree
----@field registration dozor.coordinator.Registration
----A unit that is on demand may sleep. A temporary unit never sleeps, and is never started again.
+---@field registration dozor.coordinator.Registration of the unit's supervisor
+---A unit that is on demand starts for a message or an alarm, and *sleeps* when it is idle: its process exits,
+---and its record is released. A temporary unit never sleeps, and is never started again.
 ---@field mode? "on_demand"|"always_on"|"temporary"
 ---@field desired_state? dozor.store.DesiredState the record's desired state
 ---@field args? string the record's saved arguments
 ---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
 ---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
----@field is_durable? boolean
----@field has_before_move? boolean
+---@field is_durable? boolean the process saves its state in the record
+---@field has_before_move? boolean the behaviour has that callback, which a move must call
 ---@field has_work? boolean the last process has left alarms or messages that are due
 ---@field is_forgotten? boolean the last process has called `dozor.forget`, and the unit is on demand
 ---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
 ---@field outcome? dozor.coordinator.Outcome why the start has failed, for all requests that waited for it
 
+--- What the coordinator must know about a behaviour. A process reports it when it asks for its grant.
 ---@alias dozor.coordinator.Traits { is_durable: boolean, has_before_move: true? }
 
 --- Returns the key of a unit's record, which is the unit's path.
@@ -92,8 +110,8 @@ end
 ---@return boolean
 function M.is_registered(unit) return me.registrations[unit.registration.name] == unit.registration end
 
---- Whether the unit is listed in its supervisor's spec, or is a whole tree.
-local function is_static(unit) return not unit.id or unit.registration.children[unit.id] ~= nil end
+--- Whether the unit is listed in its supervisor's spec, or is a whole tree. Any other unit is *dynamic*.
+local function is_listed(unit) return not unit.id or unit.registration.children[unit.id] ~= nil end
 
 local function call_supervisor(unit, code, value)
   return core_request.call(unit.registration.supervisor, code, value)
@@ -104,6 +122,7 @@ local function child_id(unit) return unit.id or unit.registration.name end
 
 -- --------------------------------------------------------------------------------------------- the record --
 
+--- Adds a unit in the state "claiming". The caller must run the job.
 ---@return dozor.coordinator.Unit
 local function add(key, request, job)
   local unit = lifecycle.new(key, "unit", me.lease, job) --[[@as dozor.coordinator.Unit]]
@@ -113,13 +132,14 @@ local function add(key, request, job)
   return unit
 end
 
---- An assignment of nil would make the table grow, so only a change is written.
+--- Copies the record's desired state and arguments to the unit. An assignment of nil would make the table
+--- grow, so a field that stays absent is not written.
 local function note_desired_state(unit, desired_state, args)
   if unit.desired_state or desired_state then unit.desired_state = desired_state or nil end
   if unit.args or args then unit.args = args or nil end
 end
 
---- Like `claims.acquire`.
+--- Claims the record like `claims.acquire`, and notes its desired state in the unit.
 local function acquire(unit, seen_token, was_released)
   local record, seen = claims.acquire(unit, seen_token, was_released)
   if not record then return nil, seen end
@@ -132,6 +152,7 @@ end
 local function set_desired_state(unit, desired_state, args, clears_alarms)
   local is_unchanged = unit.desired_state == (desired_state or nil) and unit.args == (args or nil)
   if is_unchanged and not clears_alarms then return true end
+
   if not claims.set_desired_state(unit, desired_state, args or false, clears_alarms or false) then
     return false
   end
@@ -139,26 +160,32 @@ local function set_desired_state(unit, desired_state, args, clears_alarms)
   return true
 end
 
---- Marks the record so that nothing starts the unit again by itself.
+--- Marks the record so that nothing starts the unit again by itself. A listed unit needs "stopped", because
+--- every node that starts the supervisor requests its start. A dynamic child only loses its mark.
 local function mark_finished(unit, clears_alarms)
-  return set_desired_state(unit, is_static(unit) and "stopped", false, clears_alarms)
+  local desired_state = is_listed(unit) and "stopped"
+  return set_desired_state(unit, desired_state, false, clears_alarms)
 end
 
---- Such a child is marked as stopped before it starts, because nobody could do that when its node is lost.
-local function is_listed_temporary(unit) return unit.mode == "temporary" and is_static(unit) end
+--- A listed temporary child must run only once. It is marked as stopped before it starts, because no node
+--- could mark it when its own node is lost.
+local function is_listed_temporary(unit) return unit.mode == "temporary" and is_listed(unit) end
 
+--- Asks the local supervisor to stop the process. `on_report` learns of the exit.
 local function terminate(unit, reason)
   pcall(call_supervisor, unit, core_request.TERMINATE_CHILD, { id = child_id(unit), reason = reason })
 end
 
---- The first process gets the record that was read for the start. After a crash the record is claimed again,
---- so that the store rejects a late save of the crashed process.
+--- Returns the record for a new process, or nil if this node has lost it.
 local function record_for_process(unit)
+  -- The first process gets the record that was read for the start.
   local record = unit.record
   if record then
     unit.record = nil
     return record
   end
+
+  -- After a crash the record is claimed again, so that the store rejects a late save of the crashed process.
   if claims.owns(unit) and lifecycle.has_process(unit) then return claims.acquire(unit, unit.token) end
 end
 
@@ -174,17 +201,19 @@ end
 ---@param traits dozor.coordinator.Traits
 ---@return dozor.coordinator.Grant
 local function new_grant(unit, record, traits)
+  -- The optional fields are written only if they change, because even a nil would make the table grow.
   unit.has_activation = true
   unit.is_durable = traits.is_durable
   if unit.has_before_move ~= traits.has_before_move then unit.has_before_move = traits.has_before_move end
-  if unit.has_work then unit.has_work = nil end -- even a nil would make the table grow
+  if unit.has_work then unit.has_work = nil end
   if unit.is_forgotten then unit.is_forgotten = nil end
+
   local grant = record --[[@as dozor.coordinator.Grant]]
   local registration, pause_ms = unit.registration, pauses.before_work(unit.key, unit.has_run)
   if unit.mode == "on_demand" then grant.idle_ms = registration.idle_timeout_ms or math.huge end
   if registration.keep_ids_ms then grant.keep_ids_ms = registration.keep_ids_ms end
   if pause_ms then grant.pause_ms = pause_ms end
-  if is_static(unit) then grant.is_listed = true end
+  if is_listed(unit) then grant.is_listed = true end
   if record.desired_state == "stopped" and unit.is_durable then grant.was_stopped = true end
   return grant
 end
@@ -208,6 +237,7 @@ function M.grant(request)
     if unit then terminate(unit, "superseded") end
     error({ code = "superseded", message = ("this node no longer owns %s"):format(key) }, 0)
   end
+
   local behavior = behavior_of(unit)
   if behavior then known_traits[behavior] = traits end
   return new_grant(unit, record, traits)
@@ -221,6 +251,7 @@ local function attach_grant(unit)
   if not record or not traits then return nil end
   local bytes = #(record.value or "") + #(record.alarms or "") + #(record.args or "")
   if bytes > MAX_ATTACHED_BYTES then return nil end
+
   unit.record = nil
   local grant = new_grant(unit, record, traits)
   grant.is_durable = traits.is_durable
@@ -241,8 +272,11 @@ local function has_finished(unit)
   local code = type(unit.reason) == "table" and unit.reason.code or unit.reason
   if INTERRUPTIONS[code] then return false end
   if unit.desired_state == "always" and not NORMAL_EXITS[code] then return false end
+
+  -- A local supervisor that is stopping ends its children with a normal reason, although they have not
+  -- finished.
   local has_replied, is_running = pcall(call_supervisor, unit, core_request.IS_SUPERVISOR)
-  if not (has_replied and is_running) then return false end -- a supervisor that stops has ended the process
+  if not (has_replied and is_running) then return false end
   return M.is_registered(unit) and not unit.registration.is_stopping
 end
 
@@ -258,27 +292,32 @@ end
 function M.note_exit(report)
   local unit = get(report.key)
   if not unit or unit.mode == "temporary" then return end
+
   unit.has_work = report.has_work
   if report.is_forgetting and unit.mode == "on_demand" then unit.is_forgotten = true end
 end
 
 --- The job that follows an exit which no other job has asked for, for example when the child goes to sleep.
---- A child that has left work starts again at once. If that start fails, the scan repeats and reports it.
+--- It writes what the exit means for later starts, and releases the record.
 local function clean_up(unit)
-  local has_desired_state = is_static(unit) or unit.desired_state
+  local has_desired_state = is_listed(unit) or unit.desired_state
   if has_desired_state and has_finished(unit) then
     mark_finished(unit)
   elseif is_listed_temporary(unit) and unit.registration.is_stopping then
-    set_desired_state(unit, false, false) -- the next `start_shared` begins a new life of the supervisor
+    set_desired_state(unit, false, false) -- so that the child runs again after the next `start_shared`
   elseif is_listed_temporary(unit) and has_given_up(unit) then
     set_desired_state(unit, "stopped", shared_specs.GAVE_UP) -- health reports it after this node has gone
   end
+
   claims.release(unit)
+
+  -- A child that has left work starts again at once. If that start fails, the scan repeats and reports it.
   if unit.has_work then
     pcall(M.start, requests.new { name = unit.registration.name, id = unit.id, only_for_work = true })
   end
 end
 
+--- Notes that the process has exited for good. If the unit has a job, that job deals with the record.
 local function on_exit(unit, reason)
   local _, must_clean_up = claims.step(unit, "exit", reason)
   if must_clean_up then tasks.start(clean_up, unit) end
@@ -306,8 +345,9 @@ end
 --- Handles a local supervisor's report about one of its children. Does not wait.
 ---@param report table see core/supervisor/info.h
 function M.on_report(report)
-  local unit = get(M.key(report.name, report.id)) or get(M.key(report.name, false))
+  local unit = get(M.key(report.name, report.id)) or get(M.key(report.name, false)) -- a child, or a tree
   if not unit then return end
+
   if report.status == "running" then
     claims.step(unit, "restart", report.pid)
   elseif report.status == "restarting" then
@@ -360,6 +400,7 @@ local function has_behavior(name)
   return known_behaviors[name]
 end
 
+--- Whether this node refuses the request because it is draining or shutting down.
 local function is_draining_for(request)
   if me.is_closed then return true end
   if request.progress.is_last_resort then return false end
@@ -379,17 +420,22 @@ function M.refusal(request)
   if not registration then
     return refuse("supervisor_not_found", "has not called supervisor.start_shared for %s", name)
   end
+
   if not me.is_ready then return refuse("no_available_node", "has no valid lease") end
   if peers.rival_of(registration) then
     return refuse("no_available_node", "disagrees with another node about the strategy of %s", name)
   end
   if is_draining_for(request) then return refuse("no_available_node", "is draining") end
+
+  -- A tree must not start here while it runs on a node that may be using a copy of the store.
   if not request.id then return peers.store_error_of((core.whereis_dest(name))) end
+
   local child = registration.children[request.id] or registration.template
   if child and child.behavior and not has_behavior(child.behavior) then
     return refuse("behavior_not_found", "has no behaviour '%s'", child.behavior)
   end
-  local limit = registration.max_children or MAX_CHILDREN
+
+  local limit = registration.max_children or DEFAULT_MAX_CHILDREN
   if registration.template and claims.count_units(name) >= limit then
     return refuse(
       "overloaded",
@@ -421,25 +467,30 @@ end
 --- A tree's children on other nodes may outlive the tree. Before the tree starts again, each node must have
 --- stopped those children or lost its lease.
 local function stop_older_copies(unit)
-  local older = { path = unit.key, token = unit.token }
+  local older = { path = unit.key, token = unit.token } -- the copies that began with a lower token
   core_request.call(core.system(), core_request.SUPERSEDE, older)
+
   repeat
     lease_driver.await_lost_leases()
     local has_missed_one = false
     tasks.each(peers.list(), function(peer)
-      if not peers.is_unverified(peer) and peers.call(peer, "supersede", older) then return end
-      if peer.lease and lease_driver.exists(peer.lease) then has_missed_one = true end
+      local has_stopped_them = not peers.is_unverified(peer) and peers.call(peer, "supersede", older)
+      if not has_stopped_them and peer.lease and lease_driver.exists(peer.lease) then
+        has_missed_one = true
+      end
     end)
   until not has_missed_one or not claims.owns(unit)
 end
 
---- A tree takes its name over from any older copy. If the name is taken nevertheless, either this node has
---- lost the record to a newer copy without knowing it yet, or another process has registered the name. Raises
---- the error if that process is still running. The names of a node that is not connected are released when
---- the node is declared down.
+--- Returns the outcome for a tree whose name is taken, although a tree takes its name over from any older
+--- copy. Raises the error if an unrelated process has the name and is still running.
 local function outcome_of_taken_name(unit, err)
-  if client.call("look_up", unit.key).token ~= unit.token then return { kind = "retry_now" } end
+  local has_lost_record = client.call("look_up", unit.key).token ~= unit.token
+  if has_lost_record then return { kind = "retry_now" } end -- a newer copy has the name
+
+  -- The names of a node that is not connected are released when the node is declared down.
   if not core.is_connected(err.owner) then return { kind = "retry_later", cause = err } end
+
   local has_replied, is_alive = pcall(process.alive, err.owner)
   if not has_replied then return { kind = "retry_later", cause = err } end
   if not is_alive then return { kind = "retry_now" } end
@@ -450,47 +501,62 @@ end
 local function outcome_of_error(unit, request, err)
   local cause = declining_cause(err)
   if cause then return { kind = "declined", cause = cause, load_error = cause.is_load_error and err } end
+
+  -- The child is not at fault if this node has lost its lease or its supervisor during the start.
   if not claims.has_lease(unit) or not M.is_registered(unit) then return { kind = "retry_later" } end
-  if not unit.id and err.code == "name_taken" and err.name == request.name then
-    return outcome_of_taken_name(unit, err)
-  end
+
+  local is_tree_name_taken = not unit.id and err.code == "name_taken" and err.name == request.name
+  if is_tree_name_taken then return outcome_of_taken_name(unit, err) end
   if err.code == "timeout" then
     M.fail(request, "child_start_failed", "failed to start: init did not return within start_timeout_ms", err)
   end
   error(err, 0)
 end
 
---- Asks the local supervisor for a process. Returns nil and its pid, or the outcome if the start has not
---- succeeded.
-local function submit(unit, request, with)
-  if not unit.id then stop_older_copies(unit) end
-  local gate = request.has_no_caller and admission.for_scans or admission.for_callers
-  gate:enter()
-  if not claims.owns(unit) then
-    gate:leave()
-    return { kind = "retry_later" }
-  end
-  claims.step(unit, "submit")
+--- Returns the argument of START_CHILD; see core/supervisor/machine/units.h.
+local function start_argument(unit, request, with)
   local start = table_new(0, 8)
   start.ensure = child_id(unit)
   start.with = with
   start.token = unit.token
   start.grant = attach_grant(unit)
   if request.always_on or unit.desired_state == "always" then start.always_on = true end
+
   local from_node, cause = requests.departure_of(request)
-  if from_node and from_node ~= core.node() then
+  if from_node and from_node ~= core.node() then -- for the event `child_migrated`
     start.from_node = from_node
     start.cause = cause
   end
+  return start
+end
+
+--- Asks the local supervisor for a process, and waits until its `init` has returned.
+---@param with? any[]|dozor.ChildSpec the arguments or the spec of a dynamic child
+---@return dozor.coordinator.Outcome? failure nil if the start has succeeded
+---@return dozor.Pid? pid
+local function submit(unit, request, with)
+  if not unit.id then stop_older_copies(unit) end
+
+  local gate = request.has_no_caller and admission.for_scans or admission.for_callers
+  gate:enter()
+  if not claims.owns(unit) then -- the record may have been lost during the waits above
+    gate:leave()
+    return { kind = "retry_later" }
+  end
+
+  claims.step(unit, "submit")
+  local start = start_argument(unit, request, with)
   local ok, reply = pcall(call_supervisor, unit, core_request.START_CHILD, start)
   gate:leave()
   unit.record = nil -- a child that is a function or a tree never asks for it
-  if ok then
-    claims.step(unit, "start", reply[1])
-    return nil, reply[1]
+
+  if not ok then
+    claims.step(unit, "exit", reply)
+    return outcome_of_error(unit, request, reply)
   end
-  claims.step(unit, "exit", reply)
-  return outcome_of_error(unit, request, reply)
+  local pid = reply[1]
+  claims.step(unit, "start", pid)
+  return nil, pid
 end
 
 local function is_temporary(unit)
@@ -499,15 +565,19 @@ local function is_temporary(unit)
   return child and child.is_temporary
 end
 
+--- Returns the unit's `mode`. A dynamic child has saved arguments only if a request has made it always on.
 local function mode_of(unit, request)
-  if not (is_static(unit) or request.always_on or unit.args) then return "on_demand" end
-  return is_temporary(unit) and "temporary" or "always_on"
+  if not (is_listed(unit) or request.always_on or unit.args) then return "on_demand" end
+  if is_temporary(unit) then return "temporary" end
+  return "always_on"
 end
 
 --- Writes the unit's mode into its record. `with` is saved if the request makes a dynamic child always on.
+--- Returns false if the record is lost.
 local function save_mode(unit, request, with)
   if is_listed_temporary(unit) then return mark_finished(unit) end
   if unit.mode ~= "always_on" then return set_desired_state(unit, false, false) end
+
   local args = unit.args
   if request.always_on and with then args = core.pack(with) end
   return set_desired_state(unit, "always", args)
@@ -516,7 +586,8 @@ end
 --- Returns the arguments or the spec from which a child that is not in its supervisor's spec is started.
 local function dynamic_start_value(unit, request)
   local with = requests.with_of(request)
-  if unit.args and not (request.always_on and with) then return specs.decode_saved(unit.args) end
+  local replaces_saved = request.always_on and with -- only `start_child` and `ensure_child` do
+  if unit.args and not replaces_saved then return specs.decode_saved(unit.args) end
   if with then return with end
   if unit.registration.template then return { unit.id } end
   M.fail(request, "child_not_found", "is not a child of its supervisor")
@@ -527,7 +598,8 @@ end
 --- so bring back a child that has been forgotten.
 local function is_needless(request, record)
   if not request.only_for_work or record.desired_state or record.has_messages then return false end
-  return (record.alarm_at or math.huge) > core.wall_ms()
+  local has_due_alarm = (record.alarm_at or math.huge) <= core.wall_ms()
+  return not has_due_alarm
 end
 
 --- Waits until this node knows that it has not missed a `supervisor.stop` (stops.lua). Returns false if the
@@ -543,54 +615,78 @@ end
 --- Clears the mark of a child that an update has removed, if the request brings the child back.
 local function revive(unit, request, record)
   if not (request.revives or requests.with_of(request) or request.is_manual) then return end
+
   local stays_stopped = request.revives == "undo" and record.args == REMOVED_WHILE_STOPPED
   record.desired_state = stays_stopped and "stopped"
   record.args = false
   set_desired_state(unit, record.desired_state, false)
 end
 
---- Returns the same as `submit`. A static unit is marked before its start, so that a failed start is retried.
---- A dynamic child is marked afterwards, so that a failed start leaves no trace. If its record is lost before
---- that, nothing is returned, because no other node would take the child over.
+--- Starts a listed unit. It is marked before its start, so that the scan retries a start that has failed.
+local function start_listed(unit, request)
+  unit.mode = mode_of(unit, request)
+  save_mode(unit, request)
+  return submit(unit, request)
+end
+
+--- Starts a dynamic child. It is marked after its start, so that a failed start leaves no trace.
+local function start_dynamic(unit, request, record)
+  if is_needless(request, record) then return { kind = "absent" } end
+
+  local with = dynamic_start_value(unit, request)
+  if not unit.registration.template then unit.spec = with end
+  unit.mode = mode_of(unit, request)
+  local failure, pid = submit(unit, request, with)
+  if failure then return failure end
+
+  -- If the record is lost before it is marked, no other node would take the child over. The pid is then
+  -- withheld, so that the request does not count the start as a success.
+  if save_mode(unit, request, with) then return nil, pid end
+end
+
+--- Claims the record, and starts the unit's process unless the record forbids that.
+---@return dozor.coordinator.Outcome? failure nil if a process has started
+---@return dozor.Pid? pid
 local function claim_and_start(unit, request)
   if not await_stop_check(unit) then return { kind = "retry_later" } end
-  local record, seen = acquire(unit, request.progress.token, request.progress.was_released)
+
+  local progress = request.progress
+  local record, seen = acquire(unit, progress.token, progress.was_released)
   if not record then return { kind = "retry_now", seen = seen } end
+
+  -- The directory's look-up may be out of date or missing, so only the claimed record decides.
   if shared_specs.is_removed(record.args) then revive(unit, request, record) end
   if record.desired_state == "stopped" and not request.is_manual then
     M.fail(request, "noproc", "is stopped")
   end
-  if record.args == shared_specs.GAVE_UP then
+  if record.args == shared_specs.GAVE_UP then -- the child is started by hand, which ends that report
     record.args = false
     set_desired_state(unit, record.desired_state, false)
   end
+
   unit.record = record
-  if is_static(unit) then
-    unit.mode = mode_of(unit, request)
-    save_mode(unit, request)
-    return submit(unit, request)
-  end
-  if is_needless(request, record) then return { kind = "absent" } end
-  local with = dynamic_start_value(unit, request)
-  if not unit.registration.template then unit.spec = with end
-  unit.mode = mode_of(unit, request)
-  local outcome, pid = submit(unit, request, with)
-  if outcome or save_mode(unit, request, with) then return outcome, pid end
+  if is_listed(unit) then return start_listed(unit, request) end
+  return start_dynamic(unit, request, record)
 end
 
---- The job `start`. If it succeeds, `started` gets the `pid` of the first process.
+--- The job `start`. If it succeeds, `started` gets the `pid` of the first process. Otherwise it releases the
+--- record, and leaves the failure in `unit.outcome`.
 ---@param started? { pid: dozor.Pid? }
 local function run_start(unit, request, started)
-  local ok, outcome, pid = pcall(claim_and_start, unit, request) ---@type boolean, any, dozor.Pid?
+  local ok, failure, pid = pcall(claim_and_start, unit, request) ---@type boolean, any, dozor.Pid?
   if not ok then
-    if outcome.code == "child_start_failed" then outcome.node_id = core.node() end
-    outcome = { kind = "failed", cause = outcome }
+    local err = failure
+    if err.code == "child_start_failed" then err.node_id = core.node() end -- selectors then avoid this node
+    failure = { kind = "failed", cause = err }
   end
   if started then started.pid = pid end
-  if not outcome and unit.mode == "on_demand" then eviction.add(unit) end
-  if not outcome or lifecycle.has_process(unit) then return M.end_job(unit) end
-  unit.outcome = outcome
-  if is_listed_temporary(unit) then set_desired_state(unit, false, false) end -- it has not run
+
+  if not failure and unit.mode == "on_demand" then eviction.add(unit) end
+  -- A record is never released while it has a process. The clean-up releases it after the exit.
+  if not failure or lifecycle.has_process(unit) then return M.end_job(unit) end
+
+  unit.outcome = failure
+  if is_listed_temporary(unit) then set_desired_state(unit, false, false) end -- it has not had its one run
   claims.release(unit)
 end
 
@@ -602,14 +698,21 @@ local IS_GONE = { child_not_found = true, supervisor_not_found = true, noproc = 
 --- gone.
 local function make_always_on(unit, request)
   if not M.begin_job(unit, "set_desired_state") then return false end
+
   local with = requests.with_of(request) or { unit.id }
   local ok, err =
     pcall(call_supervisor, unit, core_request.START_CHILD, { ensure = unit.id, next_with = with })
-  if ok and unit.spec then unit.spec = with end
-  if ok then unit.mode = mode_of(unit, request) end
-  local is_saved = ok and save_mode(unit, request, with)
+  local is_saved = false
+  if ok then
+    if unit.spec then unit.spec = with end
+    unit.mode = mode_of(unit, request)
+    is_saved = save_mode(unit, request, with)
+  end
+
+  -- The running process was granted an idle timeout, and must no longer go to sleep.
   if is_saved and unit.has_activation and unit.pid then core.notify_activation(unit.pid, ACTIVATION_STAY) end
   M.end_job(unit)
+
   if not ok and not IS_GONE[err.code] then error(err, 0) end
   return is_saved
 end
@@ -618,20 +721,23 @@ end
 --- no longer temporary.
 ---@param unit dozor.coordinator.Unit
 function M.refresh_mode(unit)
-  local function is_current() return not is_static(unit) or unit.mode == mode_of(unit, {}) end
+  local no_request = {}
+  local function is_current() return not is_listed(unit) or unit.mode == mode_of(unit, no_request) end
   if is_current() or not M.begin_job(unit, "set_desired_state") then return end
-  if not is_current() then
-    unit.mode = mode_of(unit, {})
-    save_mode(unit, {})
+
+  if not is_current() then -- `begin_job` may have waited
+    unit.mode = mode_of(unit, no_request)
+    save_mode(unit, no_request)
   end
   M.end_job(unit)
 end
 
---- Returns the outcome for a unit that is running and has no job, or nil.
+--- Returns the outcome for a unit that is running and has no job, or nil. A job may be about to stop it.
 local function route_to(unit)
   if unit.state ~= "running" or unit.job then return nil end
   local worker = core.worker_of(unit.pid) -- nil if the report of an exit is still on its way
   if not worker then return nil end
+
   return {
     kind = "running",
     pid = unit.pid,
@@ -643,20 +749,23 @@ end
 
 --- Whether the request makes an on-demand child always on, or is an `ensure_child` with new arguments.
 local function needs_desired_state(unit, request)
-  if not request.always_on or unit.job or is_static(unit) then return false end
+  if not request.always_on or unit.job or is_listed(unit) then return false end
   if unit.mode == "on_demand" then return unit.registration.template ~= nil end
+
   local with = requests.with_of(request)
   if not (unit.args and with) or request.is_manual then return false end
   return core.digest(specs.decode_saved(unit.args)) ~= core.digest(with)
 end
 
---- Waits until the unit is running, paused or gone.
+--- Waits until the unit is running, paused or gone. Makes it always on first, if the request asks for that.
+--- Raises the error of a failed start.
 ---@return dozor.coordinator.Outcome
 local function await_outcome(unit, request)
   local is_marked = false
   while unit.state ~= "gone" do
     local route = route_to(unit)
-    if (route or unit.state == "restarting") and not is_marked and needs_desired_state(unit, request) then
+    local has_started = route or unit.state == "restarting"
+    if has_started and not is_marked and needs_desired_state(unit, request) then
       is_marked = make_always_on(unit, request)
       if not is_marked then return { kind = "retry_later" } end
     elseif route then
@@ -669,6 +778,8 @@ local function await_outcome(unit, request)
       tasks.wait(claims.changed(unit))
     end
   end
+
+  -- Without an outcome, the unit has left this node in another way, such as a move or going to sleep.
   local outcome = unit.outcome or { kind = "retry_now" }
   if outcome.kind == "failed" then error(outcome.cause, 0) end
   return outcome
@@ -681,8 +792,46 @@ local function await_start(unit, request, started)
   while unit.job == "start" or unit.job == "clean_up" do
     tasks.wait(claims.changed(unit))
   end
+
   if not (started and started.pid) then return await_outcome(unit, request) end
   return route_to(unit) or { kind = "running", pid = started.pid, exit_reason = unit.reason }
+end
+
+--- Serves a request for a unit that this node already has, and may still be starting for an earlier request.
+---@return dozor.coordinator.Outcome
+local function join(unit, request)
+  local outcome = await_outcome(unit, request)
+
+  -- The earlier request's claim was refused, but this one has a token of its own, as in a transfer.
+  local was_claim_refused = outcome.seen
+  if was_claim_refused and request.progress.token then return M.start(request) end
+
+  -- The earlier request was only for work, and has found none. This one may need the unit nevertheless.
+  local was_needless = outcome == unit.outcome and outcome.kind == "absent"
+  if was_needless then return { kind = "retry_now" } end
+  return outcome
+end
+
+--- Adds the unit, runs its job "start", and waits for the outcome.
+---@return dozor.coordinator.Outcome
+local function start_new(key, request)
+  eviction.note_start(request.name)
+  local unit = add(key, request, "start")
+
+  -- A request that needs a live process has no use for the pid of a first process that has exited.
+  local started
+  if not request.needs_process then started = {} end
+
+  -- The store may hang, and a fence must still end a caller's wait, so the job gets a task of its own.
+  if request.has_no_caller then
+    run_start(unit, request, started)
+  else
+    tasks.start(run_start, unit, request, started)
+  end
+
+  local outcome = await_start(unit, request, started)
+  if outcome.kind == "running" then outcome.created = true end
+  return outcome
 end
 
 --- Starts the unit on this node, unless this node already has it, and waits for the outcome. Raises the error
@@ -693,36 +842,22 @@ end
 function M.start(request, has_room)
   local key = M.key(request.name, request.id)
   local unit = get(key)
-  if unit then
-    local outcome = await_outcome(unit, request)
-    -- The refused claim lacked this request's token.
-    if outcome.seen and request.progress.token then return M.start(request) end
-    local was_needless = outcome == unit.outcome and outcome.kind == "absent" -- for an earlier request
-    return was_needless and { kind = "retry_now" } or outcome
-  end
+  if unit then return join(unit, request) end
   if request.only_if_running then return { kind = "absent" } end
-  if claims.get(key) then return { kind = "retry_later" } end
+  if claims.get(key) then return { kind = "retry_later" } end -- process_claims.lua has the record
+
+  -- Making room waits, so all the checks are repeated after it.
   local refusal = M.refusal(request)
   local is_full = refusal and refusal.code == "overloaded"
   if is_full and has_room == nil then return M.start(request, eviction.make_room(request.name)) end
+
+  -- The child that is going to sleep may still be counted, so a node that has made room can look full.
   if refusal and not (is_full and has_room) then
-    return {
-      kind = "declined",
-      cause = refusal,
-      expects_room = is_full and eviction.expects_room(request.name),
-    }
+    local expects_room = is_full and eviction.expects_room(request.name)
+    return { kind = "declined", cause = refusal, expects_room = expects_room }
   end
-  eviction.note_start(request.name)
-  unit = add(key, request, "start")
-  local started = not request.needs_process and {} or nil
-  if request.has_no_caller then
-    run_start(unit, request, started)
-  else
-    tasks.start(run_start, unit, request, started) -- the store may hang, and a fence must still end the wait
-  end
-  local outcome = await_start(unit, request, started)
-  if outcome.kind == "running" then outcome.created = true end
-  return outcome
+
+  return start_new(key, request)
 end
 
 -- ----------------------------------------------------------------------------------------------- changing --
@@ -744,11 +879,12 @@ end
 
 M.mark_removed = changes.remove
 
---- A static child stays stopped until it is started by hand, and then begins with `init`.
+--- A listed child stays stopped until it is started by hand, and then begins with `init`.
 function changes.forget(unit)
   if not claims.erase(unit) then return false end
-  if not is_static(unit) then return true end
-  if not acquire(unit) then return false end
+  if not is_listed(unit) then return true end
+
+  if not acquire(unit) then return false end -- creates a new record for the mark
   return mark_finished(unit)
 end
 
@@ -771,6 +907,7 @@ function M.change(request)
   else
     return { kind = "retry_later" }
   end
+
   local is_done = apply_change(unit, request.change)
   claims.release(unit)
   return { kind = is_done and "done" or "retry_now" }

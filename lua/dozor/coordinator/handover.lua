@@ -4,7 +4,8 @@
 --- core/proc/handover.h has the rules for one process.
 ---
 --- The child keeps handling messages while it has deferred calls, because their replies may depend on later
---- messages. If it never runs out of deferred calls, new calls are held back for increasing periods.
+--- messages. If it never runs out of deferred calls, new calls are held back for increasing periods. So
+--- `prepare` alternates between two modes, in which the child takes new calls ("serve") or does not ("hold").
 
 local core = require "dozor.core"
 local log = require "dozor.log"
@@ -29,21 +30,25 @@ local function request_handover(handover, pid, mode, timeout_ms)
   local options =
     { mode = mode, root = handover.root, limit_ms = math.ceil(time_left(handover)) + STOP_WITHIN_MS }
   local ok, reply = pcall(request.call, pid, request.HAND_OVER, options, timeout_ms)
-  if ok then return reply and "ready" or "supervisor" end
-  return reply.code == "timeout" and "busy" or "ready"
+
+  if ok and reply then return "ready" end
+  if ok then return "supervisor" end
+  if reply.code == "timeout" then return "busy" end
+  return "ready"
 end
 
 --- Prepares the process and its descendants, and returns the first one that is not ready after `round_ms`.
 local function find_busy(handover, pid, mode, round_ms)
-  local state =
-    request_handover(handover, pid, mode, math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS)))
+  local timeout_ms = math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS))
+  local state = request_handover(handover, pid, mode, timeout_ms)
   if state ~= "supervisor" then
     table.insert(handover.pids, pid)
     return state == "busy" and pid or nil
   end
+
   local ok, children = pcall(request.call, pid, request.CHILDREN, nil, SERVE_MS)
   if not ok then return end
-  for i = #children, 1, -1 do
+  for i = #children, 1, -1 do -- the order in which they stop
     local busy = children[i].pid and find_busy(handover, children[i].pid, mode, round_ms)
     if busy then return busy end
   end
@@ -72,6 +77,7 @@ function M.prepare(pid, deadline, with_remote_children)
   local busy = find_busy(handover, pid, mode, SERVE_MS)
   while busy and time_left(handover) > 0 do
     M.cancel(handover, busy) -- the busy process may be waiting for a sibling
+
     local round_ms = SERVE_MS
     if mode == "serve" then
       mode = "hold"
@@ -80,6 +86,8 @@ function M.prepare(pid, deadline, with_remote_children)
     else
       mode = "serve"
     end
+
+    -- Once the busy process is ready, the others must be prepared again, because they were cancelled above.
     busy = find_busy(handover, busy, mode, round_ms) or find_busy(handover, pid, mode, round_ms)
   end
   return handover, busy == nil
@@ -104,6 +112,7 @@ function M.restart_child(sup, id, pid, path, node)
     handover, is_ready = M.prepare(pid, core.now() + core.shutdown_timeout_ms)
   end
   if not is_ready then M.report_interruption { child = path } end
+
   local ok, result = pcall(request.call, sup, request.RESTART_CHILD, { id = id, node = node })
   if handover and not ok then M.cancel(handover) end
   return ok, result

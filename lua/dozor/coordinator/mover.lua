@@ -1,9 +1,20 @@
---- mover.lua - moves units to other nodes, for a shutdown and for `drain`, `move` and `rebalance`.
+--- mover.lua - moves units to other nodes, for a shutdown, an update, `drain`, `move` and `rebalance`. The
+--- terms are defined in coordinator_process.lua.
 ---
---- A unit moves in the job "move" or "restart" (lifecycle.lua), so a unit that is still starting moves only
---- after its start is over. The new node is chosen first. The unit then gets ready (handover.lua) and stops,
---- and the new node claims its record. Messages that the unit has not handled return to their senders'
---- routers, which send them again.
+--- A move runs on the unit's old node. No process migrates: the old one stops, and a new one starts from the
+--- record. `move_unit`, or `restart` for `restart_child` and `dozor move`, takes these steps:
+---   1. It begins the job "move" or "restart" (lifecycle.lua), so a unit that is still starting moves only
+---      after its start is over.
+---   2. `destination` runs the selector, and asks the chosen node whether it would accept the unit. The unit
+---      is not disturbed until a node has agreed, although that node reserves nothing.
+---   3. `await_ready` runs the *handover* (handover.lua): the process finishes its current work, and sets
+---      the other messages aside. The job is suspended meanwhile. If anything has changed, the move begins
+---      again.
+---   4. `transfer` stops the process, keeps the claim, and sends the record's token to the new node.
+---   5. The new node claims the record with that token, and starts the unit (`directory.start_for_peer`). If
+---      it does not, the old node releases the record and has the unit started on any node.
+---
+--- Messages that the unit has not handled return to their senders' routers, which send them again.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -21,8 +32,8 @@ local M = {}
 
 local UNITS_AT_ONCE = 1000
 local SLOT_MS = 250 -- a move that takes longer no longer counts towards UNITS_AT_ONCE
-local STABLE_MS = 10000
-local REBALANCE_WAIT_MS = 3000
+local STABLE_MS = 10000 -- see `keep_balanced`
+local REBALANCE_WAIT_MS = 3000 -- how long a move without a deadline waits for a busy unit
 local RECHECK_AFTER_MS = 100 -- the chosen node is consulted again if the unit took this long to get ready
 local me = peers.me
 
@@ -65,11 +76,13 @@ end
 local function no_node(message) return nil, { code = "no_available_node", message = message } end
 
 --- Returns the node that the unit's selector picks among those that would start the unit, or nil and the
---- cause.
+--- cause. That may be this node.
+---@param excluded table<string, any> by node id; the nodes that refuse are added
 ---@return string? node
 ---@return any cause
 local function destination(unit, request, excluded)
   if unit.mode == "temporary" then return no_node "a temporary child is never restarted" end
+
   local cause
   while units.is_registered(unit) do
     local ok, node, selector_error = pcall(directory.choose, request, excluded)
@@ -79,19 +92,21 @@ local function destination(unit, request, excluded)
       cause = cause or selector_error
       break
     end
+
     if peer == me then return node end
     local is_accepted, refusal = accepts(peer, request)
     if is_accepted then return node end
     excluded[peer.node] = true
     cause = refusal or cause
   end
+
   if cause then return nil, cause end
   return no_node "no other node can accept the child"
 end
 
 --- Ends the job and returns true if the process has exited while the job was choosing a node. The clean-up
 --- then decides whether the unit has finished.
-local function yield_to_exit(unit)
+local function end_job_if_exited(unit)
   if lifecycle.has_process(unit) then return false end
   units.end_job(unit)
   return true
@@ -107,86 +122,101 @@ local function resume_job(unit, job, pid, deadline)
 end
 
 --- Runs the behaviour's `before_move`, if it has one. Returns false if the child has not replied in time.
-local function announce_move(unit, pid, deadline)
+local function run_before_move(unit, pid, deadline)
   if not unit.has_before_move then return true end
   local ok, err = pcall(peers.call_activation, pid, { is_moving = true }, math.max(deadline - core.now(), 0))
   return ok or err.code ~= "timeout"
 end
 
 --- Runs `before_move` ahead of a restart on the same node. Returns false if the job has not been resumed.
-local function announce_restart(unit)
+local function run_before_restart(unit)
   local pid, deadline = unit.pid, core.now() + core.shutdown_timeout_ms
   if not pid or not unit.has_before_move then return true end
+
   units.end_job(unit)
-  announce_move(unit, pid, deadline)
+  run_before_move(unit, pid, deadline)
   return resume_job(unit, "restart", pid, deadline)
 end
 
 --- Waits until the unit is ready to stop. The job is suspended meanwhile, so that calls can still find the
 --- unit, and continues only if the result is "ready". "changed" means that the unit has restarted or exited,
 --- or that the node no longer accepts it.
+---@param node string the unit's next node
 ---@param interrupt_at? number see `deadline` in dozor.coordinator.MoveOptions
 ---@return "ready"|"busy"|"changed"
 local function hand_over(unit, request, node, interrupt_at)
   local pid, job, began = unit.pid, unit.job, core.now()
   units.end_job(unit)
+
   local deadline = interrupt_at or began + REBALANCE_WAIT_MS
-  local has_replied = announce_move(unit, pid, deadline)
-  local prepared, is_ready = handover.prepare(pid, deadline)
-  is_ready = is_ready and has_replied
-  if not is_ready and not interrupt_at then
+  local has_replied = run_before_move(unit, pid, deadline)
+  local prepared, is_prepared = handover.prepare(pid, deadline)
+  local is_ready = is_prepared and has_replied
+  if not is_ready and not interrupt_at then -- a move without a deadline never interrupts a unit
     handover.cancel(prepared)
     return "busy"
   end
+
+  -- During the wait, the node may have begun to refuse units, and the process may have been replaced.
   local needs_check = node ~= core.node() and core.now() - began >= RECHECK_AFTER_MS
   local is_accepted = not needs_check or accepts(peers.get(node), request)
   if not is_accepted or not resume_job(unit, job, pid, deadline) then
     handover.cancel(prepared)
     return "changed"
   end
+
   if not is_ready then handover.report_interruption { child = unit.key } end
   return "ready"
 end
 
 local handovers = {} -- unit -> a condition that is signalled when the unit's handover has ended
 
---- Like `hand_over`, but for one move of a unit at a time. A move that gives up lets the child take its next
---- message, which another move would interrupt. A move that has waited must begin again.
+--- Like `hand_over`, but for one move of a unit at a time. The job does not ensure that, because it is
+--- suspended. A move that gives up lets the child take its next message, which another move would interrupt.
 ---@return "ready"|"busy"|"changed"
 local function await_ready(unit, request, node, interrupt_at)
-  if not unit.pid then return "ready" end
+  if not unit.pid then return "ready" end -- it is waiting for its restart, so it has no work to finish
+
+  -- A move that has waited for another one must begin again. One that has no time left does not wait.
   if handovers[unit] then
     local patience_ms = interrupt_at and interrupt_at - core.now() or REBALANCE_WAIT_MS
     if patience_ms <= 0 then return hand_over(unit, request, node, interrupt_at) end
+
     units.end_job(unit)
     local has_ended = tasks.wait(handovers[unit], patience_ms)
     if has_ended or interrupt_at then return "changed" end
     return "busy"
   end
+
   local ended = {}
   handovers[unit] = ended
   local ok, result = pcall(hand_over, unit, request, node, interrupt_at)
   handovers[unit] = nil
   tasks.wake(ended)
+
   if not ok then error(result, 0) end
   return result
 end
 
+--- Stops the unit's process. Returns the record's token, or nil if this node has lost the record.
 local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED or nil) end
 
---- Stops the unit, and lets the other node claim the record with its current token. The record is not free
---- in between, so no third node starts the unit. If the other node fails, the record is released and any node
---- may take it. Ends the job. Raises if the unit does not run afterwards, unless it has just forgotten its
---- state. Such a child is left asleep, because its `init` might save a new record.
+--- Stops the unit, and starts it on the other node. Ends the job. Raises if the unit does not run afterwards,
+--- unless it has just forgotten its state.
 ---@return dozor.coordinator.Outcome
 local function transfer(unit, request, node)
   local progress = request.progress
   progress.token = stop_for_move(unit)
   progress.was_released = unit.reason == "shutdown"
+
+  -- A child that has forgotten its state is left asleep, because its `init` might save a new record.
   if unit.is_forgotten and request.cause ~= "restart_child" then
     claims.release(unit)
     return { kind = "absent" }
   end
+
+  -- The other node claims the record with this node's token. The record is not free in between, so no third
+  -- node starts the unit.
   local peer = peers.get(node)
   local ok, outcome
   if peer then
@@ -194,12 +224,21 @@ local function transfer(unit, request, node)
     ok, outcome = pcall(peers.call, peer, "start", request)
     progress.stage = "direct"
   end
+
+  -- If the other node has claimed the record, this node's token is out of date. The store then ignores the
+  -- release, which only removes the unit from this node.
   claims.release(unit)
   if ok and outcome and outcome.kind == "running" then return outcome end
-  if peer and not ok and request.cause == "update" then error(outcome, 0) end -- this start fails the update
+
+  -- The other node has not started the unit. An error of that start fails an update. In all other cases any
+  -- node may take the unit, including this one.
+  local has_raised = peer and not ok
+  if has_raised and request.cause == "update" then error(outcome, 0) end
   return directory.locate_until("start", requests.for_any_node(request), directory.ROUND_MS)
 end
 
+--- Returns the request that starts the unit on its next node.
+---@param to? string the only node that may start it
 ---@return dozor.coordinator.Request
 local function request_for(unit, cause, to)
   local request = requests.new {
@@ -220,62 +259,90 @@ end
 ---@return dozor.coordinator.MoveKind?, string?, dozor.Error?
 local function move_unit(unit, options)
   if not units.begin_job(unit, "move") then return end
+
   local request = request_for(unit, options.cause)
-  local node, cause = destination(unit, request, { [core.node()] = options.leaves })
-  if yield_to_exit(unit) then return move_unit(unit, options) end
+  local excluded = { [core.node()] = options.leaves }
+  local node, cause = destination(unit, request, excluded)
+  if end_job_if_exited(unit) then return move_unit(unit, options) end -- waits for the clean-up
+
+  -- The unit must stop, although no node accepts it. Its record keeps its desired state for a later start.
   if not node and options.must_stop then
-    if unit.pid then announce_move(unit, unit.pid, options.deadline) end
+    if unit.pid then run_before_move(unit, unit.pid, options.deadline) end
     stop_for_move(unit)
     return claims.release(unit)
   end
-  if not node or node == core.node() then
+
+  local stays_here = not node or node == core.node()
+  if stays_here then
     units.end_job(unit)
     if not options.leaves then return end
-    return units.is_pinned(unit) and "pinned" or "no_node", nil, cause
+    if units.is_pinned(unit) then return "pinned", nil, cause end
+    return "no_node", nil, cause
   end
+
   if options.dry_run then
     units.end_job(unit)
     return "moved", node
   end
+
   local readiness = await_ready(unit, request, node, options.deadline)
   if readiness == "changed" then return move_unit(unit, options) end
   if readiness == "busy" then return "busy" end
+
   local ok, outcome = pcall(transfer, unit, request, node) ---@type boolean, table
   if not ok then return "failed", nil, outcome end
   if outcome.kind == "absent" then return end
+
+  -- If the chosen node has failed, the unit may have started on any other.
   local to = core.node_of(outcome.pid)
   if to == core.node() then return "no_node", nil, { cause = "placed on the same node again" } end
   return "moved", to
 end
 
---- Runs `restart_child` on the node that owns the unit. With `request.to`, this is also `dozor move`.
+--- Restarts the unit on this node, and ends the job "restart". Raises the error of a failed start.
+---@return dozor.coordinator.Outcome
+local function restart_here(unit)
+  if not run_before_restart(unit) then return { kind = "retry_now" } end
+
+  local ok, result = pcall(units.restart, unit)
+  units.end_job(unit)
+  if not ok then error(result, 0) end
+  return { kind = "running", pid = result }
+end
+
+--- Runs `restart_child` on the node that owns the unit. The selector runs again, so the unit may move. With
+--- `request.to`, this is also `dozor move`.
 ---@param request dozor.coordinator.Request
 ---@return dozor.coordinator.Outcome
 function M.restart(request)
+  -- A unit that has left since the look-up, or that another move has brought to its target, only has to run.
   local unit = units.find(request)
-  local has_arrived = request.progress.was_elsewhere and request.to == core.node() -- through another move
+  local has_arrived = request.progress.was_elsewhere and request.to == core.node()
   if not unit or has_arrived then
     local outcome = units.start(request)
     local must_move_on = outcome.kind == "running" and request.to and request.to ~= core.node()
-    return must_move_on and { kind = "retry_now" } or outcome
+    if must_move_on then return { kind = "retry_now" } end
+    return outcome
   end
+
   if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
   local moving = request_for(unit, "restart_child", request.to)
   local node, cause = destination(unit, moving, {})
-  if yield_to_exit(unit) then return { kind = "retry_now" } end
+  if end_job_if_exited(unit) then return { kind = "retry_now" } end
+
   if node and node ~= core.node() then
     local readiness = await_ready(unit, moving, node, core.now() + core.shutdown_timeout_ms)
     if readiness == "changed" then return { kind = "retry_now" } end
     return transfer(unit, moving, node)
   end
-  local ok, result = false, cause
-  if node or not (request.to or me.is_draining or cause.code == "invalid_spec") then
-    if not announce_restart(unit) then return { kind = "retry_now" } end
-    ok, result = pcall(units.restart, unit)
+
+  -- A unit for which the selector finds no node restarts where it is, apart from these cases.
+  local is_refused = not node and (request.to or me.is_draining or cause.code == "invalid_spec")
+  if is_refused then
+    units.end_job(unit)
+    error(cause, 0)
   end
-  units.end_job(unit)
-  if not ok then error(result, 0) end
-  return { kind = "running", pid = result }
+  return restart_here(unit)
 end
 
 directory.at_holder.restart = M.restart
@@ -316,6 +383,7 @@ end
 ---@return dozor.coordinator.Move[]
 local function move_units(list, options)
   local moves, left, all_done = {}, #list, {}
+
   local function run(unit, done)
     local ok, kind, to, cause = pcall(move_unit, unit, options)
     if ok and kind then
@@ -323,17 +391,21 @@ local function move_units(list, options)
       move.supervisor = path.escape(unit.registration.name)
       table.insert(moves, move)
     end
+
     left = left - 1
     tasks.wake(done)
     if left == 0 then tasks.wake(all_done) end
     if not ok then error(kind, 0) end
   end
+
+  -- A move has a task of its own, so that a slow one can give up its slot to the next and still go on.
   tasks.each(list, function(unit)
     local done = {}
     tasks.start(run, unit, done)
     tasks.wait(done, SLOT_MS)
   end, UNITS_AT_ONCE)
   if left > 0 then tasks.wait(all_done) end
+
   table.sort(moves, function(a, b) return a.path < b.path end)
   return moves
 end
@@ -388,6 +460,7 @@ function M.keep_balanced(registration)
       known_nodes = nodes
       due_at = core.now() + STABLE_MS
     end
+
     if due_at and core.now() >= due_at then
       due_at = nil
       if peers.is_open(me) then rebalance_and_log(name) end

@@ -1,6 +1,22 @@
 --- lease_driver.lua - acquires, renews and gives up this node's lease, by the rules of lease.lua. The lease's
 --- id is `peers.me.lease`.
 ---
+--- A *lease* is a row in the store that a node keeps renewing. Every record that the node claims names that
+--- lease, so all of them become free at once when it ends. Its *holder* is a string that identifies one run
+--- of the node. A lease has *lapsed* when no renewal has succeeded in time: the node's *activations*, the
+--- processes that run under the lease, are paused until one does. It is *lost* when the node has given it up,
+--- and has *ended* when its row is gone.
+---
+--- `run` repeats these steps, usually every `lease.RENEW_MS`:
+---   1. `renew` sends a renewal, whose reply lists all leases. A node without a lease only reads them.
+---   2. `lease.step` turns the reply into a decision, and `apply` carries it out. It passes the new validity
+---      on (`publish`), ends the leases that have stopped advancing (`expire`), and may `give_up` this one.
+---   3. A node without a lease calls `try_to_acquire`, which adds one unless `find_obstacle` objects.
+--- Two more tasks may give the lease up: `watch_for_isolation`, and for PostgreSQL `watch_timelines`.
+---
+--- A peer is *verified* once its lease has advanced in this node's store. Until then it may be using a copy
+--- of the store, and the two nodes share no children.
+---
 --- While no other node can use the store, as with a host's own SQLite file, the lease is *exclusive*: it
 --- needs no renewals and never expires.
 
@@ -23,46 +39,62 @@ local M = {}
 --- until it has ended. That usually takes a few milliseconds, so the pauses begin short. The same
 --- happens until a new peer has been verified.
 local SHORTEST_WATCH_MS, LONGEST_WATCH_MS, WATCH_FOR_MS = 2, 20, 1000
-local WARN_AFTER_MS = 1000
-local WARN_OF_COPY_MS = 5000
+local WARN_AFTER_MS = 1000 -- an obstacle to acquiring a lease is logged when it has lasted this long
+local WARN_OF_COPY_MS = 5000 -- a peer that stays unverified this long is reported as being on a copy
 local GREETING_MS = 1000
 local TIMELINE_CHECK_MS = 2000
+
 --- How long a node keeps its lease while only a connection for records fails. The time doubles whenever it
 --- has run out within the last hour, so that a very slow statement does not make every node give up in turn.
 local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
+
 --- No event reports that a node has become suspect, so a node whose lease has lapsed checks its connections
 --- periodically, until the time at which its peers may revoke the lease.
 local ISOLATION_CHECK_MS = 100
 local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
+
 --- Renewals go on for this long without the coordinator (store/auxiliary_agent.lua). The lease then lapses
 --- before any node that is still connected would end it, so a coordinator that is stuck keeps no children.
 local STAND_IN_MS, STAND_IN_AFTER_MS = 5000, lease.RENEW_MS + 100
+
 local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
 local UNCONNECTED_HOLDER = "not connected to %s, which holds a lease in the same store"
 local COPIED_LEASE = "the lease of %s was copied from another database; stop any replication into this one"
+
 local me = peers.me
 
----@type "unused"|"exclusive"|"renewing"|"retiring"|"retired"
+---@alias dozor.coordinator.LeasePhase
+---| "unused" `start` has not been called, because nothing on this node has needed a lease
+---| "exclusive" no other node can use the store
+---| "renewing" the driver renews its lease, or tries to acquire one
+---| "retiring" the driver is about to end its lease for good
+---| "retired" the driver has ended
+
+---@type dozor.coordinator.LeasePhase
 local phase = "unused"
 local state = lease.new()
+
 local due = {} -- a condition that makes the driver act now
 local renewed = {} -- a condition that is signalled when the store has replied to a renewal
 local retired = {} -- a condition that is signalled when the driver has ended
+
 local last_read_at = -math.huge -- the send time of the last renewal that got a reply
 local watched_since = -math.huge -- when this node has last lost a node, or has met an unverified one
 local unverified = {} -- holder -> { since, is_logged }, for the ready peers that are unverified
 local lost_at = {} -- node id -> when the node was lost, for the losses since `last_read_at`
 local must_read = false -- a peer has reported the end of a lease since the last renewal was sent
+
 local identity -- of this node's store, if it has one
 local former_holder -- this node's holder before its node id changed
 local foreign_node -- a node that has used the cluster's store, if this node uses another store
+
 local obstacle -- { text, since, is_logged }: why this node has no lease
 local outage -- { since, has_cost_the_lease }, while some connection for records does not work
 local login_failure -- { cause, since }, while the store refuses new connections
 local renewal_failure -- why the last renewal has failed, if it has
 local is_lapse_logged = false
 local last_valid_at -- when this node last saw its lease valid, in Unix ms
-local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
+local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge } -- of an outage, and when it last ran out
 
 --- Set by coordinator_process.lua. `fence()` begins to stop all activations. `ended(id, node)` reports that
 --- another node's lease has ended, and `verified()` that another node has been verified (lease.lua).
@@ -73,9 +105,11 @@ M.hooks = {}
 ---@return boolean
 function M.is_exclusive() return phase == "exclusive" end
 
+--- Whether the holder is known to use a copy of this node's store, such as a logical replica.
 local function is_on_copy(holder) return lease.identities_differ(holder, me.holder) end
 
---- A holder on a copy of the store does not count, because a connection to it says nothing about this store.
+--- Returns the connected peer that is this holder. A holder on a copy of the store does not count, because a
+--- connection to it says nothing about this store.
 local function connected_peer(holder)
   for _, peer in pairs(peers.others) do
     if peer.holder == holder and peers.is_connected(peer) and not is_on_copy(holder) then return peer end
@@ -106,6 +140,7 @@ local function publish()
   local is_ready = M.is_exclusive() or state.valid_until > core.boot_ms()
   core.set_lease(M.is_exclusive() and "infinity" or state.valid_until)
   if is_ready then last_valid_at = core.wall_ms() end
+
   if me.lease == state.id and me.is_ready == is_ready then return end
   me.lease = state.id
   me.is_ready = is_ready
@@ -117,6 +152,7 @@ end
 local function give_up(reason)
   local message = "this node has lost its lease; stopping its durable processes and shared children"
   log.warn(message, { cause = reason })
+
   core.fence()
   lease.dropped(state)
   M.hooks.fence()
@@ -135,21 +171,26 @@ local function report_ended(row)
   peers.notify()
 end
 
+--- Whether the lease has been valid, and no longer is. `valid_until` is 0 before its first renewal.
 local function has_lapsed() return state.valid_until > 0 and state.valid_until <= core.boot_ms() end
 
---- Handles a peer's report that a lease has ended. It may have ended only in a copy of the store, so this
---- node reads the leases. It may be unable to if its own lease has lapsed, and then believes the report.
+--- Handles a peer's report that a lease has ended.
 ---@param report { id: integer }
 function M.on_reported_end(report)
+  -- A node whose lease has lapsed may be unable to read the store, so it believes the report.
   if report.id == state.id and has_lapsed() then return give_up "another node revoked the lease" end
+
+  -- The lease may have ended only in a copy of the store, so this node reads the leases itself.
   must_read = true
   tasks.wake(due)
 end
 
 local function broadcast_end(id) peers.broadcast("lease_ended", { id = id }) end
 
+--- Ends a lease, unless it has been renewed since `row` was read, and reports that to all nodes.
 local function expire(row)
   if not client.lease("expire", row.id, row.renewals) then return end
+
   if row.holder ~= me.holder then
     log.warn("a node's lease has expired", { peer_node = lease.node_of(row.holder) })
   end
@@ -165,7 +206,7 @@ local function holds_lease_in(profile, store)
 end
 
 --- Returns how many connected nodes hold a lease in a store, and when the first of them opened that store.
-local function support_of(store)
+local function count_leases_in(store)
   local count, since = 0, math.huge
   for _, profile in ipairs(peers.list_with_me()) do
     if holds_lease_in(profile, store) then
@@ -178,8 +219,8 @@ end
 
 --- The cluster's store is the one in which most nodes hold leases, or else the one that was in use first.
 local function takes_precedence(store, other)
-  local count, since = support_of(store)
-  local other_count, other_since = support_of(other)
+  local count, since = count_leases_in(store)
+  local other_count, other_since = count_leases_in(other)
   if count ~= other_count then return count > other_count end
   if since ~= other_since then return since < other_since end
   return store < other
@@ -188,8 +229,8 @@ end
 --- Returns why this node must not hold a lease, if the cluster uses another store. The conflict remains after
 --- the nodes of that store have left, because their children would start here without their records. It ends
 --- only when a peer holds a lease in this node's store.
-local function check_store()
-  if support_of(me.store) > 0 then foreign_node = nil end
+local function find_store_conflict()
+  if count_leases_in(me.store) > 0 then foreign_node = nil end
   for _, peer in ipairs(peers.list()) do
     local has_other_store = peer.store and peer.store ~= me.store
     if has_other_store and holds_lease_in(peer, peer.store) and takes_precedence(peer.store, me.store) then
@@ -197,13 +238,15 @@ local function check_store()
       break
     end
   end
+
   local text = "this node and %s use different stores; restart this node with the other node's store"
   return foreign_node and text:format(foreign_node)
 end
 
---- After a failover of the database, the old primary may still accept writes. A node that learns of a later
---- timeline, from one of its own connections or from a peer that it has once verified, must stop using the
---- old primary. Returns the latest known timeline.
+--- Returns the latest known *timeline*, a number that PostgreSQL increases when it promotes a standby, and
+--- gives up a lease from an earlier one. After a failover of the database, the old primary may still accept
+--- writes. A node that learns of a later timeline, from one of its own connections or from a peer that it has
+--- once verified, must stop using the old primary.
 local function follow_timeline()
   local latest = math.max(client.timeline(), me.timeline or 0)
   for _, peer in pairs(peers.others) do
@@ -211,6 +254,7 @@ local function follow_timeline()
       latest = math.max(latest, peer.timeline)
     end
   end
+
   client.require_timeline(latest)
   if state.id and me.timeline and me.timeline < latest then
     give_up(("the database has failed over from timeline %d to %d"):format(me.timeline, latest))
@@ -224,6 +268,7 @@ local function note_login(cause)
   if cause and not is_logged then
     log.warn("this node cannot open new connections to the store", { cause = cause })
   end
+
   local since = login_failure and login_failure.since or core.wall_ms()
   login_failure = cause and { cause = cause, since = since }
 end
@@ -247,33 +292,40 @@ local function has_turn(round)
     local is_on_store = peer.holder and lease.is_verified(state, peer.holder)
     if is_on_store and peer.is_ready and peers.is_connected(peer) then table.insert(nodes, peer.node) end
   end
+
   table.sort(nodes)
   return nodes[round % #nodes + 1] == core.node()
 end
 
---- The rounds are numbered by the wall clock, which follows the database's on every node.
+--- Probes the database's servers periodically. The rounds are numbered by the wall clock, which follows the
+--- database's on every node, so the nodes agree on whose turn it is.
 local function watch_timelines()
   while phase == "renewing" do
     local began, wall_ms = core.now(), core.wall_ms()
     local round = math.floor(wall_ms / TIMELINE_CHECK_MS + 0.5) -- the timer may be early or late
     if login_failure or has_turn(round) then probe_servers() end
-    tasks.wait({}, began + (round + 1) * TIMELINE_CHECK_MS - wall_ms - core.now())
+
+    local next_round_at = began + (round + 1) * TIMELINE_CHECK_MS - wall_ms
+    tasks.wait({}, next_round_at - core.now())
   end
 end
 
+--- Whether another node could take over this node's children, and can reach their records.
 local function has_healthy_peer()
-  for _, peer in ipairs(peers.list_on_store()) do
+  for _, peer in ipairs(peers.list_on_store()) do -- includes this node, which has an outage
     if peers.is_open(peer) and not peer.has_store_outage and peers.is_connected(peer) then return true end
   end
   return false
 end
 
 --- Returns why this node must give up a lease that it can still renew, if some of its children cannot save.
-local function check_records()
+local function find_lasting_outage()
   if not outage then return end
   if core.now() - tolerance.at > TOLERANCE_KEPT_MS then tolerance.ms = OUTAGE_TOLERANCE_MS end
-  if core.now() - outage.since < tolerance.ms or not has_healthy_peer() then return end
-  outage.has_cost_the_lease = true
+  if core.now() - outage.since < tolerance.ms then return end
+  if not has_healthy_peer() then return end -- giving up helps only if another node can run the children
+
+  outage.has_cost_the_lease = true -- no new lease is acquired until the outage is over
   tolerance = { ms = 2 * tolerance.ms, at = core.now() }
   return NO_RECORDS
 end
@@ -281,9 +333,11 @@ end
 --- Handles the event `store_unavailable`, and watches for the end of the outage. Does not wait.
 function M.on_store_unavailable()
   if outage or phase ~= "renewing" then return end
+
   outage = { since = core.now() }
   me.has_store_outage = true
   peers.announce()
+
   tasks.start(function()
     pcall(client.await_available)
     outage = nil
@@ -297,17 +351,22 @@ end
 --- be any member of the cluster, because a node can acquire a lease after this node's last renewal.
 local function is_isolated()
   if not has_lapsed() then return false end
-  local members = cluster.nodes() -- waits
+
+  -- A node is missing if it is suspect, or was lost since the leases were last read and has not returned.
+  local members = cluster.nodes()
   local missing = util.merge({}, lost_at)
   for _, node in ipairs(members) do
     missing[node.id] = node.status == "suspect" or nil
   end
-  return has_lapsed() and (next(missing) ~= nil or not sees_all_holders())
+
+  if not has_lapsed() then return false end -- it may have been renewed while `cluster.nodes` waited
+  return next(missing) ~= nil or not sees_all_holders()
 end
 
 --- Logs that the lease has lapsed, or that it has been renewed since. `give_up` logs the loss of a lease.
 local function log_lapse()
   if has_lapsed() == is_lapse_logged then return end
+
   is_lapse_logged = not is_lapse_logged
   if is_lapse_logged then
     local message = "this node cannot renew its lease; pausing its durable processes and shared children"
@@ -317,21 +376,27 @@ local function log_lapse()
   end
 end
 
---- A lapsed lease only pauses the activations, while their helper processes keep running. A node that can
---- reach neither the store nor some peer would never learn that the peer has taken over its children, so it
---- gives up its lease. The function counts checks instead of measuring time, because this node may have been
---- frozen along with its peers.
+--- Gives up the lease of a node that stays isolated. A lapsed lease only pauses the activations, while their
+--- helper processes keep running, and a node that can reach neither the store nor some peer would never learn
+--- that the peer has taken over its children.
 local function watch_for_isolation()
-  local checks = 0
+  -- Counts checks instead of measuring time, because this node may have been frozen along with its peers.
+  local isolated_checks = 0
   while phase == "renewing" or phase == "exclusive" do
     log_lapse()
-    checks = is_isolated() and checks + 1 or 0
+    if is_isolated() then
+      isolated_checks = isolated_checks + 1
+    else
+      isolated_checks = 0
+    end
+
     if not state.id or M.is_exclusive() then
-      tasks.wait(peers.changed)
-    elseif checks > ISOLATION_CHECKS then
+      tasks.wait(peers.changed) -- there is no lease that could lapse
+    elseif isolated_checks > ISOLATION_CHECKS then
       give_up "this node can reach neither the store nor all other nodes"
     else
-      tasks.wait({}, math.max(math.ceil(state.valid_until - core.boot_ms()), ISOLATION_CHECK_MS))
+      local valid_for_ms = math.ceil(state.valid_until - core.boot_ms())
+      tasks.wait({}, math.max(valid_for_ms, ISOLATION_CHECK_MS))
     end
   end
 end
@@ -342,6 +407,7 @@ end
 local function note_obstacle(text)
   if not obstacle or obstacle.text ~= text then obstacle = { text = text, since = core.now() } end
   if obstacle.is_logged or core.now() - obstacle.since < WARN_AFTER_MS then return end
+
   obstacle.is_logged = true
   log.warn("this node cannot acquire a lease yet", { cause = text })
 end
@@ -364,6 +430,7 @@ local function greet_holders()
     if peer then nodes[#nodes + 1] = peer.node end
   end
   table.sort(nodes)
+
   tasks.each(nodes, function(node) has_replied[node] = peers.greet(node) end, nil, GREETING_MS)
   for _, node in ipairs(nodes) do
     if not has_replied[node] then return node end
@@ -371,45 +438,51 @@ local function greet_holders()
 end
 
 --- Returns why this node may not acquire a lease now, or nil.
+---@param unreachable dozor.coordinator.LeaseRow[] the leases whose holders are not connected
 local function find_obstacle(unreachable)
-  local store_conflict = check_store()
+  local store_conflict = find_store_conflict()
   if store_conflict then return store_conflict end
   if outage and outage.has_cost_the_lease then return NO_RECORDS end
+
+  -- This node must be connected to every other holder, and must have exchanged profiles with it.
   for _, row in ipairs(unreachable) do
     if row.holder ~= me.holder and state.others[row.id] then -- it may have expired since it was read
       local text = is_on_copy(row.holder) and COPIED_LEASE or UNCONNECTED_HOLDER
       return text:format(lease.node_of(row.holder))
     end
   end
-  local silent = greet_holders()
-  if silent then return silent .. " holds a lease in the same store, but does not reply" end
-  for _, row in ipairs(util.sorted_values(state.others, "id")) do -- so that the first placement has all nodes
-    if
-      row.holder ~= me.holder
-      and row.still_ms < lease.FRESH_MS
-      and not lease.is_verified(state, row.holder)
-    then
+  local silent_node = greet_holders()
+  if silent_node then return silent_node .. " holds a lease in the same store, but does not reply" end
+
+  -- A holder that is renewing will soon be verified. Waiting for that gives the first placement all nodes.
+  for _, row in ipairs(util.sorted_values(state.others, "id")) do
+    local may_be_renewing = row.holder ~= me.holder and row.still_ms < lease.FRESH_MS
+    if may_be_renewing and not lease.is_verified(state, row.holder) then
       return ("the lease of %s has not advanced yet"):format(lease.node_of(row.holder))
     end
   end
 end
 
---- Returns true if this node has a new lease, which must be renewed at once.
+--- Returns true if this node has a new lease. That lease is not valid before its first renewal.
 local function try_to_acquire(unreachable)
   local text = find_obstacle(unreachable)
   if text then return note_obstacle(text) end
+
   local id = core.random_id()
   if not client.lease("enter", id, me.holder, false) then return end
+
   if obstacle and obstacle.is_logged then log.info "this node has acquired a lease" end
   obstacle = nil
   lease.entered(state, id)
   return true
 end
 
+--- Creates this node's holder, and replaces it if the node id has changed, as when the host joins a cluster.
 local function refresh_holder()
   local node = core.node()
   if me.holder and lease.node_of(me.holder) == node then return end
   if me.holder and state.id then give_up "the node id has changed" end
+
   former_holder = me.holder
   local incarnation = (cluster.node(node) or {}).incarnation or 0
   me.holder = lease.new_holder(node, incarnation, core.random_id(), identity)
@@ -418,6 +491,7 @@ end
 
 --- Returns the store's reply to a renewal, or nil and the cause.
 local function send_renewal(sent)
+  -- The terms on which the process for leases repeats this renewal, if the coordinator is late with the next.
   ---@type dozor.store.StandIn
   local terms = {
     generation = core.lease_generation(),
@@ -427,28 +501,29 @@ local function send_renewal(sent)
   }
   local reply, cause = client.lease("renew", sent.id, sent.holder, sent.unreachable, terms)
   if reply and reply.wall_ms then clock.follow(reply.wall_ms, sent.at) end
-  if not reply or not reply.timeline then return reply, cause end
+
+  if not reply or not reply.timeline then return reply, cause end -- only PostgreSQL has timelines
   if reply.timeline ~= me.timeline then
     me.timeline = reply.timeline
     peers.announce()
   end
+
+  -- A renewal on the old primary is worthless, so it counts as failed.
   local latest = follow_timeline()
   if reply.timeline < latest then return nil, operations.describe_old_timeline(reply.timeline, latest) end
   return reply
 end
 
---- Reports each peer that has another identity, or keeps renewing its lease somewhere else. This node may
---- have found routes to that peer before it began to read the leases.
+--- Reports each peer that has another identity, or keeps renewing its lease somewhere else.
 local function report_copies()
   local before = unverified
   unverified = {}
   for _, peer in pairs(peers.others) do
-    if
-      (peer.is_ready or is_on_copy(peer.holder))
-      and needs_verification(peer)
-      and peers.is_connected(peer)
-    then
+    local is_candidate = peer.is_ready or is_on_copy(peer.holder)
+    if is_candidate and needs_verification(peer) and peers.is_connected(peer) then
+      -- This node may have found routes to the peer before it began to read the leases.
       if not before[peer.holder] then core.drop_routes_to(peer.node) end
+
       local seen = before[peer.holder] or { since = core.now() }
       unverified[peer.holder] = seen
       if not seen.is_logged and core.now() - seen.since >= WARN_OF_COPY_MS then
@@ -461,25 +536,32 @@ local function report_copies()
   end
 end
 
+--- Carries out what `lease.step` has decided.
 ---@param decision dozor.coordinator.LeaseDecision
 local function apply(decision)
+  -- This node's lease comes first, because the steps for the other leases wait for the store.
   local reason = decision.give_up
-  if state.id and not reason then reason = check_store() or check_records() end
+  if state.id and not reason then reason = find_store_conflict() or find_lasting_outage() end
   if reason then give_up(reason) end
   publish()
+
   if decision.has_verified then M.hooks.verified() end
   report_copies()
+
   for _, row in ipairs(decision.ended) do
     report_ended(row)
   end
   for _, row in ipairs(decision.expire) do
-    if row.holder ~= me.holder then expire(row) end
+    if row.holder ~= me.holder then expire(row) end -- the next loop ends this node's own
   end
+
   for _, row in ipairs(decision.unreachable) do
-    if row.holder == me.holder or row.holder == former_holder then
-      expire(row) -- a lease that this node has given up
-    elseif row.still_ms == 0 and lease.is_verified(state, row.holder) then
-      dial(row.holder)
+    local was_given_up_here = row.holder == me.holder or row.holder == former_holder
+    local has_just_renewed = row.still_ms == 0
+    if was_given_up_here then
+      expire(row)
+    elseif has_just_renewed and lease.is_verified(state, row.holder) then
+      dial(row.holder) -- it is alive and uses this store, so it should be connected
     end
   end
 end
@@ -496,68 +578,97 @@ end
 local function renew()
   refresh_holder()
   follow_timeline()
-  must_read = false
+
+  must_read = false -- a report that arrives from now on needs another read
   local unreachable = lease.unreachable(state, is_connected)
   local sent = { id = state.id or false, holder = me.holder, unreachable = unreachable, at = core.boot_ms() }
   local reply, cause = send_renewal(sent)
   renewal_failure = cause
   if not reply then
     lease.failed(state)
-    if outage then outage.since = core.now() end -- the whole database is down
+    -- The whole database is down, so this time does not count towards the tolerance of an outage.
+    if outage then outage.since = core.now() end
     if not state.id then note_obstacle("the store is unavailable: " .. cause) end
     return publish()
   end
+
   local conflict = operations.version_conflict(reply.oldest_version)
   if conflict then return leave_store(conflict) end
+
   local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
   apply(decision)
+
+  -- The reply has shown the leases of the nodes that were lost before the renewal was sent.
   last_read_at = sent.at
   for node, at in pairs(lost_at) do
     if at < last_read_at then lost_at[node] = nil end
   end
   tasks.wake(renewed)
+
   if not state.id and phase == "renewing" then return try_to_acquire(decision.unreachable) end
 end
 
-local function pause_ms(began)
+--- Returns the pause after the renewal that started at `began`.
+local function time_to_next_renewal_ms(began)
+  -- While a lease is expected to end or to appear, the pause grows with the time since that watch began.
   local watched_ms = core.now() - watched_since
   if watched_ms < WATCH_FOR_MS and (not sees_all_holders() or has_unverified_peer()) then
     return math.min(math.max(math.floor(watched_ms / 2), SHORTEST_WATCH_MS), LONGEST_WATCH_MS)
   end
-  return math.min(began + lease.RENEW_MS - core.now(), math.ceil(state.decide_at - core.boot_ms()))
+
+  local until_renewal_ms = began + lease.RENEW_MS - core.now()
+  local until_decision_ms = math.ceil(state.decide_at - core.boot_ms())
+  return math.min(until_renewal_ms, until_decision_ms)
 end
 
+--- Prepares for the first renewal, and starts the tasks that watch the lease.
+local function begin_renewing()
+  core.set_lease(0) -- an exclusive lease was valid for ever, and this one is not until it has been renewed
+  me.store, identity = client.store_id()
+  me.store_since = core.wall_ms()
+  watched_since = core.now()
+
+  tasks.start_essential(watch_for_isolation)
+  if client.has_timelines() then tasks.start_essential(watch_timelines) end
+end
+
+--- Makes one renewal, and waits until the next one is due.
 local function hold_renewed_lease()
-  if not me.store then
-    core.set_lease(0)
-    me.store, identity = client.store_id()
-    me.store_since = core.wall_ms()
-    watched_since = core.now()
-    tasks.start_essential(watch_for_isolation)
-    if client.has_timelines() then tasks.start_essential(watch_timelines) end
-  end
+  if not me.store then begin_renewing() end
+
   local began = core.now()
-  if not renew() and not must_read then tasks.wait(due, pause_ms(began)) end
+  local is_due_at_once = renew() or must_read
+  if not is_due_at_once then tasks.wait(due, time_to_next_renewal_ms(began)) end
 end
 
---- Entering an exclusive lease also ends the leases of earlier hosts.
+--- Acquires the lease if necessary, which also ends the leases of earlier hosts. Then waits to be woken.
 local function hold_exclusive_lease()
   if not state.id then
     local id = core.random_id()
     if not client.lease("enter", id, core.node(), true) then return tasks.wait(due, lease.RENEW_MS) end
     lease.entered(state, id)
   end
+
   publish()
   tasks.wake(renewed)
   if client.is_exclusive() then tasks.wait(due) end
 end
 
+--- Chooses between an exclusive and a renewed lease. The choice changes only in the simulator, where
+--- a shared store is exclusive while its node is alone.
 local function choose_phase()
   local is_alone = client.is_exclusive() and not next(state.others)
   phase = is_alone and "exclusive" or "renewing"
-  peers.verified = not (is_alone or foreign_node) and state.verified or nil
+
+  -- A node that does not read the cluster's leases cannot verify its peers, and so must trust them.
+  if is_alone or foreign_node then
+    peers.verified = nil
+  else
+    peers.verified = state.verified
+  end
 end
 
+--- The driver's task.
 local function run()
   while phase == "exclusive" or phase == "renewing" do
     choose_phase()
@@ -567,6 +678,8 @@ local function run()
       hold_renewed_lease()
     end
   end
+
+  -- The driver is retiring. It stops trusting the lease before it removes the lease from the store.
   local id = state.id
   if not id then return end
   lease.dropped(state)
@@ -579,6 +692,7 @@ end
 --- Begins to hold a lease. Later calls have no effect. Does not wait.
 function M.start()
   if phase ~= "unused" then return end
+
   choose_phase()
   tasks.start_essential(function()
     local ok, err = pcall(run)
@@ -592,6 +706,7 @@ end
 --- store. All activations must have exited.
 function M.stop()
   if phase ~= "renewing" then return end
+
   phase = "retiring"
   tasks.wake(due)
   peers.notify()
@@ -602,6 +717,7 @@ end
 --- this call can then no longer run guarded processes.
 function M.await_lost_leases()
   if phase == "unused" then return end
+
   local began = core.boot_ms()
   tasks.wake(due)
   while not M.is_exclusive() and (last_read_at < began or not sees_all_holders()) do
@@ -639,8 +755,11 @@ end
 --- Handles the event `node_down`, and reads the leases often for a while.
 ---@param event dozor.Event
 function M.on_node_down(event)
-  local may_be_running = event.reason ~= "goodbye"
-  if phase == "renewing" then lost_at[event.node_id] = may_be_running and core.boot_ms() or nil end
+  if phase == "renewing" then
+    local may_be_running = event.reason ~= "goodbye"
+    lost_at[event.node_id] = may_be_running and core.boot_ms() or nil
+  end
+
   watched_since = core.now()
   tasks.wake(due)
 end
@@ -657,6 +776,7 @@ end
 local function validity()
   if phase == "unused" then return "none" end
   if not me.lease then return "waiting" end
+
   local has_time_left = M.is_exclusive() or state.valid_until > core.boot_ms()
   if me.is_ready and has_time_left then return "valid" end
   return "lapsed"
@@ -670,7 +790,9 @@ local function nodes_on_other_stores()
     local is_copy = unverified[peer.holder] and unverified[peer.holder].is_logged
     if has_other_id or is_copy then table.insert(ids, peer.node) end
   end
-  return ids[1] and ids or { foreign_node }
+
+  if #ids > 0 then return ids end
+  return { foreign_node } -- the conflict outlasts the node; an empty list if there is none
 end
 
 ---@class dozor.coordinator.LeaseStatus

@@ -9,8 +9,26 @@ permissions:
   contents: read
 
 jobs:
+  sources:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    container: debian:12 # for Debian's mirrors
+    steps:
+      - name: Install Debian's tools
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - run: scripts/release sources
+      - uses: actions/upload-artifact@v4
+        with:
+          name: sources
+          path: build/archive/dozor-*.tar.gz*
+
   archive:
     name: ${{ matrix.arch }}
+    needs: sources
     runs-on: ubuntu-24.04
     timeout-minutes: 75
     strategy:
@@ -34,7 +52,14 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - uses: actions/checkout@v4
-      - run: scripts/release ${{ matrix.arch }}
+      - uses: actions/download-artifact@v4
+        with:
+          name: sources
+          path: build/sources
+      - name: Build the archive from the pack of sources
+        run: |
+          tar -C build/sources --strip-components=1 -xzf build/sources/dozor-*.tar.gz
+          DEBIAN_MIRROR="file:$PWD/build/sources" scripts/release ${{ matrix.arch }}
       - run: tests/archive.sh ${{ matrix.arch }}
       # QEMU is too slow for the time limits of these tests.
       - if: matrix.arch == 'amd64'
@@ -76,4 +101,4 @@ jobs:
           PRERELEASE: ${{ contains(github.ref_name, '-') }}
         run: |
           gh release create "$GITHUB_REF_NAME" --draft --prerelease="$PRERELEASE" --verify-tag --notes "CHANGELOG.md lists the changes." \
-            "dozor-${GITHUB_REF_NAME#v}"-linux-{amd64,arm64}{,-debug}.tar.gz{,.sha256}
+            "dozor-${GITHUB_REF_NAME#v}"-{linux-{amd64,arm64}{,-debug},sources}.tar.gz{,.sha256}

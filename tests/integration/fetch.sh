@@ -66,6 +66,21 @@ a_file_with_another_hash_is_not_used() {
   expect err "does not have the pinned contents"
 }
 
+a_copy_of_the_pinned_files_replaces_the_mirror() {
+  offer pinned none
+  builds pinned # an unpacked source in the cache must not make --to skip the download
+  run 0 "$work/deps/fetch" --to "$work/copy" luajit
+  offer none none
+  DEBIAN_MIRROR="file:$work/copy" builds pinned
+}
+
+only_the_pinned_file_of_the_mirror_is_copied() {
+  offer forged pinned
+  run 1 "$work/deps/fetch" --to "$work/refused" luajit
+  expect err "did NOT match"
+  [ ! -e "$work/refused" ] || fail "a file with another hash was copied"
+}
+
 an_older_checkout_is_refused() {
   run 1 "$work/deps/luajit/build" --source "$work/ancient"
   expect err "January 2025 or later"
@@ -120,4 +135,6 @@ run_tests \
   the_pinned_source_comes_from_the_mirror_or_else_from_upstream \
   the_fallback_is_announced_and_lasts_only_while_the_pinned_source_is_missing \
   a_file_with_another_hash_is_not_used \
+  a_copy_of_the_pinned_files_replaces_the_mirror \
+  only_the_pinned_file_of_the_mirror_is_copied \
   an_older_checkout_is_refused

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [sim, swarm, workflows, mutants, inject, sanitizers, bench, tsan, fuzz, tidy, cluster, soak]
+        job: [sim, swarm, workflows, mutants, inject, sanitizers, bench, tsan, fuzz, tidy, cluster, upgrade, soak]
         include:
           - job: fuzz
             packages: clang libclang-rt-dev
@@ -24,14 +24,21 @@ jobs:
             packages: clang-tidy
           - job: cluster
             packages: patroni python3-etcd etcd-server
+          - job: upgrade
+            packages: ca-certificates ccache git
     container:
       image: debian:12
       # The tests need a process 1 that reaps orphans, and the right to create network namespaces.
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v4
       - if: matrix.packages
         run: apt-get update && apt-get install -y --no-install-recommends ${{ matrix.packages }}
+      # The upgrade job finds the last release in the history, which the checkout has only if git is installed first.
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: ${{ matrix.job == 'upgrade' && '0' || '1' }}
+      - if: matrix.job == 'upgrade'
+        run: git config --global --add safe.directory '*'
       - run: scripts/nightly ${{ matrix.job }}
       - if: failure() && matrix.job == 'fuzz'
         uses: actions/upload-artifact@v4

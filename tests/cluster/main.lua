@@ -5,6 +5,7 @@
 ---     --list    print the names of the rows
 ---     --keep    keep the logs and histories even if all rows pass
 ---     --connections=N   the nodes' `store_connections`; default: 1, as on a machine with up to 7 cores
+---     --old=DOZOR       an earlier build, for the row release-upgrade, which is otherwise left out
 ---
 --- A row fails on any failed request to a healthy node, stale read, wrong sum or restart of an account on a
 --- healthy node, and if the time until every account is served again exceeds its bound. It also fails on a
@@ -37,6 +38,8 @@ local function read_arguments()
       options[word:sub(3)] = true
     elseif word:find "^%-%-connections=%d+$" then
       options.connections = word:match "%d+"
+    elseif word:find "^%-%-old=." then
+      options.old = word:match "=(.*)"
     elseif
       not choose(function(row) return row.name == word end)
       and not choose(function(row) return row.name:sub(1, #word) == word end)
@@ -44,7 +47,12 @@ local function read_arguments()
       error(("there is no row %s; --list prints their names"):format(word), 0)
     end
   end
-  if #chosen == 0 then choose(function(row) return row.is_short or not options.short end) end
+
+  local function can_run(row) return options.old or not row.starts_old end
+  if #chosen == 0 then choose(function(row) return can_run(row) and (row.is_short or not options.short) end) end
+  for _, row in ipairs(chosen) do
+    if not can_run(row) then error(row.name .. " needs --old=DOZOR; `scripts/nightly upgrade` builds one", 0) end
+  end
   options.connections = options.connections or "1"
 end
 
@@ -109,7 +117,7 @@ local function run_all()
   for i, row in ipairs(chosen) do
     local path = ("%s/%d-%s"):format(folder, i, row.name)
     machine.shell("mkdir -m 755 %s", path)
-    local result, err = world.new(row, path, options.connections):run()
+    local result, err = world.new(row, path, options):run()
     if not result then print(("%-28s FAILED: %s"):format(row.name, tostring(err))) end
     has_passed = result and report(row, result) and has_passed
   end

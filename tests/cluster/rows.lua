@@ -4,6 +4,7 @@
 local dozor = require "dozor"
 local clients = require "clients"
 local machine = require "machine"
+local mixed = require "mixed"
 local patroni = require "patroni"
 
 local rows = {}
@@ -391,10 +392,24 @@ row("rolling-upgrade", AT_ONCE_MS, function(w)
   w.program = dozor.uv.exepath() .. "-next"
   assert(dozor.uv.fs_stat(w.program), "build the target dozor-next first")
   restart_each(w)
-  w.program = nil
+  w.program = dozor.uv.exepath()
   restart_each(w)
   assert(tonumber(w.db:sql "SELECT count(saved_by) FROM dozor_record") > 0, "the next version's column is empty")
 end, { follows_readyz = true, is_short = true })
+
+--- Upgrades from an earlier build, which has created the store, to this one, and rolls that back. The supervisor `crew` is on
+--- a, which restarts first, so each build supervises children on the other. The row checks compatibility and not speed, so its
+--- bound is a call's timeout, and the clients get more time to see /readyz fail.
+row("release-upgrade", 15000, function(w)
+  w:hit "abc" -- a reload restarts the accounts
+  for _, program in ipairs { dozor.uv.exepath(), w.program } do
+    w.program = program
+    restart_gracefully(w, "a")
+    mixed.check(w)
+    restart_gracefully(w, "b")
+    restart_gracefully(w, "c")
+  end
+end, { starts_old = true, has_config = true, follows_readyz = true, shutdown_delay_ms = 5000 })
 
 row("rolling-restart-two-at-once", AT_ONCE_MS, function(w)
   w:hit "ab"

@@ -11,13 +11,15 @@ local totals = require "totals"
 local M = {}
 M.__index = M
 
-local SERVICE = arg[0]:match "^(.*)/" .. "/service/main.lua"
+local SERVICE = arg[0]:match "^(.*)/" .. "/service"
 local LOAD_MS = 1000 -- how long the load runs before and after the event
 local wait_until, now = machine.wait_until, clients.now
 
-function M.new(row, folder, connections)
+---@param options { connections: string, old: string? } see main.lua
+function M.new(row, folder, options)
   local self = { row = row, folder = folder, machines = {}, nodes = {}, hurt = {}, notes = {}, release = 1 }
-  self.connections = connections
+  self.connections = options.connections
+  self.program = row.starts_old and options.old or dozor.uv.exepath() -- of the nodes that start from now on
   return setmetatable(self, M)
 end
 
@@ -58,32 +60,51 @@ function M:named(names)
   return nodes
 end
 
---- Starts nodes, and does not wait. They have no seeds, unless a row gives them some.
+local function id_of(node) return ("%s@%s:7000"):format(node.name, node.ip) end
+
+--- Returns the variable that leads to the node's control socket, and to no other.
+local function runtime_variable(self, node) return ("XDG_RUNTIME_DIR=%s/run/%s"):format(self.folder, node.name) end
+
+--- Starts nodes, and does not wait. They have no seeds, unless a row gives them some or has a config.
 function M:launch(names)
+  local ids = {}
+  for i, node in ipairs(self.nodes) do
+    ids[i] = id_of(node)
+  end
+
   for _, node in ipairs(self:named(names)) do
     local command = {
       "RELEASE=" .. self.release,
-      self.program or dozor.uv.exepath(),
-      "run",
+      "NODES=" .. table.concat(ids, ","),
+      self.program,
+      self.project and "up" or "run",
       "--node",
-      ("%s@%s:7000"):format(node.name, node.ip),
+      id_of(node),
       "--store",
       node.url or self.url,
       "--store-connections",
       self.connections,
       "--shutdown-delay-ms", -- time for the load balancer to see /readyz fail
-      "1000",
+      tostring(self.row.shutdown_delay_ms or 1000),
       "--secret-file",
       self.folder .. "/secret",
       "--metrics",
       node.ip .. ":9464",
       "--workers",
       "2",
-      SERVICE,
+      self.project and self.project .. "/cluster.lua" or SERVICE .. "/main.lua",
     }
     if node.seeds then table.insert(command, 1, "DOZOR_SEEDS=" .. node.seeds) end
-    node:start(command, "XDG_RUNTIME_DIR=" .. self.folder .. "/run")
+    machine.shell("mkdir -p -m 700 %s/run/%s", self.folder, node.name)
+    node.program = self.program
+    node:start(command, runtime_variable(self, node))
   end
+end
+
+--- Runs a command of `program` through a node, and returns its output. Raises if it fails.
+function M:command(program, node, arguments)
+  self:note(("%s %s, through %s"):format(program, arguments, node.name))
+  return machine.shell("%s timeout 60 %s %s", runtime_variable(self, node), program, arguments)
 end
 
 --- Starts nodes, and waits until they are ready.
@@ -194,7 +215,11 @@ end
 
 local function set_up(self)
   local names = self.row.nodes or "abc"
-  machine.shell("cd %s && mkdir -m 700 run && umask 077 && openssl rand -hex 32 >secret", self.folder)
+  machine.shell("cd %s && umask 077 && openssl rand -hex 32 >secret", self.folder)
+  if self.row.has_config then
+    self.project = self.folder .. "/service" -- a copy, which the row may edit
+    machine.shell("cp -r %s %s", SERVICE, self.project)
+  end
   start_store(self)
   for name in names:gmatch "%a" do
     local node = machine.new(name, self.folder)
@@ -205,8 +230,12 @@ local function set_up(self)
   end
   self.clients = clients.new(self.nodes)
   names = self.row.first_nodes or names
-  for name in names:gmatch "%a" do
-    self:start(name) -- one at a time, so that all are connected before the first account is placed
+  if self.project then
+    self:start(names) -- the nodes of a config wait for each other
+  else
+    for name in names:gmatch "%a" do
+      self:start(name) -- one at a time, so that all are connected before the first account is placed
+    end
   end
   local counts = self.clients:read_all(self.a)
   for name in names:gmatch "%a" do

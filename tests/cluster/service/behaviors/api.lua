@@ -25,6 +25,9 @@ M.handle_call = dozor.http.routes {
     return {}
   end,
   ["POST /rollout"] = function(request) return { reply = dozor.call(dozor.address("rollouts", "main"), request.json) } end,
+  ["GET /members/:supervisor/:id"] = function(request)
+    return dozor.call(dozor.address(request.params.supervisor, request.params.id), "report")
+  end,
   ["GET /running"] = function() return dozor.supervisor.count_children "accounts" end,
 }
 

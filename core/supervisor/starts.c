@@ -123,17 +123,17 @@ static int send_start(struct thread *t, struct supervisor *s, const struct sup_s
     bool own = nodes_is_self(&rt->nodes, start->node);
     /* Some starts on this node also go through spawn_remote, because that code reserves dedicated workers,
      * records a root's fencing token, and waits for older copies to exit. */
-    bool has_token = s->sup->spec->role == ROLE_TREE_UNIT && start->root_epoch != 0;
+    bool has_fencing_token = s->sup->spec->role == ROLE_TREE_UNIT && start->root_epoch != 0;
     bool local =
-        own && !start->spec->own_worker && !has_token &&
+        own && !start->spec->own_worker && !has_fencing_token &&
         !ports->place_waits(ports->ctx, spawn->path.s, spawn->path.len, spawn->epoch.s, spawn->epoch.len);
     const char *id = own ? nodes_self_id(&rt->nodes) : nodes_get(&rt->nodes, start->node)->id;
     struct msg *m = local ? spawn_hold(spawn) : spawn_pack(&rt->nodes, spawn);
     if (!m)
         return ERR_NOMEM;
     m->from = supervisor_pid(s);
-    m->ref = start->token;
-    if (!own) /* this host counts the process at once */
+    m->ref = start->token; /* matches the reply to this start; the fencing token is in root_epoch */
+    if (!own)              /* this host counts the process at once */
         ports->count_placed(ports->ctx, start->node);
     int err = ERR_NOCONNECTION;
     if (local)

@@ -140,7 +140,7 @@ void units_handle_start(struct sup *s, const struct sup_entry *e)
 
 /* --- terminate_child, restart_child --- */
 
-/* Stops the child or aborts its start. The record is removed once no process is left. */
+/* Stops the child or aborts its start. The child is removed once no process is left. */
 static void end_child(struct sup *s, struct sup_child *c)
 {
     if (child_is_starting(c) || c->phase == IS_UNWANTED) {
@@ -224,7 +224,7 @@ void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
         restart_child_outcome(s, c, outcome, failure);
         return;
     }
-    /* The coordinator must be notified that the record is gone before the requester receives the error. */
+    /* The coordinator must be notified that the child is gone before the requester receives the error. */
     if (outcome == OUTCOME_ABORTED) {
         children_end_terminate(s, c);
     } else {

@@ -7,7 +7,8 @@
  * store, then asks the local supervisor to start the unit. A local supervisor differs from other supervisors:
  *  - It starts children only on request, and only on its own node.
  *  - No operation blocks the request queue. A request waits only for earlier requests for the same child.
- *  - The record of an ended child is removed. Restarts and exits are reported to the coordinator (SUP_UNIT).
+ *  - It removes a child that has ended from its list. It never uses the store, and reports restarts and
+ *    exits to the coordinator (SUP_UNIT).
  *  - It keeps running even when its restart intensity is exceeded. */
 #ifndef SUPERVISOR_MACHINE_UNITS_H
 #define SUPERVISOR_MACHINE_UNITS_H

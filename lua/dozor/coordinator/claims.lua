@@ -179,7 +179,9 @@ local function compare_and_set(claim, seen_token, was_released)
   end
 end
 
---- Claims a record that names no existing lease, or this node's lease. Each claim gives the record a new
+--- Claims the record if its token is still `seen_token`. The store compares only that token, and not the
+--- record's lease, so the caller must have seen the record free, or have been handed the token in a move.
+--- Otherwise claims it if a look-up shows that it is free or this node's. Each claim gives the record a new
 --- token, so the store rejects the late saves of any earlier process.
 ---@param claim dozor.coordinator.Claim
 ---@param seen_token? integer|"blind" the record's token when it was last seen to be free, or handed to this

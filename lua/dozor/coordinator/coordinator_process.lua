@@ -1,6 +1,11 @@
 --- coordinator_process.lua - the coordinator's process, and the operations that it serves for this node and
---- for other coordinators. Each node has one coordinator. Together they run each child of a shared supervisor
---- on at most one node at a time. They have no leader: the store decides every conflict.
+--- for other coordinators. Each node has one coordinator. They have no leader: the store decides every
+--- conflict.
+---
+--- At most one copy of a shared supervisor's child can take messages or save its state. A stale copy may
+--- still finish a running handler and its `terminate`. Three mechanisms ensure that: the token rejects its
+--- saves (claims.lua), its node stops trusting its lease before any peer ends it (lease.lua), and without a
+--- valid lease the core gives it no further turn (core/proc/lease.h).
 ---
 --- A message is { operation, argument }. The operations in `immediate` run in the coordinator's own process
 --- and never wait. Each operation in `waiting` runs in its own *task* (tasks.lua).
@@ -9,14 +14,20 @@
 ---   unit              what fails over as one piece: a single child of a shared supervisor, or its whole tree
 ---                     if its strategy or `auto_shutdown` ties the children together. A tree's id is false.
 ---   listed, dynamic   a listed unit is in the supervisor's spec, and a dynamic child is added at run time.
----   always on         a unit that is started again whenever no node runs it. Any other unit that is not
----                     temporary is *on demand*: it starts for a message or an alarm, and sleeps when idle.
+---   always on         a listed unit, or a child of `start_child`. It is started again whenever no node runs
+---                     it, unless it is temporary.
+---   on demand         any other child of a template. It starts for a message or an alarm, and sleeps when
+---                     it is idle.
+---   address           a supervisor's name and a child's id. It outlives the child's processes.
+---   durable           a process that saves its state in its record.
 ---   record            a unit's row in the store, with its state, its desired state, a lease and a token.
 ---   lease             a row in the store that a node keeps renewing (lease_driver.lua). That node owns the
 ---                     records that name the lease. A record that names no existing lease is *free*.
 ---   claim, token      a claim is the compare-and-set that writes a node's lease and a new token into a
 ---                     record (claims.lua). The store rejects the saves of a process that has an older token.
 ---   activation        a process that runs under the lease: a unit's, or another durable one.
+---   grant             the claimed record and its token, as they are given to an activation.
+---   fence             to stop all activations of this node, because it has lost its lease.
 ---   registration      a node's entry for a shared supervisor that it has started (registrations.lua).
 ---   local supervisor  the process that starts and restarts the units of one registration, on its node only.
 ---   selector          the `node_selector` in a unit's spec, which chooses a node for the unit.
@@ -27,8 +38,8 @@
 ---
 --- How a unit is started:
 ---   1. A request (requests.lua) comes from a router that has a message for the unit (`waiting.route`), from
----      a function of `dozor.supervisor` (`waiting.unit`), from `start_shared` (`registrations.start_once`),
----      or from scan.lua, which searches the store for units that should run, such as those of a lost node.
+---      a function of `dozor.supervisor` (`waiting.unit`), from `start_shared` (registrations.lua), or
+---      from scan.lua, which searches the store for units that should run, such as those of a lost node.
 ---   2. `directory.locate` looks the record up. If a node owns it, that node replies with the unit's pid.
 ---   3. If the record is free, the selector chooses a node. A peer is asked with `waiting.start`.
 ---   4. On that node, `units.start` claims the record, and asks the local supervisor for a process.
@@ -41,10 +52,10 @@
 ---   3. handover.lua waits until the process can stop without failing a call. The old node then stops it.
 ---   4. The old node keeps its claim, and sends the token with `waiting.start`. The new node claims the
 ---      record with that token, and goes on as in steps 4 and 5 of a start.
----   5. The messages that the old process has not handled return to their routers, which ask for a new route.
+---   5. The messages to its address that the old process has not handled are sent again, on a new route.
 ---
---- The units of a lost node are not moved. Their records are free once its lease has ended, and the scan or
---- the next message starts them.
+--- The units of a lost node are not moved. Their records are free once its lease has ended. The scan then
+--- starts those that are always on, or have a due alarm or a durable message. The others wait for a message.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -207,9 +218,9 @@ waiting.restart = mover.restart
 waiting.await_release = process_claims.await_release
 waiting.stop_registration = registrations.stop
 
---- Serves a request that a peer has delegated to this node. `job` is { operation, request }.
-function waiting.locate(job)
-  local operation, request = job[1], job[2]
+--- Serves a request that a peer has delegated to this node. `args` is { operation, request }.
+function waiting.locate(args)
+  local operation, request = args[1], args[2]
   local outcome = directory.locate(operation, request)
   outcome.was_elsewhere = request.progress.was_elsewhere
   return outcome
@@ -273,11 +284,11 @@ end
 
 --- Deletes the records below a path, and the record at the path unless it belongs to a unit. The processes of
 --- these records must have exited.
-function waiting.erase(job)
+function waiting.erase(args)
   await_greeting()
-  local keys, after = { not job.is_unit and job.path or nil }, job.path .. "/"
+  local keys, after = { not args.is_unit and args.path or nil }, args.path .. "/"
   repeat
-    local rows = client.scan("list", after, job.path .. "0") -- "0" is the character after "/"
+    local rows = client.scan("list", after, args.path .. "0") -- "0" is the character after "/"
     for _, row in ipairs(rows) do
       table.insert(keys, row.key)
       after = row.key
@@ -313,9 +324,9 @@ immediate.note_reload = expiry.note_reload
 immediate.count_restarts = restart_counts.update
 waiting.stop = registrations.stop_everywhere
 
---- Runs an operation on a unit for a function of `dozor.supervisor`. `job` is { operation, asked }.
-function waiting.unit(job)
-  local operation, asked = job[1], job[2]
+--- Runs an operation on a unit for a function of `dozor.supervisor`. `args` is { operation, asked }.
+function waiting.unit(args)
+  local operation, asked = args[1], args[2]
   asked.origin = core.node()
   return directory.locate_until(operation, requests.new(asked), REQUEST_MS)
 end
@@ -348,11 +359,11 @@ immediate.retry_starts = record_edits.retry_starts
 immediate.expect_messages = scan.expect_work
 waiting.edit_messages_here = delivery.edit_here
 
-function waiting.edit_messages(job)
+function waiting.edit_messages(args)
   await_greeting()
   process_claims.await_lease()
   scan.expect_work()
-  return delivery.edit(job)
+  return delivery.edit(args)
 end
 
 waiting.move_record = after_greeting(record_edits.move)

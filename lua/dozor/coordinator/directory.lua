@@ -573,9 +573,9 @@ local function has_units(name)
   return me.registrations[name] ~= nil or not core.whereis_dest(name) or peers.nodes_with(name)[1] ~= nil
 end
 
---- Tries for ROUND_MS to run an operation on the node that owns the unit. If no node does, "start" and
---- "restart" start the unit. Raises `child_not_found`, `supervisor_not_found`, `noproc`, `overloaded` and the
---- error of a failed start.
+--- Finds or chooses the unit's node, and runs the operation there. Tries for ROUND_MS. If no node owns the
+--- unit, "start" and "restart" start it, unless the request has `only_if_running`. Raises `child_not_found`,
+--- `supervisor_not_found`, `noproc`, `overloaded` and the error of a failed start.
 ---@param operation "start"|"change"|"restart"
 ---@param request dozor.coordinator.Request
 ---@return dozor.coordinator.Outcome

@@ -1,5 +1,6 @@
---- handover.lua - prepares a child for a move, so that no call fails when the child stops. A child is *ready*
---- when its handler has returned, it has replied to its deferred calls, and its remaining messages are held
+--- handover.lua - prepares a child for a move: waits, until a deadline, for a moment at which no call would
+--- fail if the child stopped. A child is *ready* when its handler has returned, it has replied to its
+--- *deferred* calls (those whose handlers have returned without a reply), and its remaining messages are held
 --- for its next process. The processes of a tree are prepared in the order in which they stop.
 --- core/proc/handover.h has the rules for one process.
 ---
@@ -25,7 +26,7 @@ local LAST_ROUND_MS = 100 -- the minimum timeout, so that a request at the deadl
 
 local function time_left(handover) return math.max(handover.deadline - core.now(), 0) end
 
---- Returns "ready", "busy" or "supervisor". A process that has exited is ready.
+--- Returns "ready", "busy" or "supervisor". Any error but a timeout, such as an exit, counts as ready.
 local function request_handover(handover, pid, mode, timeout_ms)
   local options =
     { mode = mode, root = handover.root, limit_ms = math.ceil(time_left(handover)) + STOP_WITHIN_MS }

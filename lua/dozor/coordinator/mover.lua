@@ -7,14 +7,20 @@
 ---      after its start is over.
 ---   2. `destination` runs the selector, and asks the chosen node whether it would accept the unit. The unit
 ---      is not disturbed until a node has agreed, although that node reserves nothing.
----   3. `await_ready` runs the *handover* (handover.lua): the process finishes its current work, and sets
----      the other messages aside. The job is suspended meanwhile. If anything has changed, the move begins
----      again.
+---   3. `await_ready` calls the behaviour's `before_move`, and runs the *handover* (handover.lua): the
+---      process finishes its current work, and sets the other messages aside. The job is suspended
+---      meanwhile. If anything has changed, the move begins again, so `before_move` may run more than once.
 ---   4. `transfer` stops the process, keeps the claim, and sends the record's token to the new node.
 ---   5. The new node claims the record with that token, and starts the unit (`directory.start_for_peer`). If
 ---      it does not, the old node releases the record and has the unit started on any node.
 ---
---- Messages that the unit has not handled return to their senders' routers, which send them again.
+--- When the old process exits, the casts and sends to its address that it has not handled return to their
+--- routers, which send them again. Such calls get `noproc`, and their callers repeat them. Messages to its
+--- pid fail or are dropped.
+---
+--- If the old node dies before the new claim, the record is free once that node's lease has ended. The same
+--- applies if the new node dies after its claim. The move may then report "failed", and the scan or the next
+--- message starts the unit.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -207,7 +213,7 @@ local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED
 local function transfer(unit, request, node)
   local progress = request.progress
   progress.token = stop_for_move(unit)
-  progress.was_released = unit.reason == "shutdown"
+  progress.was_released = unit.reason == "shutdown" -- only a durable child needs this, and not a tree
 
   -- A child that has forgotten its state is left asleep, because its `init` might save a new record.
   if unit.is_forgotten and request.cause ~= "restart_child" then
@@ -230,8 +236,9 @@ local function transfer(unit, request, node)
   claims.release(unit)
   if ok and outcome and outcome.kind == "running" then return outcome end
 
-  -- The other node has not started the unit. An error of that start fails an update. In all other cases any
-  -- node may take the unit, including this one.
+  -- The other node has not started the unit. An error of that start fails an update. In all other cases the
+  -- selector runs again. It never chooses a node that is draining or closed, so in a drain the unit stays
+  -- down until another node can take it.
   local has_raised = peer and not ok
   if has_raised and request.cause == "update" then error(outcome, 0) end
   return directory.locate_until("start", requests.for_any_node(request), directory.ROUND_MS)

@@ -19,8 +19,8 @@ local VERIFY_MS = 1000
 ---@field name string
 ---@field kind "units"|"tree" whether each child is a unit, or the whole tree is one unit
 ---@field supervisor dozor.Pid the supervisor that runs this node's units
----@field children table<string, dozor.coordinator.ChildInfo> the static children, by id; for a peer, a set
----@field order string[] the ids of the static children, in start order; not sent to peers
+---@field children table<string, dozor.coordinator.ChildInfo> the listed children, by id; for a peer, a set
+---@field order string[] the ids of the listed children, in start order; not sent to peers
 ---@field is_announced? boolean
 ---@field updated_at? number when an update last gave it a spec, in milliseconds since 1970
 ---@field removed? table<string, true> the ids that updates have removed; not sent to peers
@@ -68,7 +68,8 @@ local VERIFY_MS = 1000
 ---@field is_ready? boolean the node's lease is valid
 ---@field has_store_outage? boolean the node's connection for records does not work
 ---@field scan_outage? { cause: string, since: number } the node's scans keep failing; see scan_outage.lua
----@field is_draining? boolean the node accepts no new children
+---@field is_draining? boolean the node accepts no new children, until `dozor undrain`
+---A shutdown sets the next three flags, in this order.
 ---@field is_stopping? boolean the node accepts only children that no other node can accept
 ---@field is_closed? boolean the node starts no more children
 ---@field is_leaving? boolean the node is about to leave the cluster, so routers must not send to it

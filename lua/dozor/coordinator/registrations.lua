@@ -211,7 +211,7 @@ end
 ---@param revives? true|"undo" see dozor.coordinator.Asked
 ---@param on_pause fun(cause: any) is called whenever the unit has to wait for a node or for its restart
 ---@return dozor.Error? failure
-function M.start_once(registration, id, revives, on_pause)
+function M.await_first_start(registration, id, revives, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do
     if id and not registration.children[id] then break end -- an update has removed it
@@ -311,9 +311,9 @@ local function spec_error_in(err)
   end
 end
 
---- Starts the static units, and waits until each runs or has failed once, or until the deadline. If a start
---- has raised `invalid_spec`, returns that error.
-local function start_static(registration, deadline)
+--- Starts the listed units, and waits until each runs, has failed once, or must wait for a node or a
+--- restart, but not beyond the deadline. If a start has raised `invalid_spec`, returns that error.
+local function start_listed_units(registration, deadline)
   local ids = registration.kind == "units" and registration.order or { false } -- false is the whole tree
   local left, done, spec_error = #ids, {}, nil
   for _, id in ipairs(ids) do
@@ -327,7 +327,7 @@ local function start_static(registration, deadline)
         if failure and not spec_error then failures.note_start(units.key(registration.name, id), failure) end
         if left == 0 then tasks.wake(done) end
       end
-      count(M.start_once(registration, id, true, count))
+      count(M.await_first_start(registration, id, true, count))
     end)
   end
   if left > 0 then tasks.wait(done, deadline - core.now()) end
@@ -339,11 +339,12 @@ local function start_static(registration, deadline)
   return spec_error
 end
 
---- Runs `start_static`, and stops the supervisor if its spec is invalid. Raises that error, or a conflict.
+--- Runs `start_listed_units`, and stops the supervisor if its spec is invalid. Raises that error, or a
+--- conflict.
 local function start_children(registration, deadline)
   if not M.is_starting_shared() then began_at = core.now() end
   starting = starting + 1
-  local spec_error = start_static(registration, deadline)
+  local spec_error = start_listed_units(registration, deadline)
   starting = starting - 1
   started_at = core.now()
 
@@ -393,7 +394,7 @@ function M.start_services(registration, before)
   if registration.rebalance and not before.rebalance then tasks.start(mover.keep_balanced, registration) end
 end
 
---- Adds a supervisor to this node's profile, and starts its static units. Returns false if the node has
+--- Adds a supervisor to this node's profile, and starts its listed units. Returns false if the node has
 --- started that name already. Raises `name_taken` and `invalid_spec`.
 ---@param registration dozor.coordinator.Registration
 ---@return boolean

@@ -91,7 +91,7 @@ local starting = {} -- keys whose start is under way
 local backoffs = {} -- key -> { pause_ms, retry_at, cause, source, has_failed }
 local loads = {} ---@type table<string, dozor.coordinator.Load>
 
---- The static units that `start_shared` is still trying to start: key -> { cause }. They may have no record
+--- The listed units that `start_shared` is still trying to start: key -> { cause }. They may have no record
 --- yet.
 M.unstarted = {}
 
@@ -229,7 +229,7 @@ local function needs_start(source, key)
 end
 
 --- Begins the start for a row that needs one. Waits for room, during which another source may start it.
-local function begin_job(share, key, request)
+local function begin_start(share, key, request)
   while needs_start(share.source, key) and not has_room(share) do
     tasks.wait(share.category.room)
   end
@@ -311,7 +311,7 @@ end
 --- Begins the starts of one share, after the row `last`, as fast as it has room for them.
 local function feed(share, last)
   local ok, err = pcall(each_own_row, share.source, last, function(row, request)
-    if share_of(share.source, row.key, request) == share then begin_job(share, row.key, request) end
+    if share_of(share.source, row.key, request) == share then begin_start(share, row.key, request) end
   end)
   share.has_feeder = false
   if not ok then error(err, 0) end
@@ -327,7 +327,7 @@ local function scan_once(source)
       tasks.start(feed, share, previous)
     end
     if not share.has_feeder then
-      begin_job(share, row.key, request)
+      begin_start(share, row.key, request)
     elseif source.delivers then
       delivery.wake_if_running(row.key) -- it needs no start, so it does not wait for the feeder
     end

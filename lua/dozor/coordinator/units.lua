@@ -7,7 +7,7 @@
 ---      requests for the unit find it, and wait for the same outcome (`await_outcome`).
 ---   2. `claim_and_start` claims the record in the store. From then on, no other node can start the unit.
 ---   3. `submit` asks the local supervisor for a process.
----   4. A durable process gets its *grant*: the claimed record, with the token that its saves need. The grant
+---   4. A behaviour's process gets its *grant*: the claimed record, with the token that a save needs. It
 ---      comes with the start (`attach_grant`), or the process asks for it (`grant`).
 ---   5. The local supervisor restarts the process after a crash, and reports that (`on_report`). The record
 ---      stays with this node.
@@ -51,7 +51,7 @@ local me = peers.me
 ---@field id string|false the child's id, or false for a whole tree
 ---@field registration dozor.coordinator.Registration of the unit's supervisor
 ---A unit that is on demand starts for a message or an alarm, and *sleeps* when it is idle: its process exits,
----and its record is released. A temporary unit never sleeps, and is never started again.
+---and its record is released. "temporary" is an always-on unit whose `restart` is temporary: it runs once.
 ---@field mode? "on_demand"|"always_on"|"temporary"
 ---@field desired_state? dozor.store.DesiredState the record's desired state
 ---@field args? string the record's saved arguments

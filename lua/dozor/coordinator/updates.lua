@@ -323,7 +323,7 @@ end
 
 local function keep_starting(registration, id, revives)
   local key = units.key(registration.name, id)
-  local failure = registrations.start_once(registration, id, revives, function() end)
+  local failure = registrations.await_first_start(registration, id, revives, function() end)
   if failure then failures.note_start(key, failure) end
 end
 

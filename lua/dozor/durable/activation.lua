@@ -151,7 +151,7 @@ local function attached_grant(self)
   if grant.has_before_move == traits.has_before_move then return grant end
 end
 
-local function claim(self)
+local function take_grant(self)
   local grant = self.is_unit and attached_grant(self) or request_grant(self)
   self.lease = grant.lease
   self.token = grant.token
@@ -196,7 +196,7 @@ local function delay_first_save(self, grant)
 end
 
 local function load(self)
-  if not self.grant then claim(self) end
+  if not self.grant then take_grant(self) end
   local grant, behavior = self.grant, self.class.behavior
   self.grant = nil
   if grant.keep_ids_ms then self.keep_ids_ms = grant.keep_ids_ms end
@@ -254,7 +254,7 @@ local function init(class, is_unit, ...)
   if is_dynamic and not is_unit then self.is_forgettable = true end
   starting[me] = self
   if class.layout then core.mark_durable() end
-  if is_unit then claim(self) end
+  if is_unit then take_grant(self) end
   self.state = behavior.init(...)
   if is_unit then
     load(self)
@@ -545,7 +545,7 @@ end
 --- See `dozor.fencing_token`.
 function M.fencing_token()
   local self = current "fencing_token"
-  if self.key and not self.token then claim(self) end
+  if self.key and not self.token then take_grant(self) end
   return self.token or 0
 end
 

@@ -8,14 +8,18 @@
 ---     open --a sweep--> unused --a message--> open
 ---     unused --the process has taken all its messages--> forgotten
 ---     open, unused --a message comes back, or the lease ends--> closing
----     open, unused, closing --the process has ended--> draining
----     draining --the marker comes back--> resolving, or forgotten
+---     open, unused, closing --the process has ended--> awaiting_marker
+---     awaiting_marker --the marker comes back--> resolving, or forgotten
 ---
 --- `cache`, the table that the core reads, has the pid of an open route, and false for any other. When a
 --- route's process has exited, the router sends a *marker* along the same path as the messages. Once the
 --- marker has come back, so have all unhandled messages, and they can be resent in their original order.
 ---
---- A route's `wakeup` is "new" until the coordinator has been asked for the route, and then "submitted".
+--- The router keeps no copy of a message that it has sent. If the process's node dies, those that it has not
+--- handled are lost.
+---
+--- A *wakeup* tells a child that it has durable messages. A route's `wakeup` is "new" until the coordinator
+--- has been asked for the route, and then "submitted".
 
 local core = require "dozor.core"
 local coordinator = require "dozor.routing.coordinator"
@@ -414,7 +418,7 @@ function handlers.resume(timer) resolve(routes[timer.address]) end
 function handlers.returned(message)
   local route = by_pid[message.pid]
   if message.number == 0 then -- the marker
-    if route and route.state == "draining" then detach(route) end
+    if route and route.state == "awaiting_marker" then detach(route) end
     return
   end
   if not message.bytes then
@@ -436,7 +440,7 @@ function handlers.down(message)
   by_monitor[message.ref] = nil
   route.monitor = nil
   if message.reason == "noconnection" then return detach(route) end
-  set_state(route, "draining")
+  set_state(route, "awaiting_marker")
   send_marker(route)
 end
 
@@ -464,7 +468,7 @@ end
 
 function handlers.node_down(message)
   local function awaits_marker(route)
-    return route.state == "draining" and core.node_of(route.pid) == message.node
+    return route.state == "awaiting_marker" and core.node_of(route.pid) == message.node
   end
   for _, route in ipairs(attached(awaits_marker)) do
     detach(route)
@@ -479,7 +483,7 @@ function handlers.unstall()
     if route.state == "open" then
       prune_callers(route)
       deliver(route)
-    elseif route.state == "draining" and not route.has_marker then
+    elseif route.state == "awaiting_marker" and not route.has_marker then
       send_marker(route)
     end
   end

@@ -15,7 +15,7 @@ local M = {}
 
 ---@class dozor.routing.SharedSpec
 ---@field kind string
----@field children table<string, dozor.routing.SharedChild> the static children, by id
+---@field children table<string, dozor.routing.SharedChild> the listed children, by id
 ---@field template? dozor.routing.SharedChild
 
 --- The saved arguments of a child that an update has removed, whose record is marked as stopped. The second

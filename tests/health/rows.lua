@@ -873,7 +873,7 @@ row "node_on_loopback" {
 
 row "node_not_joined" {
   severity = "degraded", ready = false, needs = "nodes",
-  shows = { "^a$", "no seed node has been reached", "^dozor logs$" },
+  shows = { "^a$", "its seeds are unreachable, or refuse its version", "^dozor logs$" },
   cause = function(w) w.start("a", "join(B)") end,
   cure = function(w) w.start("b", "join()") end,
 }

@@ -111,7 +111,7 @@ end
 function M.check_readiness(add, node, facts)
   if facts.is_shutdown_announced then add("node_stopping", node, "is shutting down", "dozor nodes") end
   if not has_joined(facts) then
-    local cause = "has not joined the cluster: no seed node has been reached"
+    local cause = "has not joined the cluster: its seeds are unreachable, or refuse its version or its secret"
     add("node_not_joined", node, cause, "dozor logs", facts.started_at)
   end
   if facts.is_draining then

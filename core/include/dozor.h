@@ -787,7 +787,10 @@ typedef struct dz_metric_options {
  * the host is freed. The name consists of letters, digits and _, and must not begin with "dozor_". /metrics
  * appends _total to a counter's name. Errors, whose causes are logged: bad_argument, exists (the name has
  * another type, other labels or other buckets, or is used by another metric's samples), too_large (the host
- * has 1000 metrics), out_of_memory. */
+ * has 1000 metrics), out_of_memory.
+ *
+ * A series belongs to the host, and outlives the process that has set it. If that process may move to another
+ * node, set its gauges to 0 in `terminate`. */
 DZ_API int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_options *options,
                                  dz_metric **out);
 
@@ -854,13 +857,15 @@ typedef struct dz_from {
  * omitted. See also dz_reader_map. */
 typedef struct dz_native_behavior {
     size_t size; /* sizeof(dz_native_behavior) */
-    /* Creates the process's state in `*state`. Free the state in `terminate` or `free_state`. `args` is an
-     * array. If this callback fails, the process fails to start with init_failed. */
+    /* Creates the process's state in `*state`. Free the state in `terminate` or `free_state`. `args` is the
+     * array `args` of the spec or the spawn, and may be empty. An on-demand child of a template also gets its
+     * id, as the last element. If this callback fails, the process fails to start with init_failed. */
     int (*init)(dz_context *context, dz_reader *args, void **state);
     /* Builds the reply and returns 0, or returns DZ_NO_REPLY, DZ_UNHANDLED or an error. If the callback
      * returns 0 while `reply` is empty, incomplete or has another dz_builder_error, it has failed. */
     int (*call)(dz_context *context, void *state, dz_reader *message, dz_from from, dz_builder *reply);
-    /* Receives casts and durable messages; see dz_context_delivery_id. */
+    /* Receives casts and durable messages; see dz_context_delivery_id. DZ_UNHANDLED means the same as 0, here
+     * and in `info`. Without this callback, casts are dropped, and durable messages are postponed. */
     int (*cast)(dz_context *context, void *state, dz_reader *message);
     /* Receives ordinary messages, timer messages, and { type = "down" | "exit" | "reply" | "alarm" |
      * "ready" | "name_conflict", ... }. */

@@ -290,6 +290,17 @@ test("a pool's members are stalled while calls are queued for them, and are long
   expect_no_trouble "hung"
 end)
 
+test("a subtree that has lost its parent's node is not remembered as a root that `dozor start` could start", function()
+  local peer = test.start_node()
+  local orphan = { id = "orphan", node_selector = { node = dozor.node() }, supervisor = { children = {} } }
+  local far = { id = "far", restart = "temporary", node_selector = { node = peer }, supervisor = { children = { orphan } } }
+  S.start { name = "split", children = { far } }
+  test.crash_node(peer)
+  test.eventually(function() return queries.ended "split/far" end)
+  dozor.sleep(1000)
+  test.equal(queries.ended "split/far/orphan", nil)
+end)
+
 test("a temporary child counts as work itself", function()
   local name = supervise("start", { behavior = "clerk", restart = "temporary" })
   dozor.cast(start_child("start", name, "a"), { exit = "normal" })

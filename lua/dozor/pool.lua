@@ -225,6 +225,8 @@ local function on_queue_timeout(state, job)
   if not job then return end
   drop(state, job)
   refusals:inc(1, state.labels)
+  core.end_attempt "a call to a pool has timed out"
+
   local timeout_ms = core.format_number(state.kind.queue_timeout_ms)
   local message = ("no pool member became available within %s ms"):format(timeout_ms)
   process.reply_error(job.from, { code = "timeout", message = message })

@@ -1517,7 +1517,7 @@ function core.work_accounts() end
 ---@param limit_ms? number when the attempt is stalled; by default after the child's `max_work_ms`
 function core.begin_attempt(limit_ms) end
 
----Counts this process's attempt as finished, or as failed for this reason.
+---Counts this process's work, such as an attempt, as finished, or as failed for this reason.
 ---@param failure? string
 function core.end_attempt(failure) end
 

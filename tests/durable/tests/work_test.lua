@@ -278,6 +278,15 @@ test("a call to a pool fails by its timeout, also if that ends the caller, or th
   test.equal(figures_of("far").failed, 2)
 end)
 
+test("a call to a pool fails by the pool's queue_timeout_ms", function()
+  local options = { behavior = "clerk", size = 1, queue_timeout_ms = 100 }
+  S.start { name = "brief", children = { { id = "p", name = "brief_pool", behavior = "pool", args = { options } } } }
+  call_in_background("brief_pool", { sleep_ms = "infinity" })
+  dozor.sleep(10)
+  for _ = 1, 3 do test.raises("timeout", dozor.call, "brief_pool", {}) end
+  test.equal(figures_of("brief").failed, 3)
+end)
+
 test("a pool's members are stalled while calls are queued for them, and are long polls otherwise", function()
   S.start { name = "hung", children = { { id = "p", name = "hung_pool", behavior = "pool", args = { { behavior = "clerk", size = 1 } } } } }
   call_in_background("hung_pool", { sleep_ms = "infinity" })

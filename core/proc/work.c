@@ -11,11 +11,11 @@
 #define NS_PER_MS    UINT64_C(1000000)
 #define UNSUPERVISED "/" /* begins the key of an account without a supervisor; no path begins like this */
 
-/* A child, or one of its attempts. Each slot that points to it holds a reference. */
+/* A child, or one of its attempts or pools. Each slot that points to it holds a reference. */
 struct work_owner {
     struct account *account;
-    uint64_t limit_ms;              /* 0 unless the spec or the step states one */
-    _Atomic(struct slot *) backlog; /* a part of the child that is holding calls back, or NULL */
+    uint64_t limit_ms;       /* 0 unless the spec or the step states one */
+    atomic_bool has_backlog; /* calls are queued in the pool that this owner stands for */
     uint32_t refs;
     bool is_job, is_in_job, is_attempt;
     char path[];
@@ -167,29 +167,46 @@ int work_inherit(struct thread *t, struct proc *p, struct pid spawner)
     return err;
 }
 
+/* Gives p, which is a part of `child`, an owner of its own. The processes that p then spawns share it. */
+static int split_owner(struct thread *t, struct proc *p, const struct work_owner *child, uint64_t limit_ms,
+                       bool is_attempt)
+{
+    struct work_owner *o = new_owner(child->path, limit_ms ? limit_ms : child->limit_ms);
+    if (!o)
+        return ERR_NOMEM;
+    o->account = child->account;
+    o->is_attempt = is_attempt;
+
+    pthread_mutex_lock(&t->rt->work.lock);
+    set_owner(p->slot, o);
+    pthread_mutex_unlock(&t->rt->work.lock);
+    return OK;
+}
+
 int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms)
 {
     const struct work_owner *child = owner_of(p->slot);
     if (!child)
         return OK;
-    struct work_owner *o = new_owner(child->path, limit_ms ? limit_ms : child->limit_ms);
-    if (!o)
-        return ERR_NOMEM;
-    o->account = child->account;
-    o->is_attempt = true;
 
-    pthread_mutex_lock(&t->rt->work.lock);
-    set_owner(p->slot, o);
-    pthread_mutex_unlock(&t->rt->work.lock);
-    work_begin(t, p);
-    return OK;
+    int err = split_owner(t, p, child, limit_ms, true);
+    if (!err)
+        work_begin(t, p);
+    return err;
+}
+
+int work_begin_pool(struct thread *t, struct proc *p)
+{
+    /* A pool that is a child itself already has its own owner. */
+    const struct work_owner *child = owner_of(p->slot);
+    return child && !p->path ? split_owner(t, p, child, 0, child->is_attempt) : OK;
 }
 
 void work_set_backlog(struct proc *p, bool has_backlog)
 {
     struct work_owner *o = owner_of(p->slot);
-    if (o && (has_backlog || atomic_load_explicit(&o->backlog, memory_order_relaxed) == p->slot))
-        atomic_store_explicit(&o->backlog, has_backlog ? p->slot : NULL, memory_order_relaxed);
+    if (o)
+        atomic_store_explicit(&o->has_backlog, has_backlog, memory_order_relaxed);
 }
 
 /* --- outcomes --- */
@@ -278,7 +295,6 @@ void work_leave(struct thread *t, struct proc *p)
     if (!o)
         return;
 
-    work_set_backlog(p, false);
     pthread_mutex_lock(&rt->work.lock);
     /* A supervisor on another node cannot be looked up, and may soon start its next child here. */
     if (!nodes_is_self(&rt->nodes, o->account->supervisor.node))
@@ -302,7 +318,7 @@ static void examine(struct rt *rt, struct pid pid, work_turn_ns *turn_ns)
     const struct work_owner *o = owner_of(slot);
     uint64_t now_ns = env_now_ns(rt->env), age_ns = now_ns > began_ns ? now_ns - began_ns : 0;
     bool counts_waits =
-        o && (o->is_attempt || o->limit_ms || atomic_load_explicit(&o->backlog, memory_order_relaxed));
+        o && (o->is_attempt || o->limit_ms || atomic_load_explicit(&o->has_backlog, memory_order_relaxed));
     if (!counts_waits && table_messages(slot) == 0) {
         uint64_t held_ns =
             turn_ns(rt, atomic_load_explicit(&slot->thread, memory_order_relaxed), pid, now_ns);

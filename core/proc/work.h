@@ -47,8 +47,9 @@ static inline void work_receive(struct proc *p)
 
 /* Begins a workflow's attempt in p, which is a part of that workflow. A `limit_ms` of 0 keeps the child's. */
 int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms);
-/* States whether p holds calls back for other parts of its child, as a pool does for its members. Those calls
- * count like messages in their mailboxes. */
+/* Makes p a pool, whose members are the processes that it spawns from now on. */
+int work_begin_pool(struct thread *t, struct proc *p);
+/* States whether calls are queued in the pool p. They count like messages in its members' mailboxes. */
 void work_set_backlog(struct proc *p, bool has_backlog);
 /* Ends the work of p as failed. */
 void work_fail(struct thread *t, struct proc *p, const char *reason);

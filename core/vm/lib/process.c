@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "proc/links.h"
+#include "proc/work.h"
 #include "sched/sched.h"
 #include "serve/listener.h"
 #include "vm/codec/decode.h"
@@ -431,7 +432,10 @@ static int awaits(lua_State *L)
 /* watch_callers(): sets ROLE_WATCHES_CALLERS. A call also counts as abandoned if another process replies. */
 static int watch_callers(lua_State *L)
 {
-    vm_self(L)->role |= ROLE_WATCHES_CALLERS;
+    struct proc *self = vm_self(L);
+    if (work_begin_pool(vm_state(L)->thread, self))
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    self->role |= ROLE_WATCHES_CALLERS;
     return 0;
 }
 

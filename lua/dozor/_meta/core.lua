@@ -123,6 +123,7 @@ function core.awaits(from) end
 
 ---From now on, this process receives `{ type = "abandoned", from = }` when a caller stops waiting for it.
 ---The message also arrives if another process has replied to the call. A timeout counts as failed work.
+---A pool calls this before it spawns its members.
 function core.watch_callers() end
 
 ---True if the caller is on another node.
@@ -1521,7 +1522,7 @@ function core.begin_attempt(limit_ms) end
 ---@param failure? string
 function core.end_attempt(failure) end
 
----States whether this process holds calls back for other parts of its child, whose waits then count as work.
+---States whether calls are queued in this pool. If so, its members' waits count as unfinished work.
 ---@param has_backlog boolean
 function core.set_backlog(has_backlog) end
 

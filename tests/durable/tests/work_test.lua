@@ -299,6 +299,34 @@ test("a pool's members are stalled while calls are queued for them, and are long
   expect_no_trouble "hung"
 end)
 
+dozor.behaviors.register("foreman", {
+  init = function()
+    for _, name in ipairs { "first_crew", "second_crew" } do
+      dozor.spawn("pool", { { behavior = "clerk", size = 1 } }, { link = true, name = name })
+    end
+    return {}
+  end,
+  handle_call = act,
+})
+
+test("a pool's queue concerns only its own members, and not the rest of their child", function()
+  S.start { name = "site", children = { { id = "c", name = "foreman", behavior = "foreman" } } }
+  local function queue_in(pool, sleep_ms)
+    for _ = 1, 2 do call_in_background(pool, { sleep_ms = sleep_ms }) end
+    dozor.sleep(10)
+  end
+  call_in_background("foreman", { sleep_ms = "infinity" }) -- a long poll
+  dozor.sleep(61000)
+  queue_in("second_crew", 50)
+  test.equal(problems_of "site", {})
+
+  queue_in("first_crew", "infinity")
+  dozor.sleep(1000)
+  queue_in("second_crew", 50)
+  dozor.sleep(61000)
+  test.equal(problems_of "site", { "work_stalled site/c" })
+end)
+
 test("a subtree that has lost its parent's node is not remembered as a root that `dozor start` could start", function()
   local peer = test.start_node()
   local orphan = { id = "orphan", node_selector = { node = dozor.node() }, supervisor = { children = {} } }

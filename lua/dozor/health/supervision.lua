@@ -236,7 +236,7 @@ local function check_work_stalled(add, replies)
 
     -- Several are a problem of their supervisor, so that the dismissal of one child does not hide the others.
     local oldest = work.path or tostring(work.pid)
-    local subject = work.count > 1 and parent_of(oldest) or oldest
+    local subject = work.count > 1 and work.supervisor or oldest
     if subject ~= oldest then cause = ("%s %s"):format(oldest, cause) end
     if work.count > 1 then cause = ("%s; %s more stalled"):format(cause, text.number(work.count - 1)) end
     add("work_stalled", subject, cause, command("why", oldest), core.wall_ms() - work.age_ms)

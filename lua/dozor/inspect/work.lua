@@ -40,6 +40,7 @@ local MAX_FAILING = 100
 ---@field age_ms integer
 ---@field pid dozor.Pid
 ---@field path? string the child that the process is, or is a part of
+---@field supervisor? string the account's path, added by `of_node`; for a job's subtree, above the job
 ---@field mailbox integer
 ---@field is_attempt boolean
 ---@field callback? string added by `describe`, unless the process's worker does not reply
@@ -91,7 +92,9 @@ function M.of_node()
       work[account.path] = { finished = account.finished, failed = account.failed, oldest_ms = oldest_ms }
     end
     if account.recent then table.insert(failures, failures_of(account)) end
-    stalled[#stalled + 1] = account.stalled
+    if account.stalled then
+      table.insert(stalled, util.merge(account.stalled, { supervisor = account.path }))
+    end
   end
 
   failures = util.top(failures, "count", MAX_FAILING)

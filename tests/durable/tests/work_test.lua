@@ -371,6 +371,14 @@ test("a child on another node has its spec's max_work_ms", function()
   test.equal(stalled(), "abroad/c")
 end)
 
+test("work that is stalled in several jobs is a problem of the jobs' supervisor", function()
+  local job = { children = { { id = "c", behavior = "clerk", max_work_ms = 1000 } } }
+  local name = supervise("start", { restart = "temporary", supervisor = job })
+  for _ = 1, 2 do call_in_background(S.child(S.start_child(name, {}), "c").pid, { sleep_ms = "infinity" }) end
+  dozor.sleep(2000)
+  test.equal(problems_of(name), { "work_stalled " .. name })
+end)
+
 test("rare crashes of a busy child in a job's subtree are not flapping", function()
   test.expect_crash "out of order"
   local job = { children = { { id = "c", behavior = "clerk", name = "busy" } }, restart_intensity = { max_restarts = "infinity" } }

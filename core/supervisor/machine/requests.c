@@ -421,9 +421,10 @@ static bool becomes_pending(const struct sup *s, const struct sup_child *c, enum
     if (!s->op.was_active || c->spec->restart == TEMPORARY)
         return false;
 
-    /* A problem with the new node or with the store must not stop the child permanently. */
+    /* A problem with the new node or with the store must not stop the child permanently. Either of them can
+     * also cause a timeout. */
     if (outcome == OUTCOME_FAILED)
-        return failure->refused || failure->declined || s->is_shared;
+        return failure->refused || failure->declined || failure->code == ERR_TIMEOUT || s->is_shared;
     return outcome == OUTCOME_NO_NODE;
 }
 

@@ -68,6 +68,24 @@ static void restart_child_stops_selects_and_starts_without_counting(void **state
     world_delete(w);
 }
 
+static void child_starts_again_after_restart_child_has_timed_out(void **state)
+{
+    (void)state;
+    struct world *w =
+        world_started("{ children = { { id = \"a\", behavior = \"w\", start_timeout_ms = 100 } } }");
+    w->hold_starts = true;
+    world_restart_child(w, 1, "a");
+    world_pass(w, 100);
+    world_answer_start(w, &w->starts[w->start_next++], 0, false);
+    w->hold_starts = false;
+    world_run(w);
+    world_expect_children(w, "a:pending");
+
+    world_pass(w, 2 * SUP_PENDING_INITIAL_MS);
+    world_expect_children(w, "a:running");
+    world_delete(w);
+}
+
 static void requests_and_exits_are_queued_but_queries_are_not(void **state)
 {
     (void)state;
@@ -357,6 +375,7 @@ int main(void)
         cmocka_unit_test(failed_start_child_request_leaves_no_record),
         cmocka_unit_test(functions_are_released_with_their_record_or_immediately_if_rejected),
         cmocka_unit_test(restart_child_stops_selects_and_starts_without_counting),
+        cmocka_unit_test(child_starts_again_after_restart_child_has_timed_out),
         cmocka_unit_test(requests_and_exits_are_queued_but_queries_are_not),
         cmocka_unit_test(malformed_start_child_is_rejected_in_queue_order),
         cmocka_unit_test(terminate_child_skips_the_queue_only_for_the_starting_child),

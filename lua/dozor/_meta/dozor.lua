@@ -765,8 +765,8 @@ function supervisor.stop_child(sup, id) end
 ---available, a running child is not stopped. If the behaviour's file has changed, the file is reloaded. A
 ---manual restart does not count towards the restart intensity. Raises `child_not_found`, and the errors of a
 ---child that cannot start (see `supervisor.start`). Under `supervisor.start`, a child whose `init` fails is
----left stopped. If a child was running, and its start times out or its node fails, the supervisor tries again.
----Waits.
+---left stopped. If a child was running, and its start times out or its node fails, the supervisor tries
+---again. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param node? string the id of the node to start it on; overrides the selector

@@ -249,7 +249,7 @@ local function find_roots(p, roots)
 end
 
 --- Decides whether the reload starts an entry whose supervisor does not run. If it does not, returns why.
----@param is_held_up table<string, true> the lists in which an earlier entry waits for a node
+---@param is_held_up table<string, any> the lists in which an earlier entry waits for a node
 ---@return "ended"|"waiting"|nil
 local function state_of_absent(p, target, is_held_up)
   -- An uncommitted entry that has left no trace is an addition that was cut short.

@@ -185,10 +185,10 @@ end
 local function check_flapping(add, replies, rates)
   local flapping = {}
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "restarts"))) do
-    local path = series.subject
-    repeat -- the work in a job's subtree counts for the supervisor of the job
+    local path = parent_of(series.subject)
+    while path and not rates[path] do -- the work in a job's subtree counts for the supervisor of the job
       path = parent_of(path)
-    until not path or rates[path]
+    end
     local is_usual = series.worked_at >= series.times[1] and (rates[path] or 1) < FREQUENT
     if not is_usual and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
       table.insert(flapping, series)

@@ -215,8 +215,8 @@ function M.apply(entry)
     http_client.handler = nil
   elseif is_local or not (active[name] and active[name].is_local) then
     local node = not is_local and entry.node or nil
-    active[name] = { value = import(entry.shape, node, {}), is_local = is_local }
-    active[name].pcall = function(key, ...) return call(node, entry.shape.fields[key].fn, ...) end
+    local function call_field(key, ...) return call(node, entry.shape.fields[key].fn, ...) end
+    active[name] = { value = import(entry.shape, node, {}), is_local = is_local, pcall = call_field }
     if name == HTTP then
       http_client.handler = function(timeout_ms, sent) return call(node, entry.shape.fn, timeout_ms, sent) end
     else

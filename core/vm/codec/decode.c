@@ -304,7 +304,7 @@ static inline bool fixed(const struct vm *vm, const uint8_t *data, size_t len, t
 /* Not inlined, so that decode_fixed needs no stack frame for the common numbers. */
 static __attribute__((noinline)) bool push_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
 {
-    tvalue v;
+    tvalue v = TVALUE_NIL;
     if (!fixed(vm, data, len, &v))
         return false;
     stack_push(L, v);

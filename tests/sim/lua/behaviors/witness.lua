@@ -35,6 +35,7 @@ function M.init(options, id)
   local state = { key = key, options = options, count = 0, applied = {}, alarms = {}, start_alarms = {} }
   state.sent = {} -- the number of the last durable message to each receiver
   state.received = {} -- and from each sender
+  state.deferred = {} -- the calls whose replies this process has deferred
   if options.slow_init and is_storm() then dozor.sleep(random(1500)) end
   if options.failing_init then fail_once(key) end
   if options.alarm_in_init and is_storm() then set_start_alarm(state, "init") end
@@ -54,6 +55,9 @@ function M.terminate(reason, state)
   if is_stranded and reason == "shutdown" and state.cast then remember("done " .. state.cast.stream, state.cast.number) end
   if reason == "idle" and state.helper and dozor.alive(state.helper) then
     verdict.fail("a child sleeps while its helper works", "%s", state.key)
+  end
+  for _, from in ipairs(reason == "idle" and state.deferred or {}) do
+    if dozor.is_waiting(from) then verdict.fail("a child sleeps while a caller waits", "%s", state.key) end
   end
 end
 
@@ -109,7 +113,8 @@ function endings.early_reply(state, _, from)
   return dozor.NOREPLY
 end
 
-function endings.deferred_reply(_, _, from)
+function endings.deferred_reply(state, _, from)
+  table.insert(state.deferred, from)
   dozor.send_after(random(2500), dozor.self(), { type = "reply", from = from })
   return dozor.NOREPLY
 end

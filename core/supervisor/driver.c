@@ -155,7 +155,7 @@ static void end(struct thread *t, struct system_process *n)
     }
     s->phase = SUPERVISOR_ENDED;
     choice_fail_all(t, s);
-    s->root = pid_is_none(n->proc.parent);
+    s->root = !supervisor_is_nested(s);
 }
 
 static void supervisor_delete(struct supervisor *s)

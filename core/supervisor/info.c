@@ -545,9 +545,7 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     bool again = !spec->function_at && spec->source_len <= ENDED_SPEC_BYTES;
     struct build b = BUILD_EMPTY;
 
-    /* A nested supervisor has no parent either once its parent's node is lost, so its path decides too. */
-    bool is_nested = !pid_is_none(s->process->proc.parent) || memchr(s->path.data, '/', s->path.len);
-    bool is_root = !is_nested && !sup_is_local_supervisor(s->sup);
+    bool is_root = !supervisor_is_nested(s) && !sup_is_local_supervisor(s->sup);
     /* A failed start is not reported here, because its caller receives the error. */
     if (pid_is_none(t->rt->events) || !is_root || e->start_failed)
         return;

@@ -249,7 +249,7 @@ static int read_outdated(const struct supervisor *s, const struct msg *m, struct
 
 static void on_update(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
-    bool is_root = pid_is_none(s->process->proc.parent) && !sup_is_local_supervisor(s->sup);
+    bool is_root = !supervisor_is_nested(s) && !sup_is_local_supervisor(s->sup);
     if (!is_root && !read_field_is_true(m->data, m->len, "is_internal")) {
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
                         "only a root supervisor can be updated; change this supervisor's part of its root's "

@@ -43,7 +43,7 @@ struct supervisor {
     bool ready;
     bool gave_up;        /* the supervisor exceeded its restart intensity */
     bool child_failed;   /* see struct sup_exit */
-    bool root;           /* the supervisor had no parent supervisor when it exited */
+    bool root;           /* the supervisor has exited, and was not nested */
     uint64_t name_ref;   /* the ref of the request that registers the cluster-wide name */
     uint64_t leases_ref; /* the ref of the call to the coordinator that the starts are waiting for, or 0 */
     char *id;            /* the name, or sup_<n>@<node id> */
@@ -64,6 +64,12 @@ struct supervisor {
 static inline struct pid supervisor_pid(const struct supervisor *s)
 {
     return s->process->proc.pid;
+}
+/* True if the supervisor has a parent, or had one: an orphan's `parent` is erased when that node is lost. */
+static inline bool supervisor_is_nested(const struct supervisor *s)
+{
+    const struct proc *p = &s->process->proc;
+    return !pid_is_none(p->parent) || s->child_id != NULL || (p->flags & PROC_ADOPTED);
 }
 static inline uint64_t supervisor_now(const struct supervisor *s)
 {

@@ -331,10 +331,11 @@ test("a subtree that has lost its parent's node is not remembered as a root that
   local peer = test.start_node()
   local orphan = { id = "orphan", node_selector = { node = dozor.node() }, supervisor = { children = {} } }
   local far = { id = "far", restart = "temporary", node_selector = { node = peer }, supervisor = { children = { orphan } } }
-  S.start { name = "split", children = { far } }
+  local root = S.start { name = "split", children = { far } }
+  local monitor = dozor.monitor(S.child(S.child(root, "far").pid, "orphan").pid)
   test.crash_node(peer)
+  test.equal(dozor.receive(60000, function(msg) return msg.ref == monitor end).type, "down")
   test.eventually(function() return queries.ended "split/far" end)
-  dozor.sleep(1000)
   test.equal(queries.ended "split/far/orphan", nil)
 end)
 

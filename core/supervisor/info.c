@@ -565,17 +565,6 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     notify_hub(t, s, REQ_ROOT_ENDED, &b, EVENT_KEEP);
 }
 
-/* Returns the child of an event, if it has just been removed. Its record lasts until all actions are taken. */
-static const struct sup_child *removed_child(const struct sup *sup, const struct sup_event *e)
-{
-    for (struct list *it = sup->removed.prev; it != &sup->removed; it = it->prev) {
-        const struct sup_child *c = list_entry(it, struct sup_child, order);
-        if (c->id == e->child_id)
-            return c;
-    }
-    return NULL;
-}
-
 static void report_nested_end(struct thread *t, struct supervisor *s, const struct sup_child *c)
 {
     const struct child_spec *spec = c->spec;
@@ -616,22 +605,27 @@ static void report_running(struct thread *t, struct supervisor *s, const struct 
     notify_hub(t, s, REQ_ROOT_ENDED, &b, EVENT_KEEP);
 }
 
+/* True if a stopped child supervisor is missing for good: it is temporary, and has either given up or, if the
+ * spec lists it, ended with its node. */
+static bool is_missing(const struct sup *sup, const struct sup_child *c, const char *reason)
+{
+    if (c->spec->restart != TEMPORARY || c->end.data == NULL)
+        return false;
+    return strcmp(reason, err_name(ERR_MAXRESTARTS)) == 0 || (c->lost && plan_listed(sup->spec, c->id));
+}
+
 void info_report_nested(struct thread *t, struct supervisor *s, const struct sup_event *e)
 {
-    const struct sup_child *c;
-    if (pid_is_none(t->rt->events) || !e->child_id || s->sup->spec->role == ROLE_TREE_UNIT)
+    const struct sup_child *c = e->child;
+    if (!c || !c->is_supervisor || pid_is_none(t->rt->events) || s->sup->spec->role == ROLE_TREE_UNIT)
         return;
 
+    bool is_removed = children_find(s->sup, c->id, strlen(c->id)) != c;
     if (e->type == EVENT_CHILD_STOPPED) {
-        /* A listed child that has ended with its node is missing like one that has given up. */
-        bool gave_up = strcmp(e->reason, err_name(ERR_MAXRESTARTS)) == 0;
-        c = gave_up || plan_listed(s->sup->spec, e->child_id) ? removed_child(s->sup, e) : NULL;
-        if (c && (gave_up || c->lost) && c->is_supervisor && c->spec->restart == TEMPORARY && c->end.data)
+        if (is_removed && is_missing(s->sup, c, e->reason))
             report_nested_end(t, s, c);
-    } else if (s->sup->supervisors > 0) {
-        c = children_find(s->sup, e->child_id, strlen(e->child_id));
-        if (c && c->is_supervisor && c->restart_count == 0)
-            report_running(t, s, c);
+    } else if (!is_removed && c->restart_count == 0) { /* a new record replaces one that may have ended */
+        report_running(t, s, c);
     }
 }
 

@@ -96,6 +96,7 @@ enum sup_event_type {
 
 struct sup_event {
     enum sup_event_type type;
+    const struct sup_child *child; /* or NULL; a removed child's record lasts until all actions are taken */
     const char *child_id;
     const char *reason; /* a human-readable string */
     /* For CHILD_PENDING: a string that explains why each node cannot run the child, or NULL if unknown. */

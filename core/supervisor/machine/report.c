@@ -118,8 +118,8 @@ static struct sup_event *event(struct sup *s, enum sup_event_type type, struct s
     struct sup_event *e = &report_action(s, SUP_EVENT)->as.event;
     e->type = type;
     e->node = e->from_node = SUP_NO_NODE;
-    if (c != NULL)
-        e->child_id = c->id;
+    e->child = c;
+    e->child_id = c ? c->id : NULL;
     return e;
 }
 

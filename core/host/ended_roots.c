@@ -44,23 +44,12 @@ void ended_roots_fini(struct ended_roots *t)
     smap_fini(&t->ends);
 }
 
-/* True if the health checks report the root: it is nested, gave up, was killed, or was stopped by an operator. */
-static bool is_missed(const struct ended_root *e)
-{
-    struct read reason;
-    if (read_find(e->bytes, e->record_len, "parent", &reason) ||
-        read_field_is_true(e->bytes, e->record_len, "gave_up") ||
-        read_field_is(e->bytes, e->record_len, "reason", "killed"))
-        return true;
-    return read_find(e->bytes, e->record_len, "reason", &reason) &&
-           read_field_is_true(reason.at, (size_t)(reason.end - reason.at), "by_hand");
-}
-
 static unsigned rank_of(const struct ended_root *e)
 {
     if (read_find(e->bytes, e->record_len, "parent", &(struct read){0}))
         return 2;
-    return 3u * is_missed(e) + read_field_is_true(e->bytes, e->record_len, "named");
+    bool is_missed = read_field_is_true(e->bytes, e->record_len, "is_missed");
+    return 3u * is_missed + read_field_is_true(e->bytes, e->record_len, "named");
 }
 
 /* Returns NULL if out of memory, if the value is not [record, spec], or if the record has no path. */

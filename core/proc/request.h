@@ -70,7 +70,8 @@ enum request {
     REQ_UNSUBSCRIBE = 66, /* nil -> nil */
     REQ_HISTORY = 67,     /* { types = list or nil, since = ms since 1970 } -> the stored events;
                       * { counts = true, since } -> restarts and moves per minute */
-    REQ_ROOT_ENDED = 68,  /* NOTICE: [{ path, named, at, reason, gave_up, again, is_dynamic }, spec or nil];
+    REQ_ROOT_ENDED = 68,  /* NOTICE: [{ path, named, at, reason, gave_up, is_missed, again, is_dynamic },
+                      * spec or nil];
                       * a nested supervisor's record also has `parent` and `is_listed`: see info_report_nested;
                       * [{ path, named, at, is_running = true }, nil] removes the path's record;
                       * from another node's hub: that record alone -> nil */

@@ -538,6 +538,13 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
     proc_send_must(t, m);
 }
 
+/* True if the health checks report the root: it has given up, was killed, or was stopped by an operator. */
+static bool is_missed(const struct sup_exit *e)
+{
+    return e->gave_up || reason_is(e->reason, e->len, "killed") ||
+           read_field_is_true(e->reason, e->len, "by_hand");
+}
+
 void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *e)
 {
     const struct sup_spec *spec = s->sup->spec;
@@ -550,8 +557,9 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     if (pid_is_none(t->rt->events) || !is_root || e->start_failed)
         return;
     build_array(&b, 2);
-    build_map(&b, 7);
+    build_map(&b, 8);
     build_kint(&b, "at", (int64_t)rt_wall_ms(t->rt));
+    build_kbool(&b, "is_missed", is_missed(e));
     build_kbool(&b, "is_dynamic", s->is_dynamic);
     build_kbool(&b, "named", spec->name != NULL);
     build_kbool(&b, "again", again);
@@ -573,8 +581,9 @@ static void report_nested_end(struct thread *t, struct supervisor *s, const stru
     bool has_args = spec == s->sup->spec->child_template && c->args.data;
     struct build b = BUILD_EMPTY;
     build_array(&b, 2);
-    build_map(&b, 8);
+    build_map(&b, 9);
     build_kint(&b, "at", (int64_t)rt_wall_ms(t->rt));
+    build_kbool(&b, "is_missed", true);
     build_kbool(&b, "is_dynamic", true);
     build_kpid(&b, "parent", &t->rt->nodes, supervisor_pid(s));
     build_kbool(&b, "is_listed", plan_listed(s->sup->spec, c->id) != NULL);
@@ -607,7 +616,7 @@ static void report_running(struct thread *t, struct supervisor *s, const struct 
 
 /* True if a stopped child supervisor is missing for good: it is temporary, and has either given up or, if the
  * spec lists it, ended with its node. */
-static bool is_missing(const struct sup *sup, const struct sup_child *c, const char *reason)
+static bool has_ended_badly(const struct sup *sup, const struct sup_child *c, const char *reason)
 {
     if (c->spec->restart != TEMPORARY || c->end.data == NULL)
         return false;
@@ -622,7 +631,7 @@ void info_report_nested(struct thread *t, struct supervisor *s, const struct sup
 
     bool is_removed = children_find(s->sup, c->id, strlen(c->id)) != c;
     if (e->type == EVENT_CHILD_STOPPED) {
-        if (is_removed && is_missing(s->sup, c, e->reason))
+        if (is_removed && has_ended_badly(s->sup, c, e->reason))
             report_nested_end(t, s, c);
     } else if (!is_removed && c->restart_count == 0) { /* a new record replaces one that may have ended */
         report_running(t, s, c);

@@ -88,12 +88,12 @@ static void normal_exits_never_evict_a_root_that_is_missed(void **state)
     char path[16];
     (void)state;
     ended_roots_init(&t);
-    put(&t, "sup_1", ", gave_up = true", 7);
-    put(&t, "killed", ", named = true, reason = \"killed\"", 8);
-    put(&t, "stopped", ", named = true, reason = { by_hand = true }", 9);
+    put(&t, "sup_1", ", is_missed = true", 7);
+    put(&t, "killed", ", named = true, is_missed = true", 8);
+    put(&t, "stopped", ", named = true, is_missed = true", 9);
     for (unsigned i = 1; i <= ENDED_ROOTS_MAX; i++) {
         snprintf(path, sizeof path, "job_%u", i);
-        put(&t, path, ", named = true, gave_up = false, reason = \"shutdown\"", 1);
+        put(&t, path, ", named = true, is_missed = false", 1);
     }
     expect(&t, "sup_1", "7");
     expect(&t, "killed", "8");
@@ -108,10 +108,10 @@ static void nested_supervisors_are_bounded_and_never_evict_a_root_that_is_missed
     char path[24];
     (void)state;
     ended_roots_init(&t);
-    put(&t, "sup_1", ", gave_up = true", 7);
+    put(&t, "sup_1", ", is_missed = true", 7);
     for (unsigned i = 1; i <= 2 * ENDED_ROOTS_MAX; i++) {
         snprintf(path, sizeof path, "jobs/%u", i);
-        put(&t, path, ", gave_up = true, parent = 1", 1);
+        put(&t, path, ", is_missed = true, parent = 1", 1);
     }
     assert_int_equal(t.ends.count, ENDED_ROOTS_MAX);
     expect(&t, "sup_1", "7");

@@ -153,10 +153,10 @@ function M.missed_roots()
   local by_path = {}
   for _, root in ipairs(ended_roots()) do
     local reason = type(root.reason) == "table" and root.reason or {}
-    local is_missed = root.parent or root.gave_up or root.reason == "killed" or reason.by_hand
     root.reason = reason.cause or root.reason
     root.by_hand = reason.by_hand
-    by_path[root.path] = is_missed and settings.get("dismissed " .. root.path) ~= root.at and root or nil
+    local is_reported = root.is_missed and settings.get("dismissed " .. root.path) ~= root.at
+    by_path[root.path] = is_reported and root or nil
   end
   return util.sorted_values(by_path, "path")
 end

@@ -211,7 +211,7 @@ static void tick(struct requests *r, struct thread *t)
     uint64_t now_ms = env_now_ms(t->rt->env);
     struct open_request *q;
     while ((q = take_due(r, now_ms)) != NULL) {
-        proc_send_signal(t, MSG_CALL_ENDED, r->pid, q->target, q->ref, t->rt->reasons[REASON_TIMEOUT]);
+        process_abandon_call(t, r->pid, q->target, q->ref, true);
         reply_error(t, q, ERR_TIMEOUT);
     }
     pthread_mutex_lock(&r->lock);

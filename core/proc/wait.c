@@ -29,17 +29,23 @@ void process_unwait(struct thread *t, struct proc *p)
     if (w->listed)
         list_remove(&w->remote);
     if (w->kind == WAIT_REPLY && !w->replied)
-        proc_send_signal(t, MSG_CALL_ENDED, p->pid, w->target, w->ref,
-                         w->timed_out ? t->rt->reasons[REASON_TIMEOUT] : NULL);
+        process_abandon_call(t, p->pid, w->target, w->ref, w->timed_out);
     if (w->reply)
         msg_free(w->reply);
     w->reply = NULL;
 }
 
+void process_abandon_call(struct thread *t, struct pid caller, struct pid callee, uint64_t ref,
+                          bool timed_out)
+{
+    proc_send_signal(t, MSG_CALL_ENDED, caller, callee, ref,
+                     timed_out ? t->rt->reasons[REASON_TIMEOUT] : NULL);
+}
+
 void process_end_call(struct thread *t, struct pid caller, struct pid callee, uint64_t ref, struct pid by)
 {
     if (!pid_same(&t->rt->nodes, callee, by))
-        proc_send_signal(t, MSG_CALL_ENDED, caller, callee, ref, NULL);
+        process_abandon_call(t, caller, callee, ref, false);
 }
 
 /* Returns the new process that the reply to a local SPAWN announces, or PID_NONE. */

@@ -30,6 +30,9 @@ void process_unwait(struct thread *t, struct proc *p);
 /* Ends the wait that this REPLY answers, or discards the reply if there is no such wait. Takes ownership of
  * the message. */
 void process_on_reply(struct thread *t, struct proc *p, struct msg *reply);
+/* Notifies `callee` that `caller` no longer waits for its reply to the request `ref`. */
+void process_abandon_call(struct thread *t, struct pid caller, struct pid callee, uint64_t ref,
+                          bool timed_out);
 /* Completes the request `ref` that `caller` sent to `callee`. `by` is the process that replied.
  * If the reply did not come from `callee`, then `callee` is notified that the request is no longer pending.
  * The notification cancels a start that is in progress. */

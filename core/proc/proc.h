@@ -66,8 +66,8 @@ enum proc_role {
     ROLE_HELPER = 16,      /* makes one of the calls of a callback's `call_all` (vm/hooks/activity.h) */
     ROLE_FINDABLE =
         32, /* is stalled in `init`, and has a name for the deadlock detector (vm/hooks/activity.h) */
-    /* When a caller stops waiting for its reply, the process gets the INFO { type = "abandoned", from = }. */
-    ROLE_WATCHES_CALLERS = 64,
+    /* The process is a pool. When a caller stops waiting, it gets the INFO { type = "abandoned", from = }. */
+    ROLE_POOL = 64,
     ROLE_UNSAVED = 128, /* has finished turns that must be saved before it can wait (vm/lib/group.c) */
 };
 

@@ -355,7 +355,7 @@ static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
 
 static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (p->role & ROLE_WATCHES_CALLERS) {
+    if (p->role & ROLE_POOL) {
         mail_abandoned(t, p, (struct ref){m->from, m->ref});
         if (reason_is(m->data, m->len, "timeout"))
             work_fail(t, p, "a call to a pool has timed out");

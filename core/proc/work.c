@@ -197,9 +197,12 @@ int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms)
 
 int work_begin_pool(struct thread *t, struct proc *p)
 {
-    /* A pool that is a child itself already has its own owner. */
     const struct work_owner *child = owner_of(p->slot);
-    return child && !p->path ? split_owner(t, p, child, 0, child->is_attempt) : OK;
+    if (!child || p->path) /* a pool that is a child itself already has its own owner */
+        return OK;
+
+    /* The work of a pool that a workflow's attempt has started still counts for that attempt. */
+    return split_owner(t, p, child, 0, child->is_attempt);
 }
 
 void work_set_backlog(struct proc *p, bool has_backlog)

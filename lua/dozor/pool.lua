@@ -225,7 +225,7 @@ local function on_queue_timeout(state, job)
   if not job then return end
   drop(state, job)
   refusals:inc(1, state.labels)
-  core.end_attempt "a call to a pool has timed out"
+  core.end_work "a call has timed out in a pool's queue"
 
   local timeout_ms = core.format_number(state.kind.queue_timeout_ms)
   local message = ("no pool member became available within %s ms"):format(timeout_ms)
@@ -356,7 +356,7 @@ local function new_pool(kind)
   }
   start_measuring(state)
   process.trap_exit(true)
-  core.watch_callers()
+  core.begin_pool()
   return state
 end
 

@@ -170,8 +170,8 @@ static int begin_attempt(lua_State *L)
     return 0;
 }
 
-/* end_attempt([failure]) */
-static int end_attempt(lua_State *L)
+/* end_work([failure]) */
+static int end_work(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     const char *failure = luaL_optstring(L, 1, NULL);
@@ -191,7 +191,7 @@ static int set_backlog(lua_State *L)
 
 const luaL_Reg lib_metrics[] = {
     {"work_accounts", work_accounts}, {"begin_attempt", begin_attempt},
-    {"end_attempt", end_attempt},     {"set_backlog", set_backlog},
+    {"end_work", end_work},           {"set_backlog", set_backlog},
     {"metric_define", metric_define}, {"metric_series", metric_series},
     {"series_add", series_add},       {"series_observe", series_observe},
     {"series_set", series_set},       {"metrics_read", metrics_read},

@@ -429,13 +429,13 @@ static int awaits(lua_State *L)
     return 1;
 }
 
-/* watch_callers(): sets ROLE_WATCHES_CALLERS. A call also counts as abandoned if another process replies. */
-static int watch_callers(lua_State *L)
+/* begin_pool(): sets ROLE_POOL. A call also counts as abandoned if another process replies. */
+static int begin_pool(lua_State *L)
 {
     struct proc *self = vm_self(L);
     if (work_begin_pool(vm_state(L)->thread, self))
         return vm_raise(L, ERR_NOMEM, "out of memory");
-    self->role |= ROLE_WATCHES_CALLERS;
+    self->role |= ROLE_POOL;
     return 0;
 }
 
@@ -526,7 +526,7 @@ const luaL_Reg lib_process[] = {
     {"alive_local", alive_local},
     {"awaits", awaits},
     {"exit_as", exit_as},
-    {"watch_callers", watch_callers},
+    {"begin_pool", begin_pool},
     {"is_remote_call", is_remote_call},
     {"handles_notice", handles_notice},
     {"handled_from", handled_from},

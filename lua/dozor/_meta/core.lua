@@ -121,10 +121,10 @@ function core.state_of(pid) end
 ---@return boolean
 function core.awaits(from) end
 
----From now on, this process receives `{ type = "abandoned", from = }` when a caller stops waiting for it.
----The message also arrives if another process has replied to the call. A timeout counts as failed work.
----A pool calls this before it spawns its members.
-function core.watch_callers() end
+---Makes this process a pool, whose members are the processes that it spawns from now on. It receives
+---`{ type = "abandoned", from = }` when a caller stops waiting for it, or another process has replied to the
+---call. A timeout counts as failed work.
+function core.begin_pool() end
 
 ---True if the caller is on another node.
 ---@param from dozor.From
@@ -1520,7 +1520,7 @@ function core.begin_attempt(limit_ms) end
 
 ---Counts this process's work, such as an attempt, as finished, or as failed for this reason.
 ---@param failure? string
-function core.end_attempt(failure) end
+function core.end_work(failure) end
 
 ---States whether calls are queued in this pool. If so, its members' waits count as unfinished work.
 ---@param has_backlog boolean

@@ -93,7 +93,7 @@ local function run_with_timeout(attempt, ...)
   local function expire()
     process.sleep(timeout_ms)
     attempt.outcome = timed_out()
-    core.end_attempt(failure_of(attempt, attempt.outcome))
+    core.end_work(failure_of(attempt, attempt.outcome))
     process.kill(attempt.pid)
   end
   local timer = process.spawn(expire, nil, { link = true })
@@ -188,7 +188,7 @@ function M.start(command, task, key)
     else
       attempt.outcome = run_function(attempt, key)
     end
-    core.end_attempt(failure_of(attempt, attempt.outcome))
+    core.end_work(failure_of(attempt, attempt.outcome))
     core.end_measurement(error_type_of(attempt.outcome))
   end
   attempt.pid = request.without_flush(process.spawn, body, nil, { link = true })

@@ -14,6 +14,7 @@
 /* A child, or one of its attempts or pools. Each slot that points to it holds a reference. */
 struct work_owner {
     struct account *account;
+    struct pid child;        /* PID_NONE in the owner of an attempt or a pool within a child */
     uint64_t limit_ms;       /* 0 unless the spec or the step states one */
     atomic_bool has_backlog; /* calls are queued in the pool that this owner stands for */
     uint32_t refs;
@@ -136,15 +137,15 @@ int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_job)
     struct work_owner *o = new_owner(p->path, limit_ms);
     if (!o)
         return ERR_NOMEM;
+    o->child = p->pid;
     o->is_job = is_job;
 
     pthread_mutex_lock(&rt->work.lock);
-    /* A root has no owner of its own, but may have inherited that of the job that has started it. */
+    /* A root is not part of the job that has started it, although it has inherited that job's owner. */
     const struct work_owner *above = owner_of(rt_slot(rt, p->parent));
-    size_t len = (size_t)(slash - p->path);
-    o->is_in_job = above && (above->is_job || above->is_in_job) && strlen(above->path) == len &&
-                   memcmp(above->path, p->path, len) == 0;
-    o->account = o->is_in_job ? above->account : open_account(rt, p->path, len);
+    bool is_parent_supervised = above && pid_same(&rt->nodes, above->child, p->parent);
+    o->is_in_job = is_parent_supervised && (above->is_job || above->is_in_job);
+    o->account = o->is_in_job ? above->account : open_account(rt, p->path, (size_t)(slash - p->path));
     int err = o->account ? attach(t, p, o) : ERR_NOMEM;
     if (!err && !o->is_in_job)
         o->account->supervisor = p->parent;

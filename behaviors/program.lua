@@ -140,7 +140,8 @@ local function address_of(argument, target)
   local host, port, path = tostring(target.http):match "^http://(%d+%.%d+%.%d+%.%d+):?(%d*)(%S*)$"
   port = tonumber(port) or 80
   if path == "" then path = "/" end
-  local is_valid = host and port >= 1 and port <= 65535 and path:find "^/"
+  local has_valid_port = port >= 1 and port <= 65535
+  local is_valid = host and has_valid_port and path:find "^/"
   for octet in (host or ""):gmatch "%d+" do
     is_valid = is_valid and tonumber(octet) <= 255
   end

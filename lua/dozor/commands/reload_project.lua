@@ -350,8 +350,11 @@ function M.read(reading, is_one_behavior)
     p.removed = report.removed
     if not reload_config.is_same(p.removed, settings.get "removed_behaviors" or {}) then unchanged = {} end
     local ok, config = pcall(reload_config.read, unchanged) ---@type boolean, any
-    p.errors, p.config = ok and {} or util.words(message_of(config), "[^\n]+"), ok and config or nil
-    if not ok then return p end
+    if not ok then
+      p.errors = util.words(message_of(config), "[^\n]+")
+      return p
+    end
+    p.errors, p.config = {}, config
   end
   if p.config then
     p.obstacles, p.nodes = p.config.obstacles, p.config.nodes
@@ -448,7 +451,8 @@ function M.plan(p, outdated)
 
   for _, target in ipairs(p.targets) do
     local entry = target.entry or target.old or { list = "others" }
-    local rank = RANKS[target.old and not target.entry and "removed" or entry.list]
+    local is_removed = target.old and not target.entry
+    local rank = RANKS[is_removed and "removed" or entry.list]
     counts[rank] = (counts[rank] or 0) + 1
     local step =
       { action = "update", changes = {}, is_shared = target.is_shared, is_nested = target.is_nested }

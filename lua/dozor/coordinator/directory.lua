@@ -239,7 +239,8 @@ end
 local function is_misplaced(request)
   local registration = me.registrations[request.name]
   local child = registration and (registration.children[request.id] or registration.template)
-  return child and child.excludes_node and registration.updated_at > (request.progress.spec_updated_at or 0)
+  if not child or not child.excludes_node then return false end
+  return registration.updated_at > (request.progress.spec_updated_at or 0)
 end
 
 --- Starts a unit for another node. If the unit is misplaced here, it is placed again.

@@ -343,9 +343,10 @@ function M.restart(request)
     return transfer(unit, moving, node)
   end
 
-  -- A unit for which the selector finds no node restarts where it is, apart from these cases.
-  local is_refused = not node and (request.to or me.is_draining or cause.code == "invalid_spec")
-  if is_refused then
+  -- A unit for which the selector finds no node restarts where it is, unless it was meant to leave, or the
+  -- selector itself is invalid.
+  local must_leave = request.to or me.is_draining
+  if not node and (must_leave or cause.code == "invalid_spec") then
     units.end_job(unit)
     error(cause, 0)
   end

@@ -64,7 +64,8 @@ local me = peers.me
 ---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
 ---@field outcome? dozor.coordinator.Outcome why the start has failed, for all requests that waited for it
 
---- What the coordinator must know about a behaviour. A process reports it when it asks for its grant.
+--- Whether a behaviour has `durable` and `before_move`. A unit's process sends this with its request for
+--- the record.
 ---@alias dozor.coordinator.Traits { is_durable: boolean, has_before_move: true? }
 
 --- Returns the key of a unit's record, which is the unit's path.

@@ -6,11 +6,12 @@ local peers = require "peers"
 local uv = dozor.uv
 
 local TIMEOUT_MS = 300
+local ATTEMPTS = 50
 
 --- Returns the results of `wait`, which must time out after TIMEOUT_MS. As soon as it waits, a neighbour calls `cause_arrival`, and
 --- then keeps the worker until that time has passed. If a busy machine starts the neighbour too late, the attempt is repeated.
 local function wait_during_long_turn(cause_arrival, wait)
-  while true do
+  for _ = 1, ATTEMPTS do
     local deadline, has_arrived = dozor.now() + TIMEOUT_MS, false
     local neighbour = dozor.spawn(function()
       for _ = 1, 5 do dozor.sleep(0) end -- call_all needs a few rounds to send its calls
@@ -25,15 +26,17 @@ local function wait_during_long_turn(cause_arrival, wait)
     assert(dozor.now() >= deadline, results[2])
     wait_until(function() return not dozor.info(neighbour) end)
   end
+  error(("in %d attempts, the neighbour never ran within %d ms"):format(ATTEMPTS, TIMEOUT_MS))
 end
 
 --- Repeats `prepare` until it has taken less than `limit_ms`, and returns its results. A slower attempt may have failed.
 local function within(limit_ms, prepare)
-  while true do
+  for _ = 1, ATTEMPTS do
     local began = dozor.now()
     local results = { pcall(prepare) }
     if dozor.now() - began < limit_ms then return select(2, assert(unpack(results))) end
   end
+  error(("each of %d attempts took %d ms or more"):format(ATTEMPTS, limit_ms))
 end
 
 --- Lets a `gated` process answer, and blocks the worker until it has.

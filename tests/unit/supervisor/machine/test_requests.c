@@ -68,21 +68,67 @@ static void restart_child_stops_selects_and_starts_without_counting(void **state
     world_delete(w);
 }
 
-static void child_starts_again_after_restart_child_has_timed_out(void **state)
+static void let_start_time_out(struct world *w)
 {
-    (void)state;
+    world_pass(w, 100);
+    world_answer_start(w, &w->starts[w->start_next++], 0, false);
+    world_run(w);
+}
+
+/* Returns a world whose only child is pending, because restart_child has timed out. Starts still hang. */
+static struct world *after_restart_child_has_timed_out(void)
+{
     struct world *w =
         world_started("{ children = { { id = \"a\", behavior = \"w\", start_timeout_ms = 100 } } }");
     w->hold_starts = true;
     world_restart_child(w, 1, "a");
-    world_pass(w, 100);
-    world_answer_start(w, &w->starts[w->start_next++], 0, false);
-    w->hold_starts = false;
-    world_run(w);
+    let_start_time_out(w);
     world_expect_children(w, "a:pending");
+    return w;
+}
 
+static void child_starts_again_after_restart_child_has_timed_out(void **state)
+{
+    (void)state;
+    struct world *w = after_restart_child_has_timed_out();
+    w->hold_starts = false;
     world_pass(w, 2 * SUP_PENDING_INITIAL_MS);
     world_expect_children(w, "a:running");
+    world_delete(w);
+}
+
+static void supervisor_stops_gracefully_after_restart_child_has_timed_out(void **state)
+{
+    (void)state;
+    for (int is_starting = 0; is_starting <= 1; is_starting++) {
+        struct world *w = after_restart_child_has_timed_out();
+        if (is_starting)
+            world_pass(w, 2 * SUP_PENDING_INITIAL_MS);
+        uint32_t starts = w->start_count;
+        assert_int_equal(starts - w->start_next, is_starting);
+
+        world_stop(w, 2, "\"shutdown\"");
+        w->hold_starts = false;
+        world_run(w);
+        assert_true(w->exited);
+        assert_int_equal(w->start_count, starts);
+        world_delete(w);
+    }
+}
+
+static void start_that_always_hangs_after_restart_child_exceeds_the_intensity(void **state)
+{
+    (void)state;
+    struct world *w = after_restart_child_has_timed_out();
+    world_forget(w);
+    for (int i = 0; i < 1000 && !w->exited; i++) {
+        if (w->start_next < w->start_count)
+            let_start_time_out(w);
+        else
+            world_pass(w, 100);
+    }
+    buf_append_u8(&w->trace, 0);
+    assert_non_null(strstr((const char *)w->trace.data, "exit max_restarts_exceeded"));
     world_delete(w);
 }
 
@@ -376,6 +422,8 @@ int main(void)
         cmocka_unit_test(functions_are_released_with_their_record_or_immediately_if_rejected),
         cmocka_unit_test(restart_child_stops_selects_and_starts_without_counting),
         cmocka_unit_test(child_starts_again_after_restart_child_has_timed_out),
+        cmocka_unit_test(supervisor_stops_gracefully_after_restart_child_has_timed_out),
+        cmocka_unit_test(start_that_always_hangs_after_restart_child_exceeds_the_intensity),
         cmocka_unit_test(requests_and_exits_are_queued_but_queries_are_not),
         cmocka_unit_test(malformed_start_child_is_rejected_in_queue_order),
         cmocka_unit_test(terminate_child_skips_the_queue_only_for_the_starting_child),

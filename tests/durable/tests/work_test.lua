@@ -299,6 +299,20 @@ test("a pool's members are stalled while calls are queued for them, and are long
   expect_no_trouble "hung"
 end)
 
+test("under supervisor.start_shared, a pool's timeouts and its backlog count too", function()
+  local name = supervise("start_shared", { behavior = "pool", args = { { behavior = "clerk", size = 1, queue_timeout_ms = LONG_MS } } })
+  local pool = start_child("start_shared", name, "p")
+  call_in_background(pool, { sleep_ms = "infinity" })
+  expect_no_trouble(name)
+
+  test.raises("timeout", dozor.call, pool, {}, 100)
+  test.eventually(function() return figures_of(name).failed == 1 end)
+
+  call_in_background(pool, {})
+  dozor.sleep(61000)
+  test.equal(problems_of(name), { ("work_stalled %s/p"):format(name) })
+end)
+
 dozor.behaviors.register("foreman", {
   init = function()
     for _, name in ipairs { "first_crew", "second_crew" } do

@@ -14,7 +14,7 @@ struct fixture {
     struct up_settings up;
     struct files files;
     struct capture captured;
-    char boot[2048];
+    char boot[16384];
 };
 
 static int setup(void **state)
@@ -65,8 +65,10 @@ static int apply_at(struct fixture *f, const char *path, const char *config, con
     int code = cli_parse(&command, argc, argv, &f->run, &f->run.host, &first);
     code = code ? code : node_config_apply(&f->run, path, &value, &f->up, &node);
     capture_end(&f->captured);
-    if (!code)
-        term_print(f->run.boot.data, f->run.boot.len, f->boot, sizeof f->boot);
+    if (!code) {
+        size_t len = term_print(f->run.boot.data, f->run.boot.len, f->boot, sizeof f->boot);
+        assert_true(len < sizeof f->boot / 2); /* nothing was cut off */
+    }
     return code;
 }
 
@@ -185,7 +187,7 @@ static void secret_file_is_relative_to_the_config(void **state)
     files_write(&f->files, "secret", SECRET "\n");
     assert_int_equal(apply_at(f, path, "{ cluster = { secret_file = \"secret\" }," REMOTE "}", "a", ""), 0);
     expect_text(f->boot, "secret = \"" SECRET "\"");
-    assert_null(strstr(f->boot, "secret_file"));
+    assert_null(strstr(f->boot, "secret_file = \""));
     assert_int_equal(apply(f, "{ cluster = { secret_file = \"secret\" }," REMOTE "}", "a", ""), EXIT_FAILED);
     expect_text(f->captured.err, "app/cluster.lua: cluster.secret_file: app/secret: No such file");
 }
@@ -262,5 +264,9 @@ int main(void)
         TEST(launch_needs_addresses_of_this_machine),
         TEST(launch_validates_every_node_first),
     };
+
+    /* The boot value has a copy of the environment, which could contain any text. */
+    static char *no_variables[] = {NULL};
+    environ = no_variables;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -32,6 +32,7 @@ struct c_process {
     struct str global; /* the cluster-wide name in the SPAWN; cleared once it has been requested */
     struct wait wait;
     struct trace *trace; /* of the last message */
+    bool has_dropped_cast, has_dropped_send;
 };
 
 /* --- registering --- */
@@ -427,11 +428,35 @@ static void on_signal(struct thread *t, struct c_process *c, const struct msg *m
     build_fini(&b);
 }
 
+/* Logs the first cast and the first message that the process drops because it has no callback for them. The
+ * core's own notices need no callback. */
+static void warn_if_dropped(struct thread *t, struct c_process *c, const struct msg *m)
+{
+    const dz_native_behavior *b = &c->instance.behavior->callbacks;
+    const char *text;
+    if (m->kind == MSG_CAST && !b->cast && !c->has_dropped_cast) {
+        c->has_dropped_cast = true;
+        text = "a cast was dropped: the behaviour has no `cast` callback";
+    } else if (m->kind == MSG_SEND && !b->info && !c->has_dropped_send) {
+        c->has_dropped_send = true;
+        text = "a message was dropped: the behaviour has no `info` callback";
+    } else {
+        return;
+    }
+
+    char pid[PID_TEXT_MAX];
+    pid[pid_format(&t->rt->nodes, c->proc.pid, pid)] = '\0';
+    log_warn(t->rt->log, text, "behavior", c->instance.behavior->name, "process", pid,
+             LOG_IF("child", c->proc.path), NULL);
+}
+
 static void on_message(struct thread *t, struct c_process *c, struct msg *m)
 {
     trace_unref(c->trace);
     c->trace = m->trace;
     m->trace = NULL;
+    warn_if_dropped(t, c, m);
+
     switch (m->kind) {
     case MSG_CALL:
         if (m->activation)

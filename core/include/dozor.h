@@ -865,10 +865,12 @@ typedef struct dz_native_behavior {
      * returns 0 while `reply` is empty, incomplete or has another dz_builder_error, it has failed. */
     int (*call)(dz_context *context, void *state, dz_reader *message, dz_from from, dz_builder *reply);
     /* Receives casts and durable messages; see dz_context_delivery_id. DZ_UNHANDLED means the same as 0, here
-     * and in `info`. Without this callback, casts are dropped, and durable messages are postponed. */
+     * and in `info`. Without this callback, casts are dropped with one warning, and durable messages are
+     * postponed. */
     int (*cast)(dz_context *context, void *state, dz_reader *message);
     /* Receives ordinary messages, timer messages, and { type = "down" | "exit" | "reply" | "alarm" |
-     * "ready" | "name_conflict", ... }. */
+     * "ready" | "name_conflict", ... }. Without this callback, ordinary messages are dropped with one
+     * warning. */
     int (*info)(dz_context *context, void *state, dz_reader *message);
     /* Runs when a started process ends. Does not run if the process is killed or its worker is lost. Changes
      * that this callback makes to the state are not saved. */

@@ -396,9 +396,17 @@ static void missing_callbacks_are_skipped(void **state)
     struct hosted *f = *state;
     dz_process p;
     assert_int_equal(hosted_spawn(f, "bare", "{}", NULL, &p), 0);
-    assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "1")), 0);
-    assert_int_equal(dz_host_send(f->host, p, hosted_value(f, "1")), 0);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "1")), 0);
+        assert_int_equal(dz_host_send(f->host, p, hosted_value(f, "1")), 0);
+    }
     assert_int_equal(hosted_call(f, p, "1", NULL), ERR_UNHANDLED);
+
+    expect_text(hosted_log(f), "a cast was dropped");
+    expect_text(f->logged, "a message was dropped");
+    assert_null(strstr(strstr(f->logged, "a cast was dropped") + 1, "a cast was dropped"));
+    assert_null(strstr(strstr(f->logged, "a message was dropped") + 1, "a message was dropped"));
+
     assert_int_equal(hosted_request(f, pid_from_process(p), REQ_CHILDREN, "nil", NULL), ERR_UNHANDLED);
     assert_int_equal(hosted_end(f, p, "\"normal\""), 0);
     heard(f, "init {};");

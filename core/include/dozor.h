@@ -66,7 +66,7 @@ extern "C" {
 #endif
 
 /* The version of this header. dz_version returns that of the library. */
-#define DZ_VERSION "1.0.0-rc.1"
+#define DZ_VERSION "1.0.0-rc.2"
 /* A timeout or a duration without a limit. */
 #define DZ_FOREVER UINT64_MAX
 

@@ -34,6 +34,7 @@ local INTERRUPTED = { message = "the reload was interrupted" }
 
 ---@class dozor.commands.Reload
 ---@field client dozor.control.Client prints through the command's process
+---@field node string the id of this node, which `core.node` no longer returns once it has left the cluster
 ---@field only? string the behaviour, if one is given
 ---@field phase "reading"|"applying"|"interrupted"|"ending" until "applying", nothing has changed
 ---@field plan dozor.commands.Plan|{ outcome: string }
@@ -121,7 +122,7 @@ end
 --- Describes a node that the reload has lost. If this node is stopping, the others only seem to be lost.
 local function first_lost(reload)
   for _, member in ipairs(reload.members) do
-    if member.lost and core.is_stopping() then return text.short(core.node()) .. " is stopping" end
+    if member.lost and core.is_stopping() then return text.short(reload.node) .. " is stopping" end
     if member.lost then return ("%s %s"):format(text.short(member.node), member.lost) end
   end
 end
@@ -553,6 +554,7 @@ function M.reload(client)
   local command, plan = process.self(), util.merge(plans.new(), { outcome = "refused" })
   local reload = { only = client.words[1], phase = "reading", plan = plan, members = {}, number = 0 }
   reload.client, reload.labels = printing_through(command, client), {}
+  reload.node = core.node()
   client.json_fields = plan
 
   ---@type boolean, any

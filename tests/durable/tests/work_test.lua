@@ -309,7 +309,7 @@ test("under supervisor.start_shared, a pool's timeouts and its backlog count too
   test.eventually(function() return figures_of(name).failed == 1 end)
 
   call_in_background(pool, {})
-  dozor.sleep(61000)
+  test.eventually(function() return problems_of(name)[1] end, 61000)
   test.equal(problems_of(name), { ("work_stalled %s/p"):format(name) })
 end)
 

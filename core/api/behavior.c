@@ -455,8 +455,6 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
     trace_unref(c->trace);
     c->trace = m->trace;
     m->trace = NULL;
-    warn_if_dropped(t, c, m);
-
     switch (m->kind) {
     case MSG_CALL:
         if (m->activation)
@@ -468,10 +466,12 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
         process_stop(t, &c->proc, m);
         return;
     case MSG_CAST:
+        warn_if_dropped(t, c, m);
         on_one_way(t, c, CALL_CAST, reader_of(c, m->data, m->len), m->flags & MSG_ADDRESSED);
         break;
     case MSG_SEND:
     case MSG_INFO:
+        warn_if_dropped(t, c, m);
         on_one_way(t, c, CALL_INFO, reader_of(c, m->data, m->len), m->flags & MSG_ADDRESSED);
         break;
     case MSG_DOWN:

@@ -51,7 +51,7 @@ void driver_fini(struct driver *d)
 static void start_machine(struct thread *t, struct supervisor *s)
 {
     s->phase = SUPERVISOR_RUNNING;
-    if (pid_is_none(s->process->proc.parent))
+    if (!supervisor_is_nested(s))
         s->driver->child_failed = false;
     supervisor_begin(t, s);
 }

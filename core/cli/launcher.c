@@ -165,7 +165,6 @@ int launcher_read(int fd, const char *path, const char *id, struct up_settings *
 /* A node's request during a reload. */
 struct request {
     char *node;
-    bool is_repeated;
     struct string_list behaviors, plugins; /* of the node's options, like `attributes` */
     struct term_copy attributes;
     struct string_list unchanged;
@@ -173,7 +172,6 @@ struct request {
 
 static const struct field request_fields[] = {
     {"node", FIELD_STRING, .at = offsetof(struct request, node)},
-    {"is_repeated", FIELD_BOOL, .at = offsetof(struct request, is_repeated)},
     {"behaviors", FIELD_STRINGS, .at = offsetof(struct request, behaviors)},
     {"plugins", FIELD_STRINGS, .at = offsetof(struct request, plugins)},
     {"attributes", FIELD_TERM, .at = offsetof(struct request, attributes)},
@@ -221,27 +219,9 @@ static int check_for_node(const char *path, struct up_settings *up, const struct
     return code ? code : check_config_supervisors(&check);
 }
 
-/* See `main` in lua/dozor/cli/config.lua. */
-static int evaluate_later(const char *path, struct buf *config)
-{
-    struct build b = BUILD_EMPTY;
-    struct buf message;
-    buf_init(&message);
-    build_cstring(&b, path);
-    int code = build_done(&b) || eval_module("dozor.cli.config", path, b.buf, config, &message)
-                   ? cli_fail(EXIT_FAILED, "%s: %.*s", path, (int)message.len, (const char *)message.data)
-                   : 0;
-    buf_fini(&message);
-    build_fini(&b);
-    return code;
-}
-
 static int evaluate(const char *path, struct request *request, struct buf *config)
 {
     struct up_settings up = {0};
-    if (request->is_repeated)
-        return evaluate_later(path, config);
-
     int code = cli_read_config(path, "", &up, config);
     if (!code)
         code =

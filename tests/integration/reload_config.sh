@@ -93,19 +93,46 @@ the_config_is_evaluated_in_the_environment_and_directory_of_the_start() {
   history_is "started first2 stopped first2 started second2"
 }
 
-a_value_that_differs_at_each_evaluation_keeps_its_running_value() {
+a_generated_value_is_a_change() {
   local random="require('dozor').crypto.hex_encode(require('dozor').crypto.random_bytes(20))"
-  local volatile="{ id = 'v', behavior = 'step', args = { 'v', $random, os.time() } }"
   begin
-  config "cluster = { secret = $random }, supervisors = { sup('s', $volatile) }"
+  config "supervisors = { sup('s', { id = 'v', behavior = 'step', args = { 'v', $random } }) }"
   up "started v"
-  local second=$EPOCHSECONDS
-  wait_until eval "[ \$EPOCHSECONDS != $second ]"
-  reloads_nothing
-
-  config "cluster = { secret = $random }, supervisors = { sup('s', step 'w', $volatile) }"
   reload
-  history_is "started v started w"
+  history_is "started v stopped v started v"
+}
+
+a_generated_secret_is_refused_with_advice() {
+  begin
+  config "cluster = { secret = require('dozor').unique_id():rep(4) }, supervisors = { sup('s', step 'v') }"
+  up "started v"
+  reload 2
+  expect out "! cluster.secret"
+  expect out "secret_file"
+}
+
+the_config_is_evaluated_once_and_its_pairs_is_sorted() {
+  begin
+  write listed.lua <<LUA
+return function(step, labels)
+  local children = {}
+  for id, label in pairs(labels) do
+    children[#children + 1], labels.gone = step(label, tostring(id)), nil
+  end
+  local file = assert(io.open("$work/evaluations", "a"))
+  file:write "."
+  file:close()
+  return unpack(children)
+end
+LUA
+  local labels="{ web = 'w', gone = 'g', [10] = 'ten', api = 'a', mail = 'm', [9] = 'nine', db = 'd', [-1] = 'minus' }"
+  config "supervisors = { sup('s', require 'listed'(step, $labels)) }"
+  up "started w"
+  reloads_nothing
+  sed -i "s/db = 'd'/db = 'e'/" "$work/cluster.lua"
+  reload
+  history_is "started minus started nine started ten started a started d started m started w stopped d started e"
+  [ "$(cat "$work/evaluations")" = ... ] || fail "a start and two reloads have not made three evaluations"
 }
 
 a_spec_is_evaluated_again_only_if_its_code_or_its_arguments_have_changed() {
@@ -539,7 +566,8 @@ LUA
 
 run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   the_config_is_evaluated_in_the_environment_and_directory_of_the_start \
-  a_value_that_differs_at_each_evaluation_keeps_its_running_value \
+  a_generated_value_is_a_change a_generated_secret_is_refused_with_advice \
+  the_config_is_evaluated_once_and_its_pairs_is_sorted \
   a_spec_is_evaluated_again_only_if_its_code_or_its_arguments_have_changed \
   a_named_nested_spec_changes_in_place_on_its_node \
   a_named_spec_under_a_template_restarts_and_is_undone \

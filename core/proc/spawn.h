@@ -26,7 +26,6 @@ enum spawn_flag {
     SPAWN_HIDDEN = 4,  /* RANK_HELPER, unless one of the last two flags is also set */
     SPAWN_COMPUTE = 8, /* used with SPAWN_OWN_WORKER in a local spawn: the worker is a compute thread */
     SPAWN_OWN_WORKER = 16,
-    SPAWN_FRESH = 32, /* reload the behaviour's file if it has changed */
     /* The process is a unit (a child of a shared supervisor, or that supervisor's whole tree). Units are
      * started even on a draining node. */
     SPAWN_UNIT = 64,

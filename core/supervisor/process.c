@@ -573,8 +573,6 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     read_find_string(m->data, m->len, "node", &node, &node_len);
     if (read_find(m->data, m->len, "dry_run", &(struct read){0}))
         sup_check_restart(s->sup, now, save_request(s, m), id, len);
-    else if (read_field_is_true(m->data, m->len, "keeps_code"))
-        sup_restart_unit(s->sup, now, save_request(s, m), id, len);
     else
         sup_restart_child(s->sup, now, save_request(s, m), id, len, node, node_len);
 }

@@ -164,8 +164,6 @@ static uint32_t flags_of(const struct supervisor *s, const struct sup_start *sta
         flags |= SPAWN_GUARDED | SPAWN_REMOTE_CHILD;
     else if (s->guarded && is_local)
         flags |= SPAWN_GUARDED;
-    if (start->fresh)
-        flags |= SPAWN_FRESH;
     if (start->is_by_update)
         flags |= SPAWN_BY_UPDATE;
     if (start->spec->own_worker)

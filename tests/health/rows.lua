@@ -898,7 +898,7 @@ end
 
 row "code_differs" {
   severity = "info", ready = true, needs = "postgres",
-  shows = { "^tariff$", "on a, and another on b$", "^dozor reload tariff$" },
+  shows = { "^tariff$", "on a, and another on b$", "^dozor reload$" },
   cause = function(w)
     start_with_tariff(w, "a", 1000)
     start_with_tariff(w, "b", 2000)
@@ -944,7 +944,7 @@ row "children_outdated" {
       local file = assert(io.open("a/tariff.lua", "a"))
       file:write "\n"
       file:close()
-      dozor.behaviors.reload "tariff"]], "--behaviors", "a")
+      local code = require "dozor.runtime.code" code.take(code.read())]], "--behaviors", "a")
   end,
   cure = "command",
 }

@@ -1,15 +1,15 @@
---- node.lua DIRECTORY FAULT warm|cold OPERATION POINT... - a node with one worker, on which behaviors/driver.lua runs trials.
+--- node.lua FAULT warm|cold OPERATION POINT... - a node with one worker, on which behaviors/driver.lua runs trials.
 
 local dozor = require "dozor"
 
-local directory, fault, heat, operation = ...
+local fault, heat, operation = ...
 local HAS_STORE = { save = true, message = true, cast = true, enqueue = true, query = true, workflow = true }
 
 local function serve(server, behavior)
   return dozor.behaviors.get(server).port(dozor.spawn(server, { { port = 0, behavior = behavior } }, { own_worker = true }))
 end
 
-local world = { directory = directory, trial = 0 }
+local world = {}
 if operation == "http" then world.http_port = serve("http_server", "web") end
 if operation == "socket" then world.tcp_port = serve("tcp_server", "echo") end
 if HAS_STORE[operation] then
@@ -28,7 +28,7 @@ dozor.call("driver", {
   is_warm = heat == "warm",
   operation = operation,
   has_store = HAS_STORE[operation],
-  points = { select(5, ...) },
+  points = { select(4, ...) },
   world = world,
 }, "infinity")
 dozor.shutdown()

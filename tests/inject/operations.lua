@@ -99,17 +99,6 @@ function M.require()
   expect(require("plain").answer, 42)
 end
 
---- The neighbour reloads the same file as the victim, so it depends on whatever that has done.
-function M.reload(_, world)
-  local file = assert(io.open(world.directory .. "/fresh.lua", "w"))
-  file:write(("return { init = function() return {} end, handle_call = function() return %d end }"):format(world.trial))
-  file:close()
-  dozor.behaviors.reload "fresh"
-  local pid = dozor.spawn("fresh", {}, { link = true })
-  expect(dozor.call(pid, "version"), world.trial)
-  dozor.stop(pid)
-end
-
 function M.metrics()
   dozor.metrics.counter("visits", { labels = { "page" } }):inc { page = "home" }
   dozor.metrics.histogram("ones", { buckets = { 5 } }):observe(1)

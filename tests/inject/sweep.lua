@@ -17,9 +17,9 @@ local directory = assert(dozor.uv.fs_mkdtemp(dozor.uv.os_tmpdir() .. "/inject-XX
 --- Runs node.lua, and returns its output.
 local function run_node(words)
   local command = "XDG_RUNTIME_DIR='%s' no_proxy='*' timeout -s KILL 300 '%s' run --workers 1 --spin-us 0 --store memory "
-    .. "--shutdown-timeout-ms 100 --log-level off --behaviors '%s' '%s' '%s' '%s' 2>&1"
+    .. "--shutdown-timeout-ms 100 --log-level off '%s' '%s' 2>&1"
   local script = arg[0]:gsub("sweep.lua$", "node.lua")
-  local node = assert(io.popen(command:format(directory, dozor.uv.exepath(), directory, script, directory, table.concat(words, "' '"))))
+  local node = assert(io.popen(command:format(directory, dozor.uv.exepath(), script, table.concat(words, "' '"))))
   local output = node:read "*a"
   node:close()
   return output

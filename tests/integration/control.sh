@@ -426,7 +426,7 @@ workers_can_be_created_after_a_reload_and_after_every_worker() {
   start_shop
   echo 'dozor.spawn "late"' | run 0 "$dozor" shell --node "$node"
   sed -i s/old/new/ "$work/behaviors/late.lua"
-  run 0 "$dozor" reload late --node "$node"
+  run 0 "$dozor" reload --node "$node"
   run 0 "$dozor" shell --node "$node" <<'LUA'
 dozor.every_worker(function() require("dozor").sleep(1) _G.UNIT = "kWh" end)
 for i = 1, 3 do print(i .. dozor.call(dozor.spawn("late", {}, { own_worker = true }), "x")) end

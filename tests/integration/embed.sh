@@ -281,8 +281,8 @@ io.stderr:write "ready\n"'
   run 0 "$work/prefix/bin/dozor" call x 1
   expect out found
   rm "$work/app/behaviors/beside.lua"
-  run 2 "$work/prefix/bin/dozor" reload beside
-  expect err "cannot read the file of behaviour beside"
+  run 2 "$work/prefix/bin/dozor" reload
+  expect err "app/x still uses behaviors/beside.lua, which has been removed"
 }
 
 commands_explain_why_they_cannot_handle_a_c_behavior() {
@@ -297,8 +297,6 @@ io.stderr:write "ready\n"'
   start a "$dozor" run --node "a@127.0.0.1:$port" --plugin "$work/words.so" "$work/a.lua"
   start b "$dozor" run --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" "$work/b.lua"
   wait_until 20 says a ready || fail "the cluster did not form"
-  run 2 "$dozor" reload words
-  expect err "words is written in C and cannot be reloaded"
   run 1 "$dozor" move x b
   expect err "there is no behaviour 'words' on b"
 }

@@ -12,7 +12,6 @@ local CALLS = {
     has = { "sibling" },
     names = {},
     register = { "registered", { init = nothing } },
-    reload = { "sibling" },
   },
   check = {
     fail = false, -- always raises

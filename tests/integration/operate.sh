@@ -91,23 +91,23 @@ children_can_be_stopped_started_killed_moved_and_called() {
   run 2 "$dozor" call c-1 '{"op": "read"}'
   expect err "a value such as '{ op = "
   run 2 "$dozor" reload behaviors/meter.lua
-  expect err "without its directory and .lua"
+  expect err "unexpected argument"
   run 0 "$dozor" events
   expect out "kill meters/c-1"
   expect out "move meters/c-1 to b"
   sed -i 's/msg == "pid"/msg == "new" or &/' "$work/behaviors/meter.lua"
   sed -i '1i assert(not (io.open "'"$work"'/not_on_b" and require("dozor").node():find "^b@"), "not here")' "$work/behaviors/meter.lua"
   touch "$work/not_on_b"
-  run 2 "$dozor" reload meter
+  run 2 "$dozor" reload
   expect err "nothing was changed; on b"
   rm "$work/not_on_b"
-  run 0 "$dozor" reload meter --node c
-  expect out "3 nodes have new code"
+  run 0 "$dozor" reload --node c
+  expect out "reloaded 3 nodes"
   sed -i 1d "$work/behaviors/meter.lua"
-  expect out "13 children restarted with the new code"
+  expect out "13 children restarted"
   [ "$("$dozor" call c-1 new)" = "$("$dozor" call c-1 pid)" ] || fail "it has the old code"
   local command
-  for command in {restart,stop,start,kill}" c-1" "move c-1 b" {drain,undrain}" b" "reload meter"; do
+  for command in {restart,stop,start,kill}" c-1" "move c-1 b" {drain,undrain}" b" reload; do
     run 0 "$dozor" $command --json
     [ "$(wc -l <"$work/out.log")" -eq 1 ] || fail "$command says more than one object"
     expect out '"ok":true'
@@ -346,8 +346,8 @@ LUA
   run 1 "$dozor" restart tied/x --node b
   expect err "tied/x was left running: it can run only on its current node"
   echo "-- changed" >>"$work/behaviors/meter.lua"
-  run 2 "$dozor" reload meter --node b
-  expect err "tied/x could not be restarted"
+  run 0 "$dozor" reload --dry-run --node b
+  expect out pending
   run 0 "$dozor" kill tied/x --node b
   wait_until 10 tells pending why tied/x || fail "it does not wait"
   run 1 "$dozor" restart tied/x
@@ -393,13 +393,13 @@ supervisor_restarted_on_another_node_is_not_reported_as_missing() {
 a_reload_that_fails_halfway_is_undone() {
   start_cluster
   sed -i.old 's/return { id = id }/assert(id ~= 3) return { id = "bad" }/' "$work/behaviors/meter.lua"
-  run 1 "$dozor" reload meter
+  run 1 "$dozor" reload
   expect err "meters/c-3 failed to start"
   tells '{ 1, "x"' call c-1 x || fail "it keeps the bad code"
   run 1 "$dozor" call tariffs crash
   wait_until 10 tells '{ 0, "x"' call tariffs x || fail "a crash does not bring the old code back"
   mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
-  tells "nothing has changed" reload meter || fail "it restarts children for nothing"
+  tells "nothing has changed" reload || fail "it restarts children for nothing"
 }
 
 a_reload_does_not_blame_a_lost_node_on_the_new_code() {
@@ -408,7 +408,7 @@ a_reload_does_not_blame_a_lost_node_on_the_new_code() {
   local end_node # the last child ends the node c, whose children have been restarted by then
   end_node="if id == 12 then require('dozor').uv.kill($(cat "$work/out.log"), 9) end"
   sed -i.old "s/return { id = id }/$end_node &/" "$work/behaviors/meter.lua"
-  run 1 "$dozor" reload meter --node a
+  run 1 "$dozor" reload --node a
   mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
   expect err "a node was unavailable"
   ! says err "fix the file" || fail "the new code is blamed"
@@ -446,11 +446,11 @@ reload_reaches_all_children_even_if_the_file_is_loaded_and_a_child_exits() {
   start_cluster
   local leave='if id == 1 and io.open "'"$work"'/leave" then local d = require "dozor" d.spawn(d.supervisor.terminate_child, { "meters", "c-12" }) end'
   sed -i.old "s|return { id = id }|$leave return { id = 'new' }|" "$work/behaviors/meter.lua"
-  for node in a b c; do run 0 "$dozor" shell --node "$node" <<<'dozor.behaviors.reload "meter"'; done
+  for node in a b c; do run 0 "$dozor" shell --node "$node" <<<'local code = require "dozor.runtime.code" code.take(code.read())'; done
   touch "$work/leave"
-  run 0 "$dozor" reload meter
+  run 0 "$dozor" reload
   mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
-  expect out "13 children restarted with the new code" # terminate_child waits for the supervisor's update
+  expect out "13 children restarted" # terminate_child waits for the supervisor's update
   run 2 "$dozor" call meters/c-12 x
   tells '{ "new"' call c-11 x || fail "it has the old code"
 }
@@ -533,12 +533,11 @@ reload_names_a_changed_module() {
   start till "$dozor" run "$work/till.lua"
   wait_until 20 says till ready || fail "it does not start"
   touch "$work/tariff.lua"
-  run 0 "$dozor" reload till --node "local-$started"
+  run 0 "$dozor" reload --node "local-$started"
   expect out "nothing has changed"
   write tariff.lua <<<'return { price = 2 }'
-  run 1 "$dozor" reload till --node "local-$started"
-  expect err "tariff.lua has changed"
-  expect out "till itself is unchanged"
+  run 0 "$dozor" reload --node "local-$started"
+  expect out "tariff.lua has changed"
 }
 
 an_error_table_is_shown_with_its_contents() {

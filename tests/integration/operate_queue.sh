@@ -52,8 +52,6 @@ failing_messages_are_reported_and_managed_through_another_node() {
   done
   run 2 "$dozor" why b
   expect err "b is a node; see dozor nodes"
-  run 2 "$dozor" reload meters
-  expect err "did you mean 'meter'?"
   gets bob "{}"
   place boxes/bob b
   send ann bob '{ n = 1, bad = "card", note = "\27]0;x\7\255" }, { n = 2 }'
@@ -228,7 +226,7 @@ states_are_listed_by_conditions_and_upgraded() {
 no older record remains"
   touch "$work/new-a" "$work/broken-upgrade"
   echo "-- a" >>"$work/behaviors/meter.lua"
-  run 0 "$dozor" reload meter
+  run 0 "$dozor" reload
   place meters/far b
   run 1 "$dozor" state upgrade meters --node a
   expect out "b has version 1 of meter, not version 2"
@@ -240,7 +238,7 @@ no older record remains"
   lua 'dozor.supervisor.forget_child("meters", "new")'
   touch "$work/new-b"
   echo "-- b" >>"$work/behaviors/meter.lua"
-  run 0 "$dozor" reload meter
+  run 0 "$dozor" reload
   place meters/far b
   run 1 "$dozor" state upgrade meters --node a
   grep -q "meters/13  *version 1 .*an unlucky reading" "$work/out.log" || fail "the failed upgrade is not reported"
@@ -261,7 +259,7 @@ meters/far  2        { wh = 50000 }"
   run 0 "$dozor" call own/m 1
   sed -i 's/and 2 or 1/and 3 or 1/' "$work/behaviors/meter.lua"
   run 0 "$dozor" stop meters
-  run 0 "$dozor" reload meter
+  run 0 "$dozor" reload
   run 0 "$dozor" state upgrade own
   expect out "upgraded 1 of 1 record"
 }

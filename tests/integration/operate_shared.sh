@@ -104,8 +104,8 @@ shared_supervisor_is_shown_and_managed_as_one_across_nodes() {
   run 0 "$dozor" restart j-1 --fresh
   answers 1 j-1 1
   echo "-- changed" >>"$work/behaviors/room.lua"
-  run 0 "$dozor" reload room
-  expect out "9 children restarted with the new code"
+  run 0 "$dozor" reload
+  expect out "9 children restarted"
   run 2 "$dozor" why jobs/typo
   run 2 "$dozor" kill jobs
   run 0 "$dozor" stop jobs

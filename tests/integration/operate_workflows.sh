@@ -156,7 +156,7 @@ new_code_is_replayed_before_it_is_loaded() {
 
   order behaviors/order.lua 'if order.is_big then flow.step("fraud", print) end'
   run 1 "$dozor" workflows check
-  run 1 "$dozor" reload order
+  run 1 "$dozor" reload
   expect err "nothing was changed; the new code would stop 2 of 5 unfinished workflows"
   [ "$(grep -c "a step has run" "$work/shop.log")" = 5 ] || fail "a check has run a step"
   run 0 "$dozor" why orders/o3
@@ -165,9 +165,9 @@ new_code_is_replayed_before_it_is_loaded() {
   run 0 "$dozor" why orders/late1
   lacks fraud
 
-  run 0 "$dozor" reload order --force
+  run 0 "$dozor" reload --force
   RESULT=new order behaviors/order.lua 'if order.is_big then flow.step("fraud", print) end'
-  run 0 "$dozor" reload order # the running code has the same mismatches
+  run 0 "$dozor" reload # the running code has the same mismatches
   run 0 "$dozor" call orders/o1 '{ signal = "payment" }'
   run 0 "$dozor" call orders/o1 result
   prints '"new"'
@@ -179,7 +179,7 @@ a_reload_applies_keep_ms_to_finished_workflows() {
   run 0 "$dozor" call orders/o1 '{ signal = "payment" }'
   run 0 "$dozor" call orders/o1 result
   order behaviors/order.lua "" "keep_ms = 0,"
-  run 0 "$dozor" reload order
+  run 0 "$dozor" reload
   one_is_left() { [ "$("$dozor" shell <<<'dozor.count "orders"')" = 1 ]; }
   wait_until 20 one_is_left || fail "the finished workflow is still there"
   run 0 "$dozor" state ls
@@ -194,13 +194,13 @@ a_reload_tells_an_immediate_exit_from_a_crash() {
   start_shop
   lua 'local children = {} for i = 1, 30 do children[i] = { id = "b" .. i, behavior = "brief", restart = "transient" } end dozor.supervisor.start { name = "briefs", children = children }'
   brief 'dozor.exit "normal"'
-  run 0 "$dozor" reload brief
+  run 0 "$dozor" reload
   expect out "30 children restarted"
   brief ""
-  run 0 "$dozor" reload brief
+  run 0 "$dozor" reload
   run 0 "$dozor" start briefs/b1
   brief 'error "a typo"'
-  run 1 "$dozor" reload brief
+  run 1 "$dozor" reload
   expect err "a typo"
 }
 
@@ -266,7 +266,7 @@ a_run_that_never_returns_ends_the_check() {
   local line
   for line in 'while true do end' 'dozor.sleep "infinity"'; do
     order behaviors/order.lua "$line"
-    run 1 "$dozor" reload order
+    run 1 "$dozor" reload
     expect err "orders/o1: " && expect err "the check has ended there"
   done
   sees healthy status

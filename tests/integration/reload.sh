@@ -181,12 +181,6 @@ errors_and_differing_files_change_nothing() {
   edit cluster.lua 's/"x"/"y"/; s/{ id = "b@[^"]*"/&, attributes = { role = "edge" }/'
   run 2 "$dozor" reload
   grep -q '^! .*attributes.*needs a rolling restart$' "$work/out.log" || fail "the attributes have no mark"
-
-  restore
-  edit rates.lua s/1/2/
-  edit behaviors/till.lua '$a -- a newer version'
-  run 2 "$dozor" reload till
-  expect err "till needs rates.lua, which has changed too"
   expect_untouched
 }
 

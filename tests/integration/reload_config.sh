@@ -541,7 +541,7 @@ a_refusal_is_short_and_says_what_to_run() {
   up "started s"
   for word in cluster.lua lib.fees; do
     reload 2 "$word"
-    expect err "run plain \`dozor reload\`"
+    expect err "usage: dozor reload"
   done
   cp "$work/behaviors/step.lua" "$work/step.good"
   sed -i '1i require "lib.fess"' "$work/behaviors/step.lua"

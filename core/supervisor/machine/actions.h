@@ -136,7 +136,6 @@ struct sup_start {
     const uint8_t *grant; /* see spawn.grant; NULL except for a unit's first process */
     size_t grant_len;
     uint32_t attempt;  /* 0 for the child's first process */
-    bool fresh;        /* restart_child requested this start, so a changed behaviour file is reloaded */
     bool is_by_update; /* see sup_options */
     bool has_generated_id;
     bool is_dynamic; /* the child is neither listed in the spec nor an always-on unit */

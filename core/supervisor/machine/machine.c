@@ -546,16 +546,6 @@ void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const
     run_queue(s);
 }
 
-void sup_restart_unit(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len)
-{
-    if (!begin_request(s, now_ms, requester))
-        return;
-    struct sup_entry *e = enqueue_child_request(s, ENTRY_RESTART_CHILD, requester, id, id_len);
-    if (e != NULL)
-        e->keeps_code = true;
-    run_queue(s);
-}
-
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len)
 {
     if (begin_event(s, now_ms))

@@ -87,7 +87,6 @@ static void emit_start(struct sup *s, struct sup_child *c, uint64_t timeout_ms)
         .epoch = c->epoch,
         .root_epoch = root_epoch_of(s, c),
         .attempt = child_attempt(c),
-        .fresh = c->unit ? c->unit->job == JOB_RESTART_CHILD : is_restart_child_for(s, c),
         .is_by_update = sup_starts_for_update(s),
         .has_generated_id = c->has_generated_id,
         .is_dynamic = is_dynamic(s, c),

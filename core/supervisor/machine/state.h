@@ -76,7 +76,6 @@ enum child_job {
     JOB_NONE,
     JOB_START_CHILD,
     JOB_RESTART_CHILD,
-    JOB_RESTART_FOR_UPDATE, /* like RESTART_CHILD, but the start is not `fresh` */
 };
 
 /* A child's own restart limit (see per_child). Time that the child spends paused does not count towards the
@@ -247,7 +246,6 @@ struct sup_entry {
     struct list lost;        /* a loss or EVICTED: the affected children, linked through `group` */
     uint64_t to;             /* RESTART_CHILD: as in sup_target */
     bool dry_run;            /* RESTART_CHILD: only check whether a node is available */
-    bool keeps_code;         /* RESTART_CHILD: see sup_restart_unit */
 };
 
 enum sup_op_kind {

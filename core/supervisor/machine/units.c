@@ -181,7 +181,7 @@ void units_handle_restart(struct sup *s, const struct sup_entry *e)
         report_ok(s, e->requester);
         return;
     }
-    c->unit->job = e->keeps_code ? JOB_RESTART_FOR_UPDATE : JOB_RESTART_CHILD;
+    c->unit->job = JOB_RESTART_CHILD;
     c->unit->requester = e->requester;
     if (child_has_process(c))
         children_stop(s, c);

@@ -103,14 +103,12 @@ static int resolve_named(lua_State *L, struct vm *vm, struct co *co, const struc
         p->flags |= script ? PROC_PLAIN | PROC_SCRIPT : PROC_PLAIN;
         return 0;
     }
-    bool fresh = (s->flags & SPAWN_FRESH) && !co->read_again;
-    struct handlers *h = fresh ? NULL : handlers_named(vm, s);
+    struct handlers *h = handlers_named(vm, s);
     if (h) {
         handlers_attach(vm, h, p);
         return 0;
     }
-    co->read_again = fresh;
-    push_step(L, vm, fresh ? "reload" : "resolve");
+    push_step(L, vm, "resolve");
     lua_pushlstring(L, s->name.s, s->name.len);
     lua_pushboolean(L, s->flags & SPAWN_UNIT);
     return 3;
@@ -300,7 +298,6 @@ int start_first(lua_State *L, struct vm *vm, struct co *co)
     co->phase = PHASE_PREPARE;
     co->began_ns = vm->thread->now_ns;
     co->stage = STAGE_RELEASE; /* a reused coroutine still has the previous process's stage */
-    co->read_again = false;
     if (!s || !h || s->global_name.s || !fits_loop(s, h) || release_due(vm, s) || needs_lease(vm, s)) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, vm->start);
         lua_pushboolean(L, has_new_settings(vm));
@@ -575,7 +572,7 @@ static void resolve_early(struct vm *vm, struct proc *p, const struct spawn *s)
 {
     struct handlers *h = NULL;
     const uint8_t *bytes;
-    if ((s->flags & SPAWN_FRESH) || has_new_settings(vm))
+    if (has_new_settings(vm))
         return;
     if (s->what == SPAWN_BEHAVIOR && s->name.len > 0 && s->name.s[0] != '@')
         h = handlers_named(vm, s);

@@ -115,7 +115,6 @@ struct co {
     bool refused;        /* the coroutine cannot yield across a C frame, so result() raises cannot_wait */
     bool given;          /* the reply is on top of the coroutine's stack */
     bool ended;          /* the coroutine will never be resumed, because its process is exiting */
-    bool read_again;     /* in PHASE_PREPARE: the behaviour's file has been checked for changes */
     bool holds_outgoing; /* outgoing messages are held in `output` until the state change is saved */
     bool must_flush;     /* the messages in `output`, except replies, must be sent before the process waits */
     bool retains;        /* a wait does not release the messages in `output` */

@@ -577,7 +577,7 @@ function dozor.every_worker(what) end
 ---@param path string
 function dozor.load_native(path) end
 
----Registers, finds and reloads behaviours by name.
+---Registers and finds behaviours by name.
 ---@class dozor.behaviors
 local behaviors = {}
 
@@ -599,17 +599,6 @@ function behaviors.get(name) end
 ---@param name string
 ---@return boolean
 function behaviors.has(name) end
-
----Reloads a behaviour's file if the file has changed, as `supervisor.restart_child` does. Running processes
----keep their code until they restart. A restart after a crash never reloads the file. Only `dozor reload`
----loads the modules that the file requires again.
----
----Raises `init_failed` if the new code does not load, if a module that it needs has changed too, or if the
----file cannot load twice because it declares FFI types or registers a name; the old code then stays in use.
----Raises `bad_argument` for a behaviour written in C.
----@param name string
----@return boolean changed
-function behaviors.reload(name) end
 
 ---Returns the names of the known behaviours and specs.
 ---@return string[]
@@ -762,7 +751,7 @@ function supervisor.terminate_child(sup, id) end
 function supervisor.stop_child(sup, id) end
 
 ---Selects a node for the child, then stops the child and starts it on the selected node. If no node is
----available, a running child is not stopped. If the behaviour's file has changed, the file is reloaded. A
+---available, a running child is not stopped. Only `dozor reload` gives a child new code. A
 ---manual restart does not count towards the restart intensity. Raises `child_not_found`, and the errors of a
 ---child that cannot start (see `supervisor.start`). Under `supervisor.start`, a child whose `init` fails is
 ---left stopped. If a child was running, and its start times out or its node fails, the supervisor tries

@@ -228,9 +228,8 @@ function M.text(plan, labels)
   return table.concat(lines)
 end
 
---- Counts the changes of each action, and returns the counts and a text such as "1 child started".
+--- Counts the changes of each action, in a string such as "1 child started".
 ---@param plan dozor.commands.Plan
----@return table<string, integer>
 ---@return string
 function M.totals(plan)
   local counts, parts = { start = 0, restart = 0, stop = 0, apply = 0, pending = 0 }, {}
@@ -246,7 +245,7 @@ function M.totals(plan)
   if counts.pending > 0 then
     parts[#parts + 1] = text.plural(counts.pending, "child", "children") .. " pending"
   end
-  return counts, #parts > 0 and table.concat(parts, ", ") or "no children were restarted"
+  return #parts > 0 and table.concat(parts, ", ") or "no children were restarted"
 end
 
 return M

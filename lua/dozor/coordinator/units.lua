@@ -916,11 +916,8 @@ end
 
 --- Restarts the unit on this node, during a job. If the restart fails, the record keeps its desired state.
 ---@param unit dozor.coordinator.Unit
----@param keeps_code? boolean do not load the behaviour's file again if it has changed
 ---@return dozor.Pid
-function M.restart(unit, keeps_code)
-  return call_supervisor(unit, core_request.RESTART_CHILD, { id = child_id(unit), keeps_code = keeps_code })
-end
+function M.restart(unit) return call_supervisor(unit, core_request.RESTART_CHILD, { id = child_id(unit) }) end
 
 --- Whether the unit's selector names this node.
 ---@param unit dozor.coordinator.Unit

@@ -350,7 +350,7 @@ end
 local function restart(run, unit, stale_pid)
   local function is_due() return not (unit.pid and stale_pid) or unit.pid == stale_pid end
   if not mover.prepare_restart(unit, is_due) then return end
-  local ok, result = pcall(units.restart, unit, true) ---@type boolean, any
+  local ok, result = pcall(units.restart, unit) ---@type boolean, any
   if ok or IS_GONE[result.code] or not claims.has_lease(unit) then
     units.end_job(unit)
     return ok and watch(run, unit.id, result)

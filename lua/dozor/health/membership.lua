@@ -200,13 +200,13 @@ function M.losses(replies)
 end
 
 --- Returns each file's versions by their digests, with their nodes and the longest time that one has had it.
----@return table<string, table<any, { nodes: string[], age_ms: number, is_behavior: boolean? }>>
+---@return table<string, table<any, { nodes: string[], age_ms: number }>>
 local function code_versions(replies)
   local files = {}
   for _, reply in ipairs(replies) do
     for file, own in pairs(reply.value.code_versions) do
       files[file] = files[file] or {}
-      local version = files[file][own.digest] or { nodes = {}, age_ms = 0, is_behavior = own.is_behavior }
+      local version = files[file][own.digest] or { nodes = {}, age_ms = 0 }
       table.insert(version.nodes, text.short(reply.node))
       version.age_ms = math.max(version.age_ms, own.age_ms)
       files[file][own.digest] = version
@@ -216,12 +216,11 @@ local function code_versions(replies)
 end
 
 local function check_versions(add, file, versions)
-  local groups, ages, is_behavior = {}, {}, false
+  local groups, ages = {}, {}
   for _, version in pairs(versions) do
     table.sort(version.nodes)
     table.insert(groups, table.concat(version.nodes, ", "))
     table.insert(ages, version.age_ms)
-    is_behavior = version.is_behavior
   end
   if #groups < 2 then return end
   table.sort(groups)
@@ -230,8 +229,7 @@ local function check_versions(add, file, versions)
   local age_ms = ages[#ages - 1] -- the difference has begun with the second oldest version
   local code = age_ms < CODE_DIVERGED_MS and "code_differs" or "code_diverged"
   local cause = "has one version of its code on " .. table.concat(groups, ", and another on ")
-  local command = is_behavior and "dozor reload " .. text.quoted(file) or "dozor reload"
-  add(code, file, text.line(cause, 200), command, core.wall_ms() - age_ms)
+  add(code, file, text.line(cause, 200), "dozor reload", core.wall_ms() - age_ms)
 end
 
 local function check_code(add, replies)

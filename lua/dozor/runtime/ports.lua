@@ -3,7 +3,6 @@
 --- port. That module is loaded on first use, so reading a port may wait, as `require` does.
 ---
 ---     address      calls by address that cannot take the core's fast path, and `whereis` of an address
----     code         reload(name) replaces the code of a behaviour
 ---     coordinator  call(operation) runs an operation in the process that holds the node's lease
 ---     native       wrap(name, is_unit) returns the callbacks of a C behaviour that is durable or a unit
 ---     activation   check(what, behavior) validates a behaviour's `durable` field; wrap(name, behavior,

@@ -96,7 +96,6 @@ end
 
 local function run_trial(job, point)
   local operation, is_hit = operations[job.operation]
-  world.trial = world.trial + 1
   world.is_victim = true
   if job.fault == "stack" or job.fault == "no_reserve" then
     is_hit = overflow(operation, tonumber(point))

@@ -425,21 +425,6 @@ static void a_removed_unit_keeps_its_spec_while_it_starts_and_runs(void **state)
     world_delete(w);
 }
 
-static void a_unit_that_restarts_for_an_update_does_not_load_its_file(void **state)
-{
-    (void)state;
-    struct world *w = world_new_as(ROLE_UNITS, UNITS(A));
-    world_start(w);
-    world_start_child(w, 2, "{ ensure = \"a\" }");
-    world_restart_child(w, 2, "a");
-    sup_restart_unit(w->sup, w->now, 2, "a", 1);
-    world_run(w);
-    assert_int_equal(w->replies, 3);
-    assert_true(w->starts[1].fresh);
-    assert_true(w->start_count == 3 && !w->starts[2].fresh);
-    world_delete(w);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -466,7 +451,6 @@ int main(void)
         cmocka_unit_test(functions_are_released_with_the_spec_that_is_dropped),
         cmocka_unit_test(an_old_template_is_kept_while_a_nested_supervisor_uses_its_functions),
         cmocka_unit_test(a_removed_unit_keeps_its_spec_while_it_starts_and_runs),
-        cmocka_unit_test(a_unit_that_restarts_for_an_update_does_not_load_its_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

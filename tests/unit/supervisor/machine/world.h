@@ -53,7 +53,6 @@ struct world_start {
     char id[32];
     uint32_t node;
     uint64_t root_epoch;
-    bool fresh;
     bool open;
     bool cancelled;
 };
@@ -187,8 +186,7 @@ static inline void world_take_start(struct world *w, const struct sup_start *a)
     /* A child must never have two processes. */
     assert_null(world_find(w, a->child_id));
     struct world_start *s = &w->starts[w->start_count++];
-    *s = (struct world_start){
-        .token = a->token, .node = a->node, .root_epoch = a->root_epoch, .fresh = a->fresh, .open = true};
+    *s = (struct world_start){.token = a->token, .node = a->node, .root_epoch = a->root_epoch, .open = true};
     snprintf(s->id, sizeof s->id, "%s", a->child_id);
     world_line(w, "start %s@%u", a->child_id, a->node);
 }

@@ -217,31 +217,6 @@ static void the_script_runs_as_main(void **state)
 }
 
 #define TEST(name) cmocka_unit_test(name)
-static void changed_file_is_reloaded_on_request(void **state)
-{
-    (void)state;
-    struct place p;
-    place_init(&p);
-    place_write(&p, "rules.lua",
-                "return { init = function() return 0 end, handle_call = function() return 'old' end }");
-    struct machine *m = machine_at(&p);
-    machine_run(m, "old = dozor.spawn('rules') eq(dozor.call(old, 1), 'old') "
-                   "eq(dozor.behaviors.reload('rules'), false)");
-    place_write(&p, "rules.lua",
-                "return { init = function() return 0 end, handle_call = function() return 'new' end }");
-    machine_run(m, "eq(dozor.call(dozor.spawn('rules'), 1), 'old')\n" /* a new process is no reason */
-                   "eq(dozor.behaviors.reload('rules'), true) eq(dozor.behaviors.reload('rules'), false)\n"
-                   "eq(dozor.call(old, 1), 'old')\n"
-                   "for i = 1, 5 do eq(dozor.call(dozor.spawn('rules'), 1), 'new') end dozor.stop(old)");
-    place_write(&p, "rules.lua", "return {");
-    machine_run(m, "fails('init_failed', dozor.behaviors.reload, 'rules') "
-                   "eq(dozor.call(dozor.spawn('rules'), 1), 'new')\n"
-                   "eq(dozor.behaviors.reload('cache'), false) fails('behavior_not_found', "
-                   "dozor.behaviors.reload, 'nobody')");
-    machine_delete(m);
-    place_fini(&p);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -252,7 +227,6 @@ int main(void)
         TEST(table_behavior_always_spawns_on_the_worker_that_owns_it),
         TEST(interpreted_behaviours_load),
         TEST(require_may_wait_and_loads_once),
-        TEST(changed_file_is_reloaded_on_request),
         TEST(the_script_runs_as_main),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -752,7 +752,6 @@ int cluster_start(struct cluster *c, struct transport *transport, const struct c
     c->transport = transport;
     c->incarnation = config->incarnation;
     c->joined = config->seed_count == 0 || strcmp(config->seeds[0], config->node_id) == 0;
-    c->served.strict_versions = config->strict_versions;
     c->done = done;
     c->done_ctx = ctx;
     c->settle_ms = now_ms + CLUSTER_FIRST_EXCHANGE_MS;

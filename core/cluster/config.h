@@ -53,7 +53,6 @@ struct cluster_config {
     uint32_t down_ms;
     const uint8_t *attributes; /* a map term, or NULL */
     size_t attributes_len;
-    bool strict_versions;
 };
 
 /* Validates a configuration. Returns ERR_NODEID if node_id or a seed is invalid. Returns ERR_CONFIG if the

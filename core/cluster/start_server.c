@@ -260,10 +260,8 @@ static void log_difference(struct start_server *s, const struct str *name, const
              "behavior", text, "peer_node", peer, NULL);
 }
 
-/* Compares the behaviour's hash with that of the local file. If the start is refused because of a mismatch,
- * *message receives a static string. */
-static int check_version(struct start_server *s, uint32_t node, const struct spawn *spawn,
-                         const char **message)
+/* Compares the behaviour's hash with that of the local file, and logs a difference. */
+static int check_version(struct start_server *s, uint32_t node, const struct spawn *spawn)
 {
     uint8_t own[32];
     if (!spawn->hash.s || !spawn->name.s || !s->host->behavior_hash)
@@ -274,11 +272,7 @@ static int check_version(struct start_server *s, uint32_t node, const struct spa
         memcmp(own, spawn->hash.s, sizeof own) == 0)
         return 0;
     log_difference(s, &spawn->name, nodes_get(&s->rt->nodes, node)->id);
-    if (!s->strict_versions)
-        return 0;
-    *message =
-        "the behaviour's file differs from the copy on the requesting node, and strict_versions is set";
-    return ERR_NOBEHAVIOR;
+    return 0;
 }
 
 /* Checks that the copy may start on this node, and stops any older copies. *older receives the number of
@@ -333,7 +327,6 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
     struct served *r = NULL;
     struct caller caller = {m->from, m->ref};
     uint32_t older = 0;
-    const char *message = NULL;
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
     if (!err && !s->ports.takes(s->ports.ctx, &spawn))
         err = ERR_NONODE;
@@ -342,7 +335,7 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
         msg_free(m);
         return 0;
     }
-    err = err ? err : check_version(s, node, &spawn, &message);
+    err = err ? err : check_version(s, node, &spawn);
     if (!err && (spawn.flags & SPAWN_PROBE)) {
         reply_to_probe(s, caller, &spawn.name);
         msg_free(m);
@@ -367,7 +360,7 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
     msg_free(m);
     if (err == ERR_FORMAT)
         return err;
-    refuse(s, caller, err, message);
+    refuse(s, caller, err, NULL);
     return 0;
 }
 

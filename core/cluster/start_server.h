@@ -41,7 +41,6 @@ struct start_server {
     struct placement *placement;
     const struct cluster_callbacks *host;
     struct start_server_ports ports;
-    bool strict_versions;
     struct smap logged_mismatches; /* "name@node" of behaviours whose version mismatch was logged */
     _Atomic uint64_t late;         /* processes stopped because their start had been abandoned */
     pthread_mutex_t lock;          /* protects all fields below */

@@ -166,7 +166,6 @@ static int start_cluster(struct host_cluster *c, const struct cluster_settings *
         .down_ms = (uint32_t)s->down_after_ms,
         .attributes = s->attributes.data,
         .attributes_len = s->attributes.len,
-        .strict_versions = s->strict_versions,
     };
     int err = cluster_config_check(&config, why);
     if (!err)

@@ -292,7 +292,6 @@ static const struct field cluster_fields[] = {
     {"seeds", FIELD_STRINGS, .at = CLUSTER(seeds), .check = check_seeds},
     {"secret", FIELD_STRING, .at = CLUSTER(secret), .is_secret = true},
     {"accepted_secret", FIELD_STRING, .at = CLUSTER(accepted_secret), .is_secret = true},
-    {"strict_versions", FIELD_BOOL, .at = CLUSTER(strict_versions)},
     {"insecure", FIELD_BOOL, .at = CLUSTER(insecure)},
     {"heartbeat_interval_ms", FIELD_COUNT, .at = CLUSTER(heartbeat_interval_ms), .least = 1, .most = HOUR_MS},
     {"suspect_after_ms", FIELD_COUNT, .at = CLUSTER(suspect_after_ms), .least = 1, .most = HOUR_MS},

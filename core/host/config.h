@@ -59,7 +59,6 @@ struct cluster_settings {
     struct string_list seeds; /* node ids */
     char *secret;
     char *accepted_secret;
-    bool strict_versions;
     bool insecure;
     uint64_t heartbeat_interval_ms;
     uint64_t suspect_after_ms;

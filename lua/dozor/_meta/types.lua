@@ -582,7 +582,6 @@ function Flow.queue(supervisor, id) end
 ---Only in a cluster config, instead of `secret`: a file that is read as with `--secret-file`.
 ---@field secret_file? string
 ---@field accepted_secret? string a second secret that other nodes may use, while `secret` is being changed
----@field strict_versions? boolean refuses to run a behaviour whose file differs between the nodes
 ---@field heartbeat_interval_ms? number default 500
 ---@field suspect_after_ms? number a node that is silent for this long is marked as suspect; default 1500
 ---@field down_after_ms? number a node that is silent for this long is marked as down; default 3000

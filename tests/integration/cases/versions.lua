@@ -16,7 +16,7 @@ local function write(w, dir, name, text)
 end
 
 --- Starts nodes a and b with separate behaviour folders: `odd` differs, `even` is identical, and `rare` exists only on b.
-local function two_places(w, strict)
+local function two_places(w)
   local uv = require("dozor").uv
   for _, dir in ipairs { "a", "b" } do
     assert(uv.fs_mkdir(w.dir .. "/" .. dir, 448))
@@ -26,7 +26,7 @@ local function two_places(w, strict)
   write(w, "b", "rare", SAME)
   local nodes = {}
   for i, name in ipairs { "a", "b" } do
-    nodes[i] = w:node(name, { host_options = { "--behaviors", w.dir .. "/" .. name }, strict_versions = strict })
+    nodes[i] = w:node(name, { host_options = { "--behaviors", w.dir .. "/" .. name } })
     nodes[i].config.seeds = i == 2 and { nodes[1].id } or {}
     nodes[i]:start()
   end
@@ -43,7 +43,7 @@ end
 local SPAWN = "local name, at = ... return dozor.call(dozor.spawn(name, {}, { node = at }), 'which')"
 
 local function told_once(w)
-  local a, b = two_places(w, false)
+  local a, b = two_places(w)
   w:equal(a:run(SPAWN, "even", b.id), "same")
   for _ = 1, 3 do w:equal(a:run(SPAWN, "odd", b.id), "theirs", "the node that runs it runs its own") end
   w:equal(b:run(SPAWN, "odd", a.id), "ours")
@@ -54,21 +54,6 @@ local function told_once(w)
   w:equal(a:run(SPAWN, "rare", b.id), "same", "only the node that runs it needs it")
   local err = b:raises("behavior_not_found", SPAWN, "rare", a.id)
   w:equal(err.node, a.id, "the error names the node")
-end
-
-local function refused_when_strict(w)
-  local a, b = two_places(w, true)
-  w:equal(a:run(SPAWN, "even", b.id), "same")
-  local err = a:raises("behavior_not_found", SPAWN, "odd", b.id)
-  w:equal(err.node, b.id)
-  w:ok(err.message:find("strict_versions", 1, true), "the error says why: " .. err.message)
-  err = a:raises("behavior_not_found", "dozor.supervisor.start(...)", { children = {
-    { id = "x", behavior = "odd", node_selector = { node = b.id } } } })
-  w:equal(err.child_id, "x")
-  w:equal(b:run("return #live('odd')"), 0)
-  local sup = a:run("return dozor.supervisor.start(...)", { node_selector = { node = b.id }, children = {
-    { id = "x", behavior = "even" } } })
-  w:equal(a:run("return dozor.supervisor.child(..., 'x').node_id", sup), b.id)
 end
 
 --- A behaviour table that every node registers under the same name can be used remotely by that name.
@@ -87,6 +72,5 @@ end
 
 return {
   { name = "a behaviour that differs is logged once per name and node", fn = told_once },
-  { name = "strict_versions refuses a behaviour that differs", fn = refused_when_strict },
   { name = "a remote spawn finds a table by its registered name", fn = tables_by_name },
 }

@@ -254,7 +254,7 @@ static void local_start_also_waits_for_older_copies(void **state)
     world_fini(&w);
 }
 
-static void a_different_behaviour_file_is_refused_only_when_strict(void **state)
+static void a_different_behaviour_file_does_not_prevent_a_start(void **state)
 {
     struct world w;
     struct spawn_options options = {.hashed = true};
@@ -262,14 +262,10 @@ static void a_different_behaviour_file_is_refused_only_when_strict(void **state)
     begin(&w, 2);
     w.hosts[1].has_hash = true;
     w.hosts[1].hash[0] = 1;
-    struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 0, 'B');
+    struct actor *a = host_actor(&w, 0, 'A');
     spawn(&w, a, 1, &options);
     world_settle(&w);
     host_expect(&w, 0, "A reply <b@127.0.0.1:4001/1001.1.1>;");
-    w.hosts[1].cluster->served.strict_versions = true;
-    spawn(&w, b, 1, &options);
-    world_settle(&w);
-    host_expect(&w, 0, "B failed behavior_not_found;");
     world_fini(&w);
 }
 
@@ -422,7 +418,7 @@ int main(void)
         cmocka_unit_test(draining_node_accepts_no_children_and_notifies_its_peers_immediately),
         cmocka_unit_test(an_older_placement_is_refused),
         cmocka_unit_test(local_start_also_waits_for_older_copies),
-        cmocka_unit_test(a_different_behaviour_file_is_refused_only_when_strict),
+        cmocka_unit_test(a_different_behaviour_file_does_not_prevent_a_start),
         cmocka_unit_test(malformed_requests_are_refused_and_start_nothing),
         cmocka_unit_test(cancelled_deferred_start_never_runs),
         cmocka_unit_test(deferred_start_is_refused_if_a_newer_one_has_arrived),

@@ -56,8 +56,8 @@ local function take_declaration(source, above)
       -- Conditional code may declare several names, so its comment begins with the main one.
       if above and code:find "^#if" then item.name = above:match "^[%w_]+" end
 
-      local rest, new_name = source:sub(last + 1), code:match "^#define [%w_]+ +DZ_RENAMED%(([%w_]+)%)$"
-      item.comment = above or new_name and ("The old name of %s."):format(new_name)
+      local rest = source:sub(last + 1)
+      item.comment = above
       if not item.comment and rest:find "^ " then
         item.comment, rest = take_comment(rest)
       end

@@ -97,7 +97,6 @@ static int check_config(const char *path, const struct buf *value)
     code = code ? code : node_config_check(path, &up, NULL, SECRET_ADVISED);
     code |= check_config_supervisors(&(struct config_check){.path = path, .value = value, .up = &up});
     code |= cli_check_files(path, &up, NULL);
-    cli_warn_old_names(path, up.old_names);
     up_settings_fini(&up);
     return code ? code : good(path, "cluster config");
 }

@@ -16,7 +16,6 @@
 #include "api/plugin.h"
 #include "base/err.h"
 #include "base/near.h"
-#include "base/renamed.h"
 #include "host/host.h"
 #include "vm/eval.h"
 
@@ -160,14 +159,6 @@ static const struct cli_option *find_option(const struct cli_command *command, c
         if (is_named(word, o->name))
             return o;
     return NULL;
-}
-
-void cli_warn_old_names(const char *where, uint32_t old_names)
-{
-    char text[RENAMED_TEXT_MAX];
-    while (old_names)
-        cli_fail(0, "%s%swarning: %s", where ? where : "", where ? ": " : "",
-                 renamed_pop_warning(&old_names, text));
 }
 
 /* The options that a command's help lists. */
@@ -470,7 +461,6 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
     buf_fini(&message);
     if (err || cli_parse_config(path, hint, up, value->data, value->len))
         return EXIT_FAILED;
-    cli_warn_old_names(path, up->old_names);
     return check_plugins(path, &up->plugins);
 }
 

@@ -87,8 +87,6 @@ void cli_unset_variables(const struct cli_command *command, const char *warning)
 /* Prints a warning for each DOZOR_ variable whose name is nearly that of an option. Other unknown names are
  * accepted, because applications use the prefix too, and so does Kubernetes for a Service named dozor. */
 void cli_warn_misspelt_variables(const struct cli_command *command);
-/* Prints a warning on stderr for each old name in the set. `where` is a file's name, or NULL. */
-void cli_warn_old_names(const char *where, uint32_t old_names);
 void cli_help(const struct cli_command *command);
 /* Prints "dozor: MESSAGE" on stderr and returns `code`. */
 int cli_fail(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));

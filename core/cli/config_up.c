@@ -191,7 +191,6 @@ static int read_up(struct fields *x, struct read *r, struct up_settings *s)
     if (read_peek(r, &whole) == OK && whole.type == TERM_NIL)
         return fields_fail(x, ERR_CONFIG,
                            "the file returns nothing; it must end with `return { nodes = { ... } }`");
-    x->old_names = &s->old_names;
     int err = fields_read(x, r, up_fields, UP_FIELDS, s, NULL);
     if (err)
         return err;

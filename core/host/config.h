@@ -110,8 +110,7 @@ struct up_settings {
     /* Two lists, or empty. An entry is a spec, a spec's name, or a list of that name and its arguments. */
     struct term_copy supervisors;
     struct term_copy shared_supervisors;
-    const char *path;   /* the config's file, borrowed by up_settings_resolve; NULL before that call */
-    uint32_t old_names; /* the fields that were given by an old name, as a set of base/renamed.h */
+    const char *path; /* the config's file, borrowed by up_settings_resolve; NULL before that call */
 };
 
 void up_settings_fini(struct up_settings *s);

@@ -54,15 +54,11 @@ extern "C" {
 
 /* --------------------------------------------------------------------------------- version and errors --- */
 
-/* DZ_API marks a function that the library exports. DZ_PRAGMA and DZ_WARNING serve DZ_RENAMED. Programs need
- * none of these. */
+/* DZ_API marks a function that the library exports. Programs do not need it. */
 #if defined(__GNUC__)
-#define DZ_API           __attribute__((visibility("default")))
-#define DZ_PRAGMA(text)  _Pragma(#text)
-#define DZ_WARNING(text) DZ_PRAGMA(GCC warning #text)
+#define DZ_API __attribute__((visibility("default")))
 #else
 #define DZ_API
-#define DZ_WARNING(text)
 #endif
 
 /* The version of this header. dz_version returns that of the library. */
@@ -1156,24 +1152,6 @@ typedef void (*dz_stopped)(void *ctx);
  * Repeating an identical registration is not an error, and has no effect. Errors: bad_argument,
  * out_of_memory, closed (the host has begun to call these functions). */
 DZ_API int dz_host_on_stopped(dz_host *host, dz_stopped stopped, void *ctx);
-
-/* ---------------------------------------------------------------------------------------- older names --- */
-
-/* These names of version 0.3 still compile, with a warning, and will be removed in version 2.0. */
-
-/* Expands to the new name, and makes the compiler warn. Programs do not use it. */
-#define DZ_RENAMED(name) DZ_WARNING(this has been renamed to name) name
-
-#define dz_answer                    DZ_RENAMED(dz_future)
-#define dz_answer_new                DZ_RENAMED(dz_future_new)
-#define dz_answer_done               DZ_RENAMED(dz_future_done)
-#define dz_answer_wait               DZ_RENAMED(dz_future_wait)
-#define dz_answer_wait_for           DZ_RENAMED(dz_future_wait_for)
-#define dz_answer_delete             DZ_RENAMED(dz_future_free)
-#define dz_builder_delete            DZ_RENAMED(dz_builder_free)
-#define dz_host_stats                DZ_RENAMED(dz_host_supervisor_stats)
-#define dz_host_ensure_supervisor    DZ_RENAMED(dz_host_start_shared_supervisor)
-#define dz_context_ensure_supervisor DZ_RENAMED(dz_context_start_shared_supervisor)
 
 #ifdef __cplusplus
 }

@@ -99,8 +99,7 @@ static struct tls *tls_of(SSL *ssl)
 
 /* Computes the hint, which tells an acceptor with two secrets which of them the dialler uses. The hint is an
  * HMAC of the ClientHello's random bytes, so it is not a constant fingerprint of the secret. It only selects
- * a key; TLS still verifies that the peer has that key. It is not part of the key's identity, because
- * dozor 0.3 would then report a different secret instead of a different version. */
+ * a key; TLS still verifies that the peer has that key. */
 static bool compute_hint(const struct secret_keys *keys, const uint8_t *random, size_t len,
                          uint8_t hint[HINT_BYTES])
 {

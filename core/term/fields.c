@@ -10,7 +10,6 @@
 #include "base/decimal.h"
 #include "base/err.h"
 #include "base/near.h"
-#include "base/renamed.h"
 #include "term/term.h"
 
 #define FIELDS_MAX 32u /* maximum fields per table; duplicate keys are detected with one bit per field */
@@ -376,26 +375,6 @@ static const struct field *find(const struct field *list, size_t count, const ch
     return NULL;
 }
 
-/* Finds a field by its old name, and records the use of that name. */
-static const struct field *find_renamed(struct fields *x, const struct field *list, size_t count,
-                                        const char *key, size_t len)
-{
-    const struct renamed *entry = x->old_names ? renamed_find(key, len) : NULL;
-    const struct field *f = entry ? find(list, count, entry->new_name, strlen(entry->new_name)) : NULL;
-    if (f)
-        *x->old_names |= renamed_bit(entry);
-    return f;
-}
-
-static int duplicate_key(struct fields *x, const struct field *f)
-{
-    const struct renamed *entry = x->old_names ? renamed_find_new(f->name) : NULL;
-    if (entry)
-        return fields_fail(x, x->code, "%s is the old name of %s; set only %s", entry->old_name, f->name,
-                           f->name);
-    return fields_fail(x, x->code, "duplicate key");
-}
-
 /* Reads one key and its value. Sets *end if an error prevents reading any further entries. */
 static int read_entry(struct fields *x, struct read *r, const struct field *list, size_t count, void *record,
                       uint32_t *seen, uint32_t *marks, bool *end)
@@ -408,14 +387,12 @@ static int read_entry(struct fields *x, struct read *r, const struct field *list
         return fields_wrong(x, r, "a string key");
     struct read value = *r;
     const struct field *f = find(list, count, key, len);
-    if (!f)
-        f = find_renamed(x, list, count, key, len);
     size_t mark = f ? enter(x, key, len) : strlen(x->path);
     uint32_t bit = f ? 1u << (f - list) : 0;
     if (!f) {
         err = unknown_key(x, list, count, key, len);
     } else if (*seen & bit) {
-        err = duplicate_key(x, f);
+        err = fields_fail(x, x->code, "duplicate key");
     } else {
         *seen |= bit;
         *marks |= f->mark;

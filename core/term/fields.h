@@ -35,8 +35,6 @@ struct fields {
     char path[sizeof(((struct field_error *)0)->field)];
     const char *child_id; /* id of the innermost child that has one; not zero-terminated */
     size_t child_id_len;
-    uint32_t
-        *old_names; /* collects the old names that were used (base/renamed.h); if NULL, they are unknown */
 };
 
 struct string_list {

@@ -4,7 +4,6 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local diagnostics = require "dozor.runtime.diagnostics"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
@@ -52,7 +51,7 @@ local function run(sub, handler, filter)
     if event.type == "down" and event.ref == watch then
       if not (sub.is_main and event.reason == "normal") then break end
     elseif event.seq then
-      local ok, err = pcall(handler, diagnostics.keep_old_name(event, "who", "process_name"))
+      local ok, err = pcall(handler, event)
       if not ok then
         report(err)
         break

@@ -7,7 +7,6 @@ local path = require "dozor.runtime.path"
 local events = require "dozor.events"
 local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
-local diagnostics = require "dozor.runtime.diagnostics"
 local errors = require "dozor.runtime.errors"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
@@ -193,12 +192,6 @@ function M.start_shared(spec, args)
   events.assume_ready()
   if not ok then raise(result) end
   return result
-end
-
---- The name of `start_shared` in version 0.3.
-function M.ensure(spec, args)
-  diagnostics.warn_renamed("supervisor.ensure", "supervisor.start_shared")
-  return M.start_shared(spec, args)
 end
 
 --- Stops a supervisor and its children. A shared supervisor stops on all nodes, and its always-on children
@@ -417,11 +410,6 @@ local PAGE = 5000
 ---@param opts? { after?: integer, limit?: integer, status?: string }
 ---@return dozor.ChildRecord[]
 function M.children(sup, opts)
-  if type(opts) == "table" and opts.after == nil and util.is_integer(opts.from, 1) then
-    diagnostics.warn_renamed("the option from = n of supervisor.children", "after = n - 1")
-    opts = util.merge({ after = opts.from - 1 }, opts)
-    opts.from = nil
-  end
   opts = check.options("options", opts, { "after", "limit", "status" })
   if opts.after ~= nil and not util.is_integer(opts.after, 0, 2 ^ 53 - 1) then
     check.fail("after", "a number of children (an integer >= 0)", opts.after)
@@ -473,7 +461,7 @@ function M.child(sup, id)
     child, pending = query_children(sup, request.CHILD, id)
     if pending then child = pending[id] end
   end
-  return diagnostics.keep_old_name(child, "held", "is_stopped_manually")
+  return child
 end
 
 --- Counts the children: all of them, the running ones, the supervisors and the workers.

@@ -113,12 +113,6 @@ local function read_internal(definition, workflow, message)
   if sender and kind == "outcome" then
     return { operation = "outcome", sender = sender, outcome = message }
   end
-  if sender and kind == "call" then -- a call that dozor 0.3 has queued
-    if workflow and workflow.dozor_run.key == message.key then
-      return definitions.read(definition, message.message)
-    end
-    return nil, { code = "already_finished", message = "the workflow has been forgotten since the call" }
-  end
   if sender and kind == "start" then
     local request, err = definitions.read(definition, { start = message.input })
     if request then request.parent = sender end
@@ -246,10 +240,6 @@ local function on_restored(definition, state)
   local workflow, activation, now = state.workflow, activations.current(), core.wall_ms()
   if not workflow then return end
   local alarm = alarms.find(activation, driver.ALARM)
-  if workflow.status == "done" and not workflow.dozor_run then -- it has ended in dozor 0.2
-    workflow.dozor_run = machine.new(now).dozor_run
-    workflow.dozor_run.forget_at = alarm and alarm.at
-  end
   local run = workflow.dozor_run
   local keep_ms = machine.HAS_ENDED[workflow.status] and definition.keep_ms or nil
   local expires_at = math.ceil(math.max(retention.expires_at(workflow, keep_ms), now))

@@ -95,8 +95,7 @@ end
 local function contenders_of(trial, options)
   local list, seen = { { name = "dozor", dozor = dozor.uv.exepath() } }, {}
   if options.against then
-    list[1].is_paired = true
-    return { list[1], { name = "other build", dozor = options.against, is_paired = true } }
+    return { list[1], { name = "other build", dozor = options.against } }
   end
   for _, row in ipairs(rows.all) do
     if row.trial == trial and row.rival and not seen[row.rival] and is_available(row.rival, options) then

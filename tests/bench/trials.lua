@@ -12,7 +12,6 @@ local work = arg[1]
 ---@class bench.Contender
 ---@field name string
 ---@field dozor? string the path of its binary, if it is a build of dozor
----@field is_paired? boolean it is one of two builds, which must run the same programs
 
 local THIS_BUILD = { dozor = dozor.uv.exepath() }
 
@@ -116,10 +115,9 @@ end
 
 local function with_postgres_service(contender, fn)
   return with_database(function(url)
-    local form = contender.is_paired and "plain" or "entities"
     local script = contender.name == "DBOS" and "/accounts/dbos.js" or "/accounts/server.js"
     local main = here .. "/accounts/main.lua"
-    local command = contender.dozor and dozor_run(contender, "--store", url, main, form)
+    local command = contender.dozor and dozor_run(contender, "--store", url, main)
       or { "node", here .. script, url }
     return shell.with_server(command, function(_, port)
       local service = { name = contender.name, load = load_on(port) }

@@ -419,23 +419,6 @@ int main() { return dz_version() == nullptr; }'
   run 0 c++ -Wall -Wextra -Werror -fsyntax-only -I"$work/prefix/include" "$work/use.cc"
 }
 
-renamed_functions_compile_with_a_warning() {
-  write old.c <<<'#include <dozor.h>
-int ask(dz_host *host, dz_builder *spec)
-{
-    dz_answer *answer = dz_answer_new();
-    dz_host_ensure_supervisor(host, spec, dz_answer_done, answer);
-    dz_answer_wait_for(answer, 1, NULL);
-    dz_host_stats(host, dz_host_supervisor(host, "jobs"), dz_answer_done, answer);
-    int err = dz_answer_wait(answer, NULL);
-    dz_answer_delete(answer);
-    dz_builder_delete(spec);
-    return err;
-}'
-  run 0 "$cc" -Werror=implicit-function-declaration -fsyntax-only -I"$work/prefix/include" "$work/old.c"
-  expect err "renamed to dz_future_free"
-}
-
 the_cmake_package_is_found() {
   run 0 "$cmake" -S "$source/examples/embed" -B "$work/cmake" -DCMAKE_PREFIX_PATH="$work/prefix" -DCMAKE_C_FLAGS="$cflags"
   run 0 "$cmake" --build "$work/cmake"
@@ -475,7 +458,6 @@ run_tests \
   the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child \
   embedded_host_installs_no_handler_for_fatal_signals \
   header_compiles_as_cplusplus \
-  renamed_functions_compile_with_a_warning \
   hanging_c_selector_has_its_thread_abandoned \
   the_plugin_example_is_built_with_the_header_alone \
   the_cmake_package_is_found \

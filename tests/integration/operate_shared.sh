@@ -396,18 +396,6 @@ LUA
   expect err "wrong.lua: shared_supervisors[1]: behavior_not_found"
 }
 
-the_names_of_0_3_work_with_a_warning() {
-  write old_main.lua <<'LUA'
-local dozor = require "dozor"
-dozor.supervisor.ensure { name = "second", children = {} }
-dozor.shutdown(dozor.supervisor.is_running "first" and dozor.supervisor.is_running "second" and 0 or 1)
-LUA
-  write old.lua <<<"return { nodes = { { id = 'a@127.0.0.1:$(free_port)', script = 'old_main.lua' } }, ensure = { { name = 'first', children = {} } } }"
-  run 0 "$dozor" up "$work/old.lua"
-  expect err "old.lua: warning: ensure has been renamed to shared_supervisors"
-  expect err "supervisor.ensure has been renamed to supervisor.start_shared"
-}
-
 a_node_whose_copy_of_a_behaviour_does_not_load_gets_no_children() {
   write behaviors/picky.lua <<'LUA'
 if require("dozor").node():find "^c@" then require "not_installed" end
@@ -440,5 +428,4 @@ run_tests \
   a_shared_tree_moves_stops_and_starts_again_after_it_gave_up \
   drain_leaves_only_pinned_children_and_rebalance_moves_the_rest_back \
   rebalance_moves_no_child_twice \
-  the_names_of_0_3_work_with_a_warning \
   a_config_with_shared_supervisors_is_checked_and_simulated

@@ -222,7 +222,7 @@ the_sql_function_writes_to_the_store_in_its_own_schema() {
   opens_store billing
   ask 'GRANT USAGE ON SCHEMA "Shop" TO billing; GRANT INSERT ON "Shop".own_message, "Shop".own_request TO billing'
   billing_enqueues first
-  ask 'ALTER FUNCTION "Shop".own_enqueue SET search_path = "$user", public' # as version 0.2 has created it
+  ask 'ALTER FUNCTION "Shop".own_enqueue SET search_path = "$user", public'
   opens_store Shop
   billing_enqueues second
   billing_enqueues second

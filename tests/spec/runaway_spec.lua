@@ -142,7 +142,6 @@ describe("C code that does not return", function()
     end
     equal(seen.long_turn.pid, child.pid)
     contains(seen.long_turn.process_name, "/" .. child.id)
-    equal(seen.long_turn.who, seen.long_turn.process_name) -- the name of 0.3
     equal(seen.worker_stuck.pid, child.pid)
     equal(seen.worker_stuck.worker, worker)
     equal(seen.worker_stuck.reason, "worker_stuck")

@@ -645,13 +645,6 @@ function supervisor.start(spec, args) end
 ---@return string name pass this name to the other functions of `supervisor`, and to `dozor.address`
 function supervisor.start_shared(spec, args) end
 
----The name of `start_shared` in version 0.3. It logs a warning.
----@deprecated
----@param spec dozor.SupervisorSpec|string
----@param args? any[]
----@return string name
-function supervisor.ensure(spec, args) end
-
 ---Stops a supervisor and its children, in reverse start order. When this function returns, none of the
 ---supervisor's processes is running on any reachable node. Stopping a supervisor that has already stopped has
 ---no effect. If `sup` is a process but not a supervisor, this function raises `supervisor_not_found` and

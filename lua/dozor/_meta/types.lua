@@ -191,7 +191,7 @@
 ---@field items? { total: integer, running: integer, done: integer, failed: integer, cancelled: integer }
 ---@field parent? string the path of the workflow that started this one as its child
 ---@field cancellation? "requested"|"raised"
----@field began_at? number absent only in a workflow that finished under dozor 0.2
+---@field began_at number
 ---@field ended_at? number
 
 ---The steps of a workflow. A step is identified by its name, of 1 to 100 bytes, and by how often `run` has

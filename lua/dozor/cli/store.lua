@@ -3,7 +3,6 @@
 
 local uv = require "luv"
 local files = require "dozor.store.sqlite.files"
-local operations = require "dozor.store.common.operations"
 local postgres = require "dozor.store.postgres.engine"
 local postgres_admin = require "dozor.store.postgres.admin"
 
@@ -76,31 +75,6 @@ function M.restore(words, options)
   local aside = attempt("nothing was restored", files.restore, backup, path)
   print(("restored %s from %s"):format(path, backup))
   if aside then print("the previous records were saved in " .. aside) end
-  return 0
-end
-
-local function migrate(name, convert, settings)
-  local count = attempt(name .. " was not converted", convert, settings)
-  if not count then return print(("%s already has format %d"):format(name, operations.FORMAT)) end
-  print(("converted %s to format %d; records: %d"):format(name, operations.FORMAT, count))
-end
-
-function M.migrate(words, options)
-  refuse_extra(words[2])
-  local where = options.store or "dozor-state"
-  local prefix = prefix_of(options)
-  if where:find "://" then
-    migrate("the store", postgres_admin.migrate, { url = where, prefix = prefix })
-  elseif where:find "%.db$" then
-    migrate(where, files.migrate, { path = where, prefix = prefix })
-  else
-    local found = stores_in(where)
-    if #found == 0 then refuse("%s contains no store; specify one with --store", where) end
-    for _, name in ipairs(found) do
-      local path = where .. "/" .. name
-      migrate(path, files.migrate, { path = path, prefix = prefix })
-    end
-  end
   return 0
 end
 

@@ -31,7 +31,6 @@ local requests = require "dozor.coordinator.requests"
 local shared_specs = require "dozor.routing.shared_specs"
 local spelling = require "dozor.runtime.spelling"
 local tasks = require "dozor.coordinator.tasks"
-local specs = require "dozor.runtime.spec"
 local units = require "dozor.coordinator.units"
 local util = require "dozor.runtime.util"
 
@@ -355,7 +354,7 @@ local function load_saved_spec(request)
   if not requests.with_of(request) then
     local record = client.call("read", units.key(request.name, request.id))
     local args = record and record.args
-    if args and not shared_specs.is_mark(args) then request.progress.saved_spec = specs.decode_saved(args) end
+    if args and not shared_specs.is_mark(args) then request.progress.saved_spec = core.unpack(args) end
   end
   request.progress.is_dynamic = requests.with_of(request) ~= nil
 end

@@ -74,7 +74,7 @@ end
 local function needs_earlier_alarm(row, keep_ms)
   local workflow = saved_state.decode(row.value).fields.workflow
   if row.desired_state == "stopped" then return false end
-  if not workflow.ended_at then return workflow.status == "done" and not row.alarm_at end -- from dozor 0.2
+  if not workflow.ended_at then return false end
   local due_at = math.max(workflow.ended_at + keep_ms, workflow.dozor_run.forget_at or 0)
   return (row.alarm_at or huge) > math.ceil(due_at)
 end

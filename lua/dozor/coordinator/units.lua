@@ -33,7 +33,6 @@ local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local requests = require "dozor.coordinator.requests"
 local shared_specs = require "dozor.routing.shared_specs"
-local specs = require "dozor.runtime.spec"
 local tasks = require "dozor.coordinator.tasks"
 
 local table_new = require "table.new"
@@ -588,7 +587,7 @@ end
 local function dynamic_start_value(unit, request)
   local with = requests.with_of(request)
   local replaces_saved = request.always_on and with -- only `start_child` and `ensure_child` do
-  if unit.args and not replaces_saved then return specs.decode_saved(unit.args) end
+  if unit.args and not replaces_saved then return core.unpack(unit.args) end
   if with then return with end
   if unit.registration.template then return { unit.id } end
   M.fail(request, "child_not_found", "is not a child of its supervisor")
@@ -755,7 +754,7 @@ local function needs_desired_state(unit, request)
 
   local with = requests.with_of(request)
   if not (unit.args and with) or request.is_manual then return false end
-  return core.digest(specs.decode_saved(unit.args)) ~= core.digest(with)
+  return core.digest(core.unpack(unit.args)) ~= core.digest(with)
 end
 
 --- Waits until the unit is running, paused or gone. Makes it always on first, if the request asks for that.

@@ -28,22 +28,4 @@ function M.report(text)
   M.warn_once(text)
 end
 
---- Warns that the code uses a name of the previous release.
-function M.warn_renamed(old, new)
-  local text = "%s has been renamed to %s; the old name will stop working in a later release"
-  M.warn_once(text:format(old, new))
-end
-
---- Keeps a renamed field of a result readable under its old name, with a warning. Returns the result.
----@param result? table
-function M.keep_old_name(result, old, new)
-  if not result or result[new] == nil then return result end
-  local function read(_, key)
-    if key ~= old then return nil end
-    M.warn_renamed("the field " .. old, new)
-    return result[new]
-  end
-  return setmetatable(result, { __index = read })
-end
-
 return M

@@ -249,27 +249,4 @@ function M.prepare(spec, name, level)
   return copy
 end
 
---- Converts a child spec that version 0.3 may have saved, in place: its nested supervisors lose the fields
---- `global` and `on_supervisor_loss`.
-local function upgrade_saved(child)
-  local spec = child.supervisor
-  if type(spec) ~= "table" then return end
-  spec.name = spec.name or spec.global
-  spec.global = nil
-  spec.on_supervisor_loss = nil
-  for _, inner in ipairs(spec.children or {}) do
-    upgrade_saved(inner)
-  end
-  if spec.child_template then upgrade_saved(spec.child_template) end
-end
-
---- Decodes the child spec, or the list of arguments, that `start_child` has saved in a record.
----@param bytes string
----@return table
-function M.decode_saved(bytes)
-  local child = core.unpack(bytes)
-  upgrade_saved(child)
-  return child
-end
-
 return M

@@ -121,7 +121,6 @@ local function outcome_of(replay, index)
   end
   if row.items then return results_of(journal.items_of[index]) end
   if row.signal then return copy(journal.signals[row.signal].value), row.name end
-  if row.kind == "wait" and row.result ~= nil then return copy(row.result), row.name end -- from dozor 0.2
   return copy(row.result)
 end
 

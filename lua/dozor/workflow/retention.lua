@@ -144,7 +144,7 @@ local function time_to_forget(turn)
   local workflow, run, keep_ms = turn.workflow, turn.run, turn.definition.keep_ms
   if run.forgets_at_end then return turn.now end
   if not workflow.status then return run.forget_at or math.huge end
-  local has_just_ended = (workflow.ended_at or turn.now) == turn.now -- dozor 0.2 saved no time
+  local has_just_ended = workflow.ended_at == turn.now
   if keep_ms and has_just_ended then run.forget_at = run.forget_at or turn.now + keep_ms end
   local at = M.expires_at(workflow, keep_ms)
   if at > turn.now or turn.activation.is_listed or not turn.activation.is_unit then return at end

@@ -20,9 +20,8 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field kind dozor.workflow.StepKind
 ---@field name string
 ---@field names? string[] of a wait for several signals
----Of the step's arguments. Only an integer is compared: a run that began in dozor 0.2 has strings, and a
----redacted copy for a test has false.
----@field hash? integer|string|false
+---Of the step's arguments. A redacted copy for a test has false, which is not compared.
+---@field hash? integer|false
 ---@field to? string the path of the child that gets a message
 ---@field supervisor? string of the child workflows
 ---@field began_at number Unix ms, like the other times
@@ -417,7 +416,7 @@ function M.mismatch_of(step, command)
     err = mismatch(text, reached, step.name)
   elseif step.kind ~= command.kind then
     err = mismatch("the step '%s' was saved by flow.%s, not flow.%s", step.name, step.kind, command.kind)
-  elseif type(step.hash) == "number" and step.hash ~= command.hash then
+  elseif step.hash and step.hash ~= command.hash then
     local arguments = step.to and "address or message" or "list or input"
     err = mismatch("the step '%s' was saved with another %s", step.name, arguments)
   end

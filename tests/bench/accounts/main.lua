@@ -1,14 +1,11 @@
---- main.lua [plain] - the service of the S, R and W rows, with entities and references as in the README.
---- With `plain`, it has handlers and addresses instead, which dozor 0.2 can run too.
+--- main.lua - the service of the S, R and W rows, with entities and references as in the README.
 local dozor = require "dozor"
 
-local suffix = ... == "plain" and "" or "_entity"
-
-for name, behavior in pairs { accounts = "account" .. suffix, jobs = "job" } do
+for name, behavior in pairs { accounts = "account_entity", jobs = "job" } do
   dozor.supervisor.start_shared { name = name, child_template = { behavior = behavior }, idle_timeout_ms = 60000 }
 end
 
-local web = { port = 0, behavior = "web" .. suffix }
+local web = { port = 0, behavior = "web" }
 local site = dozor.supervisor.start {
   children = { { id = "web", behavior = "http_server", args = { web } } },
 }

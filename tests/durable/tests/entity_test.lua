@@ -618,16 +618,6 @@ test("a reference with a request id is not taken as an address", function()
   end
 end)
 
-test("from and held of 0.3 still work, with a warning", function()
-  local function child(id) return { id = id, behavior = { init = function() return {} end } } end
-  local sup = S.start { children = { child "a", child "b" } }
-  test.equal(S.children(sup, { from = 2 })[1].id, "b")
-  assert(logged():find "from = n of supervisor.children has been renamed to after")
-  S.stop_child(sup, "a")
-  test.equal({ S.child(sup, "a").is_stopped_manually, S.child(sup, "a").held, S.child(sup, "b").held }, { true, true })
-  assert(logged():find "the field held has been renamed to is_stopped_manually")
-end)
-
 test("a refusal in before_move does not delay the move", function()
   local a = run_in({}, function() end, { before_move = function() return dozor.reject "no" end })
   a:run()

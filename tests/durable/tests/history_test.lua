@@ -156,7 +156,6 @@ test("a large value is cut and marked, and a large table keeps the entries that 
   assert(rows[1].is_truncated and #dozor.json.encode(rows[1]) < 5000)
   test.equal(rows[1].changes.card, { new = ("é"):rep(511) .. "...", is_truncated = true })
   test.equal(rows[2].changes.notes, { old = { note250 = "unchanged" }, new = { note250 = "changed" }, is_truncated = true })
-  assert(rows[1].is_cut and rows[1].changes.card.is_cut, "the name of 0.3")
 end)
 
 test("upgrade and restored get rows of their own, which are saved with their changes", function()

@@ -48,19 +48,3 @@ test("restore refuses what it cannot do", function()
   test.raises("cannot read", test.read_json, "absent.json")
   test.raises("does not contain valid JSON", test.read_json, "restore_test.lua")
 end)
-
-test("a child spec that 0.3 has saved may have a supervisor's removed fields", function()
-  local core, S = require "dozor.core", dozor.supervisor
-  local pack = core.pack
-  local function tree(spec) return { id = "tree", supervisor = { children = { { id = "inner", supervisor = spec } } } } end
-  S.start_shared { name = "trees", children = {} }
-  core.pack = function(value, ...)
-    if type(value) ~= "table" or value.id ~= "tree" then return pack(value, ...) end
-    return pack(tree { global = "saved", on_supervisor_loss = "stop", children = {} })
-  end
-  S.start_child("trees", tree { children = {} })
-  core.pack = pack
-  S.stop "trees"
-  S.start_shared { name = "trees", children = {} }
-  test.eventually(function() return dozor.global.whereis "saved" end)
-end)

@@ -1,8 +1,6 @@
 --- workflow_message_test.lua - the declarations and the signals of dozor.workflow.
 
 local dozor = require "dozor"
-local history = require "dozor.durable.history"
-local activations = require "dozor.durable.activation"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
 local W = require "workflows"
@@ -309,39 +307,4 @@ test("result raises the failure, and neither it nor await is saved with an autom
   local ok, err = pcall(reference.result, reference)
   store.run = real_run
   test.equal({ ok, err.code, get().workflow.error, saves }, { false, "declined", "declined", { false } })
-end)
-
---- Saves orders/1 with this field `workflow` and this history, and then makes it a workflow.
-local function restore(workflow, rows, definition)
-  W.start_shared("orders", {
-    durable = true,
-    init = function() return {} end,
-    handle_call = function(_, state)
-      state.workflow = workflow
-      for _, row in ipairs(rows) do history.append(activations.find_current(), row) end
-      return true
-    end,
-  })
-  dozor.call(order(), "save")
-  W.deploy(dozor.workflow(definition))
-end
-
-test("a finished workflow that has only a status and a result can be read and forgotten", function()
-  restore({ status = "done", result = 7 }, {}, { run = error })
-  test.equal({ W.ref():start(), W.ref():result(), W.ref():forget(), dozor.count "orders" }, { true, 7, true, 0 })
-end)
-
-test("a run that dozor 0.3 has converted continues, and is kept after its end", function()
-  local run = { key = "abc", number = 1, first_seq = 1, rows = 3, bytes = 70, steps = 2, last_signal = 0, signals = 0, signal_bytes = 0 }
-  run.forget_at = dozor.wall_ms()
-  restore({ status = "waiting", dozor_run = run }, {
-    { type = "start", input = {}, version = 1, run = 1 },
-    { type = "step", kind = "call", name = "hold", hash = "426ZtnWv40ByfKR3", status = "done", result = 7 },
-    { type = "step", kind = "wait", name = "card", status = "done", result = "4242" },
-  }, {
-    keep_ms = DAY_MS,
-    run = function(flow) return { flow.call("hold", STOCK, { hold = 2 }), flow.wait "card", (flow.wait "go") } end,
-  })
-  W.signal "go"
-  test.equal(W.ref():result(), { 7, "4242", true })
 end)

@@ -1,7 +1,6 @@
 --- history_pages.lua - reads a page of a history, for `dozor.history` and `dozor history`.
 
 local core = require "dozor.core"
-local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.store.common.operations"
 
 local M = {}
@@ -28,7 +27,6 @@ end
 local function rename_flag(part)
   part.is_truncated = part.is_cut
   part.is_cut = nil
-  diagnostics.keep_old_name(part, "is_cut", "is_truncated")
 end
 
 --- Returns a page of rows, and the value of `options.after` for the next page, if there may be one.

@@ -270,9 +270,6 @@ M.VERSION = "1.0"
 --- The `oldest_version` of a store that this program creates. It must admit the previous minor version.
 M.OLDEST_VERSION = "1.0"
 
---- The format that `dozor state migrate` converts.
-M.PREVIOUS_FORMAT = 3
-
 --- The tables that contain a store's data, without the prefix.
 M.TABLES = { "record", "request", "message", "history_row", "history_expiry" }
 
@@ -389,15 +386,8 @@ function M.check_format(store, row)
   local format, oldest = row.format, row.oldest_version
   local conflict = M.version_conflict(oldest)
   if conflict then error({ message = store .. ": " .. conflict, fatal = true }, 0) end
-  if format == M.FORMAT and oldest then return end
+  if format == M.FORMAT then return end
   local text = "%s: the store has format %s, but this version of dozor supports only format %d"
-  if format == M.PREVIOUS_FORMAT then
-    text = text .. "; stop all nodes, and convert the store with `dozor state migrate`"
-  elseif format == M.FORMAT then
-    text = "%s: the store was written by a development build before 1.0, and cannot be converted"
-  elseif format == 1 or format == 2 then
-    text = text .. "; upgrade to dozor 0.3 first, and then run `dozor state migrate` of this version"
-  end
   error({ message = text:format(store, format or "none", M.FORMAT), fatal = true }, 0)
 end
 

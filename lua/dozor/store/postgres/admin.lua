@@ -2,7 +2,6 @@
 --- an interrupted one leaves the database as it was. Every function raises { message =, fatal = }.
 
 local common = require "dozor.store.common.operations"
-local migration = require "dozor.store.common.migration"
 local posix = require "dozor.store.common.posix"
 local postgres = require "dozor.store.postgres.engine"
 local session = require "dozor.store.postgres.session"
@@ -48,19 +47,6 @@ local function lock_unused_store(db)
   end
   db.run("LOCK dozor_store, dozor_lease, dozor_" .. table.concat(common.TABLES, ", dozor_"))
 end
-
-local function migrate(db)
-  local store = store_row(db)
-  if store.format ~= common.PREVIOUS_FORMAT then return common.check_format("PostgreSQL", store) end
-  lock_unused_store(db)
-  return migration.convert(db.run, db.create_tables)
-end
-
---- Converts a store of the previous format. Returns the number of records, or nil if the store already has
---- the current format.
----@param settings dozor.store.Settings
----@return integer?
-function M.migrate(settings) return in_transaction(settings, migrate) end
 
 -- ------------------------------------------------------------------------------------------------ restore --
 
@@ -139,10 +125,7 @@ local function restore(db, backup, on_progress)
     end
   end
   backup:rows "BEGIN"
-  local store = backup:rows("SELECT format, token, seq FROM dozor_store")[1]
-  if store.format == common.PREVIOUS_FORMAT then
-    migration.check(function(text) return backup:rows(text) end)
-  end
+  local store = backup:rows("SELECT token, seq FROM dozor_store")[1]
   for _, name in ipairs(common.TABLES) do
     copy_table(db, backup, name, on_progress)
   end

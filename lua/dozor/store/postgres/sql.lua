@@ -193,7 +193,6 @@ M.FRAGMENTS = {
   ALWAYS_ON_LEASE = [[always_on_lease bigint GENERATED ALWAYS AS
     (CASE WHEN mark = 'always' THEN coalesce(lease, 0) END) STORED]],
   IS_BLANK = "is_blank boolean GENERATED ALWAYS AS (size IS NULL AND alarms IS NULL AND mark IS NULL) STORED",
-  DROP_CHANGED = "DROP FUNCTION IF EXISTS dozor_enqueue(text, text, jsonb, text, boolean)",
   RECEIPTS_COLUMN = "receipts bytea",
   -- The name of the workflow's field is split, because it does not take the prefix of the tables.
   FLAG_COLUMN = [[flag text GENERATED ALWAYS AS (coalesce(

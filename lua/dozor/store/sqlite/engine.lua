@@ -7,7 +7,6 @@
 local core = require "dozor.core"
 local ffi = require "ffi"
 local common = require "dozor.store.common.operations"
-local migration = require "dozor.store.common.migration"
 local new_table = require "table.new"
 local query_sql = require "dozor.store.common.query_sql"
 local sql = require "dozor.store.sqlite.sql"
@@ -651,8 +650,8 @@ end
 ---@return boolean
 function M:has_values() return #query(self, "any_value") > 0 end
 
---- Raises unless the file is an undamaged store, with any prefix, that has the current format or can be
---- converted to it. If the file contains several stores, the one with the engine's prefix is checked.
+--- Raises unless the file is an undamaged store, with any prefix, that has the current format.
+--- If the file contains several stores, the one with the engine's prefix is checked.
 function M:verify()
   local verdict, found = query(self, "integrity")[1].verdict, query(self, "store_tables")[1]
   self.prefix = found and found.name:match "^([%w_]+)_store$"
@@ -661,22 +660,7 @@ function M:verify()
     error({ message = self.path .. ": " .. problem, fatal = true }, 0)
   end
   local store = query(self, "store")[1] or {}
-  if store.format ~= common.PREVIOUS_FORMAT then common.check_format(self.path, store) end
-end
-
---- Converts a store of the previous format in one transaction. Returns the number of records, or nil if the
---- store already has the current format.
----@return integer?
-function M:migrate()
-  local function run(text) return self:rows(text) end
-  local function apply_schema() exec(self, expand(self, sql.TABLES .. sql.INDEXES)) end
-  exec(self, "PRAGMA main.synchronous = FULL; BEGIN IMMEDIATE")
-  local store = query(self, "store")[1] or {}
-  local is_previous = store.format == common.PREVIOUS_FORMAT
-  if not is_previous then common.check_format(self.path, store) end
-  local count = is_previous and migration.convert(run, apply_schema) or nil
-  exec(self, "COMMIT")
-  return count
+  common.check_format(self.path, store)
 end
 
 --- Runs `query` or `count` on a connection that was opened only for reading.

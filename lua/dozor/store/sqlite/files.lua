@@ -439,26 +439,4 @@ function M.restore(backup, path)
   return aside
 end
 
--- ---------------------------------------------------------------------------------------------- migration --
-
---- Converts a store that no host uses to the current format. Returns the number of records, or nil if there
---- was nothing to convert.
----@param settings dozor.store.Settings
----@return integer?
-function M.migrate(settings)
-  local path = settings.path
-  local owner = must(path, uv.fs_stat(path))
-  local store = { path = path, lock = lock(path .. ".lock", false), fd = open(path, "r") }
-  if uv.getuid() == 0 then must(path, uv.fs_fchown(store.lock, owner.uid, owner.gid)) end
-  refuse_foreign_log(store)
-  local db = sqlite.open(settings)
-  local ok, result = pcall(function()
-    db:verify()
-    return db:migrate()
-  end)
-  db:close()
-  if not ok then error(result, 0) end
-  return result
-end
-
 return M

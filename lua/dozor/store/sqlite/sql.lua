@@ -77,7 +77,6 @@ M.FRAGMENTS = {
   HAS_FAILING = "failing_alarms IS NOT NULL AND $NOT_STOPPED",
   FAILING_RECORDS = [[dozor_record INDEXED BY dozor_record_failing WHERE $HAS_FAILING
     ORDER BY failing_alarms, key]],
-  DROP_CHANGED = "DROP VIEW IF EXISTS dozor_state",
   RECEIPTS_COLUMN = "receipts BLOB",
   -- The name of the workflow's field is split, because it does not take the prefix of the tables.
   FLAG_COLUMN = [[flag TEXT AS (coalesce(CASE WHEN state GLOB '*"failure":*' AND json_valid(state)

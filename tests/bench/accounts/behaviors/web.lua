@@ -1,24 +1,25 @@
 local dozor = require "dozor"
 
-local function ask(request, msg, options)
-  return { balance = dozor.call(dozor.address("accounts", request.params.id), msg, options) }
+--- Without a key, each call gets an automatic request id.
+local function account(request)
+  local key = request.headers["idempotency-key"]
+  return dozor.ref("accounts", request.params.id, key and { id = key })
 end
 
 return {
   init = function() return {} end,
   handle_call = dozor.http.routes {
-    ["GET /accounts/:id"] = function(request) return ask(request, {}, { retry = true }) end,
+    ["GET /accounts/:id"] = function(request) return { balance = account(request):get() } end,
     ["POST /accounts/:id"] = function(request)
-      return ask(request, { pay = request.json.pay }, { id = request.headers["idempotency-key"] })
+      return { balance = account(request):pay(request.json.pay) }
     end,
     ["POST /accounts/:id/transfers"] = function(request)
-      local order = { to = request.json.to, cents = request.json.cents }
-      return ask(request, order, { id = request.headers["idempotency-key"] })
+      return { balance = account(request):transfer { to = request.json.to, cents = request.json.cents } }
     end,
     ["POST /jobs"] = function(request)
-      local job = dozor.address("jobs", request.headers["idempotency-key"])
-      dozor.call(job, { start = {} })
-      return { steps = dozor.call(job, "await").steps }
+      local job = dozor.ref("jobs", request.headers["idempotency-key"])
+      job:start {}
+      return { steps = job:await().steps }
     end,
   },
 }

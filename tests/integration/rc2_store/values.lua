@@ -1,4 +1,4 @@
---- values.lua - the states in the stores of this folder, by child id. Version 0.3.0 must be able to run this file.
+--- values.lua - the states in the stores of this folder, by child id. Version 1.0.0-rc.2 must be able to run this file.
 local json = require("dozor").json
 
 local deep = "bottom"

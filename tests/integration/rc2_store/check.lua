@@ -50,7 +50,7 @@ equal(dozor.call(mailbox, "state"), { value = "a message", changes = 1, rings = 
 
 dozor.supervisor.start_shared { name = "payouts", child_template = { behavior = "payout" } }
 dozor.call(dozor.address("payouts", "waiting"), { signal = "approval" })
-for _, id in ipairs { "waiting", "queued", "stuck" } do
+for _, id in ipairs { "waiting", "stuck" } do
   expect.wait_until(function() return dozor.call(dozor.address("payouts", id), "get").workflow.result == "paid" end, 20000)
 end
 print "everything has survived"

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# migrate.sh DOZOR - `dozor state migrate` and `restore` on the stores in format3/. It tests SQLite, or PostgreSQL if $POSTGRES is set.
+# store_versions.sh DOZOR - versions and `dozor state restore` on the stores in rc2_store/. It tests SQLite, or PostgreSQL if $POSTGRES is set.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/store_lib.sh"
-old="$(cd "$(dirname "${BASH_SOURCE[0]}")/format3" && pwd)"
-RECORDS=19 LAST_TOKEN=23
+old="$(cd "$(dirname "${BASH_SOURCE[0]}")/rc2_store" && pwd)"
+RECORDS=18 LAST_TOKEN=22
 
 # `old_store NAME` loads the fixture into a new store, and sets $store. `ask SQL` runs statements in that store.
 if [ -n "${POSTGRES:-}" ]; then
@@ -24,36 +24,12 @@ else
   }
 fi
 
-migrate() { run "$1" "$dozor" state migrate --store "$store" "${@:2}"; }
 host() { run "$1" "$dozor" run --store "${store%/check.db}" "$old/check.lua" "$LAST_TOKEN"; }
 records() { ask "SELECT * FROM dozor_record ORDER BY key; SELECT * FROM dozor_request ORDER BY key;
   SELECT * FROM dozor_message; SELECT * FROM dozor_store"; }
 
-migrates_with_everything() {
-  migrate 0
-  expect out "to format 4; records: $RECORDS"
-  host 0
-  expect out "everything has survived"
-}
-
-a_host_refuses_format_3_and_names_the_command() {
-  old_store refused
-  local before
-  before="$(records)"
-  host 1
-  expect err "the store has format 3"
-  expect err "dozor state migrate"
-  [ "$(records)" = "$before" ] || fail "the host has changed the store"
-}
-
-migration_keeps_everything_and_a_second_run_changes_nothing() {
-  old_store twice
-  local before
-  migrate 0
-  before="$(records)"
-  migrate 0
-  expect out "already has format 4"
-  [ "$(records)" = "$before" ] || fail "the second run has changed the store"
+a_store_of_rc_2_opens_without_a_conversion() {
+  old_store unconverted
   [ "$(ask "SELECT behavior FROM dozor_state WHERE supervisor = 'boxes' AND id = 'plain'")" = box ] || fail "the view lacks a record"
   count_with() { ask "SELECT count(*) FROM $1 WHERE CAST(state AS text) LIKE '%\"$2\"%'"; }
   [ "$(count_with dozor_state dozor_run)" = 0 ] || fail "the view shows a workflow's private field"
@@ -62,19 +38,18 @@ migration_keeps_everything_and_a_second_run_changes_nothing() {
   expect out "everything has survived"
 }
 
-a_store_of_format_2_is_refused_with_the_way_to_convert_it() {
-  old_store oldest
-  ask "UPDATE dozor_store SET format = 2"
-  migrate 2
-  expect err "the store has format 2, but this version of dozor supports only format 4; upgrade"
-  expect err "to dozor 0.3 first"
+an_older_format_is_refused_and_left_unchanged() {
+  old_store older
+  ask "UPDATE dozor_store SET format = 3; ALTER TABLE dozor_store DROP oldest_version"
+  local before
+  before="$(records)"
   host 1
-  expect err "to dozor 0.3 first"
+  expect err "the store has format 3, but this version of dozor supports only format 4"
+  [ "$(records)" = "$before" ] || fail "the host has changed the store"
 }
 
 a_node_that_is_too_old_for_its_store_changes_nothing() {
   old_store newer
-  migrate 0
   local before version own_version
   own_version="$("$dozor" --version | grep -oP '^dozor \K\d+\.\d+')"
   everything() { records; [ -z "${POSTGRES:-}" ] || ask "SELECT * FROM dozor_lease"; }
@@ -83,17 +58,12 @@ a_node_that_is_too_old_for_its_store_changes_nothing() {
     before="$(everything)"
     host 1
     expect err "the store needs dozor $version or later, but this is dozor $own_version;"
-    migrate 2
     [ "$(everything)" = "$before" ] || fail "the store has changed"
   done
-  ask "ALTER TABLE dozor_store DROP oldest_version"
-  host 1
-  expect err "development build"
 }
 
 a_running_node_exits_when_it_becomes_too_old_for_its_store() {
   old_store overtaken
-  migrate 0
   write counting/check.lua <<'LUA'
 local dozor = require "dozor"
 dozor.behaviors.register("counter", dozor.entity { n = 0, add = function(self) self.n = self.n + 1 end })
@@ -113,21 +83,9 @@ LUA
   expect node "the store needs dozor 1.9 or later"
 }
 
-a_workflow_that_has_not_changed_since_0_2_is_refused() {
-  old_store unconverted
-  local field
-  for field in '"dozor_history": {}' '"dozor_run": {"unsaved_rows": []}'; do
-    ask "UPDATE dozor_record SET state = '{\"workflow\": {$field}}' WHERE id = 'stuck'"
-    migrate 2
-    expect err "the workflow payouts/stuck has not changed since dozor 0.2"
-  done
-  [ "$(ask "SELECT format FROM dozor_store")" = 3 ] || fail "the store was converted"
-}
-
 # `reply` is moved behind the new column, because PostgreSQL accepts an INSERT that omits the last columns.
 tables_and_columns_of_a_later_version_are_tolerated_and_kept() {
   old_store later
-  migrate 0
   local table
   for table in record request message store ${POSTGRES:+lease}; do ask "ALTER TABLE dozor_$table ADD extra bigint DEFAULT 7"; done
   ask "CREATE TABLE dozor_extra AS SELECT 7 AS extra; UPDATE dozor_record SET extra = 8"
@@ -158,9 +116,8 @@ print "asleep"
 if arg[2] then dozor.shutdown() end
 LUA
 
-a_migrated_store_keeps_a_history_through_a_move_and_a_backup() {
+a_store_keeps_a_history_through_a_move_and_a_backup() {
   old_store audited
-  migrate 0
   start audited "$dozor" run --store "${store%/check.db}" "$work/check.lua" ann
   local host="$started"
   wait_until 20 says audited asleep || fail "the entity does not sleep"
@@ -185,102 +142,10 @@ a_migrated_store_keeps_a_history_through_a_move_and_a_backup() {
     "bob|1|call|5 bob|2|call|10" ] || fail "the view shows: $(ask "SELECT * FROM dozor_history")"
 }
 
-# Kills a migration once `has_begun` succeeds. A trigger on its last change keeps it from finishing.
-kill_migration() {
-  local before
-  before="$(records | cksum)"
-  start migrating "$dozor" state migrate --store "$store"
-  wait_until 20 has_begun || fail "the migration does not begin"
-  kill -9 "$started"
-  wait "$started" 2>/dev/null
-  after_kill
-  [ "$(records | cksum)" = "$before" ] || fail "the killed migration has changed the store"
-}
-
-# ---------------------------------------------------------------------------------------------------------------------- SQLite
-
-a_killed_migration_leaves_the_file_unchanged() {
-  old_store killed
-  # The trigger's rows exceed SQLite's cache, so uncommitted pages reach the log.
-  ask "CREATE TABLE filler (bytes);
-    CREATE TRIGGER endless AFTER UPDATE ON dozor_store BEGIN
-      INSERT INTO filler VALUES (zeroblob(8000000));
-      SELECT count(*) FROM (WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT i FROM n); END"
-  has_begun() { [ -s "$store-wal" ]; }
-  after_kill() { ask "DROP TRIGGER endless"; }
-  kill_migration
-  migrates_with_everything
-}
-
-a_file_that_a_host_has_locked_is_not_migrated() {
-  old_store locked
-  exec 9<"$store.lock"
-  flock --shared 9
-  migrate 2
-  expect err "the store is in use"
-  [ "$(ask "SELECT format FROM dozor_store")" = 3 ] || fail "the store was converted"
-}
-
-a_backup_of_format_3_is_restored_over_a_converted_store_and_migrated() {
-  old_store restored
-  ask "VACUUM INTO '$work/backup.db'"
-  migrates_with_everything
-  run 0 "$dozor" state restore "$work/backup.db" --store "$store"
-  store="${store%/check.db}" migrates_with_everything
-}
-
-each_prefix_of_a_file_can_be_migrated() {
-  old_store prefixes
-  ask "$(sed s/dozor_/shop_/g "$old/sqlite.sql")" >/dev/null
-  migrate 0 --store-prefix shop
-  [ "$(ask "SELECT format FROM dozor_store; SELECT format FROM shop_store" | xargs)" = "3 4" ] || fail "the prefix is ignored"
-}
-
 # ------------------------------------------------------------------------------------------------------------------ PostgreSQL
 
-a_killed_migration_leaves_the_database_unchanged() {
-  old_store killed
-  ask "CREATE FUNCTION endless() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1000); RETURN NULL; END';
-    CREATE TRIGGER endless AFTER UPDATE ON dozor_store EXECUTE FUNCTION endless()"
-  local sleeping="FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
-  has_begun() { [ -n "$(ask "SELECT pid $sleeping")" ]; }
-  after_kill() { ask "SELECT pg_terminate_backend(pid) $sleeping; DROP FUNCTION endless CASCADE" >/dev/null 2>&1; }
-  kill_migration
-  migrates_with_everything
-}
-
-a_database_in_which_a_lease_is_renewed_is_not_migrated() {
-  old_store running
-  ask "INSERT INTO dozor_lease (id, holder, timeline) VALUES (1, 'a@10.0.0.1:4369', '00000001')"
-  start renewing psql -q "$store" -c "DO 'BEGIN LOOP UPDATE dozor_lease SET beat = beat + 1; COMMIT; PERFORM pg_sleep(0.1); END LOOP; END'"
-  is_renewed() { [ "$(ask "SELECT beat > 0 FROM dozor_lease")" = t ]; }
-  wait_until 20 is_renewed || fail "the lease is not renewed"
-  migrate 2
-  expect err "the store is in use by a@10.0.0.1:4369"
-  [ "$(ask "SELECT format FROM dozor_store")" = 3 ] || fail "the store was converted"
-  kill -INT "$started" # psql cancels its statement, and the lease stays, as it does after a power cut
-  wait "$started"
-  migrate 0
-}
-
-a_migrated_database_has_the_schema_of_a_new_one() {
-  # Each line of a table's definition is prefixed with its table, so that sorting ignores only the order of the columns.
-  schema() {
-    pg_dump --schema-only "$store" | grep -v '^--\|^\\' |
-      awk '/^CREATE/ { object = $0 } /^$/ { object = "" } { sub(/,$/, ""); print object, $0 }' | sort
-  }
-  old_store migrated
-  migrate 0
-  schema >"$work/migrated.txt"
-  new_database fresh
-  run 0 "$dozor" run --store "$store" "$work/count.lua" 1
-  grep -q dozor_message_lane "$work/migrated.txt" || fail "there is no schema"
-  schema | diff "$work/migrated.txt" - || fail "the schemas differ"
-}
-
-a_dump_of_a_migrated_database_is_restored_with_everything() {
+a_dump_of_a_database_is_restored_with_everything() {
   old_store dumped
-  migrate 0
   ask "SELECT dozor_enqueue('others', 'a', '1')" >/dev/null
   pg_dump --table 'dozor_*' "$store" >"$work/dump.sql"
   new_database loaded
@@ -333,27 +198,16 @@ a_restore_refuses_an_empty_store_that_is_in_use() {
 }
 
 run_tests \
-  a_host_refuses_format_3_and_names_the_command \
-  a_store_of_format_2_is_refused_with_the_way_to_convert_it \
-  a_workflow_that_has_not_changed_since_0_2_is_refused \
+  a_store_of_rc_2_opens_without_a_conversion \
+  an_older_format_is_refused_and_left_unchanged \
   a_node_that_is_too_old_for_its_store_changes_nothing \
   a_running_node_exits_when_it_becomes_too_old_for_its_store \
-  migration_keeps_everything_and_a_second_run_changes_nothing \
-  a_migrated_store_keeps_a_history_through_a_move_and_a_backup \
+  a_store_keeps_a_history_through_a_move_and_a_backup \
   tables_and_columns_of_a_later_version_are_tolerated_and_kept
 if [ -n "${POSTGRES:-}" ]; then
   run_tests \
-    a_killed_migration_leaves_the_database_unchanged \
-    a_database_in_which_a_lease_is_renewed_is_not_migrated \
-    a_migrated_database_has_the_schema_of_a_new_one \
     a_backup_of_sqlite_is_restored_with_everything_but_only_once \
     a_restore_that_fails_halfway_leaves_no_store \
     a_restore_refuses_an_empty_store_that_is_in_use \
-    a_dump_of_a_migrated_database_is_restored_with_everything
-else
-  run_tests \
-    a_killed_migration_leaves_the_file_unchanged \
-    a_file_that_a_host_has_locked_is_not_migrated \
-    a_backup_of_format_3_is_restored_over_a_converted_store_and_migrated \
-    each_prefix_of_a_file_can_be_migrated
+    a_dump_of_a_database_is_restored_with_everything
 fi

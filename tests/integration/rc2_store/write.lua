@@ -1,9 +1,9 @@
---- write.lua - fills a store for migrate.sh. Run it with version 0.3.0.
+--- write.lua - fills a store for store_versions.sh. Run it with version 1.0.0-rc.2.
 local dozor = require "dozor"
 
 local function call(id, ...) return dozor.call(dozor.address("boxes", id), ...) end
 
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "box" } }
 for id, value in pairs(require "values") do call(id, { value = value }) end
 call("damaged", { value = 1 })
 call("paid", { value = 1 }, { id = "payment\0\255" })
@@ -14,22 +14,13 @@ call("stopped", { value = 1 })
 dozor.supervisor.stop_child("boxes", "stopped")
 
 local payouts = {}
-dozor.supervisor.ensure { name = "payouts", child_template = { behavior = "payout" } }
-for _, id in ipairs { "waiting", "queued", "stuck" } do
+dozor.supervisor.start_shared { name = "payouts", child_template = { behavior = "payout" } }
+for _, id in ipairs { "waiting", "stuck" } do
   payouts[id] = dozor.address("payouts", id)
   dozor.call(payouts[id], { start = {} })
 end
 repeat dozor.sleep(10) until dozor.call(payouts.stuck, "get").workflow.failures == 2
-
--- Leaves the message that version 0.3 saves for a called signal while other messages are waiting.
 dozor.supervisor.stop "payouts"
-local core, store, key = require "dozor.core", require "dozor.store.client", "payouts/queued"
-local save = store.call("claim", key, 1, store.call("look_up", key).token)
-local queued = { key = core.unpack(save.value)[4].workflow.dozor_run.key, message = { signal = "approval" } }
-queued[require("dozor.workflow.definition").INTERNAL] = "call"
-save[1], save.key, save.version, save.at = "save", key, save.version + 1, dozor.wall_ms()
-save.sent = { key, "queued call", core.pack(queued) }
-assert(store.run(save))
 
 for name, failures in pairs { once = 1, twice = 2, ['"tries":9\255'] = 1, tries = 300 } do
   call("failing", { alarm = name, failures = failures })

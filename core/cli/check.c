@@ -11,6 +11,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "api/host.h"
+#include "api/plugin.h"
 #include "base/err.h"
 #include "base/near.h"
 #include "cli/check_config.h"
@@ -19,6 +21,12 @@
 #include "supervisor/machine/spec.h"
 #include "term/read.h"
 #include "vm/eval.h"
+
+/* The plug-ins of --plugin. */
+struct plugins {
+    struct string_list paths;
+    dz_host *host; /* has what they have registered; NULL if there are none */
+};
 
 static int good(const char *path, const char *what)
 {
@@ -39,6 +47,18 @@ static int check_behavior(const char *path, const struct buf *problems)
     while (count-- > 0 && read_string(&r, &text, &len) == OK)
         cli_fail(0, "%.*s", (int)len, text);
     return EXIT_FAILED;
+}
+
+static int describe_module(const char *path, const struct buf *hint)
+{
+    struct read r;
+    const char *text = "";
+    size_t len = 0;
+    read_init(&r, hint->data, hint->len);
+    (void)read_string(&r, &text, &len);
+    printf("%s: ok (module; loaded, but not a behaviour, a supervisor spec or a cluster config%.*s)\n", path,
+           (int)len, text);
+    return 0;
 }
 
 static void print_config_error(void *ctx, const struct field_error *error)
@@ -87,12 +107,27 @@ int cli_check_files(const char *path, const struct up_settings *up, const struct
     return code;
 }
 
-static int check_config(const char *path, const struct buf *value)
+/* A plug-in that is already listed is skipped, because it cannot register its names twice. */
+static int add_plugin(void *paths, const char *path, struct buf *why)
+{
+    struct string_list *list = paths;
+    struct stat a, b;
+    (void)why;
+    for (size_t i = 0; i < list->count; i++)
+        if (!stat(path, &a) && !stat(list->items[i], &b) && a.st_dev == b.st_dev && a.st_ino == b.st_ino)
+            return OK;
+    return string_list_push(list, path, strlen(path));
+}
+
+static int check_config(const struct plugins *plugins, const char *path, const struct buf *value)
 {
     struct up_settings up;
     int err = up_settings_check(&up, value->data, value->len, print_config_error, (void *)(uintptr_t)path);
     int code = err ? EXIT_FAILED : 0;
-    if ((err = up_settings_resolve(&up, path)) != OK)
+    err = up_settings_resolve(&up, path);
+    for (size_t i = 0; i < plugins->paths.count && !err; i++)
+        err = add_plugin(&up.plugins, plugins->paths.items[i], NULL);
+    if (err)
         code = cli_fail(EXIT_FAILED, "%s", err_text(err));
     code = code ? code : node_config_check(path, &up, NULL, SECRET_ADVISED);
     code |= check_config_supervisors(&(struct config_check){.path = path, .value = value, .up = &up});
@@ -103,7 +138,8 @@ static int check_config(const char *path, const struct buf *value)
 
 struct spec_file {
     const char *path;
-    char verdict[FIELD_MAX_NAME + 80];
+    dz_host *host;      /* as in struct plugins */
+    struct smap warned; /* the names of the unknown selectors */
 };
 
 static bool has_file(const char *dir, const char *folder, const char *name)
@@ -113,8 +149,8 @@ static bool has_file(const char *dir, const char *folder, const char *name)
            access(at, R_OK) == 0;
 }
 
-/* Accepts any selector name but a misspelt built-in one, and notes a name without a file in the verdict. A
- * standalone spec file does not say which scripts and plug-ins will register selectors. */
+/* Accepts any selector name, and warns of an unknown one. A standalone spec file does not say which scripts
+ * and plug-ins will register selectors. */
 static bool may_be_registered(void *ctx, const char *name)
 {
     struct spec_file *file = ctx;
@@ -122,10 +158,19 @@ static bool may_be_registered(void *ctx, const char *name)
     cli_directory_of(file->path, dir, sizeof dir);
     if (has_file(dir, "", name) || has_file(dir, "behaviors/", name))
         return true;
+    size_t len = strlen(name);
+    if (smap_get(&file->warned, name, len) ||
+        (file->host && smap_get(&file->host->core.driver.selectors.by_name, name, len)))
+        return true;
 
-    snprintf(file->verdict, sizeof file->verdict,
-             "supervisor spec; a script or plug-in must register the selector \"%s\"", name);
-    return !near_misspelt(name, strlen(name), selector_builtins, SELECTOR_BUILTINS);
+    char hint[64] = "";
+    const char *near = near_misspelt(name, len, selector_builtins, SELECTOR_BUILTINS);
+    if (near)
+        snprintf(hint, sizeof hint, "; did you mean '%s'?", near);
+    cli_fail(0, "%s: warning: a script or a plug-in must register the selector \"%s\"%s", file->path, name,
+             hint);
+    (void)smap_put(&file->warned, name, len, file); /* at worst, the warning is repeated */
+    return true;
 }
 
 static bool accepts(enum sup_role role, const struct selector_names *selectors, const struct buf *value)
@@ -139,9 +184,10 @@ static bool accepts(enum sup_role role, const struct selector_names *selectors, 
 }
 
 /* A standalone spec file may be intended for supervisor.start_shared, which accepts additional fields. */
-static int check_spec_file(const char *path, const struct buf *value)
+static int check_spec_file(const struct plugins *plugins, const char *path, const struct buf *value)
 {
-    struct spec_file file = {path, "supervisor spec"};
+    struct spec_file file = {.path = path, .host = plugins->host};
+    smap_init(&file.warned);
     struct selector_names selectors = {.has = may_be_registered, .ctx = &file};
     /* Only a named spec can be shared. As a tree, it is not blamed for having those fields. */
     enum sup_role role =
@@ -149,36 +195,38 @@ static int check_spec_file(const char *path, const struct buf *value)
     bool is_valid = accepts(ROLE_UNITS, &selectors, value) || accepts(ROLE_PLAIN, &selectors, value) ||
                     !sup_spec_check_as(role, &selectors, value->data, value->len, print_config_error,
                                        (void *)(uintptr_t)path);
-    return is_valid ? good(path, file.verdict) : EXIT_FAILED;
+    smap_fini(&file.warned);
+    return is_valid ? good(path, "supervisor spec") : EXIT_FAILED;
 }
 
-static int check_kind(const char *path, enum eval_kind kind, const struct buf *value)
+static int check_kind(const struct plugins *plugins, const char *path, enum eval_kind kind,
+                      const struct buf *value)
 {
     switch (kind) {
     case EVAL_BEHAVIOR:
         return check_behavior(path, value);
     case EVAL_CONFIG:
-        return check_config(path, value);
+        return check_config(plugins, path, value);
     case EVAL_FUNCTION:
         return good(path, "function; not called, so a supervisor spec that it returns is not checked");
     case EVAL_SCRIPT:
         return good(path, "script; compiled but not run");
     case EVAL_MODULE:
-        return good(path, "module; loaded, but not a behaviour, a supervisor spec or a cluster config");
+        return describe_module(path, value);
     default:
-        return check_spec_file(path, value);
+        return check_spec_file(plugins, path, value);
     }
 }
 
-static int check_file(const char *path)
+static int check_file(const struct plugins *plugins, const char *path)
 {
     struct buf value, message;
     enum eval_kind kind;
     buf_init(&value);
     buf_init(&message);
-    int code = eval_file(path, &kind, &value, &message)
+    int code = eval_file(path, plugins->host ? &plugins->host->core.vm_shared : NULL, &kind, &value, &message)
                    ? cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data)
-                   : check_kind(path, kind, &value);
+                   : check_kind(plugins, path, kind, &value);
     buf_fini(&value);
     buf_fini(&message);
     return code;
@@ -190,7 +238,7 @@ static int by_name(const FTSENT **a, const FTSENT **b)
 }
 
 /* Checks the .lua files in a directory and below it, apart from hidden ones and those of LuaRocks. */
-static int check_folder(char *dir)
+static int check_folder(const struct plugins *plugins, char *dir)
 {
     int code = 0, count = 0;
     FTS *tree = fts_open((char *[]){dir, NULL}, FTS_LOGICAL | FTS_NOCHDIR, by_name);
@@ -203,7 +251,7 @@ static int check_folder(char *dir)
         } else if (entry->fts_errno) {
             code = cli_fail(EXIT_FAILED, "%s: %s", entry->fts_path, strerror(entry->fts_errno));
         } else if (!S_ISDIR(entry->fts_statp->st_mode) && fnmatch("*.lua", name, 0) == 0) {
-            code |= check_file(entry->fts_path);
+            code |= check_file(plugins, entry->fts_path);
             count++;
         }
     }
@@ -213,24 +261,37 @@ static int check_folder(char *dir)
 
 static int check_main(int argc, char **argv)
 {
+    struct plugins plugins = {0};
     int first = 0;
-    int code = cli_parse(&cli_check, argc, argv, NULL, NULL, &first);
-    if (code)
-        return code < 0 ? 0 : code;
-    for (int i = first; i < argc; i++)
-        code |= cli_is_directory(argv[i]) ? check_folder(argv[i]) : check_file(argv[i]);
-    return code;
+    int code = cli_parse(&cli_check, argc, argv, &plugins.paths, NULL, &first);
+    if (!code && plugins.paths.count > 0)
+        code = check_load_plugins(&plugins.host, NULL, &plugins.paths);
+    if (!code)
+        for (int i = first; i < argc; i++)
+            code |=
+                cli_is_directory(argv[i]) ? check_folder(&plugins, argv[i]) : check_file(&plugins, argv[i]);
+    host_free_at_exit(plugins.host);
+    string_list_fini(&plugins.paths);
+    return code < 0 ? 0 : code;
 }
+
+static const struct cli_option options[] = {
+    {"--plugin", "FILE.so", "load a plug-in that the files need (may be repeated)", .take = add_plugin,
+     .separator = ":"},
+    {0},
+};
 
 const struct cli_command cli_check = {
     .name = "check",
-    .usage = "check FILE.lua|DIR...",
+    .usage = "check [OPTION...] FILE.lua|DIR...",
     .summary = "check files for errors without running them",
     .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. A file that\n"
             "returns any other value is loaded as a module. A script is compiled but not run.\n"
             "For a config, its plug-ins and specs are loaded, and the names of behaviours, specs, selectors\n"
             "and nodes are resolved. For a directory, every .lua file in it and below it is checked, except\n"
             "in hidden directories and in lua_modules.",
+    .options = options,
+    .reads_variables = true,
     .missing = "missing file",
     .main = check_main,
 };

@@ -91,11 +91,6 @@ static void write_names(struct build *b, const char *key, const char *const *fir
         build_cstring(b, name);
 }
 
-static const struct string_list *plugins_of(const struct config_check *check)
-{
-    return check->plugins ? check->plugins : &check->up->plugins;
-}
-
 /* Writes two fields. The attributes may differ from the config's, because options override them. */
 static void write_only_node(struct build *b, const struct up_settings *up, const struct up_node *node)
 {
@@ -108,7 +103,7 @@ static void write_only_node(struct build *b, const struct up_settings *up, const
         build_map(b, 0);
 }
 
-/* `host` has the plug-ins' behaviours and selectors. */
+/* `host` has the plug-ins' behaviours, selectors and functions. */
 static int check_names(const struct config_check *check, dz_host *host)
 {
     struct build b = BUILD_EMPTY;
@@ -117,7 +112,6 @@ static int check_names(const struct config_check *check, dz_host *host)
     build_kstring(&b, "path", check->path);
     build_kraw(&b, "config", check->value->data, check->value->len);
     build_kbool(&b, "is_start", check->is_start);
-    build_kbool(&b, "has_plugins", plugins_of(check)->count > 0);
     if (check->only)
         write_only_node(&b, check->up, check->only);
     build_key(&b, "seeds");
@@ -126,6 +120,8 @@ static int check_names(const struct config_check *check, dz_host *host)
     string_list_write(&b, &check->directories);
     build_key(&b, "unchanged");
     string_list_write(&b, &check->unchanged);
+    build_key(&b, "removed");
+    string_list_write(&b, &check->removed);
     write_names(&b, "c_behaviors", NULL, 0, &host->behaviors);
     write_names(&b, "selectors", selector_builtins, SELECTOR_BUILTINS, &host->core.driver.selectors.by_name);
 
@@ -134,7 +130,7 @@ static int check_names(const struct config_check *check, dz_host *host)
     int code, err = build_done(&b);
     if (err)
         code = cli_fail(EXIT_FAILED, "%s", err_text(err));
-    else if (eval_module("dozor.cli.names", check->path, b.buf, &result, &message))
+    else if (eval_module("dozor.cli.names", check->path, &host->core.vm_shared, b.buf, &result, &message))
         code = cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data);
     else
         code = check_result(check->path, &result);
@@ -144,23 +140,27 @@ static int check_names(const struct config_check *check, dz_host *host)
     return code;
 }
 
-/* The plug-ins register their names with a host that never starts. */
-static int check_with_plugins(const struct config_check *check)
+int check_load_plugins(dz_host **host, const char *path, const struct string_list *plugins)
 {
-    const struct string_list *plugins = plugins_of(check);
     struct host_settings settings;
-    dz_host *host;
     host_settings_init(&settings);
-    int code = 0, err = host_new_with(&host, &settings, NULL);
+    int code = 0, err = host_new_with(host, &settings, NULL);
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", err_text(err));
 
     for (size_t i = 0; i < plugins->count; i++) {
-        const char *why;
-        if (plugin_load(host, plugins->items[i], &why))
-            code =
-                cli_fail(EXIT_FAILED, "%s: plugins[%zu]: %s: %s", check->path, i + 1, plugins->items[i], why);
+        const char *why, *file = plugins->items[i];
+        if (plugin_load(*host, file, &why))
+            code = path ? cli_fail(EXIT_FAILED, "%s: plugins[%zu]: %s: %s", path, i + 1, file, why)
+                        : cli_fail(EXIT_FAILED, "--plugin: %s: %s", file, why);
     }
+    return code;
+}
+
+static int check_with_plugins(const struct config_check *check)
+{
+    dz_host *host = NULL;
+    int code = check_load_plugins(&host, check->path, check->plugins ? check->plugins : &check->up->plugins);
     if (!code) /* otherwise every name of that plug-in would be reported too */
         code = check_names(check, host);
     host_free_at_exit(host);

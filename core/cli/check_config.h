@@ -15,11 +15,17 @@ struct config_check {
     const struct string_list *plugins; /* the config's and then those of the options; NULL: the config's */
     struct string_list directories;    /* of behaviours, in addition to the config's */
     struct string_list
-        unchanged; /* for a reload: the names that the node has loaded, which are not checked */
+        unchanged;              /* for a reload: the names that the node has loaded, which are not checked */
+    struct string_list removed; /* for a reload: the loaded names whose files are gone */
 };
 
 /* Loads the plug-ins and the files that the config names. A child process does that, so that their threads,
  * variables and output do not outlast the check. Returns 0 or EXIT_FAILED. */
 int check_config_supervisors(const struct config_check *check);
+
+struct dz_host;
+/* Loads plug-ins into a new host that never starts. `path` is their config, or NULL for those of --plugin.
+ * The caller passes *host to host_free_at_exit, even after a failure. */
+int check_load_plugins(struct dz_host **host, const char *path, const struct string_list *plugins);
 
 #endif

@@ -452,7 +452,7 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
     struct buf message;
     enum eval_kind kind;
     buf_init(&message);
-    int err = eval_file(path, &kind, value, &message);
+    int err = eval_file(path, NULL, &kind, value, &message);
     if (err)
         cli_fail(0, "%.*s", (int)message.len, (const char *)message.data);
     else if (kind != EVAL_CONFIG)

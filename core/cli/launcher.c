@@ -167,7 +167,7 @@ struct request {
     char *node;
     struct string_list behaviors, plugins; /* of the node's options, like `attributes` */
     struct term_copy attributes;
-    struct string_list unchanged;
+    struct string_list unchanged, removed;
 };
 
 static const struct field request_fields[] = {
@@ -176,6 +176,7 @@ static const struct field request_fields[] = {
     {"plugins", FIELD_STRINGS, .at = offsetof(struct request, plugins)},
     {"attributes", FIELD_TERM, .at = offsetof(struct request, attributes)},
     {"unchanged", FIELD_STRINGS, .at = offsetof(struct request, unchanged)},
+    {"removed", FIELD_STRINGS, .at = offsetof(struct request, removed)},
 };
 #define REQUEST_FIELDS (sizeof request_fields / sizeof request_fields[0])
 
@@ -215,7 +216,8 @@ static int check_for_node(const char *path, struct up_settings *up, const struct
                                  .is_start = true,
                                  .only = node,
                                  .directories = request->behaviors,
-                                 .unchanged = request->unchanged};
+                                 .unchanged = request->unchanged,
+                                 .removed = request->removed};
     return code ? code : check_config_supervisors(&check);
 }
 

@@ -176,8 +176,9 @@ static int add_behaviors(struct reader *r)
     return err ? err : behaviors_add_dir(&r->behaviors, "behaviors");
 }
 
-static int evaluate(lua_CFunction function, const char *module, const char *path, const char *text,
-                    size_t len, enum eval_kind *kind, struct buf *out, struct buf *message)
+static int evaluate(lua_CFunction function, const char *module, const char *path,
+                    const struct vm_shared *host, const char *text, size_t len, enum eval_kind *kind,
+                    struct buf *out, struct buf *message)
 {
     struct reader *r = mem_zalloc(1, sizeof *r);
     if (!r)
@@ -198,6 +199,12 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
                                    .behaviors = &r->behaviors,
                                    .script_dir = r->dir,
                                    .hostless = true};
+    if (host) {
+        r->shared.ctx = host->ctx;
+        r->shared.find_module = host->find_module;
+        r->shared.call_function = host->call_function;
+        r->shared.c_behavior_exists = host->c_behavior_exists;
+    }
     metrics_init(&r->metrics);
     env_system(&r->env);
     int err = rt_init(&r->rt, &r->env, &r->log);
@@ -217,18 +224,18 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
 
 int eval_text(const char *code, size_t len, struct buf *out, struct buf *message)
 {
-    return evaluate(read_value, NULL, NULL, code, len, NULL, out, message);
+    return evaluate(read_value, NULL, NULL, NULL, code, len, NULL, out, message);
 }
 
 int eval_function(lua_CFunction function, struct buf *message)
 {
-    return evaluate(function, NULL, NULL, NULL, 0, NULL, NULL, message);
+    return evaluate(function, NULL, NULL, NULL, NULL, 0, NULL, NULL, message);
 }
 
-int eval_module(const char *module, const char *path, const struct buf *argument, struct buf *out,
-                struct buf *message)
+int eval_module(const char *module, const char *path, const struct vm_shared *host,
+                const struct buf *argument, struct buf *out, struct buf *message)
 {
-    return evaluate(call_module, module, path, (const char *)argument->data, argument->len, NULL, out,
+    return evaluate(call_module, module, path, host, (const char *)argument->data, argument->len, NULL, out,
                     message);
 }
 
@@ -245,7 +252,8 @@ static int read_file(const char *path, struct buf *text)
     return err;
 }
 
-int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct buf *message)
+int eval_file(const char *path, const struct vm_shared *host, enum eval_kind *kind, struct buf *out,
+              struct buf *message)
 {
     struct buf text;
     buf_init(&text);
@@ -253,7 +261,7 @@ int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct bu
     if (err)
         buf_printf(message, "%s: cannot read the file", path);
     else
-        err = evaluate(read_value, NULL, path, (const char *)text.data, text.len, kind, out, message);
+        err = evaluate(read_value, NULL, path, host, (const char *)text.data, text.len, kind, out, message);
     buf_fini(&text);
     return err;
 }

@@ -19,7 +19,7 @@ enum eval_kind {
      * describe the problems found in the table. */
     EVAL_BEHAVIOR,
     EVAL_FUNCTION, /* `out` receives nil */
-    EVAL_MODULE,   /* any other value that a file returns; `out` receives nil */
+    EVAL_MODULE,   /* any other value that a file returns; `out` receives a hint, which may be empty */
     EVAL_SCRIPT,   /* the file returns no value, so it was compiled but not run; `out` receives nil */
 };
 
@@ -30,11 +30,14 @@ struct lua_State;
 /* Calls a C function in such a Lua state. Fails if the function raises an error. */
 int eval_function(int (*function)(struct lua_State *L), struct buf *message);
 
-int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct buf *message);
+struct vm_shared;
+/* The code sees the C functions, modules and behaviours that are registered in `host`, which may be NULL. */
+int eval_file(const char *path, const struct vm_shared *host, enum eval_kind *kind, struct buf *out,
+              struct buf *message);
 /* Calls `main` of an embedded module in a Lua state like the one that evaluates the file `path`. `argument` is
  * a term, and `out` receives the result, whose function references belong to no Lua state. */
-int eval_module(const char *module, const char *path, const struct buf *argument, struct buf *out,
-                struct buf *message);
+int eval_module(const char *module, const char *path, const struct vm_shared *host,
+                const struct buf *argument, struct buf *out, struct buf *message);
 
 /* Runs the function `main` of an embedded module with these string arguments. *code receives the function's
  * result, or 0. The module can use `luv` and the parts of dozor that need no host.

@@ -104,8 +104,48 @@ misspelt_names_are_refused_with_a_suggestion() {
   refused "node_selector.by: " "did you mean 'least_loaded'?"
   config 'supervisors = { placed { node = "suoth" } }'
   refused "node_selector.node: " '"north", "south"' "did you mean 'south'?"
-  config 'supervisors = { placed { where = { role = "cor" } } }'
-  refused "node_selector.where: no node of the config has role = \"cor\"" "did you mean 'core'?"
+}
+
+a_similar_spelling_only_words_a_hint() {
+  project
+  config 'shared_supervisors = { placed { node = "suoth" } }, supervisors = { { "collectors", "north" } }'
+  accepted "shared_supervisors[1]: children[1].node_selector.node: "
+  expect err "\"north\", \"south\"; did you mean 'south'?"
+  starts "started	north"
+  config 'supervisors = { placed { where = { role = "cor" } }, { "collectors", "north" } }'
+  accepted 'supervisors[1]: children[1].node_selector.where: no node of the config has role = "cor"'
+  expect err "did you mean 'core'?"
+  starts "started	north"
+  config 'supervisors = { { child_template = { behavior = "meters" } } }' \
+    'supervisors = { { "collectors", "north" } }' 'behaviors = { "on_another_machine" }'
+  starts "started	north" --node north --expect-nodes 1
+}
+
+the_text_of_a_file_or_of_its_error_decides_nothing() {
+  local call
+  project
+  config 'supervisors = { "top" }'
+  write app/behaviors/top.lua <<<'error "a URL without a host" return {}'
+  refused "a URL without a host"
+  write app/behaviors/top.lua <<<'return { children = { { id = "x", behavior = "none" } } } -- behaviors.register'
+  refused "there is no behaviour 'none'"
+  for call in 'dozor.uv.new_tcp' 'dozor.http.request, { url = "http://127.0.0.1:1/" }'; do
+    write app/behaviors/top.lua <<<"local dozor = require 'dozor' assert(pcall($call), 'offline') return {}"
+    accepted "supervisors[1]: 'top' is not checked"
+  done
+}
+
+a_file_finds_the_behaviours_in_the_directories_of_its_node() {
+  project
+  write app/more/base.lua <<<'return { children = {} }'
+  write app/more/top.lua <<<'return { children = require("dozor").behaviors.get("base").children }'
+  config 'behaviors = { "more" }, supervisors = { "top" }'
+  accepted
+  write app/more/top.lua <<<'return require "absent"'
+  refused "module 'absent' not found"
+  config 'behaviors = { "more" }, supervisors = { { "collectors", "north" }, "top" }'
+  accepted "supervisors[2]: 'top' is not checked"
+  ! says err "no file" || fail "the warning lists the searched paths"
 }
 
 named_specs_are_evaluated_and_validated() {
@@ -151,7 +191,7 @@ a_script_can_register_a_name_only_after_the_local_children_have_started() {
 a_node_that_the_config_does_not_list_may_join_later() {
   project
   config 'supervisors = { placed { where = { role = "core", site = "south" } }, { "collectors", "north" } }'
-  run 1 "$dozor" check app/cluster.lua
+  accepted "supervisors[1]: children[1].node_selector.where: "
   expect err 'no node of the config has role = "core" and site = "south"'
   starts "started	north"
   write app/cluster.lua <<LUA
@@ -200,7 +240,8 @@ a_spec_may_rely_on_what_has_run_before_it() {
   accepted "supervisors[1]: 'wrapped' is not checked"
 
   write app/behaviors/setup.lua <<<'return { init = function()
-    require("dozor").behaviors.register("late", { init = function() print "the late one runs" return {} end })
+    local names = require("dozor").behaviors
+    names.register("late", { init = function() print "the late one runs" return {} end })
     io.open("app/token", "w"):close()
     return {}
   end }'
@@ -285,14 +326,19 @@ common_mistakes_in_a_behaviour_are_named() {
   write app/behaviors/hall.lua <<<'local M = {} function M.init() return M end'
   write app/inline.lua <<<'local M = { init = print } function M.handle_call() end require("dozor").spawn(M)'
   write app/behaviors/agent.lua <<<'user = "Ann" return { init = print }'
-  write app/behaviors/top.lua <<<'return { node_selector = "by_site", children = { { id = "x", behavior = "metre" } } }'
+  write app/behaviors/top.lua <<<'return { node_selector = "by_site",
+    children = { { id = "x", behavior = "metre" }, { id = "y", behavior = "unlike_any" } } }'
   run 1 "$dozor" check app
-  expect err "room.lua: the file defines a behaviour, but does not end with \`return Room\`"
-  expect err "hall.lua: the file defines a behaviour"
+  expect out "room.lua: ok (script"
+  expect err "hall.lua: warning: the file is among the behaviours, but does not end with \`return\`"
   expect out "inline.lua: ok (script"
   expect err "a \`local\` at the top of the file is shared by all processes of a worker"
   expect err "top.lua: warning: children[1].behavior: there is no behaviour 'metre'; did you mean 'meter'?"
+  expect err "top.lua: warning: children[2].behavior: there is no behaviour 'unlike_any'"
   expect out "top.lua: ok (supervisor spec)"
+  config 'supervisors = { one { behavior = "hall" } }'
+  run 1 "$dozor" check app/cluster.lua
+  expect err "hall.lua did not return a value"
 }
 
 two_supervisors_cannot_have_one_name() {
@@ -358,6 +404,9 @@ a_selector_that_raises_fails_a_simulation() {
 }
 
 run_tests \
+  a_similar_spelling_only_words_a_hint \
+  the_text_of_a_file_or_of_its_error_decides_nothing \
+  a_file_finds_the_behaviours_in_the_directories_of_its_node \
   a_selector_that_raises_fails_a_simulation \
   the_behaviour_of_a_server_is_resolved \
   a_refused_store_is_shown_with_its_source \

@@ -130,10 +130,35 @@ LUA
   run 0 "$dozor" run --store memory --plugin "$plugin" "$work/named.lua"
   write spec.lua <<<'return { node_selector = "mine", children = {} }'
   run 0 "$dozor" check "$work/spec.lua"
-  expect out 'must register the selector "mine"'
+  expect err 'must register the selector "mine"'
   write spec.lua <<<'return { node_selector = "round_robbin", children = {} }'
-  run 1 "$dozor" check "$work/spec.lua"
-  expect err 'invalid_spec: node_selector: expected "local_first", "local", "round_robin"'
+  run 0 "$dozor" check "$work/spec.lua"
+  expect err "must register the selector \"round_robbin\"; did you mean 'round_robin'?"
+}
+
+the_check_sees_what_a_plugin_registers() {
+  quiet() { run 0 "$dozor" check "$@" && [ ! -s "$work/err.log" ] || fail "there is a warning: $*"; }
+  config() {
+    write meters/cluster.lua <<<"return { plugins = { $1 }, nodes = { { id = 'a@127.0.0.1:1' } },
+      supervisors = { { children = { { id = 'm', behavior = 'meter' } } } } }"
+  }
+  run 0 cc -shared -fPIC -I"$examples/../../core/include" -xc - -o "$work/crc.so" <<<'#include <dozor.h>
+static int crc(void *ctx, dz_reader *args, dz_builder *result) { dz_builder_int(result, 7); return 0; }
+int dozor_plugin(dz_host *host) { return dz_host_register_function(host, "modbus.crc", crc, NULL); }'
+  write meters/behaviors/meter.lua <<<'assert(require "modbus.crc"() == 7) return { init = print, handle_call = print }'
+  write meters/spec.lua <<<'return { node_selector = "by_region", children = { { id = "a", behavior = "account" } } }'
+  config ""
+  run 1 "$dozor" check "$work/meters/cluster.lua"
+  quiet --plugin "$work/crc.so" --plugin "$plugin" "$work/meters"
+  run 1 "$dozor" check --plugin "$work/none.so" "$work/meters"
+  expect err "--plugin: $work/none.so: "
+
+  config "'../crc.so'"
+  quiet "$work/meters/cluster.lua"
+  DOZOR_PLUGIN="$work/crc.so:$plugin" quiet "$work/meters"
+  sed -i s/handle_call/handle_cal/ "$work/meters/behaviors/meter.lua"
+  run 1 "$dozor" check "$work/meters/cluster.lua"
+  expect err "did you mean 'handle_call'?"
 }
 
 copy_example() {
@@ -262,6 +287,7 @@ LUA
 }
 
 run_tests \
+  the_check_sees_what_a_plugin_registers \
   the_example_config_fails_over_within_a_region \
   check_and_sim_know_the_selectors_of_a_configs_plugins \
   an_unusable_plugin_is_named_in_the_error \

@@ -452,8 +452,8 @@ a_removed_file_is_refused_while_something_uses_it() {
 
   # A template without children, in a spec that has not changed.
   kill "$started" && wait "$started"
-  config "shared_supervisors = { 'desks' }"
-  up
+  config "shared_supervisors = { 'desks' }, supervisors = { sup('s', step 'c') }"
+  up "started c"
   rm "$work/behaviors/idle.lua"
   refuses "no behaviour 'idle'"
   config ""

@@ -195,8 +195,8 @@ errors_name_the_file_and_the_field() {
   expect err "cluster.lua: invalid_config: nodes[2].supervisors[2]: expected a supervisor spec or a spec name, or { name, arguments... }"
 
   config "" "script = 'main.lua', supervisors = { 'plain', { 'none', 1 } }"
-  run 1 "$dozor" check "$work/cluster.lua"
-  expect err "cluster.lua: nodes[1].supervisors[2]: "
+  run 0 "$dozor" check "$work/cluster.lua"
+  expect err "cluster.lua: warning: nodes[1].supervisors[2]: "
   run 1 "$dozor" up "$work/cluster.lua"
   expect err "cluster.lua: nodes[1].supervisors[2]: behavior_not_found"
   ! says out "started script" || fail "the script has run"

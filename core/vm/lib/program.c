@@ -49,6 +49,7 @@ static int call(lua_State *L)
     struct vm_shared *shared = vm_shared_of(L);
     struct buf *value = encode_scratch(vm_state(L));
     encode_arguments(L, lua_gettop(L), value);
+    vm_note_needs_host(L); /* the function may use its host, which a check never starts */
     int err = shared->call_function(shared->ctx, lua_touserdata(L, lua_upvalueindex(1)), value);
     if (err)
         return raise(L, err, value);

@@ -116,10 +116,20 @@ const char *vm_check_string(lua_State *L, int index, const char *argument, size_
     return lua_tolstring(L, index, len);
 }
 
+void vm_note_needs_host(lua_State *L)
+{
+    if (!vm_shared_of(L)->hostless)
+        return;
+    lua_pushboolean(L, true);
+    lua_setfield(L, LUA_REGISTRYINDEX, "needs_host");
+}
+
 struct proc *vm_self(lua_State *L)
 {
     struct proc *p = vm_state(L)->current;
-    if (!p)
+    if (!p) {
+        vm_note_needs_host(L);
         vm_raise(L, ERR_NOPROC, "this function must be called from a process");
+    }
     return p;
 }

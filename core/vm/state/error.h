@@ -25,6 +25,9 @@ void error_complete(lua_State *L);
 void error_push_where(lua_State *L);
 /* Returns the running process; raises if there is none. */
 struct proc *vm_self(lua_State *L);
+/* In a state without a host, sets `needs_host` in the Lua registry: a call may have had another result on a
+ * node. The check of a config then knows that a file's error is not certain, however the file words it. */
+void vm_note_needs_host(lua_State *L);
 /* Raises bad_argument if any argument after the first `count` is not nil. */
 void vm_refuse_extra(lua_State *L, const char *signature, int count);
 static inline void vm_check_count(lua_State *L, const char *signature, int count)

@@ -20,7 +20,7 @@ local M = {}
 ---@field seeds string[]
 ---@field directories string[] of behaviours, in addition to the config's
 ---@field unchanged string[] for a reload: the names that the node has loaded, and that must not run again
----@field has_plugins boolean
+---@field removed string[] for a reload: the loaded names whose files are gone, which nothing can register
 ---@field c_behaviors string[]
 ---@field selectors string[] the built-in ones, and those of the plug-ins
 
@@ -29,15 +29,16 @@ local M = {}
 ---@field readers dozor.cli.Node[] the nodes that may read the spec
 ---@field hosts? dozor.cli.Node[] the nodes that may run the supervisor, if it is nested in its parent's spec
 ---@field scripted dozor.cli.Node[] the nodes whose scripts may have run by then
+---@field follows_code? boolean node_files.has_unseen_code, when the spec is read
 ---@field is_shared? boolean
 ---@field is_template? boolean the supervisor starts only on demand
 ---@field is_nested? boolean the spec is a child's, so one node that can read it is enough
 ---@field enclosing table<string, boolean> by path, the files that have led to the spec
 
 ---@alias dozor.cli.Severity
----| "error"
----| "doubt" # fails `dozor check`, but a cluster may start, because its other children can run
----| "warning"
+---| "error" # certain to fail
+---| "child_error" # fails `dozor check`, but a cluster may start, because its other children can run
+---| "warning" # depends on what the check cannot know
 
 local request ---@type dozor.cli.NamesRequest
 local nodes ---@type dozor.cli.Node[]
@@ -69,7 +70,10 @@ local function quoted(names) return '"' .. table.concat(names, '", "') .. '"' en
 
 -- -------------------------------------------------------------------------------------------------- nodes --
 
-local function find_node(wanted, field)
+local MAY_JOIN = " (such a node may join later)"
+
+--- An unknown name fails the start of a plain supervisor, whereas a child waits for an unknown id.
+local function find_node(wanted, field, can_wait)
   local found = filter(nodes, function(node) return node.id == wanted or node.name == wanted end)
   if #found > 0 then return found end
 
@@ -79,44 +83,33 @@ local function find_node(wanted, field)
   end
   local hint = spelling.hint(wanted, known)
   local text = ("the config has no node '%s'; its nodes are %s%s"):format(wanted, quoted(known), hint)
-  local severity = is_id and "doubt" or "error"
-  report(is_open and "warning" or severity, field, text)
+  local may_join = is_open or is_id or can_wait
+  report(may_join and "warning" or "error", field, may_join and text .. MAY_JOIN or text)
   return found
 end
 
 local function shown(value) return type(value) == "string" and ("%q"):format(value) or tostring(value) end
 
---- Describes what the nodes have for one entry of a `where`. Also returns true for a probable misspelling.
+--- Describes what the nodes have for one entry of a `where`.
 local function describe_attribute(key, wanted)
   local keys, values = {}, {}
   for _, node in ipairs(nodes) do
     util.merge(keys, node.attributes)
     if node.attributes[key] ~= nil then values[shown(node.attributes[key])] = node.attributes[key] end
   end
-  if values[shown(wanted)] ~= nil then return "", false end
+  if values[shown(wanted)] ~= nil then return "" end
 
   local function is_text(value) return type(value) == "string" end
   if not next(values) then
     local hint = spelling.hint(key, filter(util.sorted_keys(keys), is_text))
-    return ("; no node has the attribute '%s'%s"):format(key, hint), hint ~= ""
+    return ("; no node has the attribute '%s'%s"):format(key, hint)
   end
   local known, texts = util.sorted_keys(values), {}
   for _, value in pairs(values) do
     texts[#texts + 1] = tostring(value)
   end
   local hint = spelling.hint(tostring(wanted), texts)
-  return ("; the values of '%s' are %s%s"):format(key, table.concat(known, ", "), hint), hint ~= ""
-end
-
---- True if an option has given the starting node an attribute. The other nodes may then have unknown ones.
-local function has_attribute_options()
-  local config = request.config
-  local configured =
-    list(list(list(config.nodes)[request.only]).attributes or list(config.cluster).attributes)
-  for key, value in pairs(request.attributes or {}) do
-    if configured[key] ~= value then return true end
-  end
-  return false
+  return ("; the values of '%s' are %s%s"):format(key, table.concat(known, ", "), hint)
 end
 
 local function match_nodes(where, field)
@@ -129,16 +122,13 @@ local function match_nodes(where, field)
   if #found > 0 then return found end
 
   table.sort(keys)
-  local wanted, details, is_misspelt = {}, "", false
+  local wanted, details = {}, ""
   for i, key in ipairs(keys) do
-    local detail, is_near = describe_attribute(key, where[key])
     wanted[i] = key .. " = " .. shown(where[key])
-    details, is_misspelt = details .. detail, is_misspelt or is_near
+    details = details .. describe_attribute(key, where[key])
   end
   local text = ("no node of the config has %s%s"):format(table.concat(wanted, " and "), details)
-  local is_certain = is_misspelt and not has_attribute_options()
-  local severity = is_certain and "error" or "doubt"
-  report(is_open and "warning" or severity, field, text)
+  report("warning", field, text .. MAY_JOIN)
   return found
 end
 
@@ -153,6 +143,8 @@ local SCRIPT_IS_LATE = "; a config's supervisors start before the script, "
 ---@field kind "spec"|"selector"|"behaviour"
 ---@field nodes dozor.cli.Node[] the nodes that may need the name
 ---@field scripted dozor.cli.Node[] the nodes whose scripts may register it in time
+---@field follows_code? boolean node_files.has_unseen_code, when the name is first needed
+---@field is_late? boolean the name may be needed only after the later children have started
 ---@field needs_all? boolean each of `nodes` needs it; otherwise one is enough
 
 ---@param use dozor.cli.Use
@@ -175,11 +167,12 @@ local function report_unknown(use, missing)
   local hint = spelling.hint(name, known)
   local stem = name:match "^(.+)%.lua$"
   if stem then hint = ("; omit '.lua', and write '%s'"):format(stem) end
-  local may_be_elsewhere = #missing < #use.nodes and not use.needs_all and hint == ""
+  local may_be_registered = use.follows_code or (use.is_late and node_files.has_unseen_code)
+  local may_be_elsewhere = #missing < #use.nodes and not use.needs_all
   if #use.scripted > 0 then
     report("warning", use.field, ("%s%s (a script may register it)"):format(text, hint))
-  elseif node_files.may_register() then
-    report("warning", use.field, ("%s%s (an earlier child may register it)"):format(text, hint))
+  elseif may_be_registered and not util.contains(request.removed, name) then
+    report("warning", use.field, ("%s%s (another child may register it)"):format(text, hint))
   else
     if hint == "" and node.script then hint = SCRIPT_IS_LATE end
     report(may_be_elsewhere and "warning" or "error", use.field, text .. hint)
@@ -190,6 +183,7 @@ end
 ---@param use dozor.cli.Use
 ---@param visit fun(value: any, path: string, holders: dozor.cli.Node[], evaluate: function)
 local function resolve(use, visit)
+  if use.follows_code == nil then use.follows_code = node_files.has_unseen_code end
   if util.contains(request.unchanged, use.name) then return end
   local holders, paths, missing = {}, {}, {}
   for _, node in ipairs(use.nodes) do
@@ -210,9 +204,11 @@ local function resolve(use, visit)
     local function outcome(ok, value, is_certain)
       if ok then return value end
       if not is_certain or #use.scripted > 0 then
-        report("warning", use.field, ("'%s' is not checked: %s"):format(use.name, value))
+        node_files.has_unseen_code = true
+        local first_line = value:gsub(":?\n.*", "")
+        report("warning", use.field, ("'%s' is not checked: %s"):format(use.name, first_line))
       else
-        report(use.kind == "behaviour" and "doubt" or "error", use.field, value)
+        report(use.kind == "behaviour" and "child_error" or "error", use.field, value)
       end
     end
     local function evaluate(fn, args)
@@ -231,6 +227,7 @@ local function check_selector_name(name, field, scope)
   if type(name) ~= "string" or util.set_of(request.selectors)[name] then return end
   local use = { name = name, field = field, kind = "selector", nodes = scope.readers }
   use.scripted, use.needs_all = scope.scripted, not scope.is_nested
+  use.follows_code = scope.follows_code or #request.unchanged > 0 -- a running node checks its own selectors
   resolve(use, function(value, path)
     if type(value) ~= "function" then
       report("error", field, behaviors.NOT_A_SELECTOR:format(path, type(value)))
@@ -263,7 +260,8 @@ local function check_selector(selector, field, scope)
   end
   check_selector_keys(selector, field)
   check_selector_name(selector.by, field .. ".by", scope)
-  if type(selector.node) == "string" then return find_node(selector.node, field .. ".node") end
+  local can_wait = scope.is_shared or scope.is_template
+  if type(selector.node) == "string" then return find_node(selector.node, field .. ".node", can_wait) end
   return type(selector.where) == "table" and match_nodes(selector.where, field .. ".where") or nodes
 end
 
@@ -276,7 +274,6 @@ local check_spec, walk
 ---@param scope dozor.cli.SpecScope
 local function check_child(child, field, scope, hosts, is_placed)
   local inner = util.merge({}, scope)
-  inner.is_template = scope.is_template or field:find "child_template$"
 
   -- Only the start of a local child precedes every script.
   local may_follow_script = inner.is_template or scope.is_shared
@@ -292,18 +289,22 @@ local function check_child(child, field, scope, hosts, is_placed)
   end
   local key = child.supervisor and "supervisor" or "behavior"
   local name = child[key]
-  if type(name) ~= "string" or util.set_of(request.c_behaviors)[name] then return end
+  if type(name) ~= "string" or core.c_behavior(name) then
+    node_files.has_unseen_code = true
+    return
+  end
 
   -- A server or a pool runs the behaviour that its options name. A server needs it only for a connection.
   local options = list(list(child.args)[1])
   if key == "behavior" and RUNS_BEHAVIOR[name] and type(options.behavior) == "string" then
     local later = util.merge({}, scope)
-    if name ~= "pool" then later.scripted = filter(hosts, has_script) end
+    if name ~= "pool" then later.is_template = true end
     check_child({ behavior = options.behavior }, field .. ".args[1]", later, hosts, is_placed)
   end
 
   local use =
     { name = name, field = field .. "." .. key, kind = "behaviour", nodes = hosts, scripted = scripted }
+  use.is_late = may_follow_script or (is_placed and #nodes > 1)
   resolve(use, function(value, path, holders, evaluate)
     if type(value) == "function" then
       -- A template's arguments are not known yet, and a function may end its own recursion.
@@ -312,7 +313,7 @@ local function check_child(child, field, scope, hosts, is_placed)
       if value == nil then return end
     elseif key == "behavior" and not behaviors.is_spec(value) then
       local ok, err = pcall(behaviors.assert_behavior, path, value) ---@type boolean, any
-      if not ok then report("doubt", use.field, err.message) end
+      if not ok then report("child_error", use.field, err.message) end
       return
     elseif scope.enclosing[path] then
       if inner.is_template then return end -- its children start only on demand
@@ -321,10 +322,15 @@ local function check_child(child, field, scope, hosts, is_placed)
     inner.readers, inner.hosts, inner.scripted, inner.is_nested = holders, nil, scripted, true
     check_spec(value, use.field, inner, path)
   end)
+
+  -- In a reload, the behaviours that running code has registered are among the unchanged names.
+  local is_new = key == "behavior" and not util.contains(request.unchanged, name)
+  if is_new and node_files.is_users(name) then node_files.has_unseen_code = true end
 end
 
 ---@param scope dozor.cli.SpecScope
 function walk(spec, scope)
+  if spec.child_template then scope = util.merge(util.merge({}, scope), { is_template = true }) end
   local own = spec.node_selector
   local default = own == "local" and scope.hosts or check_selector(own, scope.place .. "node_selector", scope)
   local function enter(child, field)
@@ -358,6 +364,7 @@ function check_spec(given, field, outer, path)
 
   local scope = util.merge({}, outer)
   scope.place, scope.enclosing = field .. ": ", util.merge({ [path or ""] = true }, outer.enclosing)
+  scope.follows_code = node_files.has_unseen_code
   walk(spec, scope)
 
   local role = "plain"

@@ -6,7 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local dozor = require "dozor"
 local util = require "dozor.runtime.util"
 local uv = require "luv"
-local config = require "dozor.cli.config" -- makes the functions that need a host raise an error
+require "dozor.cli.config" -- makes the functions that need a host raise an error
 
 local M = {}
 
@@ -20,26 +20,22 @@ local M = {}
 ---@field max_turn_ms? number
 ---@field home string where `require` searches first
 ---@field directories string[] of behaviours, in search order
----@field has_own_directories boolean the config or an option has added some
 ---@field is_starting boolean false for the other nodes under `dozor up --node`
 ---@field is_here boolean this machine has the node's files
 
 local DEFAULT_TURN_MS = 3000 -- of CPU time, as on a shared worker
 local HOOK_INSTRUCTIONS = 100000
 
---- Parts of the errors of the functions that need a process, and that config.lua does not replace.
-local NEEDS_HOST = { "without a host", "must be called from a process" }
---- Parts of the errors about a name that a plug-in, or another directory of the node, may provide.
-local NEEDS_NAME = { "' not found:", "there is no behaviour" }
-
+local registry = debug.getregistry() -- for `needs_host`; see vm_note_needs_host
 local request ---@type dozor.cli.NamesRequest
 local current ---@type dozor.cli.Node the node whose code is running
-local lacks_input -- that code has asked for a variable or a file that this machine does not have
+local lacks_input -- that code has asked for something that is absent now, but that the node may have
 local outcomes = {} -- by path: the results of M.attempt
 local loaders = {} -- by path: the node for which the file has run
 local path_by_name = {} -- the first file that was loaded under each name
 
 M.registered_selectors = {} -- by the loaded files, as a set
+M.has_unseen_code = false -- a node would have run code that the check has not, which may register any name
 M.has_children = false -- an earlier supervisor would be running, and its children may have written files
 
 --- Returns the value if it is a table, and otherwise an empty one.
@@ -69,7 +65,6 @@ local function directories_of(given, script, is_starting)
       is_complete = is_complete and exists(all[#all])
     end
   end
-  local has_own_directories = #all > (script and 2 or 1)
   all[#all + 1] = "behaviors"
 
   local distinct, seen = {}, {}
@@ -78,7 +73,7 @@ local function directories_of(given, script, is_starting)
     if not seen[real] then distinct[#distinct + 1] = directory end
     seen[real] = true
   end
-  return distinct, is_complete, has_own_directories
+  return distinct, is_complete
 end
 
 local function host_of(node) return tostring(list(node).id):match "@(.*):" end
@@ -87,7 +82,7 @@ local function node_of(given, index)
   local id, only = tostring(given.id), request.only
   local script = type(given.script) == "string" and beside_config(given.script) or nil
   local is_starting = not only or index == only
-  local directories, is_complete, has_own_directories = directories_of(given, script, is_starting)
+  local directories, is_complete = directories_of(given, script, is_starting)
   return {
     id = id,
     name = id:match "^[^@]*",
@@ -99,7 +94,6 @@ local function node_of(given, index)
     max_turn_ms = tonumber(list(given.host).max_turn_ms or list(request.config.host).max_turn_ms),
     home = directory_of(script or request.path),
     directories = directories,
-    has_own_directories = has_own_directories,
     is_starting = is_starting,
     is_here = is_starting or is_complete and host_of(given) == host_of(request.config.nodes[only]),
   }
@@ -117,6 +111,21 @@ local function noting_absence(fn)
   return function(...) return note(fn(...)) end
 end
 
+--- A child may provide a module or a behaviour. Before a reload, the children have already run.
+local function note_unknown_name()
+  if M.has_unseen_code or #request.unchanged > 0 then lacks_input = true end
+end
+
+local find_registered = core.behavior_find
+
+--- Replaces core.behavior_find while a node's code runs, so that it finds the files in all its directories.
+local function find_on_node(name)
+  local path = M.find(current, name)
+  if path then core.behavior_register_file(name, path) end
+  if not find_registered(name) then note_unknown_name() end
+  return find_registered(name)
+end
+
 --- Prepares this Lua state, and returns the config's nodes.
 ---@param given dozor.cli.NamesRequest
 ---@return dozor.cli.Node[]
@@ -129,6 +138,7 @@ function M.open(given)
   function _G.os.exit() error("os.exit was called", 2) end
   ---@diagnostic enable: duplicate-set-field
   _G.os.getenv, _G.io.open = noting_absence(os.getenv), noting_absence(io.open)
+  table.insert(package.loaders, note_unknown_name)
 
   local nodes = {}
   for i, node in ipairs(list(request.config.nodes)) do
@@ -176,29 +186,15 @@ function M.loaded(name)
   return outcome and outcome[1] and outcome[2] or nil
 end
 
-local function mentions(text, parts)
-  for _, part in ipairs(parts) do
-    if text:find(part, 1, true) then return true end
-  end
-  return false
+--- True if the name is that of a Lua behaviour that is not built in.
+function M.is_users(name)
+  local kind, _, path = core.behavior_find(name)
+  return kind == "table" or (kind == "file" and not path:find "^=")
 end
 
 local function source_of(path)
   local file = assert(io.open(path))
   return file:read "*a", file:close()
-end
-
---- True if a loaded file or module has a call that registers a name, which a child may make after its start.
-function M.may_register()
-  local paths = util.sorted_keys(outcomes)
-  for name in pairs(package.loaded) do
-    paths[#paths + 1] = package.searchpath(name, package.path)
-  end
-  for _, path in ipairs(paths) do
-    local ok, source = pcall(source_of, path)
-    if ok and mentions(source or "", { "behaviors.register", "selectors.register" }) then return true end
-  end
-  return false
 end
 
 --- Makes `require` prefer the modules in this directory, also to loaded ones that have the same names.
@@ -218,7 +214,7 @@ end
 ---@return boolean ok, any result, boolean? is_certain
 function M.attempt(node, fn)
   if not current or current.home ~= node.home then enter_home(node.home) end
-  current, lacks_input, config.has_refused = node, false, false
+  current, lacks_input, registry.needs_host = node, false, false
   _G.arg = node.script and { [0] = node.script, unpack(node.args) }
 
   local limit_ms = node.max_turn_ms or DEFAULT_TURN_MS
@@ -230,17 +226,14 @@ function M.attempt(node, fn)
     end
   end
   debug.sethook(end_loop, "", HOOK_INSTRUCTIONS)
+  core.behavior_find = find_on_node
   local ok, value = pcall(fn) ---@type boolean, any
+  core.behavior_find = find_registered
   debug.sethook()
   if ok then return true, value end
 
   local text = tostring(type(value) == "table" and value.message or value)
-  local has_more_names = request.has_plugins or node.script or node.has_own_directories
-  local is_uncertain = lacks_input
-    or config.has_refused
-    or mentions(text, NEEDS_HOST)
-    or has_more_names and mentions(text, NEEDS_NAME)
-  return false, text, not is_uncertain
+  return false, text, not (lacks_input or registry.needs_host)
 end
 
 --- Runs a node's file, unless it has already run. Returns what M.attempt does.

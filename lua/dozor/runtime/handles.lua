@@ -267,7 +267,10 @@ local function without_loop(name, fn)
     end
     if is_file_function and not has_callback then return fn(...) end
     local message = ("uv.%s needs an event loop"):format(name)
-    if not core.simulated then error(message .. ", so it cannot be called without a host", 2) end
+    if not core.simulated then
+      debug.getregistry().needs_host = true -- see vm_note_needs_host
+      error(message .. ", so it cannot be called without a host", 2)
+    end
     errors.raise("not_in_simulation", message .. "; use dozor test --real-time")
   end
 end

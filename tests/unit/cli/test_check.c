@@ -29,8 +29,8 @@ static void each_kind_of_file_is_recognized(void **state)
     struct command *c = *state;
     good(c, "return { init = function() end, handle_call = function() end, version = 2, jit = false }",
          "ok (behaviour)");
-    good(c, "return { children = { { id = 'a', behavior = 'b' } } }", "ok (supervisor spec)");
-    good(c, "return { strategy = 'simple_one_for_one', child_template = { behavior = 'b' } }",
+    good(c, "return { children = { { id = 'a', behavior = 'cache' } } }", "ok (supervisor spec)");
+    good(c, "return { strategy = 'simple_one_for_one', child_template = { behavior = 'cache' } }",
          "ok (supervisor spec)");
     files_write(&c->files, "m.lua", "");
     good(c, "return { nodes = { { id = 'a@127.0.0.1:1001', script = 'm.lua' } } }", "ok (cluster config)");
@@ -156,11 +156,11 @@ static void any_other_value_is_a_module(void **state)
     good(c, "return setmetatable({}, { __index = error })", "ok (module");
 }
 
-static void misspelt_field_does_not_make_a_file_a_module(void **state)
+static void verdict_on_a_module_points_out_a_similar_field(void **state)
 {
     struct command *c = *state;
-    bad(c, "return { childern = {} }", "did you mean 'children'?");
-    bad(c, "return { handel_call = print }", "did you mean 'handle_call'?");
+    good(c, "return { childern = {} }", "did you mean 'children'?");
+    good(c, "return { handel_call = print }", "did you mean 'handle_call'?");
 }
 
 static void spec_that_cannot_be_encoded_is_rejected(void **state)
@@ -202,7 +202,7 @@ static void usage_errors_are_distinguished_from_help(void **state)
     expect_run(c, "--hlep", EXIT_USAGE);
     expect_text(c->captured.err, "did you mean --help?");
     expect_run(c, "--help", 0);
-    expect_text(c->captured.out, "usage: dozor check FILE.lua|DIR...");
+    expect_text(c->captured.out, "usage: dozor check [OPTION...] FILE.lua|DIR...");
 }
 
 static void modules_beside_the_file_are_found(void **state)
@@ -256,7 +256,7 @@ int main(void)
         TEST(a_config_is_checked_with_its_supervisors),
         TEST(config_errors_that_up_would_reject_are_reported),
         TEST(any_other_value_is_a_module),
-        TEST(misspelt_field_does_not_make_a_file_a_module),
+        TEST(verdict_on_a_module_points_out_a_similar_field),
         TEST(spec_that_cannot_be_encoded_is_rejected),
         TEST(error_in_the_file_is_reported_with_its_line),
         TEST(missing_file_is_named_in_the_error),

@@ -23,7 +23,7 @@ static struct result eval(const char *text)
     close(fd);
     buf_init(&out);
     buf_init(&message);
-    r.err = eval_file(path, &r.kind, &out, &message);
+    r.err = eval_file(path, NULL, &r.kind, &out, &message);
     if (!r.err) {
         assert_int_equal(term_check(out.data, out.len, TERM_ALLOW_FUNCTIONS), 0);
         assert_int_equal(message.len, 0);
@@ -158,7 +158,7 @@ static void missing_file_is_an_error(void **state)
     struct buf out, message;
     buf_init(&out);
     buf_init(&message);
-    assert_int_equal(eval_file("/nowhere/x.lua", &kind, &out, &message), ERR_IO);
+    assert_int_equal(eval_file("/nowhere/x.lua", NULL, &kind, &out, &message), ERR_IO);
     assert_int_equal(out.len, 0);
     assert_memory_equal(message.data, "/nowhere/x.lua: cannot read the file", message.len);
     buf_fini(&out);
@@ -216,7 +216,7 @@ static void modules_beside_the_file_are_found(void **state)
     fclose(f);
     buf_init(&out);
     buf_init(&message);
-    assert_int_equal(eval_file(path, &kind, &out, &message), 0);
+    assert_int_equal(eval_file(path, NULL, &kind, &out, &message), 0);
     assert_int_equal(out.data[out.len - 1], 7);
     buf_fini(&out);
     buf_fini(&message);

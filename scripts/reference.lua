@@ -64,6 +64,8 @@ local function split_type(text)
   return text, ""
 end
 
+local EXPERIMENTAL = "**[Experimental](../../operate/upgrading.md#stable-and-experimental).**"
+
 --- Adds one comment line, without its three dashes. An indented line continues the tag above it. Other text
 --- describes the next field or value if a class or an alias has begun, and otherwise the item.
 local function add_line(item, line)
@@ -71,7 +73,9 @@ local function add_line(item, line)
   if line:find "^| " then
     tag, rest = "value", line:sub(3)
   end
-  if line == "**Experimental.**" then
+  if line == "**Experimental.**" and item.kind == "class" then -- it marks the next field
+    item.last, item.above = nil, EXPERIMENTAL
+  elseif line == "**Experimental.**" then
     item.is_experimental = true
   elseif tag == "class" or tag == "alias" or tag == "meta" then
     item.kind = tag
@@ -166,8 +170,6 @@ for path, type_names in pairs(FIELD_TABLES) do
 end
 
 -- ---------------------------------------------------------------------------------------------- rendering --
-
-local EXPERIMENTAL = "**[Experimental](../../operate/upgrading.md#stable-and-experimental).**"
 
 local function anchor(heading) return "#" .. heading:lower():gsub("[^%w _-]", ""):gsub(" ", "-") end
 

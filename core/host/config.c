@@ -134,7 +134,7 @@ const struct field host_fields[HOST_FIELDS] = {
     {"worker_memory_mb", FIELD_COUNT, .at = HOST(worker_memory_mb), .least = 0, .most = 1u << 20,
      .value = "N", .help = "soft limit on each worker's Lua memory (default: none)"},
     {"spin_us", FIELD_COUNT, .at = HOST(spin_us), .least = 0, .most = 1000000, .value = "N",
-     .help = "how long an idle thread spins before it sleeps (default 20)"},
+     .help = "how long an idle thread spins; default 20 (experimental)"},
     {"shutdown_timeout_ms", FIELD_COUNT, .at = HOST(shutdown_timeout_ms), .least = 1, .most = 24 * HOUR_MS,
      .value = "N", .help = "time limit for a graceful shutdown (default 25000)"},
     {"log_level", FIELD_WORD, .at = HOST(log_level), .words = levels,

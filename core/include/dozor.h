@@ -175,7 +175,9 @@ typedef struct dz_host_options {
     uint64_t max_turn_ms;
     /* The soft limit on each worker's Lua memory, at most 1048576. The default, 0, means no limit. */
     uint64_t worker_memory_mb;
-    unsigned spin_us;       /* how long an idle thread spins before sleeping, at most 1 s. Default 20 */
+    /* Experimental: a minor release may ignore this field. How long an idle thread spins before sleeping, at
+     * most 1 s. Default 20 */
+    unsigned spin_us;
     const char *log_level;  /* "debug", "info", "warn", "error" or "off". Default (also for NULL) "info" */
     const char *log_format; /* "text" or "json". Default (also for NULL) "text" */
     int log_fd;             /* the log's descriptor; must stay open until the host is freed. Default 2 */
@@ -680,7 +682,8 @@ DZ_API dz_process dz_host_supervisor(dz_host *host, const char *name);
  * child_start_failed or another error of supervisor.start_child. */
 DZ_API int dz_host_start_child(dz_host *host, dz_process supervisor, const dz_builder *child, dz_done done,
                                void *ctx);
-/* Gives a running root supervisor a new spec, as dozor.supervisor.update does. Only the children whose spec has
+/* Experimental: a minor release may change or remove this function.
+ * Gives a running root supervisor a new spec, as dozor.supervisor.update does. Only the children whose spec has
  * changed restart, with the siblings that the strategy takes along. `spec` is a map; with a handle from
  * dz_host_supervisor, it may also be the name of a spec file. For a shared supervisor, this changes only this
  * node's share. The reply is nil. It is sent 500 ms after the update's last start, or at once if nothing has

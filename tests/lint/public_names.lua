@@ -1,6 +1,7 @@
 --- public_names.lua ROOT [--write] - checks that the stable names are exactly those in public_names.txt, so that the API never
---- changes by accident. With --write, updates that file instead. A class or a function is left out if its annotation has the line
---- "**Experimental.**", and a command or an option if its summary ends with "(experimental)".
+--- changes by accident. With --write, updates that file instead. A class, a field or a function is left out if its annotation has
+--- the line "**Experimental.**", a command or an option if its summary ends with "(experimental)", and a function or a field of
+--- dozor.h if the comment above it begins with "Experimental:".
 ---
 --- The Lua names come from the annotations, which tests/spec/meta_spec.lua compares with the real API. The options of the built-in
 --- behaviours are listed only as far as they have an annotated type.
@@ -61,6 +62,8 @@ local function add_annotations(source)
     elseif tag == "field" then
       add("lua", type_name .. "." .. name)
       add_type(type_name .. "." .. name, rest)
+      if is_experimental then exclude("lua", type_name .. "." .. name) end
+      is_experimental = false
     elseif tag == "param" then
       parameters[#parameters + 1] = rest
     elseif line:find "^%-%-%-| " then
@@ -115,7 +118,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------------ C --
 
-local header = read("core/include/dozor.h"):gsub("/%*.-%*/", "")
+local header = read("core/include/dozor.h"):gsub("/%* Experimental:.-%*/[^;]*;", ""):gsub("/%*.-%*/", "")
 for name in header:gmatch "%f[%w_][dD][zZ]_[%w_]+" do add("c", name) end
 for struct, body in header:gmatch "struct (dz_[%w_]+) (%b{})" do
   for member in body:gmatch "([^;]+);" do

@@ -656,6 +656,7 @@ function supervisor.start_shared(spec, args) end
 ---@param reason? any
 function supervisor.stop(sup, reason) end
 
+---**Experimental.**
 ---Gives a running root supervisor a new spec, and restarts only what the difference requires. Every other
 ---process keeps its pid and its state. For a shared supervisor, this changes only the calling node's share.
 ---

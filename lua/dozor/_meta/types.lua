@@ -375,6 +375,7 @@ function Flow.queue(supervisor, id) end
 ---The mailbox limit. The default is 1,000,000 messages and 256 MiB.
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
 ---@field own_worker? boolean gives the process a worker thread of its own, for code that blocks
+---**Experimental.**
 ---Spreads the processes of this behaviour over the shared workers, for work that should use several cores.
 ---Raises `bad_argument` for a function or a behaviour table. `own_worker` takes precedence.
 ---@field spread? boolean
@@ -450,6 +451,7 @@ function Flow.queue(supervisor, id) end
 ---@field start_timeout_ms? dozor.Time
 ---The mailbox limit. The default is 1,000,000 messages and 256 MiB.
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
+---**Experimental.**
 ---How long a handler or a workflow's attempt may take before `dozor status` reports `work_stalled`. The work
 ---is not interrupted. The default is 60000, which spares a handler that waits with an empty mailbox.
 ---A step's `timeout_ms` takes precedence.

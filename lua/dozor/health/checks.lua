@@ -12,7 +12,7 @@ local M = {}
 ---| "down" # the service cannot answer
 
 ---@class dozor.health.Check
----@field code string stable; alert rules and scripts may depend on it
+---@field code string experimental, but alert rules may match it, so the changelog lists every change
 ---@field severity dozor.health.Severity
 ---@field is_unready? true the problem keeps its node from serving
 ---@field rank? integer the check's position in the table

@@ -186,7 +186,7 @@ static int init(struct dz_host *host, const struct host_setup *setup)
         return err;
     host->mark = (uint32_t)env_random(&host->core.env) | 1u;
     host->core.vm_shared.c_behavior_exists = behavior_exists;
-    host->core.vm_shared.load_native = plugin_load;
+    host->core.vm_shared.load_plugin = plugin_load;
     host->core.vm_shared.find_module = module_find;
     host->core.vm_shared.call_function = module_call;
     host->core.vm_shared.describe_native = activation_describe;

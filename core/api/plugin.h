@@ -9,7 +9,7 @@
 
 #include "api/api.h"
 
-/* The load_native callback of struct vm_shared; `host` is a struct host. *why is either a static string or
+/* The load_plugin callback of struct vm_shared; `host` is a struct host. *why is either a static string or
  * the dynamic loader's error message. The loader's message is valid until the next call to the loader. */
 int plugin_load(void *host, const char *path, const char **why);
 /* Like plugin_load, but returns the entry point instead of calling it. */

@@ -311,7 +311,7 @@ static int add_dirs(struct sim_node *n)
     return err;
 }
 
-/* Implements dozor.load_native on the node that runs the tests. The other nodes run no script of their own, so
+/* Implements dozor.load_plugin on the node that runs the tests. The other nodes run no script of their own, so
  * they load the plug-in too, either now or when they start. */
 static int load_everywhere(void *host, const char *path, const char **why)
 {
@@ -379,7 +379,7 @@ static int make_host(struct sim_node *n)
     if (n->run->phase != SIM_ALONE) /* a test starts its nodes when it needs them */
         boot_share(&n->boot, &n->host->core.vm_shared);
     if (n->run->phase == SIM_ALONE && n->index == 0)
-        n->host->core.vm_shared.load_native = load_everywhere;
+        n->host->core.vm_shared.load_plugin = load_everywhere;
     err = add_dirs(n);
     err = err ? err : add_plugins(n, &n->up->plugins);
     err = err ? err : add_plugins(n, &n->run->plugins);

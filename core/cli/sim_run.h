@@ -92,7 +92,7 @@ struct sim_run {
     uint64_t switched_on, switched_off;
     struct buf log;
     struct term_copy attributes[SIM_HOSTS_MAX]; /* for `dozor test`: what test.start_node has given */
-    /* For `dozor test`: the paths that the tests have given to dozor.load_native. */
+    /* For `dozor test`: the paths that the tests have given to dozor.load_plugin. */
     struct string_list plugins;
     uint64_t wall_shift_ms; /* what vm_simulation.set_wall_ms has added to the wall clocks, modulo 2^64 */
 };

@@ -85,7 +85,7 @@ struct host {
     bool has_abandoned_thread; /* set by host_wait; that thread may use the host, so it must not be freed */
     struct driver driver;
     struct behaviors behaviors;
-    /* Before the host starts, its creator may set the callbacks c_behavior_exists, load_native, find_module
+    /* Before the host starts, its creator may set the callbacks c_behavior_exists, load_plugin, find_module
      * and call_function. Each callback receives the host as its ctx. */
     struct vm_shared vm_shared;
     struct requests requests;

@@ -1110,7 +1110,7 @@ DZ_API int dz_host_register_module(dz_host *host, const char *name, int (*open)(
 /* The entry point of a plug-in (a shared library). A plug-in defines this function to register its
  * behaviours, selectors and functions. The entry point returns 0 on success, or an error code to make loading
  * fail. The entry point is called each time the plug-in is loaded: by `dozor run --plugin`, a cluster
- * config's `plugins` (also in `dozor check`, whose host never starts), dozor.load_native or
+ * config's `plugins` (also in `dozor check`, whose host never starts), dozor.load_plugin or
  * dz_host_load_plugin. The loading program provides the functions of this header, so a plug-in does not link
  * against libdozor:
  *

@@ -603,6 +603,6 @@ end
 
 M.registered = core.registered
 
-M.load_native = core.load_native
+M.load_plugin = core.load_plugin
 
 return M

@@ -43,8 +43,8 @@ static int here(void *, const dz_reader *, const char *, char *out, size_t size)
 }
 int dozor_plugin(dz_host *host) { return dz_host_register_selector(host, "here", here, nullptr); }'
   write selected.lua <<<'local dozor = require "dozor"
-dozor.load_native(arg[1])
-dozor.load_native(arg[1])
+dozor.load_plugin(arg[1])
+dozor.load_plugin(arg[1])
 local sup = dozor.supervisor.start { node_selector = "here", children = { { id = "c", behavior = "cache" } } }
 print(dozor.supervisor.child(sup, "c").node_id)
 dozor.supervisor.stop(sup)'

@@ -90,7 +90,7 @@ nodes_of_a_test_have_its_plugins() {
 local dozor, test = require "dozor", require "dozor.test"
 test("an account moves to nodes that start before and after the plug-in is loaded", function()
   local earlier = test.start_node()
-  dozor.load_native(os.getenv "PLUGIN")
+  dozor.load_plugin(os.getenv "PLUGIN")
   dozor.supervisor.start_shared { name = "accounts", children = { { id = "a", behavior = "account" } } }
   local account = dozor.address("accounts", "a")
   for count, node in ipairs { earlier, test.start_node() } do
@@ -244,7 +244,7 @@ C
   write empty.lua <<<''
   run 0 "$dozor" run --plugin "$work/late.so" "$work/empty.lua"
   was_closed run
-  write load_test.lua <<<"require 'dozor.test'('loads', function() require('dozor').load_native '$work/late.so' end)"
+  write load_test.lua <<<"require 'dozor.test'('loads', function() require('dozor').load_plugin '$work/late.so' end)"
   run 0 "$dozor" test --real-time "$work/load_test.lua"
   was_closed test
   write late.lua <<<"return { plugins = { 'late.so' }, nodes = { { id = 'a@127.0.0.1:1' } } }"

@@ -272,7 +272,7 @@ describe("behaviours", function()
       rejects("name", "a string", "5", function() fn(5) end)
       rejects("name", "a string", "no value", function() fn() end)
     end
-    rejects("path", "a string", "true", function() core.load_native(true) end)
+    rejects("path", "a string", "true", function() core.load_plugin(true) end)
     rejects("name", "a string", "nil", function() core.behavior_register_file(nil, "x") end)
     fails(core.behavior_register_file, "x")
     fails(core.behavior_bind, "x", 0, "no table")

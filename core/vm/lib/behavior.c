@@ -199,15 +199,15 @@ static int behavior_directories(lua_State *L)
     return name_list_push(L, &names);
 }
 
-static int load_native(lua_State *L)
+static int load_plugin(lua_State *L)
 {
     size_t len;
     const char *why = NULL;
     struct vm_shared *shared = vm_shared_of(L);
     const char *path = vm_check_string(L, 1, "path", &len);
-    if (!shared->load_native)
+    if (!shared->load_plugin)
         return vm_raise(L, ERR_CONFIG, "this host does not support native extensions");
-    int err = shared->load_native(shared->ctx, path, &why);
+    int err = shared->load_plugin(shared->ctx, path, &why);
     return err ? vm_raise(L, err, "%s: %s", path, why ? why : err_text(err)) : 0;
 }
 
@@ -224,6 +224,6 @@ const luaL_Reg lib_behavior[] = {
     {"set_everywhere", set_everywhere},
     {"next_setting", next_setting},
     {"c_behavior", c_behavior},
-    {"load_native", load_native},
+    {"load_plugin", load_plugin},
     {NULL, NULL},
 };

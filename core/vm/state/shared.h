@@ -170,10 +170,10 @@ struct vm_shared {
     void *ctx; /* passed to the functions below */
     /* True if a C behaviour of this name is registered. NULL if the host has no C behaviours. Any thread. */
     bool (*c_behavior_exists)(void *ctx, const char *name, size_t len);
-    /* Implements dozor.load_native. Returns 0 on success. On failure, returns an error code and sets *why to
-     * a string that is valid at least until the next call. If this pointer is NULL, dozor.load_native
+    /* Implements dozor.load_plugin. Returns 0 on success. On failure, returns an error code and sets *why to
+     * a string that is valid at least until the next call. If this pointer is NULL, dozor.load_plugin
      * fails. */
-    int (*load_native)(void *ctx, const char *path, const char **why);
+    int (*load_plugin)(void *ctx, const char *path, const char **why);
     /* Begins a graceful shutdown of the host; returns false if one has already begun. `why` (may be NULL)
      * describes a failed start-up, and is logged. Such a call is ignored during a shutdown, which itself
      * makes starts fail. NULL if the host has no shutdown function. Any thread. */

@@ -4,7 +4,7 @@ local dozor = require "dozor"
 local test = require "dozor.test"
 local config = require "cluster"
 
-dozor.load_native(package.searchpath("parser", (package.path:gsub("%.lua", ".so"))))
+dozor.load_plugin(package.searchpath("parser", (package.path:gsub("%.lua", ".so"))))
 
 local PARSER = dozor.address("pipeline", "parser")
 

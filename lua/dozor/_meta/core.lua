@@ -628,9 +628,9 @@ function core.behavior_replace(name, source) end
 ---@return boolean
 function core.c_behavior(name) end
 
----`dozor.load_native`.
+---`dozor.load_plugin`.
 ---@param path string
-function core.load_native(path) end
+function core.load_plugin(path) end
 
 ---Publishes a setting to all Lua states of this host, including future ones. See runtime/settings.lua.
 ---@param name string

@@ -575,7 +575,7 @@ function dozor.every_worker(what) end
 
 ---Loads a plug-in: a shared library with behaviours written in C.
 ---@param path string
-function dozor.load_native(path) end
+function dozor.load_plugin(path) end
 
 ---Registers and finds behaviours by name.
 ---@class dozor.behaviors

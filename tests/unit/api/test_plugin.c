@@ -91,9 +91,9 @@ static void script_loads_a_plugin_and_spawns_its_behavior(void **state)
     hosted_recorder(f);
     snprintf(script, sizeof script,
              "local dozor = require 'dozor'\n"
-             "dozor.load_native('%s')\n"
+             "dozor.load_plugin('%s')\n"
              "dozor.send('recorder', dozor.call(dozor.spawn('sample'), 'hello'))\n"
-             "local ok, err = pcall(dozor.load_native, '/nowhere.so')\n"
+             "local ok, err = pcall(dozor.load_plugin, '/nowhere.so')\n"
              "dozor.send('recorder', err.code)\n",
              PLUGIN_GOOD);
     hosted_run_script(f, script);

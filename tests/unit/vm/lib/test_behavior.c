@@ -57,7 +57,7 @@ static bool c_behavior_exists(void *ctx, const char *name, size_t len)
     return len == 6 && memcmp(name, "native", 6) == 0;
 }
 
-static int load_native(void *ctx, const char *path, const char **why)
+static int load_plugin(void *ctx, const char *path, const char **why)
 {
     (void)ctx;
     if (strcmp(path, "good.so") == 0)
@@ -82,12 +82,12 @@ static void extension_loads_or_reports_the_reason(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
-    machine_run(m, "local e = fails('invalid_config', dozor.load_native, 'good.so')\n"
+    machine_run(m, "local e = fails('invalid_config', dozor.load_plugin, 'good.so')\n"
                    "eq(e.message, 'this host does not support native extensions')");
-    m->shared.load_native = load_native;
-    machine_run(m, "dozor.load_native('good.so')\n"
-                   "eq(fails('io', dozor.load_native, 'bad.so').message, 'bad.so: it is bad')\n"
-                   "eq(fails('io', dozor.load_native, 'x.so').message, 'x.so: input/output error')");
+    m->shared.load_plugin = load_plugin;
+    machine_run(m, "dozor.load_plugin('good.so')\n"
+                   "eq(fails('io', dozor.load_plugin, 'bad.so').message, 'bad.so: it is bad')\n"
+                   "eq(fails('io', dozor.load_plugin, 'x.so').message, 'x.so: input/output error')");
     machine_delete(m);
 }
 

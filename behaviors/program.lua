@@ -11,7 +11,7 @@
 ---   alive = { http = "http://127.0.0.1:8080/healthz",    a liveness probe: the program fails after this many
 ---             interval_ms = 10000, timeout_ms = 5000,    consecutive requests without a status below 400
 ---             failures = 3 },
----   max_memory_bytes = 512 * 2^20,            the program fails if it uses more; no limit by default
+---   max_memory_mb = 512,                      the program fails above this many MiB; no limit by default
 ---   stop_signal = "sigterm",                  asks the program to stop
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
@@ -27,7 +27,7 @@
 --- With ready.exit, that code replaces 0 as the successful one, and any other ending fails the start. The
 --- process ends as soon as it has started, so a permanent child would run again and again; make it transient.
 ---
---- alive and max_memory_bytes apply once the program is ready. If either check fails, the program is stopped
+--- alive and max_memory_mb apply once the program is ready. If either check fails, the program is stopped
 --- with stop_signal, and killed after shutdown_timeout_ms. Whatever its exit code, the exit reason is
 --- { code = "liveness_probe_failed" or "memory_limit_exceeded", message = ... }. The memory is the resident
 --- memory of the program and its subprocesses, with shared pages counted once. It is measured every 2 s.
@@ -64,7 +64,7 @@ ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 
 local M = { version = 1 }
 
-local KNOWN = { "command", "cwd", "env", "ready", "alive", "max_memory_bytes", "stop_signal", "log_level" }
+local KNOWN = { "command", "cwd", "env", "ready", "alive", "max_memory_mb", "stop_signal", "log_level" }
 local MOVED_TO_SPEC = { ready_timeout_ms = "start_timeout_ms", stop_timeout_ms = "shutdown_timeout_ms" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local MAX_LINE_BYTES = 8192
@@ -161,7 +161,7 @@ local function check_count(argument, value, example)
 end
 
 local function check_watches(o)
-  check_count("max_memory_bytes", o.max_memory_bytes, "512 * 2^20")
+  check_count("max_memory_mb", o.max_memory_mb, "512")
   if o.alive ~= nil then
     check.options("alive", o.alive, { "http", "interval_ms", "timeout_ms", "failures" })
     address_of("alive", o.alive)
@@ -169,7 +169,7 @@ local function check_watches(o)
       check_count("alive." .. name, o.alive[name], default)
     end
   end
-  local name = o.alive and "alive" or "max_memory_bytes"
+  local name = o.alive and "alive" or "max_memory_mb"
   if o[name] and o.ready and o.ready.exit then
     check.fail(name, "absent with ready.exit, because it applies once the program is ready", o[name])
   end
@@ -595,7 +595,8 @@ local function memory_of(program, is_exact)
 end
 
 --- Measures the program until it exceeds the limit, and returns the exit reason.
-local function watch_memory(program, limit)
+local function watch_memory(program, limit_mb)
+  local limit = limit_mb * MIB
   while true do
     dozor.sleep(MEMORY_INTERVAL_MS)
     -- A process that forks or exits during a measurement can be counted twice, so a second one must agree.
@@ -603,7 +604,7 @@ local function watch_memory(program, limit)
     local bytes = is_suspect and memory_of(program, true) or 0
     if bytes > limit then
       local text = "%s exceeded its memory limit: %.1f MiB of %.1f MiB"
-      return { code = "memory_limit_exceeded", message = text:format(program.name, bytes / MIB, limit / MIB) }
+      return { code = "memory_limit_exceeded", message = text:format(program.name, bytes / MIB, limit_mb) }
     end
   end
 end
@@ -621,7 +622,7 @@ end
 
 --- Runs each check in a process of its own, so that this one never waits for a check.
 local function start_watchers(program, o)
-  for name, watch in pairs { alive = watch_liveness, max_memory_bytes = watch_memory } do
+  for name, watch in pairs { alive = watch_liveness, max_memory_mb = watch_memory } do
     local function run()
       local reason = watch(program, o[name])
       dozor.send(program.owner, { failed_check = reason, kill_after_ms = shutdown_timeout_of(program.owner) })

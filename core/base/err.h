@@ -152,7 +152,7 @@
     X(ERR_ABORTED, -70, "aborted", "the workflow has been aborted")                                          \
     /* The `program` behaviour has stopped its program, because the probe `alive` kept failing. */           \
     X(ERR_LIVENESS, -71, "liveness_probe_failed", "the external program has failed its liveness probe")      \
-    /* The `program` behaviour has stopped its program, which used more than `max_memory_bytes`. */          \
+    /* The `program` behaviour has stopped its program, which used more than `max_memory_mb`. */             \
     X(ERR_MEMORYLIMIT, -72, "memory_limit_exceeded", "the external program has exceeded its memory limit")
 /* clang-format on */
 

@@ -421,7 +421,7 @@ describe("a watched program", function()
     local function forking(before, after)
       local script = ("%s; for (1..3) { last if !fork } %s; syswrite STDOUT, qq(ready\\n); sleep 1 while getppid == $parent or $$ == $parent")
         :format("$parent = $$; " .. before, after)
-      return start { command = "perl -e '" .. script .. "'; true", ready = { line = "ready" }, max_memory_bytes = 50 * 2 ^ 20 }
+      return start { command = "perl -e '" .. script .. "'; true", ready = { line = "ready" }, max_memory_mb = 50 }
     end
     local allocate = "vec($x, 20 * 2**20, 8) = 1"
     local sharing = forking(allocate, "1")
@@ -443,7 +443,7 @@ describe("a watched program", function()
       return raises("init_failed", start, options).reason.argument
     end
     for _, value in ipairs { "512M", 0, -1, 0.5, math.huge, false } do
-      equal(wrong { max_memory_bytes = value }, "max_memory_bytes")
+      equal(wrong { max_memory_mb = value }, "max_memory_mb")
       for _, name in ipairs { "interval_ms", "timeout_ms", "failures" } do
         equal(wrong { alive = { http = DEAD.http, [name] = value } }, "alive." .. name)
       end
@@ -455,6 +455,6 @@ describe("a watched program", function()
     equal(wrong { alive = DEAD.http }, "alive")
     equal(wrong { alive = { port = 80 } }, "alive")
     equal(wrong { alive = DEAD, ready = { exit = 0 } }, "alive")
-    equal(wrong { max_memory_bytes = 1, ready = { exit = 0 } }, "max_memory_bytes")
+    equal(wrong { max_memory_mb = 1, ready = { exit = 0 } }, "max_memory_mb")
   end)
 end)

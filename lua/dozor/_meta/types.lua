@@ -869,10 +869,10 @@ function Flow.queue(supervisor, id) end
 ---A liveness probe, which begins once the program is ready. If it fails, the program is stopped, and the
 ---process exits with `liveness_probe_failed`.
 ---@field alive? dozor.LivenessProbe
----The limit on the resident memory of the program and its subprocesses, with shared pages counted once. It is
----checked every 2 s once the program is ready. Above it, the program is stopped, and the process exits with
----`memory_limit_exceeded`.
----@field max_memory_bytes? integer
+---The limit in MiB on the resident memory of the program and its subprocesses, with shared pages counted
+---once. It is checked every 2 s once the program is ready. Above it, the program is stopped, and the process
+---exits with `memory_limit_exceeded`.
+---@field max_memory_mb? integer
 ---Sent to the main process; default "sigterm". After the child's `shutdown_timeout_ms`, the whole process
 ---group is killed.
 ---@field stop_signal? string
@@ -1000,7 +1000,7 @@ function Flow.queue(supervisor, id) end
 ---The `program` behaviour has stopped its program, because the probe `alive` kept failing.
 ---| "liveness_probe_failed"
 ---| "max_restarts_exceeded" A supervisor has exceeded its restart intensity, and has given up.
----The `program` behaviour has stopped its program, which used more than `max_memory_bytes`.
+---The `program` behaviour has stopped its program, which used more than `max_memory_mb`.
 ---| "memory_limit_exceeded"
 ---| "missing_child_template" A `simple_one_for_one` supervisor has no `child_template`.
 ---| "name_taken" Another process has this name. Fields: `name`, `owner`.

@@ -31,7 +31,7 @@ test("a program with ready.exit finishes successfully", function()
 end)
 
 test("a program is neither probed nor measured", function()
-  local options = { command = "x", alive = { http = "http://127.0.0.1:1/" }, max_memory_bytes = 1 }
+  local options = { command = "x", alive = { http = "http://127.0.0.1:1/" }, max_memory_mb = 1 }
   local pid = dozor.spawn("program", { options })
   dozor.sleep(600000)
   assert(dozor.alive(pid))

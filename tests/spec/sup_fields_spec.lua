@@ -46,7 +46,7 @@ local child_fields = {
   { "restart", { "permanent", "transient", "temporary" }, { "always", 5, true, {}, "" } },
   { "node_selector", { "local_first", "local", "round_robin", "least_loaded", "random", "hash",
     function(nodes) return nodes[1].id end, { node = "local@127.0.0.1:0" } },
-    { "nearest", 5, true, {}, { node = 5 }, { selector = 5 }, { nod = "a@b:1" }, { node = "local@127.0.0.1:0", selector = "x" }, { node = "non sense" },
+    { "nearest", 5, true, {}, { node = 5 }, { selector = "picks_by_id" }, { nod = "a@b:1" }, { node = "local@127.0.0.1:0", by = "hash" }, { node = "non sense" },
       { where = {} }, { where = "core" }, { where = { "core" } }, { where = { role = {} } }, { by = "hash" },
       { where = { a = 1 }, by = "nearest" }, { where = { a = 1 }, by = { node = "a" } }, { where = { a = 1 }, node = "a" } } },
   { "shutdown_timeout_ms", { 0, 1, 5000, "infinity", "brutal_kill", math.huge }, { -1, "soon", true, {}, NAN, "" } },
@@ -315,7 +315,7 @@ describe("every field with a value of every other type", function()
     start_timeout_ms = "number", mailbox_limit = "", significant = "boolean", own_worker = "", backoff = "" }
   local inside_child = { ["backoff.first_ms"] = "number", ["backoff.max_ms"] = "number", ["backoff.factor"] = "number",
     ["backoff.jitter"] = "", ["backoff.reset_after_ms"] = "number", ["mailbox_limit.messages"] = "", ["mailbox_limit.bytes"] = "",
-    ["node_selector.node"] = "", ["node_selector.selector"] = "string" }
+    ["node_selector.node"] = "" }
   local what = { behavior = "string list map", supervisor = "string", start = "fn" }
   local of_supervisor = { strategy = "", node_selector = "fn", children = "", child_template = "", restart_intensity = "", auto_shutdown = "",
     name = "string" }

@@ -81,7 +81,7 @@ static int copy_source(struct fields *x, struct read r, uint8_t **out, size_t *l
 
 /* --- selectors --- */
 
-static const char both_selectors[] = "node and selector are mutually exclusive";
+static const char by_with_node[] = "by is valid only with where, and not with node";
 
 static enum selector_kind default_selector(enum sup_role role)
 {
@@ -108,7 +108,7 @@ static int selector_node(struct fields *x, struct read *r, void *target)
     size_t len;
     struct read copy = *r;
     if (s->name != NULL)
-        return fields_fail(x, ERR_SPEC, both_selectors);
+        return fields_fail(x, ERR_SPEC, by_with_node);
     if (read_string(&copy, &text, &len) != OK || !is_node_id_or_name(text, len))
         return fields_wrong(x, r, "a node's name, or a node id \"name@host:port\"");
     s->kind = SELECT_NODE;
@@ -117,12 +117,9 @@ static int selector_node(struct fields *x, struct read *r, void *target)
     return s->name ? OK : fields_no_memory(x);
 }
 
-static int selector_named(struct fields *x, struct read *r, void *target)
+static int selector_named(struct fields *x, struct read *r, struct dz_selector *s)
 {
     static const struct field name = {.type = FIELD_NAME, .at = offsetof(struct dz_selector, name)};
-    struct dz_selector *s = target;
-    if (s->name != NULL)
-        return fields_fail(x, ERR_SPEC, both_selectors);
     s->kind = SELECT_NAMED;
     return fields_value(x, r, &name, s);
 }
@@ -169,18 +166,16 @@ static int selector_by(struct fields *x, struct read *r, void *target)
     struct dz_selector *s = target;
     struct value v;
     if (s->name != NULL)
-        return fields_fail(x, ERR_SPEC, "this field is valid only with where, and not with node or selector");
+        return fields_fail(x, ERR_SPEC, by_with_node);
     if (read_peek(r, &v) != OK || (v.type != TERM_STRING && v.type != TERM_FUNCTION))
         return fields_wrong(x, r, "the name of a selector, such as \"least_loaded\"");
     return read_selector(x, r, s);
 }
 
-enum { GIVEN_NODE_OR_NAME = 1, GIVEN_WHERE = 2, GIVEN_BY = 4 };
+enum { GIVEN_NODE = 1, GIVEN_WHERE = 2, GIVEN_BY = 4 };
 
 static const struct field selector_fields[] = {
-    {"node", FIELD_OWN, .mark = GIVEN_NODE_OR_NAME, .read = selector_node},
-    /* 0.3's form, which is looked up only when used */
-    {"selector", FIELD_OWN, .mark = GIVEN_NODE_OR_NAME, .read = selector_named},
+    {"node", FIELD_OWN, .mark = GIVEN_NODE, .read = selector_node},
     {"where", FIELD_OWN, .mark = GIVEN_WHERE, .read = selector_where},
     {"by", FIELD_OWN, .mark = GIVEN_BY, .read = selector_by},
 };
@@ -195,8 +190,8 @@ static int read_selector_table(struct fields *x, struct read *r, struct dz_selec
 
     if ((given & GIVEN_BY) && !(given & GIVEN_WHERE))
         return fields_fail(x, ERR_SPEC, "by requires where; without it, write node_selector = \"NAME\"");
-    if ((given & GIVEN_WHERE) && (given & GIVEN_NODE_OR_NAME))
-        return fields_fail(x, ERR_SPEC, "where cannot be combined with node or selector; use by = \"NAME\"");
+    if ((given & GIVEN_WHERE) && (given & GIVEN_NODE))
+        return fields_fail(x, ERR_SPEC, "where cannot be combined with node");
     return OK;
 }
 

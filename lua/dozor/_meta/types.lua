@@ -413,7 +413,6 @@ function Flow.queue(supervisor, id) end
 ---A child without a matching node is `pending`, even when its supervisor starts.
 ---| { where: table<string, string|number|boolean>, by?: string }
 ---| string the name of a registered selector, or else of a file among the behaviours that returns one
----| { selector: string } the form of such a name in 0.3; it is not checked until a child is placed
 ---| fun(nodes: dozor.NodeRecord[], child_id: string): string? returns a node's id; runs on this host only
 
 ---A delay before a restart, which grows with each consecutive failure.

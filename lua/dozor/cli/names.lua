@@ -235,7 +235,7 @@ local function check_selector_name(name, field, scope)
   end)
 end
 
-local SELECTOR_KEYS = { "node", "selector", "where", "by" }
+local SELECTOR_KEYS = { "node", "where", "by" }
 
 --- Refuses the attributes that are written directly in a selector's table.
 local function check_selector_keys(selector, field)

@@ -34,7 +34,7 @@ static void on_event(void *ctx, const dz_reader *event)
         seen_value(ctx, &type);
 }
 
-static const char spec[] = "{ node_selector = { selector = \"first\" },"
+static const char spec[] = "{ node_selector = \"first\","
                            "  children = { { id = \"k\", behavior = \"number_server\", name = \"k\" } } }";
 
 static void supervisor_calls_the_c_selector_and_emits_events(void **state)

@@ -478,24 +478,33 @@ static void a_selector_is_found_by_its_name(void **state)
     struct sup_function f = {.worker = 1, .generation = 2, .number = 3, .kind = 'f'};
     tree_init(&w);
     w.remote_there = true;
-    tree_up(&w, "{ children = {}, node_selector = { selector = \"mine\" } }");
-    tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
-    tree_expect(&w, "#2 !no_available_node a no selector \"mine\" is registered on the supervisor's node;");
     assert_int_equal(selectors_register(&w.driver.selectors, "mine", 4, &f), 0);
+    tree_up(&w, "{ children = {}, node_selector = \"mine\" }");
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     tree_expect(&w,
                 "function [[local@127.0.0.1:0,far@10.0.0.2:4000],a];"
-                "far spawn a sup_1@local@127.0.0.1:0#7956156453446585/a 2;+child_started a;#3 [<pid>,a];");
+                "far spawn a sup_1@local@127.0.0.1:0#7956156453446585/a 2;+child_started a;#2 [<pid>,a];");
     tree_fini(&w);
 }
 
-static void unregistered_selector_is_reported(void **state)
+static bool has_file(void *ctx, const char *name, size_t len)
+{
+    (void)name;
+    (void)len;
+    return *(bool *)ctx;
+}
+
+static void selector_whose_file_has_gone_is_reported(void **state)
 {
     (void)state;
     struct tree w;
     char text[512];
     tree_init(&w);
-    tree_up(&w, "{ children = {}, node_selector = { selector = \"absent\" } }");
+    bool exists = true;
+    w.driver.selectors.has_file = has_file;
+    w.driver.selectors.file_ctx = &exists;
+    tree_up(&w, "{ children = {}, node_selector = \"absent\" }");
+    exists = false;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     assert_string_equal(tree_field(w.last.data, w.last.len, "code", text, sizeof text), "no_available_node");
     assert_string_equal(tree_field(w.last.data, w.last.len, "cause", text, sizeof text),
@@ -578,7 +587,7 @@ int main(void)
         cmocka_unit_test(selector_times_out_after_one_second),
         cmocka_unit_test(a_selector_on_a_busy_worker_is_not_waited_for),
         cmocka_unit_test(a_selector_is_found_by_its_name),
-        cmocka_unit_test(unregistered_selector_is_reported),
+        cmocka_unit_test(selector_whose_file_has_gone_is_reported),
         cmocka_unit_test(selector_sees_more_nodes_than_fit_the_stack_buffer),
         cmocka_unit_test(ineligible_selector_result_gives_no_available_node),
         cmocka_unit_test(supervisor_killed_during_selection_answers_the_waiting_caller),

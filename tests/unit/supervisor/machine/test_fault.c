@@ -1,5 +1,5 @@
 /* Any allocation failure while a spec is read must return an error and leak nothing. */
-#include "literal.h"
+#include "spec_text.h"
 
 #include "base/err.h"
 #include "fault_alloc.h"
@@ -9,7 +9,7 @@ static const char rich[] =
     "{ strategy = \"rest_for_one\", node_selector = { node = \"b@h:2\" }, name = \"s\", "
     "auto_shutdown = \"any_significant\", children = { "
     "{ id = \"a\", behavior = \"w\", args = { 1 = 1, 3 = \"x\" }, name = \"n\", global = \"m\", "
-    "node_selector = { selector = \"mine\" } }, "
+    "node_selector = \"mine\" }, "
     "{ id = \"b\", supervisor = { strategy = \"simple_one_for_one\", child_template = { behavior = \"w\" } } "
     "} } }";
 
@@ -24,7 +24,7 @@ static void spec_parsing_fails_without_leaks_when_out_of_memory(void **state)
         struct sup_spec *spec = NULL;
         struct field_error error;
         fault_alloc_fail_at(n++);
-        err = sup_spec_read(&spec, ROLE_PLAIN, NULL, term.data, term.len, &error);
+        err = sup_spec_read(&spec, ROLE_PLAIN, &only_mine, term.data, term.len, &error);
         if (err != OK) {
             assert_int_equal(err, ERR_NOMEM);
             assert_int_equal(error.code, ERR_NOMEM);

@@ -29,7 +29,7 @@ static void every_field_is_parsed(void **state)
         "within_ms = \"infinity\" }, auto_shutdown = \"any_significant\", name = \"g\", "
         "children = { { id = \"a\", behavior = table, args = { 1 = 1, 3 = \"x\" }, name = \"n\", global = "
         "\"m\", "
-        "restart = \"transient\", node_selector = { selector = \"mine\" }, shutdown_timeout_ms = inf, "
+        "restart = \"transient\", node_selector = \"mine\", shutdown_timeout_ms = inf, "
         "start_timeout_ms = 1.5, "
         "mailbox_limit = { messages = 10, bytes = 20 }, significant = true, "
         "backoff = { first_ms = 1, max_ms = 9, factor = 3, jitter = 0.5, reset_after_ms = 7 } } } }");
@@ -104,10 +104,10 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
                  "milliseconds");
     expect_error("{ restart_intensity = { within_ms = 0 } }", ERR_SPEC, "restart_intensity.within_ms",
                  "a number > 0");
-    expect_error("{ node_selector = { node = \"b@h:2\", selector = \"mine\" } }", ERR_SPEC,
-                 "node_selector.selector", "mutually exclusive");
-    expect_error("{ node_selector = { selector = \"mine\", node = \"b@h:2\" } }", ERR_SPEC,
-                 "node_selector.node", "mutually exclusive");
+    expect_error("{ node_selector = { node = \"b@h:2\", by = \"mine\" } }", ERR_SPEC, "node_selector.by",
+                 "not with node");
+    expect_error("{ node_selector = { by = \"mine\", node = \"b@h:2\" } }", ERR_SPEC, "node_selector.node",
+                 "not with node");
     expect_error("{ node_selector = \"nearest\" }", ERR_SPEC, "node_selector", "local_first");
     expect_error("{ node_selector = { node = \"no where\" } }", ERR_SPEC, "node_selector.node",
                  "name@host:port");
@@ -468,7 +468,7 @@ static void every_selector_has_its_kind(void **state)
     assert_int_equal(kind_of("\"least_loaded\""), SELECT_LEAST_LOADED);
     assert_int_equal(kind_of("\"random\""), SELECT_RANDOM);
     assert_int_equal(kind_of("{ node = \"b@h:2\" }"), SELECT_NODE);
-    assert_int_equal(kind_of("{ selector = \"mine\" }"), SELECT_NAMED);
+    assert_int_equal(kind_of("\"mine\""), SELECT_NAMED);
     assert_int_equal(kind_of("function"), SELECT_FUNCTION);
     struct sup_spec *s = read_spec("{ node_selector = { node = \"b@h:2\" } }");
     assert_string_equal(s->selector.name, "b@h:2");
@@ -485,8 +485,9 @@ static void invalid_selector_error_lists_the_valid_forms(void **state)
     expect_error("{ node_selector = { node = \"b b\" } }", ERR_SPEC, "node_selector.node", "name@host:port");
     expect_error("{ node_selector = { node = \"b@h\" } }", ERR_SPEC, "node_selector.node", "name@host:port");
     expect_error("{ node_selector = { node = 5 } }", ERR_SPEC, "node_selector.node", "name@host:port");
-    expect_error("{ node_selector = { selector = \"\" } }", ERR_SPEC, "node_selector.selector",
-                 "1 to 255 bytes");
+    expect_error("{ node_selector = { selector = \"mine\" } }", ERR_SPEC, "node_selector.selector",
+                 "unknown");
+    expect_error("{ node_selector = \"\" }", ERR_SPEC, "node_selector", "1 to 255 bytes");
 }
 
 static void backoff_has_defaults_and_the_initial_delay_may_exceed_the_default_limit(void **state)

@@ -259,12 +259,13 @@ static int read_backoff(struct fields *x, struct read *r, void *target)
 {
     struct backoff *b = target;
     uint32_t given;
-    *b = (struct backoff){.max_ms = 30000, .factor = 2, .jitter = 0.1, .reset_after_ms = 5000};
+    *b = (struct backoff){
+        .first_ms = 1000, .max_ms = 30000, .factor = 2, .jitter = 0.1, .reset_after_ms = 5000};
     int err = fields_read(x, r, backoff_fields, COUNT(backoff_fields), b, &given);
     if (err != OK)
         return err;
-    if (!(given & GIVEN_FIRST))
-        return fields_fail(x, ERR_SPEC, "first_ms is required (a number of milliseconds)");
+    if (!(given & GIVEN_FIRST) && b->first_ms > b->max_ms) /* the default first_ms is lowered to max_ms */
+        b->first_ms = b->max_ms;
     if (b->first_ms == TIME_INFINITY)
         return fields_fail(x, ERR_SPEC, "first_ms must be finite");
     if (b->max_ms < b->first_ms && (given & GIVEN_MAX))

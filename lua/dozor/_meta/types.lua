@@ -417,7 +417,7 @@ function Flow.queue(supervisor, id) end
 
 ---A delay before a restart, which grows with each consecutive failure.
 ---@class dozor.RestartBackoff
----@field first_ms number the first delay
+---@field first_ms? number the first delay; default 1000, or `max_ms` if that is less
 ---@field max_ms? number the longest delay; default 30000
 ---@field factor? number multiplies the delay after each failure; default 2
 ---@field jitter? number the random variation, as a fraction of the delay; default 0.1

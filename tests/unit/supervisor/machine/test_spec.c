@@ -134,8 +134,6 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
                  "children[1].args", "list");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", args = { 1000000 = 1 } } } }", ERR_SPEC,
                  "children[1].args", "1000");
-    expect_error("{ children = { { id = \"a\", behavior = \"w\", backoff = {} } } }", ERR_SPEC,
-                 "children[1].backoff", "first_ms");
     expect_error(
         "{ children = { { id = \"a\", behavior = \"w\", backoff = { first_ms = 1, factor = 0.5 } } } }",
         ERR_SPEC, "children[1].backoff.factor", ">= 1");
@@ -500,6 +498,12 @@ static void backoff_has_defaults_and_the_initial_delay_may_exceed_the_default_li
     assert_true(b.factor == 2 && b.jitter == 0.1);
     assert_int_equal(b.reset_after_ms, 5000);
     sup_spec_delete(s);
+    s = with_child("backoff = {}");
+    assert_int_equal(s->children[0].backoff.first_ms, 1000);
+    sup_spec_delete(s);
+    s = with_child("backoff = { max_ms = 200 }");
+    assert_int_equal(s->children[0].backoff.first_ms, 200);
+    sup_spec_delete(s);
     s = with_child("backoff = { first_ms = 60000 }");
     assert_int_equal(s->children[0].backoff.max_ms, 60000);
     sup_spec_delete(s);
@@ -514,7 +518,6 @@ static void invalid_backoff_is_rejected(void **state)
 {
     (void)state;
     child_error("backoff = 5", "backoff", "expected a table");
-    child_error("backoff = { max_ms = 1 }", "backoff", "first_ms is required");
     child_error("backoff = { first_ms = inf }", "backoff", "first_ms must be finite");
     child_error("backoff = { first_ms = 5, max_ms = 4 }", "backoff", "max_ms must not be less than first_ms");
     child_error("backoff = { first_ms = -1 }", "backoff.first_ms", "milliseconds");

@@ -160,6 +160,7 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
         [GATEWAY_STOP] = "stop",
         [GATEWAY_START_CHILD] = "start_child",
         [GATEWAY_TERMINATE_CHILD] = "terminate_child",
+        [GATEWAY_STOP_CHILD] = "stop_child",
         [GATEWAY_RESTART_CHILD] = "restart_child",
         [GATEWAY_CHILDREN] = "children",
         [GATEWAY_CHILD] = "child",

@@ -36,6 +36,8 @@ static enum gateway_operation operation_of(uint16_t code)
         return GATEWAY_START_CHILD;
     case REQ_TERMINATE_CHILD:
         return GATEWAY_TERMINATE_CHILD;
+    case REQ_STOP_CHILD:
+        return GATEWAY_STOP_CHILD;
     case REQ_RESTART_CHILD:
         return GATEWAY_RESTART_CHILD;
     case REQ_UPDATE:
@@ -110,6 +112,11 @@ int dz_host_update_supervisor(dz_host *host, dz_process root, const dz_builder *
 int dz_host_terminate_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)
 {
     return request_for_child(host, supervisor, REQ_TERMINATE_CHILD, id, done, ctx);
+}
+
+int dz_host_stop_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)
+{
+    return request_for_child(host, supervisor, REQ_STOP_CHILD, id, done, ctx);
 }
 
 int dz_host_restart_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)

@@ -696,6 +696,10 @@ DZ_API int dz_host_update_supervisor(dz_host *host, dz_process root, const dz_bu
  * is not deleted. The reply is nil. The request fails with child_not_found. */
 DZ_API int dz_host_terminate_child(dz_host *host, dz_process supervisor, const char *id, dz_done done,
                                    void *ctx);
+/* Stops a child, and keeps it in the supervisor, as supervisor.stop_child does. It stays stopped until
+ * dz_host_restart_child, even if its siblings restart. This does not count towards the restart intensity. The
+ * reply is nil. The request fails with child_not_found. */
+DZ_API int dz_host_stop_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx);
 /* Selects a node for a child, stops the child if it is running, and starts the child on the selected node.
  * This restart does not count towards the restart intensity. The reply is the new process id. The request
  * fails with child_not_found or child_start_failed. */

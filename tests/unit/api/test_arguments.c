@@ -48,14 +48,15 @@ static const dz_native_behavior quiet = {.size = sizeof quiet, .init = quiet_ini
 
 /* Calls every function that takes a host, a value and a callback, and compares the results with `expected`. */
 static void ask_everything(dz_host *host, dz_process p, const dz_builder *value, dz_done done, void *ctx,
-                           const int expected[12])
+                           const int expected[13])
 {
-    const int results[12] = {
+    const int results[13] = {
         dz_host_call(host, p, value, 1, done, ctx),
         dz_host_stop_process(host, p, value, 1, done, ctx),
         dz_host_start_supervisor(host, value, done, ctx),
         dz_host_start_child(host, p, value, done, ctx),
         dz_host_terminate_child(host, p, "id", done, ctx),
+        dz_host_stop_child(host, p, "id", done, ctx),
         dz_host_restart_child(host, p, "id", done, ctx),
         dz_host_children(host, p, done, ctx),
         dz_host_child(host, p, "id", done, ctx),
@@ -64,7 +65,7 @@ static void ask_everything(dz_host *host, dz_process p, const dz_builder *value,
         dz_host_cluster_stop(host, done, ctx),
         dz_host_cluster_nodes(host, done, ctx),
     };
-    for (int i = 0; i < 12; i++)
+    for (int i = 0; i < 13; i++)
         if (results[i] != expected[i])
             fail_msg("function %d: %s, expected %s", i, dz_error_name(results[i]),
                      dz_error_name(expected[i]));
@@ -81,7 +82,7 @@ static void public_constants_match_the_core_constants(void **state)
 
 static void null_host_is_an_error_or_a_no_op(void **state)
 {
-    static const int all[12] = {[0 ... 11] = ERR_ARGUMENT};
+    static const int all[13] = {[0 ... 12] = ERR_ARGUMENT};
     struct hosted *f = *state;
     dz_process p = none();
     dz_subscription *subscription = (void *)f;
@@ -121,10 +122,11 @@ static void null_host_is_an_error_or_a_no_op(void **state)
 static void builder_allocation_failure_is_reported_by_every_function_that_takes_it(void **state)
 {
     /* `end` takes no reason, and cluster_stop and the queries about children take no value. */
-    static const int all[12] = {ERR_NOMEM,
+    static const int all[13] = {ERR_NOMEM,
                                 ERR_NOPROC,
                                 ERR_NOMEM,
                                 ERR_NOMEM,
+                                ERR_NOSUPERVISOR,
                                 ERR_NOSUPERVISOR,
                                 ERR_NOSUPERVISOR,
                                 ERR_NOSUPERVISOR,
@@ -159,7 +161,7 @@ static void builder_allocation_failure_is_reported_by_every_function_that_takes_
 
 static void answer_allocation_failure_is_reported_to_sender_and_waiter(void **state)
 {
-    static const int all[12] = {[0 ... 11] = ERR_NOMEM};
+    static const int all[13] = {[0 ... 12] = ERR_NOMEM};
     struct hosted *f = *state;
     dz_reader value = {.at = (const uint8_t *)"x", .end = (const uint8_t *)"y"};
     ask_everything(f->host, hosted_recorder(f), hosted_value(f, "1"), dz_future_done, NULL, all);
@@ -195,6 +197,7 @@ static void empty_and_overlong_names_are_rejected(void **state)
         const char *name = bad[i];
         assert_int_equal(dz_host_spawn(f->host, name, NULL, NULL, on_done, NULL), ERR_ARGUMENT);
         assert_int_equal(dz_host_terminate_child(f->host, recorder, name, on_done, NULL), ERR_ARGUMENT);
+        assert_int_equal(dz_host_stop_child(f->host, recorder, name, on_done, NULL), ERR_ARGUMENT);
         assert_int_equal(dz_host_restart_child(f->host, recorder, name, on_done, NULL), ERR_ARGUMENT);
         assert_int_equal(dz_host_child(f->host, recorder, name, on_done, NULL), ERR_ARGUMENT);
         assert_int_equal(dz_host_register_behavior(f->host, name, &quiet), ERR_ARGUMENT);
@@ -436,7 +439,7 @@ static void event_handler_may_cancel_its_own_subscription(void **state)
 
 static void calls_return_closed_before_start_and_after_stop(void **state)
 {
-    static const int all[12] = {[0 ... 11] = ERR_CLOSED};
+    static const int all[13] = {[0 ... 12] = ERR_CLOSED};
     struct hosted *f = *state;
     dz_process recorder = {{0, 1, 1, f->host->mark}};
     dz_subscription *subscription = NULL;

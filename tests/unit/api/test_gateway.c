@@ -172,6 +172,11 @@ static void supervisor_functions_take_the_name_of_a_shared_supervisor(void **sta
     assert_int_equal(REQUEST(dz_host_start_child, NULL, jobs, f->b), ERR_DUPLICATECHILD);
     assert_int_equal(REQUEST(dz_host_restart_child, &value, jobs, "b"), 0);
     assert_true(dz_reader_process(&value, &second) && !dz_process_equal(first, second));
+    assert_int_equal(REQUEST(dz_host_stop_child, NULL, jobs, "absent"), ERR_NOCHILD);
+    assert_int_equal(REQUEST(dz_host_stop_child, NULL, jobs, "b"), 0);
+    assert_int_equal(REQUEST(dz_host_child, &value, jobs, "b"), 0);
+    assert_true(dz_reader_nil(&value)); /* a shared supervisor does not list a stopped child */
+    assert_int_equal(REQUEST(dz_host_restart_child, &value, jobs, "b"), 0);
     assert_int_equal(REQUEST(dz_host_children, &value, jobs), 0);
     assert_true(dz_reader_array(&value, &count) && count == 2);
     assert_int_equal(REQUEST(dz_host_child, &value, jobs, "a"), 0);

@@ -99,6 +99,10 @@ static void supervisor_can_be_queried_and_modified(void **state)
     assert_int_equal(
         hosted_wait(f, dz_host_supervisor_stats(f->host, sup, dz_future_done, f->future), &value), 0);
     assert_int_equal(number_in(&value, "child_count"), 2);
+    assert_int_equal(hosted_wait(f, dz_host_stop_child(f->host, sup, "k", dz_future_done, f->future), NULL),
+                     0);
+    assert_int_equal(hosted_wait(f, dz_host_child(f->host, sup, "k", dz_future_done, f->future), &value), 0);
+    assert_string_equal(hosted_text(f, &value, "status"), "\"stopped\"");
     assert_int_equal(
         hosted_wait(f, dz_host_terminate_child(f->host, sup, "second", dz_future_done, f->future), NULL), 0);
     assert_int_equal(

@@ -923,8 +923,8 @@ row "code_differs: the config's file" {
   cure = function(w) note_config(w.peer, "old") end,
 }
 
-row "code_diverged" {
-  severity = "degraded", ready = true,
+row "code_differs: for ten minutes" {
+  severity = "degraded", needs = false,
   shows = { "^cluster.lua$", "has one version of its code on .*, and another on ", "^dozor reload$" },
   cause = function(w)
     start_with_other_config(w)
@@ -1091,14 +1091,15 @@ row "message_retrying: a slow second attempt is still the first retry" {
   end,
 }
 
-row "messages_stuck" {
+row "message_retrying: the second failure" {
   severity = "degraded", ready = true,
   shows = { "^devices/d$", "2 times.*out of order", "^dozor queue ls devices/d$" },
   cause = function() send_failing_message(12000) end,
   cure = repair,
 }
 
-row "messages_stuck: the handler does not return" {
+row "message_retrying: the handler does not return" {
+  severity = "degraded",
   shows = { "^devices/d$", "^a message has waited for ", "^dozor queue ls devices/d$" },
   cause = function()
     start_devices()

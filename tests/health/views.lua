@@ -49,12 +49,13 @@ local function check_readiness(world, expected, is_on_peer)
   same("the status of /readyz", response.status, unready[1] and 503 or 200)
 end
 
---- Raises unless every view has exactly these codes, each of which may follow the word "dismissed". Returns the problems of `dozor status`, and then the dashboard's.
+--- Raises unless every view has exactly these problems. Each is the name of a row, or "dismissed CODE".
+--- Returns the problems of `dozor status`, and then the dashboard's.
 local function check_views(world, codes, is_on_peer)
   local expected, exit_code = {}, 0
   for i, code in ipairs(codes) do
     local dismissed = code:match "^dismissed (.*)"
-    expected[i] = dismissed and { code = dismissed, severity = "info", ready = true } or rows.by_code[code]
+    expected[i] = dismissed and { code = dismissed, severity = "info", ready = true } or rows.by_name[code] or rows.by_code[code]
     exit_code = math.max(exit_code, EXIT_CODES[expected[i].severity])
   end
   same("dozor_problems", listed(scrape(world), "code severity"), listed(expected, "code severity"))
@@ -72,7 +73,7 @@ end
 --- Returns the row's problem, as `dozor status` has it.
 local function check_problem(world, row, began_at)
   local found
-  for _, problem in ipairs(check_views(world, { row.code, unpack(row.with or {}) }, row.is_on_peer)) do
+  for _, problem in ipairs(check_views(world, { row.name, unpack(row.with or {}) }, row.is_on_peer)) do
     if problem.code == row.code then
       for i, field in ipairs { "subject", "cause", "command" } do matches(field, problem[field], row.shows[i]) end
       local is_plausible = problem.since >= began_at - CLOCK_ERROR_MS and problem.since <= dozor.wall_ms() + CLOCK_ERROR_MS

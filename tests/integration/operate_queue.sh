@@ -62,7 +62,7 @@ failing_messages_are_reported_and_managed_through_another_node() {
   json_is 'j.count == 3 and j.failing == 2 and not j.is_partial and j.messages[3].status == "blocked"'
   run 0 "$dozor" queue ls boxes/bo
   prints "no messages are waiting for boxes/bo"
-  sees messages_stuck status
+  sees "degraded  message_retrying" status
   run 1 "$dozor" status
   grep -q "boxes/bob  *a message has failed .*refused %s.* again  *dozor queue ls boxes/bob" "$work/out.log" || fail "no cause"
   sees "2 durable messages are waiting, 1 failing" why boxes/bob

@@ -15,6 +15,7 @@ local M = {}
 ---@field code string experimental, but alert rules may match it, so the changelog lists every change
 ---@field severity dozor.health.Severity
 ---@field is_unready? true the problem keeps its node from serving
+---@field begins_as_info? true the problem is only `info` while it is likely to clear by itself
 ---@field rank? integer the check's position in the table
 
 --- In the order in which problems are listed: by severity, and causes before their effects.
@@ -56,12 +57,12 @@ M.ALL = {
   { code = "server_full", severity = "degraded" },
   { code = "sql_blocked", severity = "degraded" },
   { code = "alarms_overdue", severity = "degraded" },
-  { code = "messages_stuck", severity = "degraded" },
+  { code = "message_retrying", severity = "degraded", begins_as_info = true },
   { code = "record_near_limit", severity = "degraded" },
   { code = "heap_near_limit", severity = "degraded" },
   { code = "clock_skew", severity = "degraded" },
   { code = "certificate_expiring", severity = "degraded" },
-  { code = "code_diverged", severity = "degraded" },
+  { code = "code_differs", severity = "degraded", begins_as_info = true },
   { code = "check_failed", severity = "degraded" },
 
   { code = "node_stopping", severity = "info", is_unready = true },
@@ -69,9 +70,7 @@ M.ALL = {
   { code = "node_starting", severity = "info", is_unready = true },
   { code = "node_left", severity = "info" },
   { code = "supervisor_stopped", severity = "info", is_unready = true },
-  { code = "code_differs", severity = "info" },
   { code = "children_outdated", severity = "info" },
-  { code = "message_retrying", severity = "info" },
   { code = "workflows_failed", severity = "info" },
   { code = "mailbox_long", severity = "info" },
   { code = "sql_slow", severity = "info" },
@@ -101,8 +100,9 @@ end
 ---@alias dozor.health.Command string|{ text: string, path: string }
 
 --- Reports a problem. Without `since`, report.lua uses the time at which it first saw the problem.
+--- `is_info` is for a check with `begins_as_info`.
 ---@alias dozor.health.Add fun(code: string, subject: string, cause: string, command: dozor.health.Command,
----   since: number?)
+---   since: number?, is_info: boolean?)
 
 --- Returns the command `dozor VERB PATH`.
 ---@param verb string
@@ -118,9 +118,12 @@ end
 ---@param node? string
 ---@return dozor.health.Add
 function M.adder(problems, node)
-  return function(code, subject, cause, command, since)
+  return function(code, subject, cause, command, since, is_info)
+    local check = assert(M.BY_CODE[code], "a problem must have a check")
+    assert(check.begins_as_info or not is_info, "the check has only one severity")
+
     local problem = { code = code, subject = subject, cause = cause, since = since, node = node }
-    problem.severity = assert(M.BY_CODE[code], "a problem must have a check").severity
+    problem.severity = is_info and "info" or check.severity
     problem.command = type(command) == "table" and command.text or assert(command)
     problem.path = type(command) == "table" and command.path or nil
     table.insert(problems, problem)
@@ -132,12 +135,12 @@ end
 ---@return boolean
 function M.may_dismiss(code) return not M.BY_CODE[code].is_unready and code ~= "no_node_ready" end
 
---- Sorts problems by their checks, the dismissed ones last, and otherwise keeps their order.
+--- Sorts problems by severity and check, the dismissed ones last, and otherwise keeps their order.
 ---@param problems dozor.health.Problem[]
 function M.sort(problems)
   util.stable_sort(problems, function(problem)
-    local rank = M.BY_CODE[problem.code].rank
-    return problem.is_dismissed and #M.ALL + rank or rank
+    local group = problem.is_dismissed and 2 or problem.severity == "info" and 1 or 0
+    return group * #M.ALL + M.BY_CODE[problem.code].rank
   end)
 end
 

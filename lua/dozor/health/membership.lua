@@ -227,9 +227,9 @@ local function check_versions(add, file, versions)
   table.sort(ages)
 
   local age_ms = ages[#ages - 1] -- the difference has begun with the second oldest version
-  local code = age_ms < CODE_DIVERGED_MS and "code_differs" or "code_diverged"
+  local is_info = age_ms < CODE_DIVERGED_MS
   local cause = "has one version of its code on " .. table.concat(groups, ", and another on ")
-  add(code, file, text.line(cause, 200), "dozor reload", core.wall_ms() - age_ms)
+  add("code_differs", file, text.line(cause, 200), "dozor reload", core.wall_ms() - age_ms, is_info)
 end
 
 local function check_code(add, replies)

@@ -29,20 +29,24 @@ local function check_store_lock(add, replies)
   end
 end
 
---- Names the receivers of the first messages, and counts the rest of `total`.
-local function add_failing_messages(add, code, list, total, is_named)
+--- Names the receivers of the first messages, and counts the rest of `total`. Skips the subjects in
+--- `is_named`, because a dismissal identifies a problem by its code and subject.
+local function add_failing_messages(add, list, total, is_named, is_info)
   local named = 0
   for _, message in ipairs(list) do
     if not is_named[message.key] and named < RECEIVERS then
       local what = "a message " .. messages.failure_text(message, 100)
-      add(code, message.key, what, command("queue ls", message.key), core.wall_ms() - message.age_ms)
+      local since = core.wall_ms() - message.age_ms
+      add("message_retrying", message.key, what, command("queue ls", message.key), since, is_info)
       is_named[message.key] = true
       named = named + 1
     end
   end
-  if total <= named then return end
+  if total <= named or is_named.queue then return end
   local more = text.plural(total - named, "more message is", "more messages are")
-  add(code, "queue", (total >= MAX_COUNTED and "at least " or "") .. more .. " failing", "dozor queue ls")
+  local what = (total >= MAX_COUNTED and "at least " or "") .. more .. " failing"
+  add("message_retrying", "queue", what, "dozor queue ls", nil, is_info)
+  is_named.queue = true
 end
 
 --- Reports failing and late messages. A first retry is only information, unless too many messages are failing
@@ -54,14 +58,15 @@ local function check_queue(add, totals)
     local is_first_retry = parking.failures_of(message) == 1 and message.age_ms < LATE_MS
     table.insert(is_first_retry and totals.failing <= #totals.examples and retrying or stuck, message)
   end
-  add_failing_messages(add, "messages_stuck", stuck, totals.failing - #retrying, is_named)
-  add_failing_messages(add, "message_retrying", retrying, #retrying, {})
+  add_failing_messages(add, stuck, totals.failing - #retrying, is_named, false)
   local oldest = totals.oldest
   if oldest and oldest.age_ms >= LATE_MS and not is_named[oldest.key] then
     local waiting = messages.waiting_text(totals.count, totals.is_partial)
     local what = ("a message has waited for %s; %s in all"):format(text.duration(oldest.age_ms), waiting)
-    add("messages_stuck", oldest.key, what, command("queue ls", oldest.key), now - oldest.age_ms + LATE_MS)
+    add("message_retrying", oldest.key, what, command("queue ls", oldest.key), now - oldest.age_ms + LATE_MS)
+    is_named[oldest.key] = true
   end
+  add_failing_messages(add, retrying, #retrying, is_named, true)
 end
 
 --- Reports a session that keeps an old snapshot open. This is only information, because every backup does.

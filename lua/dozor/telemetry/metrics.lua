@@ -202,13 +202,14 @@ end
 local function problem_families(add, problems, facts)
   local counts, lowered, samples, failed = {}, {}, {}, 0
   for _, problem in ipairs(problems) do
-    local is_lowered = problem.severity ~= checks.BY_CODE[problem.code].severity -- by `dozor dismiss`
+    local is_lowered = problem.severity ~= checks.BY_CODE[problem.code].severity -- recent or dismissed
     util.add_counts(is_lowered and lowered or counts, { [problem.code] = 1 })
   end
   for _, check in ipairs(checks.ALL) do
     table.insert(samples, { counts[check.code] or 0, "code", check.code, "severity", check.severity })
-    samples[#samples + 1] = lowered[check.code]
-      and { lowered[check.code], "code", check.code, "severity", "info" }
+    if lowered[check.code] or check.begins_as_info then
+      table.insert(samples, { lowered[check.code] or 0, "code", check.code, "severity", "info" })
+    end
   end
   add("dozor_problems", "gauge", "The cluster's problems, as dozor status lists them.", samples)
   for _, root in ipairs(facts.missed_roots) do

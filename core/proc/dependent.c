@@ -18,7 +18,7 @@ void dependent_add(struct thread *t, struct proc *p, struct pid dependent, uint6
     /* The only system processes that user code can start are supervisors. */
     const struct slot *slot = rt_slot(t->rt, dependent);
     enum dependent kind = slot && slot_is_system(slot) ? DEPENDENT_SUPERVISOR : DEPENDENT_PROCESS;
-    if (process_become_parent(t, p, dependent, kind, 1, shutdown_ms))
+    if (process_become_parent(t, p, dependent, kind, 1, shutdown_ms, NULL))
         kill_dependent(t, p, dependent);
 }
 

@@ -186,10 +186,14 @@ int process_monitor(struct thread *t, struct proc *p, struct pid other, uint64_t
 }
 
 int process_become_parent(struct thread *t, struct proc *p, struct pid other, enum dependent dependent,
-                          uint32_t attempt, uint64_t shutdown_ms)
+                          uint32_t attempt, uint64_t shutdown_ms, const char *path)
 {
     ASSERT(attempt > 0);
     struct build b = BUILD_EMPTY;
+    if (path) {
+        build_array(&b, 2);
+        build_cstring(&b, path);
+    }
     build_uint(&b, shutdown_ms);
     struct msg *m = msg_from_build(MSG_MONITOR, &b);
     if (m)

@@ -74,8 +74,9 @@ int process_monitor(struct thread *t, struct proc *p, struct pid other, uint64_t
 bool process_demonitor(struct thread *t, struct proc *p, uint64_t ref);
 /* Monitors `other` and makes p its parent, unless `other` already has a parent. With DEPENDENT_NONE, p
  * becomes the supervisor of `other`; otherwise `other` becomes a dependent of p. `attempt` (starting at 1)
- * and `shutdown_ms` have the same meaning as in struct spawn. */
+ * and `shutdown_ms` have the same meaning as in struct spawn. `other` takes `path` unless it has one; `path`
+ * may be NULL, and must be for a process on another node. */
 int process_become_parent(struct thread *t, struct proc *p, struct pid other, enum dependent dependent,
-                          uint32_t attempt, uint64_t shutdown_ms);
+                          uint32_t attempt, uint64_t shutdown_ms, const char *path);
 
 #endif

@@ -45,7 +45,7 @@ enum msg_kind {
     MSG_LINK = 12, /* `from` requests a link to the recipient */
     MSG_UNLINK = 13,
     /* `from` monitors the recipient under `ref`. With a nonzero `attempt`, `from` is a supervisor that adopts
-     * the recipient, and the data is the child's shutdown timeout in ms. */
+     * the recipient, and the data is the child's shutdown timeout in ms, or within a host [path, timeout]. */
     MSG_MONITOR = 14,
     MSG_DEMONITOR = 15,
     /* The request `ref` of `from` is no longer pending: another process replied, or the request was

@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/handover.h"
@@ -379,13 +380,18 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
         handover_sift(t, p);
 }
 
-/* Makes the sender of this MONITOR the parent of p. A start function of that supervisor has created p. */
+/* Makes the sender of this MONITOR the parent of p. A start function of that supervisor has returned p. */
 static void set_parent(struct thread *t, struct proc *p, const struct msg *m)
 {
     struct proc_link *l;
     struct read r;
     uint64_t shutdown_ms = 0;
+    const char *path;
+    size_t path_len;
     read_init(&r, m->data, m->len);
+    bool has_path = read_array(&r, &(uint32_t){0}) == OK && read_string(&r, &path, &path_len) == OK;
+    if (has_path && !p->path) /* the start function has not spawned p itself */
+        p->path = mem_strndup(path, path_len);
     if (read_uint(&r, &shutdown_ms))
         shutdown_ms = 0; /* 0 means unknown */
 

@@ -384,7 +384,7 @@ static void search_children(void *ctx, struct thread *t, const struct system_pro
     if (search->found || n->ops != &supervisor_ops)
         return;
     const struct sup_child *c = children_by_pid(s->sup, search->pid);
-    search->found = c && info_append_path(search->path, &s->path, c->id) == OK;
+    search->found = c && starts_append_path(search->path, &s->path, c->id) == OK;
 }
 
 bool driver_child_path(struct driver *d, struct pid pid, struct buf *out)

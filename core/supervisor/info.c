@@ -228,24 +228,11 @@ static void put_intensity(struct build *b, const struct supervisor *s)
     build_kint(b, "restarts_left", intensity_left(&s->sup->intensity, supervisor_now(s)));
 }
 
-int info_append_path(struct buf *out, const struct buf *path, const char *child_id)
-{
-    struct str whole = {(const char *)path->data, path->len};
-    int err = buf_reserve(out, whole.len);
-    if (!err && whole.len > 0)
-        out->len += spawn_show_path(whole, (char *)out->data + out->len);
-    if (child_id) {
-        err = err ? err : buf_append_u8(out, '/');
-        err = err ? err : starts_escape(out, child_id, strlen(child_id));
-    }
-    return err;
-}
-
 static void put_path(struct build *b, const struct buf *path, const char *child_id)
 {
     struct buf whole;
     buf_init(&whole);
-    int err = info_append_path(&whole, path, child_id);
+    int err = starts_append_path(&whole, path, child_id);
     build_key(b, "path");
     build_string(b, (const char *)whole.data, whole.len);
     b->err = b->err ? b->err : err;
@@ -722,7 +709,7 @@ static const char *path_for_log(const struct supervisor *s, const char *child_id
         return "";
     bool is_tree = s->sup->spec->role == ROLE_TREE_UNIT; /* a tree has the path of its local supervisor */
     buf_init(&path);
-    int err = info_append_path(&path, &s->path, is_tree ? NULL : child_id);
+    int err = starts_append_path(&path, &s->path, is_tree ? NULL : child_id);
     if (!err)
         snprintf(out, TEXT_MAX, "%.*s", (int)path.len, (const char *)path.data);
     buf_fini(&path);

@@ -22,8 +22,6 @@ void info_log_error(struct supervisor *s, const struct sup_logged_error *logged_
 void info_log_kill(struct supervisor *s, const struct sup_stop_action *kill);
 /* Logs how many log lines were suppressed, if any. */
 void info_log_end(struct supervisor *s);
-/* Appends a supervisor's path as shown to users. If a child id is given, appends the id too. */
-int info_append_path(struct buf *out, const struct buf *path, const char *child_id);
 /* Adds the restarts and moves since the last call to the host's metrics, which outlive the supervisor. */
 void info_count_restarts(struct supervisor *s);
 

@@ -261,7 +261,7 @@ static void on_update(struct thread *t, struct supervisor *s, const struct msg *
     buf_init(&path);
     buf_init(&pids);
     int err = read_outdated(s, m, &pids);
-    err = err ? err : info_append_path(&path, &s->path, NULL);
+    err = err ? err : starts_append_path(&path, &s->path, NULL);
     err = err ? err : buf_append_u8(&path, 0);
     struct sup_update_request request = {m->data, m->len, (const struct pid *)(const void *)pids.data,
                                          pids.len / sizeof(struct pid), (const char *)path.data};

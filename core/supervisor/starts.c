@@ -23,6 +23,19 @@ int starts_escape(struct buf *path, const char *id, size_t len)
     return err;
 }
 
+int starts_append_path(struct buf *out, const struct buf *path, const char *child_id)
+{
+    struct str whole = {(const char *)path->data, path->len};
+    int err = buf_reserve(out, whole.len);
+    if (!err && whole.len > 0)
+        out->len += spawn_show_path(whole, (char *)out->data + out->len);
+    if (child_id) {
+        err = err ? err : buf_append_u8(out, '/');
+        err = err ? err : starts_escape(out, child_id, strlen(child_id));
+    }
+    return err;
+}
+
 /* --- building a SPAWN --- */
 
 static void put_u32(uint8_t *at, uint32_t v)
@@ -606,6 +619,20 @@ void starts_forget_early(struct supervisor *s)
 
 /* --- start results --- */
 
+/* Makes the process that a start function has returned a child, and tells it its path. */
+static void adopt(struct thread *t, struct supervisor *s, const struct sup_child *c, struct pid pid)
+{
+    struct buf path;
+    buf_init(&path);
+    bool has_path = nodes_is_self(&t->rt->nodes, pid.node) &&
+                    starts_append_path(&path, &s->path, c->id) == OK && buf_append_u8(&path, 0) == OK;
+
+    int err = process_become_parent(t, &s->process->proc, pid, DEPENDENT_NONE, child_attempt(c) + 1,
+                                    c->spec->shutdown_ms, has_path ? (const char *)path.data : NULL);
+    ASSERT(!err); /* only small allocations can fail here */
+    buf_fini(&path);
+}
+
 static void start_succeeded(struct thread *t, struct supervisor *s, const struct sup_child *c,
                             const struct msg *m)
 {
@@ -626,11 +653,8 @@ static void start_succeeded(struct thread *t, struct supervisor *s, const struct
         taken_by_child(s, m->ref, started.pid);
         return;
     }
-    if (returns_process(c)) {
-        int err = process_become_parent(t, &s->process->proc, started.pid, DEPENDENT_NONE,
-                                        child_attempt(c) + 1, c->spec->shutdown_ms);
-        ASSERT(!err); /* only small, fixed-size allocations can fail here */
-    }
+    if (returns_process(c))
+        adopt(t, s, c, started.pid);
     const struct slot *slot = rt_slot(rt, started.pid);
     if (slot && slot_is_system(slot)) /* the only system processes that can be children */
         started.is_supervisor = true;

@@ -33,5 +33,7 @@ void starts_forget_early(struct supervisor *s);
 void starts_abandon(struct thread *t, struct supervisor *s, struct blob *reason);
 /* Escapes an id and appends it to `path` as one component. */
 int starts_escape(struct buf *path, const char *id, size_t len);
+/* Appends a supervisor's path as shown to users. If a child id is given, appends the id too. */
+int starts_append_path(struct buf *out, const struct buf *path, const char *child_id);
 
 #endif

@@ -259,8 +259,11 @@ function M.unique_id()
   return id_prefix .. id_count
 end
 
----@return string
-function M.child_id() return ports.activation.child_id() end
+---@return string?
+function M.child_id()
+  local own_path = core.own_path()
+  return own_path and path.last(own_path)
+end
 
 ---@return integer
 function M.fencing_token() return ports.activation.fencing_token() end

@@ -345,7 +345,8 @@ function dozor.history(supervisor, id, options) end
 function dozor.workflow(definition) end
 
 ---Returns the id under which the calling child's supervisor knows it, or nil if the process has no
----supervisor. Raises the same errors as `fencing_token`. Does not wait.
+---supervisor. It also works in `init` and `terminate`. A child's `start` function gets that child's id, and
+---so do the processes that it spawns on its node. Does not wait.
 ---@return string?
 function dozor.child_id() end
 

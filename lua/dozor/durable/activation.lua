@@ -536,12 +536,6 @@ end
 --- See runtime/gate.lua.
 function M.commit_finished_turns() commit.commit_finished_turns(current "call") end
 
---- See `dozor.child_id`.
-function M.child_id()
-  local key = current("child_id").key
-  return key and path.last(key)
-end
-
 --- See `dozor.fencing_token`.
 function M.fencing_token()
   local self = current "fencing_token"

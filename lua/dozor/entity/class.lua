@@ -13,6 +13,7 @@ local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local activations = require "dozor.durable.activation"
+local path = require "dozor.runtime.path"
 local redaction = require "dozor.runtime.redaction"
 local refusals = require "dozor.durable.refusals"
 local schema = require "dozor.runtime.schema"
@@ -204,7 +205,8 @@ local function initializer(shape, init)
   local get, set = accessors(shape)
   local has_unsaved = next(shape.unsaved) ~= nil
   return function(...)
-    local meta = { __index = get, __newindex = set, id = activations.child_id() }
+    local key = activations.current().key
+    local meta = { __index = get, __newindex = set, id = key and path.last(key) }
     if has_unsaved then meta.unsaved = copy(shape.unsaved, 0) end
     local self = setmetatable(copy(shape.saved, 0), meta)
     if init then init(self, ...) end

@@ -347,11 +347,11 @@ static void adopting_supervisor_is_notified_of_the_exit_once(void **state)
                  *o = stepped_actor(&runtime, 2, 'o');
     stepped_enter(s);
     assert_int_equal(
-        process_become_parent(&runtime.threads[2], &s->proc, a->proc.pid, DEPENDENT_NONE, 3, 5000), 0);
+        process_become_parent(&runtime.threads[2], &s->proc, a->proc.pid, DEPENDENT_NONE, 3, 5000, NULL), 0);
     stepped_leave(&runtime, 2, s);
     stepped_enter(o);
     assert_int_equal(
-        process_become_parent(&runtime.threads[2], &o->proc, a->proc.pid, DEPENDENT_NONE, 1, 5000), 0);
+        process_become_parent(&runtime.threads[2], &o->proc, a->proc.pid, DEPENDENT_NONE, 1, 5000, NULL), 0);
     stepped_leave(&runtime, 2, o);
     stepped_expect(&runtime, "");
     assert_true(pid_eq(a->proc.parent, s->proc.pid)); /* the first one stays its parent */

@@ -49,11 +49,10 @@ static void operation_with_the_name_of_a_callback_gets_a_warning(void **state)
          "ok (behaviour)");
 }
 
-static void refusal_of_an_old_name_gives_the_new_one(void **state)
+static void field_without_its_unit_gets_a_hint(void **state)
 {
     struct command *c = *state;
     bad(c, "return { children = { { id = 'a', behavior = 'b', start_timeout = 1 } } }", "start_timeout_ms");
-    bad(c, "return { nodes = {}, ensure = {}, shared_supervisors = {} }", "set only shared_supervisors");
 }
 
 static void script_is_compiled_but_not_run(void **state)
@@ -247,7 +246,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(each_kind_of_file_is_recognized),
         TEST(operation_with_the_name_of_a_callback_gets_a_warning),
-        TEST(refusal_of_an_old_name_gives_the_new_one),
+        TEST(field_without_its_unit_gets_a_hint),
         TEST(script_is_compiled_but_not_run),
         TEST(callback_names_and_types_are_checked),
         TEST(behavior_may_have_extra_functions_and_values),

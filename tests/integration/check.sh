@@ -129,7 +129,7 @@ the_text_of_a_file_or_of_its_error_decides_nothing() {
   refused "a URL without a host"
   write app/behaviors/top.lua <<<'return { children = { { id = "x", behavior = "none" } } } -- behaviors.register'
   refused "there is no behaviour 'none'"
-  for call in 'dozor.uv.new_tcp' 'dozor.http.request, { url = "http://127.0.0.1:1/" }'; do
+  for call in 'io.lines, "absent"' 'dofile, "absent"' 'dozor.uv.new_tcp' 'dozor.http.request, { url = "http://127.0.0.1:1/" }'; do
     write app/behaviors/top.lua <<<"local dozor = require 'dozor' assert(pcall($call), 'offline') return {}"
     accepted "supervisors[1]: 'top' is not checked"
   done

@@ -243,7 +243,7 @@ local function check_selector_keys(selector, field)
   for key, value in pairs(selector) do
     local is_attribute = #filter(nodes, function(node) return node.attributes[key] ~= nil end) > 0
     local is_unknown = type(key) == "string" and not util.set_of(SELECTOR_KEYS)[key]
-    if is_unknown and (is_attribute or not spelling.meant(key, SELECTOR_KEYS)) then
+    if is_unknown and is_attribute then
       report("error", field, text:format(key, key, shown(value)))
       selector[key] = nil -- the core would report it again, as a misspelt key
     end

@@ -111,6 +111,15 @@ local function noting_absence(fn)
   return function(...) return note(fn(...)) end
 end
 
+--- Wraps another function that reads a file, so that `io.open` notes the file's absence.
+local function opening(fn)
+  return function(path, ...)
+    local file = type(path) == "string" and _G.io.open(path)
+    if file then file:close() end
+    return fn(path, ...)
+  end
+end
+
 --- A child may provide a module or a behaviour. Before a reload, the children have already run.
 local function note_unknown_name()
   if M.has_unseen_code or #request.unchanged > 0 then lacks_input = true end
@@ -138,6 +147,8 @@ function M.open(given)
   function _G.os.exit() error("os.exit was called", 2) end
   ---@diagnostic enable: duplicate-set-field
   _G.os.getenv, _G.io.open = noting_absence(os.getenv), noting_absence(io.open)
+  _G.io.lines, _G.io.input = opening(io.lines), opening(io.input)
+  _G.dofile, _G.loadfile = opening(dofile), opening(loadfile)
   table.insert(package.loaders, note_unknown_name)
 
   local nodes = {}

@@ -52,17 +52,25 @@ static bool is_segment(const char *at, const char *end)
     return count >= 1 && count <= SEGMENT_MAX_BYTES;
 }
 
-static bool is_address(const char *text)
+/* Returns the number of child ids in an address, or 0 if the text is not a valid address. */
+static size_t address_depth(const char *text)
 {
     if (!text || strncmp(text, "<@", 2) != 0)
-        return false;
-    const char *slash = strchr(text, '/'), *last = text + strlen(text) - 1;
-    return slash && *last == '>' && is_segment(text + 2, slash) && is_segment(slash + 1, last);
+        return 0;
+    size_t len = strlen(text), depth = 0;
+    if (len >= DZ_ADDRESS_MAX || text[len - 1] != '>')
+        return 0;
+
+    const char *at = text + 2;
+    for (const char *slash; (slash = strchr(at, '/')) != NULL; at = slash + 1, depth++)
+        if (!is_segment(at, slash))
+            return 0;
+    return is_segment(at, text + len - 1) ? depth : 0;
 }
 
 int gateway_check_enqueue(const char *address, const dz_builder *message)
 {
-    int err = is_address(address) ? dz_builder_error(message) : ERR_ARGUMENT;
+    int err = address_depth(address) == 1 ? dz_builder_error(message) : ERR_ARGUMENT;
     return !err && message->buf.len > ENQUEUE_MAX_BYTES ? ERR_TOOLARGE : err;
 }
 
@@ -198,7 +206,7 @@ int gateway_message(struct dz_host *host, const struct gateway_request *request,
         log_error(&host->core.log, "cannot call an address: " API_SIZE_RULE(dz_call_options), NULL);
         return ERR_ARGUMENT;
     }
-    if ((request->operation <= GATEWAY_CALL && !is_address(request->to)) ||
+    if ((request->operation <= GATEWAY_CALL && address_depth(request->to) == 0) ||
         (request->operation > GATEWAY_START_SHARED && !api_is_name(request->to)))
         return ERR_ARGUMENT;
     int err = host_is_running(&host->core) ? find_or_start(host, &pid) : ERR_CLOSED;

@@ -571,10 +571,13 @@ DZ_API bool dz_host_demonitor(dz_host *host, uint64_t monitor);
 
 /* ------------------------------------------------------------------------------------------ addresses --- */
 
-/* An address identifies a direct child of a named supervisor. The address is valid whichever node the child
+/* An address identifies a child of a named supervisor. The address is valid whichever node the child
  * is on, and even while the child is not running. An address is the same string that dozor.address returns in
  * Lua, so it can be sent in messages and saved. A message to an address starts or wakes the child if
  * necessary. While the child is moving to another node, the message is queued on the sender's node.
+ *
+ * The address of a nested child is its path between "<@" and ">", such as "<@rooms/m1/world>". Inside an id,
+ * write "/" as "%2F" and "%" as "%25". It must fit DZ_ADDRESS_MAX, and cannot receive durable messages.
  *
  * Sends and casts from one thread or process arrive at an address in order. A call does not overtake an
  * earlier send or cast. As in Lua, a call that is still awaiting its reply may be overtaken by later

@@ -209,15 +209,34 @@ end
 
 local function looks_like_pid(name) return name:sub(1, 1) == "<" end
 
+local function nested_address(ancestor, ...)
+  local child_path = path.of_address(ancestor)
+  for i = 1, select("#", ...) do
+    local id = select(i, ...)
+    check_segment("argument #" .. i + 2, id)
+    child_path = path.join(child_path, id)
+  end
+
+  local address = "<@" .. child_path .. ">"
+  if #address > path.MAX_ADDRESS_BYTES then
+    local text = ("the address is %d bytes; the limit is %d"):format(#address, path.MAX_ADDRESS_BYTES)
+    errors.raise("bad_argument", text, { argument = "id" })
+  end
+  return address
+end
+
 --- The address of a named supervisor's child. See `dozor.address` in _meta/dozor.lua.
 ---@param name string
 ---@param id string
+---@param ... string
 ---@return dozor.Address
-function M.address(name, id)
+function M.address(name, id, ...)
   check_segment("name", name)
   if looks_like_pid(name) then core.check_name(name, "name") end -- raises
   check_segment("id", id)
-  return path.address(name, id)
+  local address = path.address(name, id)
+  if select("#", ...) == 0 then return address end
+  return nested_address(address, ...)
 end
 
 ---@param name string

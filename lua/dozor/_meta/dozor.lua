@@ -116,17 +116,22 @@ function dozor.send(dest, msg) end
 ---@return any reply
 function dozor.call(dest, msg, options) end
 
----Returns the address of a direct child of a named supervisor. Unlike a pid, an address stays valid when the
+---Returns the address of a child of a named supervisor. Unlike a pid, an address stays valid when the
 ---child restarts, moves to another node or sleeps. An address can be passed to `call`, `call_all`, `cast`,
 ---`send`, `send_after` and `whereis`. Messages from one process to one address arrive in order. If the
 ---supervisor was started with `supervisor.start_shared` and has a `child_template`, the first message starts
 ---the child with `init(id)`.
 ---
+---Further ids lead to a nested child, as in `dozor.address("rooms", "m1", "world")`. Its messages also wait
+---while a supervisor above it restarts or moves. Only the first id can start a child. `enqueue` and the steps
+---of a workflow refuse such an address. An address has at most 1,535 bytes.
+---
 ---This function only builds a string, and does not wait. The child need not exist. Raises `bad_argument`.
 ---@param name string the supervisor's name
 ---@param id string the child's id, 1 to 255 bytes
+---@param ... string the ids of nested children, from the top down
 ---@return dozor.Address
-function dozor.address(name, id) end
+function dozor.address(name, id, ...) end
 
 ---Returns a string that is unique across all calls to this function on all nodes. Use the string as the `id`
 ---of a call when the client has not supplied an id. The string is predictable, so do not use it as a secret.

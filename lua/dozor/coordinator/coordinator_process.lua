@@ -18,7 +18,7 @@
 ---                     it, unless it is temporary.
 ---   on demand         any other child of a template. It starts for a message or an alarm, and sleeps when
 ---                     it is idle.
----   address           a supervisor's name and a child's id. It outlives the child's processes.
+---   address           a supervisor's name and the ids that lead to a child. It outlives its processes.
 ---   durable           a process that saves its state in its record.
 ---   record            a unit's row in the store, with its state, its desired state, a lease and a token.
 ---   lease             a row in the store that a node keeps renewing (lease_driver.lua). That node owns the
@@ -158,11 +158,12 @@ local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, nop
 --- See router.lua for the reply.
 function waiting.route(route)
   local address, router = route[1], route[2]
-  local name, id = path.parse_address(address) ---@type any, any the router has validated the address
+  local name, id, nested_ids = path.parse_any_address(address) ---@type any, any, any validated by the router
   await_greeting()
 
-  local request =
-    requests.new { name = name, id = id, origin = me.node, only_for_work = route[3], needs_process = true }
+  local asked = { name = name, id = id, origin = me.node, only_for_work = route[3], needs_process = true }
+  if nested_ids then asked.nested_ids = nested_ids end
+  local request = requests.new(asked)
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then
     outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
@@ -332,11 +333,11 @@ function waiting.unit(args)
 end
 
 --- Returns the pid of a child if it is running, and does not start it.
----@param unit dozor.coordinator.UnitName
-function waiting.whereis(unit)
+---@param asked dozor.coordinator.Asked
+function waiting.whereis(asked)
   await_greeting()
-  local request = requests.new { name = unit.name, id = unit.id, only_if_running = true }
-  return directory.locate("start", request).pid
+  asked.only_if_running = true
+  return directory.locate("start", requests.new(asked)).pid
 end
 
 -- ---------------------------------------------------------------------------------------------- operators --

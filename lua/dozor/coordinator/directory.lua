@@ -16,7 +16,7 @@
 --- once (`start_blindly`). It looks the record up only if that *blind* claim fails.
 ---
 --- The children of a shared tree or of an ordinary supervisor are not units. `locate_child` asks their
---- supervisor for them.
+--- supervisor for them. If an address has further ids, `locate_nested` then asks each nested supervisor.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -25,6 +25,7 @@ local errors = require "dozor.runtime.errors"
 local failures = require "dozor.coordinator.failures"
 local first_placement = require "dozor.coordinator.first_placement"
 local losses = require "dozor.coordinator.losses"
+local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local requests = require "dozor.coordinator.requests"
@@ -40,6 +41,7 @@ local M = {}
 M.ROUND_MS = 1000
 local RECHECK_MS = 250 -- no event reports that a node has stopped being suspect
 local SUPERVISOR_RECHECK_MS = 5 -- the first pause before a supervisor is asked for a child again
+local NESTED_QUERY_MS = 5000 -- a subtree on a frozen node may be replaced before that node is disconnected
 local NONE_EXCLUDED = {}
 local me = peers.me
 
@@ -487,23 +489,14 @@ local function start_from_template(supervisor, request)
   return { kind = "retry_now" }
 end
 
---- Asks the supervisor for the child's status, and turns that into an outcome.
-local function query_supervisor(supervisor, request)
-  local child = core_request.call(supervisor, core_request.CHILD, request.id)
-  if request.only_if_running then
-    if child and child.pid then return { kind = "running", pid = child.pid } end
-    return { kind = "absent" }
-  end
-
-  if not child and is_tree_with_template(request.name) then
-    return start_from_template(supervisor, request)
-  end
-  if not child or child.status == "stopped" then
-    local is_start_scheduled = not core_request.call(supervisor, core_request.STAYS_STOPPED, request.id)
-    if is_start_scheduled then return { kind = "retry_later" } end
-    if not child then fail_unknown(request) end
-    units.fail(request, "noproc", "is stopped")
-  end
+--- Turns a supervisor's record of a child into an outcome. Returns nil if the child is unknown or stopped.
+---@param is_ancestor boolean the request is for a process below this child
+---@return dozor.coordinator.Outcome?
+local function outcome_of(child, request, is_ancestor)
+  local needs_only_pid = is_ancestor or request.only_if_running
+  if needs_only_pid and child and child.pid then return { kind = "running", pid = child.pid } end
+  if request.only_if_running then return { kind = "absent" } end
+  if not child or child.status == "stopped" then return nil end
 
   if child.status == "running" then return route_to(child.pid) end
   if child.status == "pending" then return { kind = "retry_later", cause = child.last_failure } end
@@ -513,6 +506,21 @@ local function query_supervisor(supervisor, request)
   local cause = child.last_failure or child.last_exit
   if child.retry_in_ms <= 0 then return { kind = "retry_later", cause = cause } end
   return { kind = "paused", retry_in_ms = child.retry_in_ms, cause = cause }
+end
+
+--- Asks the named supervisor for its child.
+local function query_supervisor(supervisor, request)
+  local child = core_request.call(supervisor, core_request.CHILD, request.id)
+  local outcome = outcome_of(child, request, request.nested_ids ~= nil)
+  if outcome then return outcome end
+
+  if not child and is_tree_with_template(request.name) then
+    return start_from_template(supervisor, request)
+  end
+  local is_start_scheduled = not core_request.call(supervisor, core_request.STAYS_STOPPED, request.id)
+  if is_start_scheduled then return { kind = "retry_later" } end
+  if not child then fail_unknown(request) end
+  units.fail(request, "noproc", "is stopped")
 end
 
 --- The errors of a tree's start which mean that one of its children has no node at the moment.
@@ -561,6 +569,59 @@ local function locate_child(request)
   error(err, 0)
 end
 
+--- Raises an error about the child at this depth of the request's `nested_ids`.
+local function fail_nested(request, depth, code, text)
+  local ids, child_path = request.nested_ids, units.key(request.name, request.id)
+  for i = 1, depth do
+    child_path = path.join(child_path, ids[i])
+  end
+  local message, parent = child_path .. " " .. text, ids[depth - 1] or request.id
+  error({ code = code, message = message, supervisor_id = parent, child_id = ids[depth] }, 0)
+end
+
+--- Asks a nested supervisor for the child at this depth of the request's `nested_ids`.
+local function query_nested(supervisor, request, depth)
+  local id = request.nested_ids[depth]
+  local child = core_request.call(supervisor, core_request.CHILD, id, NESTED_QUERY_MS)
+  local outcome = outcome_of(child, request, depth < #request.nested_ids)
+  if outcome then return outcome end
+
+  -- A stopping supervisor forgets its children one by one, but its successor may have them again.
+  local is_final = core_request.call(supervisor, core_request.STAYS_STOPPED, id, NESTED_QUERY_MS)
+  if not is_final then return { kind = "retry_later" } end
+  if not child then fail_nested(request, depth, "child_not_found", "is not a child of its supervisor") end
+  fail_nested(request, depth, "noproc", "is stopped")
+end
+
+--- Returns the outcome after `query_nested` has raised `err`, or raises the error that the caller must get.
+local function outcome_after_error(request, depth, err)
+  if err.code == "unhandled_call" then
+    if request.only_if_running then return { kind = "absent" } end
+    fail_nested(request, depth, "child_not_found", "does not exist, because its parent is not a supervisor")
+  end
+  local is_unreachable = SUPERVISOR_GONE[err.code] or err.code == "timeout"
+  if is_unreachable and not err.child_id then return not_found(request) end
+  error(err, 0)
+end
+
+--- Follows the request's `nested_ids` down from a running child. Starts nothing. Each attempt begins at the
+--- top, because any ancestor may have been replaced.
+---@param top dozor.coordinator.Outcome
+---@return dozor.coordinator.Outcome
+local function locate_nested(top, request)
+  local outcome = top
+  for depth = 1, #request.nested_ids do
+    local ok, result = pcall(query_nested, outcome.pid, request, depth) ---@type boolean, any
+    if not ok then return outcome_after_error(request, depth, result) end
+    if result.kind ~= "running" then return result end
+    outcome = result
+  end
+
+  -- The route must end with the unit's lease, like the route to the unit itself.
+  if core.node_of(outcome.pid) == core.node_of(top.pid) then outcome.lease = top.lease end
+  return outcome
+end
+
 -- ------------------------------------------------------------------------------------------------- rounds --
 
 --- The outcomes that `locate` does not retry.
@@ -590,6 +651,12 @@ function M.locate(operation, request)
       outcome = locate_unit(operation, request)
     else
       outcome = locate_child(request)
+    end
+
+    -- The node that has delegated a request follows the rest of the path itself.
+    if request.nested_ids and outcome.kind == "running" and request.progress.stage ~= "delegated" then
+      is_unit = false
+      outcome = locate_nested(outcome, request)
     end
     if ENDS_ROUND[outcome.kind] or core.now() >= deadline then return outcome end
 

@@ -18,6 +18,7 @@ local M = {}
 
 ---@class dozor.coordinator.Asked: dozor.coordinator.UnitName what a request asks for; never changes
 ---@field origin? string the node that made the request, for the selector
+---@field nested_ids? string[] find the process at this path below the child
 ---@field only_if_running? boolean find the unit, but do not start it
 ---@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
 ---@field needs_process? boolean the request is for a message, so a process that has exited is of no use

@@ -733,8 +733,8 @@ function M.refresh_mode(unit)
 end
 
 --- Returns the outcome for a unit that is running and has no job, or nil. A job may be about to stop it.
-local function route_to(unit)
-  if unit.state ~= "running" or unit.job then return nil end
+local function route_to(unit, ignores_job)
+  if unit.state ~= "running" or unit.job and not ignores_job then return nil end
   local worker = core.worker_of(unit.pid) -- nil if the report of an exit is still on its way
   if not worker then return nil end
 
@@ -763,7 +763,8 @@ end
 local function await_outcome(unit, request)
   local is_marked = false
   while unit.state ~= "gone" do
-    local route = route_to(unit)
+    -- A move waits for the busy members of a subtree, so their calls to each other must not wait for it.
+    local route = route_to(unit, request.nested_ids ~= nil and unit.job ~= "start")
     local has_started = route or unit.state == "restarting"
     if has_started and not is_marked and needs_desired_state(unit, request) then
       is_marked = make_always_on(unit, request)

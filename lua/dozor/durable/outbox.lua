@@ -39,7 +39,7 @@ end
 --- Returns the receiver's key and the message's body. Raises `bad_argument`, `bad_message` and `too_large`.
 local function encode(address, message)
   local name, id = path.parse_address(address)
-  if not name then check.fail("address", "an address or a reference", address) end
+  if not name then check.fail("address", path.expected_address(address), address) end
   local key = path.of_address(address)
   if is_unfit(name, id) then
     errors.raise(

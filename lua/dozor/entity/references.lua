@@ -33,6 +33,12 @@ local senders = {}
 
 local function fail(text, ...) errors.raise("bad_argument", text:format(...), { argument = "argument" }) end
 
+--- Raises if the options of a reference look like the third part of a path.
+local function check_not_nested(options)
+  if type(options) ~= "string" or options == "infinity" then return end
+  check.fail("options", "a table, not an id: a reference cannot lead to a nested child", options)
+end
+
 local function message_of(name, argument)
   if argument == nil then return name end
   return { [name] = argument }
@@ -100,6 +106,7 @@ local Ref = new_kind "ref"
 ---@param id string
 ---@param options? dozor.Time|dozor.CallOptions
 function M.ref(supervisor, id, options, extra)
+  check_not_nested(options)
   if extra ~= nil then check.fail("argument #4", "absent in dozor.ref(supervisor, id, options)", extra) end
   local address = process.address(supervisor, id)
   if type(options) == "table" then
@@ -137,6 +144,7 @@ local Queue = new_kind "queue"
 ---@param id string
 ---@param options? dozor.EnqueueOptions
 function M.queue(supervisor, id, options, extra)
+  check_not_nested(options)
   if extra ~= nil then check.fail("argument #4", "absent in dozor.queue(supervisor, id, options)", extra) end
   return setmetatable({ process.address(supervisor, id), options or false, print }, Queue)
 end

@@ -284,9 +284,9 @@ end
 --- Implements `dozor.whereis` for an address.
 ---@return dozor.Pid?
 function M.whereis(address)
-  local name, id = path.parse_address(address)
+  local name, id, nested_ids = path.parse_any_address(address)
   if not name then check.fail("name", "an address returned by dozor.address", address) end
-  return coordinator.call("whereis", { name = name, id = id }, TIMEOUT_MS)
+  return coordinator.call("whereis", { name = name, id = id, nested_ids = nested_ids }, TIMEOUT_MS)
 end
 
 return M

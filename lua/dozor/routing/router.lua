@@ -87,8 +87,9 @@ local function prune_callers(route, outcome)
   local callers = {}
   for _, caller in ipairs(route.callers or {}) do
     if outcome and caller.deadline <= route.retry_at then
-      local name, id = path.parse_address(route.address) ---@type any, any validated by route_of
-      local text = ("%s is not running: %s"):format(path.join(name, id), errors.reason_text(outcome.cause))
+      local child = path.of_address(route.address)
+      local name, id = path.last(assert(path.parent_of(child))), path.last(child)
+      local text = ("%s is not running: %s"):format(child, errors.reason_text(outcome.cause))
       local err = { code = "child_start_failed", message = text, supervisor_id = name, child_id = id }
       err.cause = outcome.cause
       core.reply_error(caller.from, err)
@@ -237,7 +238,7 @@ end
 ---@return any err
 local function route_of(address)
   if routes[address] then return routes[address] end
-  if not path.parse_address(address) then
+  if not path.parse_any_address(address) then
     return nil, { code = "bad_argument", message = "dest must be an address returned by dozor.address" }
   end
   if resolving >= MAX_RESOLVING then

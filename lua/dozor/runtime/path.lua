@@ -4,6 +4,8 @@
 
 local M = {}
 
+M.MAX_ADDRESS_BYTES = 1535 -- DZ_ADDRESS_MAX, without the terminating zero
+
 local SLASH = ("/"):byte()
 local ESCAPED = { ["/"] = "%2F", ["%"] = "%25" }
 local UNESCAPED = { ["%2F"] = "/", ["%25"] = "%" }
@@ -112,6 +114,32 @@ function M.parse_address(address)
   local name, id = address:sub(3, slash - 1), address:sub(slash + 1, -2)
   name, id = M.unescape(name), M.unescape(id)
   if #name <= 255 and #id <= 255 and M.address(name, id) == address then return name, id end
+end
+
+--- Like `parse_address`, but also accepts the address of a nested child.
+---@param address any
+---@return string? name
+---@return string? id
+---@return string[]? nested_ids the rest of the path, if there is any
+function M.parse_any_address(address)
+  local name, id = M.parse_address(address)
+  if name then return name, id end
+  if not M.is_address(address) or #address > M.MAX_ADDRESS_BYTES then return end
+
+  local ids, segments = M.split(M.of_address(address)), {}
+  for i = 1, #ids do
+    if not M.is_id(ids[i]) then return end
+    segments[i] = M.escape(ids[i])
+  end
+  if #ids < 3 or "<@" .. table.concat(segments, "/") .. ">" ~= address then return end
+  return ids[1], ids[2], { unpack(ids, 3) }
+end
+
+--- Says what was expected in place of a value that `parse_address` has rejected, for `check.fail`.
+---@return string
+function M.expected_address(value)
+  if M.parse_any_address(value) then return "the address of a direct child, not of a nested one" end
+  return "an address or a reference"
 end
 
 return M

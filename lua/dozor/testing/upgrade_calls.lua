@@ -32,9 +32,8 @@ end
 
 local function observe(dest, ok, result)
   if ok then return result end
-  local name, id = path.parse_address(dest)
-  if name and id and is_caused_by_deployment(result) then
-    local child = path.join(path.escape(name), id)
+  if path.parse_any_address(dest) and is_caused_by_deployment(result) then
+    local child = path.of_address(dest)
     core.sim_failed(core.sim_check "a call fails", ("%s: %s"):format(child, tostring(result)))
   end
   error(result, 0)

@@ -137,7 +137,7 @@ end
 
 local function identify_message(command)
   local address = path.to_address(command.address)
-  if not path.parse_address(address) then check.fail("address", "an address or a reference", address) end
+  if not path.parse_address(address) then check.fail("address", path.expected_address(address), address) end
   command.address = address
   command.to = path.of_address(address)
   command.hash = core.digest { address, command.message }

@@ -101,7 +101,14 @@ static void call_fails_with_the_same_errors_as_in_lua(void **state)
     assert_int_equal(call_with(f, A, "{ op = \"unknown\" }", NULL, NULL), ERR_UNHANDLED);
     assert_int_equal(call_with(f, A, "{}", &empty_id, &error), ERR_ARGUMENT);
     assert_non_null(strstr(hosted_text(f, &error, "message"), "options.id"));
-    assert_int_equal(call_with(f, "<@a/b/c>", "{}", NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(call_with(f, "<@a/b//c>", "{}", NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(call_with(f, "<@fixed/t/c>", "{}", NULL, NULL), ERR_NOCHILD);
+    assert_int_equal(start_shared(f,
+                                  "{ name = \"rooms\", children = { { id = \"r\", supervisor = "
+                                  "{ children = { { id = \"a/b\", behavior = \"tally\" } } } } } }",
+                                  NULL),
+                     0);
+    assert_int_equal(call_number(f, "<@rooms/r/a%2Fb>", "{ n = 2 }"), 2);
     dz_host_call_address(f->host, A, hosted_value(f, "{ op = \"wait\" }"), 20, NULL, dz_future_done,
                          f->future);
     assert_int_equal(dz_future_wait(f->future, NULL), ERR_TIMEOUT);

@@ -1,0 +1,21 @@
+--- A nested child in tests/path_test.lua. It starts and stops slowly, and forwards casts to their sender.
+local dozor = require "dozor"
+
+local M = {}
+
+function M.init()
+  dozor.sleep(100)
+  return {}
+end
+
+function M.handle_call(message)
+  if not message.ask then return dozor.self() end
+  dozor.sleep(message.after_ms)
+  return dozor.call(message.ask, {}, 1000)
+end
+
+function M.handle_cast(message) dozor.send(message.to, message.n) end
+
+function M.terminate() dozor.sleep(100) end
+
+return M

@@ -1,0 +1,119 @@
+--- path_test.lua - the addresses of nested children.
+
+local dozor = require "dozor"
+local test = require "dozor.test"
+
+local S = dozor.supervisor
+
+local function member(id) return { id = id, behavior = "member" } end
+
+-- The world stops first, so its supervisors live on without it for a while.
+local ZONE = { children = { member "a/%2F", member "world" } }
+local ROOM = { children = { member "chat", { id = "zone", supervisor = ZONE } } }
+local ROOMS = { { id = "r", supervisor = ROOM } }
+
+local function address(...) return dozor.address("rooms", "r", ...) end
+
+local WORLD = address("zone", "world")
+
+--- Casts and calls to `dest` while `operation` runs, and checks that each cast is handled once, in order.
+local function under_traffic(dest, operation)
+  local me, is_done, sent = dozor.self(), false, 0
+  local before = dozor.call(dest, {})
+  local caller = dozor.spawn(function()
+    while not is_done do
+      dozor.call(dest, {})
+      dozor.sleep(7)
+    end
+  end)
+  dozor.spawn(function()
+    operation()
+    is_done = true
+  end)
+  while dozor.info(caller) do
+    sent = sent + 1
+    dozor.cast(dest, { to = me, n = sent })
+    dozor.sleep(1)
+  end
+  assert(dozor.call(dest, {}) ~= before, "the operation must replace the process")
+  for n = 1, sent do test.equal(dozor.receive(1000), n) end
+end
+
+local function test_kind(kind, start)
+  test(kind .. ": messages wait in order while the child or any ancestor restarts or moves", function()
+    local nodes = { test.start_node(), test.start_node() }
+    start()
+    dozor.sleep(1000)
+    under_traffic(WORLD, function() S.restart_child(dozor.whereis(address "zone"), "world") end)
+    under_traffic(WORLD, function() S.restart_child(dozor.whereis(address()), "zone") end)
+    for _, node in ipairs(nodes) do
+      under_traffic(WORLD, function() S.restart_child("rooms", "r", node) end)
+    end
+  end)
+
+  test(kind .. ": an unknown or stopped child fails at once, and is named", function()
+    start()
+    test.equal(dozor.call(address("zone", "a/%2F"), {}), S.child(dozor.whereis(address "zone"), "a/%2F").pid)
+    local function fails(dest, code, text)
+      test.raises(code, dozor.call, dest, {}, 50)
+      test.raises(text, dozor.call, dest, {}, 50)
+      test.equal(dozor.whereis(dest), nil)
+    end
+    fails(address("nobody", "world"), "child_not_found", "rooms/r/nobody is not a child")
+    fails(address("chat", "world"), "child_not_found", "its parent is not a supervisor")
+    S.stop_child(dozor.whereis(address "zone"), "world")
+    fails(WORLD, "noproc", "rooms/r/zone/world is stopped")
+    S.stop_child("rooms", "r")
+    fails(WORLD, "noproc", "rooms/r is stopped")
+  end)
+end
+
+test_kind("ordinary", function() S.start { name = "rooms", children = ROOMS } end)
+test_kind("shared", function() S.start_shared { name = "rooms", children = ROOMS } end)
+test_kind("shared tree", function() S.start_shared { name = "rooms", strategy = "one_for_all", children = ROOMS } end)
+
+test("only the first id starts a child on demand", function()
+  S.start_shared { name = "rooms", child_template = { supervisor = { child_template = { behavior = "member" } } } }
+  test.equal(dozor.whereis(address "ann"), nil)
+  test.equal(dozor.whereis(address()), nil)
+  test.raises("child_not_found", dozor.call, address "ann", {})
+  test.equal(S.count_children(dozor.whereis(address())).active, 0)
+end)
+
+test("a member can call another one while a move waits for it", function()
+  local node = test.start_node()
+  S.start_shared { name = "rooms", children = ROOMS }
+  dozor.sleep(1000)
+  S.restart_child("rooms", "r", dozor.node())
+  local world = dozor.whereis(WORLD)
+  dozor.spawn(function()
+    dozor.sleep(50)
+    S.restart_child("rooms", "r", node)
+  end)
+  test.equal(dozor.call(address "chat", { ask = WORLD, after_ms = 200 }), world)
+end)
+
+test("a path leads to the new subtree after the loss of its node", function()
+  local node = test.start_node()
+  S.start_shared { name = "rooms", children = ROOMS }
+  dozor.sleep(1000)
+  S.restart_child("rooms", "r", node)
+  local before = dozor.call(WORLD, {})
+  test.crash_node(node)
+  assert(dozor.call(WORLD, {}, { retry = true, timeout_ms = 60000 }) ~= before)
+end)
+
+test("an invalid path is refused", function()
+  test.raises("argument #4", address, "zone", nil)
+  test.raises("argument #3", address, "")
+  test.raises("the limit is 1535", address, ("/"):rep(255), ("/"):rep(255))
+  for _, forged in ipairs { "<@a/b/>", "<@a//c>", "<@a/b/50%>", "<@a/b/cd" } do
+    test.raises("bad_argument", dozor.call, forged, {})
+  end
+end)
+
+test("durable messages and references refuse a path", function()
+  test.raises("not of a nested one", dozor.enqueue, WORLD, {})
+  test.raises("nested child", dozor.ref, "rooms", "r", "chat")
+  test.raises("nested child", dozor.queue, "rooms", "r", "chat")
+end)

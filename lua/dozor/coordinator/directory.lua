@@ -20,6 +20,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
+local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
 local failures = require "dozor.coordinator.failures"
@@ -476,7 +477,11 @@ local function route_to(pid)
   local has_replied, info = pcall(process.info, pid) -- the node may be frozen or cut off
   if not has_replied or not info then return { kind = "retry_later" } end
 
-  local peer = peers.others[core.node_of(pid)]
+  -- Only a coordinator makes its node return the messages in flight before it leaves (`end_lease`).
+  local node = core.node_of(pid)
+  if not peers.get(node) and pcall(coordinator.pid, node) then peers.greet(node) end
+
+  local peer = peers.others[node]
   if peer and peer.is_leaving then return { kind = "retry_later" } end
   return { kind = "running", pid = pid, worker = info.worker or 0 }
 end

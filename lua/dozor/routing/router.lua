@@ -64,13 +64,17 @@ local function count(message, sign)
   held_count, held_bytes = held_count + sign, held_bytes + sign * #message.bytes
 end
 
---- Removes this route from its pending flushes, and replies to each flush that is then complete.
+--- Counts one route as done for each of these calls, and replies to those that wait for no other route.
+local function count_down(waits)
+  for _, wait in ipairs(waits) do
+    wait.left = wait.left - 1
+    if wait.left == 0 then process.reply(wait.from, true) end
+  end
+end
+
 local function finish_flushes(route)
   if not route.flushes then return end
-  for _, flush in ipairs(route.flushes) do
-    flush.left = flush.left - 1
-    if flush.left == 0 then process.reply(flush.from, true) end
-  end
+  count_down(route.flushes)
   route.flushes = nil
 end
 
@@ -206,6 +210,10 @@ end
 local function detach(route)
   stop_watching(route)
   core.drop_route(route.address, route.pid)
+  if route.departure then
+    count_down { route.departure }
+    route.departure = nil
+  end
   local returned, held = route.returned, route.held
   route.pid = nil
   route.monitor = nil
@@ -307,12 +315,19 @@ local function on_flush(lease, from)
 end
 
 --- Closes the routes to a node that is leaving the cluster, because that node could not return later
---- messages.
+--- messages. Replies when its exited processes have returned the earlier ones.
 local function on_leaving(node, from)
+  local departure = { from = from, left = 0 }
   for pid, route in pairs(by_pid) do
-    if core.node_of(pid) == node then close(route) end
+    if core.node_of(pid) == node then
+      close(route)
+      if route.state == "awaiting_marker" then
+        route.departure = departure
+        departure.left = departure.left + 1
+      end
+    end
   end
-  process.reply(from, true)
+  if departure.left == 0 then process.reply(from, true) end
 end
 
 --- Raises if an invariant of the routes does not hold. Returns their number.

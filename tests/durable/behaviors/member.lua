@@ -14,7 +14,10 @@ function M.handle_call(message)
   return dozor.call(message.ask, {}, 1000)
 end
 
-function M.handle_cast(message) dozor.send(message.to, message.n) end
+function M.handle_cast(message)
+  if message.stops_node then return dozor.shutdown() end
+  dozor.send(message.to, message.n)
+end
 
 function M.terminate() dozor.sleep(100) end
 

@@ -117,3 +117,18 @@ test("durable messages and references refuse a path", function()
   test.raises("nested child", dozor.ref, "rooms", "r", "chat")
   test.raises("nested child", dozor.queue, "rooms", "r", "chat")
 end)
+
+for _, kind in ipairs { "direct", "nested" } do
+  local child = kind == "direct" and member "r" or { id = "r", supervisor = { children = { member "world" } } }
+  local dest = kind == "direct" and address() or address "world"
+
+  test("a node that leaves returns the casts on their way to a " .. kind .. " child", function()
+    S.start { name = "rooms", children = { child } }
+    local node = test.start_node()
+    S.restart_child("rooms", "r", node)
+    under_traffic(dest, function()
+      dozor.cast(dest, { stops_node = true })
+      test.eventually(function() return (dozor.cluster.node(node) or { status = "down" }).status == "down" end)
+    end)
+  end)
+end

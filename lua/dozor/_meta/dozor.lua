@@ -778,7 +778,8 @@ function supervisor.children(sup, opts) end
 function supervisor.child(sup, id) end
 
 ---Returns the total number of children (`specs`) and the number of running children (`active`). The result
----also reports how many children are supervisors and how many are workers. Waits.
+---also reports how many children are supervisors and how many are workers. As in OTP, `specs` is always 1
+---for a supervisor with a `child_template`; add `supervisors` and `workers` to count its children. Waits.
 ---@param sup dozor.Dest
 ---@return { specs: integer, active: integer, supervisors: integer, workers: integer }
 function supervisor.count_children(sup) end

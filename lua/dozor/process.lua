@@ -447,7 +447,11 @@ end
 
 --- Ends this process, and runs its `terminate`. Never returns, and pcall cannot catch it.
 ---@param reason? any default "normal"
-function M.exit(reason) core.exit(reason) end
+function M.exit(reason)
+  local is_normal = reason == nil or reason == "normal" or reason == "shutdown"
+  if is_normal and core.is_holding() then ports.activation.warn_of_discarded_turn() end
+  core.exit(reason)
+end
 
 --- Resolves a destination to a pid, or to nil if its name is not registered. An operation of several steps
 --- must resolve its destination once, because a restarted process can take over the name between two steps.

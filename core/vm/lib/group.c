@@ -143,6 +143,14 @@ static int must_commit(lua_State *L)
     return 1;
 }
 
+/* has_held_messages() -> true if the running turn has sent messages that are still held back */
+static int has_held_messages(lua_State *L)
+{
+    const struct co *co = vm_state(L)->running;
+    lua_pushboolean(L, co && co->output.first);
+    return 1;
+}
+
 /* is_holding() -> true in a handler of a durable process, whose output is held back until its commit */
 static int is_holding(lua_State *L)
 {
@@ -235,6 +243,7 @@ const luaL_Reg lib_group[] = {
     {"must_commit", must_commit},
     {"is_fenced", is_fenced},
     {"waiting_ids", waiting_ids},
+    {"has_held_messages", has_held_messages},
     {"is_holding", is_holding},
     {"has_mail", has_mail},
     {"describe_turn", describe_turn},

@@ -313,6 +313,10 @@ function core.must_commit() end
 ---@return boolean
 function core.is_holding() end
 
+---Whether the running turn has sent messages that are still held back.
+---@return boolean
+function core.has_held_messages() end
+
 ---Whether this process depends on a lease that its node has lost.
 ---@return boolean
 function core.is_fenced() end

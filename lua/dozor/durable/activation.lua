@@ -20,6 +20,7 @@ local errors = require "dozor.runtime.errors"
 local history_rows = require "dozor.durable.history_rows"
 local identity = require "dozor.durable.identity"
 local inbox = require "dozor.durable.inbox"
+local log = require "dozor.log"
 local measured = require "dozor.durable.measured"
 local outbox = require "dozor.durable.outbox"
 local path = require "dozor.runtime.path"
@@ -526,6 +527,20 @@ end
 
 --- Notes that the running turn has replied to a deferred call. See request_ids.lua.
 function M.note_deferred_reply() turn.of(current "reply").has_replied = true end
+
+--- Warns if the running handler, which is about to exit normally, has changed or sent anything. An exit must
+--- discard its turn, or a repeated call would apply twice; but unlike a crash, nothing else would report it.
+function M.warn_of_discarded_turn()
+  local self = find_current()
+  if not (self and self.layout) then return end
+  local can_encode, value = pcall(record.encode, self)
+  local loses_changes = self.key and (not can_encode or record.has_changed(self, value))
+  if not (loses_changes or core.has_held_messages()) then return end
+
+  local text = "dozor.exit has discarded the changes and messages of a durable handler; to keep them, "
+    .. "send the process a message with dozor.send(dozor.self(), ...), and exit in that message's handler"
+  log.warn(text, { behavior = self.class.name })
+end
 
 --- Notes that the calling process runs a luv callback.
 function M.note_callback()

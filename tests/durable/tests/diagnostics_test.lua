@@ -237,3 +237,40 @@ test("a workflow cannot sleep or wait for a time since 1970", function()
     test.equal({ err.code, err.message:match "not a time since 1970" }, { "bad_argument", "not a time since 1970" })
   end
 end)
+
+-- ----------------------------------------------------------------------------------------------------------------------- exits
+
+test("a normal exit warns only if it discards a change or a message", function()
+  local me = dozor.self()
+  local before_exit = {
+    nothing = function() end,
+    change = function(state) state.score = 1 end,
+    send = function() dozor.send(me, "lost") end,
+    enqueue = function() dozor.enqueue(dozor.address("matches", "other"), "nothing") end,
+  }
+  dozor.behaviors.register("match", {
+    durable = true,
+    init = function() return { score = 0 } end,
+    handle_call = function(_, state) return state.score end,
+    handle_cast = function(action, state)
+      if action == "finish" then
+        state.score = 7
+        dozor.cast(dozor.self(), "nothing")
+        return
+      end
+      before_exit[action](state)
+      dozor.exit "normal"
+    end,
+  })
+  S.start_shared { name = "matches", child_template = { behavior = "match", restart = "transient" } }
+  for _, case in ipairs { { "nothing", 0 }, { "change", 1 }, { "send", 1 }, { "enqueue", 1 }, { "finish", 0 } } do
+    local action, match = case[1], dozor.address("matches", case[1])
+    local warnings = warnings_of(function()
+      dozor.call(match, {})
+      dozor.cast(match, action)
+      test.eventually(function() return not dozor.whereis(match) end)
+    end)
+    test.equal({ action, #warnings }, case)
+    test.equal(dozor.call(match, {}), action == "finish" and 7 or 0)
+  end
+end)

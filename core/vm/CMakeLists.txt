@@ -12,7 +12,8 @@ add_custom_command(OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
 
 dz_layer(vm
   SOURCES
-    state/behavior.c state/error.c state/named_dest.c state/pack.c state/pages.c state/restrictions.c state/traceback.c
+    state/behavior.c state/error.c state/named_dest.c state/pack.c state/pages.c state/restrictions.c state/snapshot.c
+    state/traceback.c
     codec/decode.c codec/encode.c codec/function.c codec/ident.c codec/table_copy.c
     hooks/activity.c hooks/coverage.c hooks/crashes.c hooks/frames.c hooks/interrupt.c hooks/memory.c hooks/profile.c
     hooks/report.c hooks/weigh.c
@@ -21,7 +22,7 @@ dz_layer(vm
     process/wait.c
     lib/behavior.c lib/cluster.c lib/crypto.c lib/encoding.c lib/durable.c lib/error.c lib/events.c lib/group.c lib/http.c lib/io.c
     lib/json.c lib/link.c lib/log.c lib/message.c lib/metrics.c lib/name.c lib/output.c lib/process.c lib/program.c
-    lib/record.c lib/sim.c lib/supervisor.c lib/uv.c
+    lib/record.c lib/sim.c lib/snapshot.c lib/supervisor.c lib/uv.c
     eval.c open.c vm.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
   USES dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL rt) # before glibc 2.34, the timers are in librt

@@ -357,7 +357,92 @@ LUA
   await_replies "n2 s2 f2 x2 t2 audit1"
 }
 
+# A child that can move, and that uses a module and a behaviour only when it is asked to.
+start_with_rover() {
+  write extra/fee.lua <<<'return 100'
+  write extra/settings.lua <<<'return 1'
+  write extra/behaviors/helper.lua <<<'return { init = function() return {} end, handle_call = function() return 100 end }'
+  write extra/behaviors/rover.lua <<'LUA'
+local dozor = require "dozor"
+return {
+  init = function() return {} end,
+  handle_call = function(message)
+    if message == "node" then return dozor.node():match "^%a" end
+    return require "fee" + dozor.call(dozor.spawn "helper", 0)
+  end,
+}
+LUA
+  write extra/cluster.lua <<LUA
+require "settings"
+require "machine"
+return {
+  nodes = { { id = "a@127.0.0.1:$port" }, { id = "b@127.0.0.1:$((port + 1))" }, { id = "c@127.0.0.1:$((port + 2))" } },
+  shared_supervisors = { { name = "fleet", children = { { id = "rover", behavior = "rover" } } } },
+}
+LUA
+  rm -rf "$work"/{a,b,c,store}
+  for node in a b c; do
+    cp -r "$work/extra" "$work/$node"
+    write "$node/machine.lua" <<<"return '$node'"
+    start_node "$node"
+  done
+  CHILDREN=(fleet/rover)
+  wait_until rover_node >/dev/null 2>&1 || fail "the rover does not start"
+}
+rover_node() { "$dozor" call fleet/rover node >"$work/node.log" && tr -d '"' <"$work/node.log"; }
+
+a_drain_after_an_undone_reload_runs_the_old_files() {
+  start_with_rover
+  edit fee.lua s/100/250/
+  rm "$work"/{a,b,c}/behaviors/helper.lua
+  edit behaviors/rover.lua 's/return {} end/error(require "fee") end/'
+  run 1 "$dozor" reload
+  expect err "the reload was undone"
+  expect_replies 200
+
+  local home
+  home=$(rover_node)
+  run 0 "$dozor" drain "$home"
+  [ "$(rover_node)" != "$home" ] || fail "the rover has not moved"
+  expect_replies 200
+}
+
+files_that_nothing_has_used_are_taken_without_a_restart() {
+  start_with_rover
+  before=$(pids)
+  edit fee.lua s/100/250/
+  edit behaviors/helper.lua s/100/250/
+  run 0 "$dozor" reload
+  expect out "nothing has changed"
+  edit fee.lua s/250/7/
+  edit behaviors/helper.lua s/250/7/
+  OLD=500 expect_untouched
+}
+
+a_module_of_the_config_may_differ_only_if_it_already_did() {
+  start_with_rover
+  edit machine.lua '$a -- an edit' b
+  run 0 "$dozor" reload
+  edit settings.lua s/1/2/ a b
+  run 2 "$dozor" reload
+  expect err "nothing was changed; settings.lua differs between a and c"
+}
+
+reload_all_loads_unchanged_code_and_names_what_stays() {
+  start_with_rover
+  edit fee.lua '1i require("ffi").cdef "struct fee { int cents; };"'
+  run 0 "$dozor" reload
+  expect_replies 200
+  run 0 "$dozor" reload --all
+  expect out "1 child restarted" && expect out "fee.lua stays loaded, because it declares FFI types"
+  expect_replies 200
+}
+
 run_tests \
+  a_drain_after_an_undone_reload_runs_the_old_files \
+  files_that_nothing_has_used_are_taken_without_a_restart \
+  a_module_of_the_config_may_differ_only_if_it_already_did \
+  reload_all_loads_unchanged_code_and_names_what_stays \
   an_unchanged_project_restarts_nothing \
   the_plan_is_printed_and_only_its_children_restart \
   errors_and_differing_files_change_nothing \

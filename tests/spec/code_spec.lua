@@ -1,8 +1,11 @@
 --- code_spec.lua - a node's sources of Lua files, and how runtime/code.lua replaces them.
+--- Covers: core/vm/state/snapshot.c core/vm/lib/snapshot.c
 
 local code = require "dozor.runtime.code"
 local dozor = require "dozor"
 local outdated = require "dozor.inspect.outdated"
+local snapshots = require "dozor.runtime.release.snapshot"
+local sources = require "dozor.runtime.sources"
 local uv = require "luv"
 
 local S = dozor.supervisor
@@ -50,6 +53,7 @@ local function in_project(name, fn)
     for _, pid in ipairs(pids) do pcall(dozor.stop, pid) end
     for file in pairs(written) do os.remove(file) end
     uv.fs_rmdir(directory)
+    code.take(code.read()) -- or the deleted modules would be a change in the next test
     code.settle()
     if not ok then error(err, 0) end
   end)
@@ -96,6 +100,53 @@ describe("a module", function()
     p.write("globals", "$seen = type(print)")
     require(p.name "$globals")
     equal(rawget(_G, p.name "$seen"), "function")
+  end)
+
+  in_project("has the global table as its environment, as far as getfenv can tell", function(p)
+    p.write("class", "return function(name) rawset(getfenv(2), name, 7) end")
+    p.write("things", "require '$class' '$Thing'")
+    require(p.name "$things")
+    equal(rawget(_G, p.name "$Thing"), 7)
+  end)
+end)
+
+describe("a snapshot", function()
+  in_project("has a folder's files under any spelling of their paths, even after an edit", function(p)
+    local snapshot = snapshots.open()
+    p.write("a", "return 1")
+    p.write("empty", "")
+    snapshot:add_folders { p.directory }
+    p.write("a", "return 2")
+    for _, prefix in ipairs { "", "./", uv.fs_realpath "." .. "//" } do equal(snapshot:read(prefix .. p.file "a"), "return 1") end
+    equal(snapshot:get(p.file "empty"), "")
+  end)
+
+  in_project("leaves out hidden folders, and ends in a loop of links", function(p)
+    local snapshot = snapshots.open()
+    p.write("a", "return 1")
+    for _, link in ipairs { "/.hidden", "/x", "/y" } do assert(uv.fs_symlink(".", p.directory .. link)) end
+    snapshot:add_folders { p.directory }
+    for _, link in ipairs { "/.hidden", "/x", "/y" } do os.remove(p.directory .. link) end
+    equal({ snapshot:get(p.directory .. p.name "/y/$a.lua"), snapshot:get(p.directory .. p.name "/.hidden/$a.lua") }, { "return 1" })
+  end)
+
+  in_project("is freed once its release has been replaced and settled", function(p)
+    local function is_kept(id)
+      for _ = 1, 4 do collectgarbage() end -- weak tables and finalizers each take a cycle
+      return snapshots.open(id).id == id
+    end
+    till(p)
+    p.write("prices", "return { price = 200 }")
+    take()
+    code.settle()
+    equal(dozor.behaviors.get(p.name "$till").handle_call(), 200)
+
+    local id = sources.snapshot().id
+    p.write("prices", "return { price = 250 }")
+    take()
+    equal(is_kept(id), true)
+    code.settle()
+    equal(is_kept(id), false)
   end)
 end)
 
@@ -149,6 +200,17 @@ describe("reading", function()
     equal(require(p.name "$prices").price, 100)
   end)
 
+  in_project("leaves no new global behind, and neither does an undo", function(p)
+    till(p)
+    p.write("prices", "$ADMIN = true return {}")
+    local reading = code.read()
+    equal(rawget(_G, p.name "$ADMIN"), nil)
+    code.take(reading)
+    require(p.name "$prices")
+    code.undo(reading)
+    equal(rawget(_G, p.name "$ADMIN"), nil)
+  end)
+
   in_project("finds the errors of a newly required module", function(p)
     till(p)
     p.behavior("till", "require '$fresh'", "1")
@@ -166,7 +228,7 @@ describe("reading", function()
   in_project("reports a deleted module only while it is still required", function(p)
     till(p)
     os.remove(p.file "prices")
-    equal(code.read().report.errors, { "cannot read " .. p.file "prices" })
+    equal(code.read().report.errors, { p.name "behaviour '$till' failed to load: cannot read " .. p.file "prices" })
     p.behavior("till", "", "1")
     equal(code.read().report.errors, {})
   end)
@@ -186,14 +248,16 @@ describe("reading", function()
     ["require('dozor').behaviors.register('$inner', { init = print })"] = "registers the behaviour",
     ["require('dozor').register '$owner'"] = "registers the name",
   } do
-    in_project("refuses a file that " .. why, function(p)
+    in_project("refuses an edit to a file, or to its modules, if it " .. why, function(p)
       p.write("base", "return 1")
       p.write("once", "require '$base'; return " .. effect)
       p.behavior("user", "require '$once'", "1")
+      p.write("once", "return 2")
       p.write("base", "return 2")
       local obstacles = code.read().report.obstacles
-      equal({ #obstacles, obstacles[1].subject }, { 1, p.file "once" })
-      contains(obstacles[1].message, why)
+      equal({ #obstacles, obstacles[1].subject, obstacles[2].subject }, { 2, p.file "base", p.file "once" })
+      contains(obstacles[1].message, "is required by code that " .. why)
+      contains(obstacles[2].message, "has changed, but " .. why)
     end)
   end
 
@@ -220,12 +284,13 @@ describe("reading", function()
     equal({ dozor.behaviors.get(p.name "$till").handle_call(), p.ask_new "till" }, { 3, 3 })
   end)
 
-  in_project("refuses a changed module outside the project", function(p)
+  in_project("accepts a changed module outside the project, on which the nodes need not agree", function(p)
     p.write("rock", "return 1")
     package.path = uv.fs_realpath(p.directory):gsub("^/", "//") .. "/?.lua"
     require(p.name "$rock")
     p.write("rock", "return 2")
-    contains(code.read().report.obstacles[1].message, "outside the project")
+    local report = take().report
+    equal({ #report.changed, require(p.name "$rock"), report.digests[report.changed[1]] }, { 1, 2 })
   end)
 
   in_project("reports a raised version", function(p)
@@ -307,6 +372,72 @@ describe("taking", function()
     code.settle()
     collectgarbage()
     equal(weak[1], nil)
+  end)
+end)
+
+describe("a reload gives what a fresh start would", function()
+  local function here(p) return dozor.behaviors.get(p.name "$till").handle_call() end
+
+  for what, list in pairs { ["another module"] = "require '$rules'", ["a global table"] = "$Rules" } do
+    in_project("if a module adds to " .. what, function(p)
+      local fee = "$Rules = $Rules or {}; table.insert(%s, %d)"
+      p.write("rules", "return {}")
+      p.write("fee", fee:format(list, 100))
+      p.behavior("till", "require '$fee'", ("table.concat(%s, '+')"):format(list))
+      p.write("fee", fee:format(list, 120))
+      code.read()
+      equal(here(p), "100")
+      take()
+      equal(here(p), "120")
+    end)
+  end
+
+  in_project("if a behaviour drops the require of such a module", function(p)
+    p.write("rules", "return {}")
+    p.write("fee", "table.insert(require '$rules', 100)")
+    p.behavior("till", "require '$fee'", "#require '$rules'")
+    p.behavior("till", "", "#require '$rules'")
+    take()
+    equal(here(p), 0)
+  end)
+
+  in_project("if an optional module appears, even after an undo", function(p)
+    p.behavior("till", "local has_fee = pcall(require, '$fee')", "has_fee")
+    p.write("fee", "return 1")
+    code.undo(take())
+    equal(here(p), false)
+    take()
+    equal(here(p), true)
+  end)
+
+  in_project("if a behaviour has read data while it loaded, and spares the others", function(p)
+    till(p)
+    p.write("data", "return 1")
+    p.behavior("runs", ("require '$prices'; local n = dofile %q"):format(p.file "data"), "n")
+    p.behavior("reads", ("local line = io.lines(%q)()"):format(p.file "data"), "line")
+    p.write("data", "return 2")
+    equal(p.ask_new "runs", 1)
+    equal(take().report.behaviors, { [p.name "$runs"] = p.file "data", [p.name "$reads"] = p.file "data" })
+    equal({ p.ask_new "runs", p.ask_new "reads" }, { 2, "return 2" })
+  end)
+
+  in_project("if a spec's function has read data", function(p)
+    p.write("data", "one_for_one")
+    p.write("tree", ("return function() return { strategy = io.lines(%q)(), children = {} } end"):format(p.file "data"))
+    dozor.behaviors.register(p.name "$tree", p.name "$tree")
+    S.stop(S.start(p.name "$tree"))
+    equal(code.read().report.specs, {})
+    p.write("data", "one_for_all")
+    equal(code.read().report.specs, { p.name "$tree" })
+  end)
+
+  in_project("beside a module that stays loaded, with its globals", function(p)
+    p.write("point", "require('ffi').cdef 'struct $point { int x; };'; $UNIT = 1")
+    p.write("prices", "return 100 + $UNIT")
+    p.behavior("till", "require '$point'; local price = require '$prices'", "price")
+    p.write("prices", "return 250 + $UNIT")
+    equal(#take().report.modules, 1)
+    equal(here(p), 251)
   end)
 end)
 

@@ -20,7 +20,7 @@ int behaviors_init(struct behaviors *b)
     smap_init(&b->by_name);
     smap_init(&b->dirs);
     smap_init(&b->settings);
-    return pthread_mutex_init(&b->lock, NULL) ? ERR_NOMEM : 0;
+    return pthread_mutex_init(&b->lock, NULL) ? ERR_NOMEM : snapshots_init(&b->snapshots);
 }
 
 static void delete (struct behavior *e)
@@ -45,6 +45,7 @@ void behaviors_fini(struct behaviors *b)
         mem_free(value);
     }
     smap_fini(&b->settings);
+    snapshots_fini(&b->snapshots);
     pthread_mutex_destroy(&b->lock);
 }
 
@@ -163,7 +164,9 @@ static int search(struct behaviors *b, const char *name, struct behavior **out)
             if (snprintf(path, sizeof path, i ? "%s/%s/init.lua" : "%s/%s.lua", dir, name) >=
                 (int)sizeof path)
                 continue;
-            int err = load(path, out);
+            struct blob *text = snapshot_get(&b->snapshots, NULL, path);
+            int err = text ? make_copy(path, text->data, text->len, out) : load(path, out);
+            blob_unref(text);
             if (err != ERR_NOBEHAVIOR)
                 return err;
         }
@@ -433,8 +436,7 @@ void behaviors_each(struct behaviors *b, void (*visit)(void *ctx, const char *na
     void *value;
     pthread_mutex_lock(&b->lock);
     while (smap_next(&b->by_name, &it, &name, &value))
-        if (name[0] != '@')
-            visit(ctx, name, strlen(name));
+        visit(ctx, name, strlen(name));
     for (const struct embedded *e = embedded_sources; e->name; e++) {
         if (strncmp(e->name, prefix, sizeof prefix - 1) != 0)
             continue;

@@ -1,6 +1,5 @@
-/* behavior.h - the host's registry of behaviours and their source code. Also stores the sources of Lua
- * modules, under names that begin with '@' (lua/dozor/runtime/sources.lua), and the settings that the script
- * has configured for all Lua states (such as package.path).
+/* behavior.h - the host's registry of behaviours and their source code. Also stores the snapshots of the
+ * project's files, and the settings that the script has configured for all Lua states (such as package.path).
  * Owns:    the names, the bytes of each file (read once per host, kept until they are replaced), the
  *          directories, the settings.
  * Threads: any; guarded by one lock. The result of behaviors_find stays valid until behaviors_fini, but its
@@ -18,6 +17,7 @@
 #include "base/buf.h"
 #include "base/map.h"
 #include "proc/message.h"
+#include "vm/state/snapshot.h"
 
 #define BEHAVIOR_HASH 32
 
@@ -45,6 +45,7 @@ struct behaviors {
     struct smap dirs;              /* the directories, in search order */
     struct smap settings;          /* name -> struct setting; entries are never removed */
     _Atomic uint32_t last_setting; /* the highest setting number assigned */
+    struct snapshots snapshots;    /* a search prefers the current one to the disk */
 };
 
 struct setting {
@@ -104,7 +105,7 @@ static inline bool behaviors_has_setting_above(const struct behaviors *b, uint32
     return atomic_load_explicit(&b->last_setting, memory_order_relaxed) > number;
 }
 /* Calls `visit` for each behaviour that has been registered or found in the search path, and then for each
- * built-in behaviour. Omits modules. */
+ * built-in behaviour. */
 void behaviors_each(struct behaviors *b, void (*visit)(void *ctx, const char *name, size_t len), void *ctx);
 
 #endif

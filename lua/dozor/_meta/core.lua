@@ -558,6 +558,31 @@ function core.allow_sleep(is_allowed) end
 ---@param delay_ms? dozor.Time nil only cancels the earlier timer
 function core.set_activation_timer(code, delay_ms) end
 
+-- ------------------------------------------------------------------------------ snapshots: lib/snapshot.c --
+
+---Returns a handle, which keeps a snapshot until it is collected. If the snapshot with this id has been
+---freed, opens the one in use.
+---@param id? integer by default, creates an empty snapshot
+---@return userdata handle
+---@return integer id
+function core.snapshot_open(id) end
+
+---Returns the snapshot's text of a file.
+---@param handle userdata
+---@param path string
+---@param text? string is added if the snapshot lacks the file
+---@return string?
+function core.snapshot_text(handle, path, text) end
+
+---Makes `behavior_find` search this snapshot, on all workers.
+---@param handle userdata
+function core.snapshot_use(handle) end
+
+---The size in bytes; nil unless the path leads to a regular file.
+---@param path string
+---@return integer?
+function core.file_size(path) end
+
 -- ----------------------------------------------------------------------------- behaviours: lib/behavior.c --
 
 ---Looks up a Lua behaviour. Returns nothing if there is none. The results are either "file", the source and

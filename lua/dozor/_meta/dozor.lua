@@ -575,7 +575,7 @@ function dozor.shutdown(code) end
 ---upvalue raises `bad_argument`. The script's changes to `package.path`, `package.cpath` and
 ---`package.preload` apply to all workers without this function.
 ---
----A module that is given by its name runs only once, so `dozor reload` refuses a change to it.
+---The modules that this code requires stay loaded, so `dozor reload` refuses a change to them.
 ---@param what string|function a module's name or a function
 function dozor.every_worker(what) end
 

@@ -210,7 +210,7 @@ end
 
 --- Makes `require` prefer the modules in this directory, also to loaded ones that have the same names.
 local function enter_home(home)
-  require("dozor.runtime.sources").bypass()
+  require("dozor.runtime.release.modules").bypass()
   local patterns = ("%s/?.lua;%s/?/init.lua"):format(home, home)
   package.path = patterns .. ";" .. package.path
   for name in pairs(current and package.loaded or {}) do

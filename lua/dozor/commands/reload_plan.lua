@@ -54,6 +54,9 @@ function M.add_reading(plan, read)
     add_once(plan.modules, module.file)
     add_once(plan.notes, KEEP_THEIR_CODE)
   end
+  for _, kept in ipairs(read.code.kept or {}) do
+    add_once(plan.notes, ("%s stays loaded, because it %s"):format(kept.file, kept.why))
+  end
   for _, obstacle in ipairs(read.code.obstacles) do
     add_obstacle(plan, obstacle.subject, obstacle.message)
   end

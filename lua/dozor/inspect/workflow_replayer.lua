@@ -13,6 +13,7 @@ local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local replays = require "dozor.workflow.replay"
 local settings = require "dozor.runtime.settings"
+local snapshots = require "dozor.runtime.release.snapshot"
 local sources = require "dozor.runtime.sources"
 local uv = require "dozor.uv"
 local values = require "dozor.workflow.values"
@@ -63,7 +64,7 @@ local function new_source(name)
     return source, path
   end
   if kind ~= "file" then error(("the behaviour '%s' is not in a file of %s"):format(name, core.node()), 0) end
-  return path:sub(1, 1) ~= "=" and sources.read(path) or source, path
+  return path:sub(1, 1) ~= "=" and snapshots.read(path) or source, path
 end
 
 --- Returns the source that the children run, and its path. After an interrupted reload, that is the old one.

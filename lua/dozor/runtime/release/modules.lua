@@ -1,0 +1,298 @@
+--- modules.lua - `require` for the user's code. Each copy of a file requires from its own release (see
+--- sources.lua), so old, current and candidate code never get each other's modules. Also observes the files
+--- that code reads while it loads, and the FFI types that it declares.
+
+local core = require "dozor.core"
+local loading = require "dozor.runtime.loading"
+local module_globals = require "dozor.runtime.release.module_globals"
+local snapshots = require "dozor.runtime.release.snapshot"
+local sources = require "dozor.runtime.sources"
+
+local M = {}
+
+local GLOBALS = { __index = _G, __newindex = _G }
+local LUA_SEARCHER, C_SEARCHER = 4, 5 -- after those of dozor's modules, the program's, and package.preload
+
+local loaded = package.loaded
+local require_current ---@type fun(name: string): any fills `package.loaded`; see `install`
+local is_bypassed = false
+
+--- The names of the modules that are not in `package.loaded`, by their tables.
+M.private_names = setmetatable({}, { __mode = "k" })
+
+-- --------------------------------------------------------------------------------------- running a module --
+
+--- The environment of a module. It differs from `_G` only in which `require` the file sees.
+---@param require function
+local function environment_with(require)
+  local environment = { require = require }
+
+  -- `module` replaces its caller's environment, and `package.seeall` would lead past this one.
+  function environment.module(...)
+    local function declare(...)
+      module(...)
+      return nil -- not a tail call, so that this function is the caller
+    end
+    declare(...)
+    local metatable = getmetatable(getfenv(declare))
+    if metatable and metatable.__index == _G then metatable.__index = environment end
+    setfenv(2, getfenv(declare))
+  end
+  return setmetatable(environment, GLOBALS)
+end
+
+--- Returns the chunk of a module, or raises the error that the standard `require` would.
+---@return function
+function M.compile(name, source, path)
+  local chunk, err = loadstring(source, "@" .. path)
+  return chunk or error(("error loading module '%s' from file '%s':\n\t%s"):format(name, path, err), 0)
+end
+
+--- Attributes the latest changes of global variables to a copy, if that is a module which can load again.
+---@param copy dozor.runtime.Copy?
+local function record_globals(copy)
+  if copy and sources.module_of(copy.key) and not sources.facts().once[copy.key] then
+    module_globals.record((copy.release or sources.release()).globals, copy.key)
+  else
+    module_globals.record()
+  end
+end
+
+--- Runs a module without the globals of other releases. They come back afterwards, unless a module of the
+--- current release has replaced them.
+local function run(copy, chunk, name)
+  local globals = (copy.release or sources.release()).globals
+  module_globals.record()
+  local hidden = module_globals.show_only(globals)
+
+  local ok, value
+  if copy.release or next(hidden) then
+    ok, value = pcall(chunk, name)
+  else
+    ok, value = true, chunk(name) -- there is nothing to restore, so an error can keep its traceback
+  end
+
+  record_globals(copy)
+  module_globals.restore(hidden)
+  if not copy.release and not sources.readings[core.current()] then module_globals.show(globals) end
+  if not ok then error(value, 0) end
+  return value
+end
+
+--- A searcher, as in `package.loaders`. Returns the function that runs a module, or the places that it tried.
+---@param release? dozor.runtime.Release by default the current one
+local function search(name, release)
+  local snapshot = release and release.snapshot or sources.snapshot()
+  local copy = sources.new_copy(sources.module_key(name), release)
+  local path, tried = snapshot:search(name)
+  local source = path and (snapshot:get(path) or snapshots.read(path))
+  if not source then
+    sources.note_input(copy, "absence", name)
+    return tried
+  end
+
+  if not snapshot:get(path) then M.compile(name, source, path) end -- a file with a syntax error does not join
+  path, source = snapshot:add_module(name, path, source)
+  if not release then
+    sources.file_modules[name] = copy.required
+    sources.note_loaded(copy.key, path)
+  end
+  sources.note_input(copy, "source", name)
+
+  local chunk = setfenv(M.compile(name, source, path), environment_with(M.require_for(copy)))
+  return sources.track(function() return run(copy, chunk, name) end, copy)
+end
+
+-- ------------------------------------------------------------------------------------------------ require --
+
+--- True if all releases have the same value of a module, whatever their files are.
+local function is_shared(name)
+  return loaded[name] ~= nil and not sources.file_modules[name]
+    or sources.facts().once[sources.module_key(name)]
+    or package.preload[name]
+    or type(core.find_module(name)) == "function"
+end
+
+--- Runs a module of another release than the current one. The module may put itself into `package.loaded`,
+--- which is restored afterwards.
+local function load_privately(release, name, loader)
+  local loads, running = release.loads, loaded[name]
+  loads.processes[name], loaded[name] = core.current(), nil
+  local ok, value = pcall(loads.load, name, loader)
+  if value == nil then value = loaded[name] or true end
+  loads.processes[name], loaded[name] = nil, running
+  if not ok then error(value, 0) end
+
+  if type(value) == "table" then M.private_names[value] = name end
+  release.modules[name] = value
+  return value
+end
+
+--- `require` for a release that is being checked, or has been replaced.
+local function require_from(release, name)
+  if not release.loads then
+    local wait, load = loading.once(release.modules)
+    release.loads = { wait = wait, load = load, processes = {} }
+  end
+  local loading_process = release.loads.processes[name]
+  if loading_process and loading_process == core.current() and loaded[name] then return loaded[name] end
+
+  local value = release.loads.wait(name)
+  if value ~= nil then return value end
+  if is_shared(name) then return require_current(name) end
+
+  local loader = search(name, release)
+  if type(loader) == "function" then return load_privately(release, name, loader) end
+
+  -- The module may be written in C, but must not come from a Lua file of the current release.
+  local path = sources.snapshot():search(name)
+  if path then error("cannot read " .. sources.file_of(path), 0) end
+  return require_current(name)
+end
+
+local function is_dozors(name) return name == "dozor" or name:sub(1, 6) == "dozor." end
+
+--- Requires a module from the release of a copy, and records that.
+---@param copy dozor.runtime.Copy
+local function require_as(copy, name, is_loading)
+  if is_dozors(name) then return require_current(name) end
+  if not copy.required[name] and not sources.module_of(copy.key) then
+    sources.note_input(copy, is_loading and "module" or "lazy", name)
+  end
+  copy.required[name] = true
+  if copy.release then return require_from(copy.release, name) end
+
+  local value = require_current(name)
+  sources.keep_with(copy.key, name)
+  return value
+end
+
+--- Requires a module for a copy, or else for the file that is loading.
+---@param caller? dozor.runtime.Copy
+local function require_by(caller, name)
+  if type(name) ~= "string" or loaded[name] and is_dozors(name) then return require_current(name) end
+  local outer = sources.loading()
+  if not outer then
+    if caller then return require_as(caller, name, false) end
+    return require_current(name)
+  end
+
+  -- The globals that the required module sets do not belong to the outer one.
+  local is_in_module = sources.module_of(outer.key)
+  if is_in_module then record_globals(outer) end
+  local value = require_as(caller or outer, name, not outer.is_call)
+  if is_in_module then module_globals.record() end
+  sources.keep_with(outer.key, name)
+  return value
+end
+
+--- Returns the `require` of one copy.
+---@param copy dozor.runtime.Copy
+function M.require_for(copy)
+  local function require(name)
+    local value = copy.required[name] and (copy.release and copy.release.modules or loaded)[name]
+    if value then return value end
+    return require_by(copy, name)
+  end
+  return require
+end
+
+-- ---------------------------------------------------------------------------------------------- observers --
+
+local function is_candidate_loading()
+  local copy = sources.note_once "declares FFI types" and sources.loading()
+  return copy and not copy.revision
+end
+
+--- Observes the FFI's declarations. A check must make those of a new file, and they cannot be removed from
+--- its worker, so that worker skips them from then on.
+local function observe_ffi()
+  local ffi = require "ffi"
+  local cdef, metatype, is_declared = ffi.cdef, ffi.metatype, {}
+
+  function ffi.cdef(text, ...)
+    -- Functions and variables can be declared again. A type needs `typedef` or a body.
+    local has_types = type(text) == "string" and (text:find "{" or text:find "%f[%w_]typedef%f[^%w_]")
+    local is_candidate = has_types and is_candidate_loading()
+    if is_declared[text] then return end
+    if not is_candidate then return cdef(text, ...) end
+    cdef(text, ...)
+    is_declared[text] = select("#", ...) == 0
+  end
+
+  function ffi.metatype(ct, metatable)
+    if is_candidate_loading() then return ffi.typeof(ct) end
+    return metatype(ct, metatable)
+  end
+end
+
+--- If code is loading, records that it reads a file of the project, and returns its release's text of that.
+local function note_read(path)
+  local copy = type(path) == "string" and not is_bypassed and sources.loading()
+  if not copy or not select(2, sources.file_of(path)) then return nil end
+  sources.note_input(copy, "file", path)
+  return (copy.release or sources.release()).snapshot:read_data(path)
+end
+
+---@diagnostic disable: duplicate-set-field
+local function observe_files()
+  local loadfile, open, lines = loadfile, io.open, io.lines
+  function _G.loadfile(path, ...)
+    local text = note_read(path)
+    if text then return load(text, "@" .. path, ...) end
+    return loadfile(path, ...)
+  end
+
+  function _G.io.open(...)
+    local path, mode = ...
+    if mode == nil or mode == "r" or mode == "rb" then note_read(path) end
+    return open(...)
+  end
+
+  function _G.io.lines(...)
+    note_read((...))
+    return lines(...)
+  end
+end
+
+--- Libraries define globals with `rawset(getfenv(2), ...)`, so a module's environment must pass for `_G`.
+local function hide_environments()
+  local getfenv = getfenv
+  function _G.getfenv(what)
+    what = what or 1
+    local is_level = type(what) == "number" and what > 0
+    local found = getfenv(is_level and what + 1 or what)
+    return getmetatable(found) == GLOBALS and _G or found
+  end
+end
+---@diagnostic enable: duplicate-set-field
+
+local function replace_searchers()
+  local search_disk, search_native = package.loaders[LUA_SEARCHER], package.loaders[C_SEARCHER]
+  package.loaders[LUA_SEARCHER] = function(name) return (is_bypassed and search_disk or search)(name) end
+
+  package.loaders[C_SEARCHER] = function(name)
+    local found = search_native(name)
+    local path = type(found) == "function" and package.searchpath(name, package.cpath)
+    if path and not sources.facts().natives[path] then
+      sources.publish("natives", path, core.digest(snapshots.read(path) or ""))
+    end
+    return found
+  end
+end
+
+--- Makes this worker load code from the node's snapshot. Returns the function for the global `require`.
+---@param standard_require fun(name: string): any uses `package.loaders` and `package.loaded`
+function M.install(standard_require)
+  require_current = standard_require
+  replace_searchers()
+  observe_ffi()
+  observe_files()
+  hide_environments()
+  return function(name) return require_by(nil, name) end
+end
+
+--- Makes this worker read the disk each time. `dozor check` runs the files of several nodes.
+function M.bypass() is_bypassed = true end
+
+return M

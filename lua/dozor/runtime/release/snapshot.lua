@@ -1,0 +1,137 @@
+--- snapshot.lua - the texts of a release's files, which all workers share. A file that a snapshot lacks joins
+--- it when it is first used, and then never changes. A snapshot is freed when no worker refers to it.
+
+local core = require "dozor.core"
+
+local M = {}
+
+local MOST_ENTRIES, MOST_BYTES = 5000, 16 * 2 ^ 20
+local IS_SKIPPED = { node_modules = true, ["dozor-state"] = true }
+local MODULE = "/@module:" -- with a module's name, an entry whose text is the path of its file
+
+local open = io.open -- before modules.lua wraps it
+
+---@class dozor.runtime.Snapshot
+---@field id integer
+---@field handle userdata
+local Snapshot = {}
+Snapshot.__index = Snapshot
+
+--- Returns the contents of a file on the disk, or nil.
+---@param path string
+---@return string?
+function M.read(path)
+  local file = open(path, "rb")
+  if not file then return nil end
+  local text = file:read "*a"
+  file:close()
+  return text
+end
+
+---@param text string
+---@return string
+function M.digest(text) return ("%.0f"):format(core.digest(text)) end
+
+--- Returns the files in which `package.path` looks for a module, in order.
+---@param name string
+---@return string[]
+function M.places_of(name)
+  local stem, places = name:gsub("%.", "/"), {}
+  for template in package.path:gmatch "[^;]+" do
+    places[#places + 1] = template:gsub("%?", { ["?"] = stem })
+  end
+  return places
+end
+
+---@param id? integer by default, creates an empty snapshot
+---@return dozor.runtime.Snapshot
+function M.open(id)
+  local handle, found_id = core.snapshot_open(id)
+  return setmetatable({ handle = handle, id = found_id }, Snapshot)
+end
+
+--- Returns the text of a file, if the snapshot has it.
+---@return string?
+function Snapshot:get(path) return core.snapshot_text(self.handle, path) end
+
+--- Adds a text, unless the snapshot has the file. Returns the snapshot's text.
+---@param text string?
+function Snapshot:add(path, text) return core.snapshot_text(self.handle, path, text) end
+
+--- Like `get`, but adds a missing file from the disk.
+---@return string?
+function Snapshot:read(path) return self:get(path) or self:add(path, M.read(path)) end
+
+--- Like `read`, but returns nil for a pipe, a device or a huge file.
+---@return string?
+function Snapshot:read_data(path)
+  local size = core.file_size(path)
+  return size and size <= MOST_BYTES and self:read(path) or self:get(path)
+end
+
+--- Returns the path and the text of a module that has been added.
+---@return string?, string?
+function Snapshot:get_module(name)
+  local path = self:get(MODULE .. name)
+  return path, path and self:get(path)
+end
+
+--- Adds a module, so that all workers find the same file under its name. Returns what `get_module` does.
+---@return string, string
+function Snapshot:add_module(name, path, text)
+  self:add(path, text)
+  path = self:add(MODULE .. name, path)
+  return path, assert(self:get(path))
+end
+
+--- Like `package.searchpath` for `package.path`, but also finds a file that only the snapshot still has.
+---@return string? path, string? tried
+function Snapshot:search(name)
+  local known = self:get(MODULE .. name)
+  if known then return known end
+
+  local on_disk, tried = package.searchpath(name, package.path)
+  for _, path in ipairs(M.places_of(name)) do
+    if path == on_disk or self:get(path) then return path end
+  end
+  return nil, tried
+end
+
+local function entries_of(folder)
+  local uv = require "luv"
+  local listing = uv.fs_scandir(folder)
+  return function()
+    if listing then return uv.fs_scandir_next(listing) end
+  end
+end
+
+--- Adds the Lua files below the folders, the nearest first, until a limit is reached.
+---@param folders string[]
+function Snapshot:add_folders(folders)
+  local queue, is_queued, entries, bytes = {}, {}, 0, 0
+  local function enqueue(folder)
+    folder = folder:gsub("^%./(.)", "%1")
+    if not is_queued[folder] then table.insert(queue, folder) end
+    is_queued[folder] = true
+  end
+  for _, folder in ipairs(folders) do
+    enqueue(folder)
+  end
+
+  for _, folder in ipairs(queue) do
+    for name, kind in entries_of(folder) do
+      local path = folder .. "/" .. name
+      local size = name:find "%.lua$" and core.file_size(path)
+      entries, bytes = entries + 1, bytes + (size or 0)
+      if entries > MOST_ENTRIES or bytes > MOST_BYTES then return end
+
+      if size then
+        self:read(path)
+      elseif kind ~= "file" and not name:find "^%." and not IS_SKIPPED[name] then
+        enqueue(path)
+      end
+    end
+  end
+end
+
+return M

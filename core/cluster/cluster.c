@@ -122,7 +122,7 @@ static bool is_plain(const struct spawn *s)
 static bool takes(const struct cluster *c, const struct spawn *s)
 {
     bool is_coordinated = (s->flags & SPAWN_UNIT) || !pid_is_none(s->coordinator);
-    return !view_is_draining(&c->view) || is_coordinated || is_plain(s);
+    return !view_is_draining(&c->view) || is_coordinated || (s->flags & SPAWN_FOLLOWS) || is_plain(s);
 }
 
 static bool takes_from_others(void *ctx, const struct spawn *s)

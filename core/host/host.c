@@ -25,7 +25,7 @@
 #include "vm/process/start.h"
 
 #define COORDINATOR_NAME "$coordinator" /* lua/dozor/routing/coordinator.lua starts this process */
-#define HANDOVER_NAME    "$handover"    /* its body is lua/dozor/boot/remote_children.lua */
+#define HANDOVER_NAME    "$handover"    /* its body is lua/dozor/boot/handover_service.lua */
 
 #define RESTART_MS        1000u /* the pause before a failed resident process starts again */
 #define EXIT_INTERRUPTED  130
@@ -495,25 +495,29 @@ static struct pid find_coordinator(struct rt *rt)
     return rt_whereis_local(rt, COORDINATOR_NAME, strlen(COORDINATOR_NAME));
 }
 
-/* Names the process here, because a supervisor may call it before it has run. */
-static int start_handover(void *ctx, uint64_t time_left_ms)
+/* Starts the process if necessary. It gets its name here, because it may be called before it has run. */
+static int find_handover(void *ctx, struct pid *out)
 {
     struct host *host = ctx;
-    struct build b = BUILD_EMPTY;
-    struct pid pid;
-    int worker = 0;
-    build_array(&b, 1);
-    build_int(&b, (int64_t)time_left_ms);
-    int err = build_done(&b);
-    err = err ? err : host_spawn_apart(host, &worker, "@handover", RANK_SERVICE, b.buf, &pid);
-    build_fini(&b);
-    return err ? err
-               : names_register(&host->rt.names, &host->rt.table, HANDOVER_NAME, strlen(HANDOVER_NAME), pid,
-                                NULL);
+    *out = rt_whereis_local(&host->rt, HANDOVER_NAME, strlen(HANDOVER_NAME));
+    if (!pid_is_none(*out))
+        return OK;
+
+    int err = host_spawn_apart(host, &(int){0}, "@handover", RANK_SERVICE, &(struct buf){0}, out);
+    if (!err)
+        err = names_register(&host->rt.names, &host->rt.table, HANDOVER_NAME, strlen(HANDOVER_NAME), *out,
+                             NULL);
+    if (err)
+        log_error(host->rt.log, "cannot let busy children finish their calls", "cause", err_text(err), NULL);
+    return err;
 }
 
-static int call_handover(struct thread *t, uint32_t node, struct msg **take)
+static int call_handover(void *shutdown, struct thread *t, uint32_t node, struct msg **take)
 {
+    if (node == SUP_NO_NODE) {
+        int err = find_handover(container_of(shutdown, struct host, shutdown), &(*take)->to);
+        return err ? err : proc_send(t, take);
+    }
     const struct ports *ports = &t->rt->ports;
     const char *id = nodes_get(&t->rt->nodes, node)->id;
     return ports->wire_named(ports->remote, t, id, strlen(id), HANDOVER_NAME, strlen(HANDOVER_NAME), take);
@@ -552,7 +556,7 @@ static int init_services(struct host *host)
         .listeners = &host->listeners,
         .timeout_ms = host->settings.shutdown_timeout_ms,
         .ctx = host,
-        .start_handover = start_handover,
+        .find_handover = find_handover,
         .finished = finished,
         .script_failed = script_failed,
     };

@@ -223,13 +223,32 @@ static void list_supervisors(struct host_shutdown *s)
     s->next = s->pid_count;
 }
 
+/* Tells the handover service how much time is left, and has it hand over the tree of `root`, if there is one. */
+static void call_handover(struct host_shutdown *s, struct thread *t, struct pid root)
+{
+    struct pid service;
+    if (s->find_handover(s->ctx, &service) != OK)
+        return;
+
+    struct build b = BUILD_EMPTY;
+    build_map(&b, 2);
+    build_kint(&b, "time_left_ms", (int64_t)time_left_ms(s, t));
+    build_kpid(&b, "supervisor", &t->rt->nodes, root);
+    send_request(s, t, msg_from_build(MSG_CALL, &b), service, 0, TIME_FOREVER);
+}
+
 /* The list is rebuilt whenever it is exhausted, to find any supervisors that were still starting. */
 static void stop_supervisor(struct host_shutdown *s, struct thread *t)
 {
     if (s->next == 0)
         list_supervisors(s);
-    while (s->waiting == 0 && s->next > 0)
-        request_stop(s, t, s->pids[--s->next], TIME_FOREVER);
+    while (s->waiting == 0 && s->next > 0) {
+        if (s->is_handed_over)
+            request_stop(s, t, s->pids[--s->next], TIME_FOREVER);
+        else
+            call_handover(s, t, s->pids[s->next - 1]);
+        s->is_handed_over = !s->is_handed_over;
+    }
 }
 
 static void kill_supervisors(struct host_shutdown *s, struct thread *t)
@@ -245,13 +264,14 @@ static void kill_supervisors(struct host_shutdown *s, struct thread *t)
  * local supervisors stop theirs. They first call the handover process, which lets busy children finish. */
 static void announce_departure(struct host_shutdown *s, struct thread *t)
 {
+    if (s->rounds > 0)
+        return;
     struct pid *children;
     bool has_children = cluster_remote_children(s->cluster->cluster, &children) > 0;
     mem_free(children);
 
-    int err = has_children ? s->start_handover(s->ctx, time_left_ms(s, t)) : OK;
-    if (err)
-        log_error(t->rt->log, "cannot let busy children finish their calls", "cause", err_text(err), NULL);
+    if (has_children)
+        call_handover(s, t, PID_NONE);
     cluster_begin_leaving(s->cluster->cluster);
 }
 

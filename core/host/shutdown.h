@@ -32,8 +32,8 @@ enum shutdown_step {
     SHUTDOWN_HOOKS,       /* the user's hooks, one after another */
     SHUTDOWN_SERVERS,     /* all servers finish the requests that they have accepted */
     SHUTDOWN_UNITS,       /* internal hooks registered for the "units" stage, run concurrently */
-    SHUTDOWN_DEPARTURE,   /* other nodes' supervisors begin to stop their children here; does not wait */
-    SHUTDOWN_SUPERVISORS, /* root supervisors, in reverse start order */
+    SHUTDOWN_DEPARTURE,   /* other nodes' supervisors begin to stop their children here */
+    SHUTDOWN_SUPERVISORS, /* each root supervisor is handed over and stopped, in reverse start order */
     SHUTDOWN_REMOTE,      /* waits until the children of other nodes' supervisors have stopped too */
     SHUTDOWN_LAST,        /* internal hooks registered for the "last" stage, run concurrently */
     SHUTDOWN_CLUSTER,     /* the node leaves its cluster */
@@ -61,8 +61,8 @@ struct host_shutdown {
     struct listeners *listeners;
     uint64_t timeout_ms; /* the total time limit for all steps */
     void *ctx;           /* passed to the callbacks below */
-    /* Starts the process that prepares the children of other nodes' supervisors for their stop. */
-    int (*start_handover)(void *ctx, uint64_t time_left_ms);
+    /* Gets the process that hands children over before they are stopped. Logs its failure. */
+    int (*find_handover)(void *ctx, struct pid *out);
     /* Called when everything except the threads has stopped. */
     void (*finished)(void *ctx, int exit_code);
     /* Called when the script has failed, to log the error regardless of the log level. */
@@ -92,6 +92,7 @@ struct host_shutdown {
     struct pid *pids;    /* processes that the current step is stopping */
     size_t pid_count;
     size_t next;         /* index into `hooks` or `pids` */
+    bool is_handed_over; /* the handover of the next root supervisor has been requested */
     struct pid hook;     /* the user's hook that is running */
     uint64_t hook_limit; /* the timer request for that hook's deadline */
 };

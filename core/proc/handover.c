@@ -8,7 +8,7 @@
 #include "proc/send.h"
 #include "term/read.h"
 
-enum handover_state { HANDOVER_SERVING, HANDOVER_HOLDING, HANDOVER_READY, HANDOVER_STOPPING };
+enum handover_state { HANDOVER_OPEN, HANDOVER_SERVING, HANDOVER_HOLDING, HANDOVER_READY, HANDOVER_STOPPING };
 
 struct handover {
     enum handover_state state;
@@ -16,15 +16,32 @@ struct handover {
     const struct msg *marker; /* queued after the messages that arrived before the handover; or NULL */
     struct pid requester;     /* the process that waits for the reply, or PID_NONE */
     uint64_t ref;
-    uint64_t group;     /* the `parent` of the slots at the top of the moving group; 0 if there is no group */
-    struct ref urgent;  /* the call of a group member that is handled next; the ref is 0 if there is none */
+    struct pid *group;
+    uint32_t group_count;
+    struct ref urgent;  /* the urgent call that is handled next; the ref is 0 if there is none */
     uint32_t gone_node; /* the most recent sender's node that was found to be disconnected */
+    bool was_busy;      /* the process owed a reply after its previous turn */
+
+    uint64_t callback_ref;  /* of the latest call of `before_move`, or 0 */
+    uint32_t callback_turn; /* the value of proc.handled once the process has taken that call */
+    bool has_last_turn;     /* that call is the one before the STOP */
 };
 
-static void reply_true(struct thread *t, const struct proc *p, struct pid to, uint64_t ref)
+/* An exiting process replies after its exit, so that its supervisor knows by then whether it has finished. */
+static void reply_true(struct thread *t, struct proc *p, struct pid to, uint64_t ref)
 {
     static const uint8_t yes[] = {0xc3};
-    proc_send_small_reply(t, p->pid, to, ref, yes, sizeof yes);
+    if (!(p->flags & PROC_EXITING) || pid_is_none(to)) {
+        proc_send_small_reply(t, p->pid, to, ref, yes, sizeof yes);
+        return;
+    }
+
+    struct msg *reply = msg_new_must(MSG_REPLY, NULL, sizeof yes);
+    reply->bytes[0] = yes[0];
+    reply->from = p->pid;
+    reply->to = to;
+    reply->ref = ref;
+    calls_add(&p->calls, reply); /* process_finish sends it */
 }
 
 static void reply_to_requester(struct thread *t, struct proc *p)
@@ -47,21 +64,79 @@ static void restore(struct proc *p)
     mailbox_init(aside);
 }
 
+/* --- before_move --- */
+
+static bool has_callback(const struct proc *p)
+{
+    return p->kind->has_before_move && p->kind->has_before_move(p);
+}
+
+static bool is_callback(const struct msg *m)
+{
+    return m->kind == MSG_CALL && m->activation == ACTIVATION_BEFORE_MOVE;
+}
+
+/* Makes `before_move` the next turn. */
+static void queue_callback(struct thread *t, struct proc *p, bool is_last)
+{
+    struct handover *h = p->handover;
+    struct msg *m = msg_new_must(MSG_CALL, NULL, 1);
+    m->bytes[0] = is_last ? 0xc3 : 0xc2; /* true or false */
+    m->activation = ACTIVATION_BEFORE_MOVE;
+    m->from = m->to = p->pid;
+    m->ref = h->callback_ref = rt_next_ref(t->rt);
+    mailbox_push_front(&p->mail, m);
+
+    h->callback_turn = p->handled + 1;
+    h->has_last_turn = is_last;
+}
+
+static bool awaits_callback(const struct proc *p)
+{
+    const struct handover *h = p->handover;
+    if (h->callback_ref == 0)
+        return has_callback(p);
+    bool is_queued = p->handled + 1 == h->callback_turn;
+    return is_queued || calls_find(&p->calls, p->pid, h->callback_ref) != NULL;
+}
+
+static bool needs_last_turn(const struct proc *p)
+{
+    const struct handover *h = p->handover;
+    return h->callback_ref != 0 && !h->has_last_turn && p->handled != h->callback_turn;
+}
+
+/* --- which messages the process handles --- */
+
 /* True for a cast to the address that cannot be returned, because its sender's node is gone. */
 static bool is_orphan(const struct rt *rt, const struct msg *m)
 {
     return msg_is_addressed(m) && m->kind != MSG_CALL && !nodes_is_connected(&rt->nodes, m->from.node);
 }
 
-static bool is_call_of_member(const struct rt *rt, const struct handover *h, const struct msg *m)
-{
-    return m->kind == MSG_CALL && h->group && nodes_is_self(&rt->nodes, m->from.node) &&
-           table_is_below(&rt->table, m->from, h->group);
-}
-
 static bool is_sent_by(const struct msg *m, struct pid pid)
 {
     return m->from.node == pid.node && table_key(m->from) == table_key(pid);
+}
+
+static bool is_from_group(const struct rt *rt, const struct handover *h, const struct msg *m)
+{
+    for (uint32_t i = 0; i < h->group_count; i++) {
+        struct pid member = h->group[i];
+        bool are_here = nodes_is_self(&rt->nodes, m->from.node) && nodes_is_self(&rt->nodes, member.node);
+        if (is_sent_by(m, member) || (are_here && table_is_below(&rt->table, m->from, table_key(member))))
+            return true;
+    }
+    return false;
+}
+
+/* True for a call that cannot wait. Calls to the pid wait until the requester has its reply, because a steady
+ * stream of them would keep the process from ever getting ready. */
+static bool is_urgent(const struct rt *rt, const struct handover *h, const struct msg *m)
+{
+    if (m->kind != MSG_CALL || is_callback(m) || h->state == HANDOVER_OPEN)
+        return false;
+    return (!msg_is_addressed(m) && pid_is_none(h->requester)) || is_from_group(rt, h, m);
 }
 
 /* True if the process has a pending call that would fail if it exited now. */
@@ -76,17 +151,19 @@ static bool owes_reply(const struct proc *p)
 static bool must_handle(const struct rt *rt, const struct proc *p, const struct msg *m, bool is_busy)
 {
     const struct handover *h = p->handover;
-    if (m->kind == MSG_STOP || is_orphan(rt, m) || is_call_of_member(rt, h, m))
+    if (h->state == HANDOVER_OPEN || m->kind == MSG_STOP || is_callback(m))
         return true;
-    /* Messages that the group member sent before its call must be handled first. A cast to the address does
+    if (is_orphan(rt, m) || is_urgent(rt, h, m))
+        return true;
+
+    /* Messages that were sent before an urgent call must be handled first. A cast to the address does
      * not identify its sender, so any such cast may be one of them. */
     if (h->urgent.num && m->kind != MSG_CALL && (msg_is_addressed(m) || is_sent_by(m, h->urgent.owner)))
         return true;
-    if (h->state == HANDOVER_READY)
-        return false;
+
     if (msg_is_addressed(m))
         return h->state == HANDOVER_SERVING && is_busy;
-    if (h->state == HANDOVER_STOPPING && (m->kind == MSG_CALL || m->kind == MSG_CAST))
+    if (h->state == HANDOVER_STOPPING && !(m->kind == MSG_SEND && m->ref == SEND_BY_OWN_TIMER))
         return true;
     return h->marker || is_busy;
 }
@@ -98,50 +175,101 @@ static bool needs_earlier_messages(const struct rt *rt, struct handover *h, cons
         h->gone_node = m->from.node;
         return true;
     }
-    if (!is_call_of_member(rt, h, m))
+    if (!is_urgent(rt, h, m))
         return false;
     bool is_new = m->ref != h->urgent.num;
     h->urgent = (struct ref){m->from, is_new ? m->ref : 0};
     return is_new;
 }
 
-void handover_sift(struct thread *t, struct proc *p)
+/* Sets messages aside, and returns true when it finds one that the process must handle. */
+static bool find_next_turn(struct thread *t, struct proc *p, bool is_busy)
 {
     struct handover *h = p->handover;
     struct msg *m;
-    if (p->flags & PROC_STOP_MAILED && h->state != HANDOVER_STOPPING) {
-        h->state = HANDOVER_STOPPING;
-        restore(p);
-    }
-    bool is_settled = h->state == HANDOVER_READY && pid_is_none(h->requester);
-    bool is_busy = !is_settled && owes_reply(p);
-    if (h->state == HANDOVER_SERVING && is_busy)
-        restore(p);
     while ((m = mailbox_peek(&p->mail)) != NULL) {
         if (m == h->marker) {
             h->marker = NULL;
             msg_free(mailbox_pop(&p->mail));
+            if (has_callback(p))
+                queue_callback(t, p, false);
+        } else if (m->kind == MSG_STOP && needs_last_turn(p)) {
+            queue_callback(t, p, true);
         } else if (needs_earlier_messages(t->rt, h, m)) {
             restore(p);
         } else if (must_handle(t->rt, p, m, is_busy)) {
-            return;
+            return true;
         } else {
             mailbox_push(&h->aside, mailbox_pop(&p->mail)); /* the message keeps its reserved room */
         }
     }
     h->urgent.num = 0;
-    if (is_busy)
-        return;
-    h->state = HANDOVER_READY;
-    reply_to_requester(t, p);
+    return false;
 }
+
+void handover_sift(struct thread *t, struct proc *p)
+{
+    struct handover *h = p->handover;
+    if (h->state == HANDOVER_OPEN) {
+        find_next_turn(t, p, false);
+        if (!awaits_callback(p))
+            reply_to_requester(t, p);
+        return;
+    }
+    if (p->flags & PROC_STOP_MAILED && h->state != HANDOVER_STOPPING) {
+        h->state = HANDOVER_STOPPING;
+        restore(p);
+    }
+
+    /* A deferred reply may depend on a message that was set aside. */
+    bool is_busy = h->state != HANDOVER_READY && owes_reply(p);
+    if (is_busy && (h->state == HANDOVER_SERVING || !h->was_busy))
+        restore(p);
+    h->was_busy = is_busy;
+
+    if (find_next_turn(t, p, is_busy)) {
+        if (h->state == HANDOVER_READY) /* the turn may defer a reply */
+            h->state = HANDOVER_HOLDING;
+    } else if (!is_busy) {
+        bool was_awaited = !pid_is_none(h->requester);
+        h->state = HANDOVER_READY;
+        reply_to_requester(t, p);
+        if (was_awaited) { /* the calls to the pid are urgent from now on */
+            restore(p);
+            handover_sift(t, p);
+        }
+    }
+}
+
+/* Sifts the mailbox after an event outside a turn, which an idle process would not notice. */
+static void sift_if_idle(struct thread *t, struct proc *p)
+{
+    if (p->handover && p->state == PROC_IDLE)
+        handover_sift(t, p);
+    if (mailbox_peek(&p->mail))
+        process_ready(t, p);
+}
+
+void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref)
+{
+    if (ref == p->handover->callback_ref) /* the call is still pending if another process has replied */
+        msg_free(calls_remove(&p->calls, p->pid, ref));
+    sift_if_idle(t, p);
+}
+
+/* --- requests --- */
 
 void handover_end(struct thread *t, struct proc *p)
 {
+    struct handover *h = p->handover;
     restore(p);
     deadline_excuse(p);
     reply_to_requester(t, p);
-    mem_free(p->handover);
+    if (h->callback_ref != 0)
+        msg_free(calls_remove(&p->calls, p->pid, h->callback_ref));
+
+    mem_free(h->group);
+    mem_free(h);
     p->handover = NULL;
     p->role &= (uint8_t)~ROLE_LEAVING;
 }
@@ -151,8 +279,7 @@ void handover_expire(struct thread *t, struct proc *p, uint64_t ref)
     if (!p->handover || p->handover->ref != ref || (p->flags & (PROC_STOP_MAILED | PROC_EXITING)))
         return;
     handover_end(t, p);
-    if (mailbox_peek(&p->mail))
-        process_ready(t, p);
+    sift_if_idle(t, p);
 }
 
 struct mailbox *handover_aside(const struct proc *p)
@@ -177,21 +304,39 @@ static int begin(struct proc *p)
     return OK;
 }
 
-static uint64_t read_group(const struct rt *rt, const struct msg *m)
+/* If memory runs out, the group is empty. A pid of an unknown node is left out, because it cannot call. */
+static void read_group(const struct rt *rt, struct handover *h, const struct msg *m)
 {
     struct read r;
-    struct pid root;
-    if (!read_find(m->data, m->len, "root", &r))
-        return 0;
-    bool is_here = read_pid_of(&r, &rt->nodes, &root) == OK && nodes_is_self(&rt->nodes, root.node);
-    return is_here ? table_key(root) : PARENT_REMOTE;
+    uint32_t count = 0;
+    if (read_find(m->data, m->len, "group", &r))
+        read_array(&r, &count);
+
+    mem_free(h->group);
+    h->group = count > 0 ? mem_zalloc(count, sizeof *h->group) : NULL;
+    h->group_count = 0;
+    while (h->group && count-- > 0) {
+        struct read item = r;
+        h->group_count += read_pid_of(&item, &rt->nodes, &h->group[h->group_count]) == OK;
+        read_skip(&r, NULL, NULL);
+    }
+}
+
+static void open_mailbox(struct thread *t, struct proc *p)
+{
+    p->handover->state = HANDOVER_OPEN;
+    restore(p);
+    deadline_excuse(p);
+    if (!awaits_callback(p))
+        reply_to_requester(t, p);
 }
 
 static int take_request(struct thread *t, struct proc *p, const struct msg *m)
 {
     bool holds = read_field_is(m->data, m->len, "mode", "hold");
+    bool opens = read_field_is(m->data, m->len, "mode", "open");
     bool cancels = read_field_is(m->data, m->len, "mode", "cancel");
-    if (!holds && !cancels && !read_field_is(m->data, m->len, "mode", "serve"))
+    if (!holds && !opens && !cancels && !read_field_is(m->data, m->len, "mode", "serve"))
         return ERR_ARGUMENT;
     if (cancels || (p->flags & (PROC_PLAIN | PROC_EXITING))) {
         if (p->handover)
@@ -204,11 +349,16 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
     struct handover *h = p->handover;
     h->requester = m->from;
     h->ref = m->ref;
-    h->group = read_group(t->rt, m);
+    read_group(t->rt, h, m);
     int64_t limit_ms;
     if (read_find_int(m->data, m->len, "limit_ms", &limit_ms) && limit_ms >= 0)
         delay_notice(t, p->pid, REQ_END_HANDOVER, m->ref, (uint64_t)limit_ms);
-    if (h->state == HANDOVER_SERVING || h->state == HANDOVER_HOLDING)
+
+    if (h->state == HANDOVER_STOPPING)
+        return OK;
+    if (opens)
+        open_mailbox(t, p);
+    else if (h->state != HANDOVER_READY)
         h->state = holds ? HANDOVER_HOLDING : HANDOVER_SERVING;
     return OK;
 }
@@ -219,8 +369,5 @@ void handover_request(struct thread *t, struct proc *p, struct msg *m)
     if (err)
         proc_send_error(t, p->pid, m->from, m->ref, err, NULL);
     msg_free(m);
-    if (p->handover && p->state == PROC_IDLE)
-        handover_sift(t, p);
-    if (mailbox_peek(&p->mail))
-        process_ready(t, p);
+    sift_if_idle(t, p);
 }

@@ -1,29 +1,31 @@
-/* handover.h - brings a process to a point at which it can be stopped without failing a call, so that its
- * child can move to another node.
+/* handover.h - brings a process to a point at which a planned operation can stop it without failing a call.
  * Owns:    proc.handover, and the messages that it has set aside.
  * Threads: the thread of the process.
  * Fails:   REQ_HAND_OVER fails with out_of_memory or bad_argument.
  *
- * A process is ready when it is between two turns, has replied to every call that it has taken (apart from
- * those with ACTIVATION_REPEATABLE), and has handled the messages that were sent to its pid before the handover
- * began. Messages that were sent to its address are set aside, and return to their senders when the process
- * exits. A ready process handles only the messages that cannot wait for its successor:
+ * The process first handles the messages that were sent to its pid before the handover began, and then its
+ * `before_move`, as a call from itself. It is *ready* when it is between two turns, and has replied to every
+ * call that it has taken, apart from those with ACTIVATION_REPEATABLE. Messages to its address are set aside,
+ * and return to their senders when the process exits. A ready process handles only the messages that cannot
+ * wait for its successor:
  *  - casts to its address whose sender's node is gone;
- *  - calls from the group that moves with it, which cannot get ready or stop without the replies;
- *  - when it is told to stop, the calls and casts that were sent to its pid.
+ *  - calls to its pid, and calls from the group that stops with it, which may need the replies to get ready;
+ *  - when it is told to stop, the other messages to its pid, except those of its own timers.
+ * If it has handled any message since `before_move`, that runs again as its last turn.
  *
- * REQ_HAND_OVER is { mode =, root =, limit_ms = }. The group consists of the descendants of the supervisor
- * `root`. If `root` is true or on another node, it consists of the processes that other nodes supervise.
+ * REQ_HAND_OVER is { mode =, group =, limit_ms = }. The group consists of the pids in the list `group`, and of
+ * their descendants on this node.
  *
  *   "serve"    While the process has deferred calls, it goes on taking all messages, because a reply may
  *              depend on one of them. The reply is true when the process is ready.
  *   "hold"     The same, but it takes no messages for its address. Use this if new calls keep arriving before
  *              the earlier ones are answered.
- *   "cancel"   The process takes all messages again.
+ *   "open"     The process takes all messages. The reply is true when `before_move` has replied.
+ *   "cancel"   The handover ends.
  *
  * With `limit_ms`, the handover cancels itself after that time, because the requester may have been killed or
  * cut off. A later request replaces an earlier one. A process that runs a function has no turns, so it is
- * always ready. A supervisor replies false. */
+ * always ready. A supervisor lists its children instead (supervisor/info.h). */
 #ifndef PROC_HANDOVER_H
 #define PROC_HANDOVER_H
 
@@ -34,6 +36,9 @@ void handover_request(struct thread *t, struct proc *p, struct msg *m);
 /* Call between two turns of a process that has ROLE_LEAVING, before reading its mailbox. Afterwards the
  * mailbox is empty, or begins with a message that the process must handle. */
 void handover_sift(struct thread *t, struct proc *p);
+/* Call when a pending call of a process with ROLE_LEAVING may have ended outside its turns: its caller has
+ * stopped waiting, or the process has received the REPLY of its own `before_move`. */
+void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);
 /* Cancels the handover if `ref` is its latest request, unless the process is stopping. */

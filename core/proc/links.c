@@ -112,6 +112,12 @@ void links_drop(struct proc *p, struct proc_link *l)
     drop_if_empty(p);
 }
 
+/* Returns the flags that tell a supervisor whether a planned stop had anything to do with the exit. */
+static unsigned stop_flags(const struct proc *p)
+{
+    return (p->was_told_to_exit ? 0 : EXIT_VOLUNTARY) | (p->was_leaving ? EXIT_IN_HANDOVER : 0);
+}
+
 /* Sends the record's preallocated message to the other side, as a signal of this kind from p. */
 static void send_notice(struct thread *t, struct proc *p, struct proc_link *l, enum msg_kind kind,
                         struct blob *reason)
@@ -122,6 +128,8 @@ static void send_notice(struct thread *t, struct proc *p, struct proc_link *l, e
     m->from = p->pid;
     m->to = l->other;
     m->ref = l->ref;
+    if ((p->flags & PROC_ADOPTED) && kind == MSG_DOWN && pid_eq(m->to, p->parent))
+        m->down_cause = (uint16_t)stop_flags(p);
     if (reason)
         msg_set_blob(m, reason);
     proc_send_must(t, m);
@@ -252,7 +260,7 @@ void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsi
     struct msg *m = msg_new_must(MSG_CHILD_EXIT, reason, 0);
     m->from = p->pid;
     m->to = p->parent;
-    m->exit_how = (uint16_t)(how | (p->flags & PROC_DURABLE ? EXIT_DURABLE : 0));
+    m->exit_how = (uint16_t)(how | (p->flags & PROC_DURABLE ? EXIT_DURABLE : 0) | stop_flags(p));
     proc_send_must(t, m);
 }
 

@@ -111,7 +111,12 @@ enum activation_code {
     /* CAST: continue with the alarms and durable messages; it goes to the front of the mailbox */
     ACTIVATION_RESUME = 8,
     ACTIVATION_SLEEP = 9, /* CAST: go to sleep if possible, because the worker is short of memory */
+    /* CALL from the process itself, which need not be an activation (handover.h). data: true in the last turn */
+    ACTIVATION_BEFORE_MOVE = 10,
 };
+
+/* The `ref` of a SEND that a process has scheduled for its own pid. */
+#define SEND_BY_OWN_TIMER 1u
 
 #define MSG_SMALL_ROOM 48u
 #define REPLY_STARTED  1u /* the `reply_type` of a REPLY whose value is the sender's own pid */
@@ -144,8 +149,11 @@ enum exit_how {
     /* a supervisor that shut down automatically after a significant child had failed */
     EXIT_CHILD_FAILED = 8,
 };
-/* Added to the `exit_how` of a CHILD_EXIT if the process had PROC_DURABLE. */
-#define EXIT_DURABLE 256u
+/* These are added to the `exit_how` of a CHILD_EXIT. */
+#define EXIT_DURABLE     256u /* the process had PROC_DURABLE */
+#define EXIT_VOLUNTARY   512u /* the exit was not the response to a stop or an exit signal */
+#define EXIT_IN_HANDOVER 1024u
+#define EXIT_FLAGS       (EXIT_DURABLE | EXIT_VOLUNTARY | EXIT_IN_HANDOVER)
 
 /* Reference-counted bytes shared by many messages, usually an exit reason. */
 struct blob {
@@ -172,10 +180,10 @@ struct msg {
         uint16_t stop_code;  /* STOP: the shutdown timeout, as encoded by stop_code (send.h) */
         uint16_t operation;  /* REQUEST, NOTICE: enum request, or a number that is private to the recipient */
         uint16_t reply_type; /* REPLY: REPLY_STARTED, REPLY_CHILD, REPLY_REFUSAL or 0 */
-        uint16_t down_cause; /* DOWN, EXIT: DOWN_NODE_LOST or 0 */
+        uint16_t down_cause; /* DOWN, EXIT: DOWN_NODE_LOST or 0; from an adopted child, EXIT_FLAGS */
         uint16_t attempt;    /* MONITOR: the attempt number of an adopted child, starting at 1; otherwise 0 */
         uint16_t spawn_flags; /* SPAWN: enum spawn_flag (spawn.h) */
-        /* CHILD_EXIT: enum exit_how, possibly with EXIT_DURABLE. PARENT_EXIT: EXIT_NODE_LOST or 0. */
+        /* CHILD_EXIT: enum exit_how, possibly with EXIT_FLAGS. PARENT_EXIT: EXIT_NODE_LOST or 0. */
         uint16_t exit_how;
         uint16_t given_up; /* NODE_LOST: 1 if the other node has declared this node lost */
         uint16_t code;     /* any of the above; only for copying or encoding messages of several kinds */

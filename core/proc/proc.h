@@ -124,6 +124,8 @@ struct proc_kind {
     void (*deliver)(struct thread *t, struct proc *p, struct msg *msg);
     /* If set, returns true for a process that decodes the JSON bodies of HTTP requests itself. */
     bool (*decodes_json)(const struct proc *p);
+    /* If set, returns true for a process that handles ACTIVATION_BEFORE_MOVE. */
+    bool (*has_before_move)(const struct proc *p);
 };
 
 struct proc {
@@ -147,12 +149,14 @@ struct proc {
     void *kind_data;
     void *kind_state;
     uint32_t kind_index;
-    uint8_t exit_how : 6;     /* enum exit_how */
-    bool may_sleep : 1;       /* the process has saved its state, and a message would start it again */
-    bool is_in_reserve : 1;   /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
-    uint8_t lease_generation; /* with ROLE_GUARDED: the only lease under which the process may run */
-    uint16_t attempt : 15;    /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
-    bool has_wakeup : 1;      /* ACTIVATION_DELIVER is in the mailbox */
+    uint8_t exit_how : 4;      /* enum exit_how */
+    bool was_told_to_exit : 1; /* the exit is the response to a stop or an exit signal */
+    bool was_leaving : 1;      /* the exit has ended a handover */
+    bool may_sleep : 1;        /* the process has saved its state, and a message would start it again */
+    bool is_in_reserve : 1;    /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
+    uint8_t lease_generation;  /* with ROLE_GUARDED: the only lease under which the process may run */
+    uint16_t attempt : 15;     /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
+    bool has_wakeup : 1;       /* ACTIVATION_DELIVER is in the mailbox */
     struct handover *handover;
     struct work_tally *tally; /* counts the finished work (work.h); NULL without a supervisor */
 };

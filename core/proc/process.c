@@ -165,6 +165,8 @@ static struct blob *reason_of(const struct msg *m)
 static void exit_with_reason_of(struct thread *t, struct proc *p, const struct msg *m)
 {
     struct blob *reason = reason_of(m);
+    if (!(p->flags & PROC_EXITING) && !pid_eq(m->from, p->pid))
+        p->was_told_to_exit = true;
     process_begin_exit(t, p, reason ? reason : t->rt->reasons[REASON_KILLED], 0);
     blob_unref(reason);
 }
@@ -262,6 +264,7 @@ static bool mail_stop_as_exit(struct thread *t, struct proc *p, struct msg *stop
     if (!notice)
         return false;
 
+    p->was_told_to_exit = true;
     notice->from = stop->from;
     notice->to = p->pid;
     calls_add(&p->calls, stop);
@@ -292,7 +295,8 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
         return;
     }
 
-    if (p->state != PROC_IDLE) /* an idle process has no work that could delay the STOP */
+    /* An idle process has no work that could delay the STOP, unless a handover has set some aside. */
+    if (p->state != PROC_IDLE || (p->role & ROLE_LEAVING))
         limit_stop(t, p, m);
     p->flags |= PROC_STOP_MAILED;
     process_mail(t, p, m);
@@ -372,12 +376,10 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
     } else {
         msg_free(request);
     }
-    msg_free(m);
 
-    /* This may have been the last call that held up a handover, and an idle process has no turn to notice
-     * that. */
-    if ((p->role & ROLE_LEAVING) && p->state == PROC_IDLE)
-        handover_sift(t, p);
+    if (p->role & ROLE_LEAVING)
+        handover_note_call_ended(t, p, 0);
+    msg_free(m);
 }
 
 /* Makes the sender of this MONITOR the parent of p. A start function of that supervisor has returned p. */
@@ -523,6 +525,8 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
         return;
     }
     if (m->kind == MSG_REPLY) {
+        if (p->role & ROLE_LEAVING)
+            handover_note_call_ended(t, p, m->ref);
         if (p->kind->takes_replies)
             mail_reply(t, p, m);
         else

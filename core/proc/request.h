@@ -9,7 +9,8 @@ enum request {
     /* Requests to a supervisor. To stop a supervisor gracefully, send MSG_STOP. */
     REQ_START_CHILD = 1,     /* child spec (map), or args (array) for simple_one_for_one -> {pid, id} */
     REQ_TERMINATE_CHILD = 2, /* id, or { id=, reason= } -> nil */
-    /* id, or { id=, node= } -> pid; { id=, dry_run=true } -> nil if a node is available for the child */
+    /* id, or { id=, node=, purpose= } -> pid, or nil if the child has finished (enum restart_purpose);
+     * { id=, dry_run=true } -> nil if a node is available for the child */
     REQ_RESTART_CHILD = 3,
     REQ_CHILDREN = 4,       /* nil or { after=, limit=, status= } -> list of child records */
     REQ_CHILD = 5,          /* id or pid -> child record, including its last exit, or nil */
@@ -28,7 +29,7 @@ enum request {
      * spec does not list the child. */
     REQ_LISTED_SPEC = 30,
 
-    /* A request to a Lua or C process: { mode =, root = } -> bool; see handover.h. */
+    /* A request to a Lua or C process: see handover.h. For a supervisor, see supervisor/info.h. */
     REQ_HAND_OVER = 31,
 
     /* Requests to rt->system. */

@@ -161,7 +161,8 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
     read_init(&r, m->data, m->len);
     if (read_array(&r, &count) || (count != FIELDS && count != FIELDS + WORK_FIELDS))
         return ERR_FORMAT;
-    if (read_uint(&r, &what) || what > SPAWN_SUPERVISOR || read_uint(&r, &flags) || flags > UINT16_MAX)
+    if (read_uint(&r, &what) || what > SPAWN_SUPERVISOR || read_uint(&r, &flags) ||
+        flags >= 2 * SPAWN_FOLLOWS)
         return ERR_FORMAT;
     s->what = (enum spawn_what)what;
     s->flags = (uint32_t)flags;

@@ -26,6 +26,7 @@ enum spawn_flag {
     SPAWN_HIDDEN = 4,  /* RANK_HELPER, unless one of the last two flags is also set */
     SPAWN_COMPUTE = 8, /* used with SPAWN_OWN_WORKER in a local spawn: the worker is a compute thread */
     SPAWN_OWN_WORKER = 16,
+    SPAWN_BOUND = 32, /* the child, or a supervisor above it, is placed by a `where` or a `node` */
     /* The process is a unit (a child of a shared supervisor, or that supervisor's whole tree). Units are
      * started even on a draining node. */
     SPAWN_UNIT = 64,
@@ -43,6 +44,9 @@ enum spawn_flag {
     SPAWN_ESSENTIAL = 16384,
     /* An update starts the child. If it is a supervisor, its children without a node are pending. */
     SPAWN_BY_UPDATE = 32768,
+    /* The child starts on the node of its nested supervisor, even if that is draining. msg.spawn_flags has no
+     * room for this flag. */
+    SPAWN_FOLLOWS = 65536,
 };
 
 static inline enum rank spawn_rank(uint32_t flags)

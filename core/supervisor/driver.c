@@ -162,7 +162,6 @@ static void supervisor_delete(struct supervisor *s)
 {
     starts_forget_early(s);
     map_fini(&s->choices);
-    map_fini_with(&s->preparations, mem_free);
     if (s->sup)
         sup_delete(s->sup);
     buf_fini(&s->path);
@@ -241,7 +240,6 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     s->is_remote_child = spawn->flags & SPAWN_REMOTE_CHILD;
     s->is_dynamic = spawn->flags & SPAWN_DYNAMIC;
     map_init(&s->choices);
-    map_init(&s->preparations);
     s->tick_ms = s->armed_ms = TIME_INFINITY;
     list_init(&s->requests);
     buf_init(&s->path);
@@ -260,6 +258,8 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
                                   .tokens = &d->rt->next_ref,
                                   .nodes = &d->nodes,
                                   .is_shared = s->guarded,
+                                  .is_nested = s->child_id != NULL,
+                                  .is_bound = spawn->flags & SPAWN_BOUND,
                                   .is_by_update = spawn->flags & SPAWN_BY_UPDATE};
     sup_new(&s->sup, spec, &options);
     return s;

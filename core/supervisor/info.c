@@ -288,6 +288,72 @@ static void put_listed_spec(struct build *b, const struct sup_spec *spec, const 
         build_raw(b, listed->source, listed->source_len);
 }
 
+/* Writes { id, pid, is_supervisor, shutdown_ms } for a running child, and false for any other. */
+static void put_member(struct build *b, const struct supervisor *s, const struct sup_child *c)
+{
+    if (c == NULL || c->phase != IS_RUNNING) {
+        build_bool(b, false);
+        return;
+    }
+    uint64_t shutdown_ms = child_shutdown_ms(c);
+    build_array(b, 4);
+    build_cstring(b, c->id);
+    build_pid_of(b, &s->driver->rt->nodes, c->pid);
+    build_bool(b, c->is_supervisor);
+    build_int(b, shutdown_ms < INT32_MAX ? (int64_t)shutdown_ms : INT32_MAX);
+}
+
+static void put_named_members(struct build *b, const struct supervisor *s, struct read *ids)
+{
+    const char *id;
+    size_t len;
+    uint32_t count = 0;
+    read_array(ids, &count);
+    build_array(b, count);
+    while (count-- > 0)
+        put_member(b, s, read_string(ids, &id, &len) == OK ? children_find(s->sup, id, len) : NULL);
+}
+
+/* Writes the two lists of what a new process of this supervisor would not know. A child that a
+ * list does not concern gets an empty string. */
+static void put_losses(struct build *b, const struct sup *sup)
+{
+    bool has_losses = sup->phase == PHASE_READY && !sup_is_local_supervisor(sup);
+    build_key(b, "forgotten");
+    build_array(b, sup->child_count);
+    for (const struct sup_child *c = children_first(sup); c != NULL; c = children_next(sup, c)) {
+        bool was_added = c->own_spec != NULL || sup->spec->child_template != NULL;
+        build_cstring(b, has_losses && was_added && !c->has_finished ? c->id : "");
+    }
+
+    build_key(b, "repeated");
+    build_array(b, (uint32_t)sup->spec->child_count);
+    for (size_t i = 0; i < sup->spec->child_count; i++) {
+        const char *id = sup->spec->children[i].id;
+        const struct sup_child *c = children_find(sup, id, strlen(id));
+        bool has_had_its_run = c == NULL || !plan_is_active(c) || plan_is_job(c, c->spec);
+        build_cstring(b, has_losses && has_had_its_run ? id : "");
+    }
+}
+
+static void put_handover(struct build *b, const struct supervisor *s, const struct msg *m)
+{
+    struct read ids;
+    bool has_ids = read_find(m->data, m->len, "ids", &ids);
+    build_map(b, has_ids ? 2 : 4);
+    put_path(b, &s->path, NULL);
+    build_key(b, "children");
+    if (has_ids) {
+        put_named_members(b, s, &ids);
+        return;
+    }
+
+    build_array(b, s->sup->child_count);
+    for (const struct sup_child *c = children_first(s->sup); c != NULL; c = children_next(s->sup, c))
+        put_member(b, s, c);
+    put_losses(b, s->sup);
+}
+
 static bool put_reply(struct build *b, const struct supervisor *s, const struct msg *m)
 {
     switch (m->operation) {
@@ -296,6 +362,9 @@ static bool put_reply(struct build *b, const struct supervisor *s, const struct 
         return true;
     case REQ_CHILD:
         put_one_child(b, s, m);
+        return true;
+    case REQ_HAND_OVER:
+        put_handover(b, s, m);
         return true;
     case REQ_COUNT_CHILDREN:
         put_counts(b, s->sup);
@@ -502,7 +571,7 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
         [UNIT_RUNNING] = "running", [UNIT_RESTARTING] = "restarting", [UNIT_ENDED] = "ended"};
     struct build b = BUILD_EMPTY;
     buf_reserve_must(b.buf, 2 * FIELD_MAX_NAME + PID_TEXT_MAX + 128 + u->len);
-    build_map(&b, u->status == UNIT_ENDED ? 5 : 6);
+    build_map(&b, 6);
     build_kstring(&b, "type", "unit");
     build_kstring(&b, "name", s->id);
     build_kstring(&b, "id", u->child_id);
@@ -517,6 +586,8 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
     } else {
         build_kraw(&b, "reason", u->reason, u->len);
     }
+    if (u->status == UNIT_ENDED)
+        build_kbool(&b, "has_finished", u->has_finished);
     if (u->status == UNIT_RESTARTING)
         build_kint(&b, "retry_in_ms", (int64_t)u->retry_in_ms);
     struct msg *m = msg_from_build_must(MSG_INFO, &b);

@@ -4,7 +4,9 @@
 
 #include "supervisor/supervisor.h"
 
-/* Replies to a query. Returns false if the request is not a query. */
+/* Replies to a query. Returns false if the request is not a query.
+ * REQ_HAND_OVER is a query too: { ids = } -> { path =, children = } for those ids. Without `ids`, the reply is for
+ * all children, and also has `forgotten` and `repeated`; see lua/dozor/coordinator/handover.lua. */
 bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
 /* Sends { type = "unit", name =, id =, status =, ... } to the node's coordinator (see supervisor/machine/units.h). */

@@ -39,9 +39,9 @@ struct place_ports {
     /* Gets the SHA-256 of the named behaviour's file on this node. Returns false if the behaviour was not
      * loaded from a file. May be NULL. */
     bool (*behavior_hash)(void *ctx, const char *name, size_t len, uint8_t hash[32]);
-    /* Sends a call with a list of pids to a node that leaves, which replies when those processes have finished
-     * their calls. Fails like rt->ports.wire. May be NULL. */
-    int (*prepare)(struct thread *t, uint32_t node, struct msg **take);
+    /* Calls the process that hands children over (lua/dozor/boot/handover_service.lua) on a node that leaves, or
+     * on this one for SUP_NO_NODE. Fails like rt->ports.wire. May be NULL. */
+    int (*prepare)(void *root_ctx, struct thread *t, uint32_t node, struct msg **take);
     /* Returns the process that holds this node's lease, or PID_NONE. May be NULL. */
     struct pid (*coordinator)(struct rt *rt);
 };

@@ -154,59 +154,51 @@ static bool waits_for_caller(const struct supervisor *s, const struct msg *m)
     return !pid_is_none(pid) && ((c && c->status == CHILD_STOPPING) || is_starting(s, pid));
 }
 
-/* --- preparing the children on a node that leaves --- */
+/* --- handovers --- */
 
-/* A PREPARE whose reply is outstanding. */
-struct preparation {
-    uint32_t node;
-    uint32_t count;
-    struct pid pids[];
-};
+/* A child that waits for its own restart could never get ready. */
+static void release_requester(struct thread *t, struct supervisor *s, const struct sup_prepare *a)
+{
+    struct pending_request *q = (struct pending_request *)(uintptr_t)a->requester;
+    const struct sup_child *caller = q ? children_by_pid(s->sup, branch_of(s, q->from)) : NULL;
+    for (uint32_t i = 0; caller && q->ref && i < a->count; i++) {
+        if (strcmp(a->children[i].id, caller->id) != 0)
+            continue;
+        refuse_to_wait(t, s, q->from, q->ref);
+        q->ref = 0;
+    }
+}
 
-/* Calls the leaving node. If the call fails, as it does outside a shutdown, that also ends the preparation. */
+/* Calls the handover service. If the call fails, that also ends the preparation. */
 static void prepare(struct thread *t, struct supervisor *s, const struct sup_prepare *a)
 {
-    struct rt *rt = t->rt;
-    uint64_t ref = rt_next_ref(rt);
-    struct preparation *p = alloc_must(sizeof *p + a->count * sizeof *p->pids);
-    p->node = a->node;
-    p->count = a->count;
-    memcpy(p->pids, a->pids, a->count * sizeof *p->pids);
-    map_put_must(&s->preparations, ref, p);
+    const struct place_ports *ports = &s->driver->ports;
+    release_requester(t, s, a);
 
     struct build b = BUILD_EMPTY;
+    build_map(&b, 5);
+    build_kpid(&b, "supervisor", &t->rt->nodes, supervisor_pid(s));
+    build_kbool(&b, "is_brief", a->is_brief);
+    build_kbool(&b, "is_cancelled", a->is_cancelled);
+    build_key(&b, "ids");
     build_array(&b, a->count);
     for (uint32_t i = 0; i < a->count; i++)
-        build_pid_of(&b, &rt->nodes, a->pids[i]);
+        build_cstring(&b, a->children[i].id);
+    build_key(&b, "is_final");
+    build_map(&b, a->count);
+    for (uint32_t i = 0; i < a->count; i++)
+        build_kbool(&b, a->children[i].id, a->children[i].is_final);
     struct msg *m = msg_from_build(MSG_CALL, &b);
 
     int err = ERR_NOMEM;
     if (m) {
         m->from = supervisor_pid(s);
-        m->ref = ref;
-        err = s->driver->ports.prepare ? s->driver->ports.prepare(t, a->node, &m) : ERR_NOPROC;
+        m->ref = a->token;
+        err = ports->prepare ? ports->prepare(ports->root_ctx, t, a->node, &m) : ERR_NOPROC;
     }
     if (err)
-        proc_send_error(t, PID_NONE, supervisor_pid(s), ref, err, NULL);
+        proc_send_error(t, PID_NONE, supervisor_pid(s), a->token, err, NULL);
     msg_free(m);
-}
-
-static void end_preparation(struct supervisor *s, uint64_t ref, uint64_t now)
-{
-    struct preparation *p = map_get(&s->preparations, ref);
-    map_remove(&s->preparations, ref);
-    sup_prepared(s->sup, now, p->pids, p->count);
-    mem_free(p);
-}
-
-static void end_preparations_on(struct supervisor *s, uint32_t node, uint64_t now)
-{
-    uint32_t it = 0;
-    uint64_t ref;
-    void *p;
-    while (map_next(&s->preparations, &it, &ref, &p))
-        if (((const struct preparation *)p)->node == node)
-            end_preparation(s, ref, now);
 }
 
 /* --- updates --- */
@@ -300,6 +292,8 @@ static void begin_end(struct thread *t, struct supervisor *s, const struct sup_e
     struct blob *reason = blob_new(e->reason, e->len);
     s->phase = SUPERVISOR_ENDED;
     s->gave_up = e->gave_up;
+    if (e->is_auto_shutdown)
+        s->process->proc.was_told_to_exit = false;
     s->child_failed = e->child_failed;
     if (e->child_failed && s->process->proc.exit_how == EXIT_BY_ITSELF)
         s->process->proc.exit_how = EXIT_CHILD_FAILED;
@@ -450,12 +444,18 @@ static unsigned how_of(enum exit_how code)
     }
 }
 
+static unsigned how_of_flags(unsigned flags)
+{
+    return (flags & EXIT_DURABLE ? SUP_DURABLE : 0) | (flags & EXIT_VOLUNTARY ? SUP_VOLUNTARY : 0) |
+           (flags & EXIT_IN_HANDOVER ? SUP_IN_HANDOVER : 0);
+}
+
 static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t now)
 {
     struct pid pid = m->from;
-    unsigned code = m->exit_how & ~EXIT_DURABLE;
+    unsigned code = m->exit_how & ~EXIT_FLAGS;
     bool lost = code == EXIT_WORKER_LOST || code == EXIT_WORKER_STUCK;
-    unsigned how = how_of(code) | (m->exit_how & EXIT_DURABLE ? SUP_DURABLE : 0);
+    unsigned how = how_of(code) | how_of_flags(m->exit_how);
     if (code == EXIT_NODE_LOST)
         return; /* NODE_LOST reports all children of that node at once */
     if (s->sup->by_token.count > 0 && !children_by_pid(s->sup, pid)) {
@@ -522,6 +522,15 @@ static void end_child(struct supervisor *s, const struct msg *m, uint64_t now, c
         sup_end_child(s->sup, now, save_request(s, m), id, len, m->operation == REQ_STOP_CHILD);
 }
 
+static enum restart_purpose purpose_of(const struct msg *m)
+{
+    if (read_field_is(m->data, m->len, "purpose", "kill"))
+        return RESTART_AT_ONCE;
+    if (read_field_is(m->data, m->len, "purpose", "restart"))
+        return RESTART_BY_OPERATOR;
+    return read_field_is(m->data, m->len, "purpose", "move") ? RESTART_TO_MOVE : RESTART_BY_PROGRAM;
+}
+
 static void on_request(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
     const char *id = NULL, *node = NULL;
@@ -531,11 +540,6 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     if (m->operation == REQ_RETRY_PENDING) {
         sup_node_up(s->sup, now);
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
-        return;
-    }
-    if (m->operation == REQ_HAND_OVER) {
-        static const uint8_t no[] = {0xc2};
-        proc_send_small_reply(t, supervisor_pid(s), m->from, m->ref, no, sizeof no);
         return;
     }
     if (m->operation == REQ_PIN_CHILD && id_of(m, &id, &len)) {
@@ -574,7 +578,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     if (read_find(m->data, m->len, "dry_run", &(struct read){0}))
         sup_check_restart(s->sup, now, save_request(s, m), id, len);
     else
-        sup_restart_child(s->sup, now, save_request(s, m), id, len, node, node_len);
+        sup_restart_child(s->sup, now, save_request(s, m), id, len, node, node_len, purpose_of(m));
 }
 
 static void on_tick(struct thread *t, struct supervisor *s, uint64_t now)
@@ -605,14 +609,18 @@ static void handle_parent_exit(struct thread *t, struct supervisor *s, const str
  * that. */
 static void on_child_down(struct supervisor *s, const struct msg *m)
 {
+    unsigned how = how_of_flags(m->down_cause);
     if (m->down_cause != DOWN_NODE_LOST || m->flags & MSG_WIRE)
-        sup_exited(s->sup, supervisor_now(s), m->from, m->data, m->len, SUP_EXITED);
+        sup_exited(s->sup, supervisor_now(s), m->from, m->data, m->len, how);
 }
 
 static void handle_exit(struct supervisor *s, const struct msg *m, uint64_t now)
 {
-    if (!reason_is(m->data, m->len, "normal"))
-        sup_exit_signal(s->sup, now, m->data, m->len);
+    if (reason_is(m->data, m->len, "normal"))
+        return;
+    if (s->sup->phase != PHASE_STOPPING)
+        s->process->proc.was_told_to_exit = true;
+    sup_exit_signal(s->sup, now, m->data, m->len);
 }
 
 /* A `name_conflict` means that another supervisor has won the name, so this supervisor exits. */
@@ -629,7 +637,11 @@ static void handle_info(struct supervisor *s, const struct msg *m)
 static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
     uint64_t requester = save_request(s, m);
-    if (m->ref && !pid_is_none(branch_of(s, m->from))) {
+    bool is_from_descendant = !pid_is_none(m->from) && !pid_is_none(branch_of(s, m->from));
+    if (s->sup->phase != PHASE_STOPPING && !is_from_descendant)
+        s->process->proc.was_told_to_exit = true;
+
+    if (m->ref && is_from_descendant) {
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
         ((struct pending_request *)(uintptr_t)requester)->ref = 0;
     }
@@ -671,8 +683,6 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
     case MSG_REPLY:
         if (s->leases_ref != 0 && m->ref == s->leases_ref)
             sup_resume_starts(s->sup, now);
-        else if (map_get(&s->preparations, m->ref))
-            end_preparation(s, m->ref, now);
         else if (!choice_on_reply(t, s, m))
             starts_on_reply(t, s, m);
         break;
@@ -694,7 +704,6 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
     case MSG_NODE_LOST:
         starts_await_remote_children(t, s, (uint32_t)m->ref);
         sup_node_lost(s->sup, now, (uint32_t)m->ref);
-        end_preparations_on(s, (uint32_t)m->ref, now);
         break;
     case MSG_NOTICE:
         if (m->operation == REQ_TICK && m->ref != 0)

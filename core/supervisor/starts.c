@@ -177,6 +177,10 @@ static uint32_t flags_of(const struct supervisor *s, const struct sup_start *sta
         flags |= SPAWN_GUARDED | SPAWN_REMOTE_CHILD;
     else if (s->guarded && is_local)
         flags |= SPAWN_GUARDED;
+    if (is_local && s->sup->is_nested && !sup_spec_gives_selector(s->sup->spec, start->spec))
+        flags |= SPAWN_FOLLOWS;
+    if (start->is_bound)
+        flags |= SPAWN_BOUND;
     if (start->is_by_update)
         flags |= SPAWN_BY_UPDATE;
     if (start->spec->own_worker)
@@ -249,7 +253,7 @@ static void pin_ancestors(const struct rt *rt, const struct supervisor *s)
         const char *id = s->child_id;
         s = parent->data;
         const struct sup_child *c = children_find(s->sup, id, strlen(id));
-        if (!c || c->unit || (c->spec->given & GIVEN_SELECTOR) || s->sup->spec->selector_at > 0)
+        if (!c || c->unit || sup_spec_gives_selector(s->sup->spec, c->spec))
             return;
         sup_pin_child(s->sup, id, strlen(id));
     }
@@ -673,6 +677,9 @@ void starts_on_reply(struct thread *t, struct supervisor *s, const struct msg *m
         break;
     case WAITS_FOR_SELECTOR:
         on_selected(s, m);
+        break;
+    case WAITS_FOR_HANDOVER:
+        sup_prepared(s->sup, supervisor_now(s), m->ref);
         break;
     case WAITS_FOR_NESTED:
         sup_nested_replied(s->sup, supervisor_now(s), m->ref, failed, m->data, m->len);

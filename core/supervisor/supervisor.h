@@ -50,12 +50,11 @@ struct supervisor {
     char *child_id;      /* the id under which the parent has started this supervisor, or NULL */
     struct buf path;
     struct buf epoch;
-    struct mailbox early;    /* exit messages that arrived before the process's start reply (starts.c) */
-    struct list requests;    /* struct pending_request */
-    struct map choices;      /* REQ_SELECT_NODE requests waiting for a selector function, by token */
-    struct map preparations; /* the outstanding PREPARE actions, by the ref of their call */
-    uint64_t tick_ms;        /* when the state machine needs its next sup_tick */
-    uint64_t armed_ms;       /* when the next REQ_TICK is scheduled to arrive */
+    struct mailbox early; /* exit messages that arrived before the process's start reply (starts.c) */
+    struct list requests; /* struct pending_request */
+    struct map choices;   /* REQ_SELECT_NODE requests waiting for a selector function, by token */
+    uint64_t tick_ms;     /* when the state machine needs its next sup_tick */
+    uint64_t armed_ms;    /* when the next REQ_TICK is scheduled to arrive */
     struct crash_rate failed_restarts; /* rate-limits the log lines for failed restarts and pauses */
     /* The parts of sup.total_restarts and sup.node_failure_restarts that the host's metrics include. */
     uint64_t counted_restarts, counted_moves;

@@ -412,6 +412,8 @@ for kind, start in pairs { ["plain supervisor"] = S.start, ["shared tree"] = S.s
     cure = function(w)
       w.expect("\n  exports  running.*\n  till  running", "tree")
       S.update("shop", spec(exports "new_pump"))
+      w.expect("    pump  running", "tree") -- nothing restarts below a temporary child, until it is named
+      w.run("restart", "shop/exports")
       w.expect("new_pump  running", "tree")
       S.update("shop", spec())
       assert(not w.expect("till", "tree"):find "exports", "the update has not removed it")

@@ -78,7 +78,7 @@ wait_interrupted_by_shutdown_is_not_logged() {
   write waits.lua <<'LUA'
 local dozor = require "dozor"
 local slow = { init = function() end, handle_call = function() dozor.send("main", 1) dozor.sleep(60000) end }
-dozor.supervisor.start { children = { { id = "slow", name = "slow", behavior = slow } } }
+dozor.supervisor.start { children = { { id = "slow", name = "slow", behavior = slow, shutdown_timeout_ms = 2000 } } }
 dozor.spawn(function() dozor.call("slow", 1, "infinity") end)
 dozor.spawn(function() dozor.receive() os.exit(3) end, {}, { name = "ender" })
 dozor.receive()
@@ -86,7 +86,8 @@ dozor.send("ender", 1)
 dozor.call("slow", 2, "infinity")
 LUA
   run 3 "$dozor" run "$work/waits.lua"
-  [ ! -s "$work/err.log" ] || fail "it is told"
+  expect err "a child is still busy"
+  [ "$(wc -l <"$work/err.log")" = 1 ] || fail "the interrupted callers are logged too"
 }
 
 mistaken_destinations_and_arguments_get_advice() {

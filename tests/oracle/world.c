@@ -540,7 +540,7 @@ static void ask(struct world *w, const struct step *s)
     if (s->kind == STEP_TERMINATE) {
         sup_end_child(sup->machine, w->now_ms, w->asking, id, strlen(id), false);
     } else if (s->kind == STEP_RESTART) {
-        sup_restart_child(sup->machine, w->now_ms, w->asking, id, strlen(id), NULL, 0);
+        sup_restart_child(sup->machine, w->now_ms, w->asking, id, strlen(id), NULL, 0, RESTART_BY_PROGRAM);
     } else {
         if (simple)
             world_term_args(s->path, &buf);

@@ -210,13 +210,15 @@ describe("a call can be refused", function()
   end)
 
   it("while a handover has set it aside", function()
-    local pid = dozor.spawn(probe())
+    local sup = dozor.supervisor.start { name = "leaving", children = { { id = "x", behavior = probe() } } }
+    local pid = dozor.supervisor.child(sup, "x").pid
+    equal(dozor.call(dozor.address("leaving", "x"), "get"), 0)
     equal(request.call(pid, request.HAND_OVER, { mode = "hold" }), true)
-    local call = begin_call(pid, "get")
+    local call = begin_call(dozor.address("leaving", "x"), "get")
     equal(activity(pid, call).progress, "queued")
     equal(refuse(pid, call), true)
     equal({ expect_message().code, dozor.info(pid).mailbox }, { "no", 0 })
-    dozor.kill(pid)
+    dozor.supervisor.stop(sup)
   end)
 end)
 

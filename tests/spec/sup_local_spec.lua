@@ -80,7 +80,6 @@ describe("a part of units", function()
     end
     equal(token_with { is_durable = false }, { 7, 1 })
     equal(token_with { is_durable = true }, { 1, 1 })
-    equal(token_with { is_durable = false, has_before_move = true }, { 1, 1 })
   end)
 
   it("takes no name and starts nothing by itself", function()

@@ -50,6 +50,16 @@ enum sup_how {
     SUP_IDLE = 16,      /* the child went to sleep */
     /* the child is a supervisor that shut down automatically after a significant child had failed */
     SUP_CHILD_FAILED = 32,
+    SUP_VOLUNTARY = 64,    /* the exit was the child's own act, even if a STOP was on its way */
+    SUP_IN_HANDOVER = 128, /* a planned operation was about to stop the child */
+};
+
+/* Why a child is restarted on request. */
+enum restart_purpose {
+    RESTART_BY_PROGRAM,  /* restart_child: the child is handed over only if it changes nodes */
+    RESTART_AT_ONCE,     /* "kill": it is never handed over */
+    RESTART_BY_OPERATOR, /* "restart": it is handed over, for at most its shutdown timeout */
+    RESTART_TO_MOVE,     /* "move": it is handed over, and does not start again if it has finished */
 };
 
 enum sup_status {
@@ -69,7 +79,7 @@ enum sup_action_type {
     SUP_PROBE,  /* ask a node whether it can start the child (as.start), then call sup_probed */
     SUP_START,
     SUP_CANCEL,        /* a SELECT or START is no longer needed: abort the selector function or the init */
-    SUP_PREPARE,       /* ask a leaving node to let processes finish their calls, then call sup_prepared */
+    SUP_PREPARE,       /* hand children over (prepare.h), then call sup_prepared */
     SUP_UPDATE_NESTED, /* send an update to a child that is a supervisor, then call sup_nested_replied */
     SUP_STOP,
     SUP_KILL,  /* the process has not exited within its shutdown_timeout_ms */
@@ -137,14 +147,24 @@ struct sup_start {
     size_t grant_len;
     uint32_t attempt;  /* 0 for the child's first process */
     bool is_by_update; /* see sup_options */
+    bool is_bound;     /* likewise */
     bool has_generated_id;
     bool is_dynamic; /* the child is neither listed in the spec nor an always-on unit */
 };
 
+struct sup_prepared_child {
+    char *id;
+    bool is_final; /* the child will not start again, so no message can wait for its successor */
+};
+
 struct sup_prepare {
-    uint32_t node;
-    const struct pid *pids;
+    uint64_t token;
+    uint32_t node; /* the leaving node, which sets the deadline; or SUP_NO_NODE */
+    const struct sup_prepared_child *children;
     uint32_t count;
+    uint64_t requester; /* whose request is waiting for the handover, or 0 */
+    bool is_brief;      /* each process has only its shutdown timeout to get ready */
+    bool is_cancelled;  /* end the children's handover instead; this needs no result */
 };
 
 struct sup_nested_update {
@@ -200,6 +220,7 @@ struct sup_unit {
     const uint8_t *reason; /* one term */
     size_t len;
     uint64_t retry_in_ms;
+    bool has_finished; /* see sup_child */
 };
 
 /* These problems are logged, because no caller is waiting for a result. */
@@ -219,6 +240,7 @@ struct sup_logged_error {
 
 struct sup_exit {
     bool gave_up;
+    bool is_auto_shutdown;
     bool child_failed;     /* the exit is an auto-shutdown, and a significant child has failed */
     const uint8_t *reason; /* one term */
     size_t len;

@@ -92,9 +92,12 @@ const char *sup_check(struct sup *s)
     INVARIANT(!is_free || list_empty(&s->queue));
     INVARIANT(is_free || s->phase != PHASE_READY || !sup_is_local_supervisor(s));
     INVARIANT((s->op.target.token != 0) == heap_holds(&s->target_timer));
-    INVARIANT(s->op.kind == OP_UPDATE || (s->update.nested == NULL && !heap_holds(&s->update.timer)));
-    INVARIANT(s->op.kind != OP_UPDATE || s->op.waiting != NULL || s->update.nested != NULL ||
-              heap_holds(&s->update.timer) || s->by_token.count > 0 || s->by_status[CHILD_STOPPING] > 0);
+    INVARIANT(s->op.kind == OP_UPDATE || !heap_holds(&s->update.timer));
+    INVARIANT(s->op.kind == OP_UPDATE || s->update.is_suspended || s->update.nested == NULL);
+    INVARIANT(!is_free || !s->update.is_suspended || s->update.nested != NULL || s->preparations.count > 0);
+    INVARIANT(s->op.kind != OP_UPDATE || s->op.waiting != NULL || s->preparations.count > 0 ||
+              s->update.nested != NULL || heap_holds(&s->update.timer) || s->by_token.count > 0 ||
+              s->by_status[CHILD_STOPPING] > 0);
     INVARIANT(s->phase != PHASE_ENDED || s->child_count == 0);
     s->check_credit += CHECK_CHILDREN_PER_STEP;
     if (s->check_credit < s->child_count)

@@ -95,6 +95,8 @@ void children_remove(struct sup *s, struct sup_child *c)
 {
     ASSERT(!child_has_process(c) && !child_is_starting(c) && c->queued == NULL);
     children_set_status(s, c, CHILD_STOPPED);
+    if (s->update.cursor == c) /* a suspended update continues with the next child */
+        s->update.cursor = children_next(s, c);
     smap_remove(&s->by_id, c->id, strlen(c->id));
     heap_remove(&s->timers, &c->timer);
     list_remove(&c->group);
@@ -282,6 +284,7 @@ void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, 
     s->active--;
     children_release_node(s, n);
     c->lost = false;
+    c->prepared_for = PREPARE_NONE;
     if (unwanted)
         return;
     sup_reason_set(&c->end, reason, len);
@@ -307,7 +310,7 @@ void children_forget_plans(struct sup *s, struct sup_child *c)
 
 /* A child that turns out to be a supervisor gets the default timeout of a declared supervisor, which is
  * infinity. */
-static uint64_t shutdown_ms(const struct sup_child *c)
+uint64_t child_shutdown_ms(const struct sup_child *c)
 {
     return c->is_supervisor && !(c->spec->given & GIVEN_SHUTDOWN) ? TIME_INFINITY : c->spec->shutdown_ms;
 }
@@ -327,7 +330,7 @@ void children_stop(struct sup *s, struct sup_child *c)
     if (c->phase == IS_RUNNING)
         children_set_phase(s, c, IS_STOPPING);
     children_set_status(s, c, CHILD_STOPPING);
-    uint64_t timeout_ms = shutdown_ms(c);
+    uint64_t timeout_ms = child_shutdown_ms(c);
     struct sup_blob reason = reason_to_stop(s, c);
     if (!c->spec->brutal_kill && timeout_ms < TIME_INFINITY - s->now_ms)
         heap_push_must(&s->timers, &c->timer, s->now_ms + timeout_ms);

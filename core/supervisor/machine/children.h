@@ -32,6 +32,8 @@ static inline uint32_t children_specs(const struct sup *s)
 {
     return s->spec->strategy == SIMPLE_ONE_FOR_ONE ? 1 : s->child_count;
 }
+/* Returns the time that the child has to stop: 0 for brutal_kill, or TIME_INFINITY. */
+uint64_t child_shutdown_ms(const struct sup_child *c);
 const char *child_status_name(enum sup_status status);
 static inline bool child_has_process(const struct sup_child *c)
 {

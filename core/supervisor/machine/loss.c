@@ -1,8 +1,8 @@
 #include "supervisor/machine/loss.h"
 
-#include "base/alloc.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/place.h"
+#include "supervisor/machine/prepare.h"
 #include "supervisor/machine/report.h"
 #include "supervisor/machine/restart.h"
 #include "supervisor/machine/shutdown.h"
@@ -110,26 +110,30 @@ static bool runs_with(const struct sup_child *c, enum child_eviction eviction)
 
 static void prepare_child(struct sup *s, struct sup_child *c)
 {
-    struct pid *pid = report_own(s, alloc_must(sizeof *pid));
-    *pid = c->pid;
+    struct preparation *p = prepare_new(PREPARE_EVICTION, c->at.node);
     c->eviction = EVICTION_PREPARING;
-    report_action(s, SUP_PREPARE)->as.prepare = (struct sup_prepare){c->at.node, pid, 1};
+    prepare_add(p, c, false);
+    prepare_begin(s, p);
 }
 
-/* Prepares the members on one node together, because a busy one may need the others to finish its calls. */
-static void prepare_group(struct sup *s, struct sup_node *n)
+/* Prepares the children on a leaving node together with the siblings that restart with them, because a busy one
+ * may need the others to finish its calls. */
+static void prepare_group(struct sup *s, uint32_t node)
 {
-    struct pid *pids = report_own(s, zalloc_must(n->count, sizeof *pids));
-    uint32_t count = 0;
-    list_each(&n->children, it)
-    {
-        struct sup_child *c = child_at(it);
-        if (!runs_with(c, EVICTION_ANNOUNCED))
-            continue;
-        c->eviction = EVICTION_PREPARING;
-        pids[count++] = c->pid;
+    struct preparation *p = prepare_new(PREPARE_EVICTION, node);
+    struct sup_child *first = NULL; /* the first child of the group restart, if there is one */
+    for (struct sup_child *c = children_last(s); c != NULL; c = children_before(s, c))
+        if (runs_with(c, EVICTION_ANNOUNCED) && c->at.node == node && c->spec->restart != TEMPORARY)
+            first = s->spec->strategy == ONE_FOR_ALL ? children_first(s) : c;
+
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        bool is_evicted = runs_with(c, EVICTION_ANNOUNCED) && c->at.node == node;
+        if (is_evicted)
+            c->eviction = EVICTION_PREPARING;
+        if (is_evicted || (first != NULL && c->seq >= first->seq))
+            prepare_add(p, c, false);
     }
-    report_action(s, SUP_PREPARE)->as.prepare = (struct sup_prepare){n->node, pids, count};
+    prepare_begin(s, p);
 }
 
 static void evict(struct sup *s, struct sup_child *c)
@@ -191,16 +195,17 @@ void loss_node_leaving(struct sup *s, uint32_t node)
         loss_evict_all_independent(s);
 }
 
-void loss_prepared(struct sup *s, const struct pid *pids, uint32_t count)
+void loss_prepared(struct sup *s, const struct preparation *p)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        struct sup_child *c = children_by_pid(s, pids[i]);
-        if (c == NULL || !runs_with(c, EVICTION_PREPARING))
-            continue;
-        if (sup_has_independent_children(s))
+    struct sup_child *c;
+    for (size_t it = 0; (c = prepare_next(s, p, &it)) != NULL;) {
+        bool is_due = c->eviction == EVICTION_PREPARING && c->at.node == p->node;
+        if (is_due && sup_has_independent_children(s))
             evict(s, c);
-        else
+        else if (is_due)
             c->eviction = EVICTION_DUE;
+        else if (sup_has_independent_children(s)) /* it has crashed, and restarted on another node */
+            prepare_release(s, c, PREPARE_EVICTION);
     }
     if (!sup_has_independent_children(s))
         sup_enqueue(s, ENTRY_EVICT);
@@ -211,7 +216,7 @@ void loss_handle_evict(struct sup *s)
     struct sup_child *first_to_restart = NULL, *last = NULL;
     for (struct sup_child *c = children_last(s); c != NULL; c = children_before(s, c)) {
         if (runs_with(c, EVICTION_ANNOUNCED))
-            prepare_group(s, children_node(s, c->at.node));
+            prepare_group(s, c->at.node);
         if (!runs_with(c, EVICTION_DUE))
             continue;
         if (last == NULL)
@@ -219,8 +224,10 @@ void loss_handle_evict(struct sup *s)
         if (c->spec->restart != TEMPORARY)
             first_to_restart = c;
     }
-    if (last == NULL)
+    if (last == NULL) {
+        prepare_release_all(s, PREPARE_EVICTION);
         return;
+    }
 
     /* A temporary child causes no group restart. Those that no group includes stop one after another. */
     sup_enqueue(s, ENTRY_EVICT);

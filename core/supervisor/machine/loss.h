@@ -3,13 +3,13 @@
  * Owns:    the queue entries for losses and evictions, and the EVICT operation.
  *
  * The children of a node that announces its departure are *evicted*: prepared by that node (proc/handover.h),
- * stopped, and then replaced as if the node were lost. one_for_all and rest_for_one wait until all children
- * there are prepared, and then do one group restart. The other strategies prepare and stop each child on its
+ * stopped, and then replaced as if the node were lost. one_for_all and rest_for_one wait until the whole group
+ * is prepared, and then do one group restart. The other strategies prepare and stop each child on its
  * own and outside any operation, and queue its replacement as soon as it has exited. */
 #ifndef SUPERVISOR_MACHINE_LOSS_H
 #define SUPERVISOR_MACHINE_LOSS_H
 
-#include "supervisor/machine/state.h"
+#include "supervisor/machine/prepare.h"
 
 /* Children that were already being stopped are treated as stopped, and are added to the `stopped` list. The
  * exits of the other children are queued. Children that were being started are added to the `starting`
@@ -27,7 +27,7 @@ void loss_evict_if_independent(struct sup *s, struct sup_child *c);
 void loss_evict_all_independent(struct sup *s);
 /* Continues the evictions after an update, which may have changed the strategy. */
 void loss_resume_evictions(struct sup *s);
-void loss_prepared(struct sup *s, const struct pid *pids, uint32_t count);
+void loss_prepared(struct sup *s, const struct preparation *p);
 /* Evicts the children of one_for_all or rest_for_one. */
 void loss_handle_evict(struct sup *s);
 /* Records that a child has been stopped because its node is leaving, so that it starts on another node. */

@@ -8,6 +8,7 @@
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/loss.h"
 #include "supervisor/machine/place.h"
+#include "supervisor/machine/prepare.h"
 #include "supervisor/machine/report.h"
 #include "supervisor/machine/requests.h"
 #include "supervisor/machine/restart.h"
@@ -35,6 +36,8 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
     s->random = options->seed;
     s->is_shared = options->is_shared;
     s->is_by_update = options->is_by_update;
+    s->is_nested = options->is_nested;
+    s->is_bound = options->is_bound;
     s->now_ms = s->born_ms = options->now_ms;
     s->born_wall_ms = options->wall_ms;
     s->candidates = options->nodes;
@@ -47,6 +50,8 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
     list_init(&s->selecting);
     list_init(&s->queue);
     list_init(&s->op.todo);
+    list_init(&s->update.deferred);
+    map_init(&s->preparations);
     smap_init(&s->by_id);
     map_init(&s->by_token);
     map_init(&s->nodes);
@@ -70,6 +75,8 @@ static void free_children(struct list *list)
 void sup_delete(struct sup *s)
 {
     struct list *node;
+    map_fini_with(&s->preparations, prepare_delete);
+    list_splice_back(&s->queue, &s->update.deferred);
     while ((node = list_pop_front(&s->queue)) != NULL)
         sup_entry_delete(list_entry(node, struct sup_entry, node));
 
@@ -163,13 +170,19 @@ static bool can_handle_next(const struct sup *s)
 /* Called at the end of every event. Handles queued entries until an operation has to wait. */
 static void run_queue(struct sup *s)
 {
-    /* An update in progress must learn of an exit now, because the exit's entry waits for the update. */
-    update_notice_exits(s);
+    for (;;) {
+        if (s->op.kind == OP_UPDATE || s->update.is_suspended)
+            update_review(s);
+        if (!can_handle_next(s))
+            return;
 
-    while (can_handle_next(s)) {
         struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
         if (sup_is_local_supervisor(s) && units_defer(s, e))
             continue; /* the busy child owns the entry now */
+        if (e->type == ENTRY_UPDATE && s->update.is_suspended) {
+            list_push_back(&s->update.deferred, &e->node);
+            continue;
+        }
         handle_entry(s, e);
         sup_entry_delete(e);
     }
@@ -329,19 +342,13 @@ static void queue_exit(struct sup *s, struct sup_child *c, unsigned how)
     c->queued->how = how;
 }
 
-/* True for a child that has finished its work before it saw the stop. It must not run again. */
-static bool has_finished(const struct sup_child *c)
-{
-    return c->spec->restart != PERMANENT && sup_blob_is(&c->end, "normal");
-}
-
 static void stopped_by_eviction(struct sup *s, struct sup_child *c)
 {
     if (s->op.kind == OP_EVICT)
         sup_op_end(s);
     children_set_phase(s, c, IS_ENDED);
 
-    if (has_finished(c))
+    if (c->has_finished)
         queue_exit(s, c, SUP_EXITED);
     else
         loss_queue_evicted(s, c);
@@ -356,13 +363,28 @@ static void stopped_by_group(struct sup *s, struct sup_child *c)
 
 static void stopped_by_update(struct sup *s, struct sup_child *c)
 {
-    if (has_finished(c)) {
+    if (c->has_finished) {
         children_set_phase(s, c, IS_ENDED);
         queue_exit(s, c, SUP_EXITED);
     } else if (c->eviction != EVICTION_NONE) {
         loss_note_evicted(c);
     }
     update_stopped(s, c);
+}
+
+static void stopped_by_restart_child(struct sup *s, struct sup_child *c)
+{
+    bool is_move = c->unit ? c->unit->job == JOB_RESTART_UNLESS_FINISHED : s->op.purpose == RESTART_TO_MOVE;
+    if (!is_move || !c->has_finished) {
+        requests_start_again(s, c);
+    } else if (c->unit != NULL) {
+        units_finish(s, c);
+    } else {
+        report_ok(s, s->op.requester);
+        sup_op_end(s);
+        children_set_phase(s, c, IS_ENDED);
+        queue_exit(s, c, SUP_EXITED);
+    }
 }
 
 /* Continues the work for which a process was stopped, after it has exited. The child is already detached. */
@@ -387,7 +409,7 @@ static void on_stopped(struct sup *s, struct sup_child *c)
     else if (s->op.kind == OP_UPDATE)
         stopped_by_update(s, c);
     else
-        requests_start_again(s, c); /* the request is restart_child */
+        stopped_by_restart_child(s, c);
 }
 
 /* --- events --- */
@@ -536,13 +558,15 @@ void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, cons
 }
 
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
-                       const char *node, size_t node_len)
+                       const char *node, size_t node_len, enum restart_purpose purpose)
 {
     if (!begin_request(s, now_ms, requester))
         return;
     struct sup_entry *e = enqueue_child_request(s, ENTRY_RESTART_CHILD, requester, id, id_len);
-    if (e != NULL && node != NULL)
-        e->to = hash_fnv64(node, node_len);
+    if (e != NULL) {
+        e->to = node ? hash_fnv64(node, node_len) : 0;
+        e->purpose = purpose;
+    }
     run_queue(s);
 }
 
@@ -628,7 +652,7 @@ enum sup_wait sup_waits_for(const struct sup *s, uint64_t token)
 
     const struct sup_child *c = map_get(&s->by_token, token);
     if (c == NULL)
-        return WAITS_FOR_NOTHING;
+        return map_get(&s->preparations, token) ? WAITS_FOR_HANDOVER : WAITS_FOR_NOTHING;
     return c->phase == IS_AWAITING_SELECTOR ? WAITS_FOR_SELECTOR : WAITS_FOR_START;
 }
 
@@ -716,19 +740,45 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
 
     /* An exit that the supervisor is waiting for is handled at once. Any other exit waits in the queue. */
     bool is_expected = c->status == CHILD_STOPPING || s->phase == PHASE_STOPPING;
+    children_detach(s, c, is_expected ? IS_IDLE : IS_ENDED, reason, len);
+    c->has_finished =
+        c->spec->restart != PERMANENT && (how & SUP_VOLUNTARY) && strategy_reason_is_normal(reason, len);
     if (is_expected) {
-        children_detach(s, c, IS_IDLE, reason, len);
         if (s->phase == PHASE_STOPPING)
             children_set_status(s, c, CHILD_STOPPED);
         on_stopped(s, c);
     } else {
-        children_detach(s, c, IS_ENDED, reason, len);
         if (is_crash(c, how))
             update_note_crash(s, c);
         queue_exit(s, c, how);
     }
 
     run_queue(s);
+}
+
+/* Continues the planned operation whose handover has ended. */
+static void on_prepared(struct sup *s, uint64_t token)
+{
+    struct preparation *p = prepare_end(s, token);
+    if (p->purpose == PREPARE_EVICTION) {
+        loss_prepared(s, p);
+    } else if (p->purpose == PREPARE_UPDATE) {
+        update_prepared(s);
+    } else {
+        list_push_front(&s->queue, &p->entry->node); /* the child's callers are waiting */
+        p->entry = NULL;
+    }
+    prepare_delete(p);
+}
+
+static void end_preparations_on(struct sup *s, uint32_t node)
+{
+    uint32_t it = 0;
+    uint64_t token;
+    void *p;
+    while (map_next(&s->preparations, &it, &token, &p))
+        if (((const struct preparation *)p)->node == node)
+            on_prepared(s, token);
 }
 
 void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node)
@@ -746,6 +796,7 @@ void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node)
         on_stopped(s, list_entry(it, struct sup_child, group));
     while ((it = list_pop_front(&starting)) != NULL)
         on_start_result(s, place_lost(s, list_entry(it, struct sup_child, group)));
+    end_preparations_on(s, node);
     run_queue(s);
 }
 
@@ -757,11 +808,11 @@ void sup_node_leaving(struct sup *s, uint64_t now_ms, uint32_t node)
     run_queue(s);
 }
 
-void sup_prepared(struct sup *s, uint64_t now_ms, const struct pid *pids, uint32_t count)
+void sup_prepared(struct sup *s, uint64_t now_ms, uint64_t token)
 {
-    if (!begin_event(s, now_ms) || s->phase == PHASE_STOPPING)
+    if (!begin_event(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_HANDOVER)
         return;
-    loss_prepared(s, pids, count);
+    on_prepared(s, token);
     run_queue(s);
 }
 

@@ -44,6 +44,9 @@ struct sup_options {
     bool is_shared; /* part of a shared tree, whose children must keep running even if a move fails */
     bool
         is_by_update; /* an ancestor's update starts the supervisor, so a missing node does not fail its start */
+    bool is_nested; /* the children without a selector stay on this node, even while it is draining */
+    bool
+        is_bound; /* a `where` or a `node` of an ancestor applies, so those children never use another node */
 };
 
 /* Takes ownership of the spec. The supervisor does nothing until sup_start is called. */
@@ -78,14 +81,14 @@ void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, cons
 /* Selects a node, then stops the child and starts it on that node. If no node is available, the child is left
  * unchanged. If `node` is not NULL, it overrides the selector. */
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
-                       const char *node, size_t node_len);
+                       const char *node, size_t node_len, enum restart_purpose purpose);
 /* A dry run of sup_restart_child: the reply only reports whether a node is available. */
 void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len);
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len);
 
 struct sup_update_request {
     /* A map that has passed term_check. lua/dozor/runtime/update.lua describes `spec`, `outdated`, `dry_run`,
-     * `watch_ms`, `reload`, `is_public` and `undo`. With `is_internal`, the reply is the list of changes
+     * `watch_ms`, `reload`, `is_public`, `moves` and `undo`. With `is_internal`, the reply is the list of changes
      * instead of nil. A parent also sets `is_nested` and `confirm` (see update.h). */
     const uint8_t *term;
     size_t len;
@@ -133,8 +136,8 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
 void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node);
 /* Reports that a node is about to leave, and refuses further starts. Its children are evicted (see loss.h). */
 void sup_node_leaving(struct sup *s, uint64_t now_ms, uint32_t node);
-/* Reports that a PREPARE has ended, even if it has failed. */
-void sup_prepared(struct sup *s, uint64_t now_ms, const struct pid *pids, uint32_t count);
+/* Reports that a PREPARE has ended, even if it has failed. The loss of its node ends it too. */
+void sup_prepared(struct sup *s, uint64_t now_ms, uint64_t token);
 /* Call before sup_node_lost if the children on that node may still be running. If the supervisor has a child
  * there, returns true, and no child starts until sup_resume_starts. */
 bool sup_hold_starts(struct sup *s, uint32_t node);
@@ -150,7 +153,14 @@ void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, siz
 /* Returns the next action to perform, or NULL if there is none. */
 const struct sup_action *sup_next_action(struct sup *s);
 
-enum sup_wait { WAITS_FOR_NOTHING, WAITS_FOR_SELECTOR, WAITS_FOR_PROBE, WAITS_FOR_START, WAITS_FOR_NESTED };
+enum sup_wait {
+    WAITS_FOR_NOTHING,
+    WAITS_FOR_SELECTOR,
+    WAITS_FOR_PROBE,
+    WAITS_FOR_START,
+    WAITS_FOR_NESTED,
+    WAITS_FOR_HANDOVER
+};
 enum sup_wait sup_waits_for(const struct sup *s, uint64_t token);
 /* Fills `query` with the candidate nodes to pass to the selector function of a SELECT action. Returns false
  * if the SELECT was cancelled. */

@@ -72,6 +72,16 @@ static bool is_restart_child_for(const struct sup *s, const struct sup_child *c)
     return s->op.kind == OP_RESTART_CHILD && s->op.child == c;
 }
 
+/* True if a `where` or a `node` binds the children of this child. Those without a selector then run only on its
+ * node, which satisfies that constraint, or was chosen by hand. */
+static bool binds_descendants(const struct sup *s, const struct sup_child *c)
+{
+    if (!sup_spec_gives_selector(s->spec, c->spec))
+        return s->is_bound;
+    const struct dz_selector *selector = sup_spec_selector(s->spec, c->spec);
+    return s->is_bound || selector->kind == SELECT_NODE || selector->where.data != NULL;
+}
+
 static void emit_start(struct sup *s, struct sup_child *c, uint64_t timeout_ms)
 {
     struct sup_start *start = &report_action(s, SUP_START)->as.start;
@@ -88,6 +98,7 @@ static void emit_start(struct sup *s, struct sup_child *c, uint64_t timeout_ms)
         .root_epoch = root_epoch_of(s, c),
         .attempt = child_attempt(c),
         .is_by_update = sup_starts_for_update(s),
+        .is_bound = binds_descendants(s, c),
         .has_generated_id = c->has_generated_id,
         .is_dynamic = is_dynamic(s, c),
     };
@@ -105,6 +116,7 @@ static void start_on_node(struct sup *s, struct sup_child *c, struct sup_node *n
 {
     /* Reset the fields that describe the previous process. */
     c->eviction = EVICTION_NONE;
+    c->has_finished = false;
     c->update = (struct child_update){.change = c->update.change,
                                       .is_watched = c->update.is_watched,
                                       .is_misplaced = c->update.is_misplaced};
@@ -390,8 +402,11 @@ struct selector_query place_query(const struct sup *s, const struct sup_child *c
 
     /* A node that restart_child names overrides the selector, including its `where`. */
     bool has_named_node = is_restart_child_for(s, c) && s->op.target.to != 0;
-    if (!has_named_node)
+    if (!has_named_node) {
         q.where = sup_spec_selector(s->spec, c->spec)->where;
+        q.follows_supervisor = s->is_nested && !sup_spec_gives_selector(s->spec, c->spec);
+        q.is_bound = q.follows_supervisor && s->is_bound;
+    }
 
     q.count = s->candidates->get(s->candidates, &q.nodes);
     return q;

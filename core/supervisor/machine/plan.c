@@ -219,7 +219,7 @@ static enum child_change nested_change(const struct plan *p, const struct sup_ch
                                        const struct child_spec *next, bool can_take_spec)
 {
     const struct sup_update *u = &p->s->update;
-    if (!c->is_supervisor || c->phase != IS_RUNNING)
+    if (!c->is_supervisor || c->phase != IS_RUNNING || plan_is_job(c, next))
         return CHANGE_NONE;
 
     /* An earlier reload may have ended before it reached this child, so a reload does not rely on c->spec. */
@@ -468,6 +468,7 @@ static void describe_child(const struct plan *p, const struct sup_child *c, cons
              moves || (restarts && (c->unit == NULL || c->phase == IS_UNPLACED))
                  ? pending_cause(p, c->id, next, cause)
                  : NULL);
+    put_flag(&e, "is_supervisor", restarts && c->is_supervisor && child_has_process(c));
     put_flag(&e, "moves", moves);
     put_flag(&e, "reordered", is_reordered);
     put_flag(&e, "old_template", restarts && is_templated && takes_spec(p) && has_old_fields(p, c, next));
@@ -517,9 +518,11 @@ void plan_make(struct sup *s, bool describes)
     }
     map_init(&p.outdated);
     for (size_t i = 0; i < u->outdated_count; i++) {
-        const struct sup_child *c = children_by_pid(s, u->outdated[i].pid);
-        if (c != NULL)
-            map_put_must(&p.outdated, (uintptr_t)c, &u->outdated[i].term);
+        struct sup_child *c = children_by_pid(s, u->outdated[i].pid);
+        if (c == NULL)
+            continue;
+        map_put_must(&p.outdated, (uintptr_t)c, &u->outdated[i].term);
+        c->update.is_misplaced |= u->moves && !u->is_dry_run;
     }
 
     compare_orders(&p);

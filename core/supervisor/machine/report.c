@@ -235,7 +235,7 @@ struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_
         report_own(s, copy.data);
     }
     struct sup_unit *unit = &report_action(s, SUP_UNIT)->as.unit;
-    *unit = (struct sup_unit){status, c->id, c->pid, c->at.worker, copy.data, copy.len, 0};
+    *unit = (struct sup_unit){status, c->id, c->pid, c->at.worker, copy.data, copy.len, 0, c->has_finished};
     return unit;
 }
 

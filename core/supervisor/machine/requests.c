@@ -11,6 +11,7 @@
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/place.h"
 #include "supervisor/machine/plan.h"
+#include "supervisor/machine/prepare.h"
 #include "supervisor/machine/report.h"
 #include "supervisor/machine/restart.h"
 #include "supervisor/machine/target.h"
@@ -35,6 +36,32 @@ void requests_start_again(struct sup *s, struct sup_child *c)
     place_launch(s, c, PLACE_SELECT);
 }
 
+static bool needs_handover(const struct sup *s, const struct sup_child *c)
+{
+    if (c->phase != IS_RUNNING || s->op.is_prepared || s->op.purpose == RESTART_AT_ONCE)
+        return false;
+    return s->op.purpose != RESTART_BY_PROGRAM || s->op.target.found != c->at.node_hash;
+}
+
+/* Ends the operation for the time of the handover. The request then returns to the queue, with its node. */
+static void hand_over(struct sup *s, struct sup_child *c)
+{
+    struct preparation *p = prepare_new(PREPARE_RESTART, SUP_NO_NODE);
+    struct sup_entry *e = p->entry = sup_enqueue(s, ENTRY_RESTART_CHILD);
+    list_remove(&e->node);
+    e->id = strndup_must(c->id, strlen(c->id));
+    e->requester = s->op.requester;
+    e->purpose = s->op.purpose;
+    e->to = s->op.target.to;
+    e->found = s->op.target.found;
+
+    prepare_add(p, c, false);
+    struct sup_prepare *action = prepare_begin(s, p);
+    action->requester = e->requester;
+    action->is_brief = e->purpose == RESTART_BY_OPERATOR;
+    sup_op_end(s);
+}
+
 void requests_target_found(struct sup *s, struct start_result result)
 {
     struct sup_child *c = result.child;
@@ -47,13 +74,20 @@ void requests_target_found(struct sup *s, struct start_result result)
 
     /* The child has not been stopped yet, so it is left as it was. */
     if (result.outcome != OUTCOME_UP) {
+        prepare_release(s, c, PREPARE_RESTART);
         report_start_failed(s, s->op.requester, c, result.failure);
         sup_op_end(s);
         return;
     }
-    if (s->op.target.dry_run) {
+
+    bool has_nothing_to_move = s->op.purpose == RESTART_TO_MOVE && c->status == CHILD_STOPPED;
+    if (s->op.target.dry_run || has_nothing_to_move) {
         report_ok(s, s->op.requester);
         sup_op_end(s);
+        return;
+    }
+    if (needs_handover(s, c)) {
+        hand_over(s, c);
         return;
     }
 
@@ -71,7 +105,10 @@ static void begin_restart(struct sup *s, const struct sup_entry *e, struct sup_c
     sup_op_begin(s, OP_RESTART_CHILD);
     s->op.requester = e->requester;
     s->op.child = c;
-    s->op.target = (struct sup_target){.to = e->to, .dry_run = e->dry_run, .round_robin = s->round_robin};
+    s->op.purpose = e->purpose;
+    s->op.is_prepared = e->found != 0;
+    s->op.target = (struct sup_target){
+        .to = e->to, .found = e->found, .dry_run = e->dry_run, .round_robin = s->round_robin};
     requests_target_found(s, target_begin(s));
 }
 
@@ -407,11 +444,14 @@ static void terminate_outcome(struct sup *s, struct sup_child *c)
 void requests_handle_restart(struct sup *s, struct sup_entry *e)
 {
     struct sup_child *c = children_find(s, e->id, strlen(e->id));
-    if (c == NULL) {
+    if (c == NULL && e->purpose == RESTART_TO_MOVE)
+        report_ok(s, e->requester);
+    else if (c == NULL)
         report_error(s, e->requester, ERR_NOCHILD, e->id);
-        return;
-    }
-    begin_restart(s, e, c);
+    else if (e->found != 0 && c->phase == IS_HELD) /* a later stop_child has overtaken the request */
+        report_start_failed(s, e->requester, c, report_aborted());
+    else
+        begin_restart(s, e, c);
 }
 
 /* True if the child becomes pending after restart_child has failed to start it. */

@@ -150,10 +150,11 @@ static uint64_t count_against_own_limit(struct sup *s, struct sup_child *c, cons
     return pause_ms;
 }
 
-/* True during a reload, and for a child whose crash the update of an ancestor is about to undo. */
+/* True during a reload, and for a child whose crash an update is about to undo. */
 static bool is_protected(const struct sup *s, const struct sup_child *c)
 {
-    return s->is_protected || (s->update.awaits_confirm && c->update.is_watched);
+    bool is_updating = s->update.awaits_confirm || s->update.is_suspended;
+    return s->is_protected || (is_updating && c->update.is_watched);
 }
 
 bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *cause, uint64_t *delay_ms)
@@ -193,6 +194,10 @@ static bool is_counted(const struct sup *s, const struct sup_child *c, unsigned 
 {
     /* The loss of a lease is a failure of the node, and not of the child. */
     if (how & SUP_FENCED)
+        return false;
+
+    /* A faulty `before_move` must not make a supervisor give up when a node is drained. */
+    if (how & SUP_IN_HANDOVER)
         return false;
 
     /* One sender's bad messages must not pause the child for all other senders. */

@@ -39,7 +39,8 @@ static bool lacks_state(const struct selector_query *q, const struct candidate *
 
 static bool is_available(const struct selector_query *q, const struct candidate *c)
 {
-    return c->connected && !c->draining && c->node != q->excluded;
+    bool accepts = !c->draining || (c->local && q->follows_supervisor);
+    return c->connected && accepts && c->node != q->excluded;
 }
 
 /* --- where --- */
@@ -144,8 +145,8 @@ bool selector_is_unmatched(const struct selector_query *q, char cause[SELECTOR_C
 bool selector_fits(const struct selector_query *q, size_t i)
 {
     const struct candidate *c = &q->nodes[i];
-    return is_available(q, c) && (c->local || !q->local_only) && !has_declined(q, c) && !lacks_state(q, c) &&
-           matches(q, c);
+    return is_available(q, c) && (c->local || !(q->local_only || q->is_bound)) && !has_declined(q, c) &&
+           !lacks_state(q, c) && matches(q, c);
 }
 
 static size_t local_node(const struct selector_query *q)
@@ -241,6 +242,8 @@ static const char *why_not(const struct selector_query *q, size_t i)
         return "the selector did not choose this node";
     if (!matches(q, c))
         return "the node does not have the attributes";
+    if (q->is_bound && !c->local)
+        return "the child runs only on its supervisor's node";
     if (c->down)
         return "the node is down";
     if (!c->connected)

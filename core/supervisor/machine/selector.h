@@ -87,7 +87,9 @@ struct selector_query {
     struct term_copy where; /* borrowed from the selector; empty if any node will do */
     /* hash_fnv64 of the only node that has the child's saved state, or 0 if not pinned. */
     uint64_t pinned_to;
-    bool local_only; /* the spec contains functions, so only this host can run the child */
+    bool follows_supervisor; /* the local node is eligible even while it is draining */
+    bool is_bound;           /* no other node is eligible, because an ancestor has a `where` or a `node` */
+    bool local_only;         /* the spec contains functions, so only this host can run the child */
 };
 
 /* Rendezvous hashing (Thaler and Ravishankar, 1996): a key belongs to the node with the highest score. Both

@@ -7,6 +7,7 @@
 #include "term/build.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/place.h"
+#include "supervisor/machine/prepare.h"
 #include "supervisor/machine/report.h"
 #include "supervisor/machine/target.h"
 
@@ -17,11 +18,23 @@ static bool stops_all_at_once(const struct sup *s)
 
 /* --- stopping the children --- */
 
+/* True if the significant children have finished by themselves, although the supervisor was being stopped. */
+static bool has_finished_meanwhile(const struct sup *s)
+{
+    if (!s->significant_finished || !strategy_reason_is_normal(s->exit_reason.data, s->exit_reason.len))
+        return false;
+    return s->spec->auto_shutdown == AUTO_ANY_SIGNIFICANT || !s->significant_interrupted;
+}
+
 /* Ends the supervisor after its last child is gone. */
 static void finish(struct sup *s)
 {
     ASSERT(list_empty(&s->children) && s->active == 0);
     s->phase = PHASE_ENDED;
+    if (has_finished_meanwhile(s)) {
+        s->is_auto_shutdown = true;
+        sup_reason_text(&s->exit_reason, "shutdown");
+    }
     if (s->was_ready) /* otherwise no supervisor_started event was emitted */
         report_supervisor(s, EVENT_SUPERVISOR_STOPPED);
 
@@ -29,6 +42,7 @@ static void finish(struct sup *s)
         .reason = s->exit_reason.data,
         .len = s->exit_reason.len,
         .gave_up = s->gave_up,
+        .is_auto_shutdown = s->is_auto_shutdown,
         .child_failed = s->is_auto_shutdown && s->significant_failed,
         .start_failed = !s->was_ready,
         .code = s->start_error_code,
@@ -49,6 +63,13 @@ static void finish(struct sup *s)
 /* Removes a child that has no process, and replies to a terminate_child or stop_child that waits for it. */
 static void remove_child(struct sup *s, struct sup_child *c)
 {
+    /* A child whose exit was handled before the shutdown no longer counts, unless it was to start again. */
+    if (c->spec->significant && (!c->end_reported || c->status != CHILD_STOPPED)) {
+        bool has_finished = c->has_finished && c->status == CHILD_STOPPED;
+        s->significant_finished |= has_finished;
+        s->significant_interrupted |= !has_finished;
+    }
+
     children_forget_plans(s, c);
     if (c->stop_reason == STOP_OWN) {
         report_child_stopped(s, c);
@@ -193,12 +214,14 @@ static void abort_update(struct sup *s)
     struct sup_update *u = &s->update;
     heap_remove(&s->timers, &u->timer);
     u->nested = NULL;
+    u->is_suspended = false;
+    list_splice_back(&s->queue, &u->deferred);
 
     /* A supervisor that gives up during a rollback reports the update's own error. */
     if (u->error.data != NULL)
-        report_failure(s, s->op.requester, u->code, &u->error);
+        report_failure(s, u->requester, u->code, &u->error);
     else
-        report_error(s, s->op.requester, ERR_NOSUPERVISOR, NULL);
+        report_error(s, u->requester, ERR_NOSUPERVISOR, NULL);
 }
 
 /* Fails the boot and the requests in progress. A terminate_child or stop_child in progress still succeeds,
@@ -212,7 +235,8 @@ static void fail_work_in_progress(struct sup *s, const uint8_t *reason, size_t l
     if (!s->was_ready && s->start_error_code == OK)
         set_start_error(s, reason, len);
 
-    if (s->op.kind == OP_UPDATE)
+    prepare_abandon(s);
+    if (s->op.kind == OP_UPDATE || s->update.is_suspended)
         abort_update(s);
     if (sup_is_local_supervisor(s))
         fail_unit_requests(s);

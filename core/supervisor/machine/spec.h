@@ -125,10 +125,15 @@ static inline bool sup_spec_is_local_supervisor(const struct sup_spec *spec)
 {
     return spec->role == ROLE_UNITS || spec->role == ROLE_TREE_UNIT;
 }
+/* True if the child or its supervisor has a `node_selector`. */
+static inline bool sup_spec_gives_selector(const struct sup_spec *spec, const struct child_spec *child)
+{
+    return (child->given & GIVEN_SELECTOR) || spec->selector_at != 0;
+}
 /* True for a server for which no selector is given. It stays on its node, where its clients expect it. */
 static inline bool sup_spec_keeps_server(const struct sup_spec *spec, const struct child_spec *child)
 {
-    return child->is_server && !(child->given & GIVEN_SELECTOR) && spec->selector_at == 0;
+    return child->is_server && !sup_spec_gives_selector(spec, child);
 }
 /* Returns the selector that chooses this child's node. */
 static inline const struct dz_selector *sup_spec_selector(const struct sup_spec *spec,

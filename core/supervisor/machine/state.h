@@ -1,6 +1,6 @@
 /* state.h - the data of a supervisor's state machine, shared by its modules: machine, update, plan,
- * units, requests, target, loss, restart, shutdown, place, children, report. Each module depends only on later
- * modules in this list.
+ * units, requests, target, loss, restart, shutdown, prepare, place, children, report. Each module depends only
+ * on later modules in this list.
  * Owns:    see each struct.
  * Threads: one at a time.
  *
@@ -64,6 +64,9 @@ enum child_eviction {
     EVICTION_STOPPING, /* the process is being stopped for that reason alone */
 };
 
+/* The planned operation for which a child is handed over (see prepare.h). */
+enum prepare_purpose { PREPARE_NONE, PREPARE_EVICTION, PREPARE_RESTART, PREPARE_UPDATE };
+
 /* The nodes that cannot run a child, and the reason given by the first such node. */
 struct declines {
     struct node_set *set; /* NULL: none */
@@ -76,6 +79,7 @@ enum child_job {
     JOB_NONE,
     JOB_START_CHILD,
     JOB_RESTART_CHILD,
+    JOB_RESTART_UNLESS_FINISHED,
 };
 
 /* A child's own restart limit (see per_child). Time that the child spends paused does not count towards the
@@ -106,6 +110,7 @@ enum child_change {
     CHANGE_NESTED_SPEC, /* a supervisor, which also gets its new spec */
     CHANGE_RETRY, /* the child has no process; its next attempt is brought forward, without its siblings */
     CHANGE_RESTART_IN_TURN, /* the child stops only after the one before it has started */
+    CHANGE_RESTART_NEXT,    /* its turn has come, and it is being handed over */
     CHANGE_RESTART,
     CHANGE_REMOVE,
 };
@@ -161,8 +166,9 @@ struct sup_child {
     enum sup_status status; /* as shown to users */
     enum stop_reason stop_reason;
     enum child_eviction eviction;
-    uint64_t stop_requester;   /* gets a reply when the stop completes; unused for STOP_OWN */
-    struct sup_blob stop_with; /* the reason given to terminate_child; if empty, "shutdown" */
+    enum prepare_purpose prepared_for; /* the current process has been handed over */
+    uint64_t stop_requester;           /* gets a reply when the stop completes; unused for STOP_OWN */
+    struct sup_blob stop_with;         /* the reason given to terminate_child; if empty, "shutdown" */
     bool is_supervisor;
     bool has_generated_id;
     bool has_start_function;   /* the last start called a function; an update may have changed `spec` since */
@@ -187,6 +193,9 @@ struct sup_child {
 
     /* The child's saved state is too new for the code on its last node, so that node is avoided. */
     bool too_old;
+    /* The child is not permanent, and its last process has ended normally by its own act, even if it was
+     * being stopped. No planned operation starts it again. */
+    bool has_finished;
     bool end_reported; /* the outcome of the last exit has already been reported in an event */
     bool lost;         /* the last exit was caused by the loss of the child's node */
     bool superseded;   /* a newer copy is running elsewhere; the start is retried on the child's old node */
@@ -240,12 +249,14 @@ struct sup_entry {
     /* For START_CHILD, this is a spec or an argument list. As in OTP, it is parsed only when the entry is
      * handled. For TERMINATE_CHILD and GIVE_UP, this is the exit reason. */
     struct sup_blob term;
-    struct sup_blob pids;    /* UPDATE: see sup_update_request */
-    struct sup_child *child; /* EXIT: the child; WORKER_LOSS: the child that was executing, or NULL */
-    unsigned how;            /* EXIT: enum sup_how */
-    struct list lost;        /* a loss or EVICTED: the affected children, linked through `group` */
-    uint64_t to;             /* RESTART_CHILD: as in sup_target */
-    bool dry_run;            /* RESTART_CHILD: only check whether a node is available */
+    struct sup_blob pids;         /* UPDATE: see sup_update_request */
+    struct sup_child *child;      /* EXIT: the child; WORKER_LOSS: the child that was executing, or NULL */
+    unsigned how;                 /* EXIT: enum sup_how */
+    struct list lost;             /* a loss or EVICTED: the affected children, linked through `group` */
+    uint64_t to;                  /* RESTART_CHILD: as in sup_target */
+    uint64_t found;               /* likewise, once the child has been handed over; otherwise 0 */
+    enum restart_purpose purpose; /* RESTART_CHILD */
+    bool dry_run;                 /* RESTART_CHILD: only check whether a node is available */
 };
 
 enum sup_op_kind {
@@ -275,29 +286,34 @@ struct sup_target {
 struct sup_op {
     enum sup_op_kind kind;
     uint64_t requester;
-    struct sup_child *child;     /* the target of the request; for RESTART_GROUP, the child that crashed */
-    struct sup_child *waiting;   /* the child whose STOP is outstanding */
-    struct sup_child *cursor;    /* RESTART_GROUP: the next child to stop (in reverse order) or start */
-    struct sup_child *last;      /* RESTART_GROUP: the last child to stop, or NULL to stop all */
-    bool starting;               /* RESTART_GROUP: stopping is complete, and starting has begun */
-    uint64_t delay_ms;           /* RESTART_GROUP: the delay between stopping and starting */
-    struct sup_target target;    /* RESTART_CHILD */
-    bool resume;                 /* when done, resume the group restart that a child was blocking */
-    bool was_active;             /* RESTART_CHILD: the child was not stopped before the request */
-    struct list todo;            /* RESTART: the children to start */
-    uint32_t outstanding_starts; /* RESTART: the number of starts in progress */
-    bool serial;                 /* RESTART: start the children one at a time */
-    bool has_sent_stops;         /* SHUTDOWN: all children have been asked to stop at once */
-    size_t boot_index;           /* BOOT: the next child in the spec */
+    struct sup_child *child;      /* the target of the request; for RESTART_GROUP, the child that crashed */
+    struct sup_child *waiting;    /* the child whose STOP is outstanding */
+    struct sup_child *cursor;     /* RESTART_GROUP: the next child to stop (in reverse order) or start */
+    struct sup_child *last;       /* RESTART_GROUP: the last child to stop, or NULL to stop all */
+    bool starting;                /* RESTART_GROUP: stopping is complete, and starting has begun */
+    uint64_t delay_ms;            /* RESTART_GROUP: the delay between stopping and starting */
+    struct sup_target target;     /* RESTART_CHILD */
+    enum restart_purpose purpose; /* RESTART_CHILD */
+    bool is_prepared;             /* RESTART_CHILD: the handover is over */
+    bool resume;                  /* when done, resume the group restart that a child was blocking */
+    bool was_active;              /* RESTART_CHILD: the child was not stopped before the request */
+    struct list todo;             /* RESTART: the children to start */
+    uint32_t outstanding_starts;  /* RESTART: the number of starts in progress */
+    bool serial;                  /* RESTART: start the children one at a time */
+    bool has_sent_stops;          /* SHUTDOWN: all children have been asked to stop at once */
+    size_t boot_index;            /* BOOT: the next child in the spec */
 };
 
 enum update_step {
     UPDATE_PLAN,    /* collects the changes and refusals of the nested supervisors */
+    UPDATE_PREPARE, /* hands over the children that UPDATE_STOP stops */
     UPDATE_STOP,    /* stops children in reverse order, and then takes the new spec */
     UPDATE_START,   /* starts children and updates nested supervisors, in order */
     UPDATE_CONFIRM, /* waits for crashes, and then asks the nested supervisors for theirs */
     UPDATE_END,
 };
+
+enum update_handover { HANDOVER_DUE, HANDOVER_AWAITED, HANDOVER_DONE };
 
 struct outdated_pid {
     struct pid pid;
@@ -321,14 +337,20 @@ struct sup_update {
     size_t outdated_count;
     uint64_t reload; /* a digest of the reload's id, or 0 */
     uint64_t watch_ms;
-    bool has_spec, is_internal, is_nested, is_dry_run, is_undo, is_public;
+    bool has_spec, is_internal, is_nested, is_dry_run, is_undo, is_public, moves;
+    uint64_t requester;
 
     /* The operation. */
     enum update_step step;
-    struct sup_spec *from, *to; /* `to` is NULL for a `confirm` */
-    struct sup_child *nested;   /* the supervisor whose reply is outstanding */
-    uint64_t token;             /* identifies that reply */
-    struct heap_node timer;     /* in sup.timers while the update waits for crashes */
+    struct sup_spec *from, *to;    /* `to` is NULL for a `confirm` */
+    struct sup_child *cursor;      /* the next child of the step */
+    enum update_handover handover; /* the latest one of the step */
+    bool is_suspended;             /* other operations may run; see update.h */
+    bool was_suspended;            /* the children may have changed since the plan */
+    struct list deferred;          /* the updates (sup_entry) that have arrived meanwhile */
+    struct sup_child *nested;      /* the supervisor whose reply is outstanding */
+    uint64_t token;                /* identifies that reply */
+    struct heap_node timer;        /* in sup.timers while the update waits for crashes */
     uint32_t start_count;
     bool has_watched_first;
     bool is_blocked; /* the strategy keeps the remaining children from starting */
@@ -359,14 +381,16 @@ struct sup {
     struct list selecting;
     struct smap by_id;
     struct pid_map by_pid;
-    struct map by_token; /* starts in progress */
+    struct map by_token;     /* starts in progress */
+    struct map preparations; /* struct preparation, by token */
     struct map nodes;
     struct heap timers;
     struct intensity intensity;
 
     struct list queue;
-    bool is_shared;    /* see sup_options */
-    bool is_by_update; /* likewise */
+    bool is_shared;           /* see sup_options */
+    bool is_by_update;        /* likewise */
+    bool is_nested, is_bound; /* likewise */
     bool node_up_queued;
     bool holds_starts; /* see sup_hold_starts */
     bool is_protected; /* see sup_protect */
@@ -392,6 +416,8 @@ struct sup {
     bool gave_up;            /* the supervisor is exiting because of too many restarts */
     bool is_auto_shutdown;   /* the supervisor is exiting because of auto_shutdown */
     bool significant_failed; /* a significant child has failed, and was not restarted */
+    /* What the shutdown has found among the significant children so far. */
+    bool significant_finished, significant_interrupted;
     struct sup_blob exit_reason;
     int start_error_code; /* the code of the error that supervisor.start raises if startup fails */
     struct sup_blob start_error;

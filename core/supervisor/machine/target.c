@@ -83,6 +83,12 @@ static struct start_result choose(struct sup *s)
 struct start_result target_begin(struct sup *s)
 {
     sup_declines_clear(&s->target_declines);
+
+    /* After a handover, the node that was found before it only has to be still eligible. */
+    struct selector_query q = query_of(s);
+    if (s->op.is_prepared &&
+        place_check_node(&q, s->op.target.found, &(size_t){0}, &(const char *){NULL}) == OK)
+        return (struct start_result){s->op.child, OUTCOME_UP, NULL};
     return choose(s);
 }
 

@@ -181,7 +181,7 @@ void units_handle_restart(struct sup *s, const struct sup_entry *e)
         report_ok(s, e->requester);
         return;
     }
-    c->unit->job = JOB_RESTART_CHILD;
+    c->unit->job = e->purpose == RESTART_TO_MOVE ? JOB_RESTART_UNLESS_FINISHED : JOB_RESTART_CHILD;
     c->unit->requester = e->requester;
     if (child_has_process(c))
         children_stop(s, c);
@@ -204,6 +204,14 @@ void units_handle_give_up(struct sup *s, const struct sup_entry *e)
 }
 
 /* --- results --- */
+
+void units_finish(struct sup *s, struct sup_child *c)
+{
+    c->unit->job = JOB_NONE;
+    report_child_stopped(s, c);
+    children_remove(s, c);
+    report_ok(s, c->unit->requester);
+}
 
 void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                    const struct sup_failure *failure)

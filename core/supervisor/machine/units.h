@@ -28,5 +28,7 @@ void units_handle_give_up(struct sup *s, const struct sup_entry *e);
  * exited. */
 void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                    const struct sup_failure *failure);
+/* Removes a child that has finished while a restart was stopping it, and replies nil to that request. */
+void units_finish(struct sup *s, struct sup_child *c);
 
 #endif

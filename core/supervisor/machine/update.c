@@ -9,6 +9,7 @@
 #include "supervisor/machine/loss.h"
 #include "supervisor/machine/place.h"
 #include "supervisor/machine/plan.h"
+#include "supervisor/machine/prepare.h"
 #include "supervisor/machine/report.h"
 #include "supervisor/machine/requests.h"
 #include "supervisor/machine/restart.h"
@@ -256,7 +257,7 @@ static void reply(struct sup *s)
     struct sup_update *u = &s->update;
     struct build b = BUILD_EMPTY;
     if (u->error.data != NULL) {
-        report_failure(s, s->op.requester, u->code, &u->error);
+        report_failure(s, s->update.requester, u->code, &u->error);
         return;
     }
     if (u->is_nested && !u->is_dry_run) {
@@ -268,15 +269,21 @@ static void reply(struct sup *s)
     } else {
         build_nil(&b);
     }
-    report_value(s, s->op.requester, &b);
+    report_value(s, s->update.requester, &b);
+}
+
+static void end_operation(struct sup *s)
+{
+    prepare_release_all(s, PREPARE_UPDATE);
+    forget_request(&s->update);
+    drop_unused_specs(s);
+    sup_op_end(s);
 }
 
 static void finish(struct sup *s)
 {
     reply(s);
-    forget_request(&s->update);
-    drop_unused_specs(s);
-    sup_op_end(s);
+    end_operation(s);
 }
 
 static void stop_watching(struct sup *s)
@@ -292,7 +299,9 @@ static void stop_watching(struct sup *s)
 static void enter_step(struct sup *s, enum update_step step)
 {
     s->update.step = step;
-    s->op.cursor = step == UPDATE_STOP ? children_last(s) : children_first(s);
+    s->update.handover = HANDOVER_DUE;
+    s->update.was_suspended = false;
+    s->update.cursor = step == UPDATE_STOP ? children_last(s) : children_first(s);
 }
 
 /* Makes the first crash of a watched child the update's error. Returns true if the update has failed. */
@@ -360,8 +369,8 @@ static bool ask_nested(struct sup *s, struct sup_child *c)
 static bool ask_next_nested(struct sup *s)
 {
     struct sup_child *c;
-    while ((c = s->op.cursor) != NULL) {
-        s->op.cursor = children_next(s, c);
+    while ((c = s->update.cursor) != NULL) {
+        s->update.cursor = children_next(s, c);
         if (ask_nested(s, c))
             return true;
     }
@@ -386,16 +395,59 @@ static bool plan_step(struct sup *s)
         finish(s);
     } else {
         stop_watching(s);
-        enter_step(s, UPDATE_STOP);
+        enter_step(s, UPDATE_PREPARE);
     }
+    return false;
+}
+
+/* Begins a handover, and takes ownership of `p`. Returns false if none of its children is running. */
+static bool await_handover(struct sup *s, struct preparation *p)
+{
+    struct sup_prepare *action = prepare_begin(s, p);
+    if (action == NULL)
+        return false;
+    action->requester = s->update.requester;
+    s->update.handover = HANDOVER_AWAITED;
+    return true;
+}
+
+/* Returns true, and fills `error`, if the update cannot lead to its spec. */
+static bool is_refused(const struct sup *s, struct field_error *error)
+{
+    /* An undo leaves a child alone that was added at run time with the id of a removed one. */
+    return plan_refuses(s, s->update.to, error) && !(s->update.is_undo && error->child_id[0]);
+}
+
+static bool prepare_step(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    if (u->handover == HANDOVER_DUE) {
+        struct preparation *p = prepare_new(PREPARE_UPDATE, SUP_NO_NODE);
+        for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+            if (c->update.change >= CHANGE_RESTART)
+                prepare_add(p, c, c->update.change == CHANGE_REMOVE);
+        if (await_handover(s, p))
+            return true;
+    }
+
+    /* Children may have been added, restarted or stopped during the handover. */
+    struct field_error error;
+    if (u->was_suspended && is_refused(s, &error)) {
+        report_spec_error(s, u->requester, &error);
+        end_operation(s);
+        return false;
+    }
+    if (u->was_suspended)
+        plan_make(s, false);
+    enter_step(s, UPDATE_STOP);
     return false;
 }
 
 static bool stop_step(struct sup *s)
 {
     struct sup_child *c;
-    while ((c = s->op.cursor) != NULL) {
-        s->op.cursor = children_before(s, c);
+    while ((c = s->update.cursor) != NULL) {
+        s->update.cursor = children_before(s, c);
         if (c->update.change < CHANGE_RETRY || c->update.change == CHANGE_RESTART_IN_TURN)
             continue;
         if (children_stop_for_op(s, c))
@@ -428,6 +480,16 @@ static bool take_turn(struct sup *s, struct sup_child *c)
         if (begin_watch(s))
             return true;
     }
+
+    /* The mark changes first, so that a child whose process is replaced meanwhile gets no second handover. */
+    if (c->update.change == CHANGE_RESTART_IN_TURN) {
+        c->update.change = CHANGE_RESTART_NEXT;
+        struct preparation *p = prepare_new(PREPARE_UPDATE, SUP_NO_NODE);
+        prepare_add(p, c, false);
+        if (await_handover(s, p))
+            return true;
+    }
+
     c->update.change = CHANGE_RESTART;
     if (children_stop_for_op(s, c))
         return true;
@@ -439,10 +501,11 @@ static bool start_step(struct sup *s)
 {
     struct sup_update *u = &s->update;
     struct sup_child *c;
-    while ((c = s->op.cursor) != NULL && (u->is_undo || !has_failed(s))) {
-        if (c->update.change == CHANGE_RESTART_IN_TURN && take_turn(s, c))
+    while ((c = s->update.cursor) != NULL && (u->is_undo || !has_failed(s))) {
+        bool has_turn = c->update.change == CHANGE_RESTART_IN_TURN || c->update.change == CHANGE_RESTART_NEXT;
+        if (has_turn && take_turn(s, c))
             return true;
-        s->op.cursor = children_next(s, c);
+        s->update.cursor = children_next(s, c);
         u->is_blocked |= restart_blocks_group(s, c);
         if (ask_nested(s, c))
             return true;
@@ -482,7 +545,7 @@ static bool confirm_step(struct sup *s)
         u->to = u->from;
         u->outdated_count = 0;
         plan_make(s, false);
-        enter_step(s, UPDATE_STOP);
+        enter_step(s, UPDATE_PREPARE);
     } else {
         enter_step(s, UPDATE_END);
     }
@@ -499,11 +562,9 @@ static bool end_step(struct sup *s)
 
 static void advance(struct sup *s)
 {
-    static bool (*const steps[])(struct sup *) = {[UPDATE_PLAN] = plan_step,
-                                                  [UPDATE_STOP] = stop_step,
-                                                  [UPDATE_START] = start_step,
-                                                  [UPDATE_CONFIRM] = confirm_step,
-                                                  [UPDATE_END] = end_step};
+    static bool (*const steps[])(struct sup *) = {
+        [UPDATE_PLAN] = plan_step,   [UPDATE_PREPARE] = prepare_step, [UPDATE_STOP] = stop_step,
+        [UPDATE_START] = start_step, [UPDATE_CONFIRM] = confirm_step, [UPDATE_END] = end_step};
     while (s->op.kind == OP_UPDATE && !steps[s->update.step](s)) {
     }
 }
@@ -550,6 +611,7 @@ static void read_request(struct sup *s, struct sup_entry *e)
     u->is_nested = read_field_is_true(term, len, "is_nested");
     u->is_dry_run = read_field_is_true(term, len, "dry_run");
     u->is_undo = read_field_is_true(term, len, "undo");
+    u->moves = read_field_is_true(term, len, "moves");
     u->is_public = read_field_is_true(term, len, "is_public");
     u->reload = find_value(&u->request, "reload", &reload)
                     ? digest_of(reload.at, (size_t)(reload.end - reload.at))
@@ -581,11 +643,10 @@ static bool choose_spec(struct sup *s)
 
     size_t len = (size_t)(given.end - given.at);
     int err = sup_spec_read(&u->to, s->spec->role, s->spec->selectors, given.at, len, &error);
-    /* An undo leaves a child alone that was added at run time with the id of a removed one. */
-    if (err != OK || (plan_refuses(s, u->to, &error) && !(u->is_undo && error.child_id[0]))) {
+    if (err != OK || is_refused(s, &error)) {
         sup_spec_delete(u->to);
         release_functions(s, given.at, len);
-        report_spec_error(s, s->op.requester, &error);
+        report_spec_error(s, s->update.requester, &error);
         return false;
     }
     u->to->older = u->specs;
@@ -598,7 +659,7 @@ void update_begin(struct sup *s, struct sup_entry *e)
 {
     struct sup_update *u = &s->update;
     sup_op_begin(s, OP_UPDATE);
-    s->op.requester = e->requester;
+    s->update.requester = e->requester;
     read_request(s, e);
 
     if (read_field_is_true(u->request.data, u->request.len, "confirm")) {
@@ -692,17 +753,61 @@ void update_note_crash(struct sup *s, struct sup_child *c)
         report_start_error(s, c, &crash, &s->update.crash);
 }
 
-void update_notice_exits(struct sup *s)
+void update_prepared(struct sup *s)
+{
+    s->update.handover = HANDOVER_DONE;
+    advance(s);
+}
+
+/* True while the update waits for a handover, or for a nested supervisor that may be waiting for one. */
+static bool waits_for_children(const struct sup_update *u)
+{
+    return u->handover == HANDOVER_AWAITED || (u->step == UPDATE_START && u->nested != NULL);
+}
+
+/* True if other operations can run, because the update has no stopped child yet to start or to remove. */
+static bool can_suspend(struct sup *s)
+{
+    if (!waits_for_children(&s->update) || has_failed(s))
+        return false;
+    if (s->update.step == UPDATE_PREPARE || s->spec->child_template != NULL)
+        return true;
+
+    for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+        if (c->phase == IS_IN_GROUP || c->update.change == CHANGE_REMOVE)
+            return false;
+    return true;
+}
+
+static void resume(struct sup *s)
 {
     struct sup_update *u = &s->update;
-    if (s->op.kind != OP_UPDATE)
-        return;
+    u->is_suspended = false;
+    list_splice_back(&u->deferred, &s->queue);
+    list_splice_back(&s->queue, &u->deferred);
+    sup_op_begin(s, OP_UPDATE);
+
+    /* The children of a group that has crashed meanwhile are left to its own restart. */
+    u->is_blocked = !sup_has_independent_children(s);
+    advance(s);
+}
+
+void update_review(struct sup *s)
+{
+    struct sup_update *u = &s->update;
     if (u->nested != NULL && !child_has_process(u->nested)) {
         u->nested = NULL;
         advance(s);
     } else if (heap_holds(&u->timer) && has_failed(s)) {
         heap_remove(&s->timers, &u->timer);
         advance(s);
+    }
+
+    if (u->is_suspended && s->op.kind == OP_NONE && !waits_for_children(u))
+        resume(s);
+    if (s->op.kind == OP_UPDATE && !list_empty(&s->queue) && can_suspend(s)) {
+        u->is_suspended = u->was_suspended = true;
+        sup_op_end(s);
     }
 }
 

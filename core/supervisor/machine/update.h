@@ -1,12 +1,15 @@
 /* update.h - gives a running supervisor a new spec, or restarts the children whose code is outdated.
  * Owns:    the operation UPDATE, and the specs that the supervisor has had.
  *
- * The steps are those of enum update_step. A rollback repeats them from UPDATE_STOP, towards the old spec. A
- * removed child keeps its record until the end, so that messages to its address wait for the outcome.
+ * The steps are those of enum update_step. A rollback repeats them from UPDATE_PREPARE, towards the old spec.
+ * A removed child keeps its record until the end, so that messages to its address wait for the outcome.
  *
  * A nested supervisor gets up to three requests from its parent: a dry run, the update, and `confirm`. It does
  * not wait for crashes itself. It serves requests again at once, because a later sibling may need it in order to
  * start, and it remembers the first crash until `confirm`.
+ *
+ * While the update waits for a handover, it is *suspended* for the supervisor's other work, unless it has
+ * stopped children that it has yet to start or remove. Only later updates go on waiting.
  *
  * A local supervisor (units.h) only takes the spec and reports the changes. Its coordinator acts on them. */
 #ifndef SUPERVISOR_MACHINE_UPDATE_H
@@ -16,6 +19,7 @@
 
 /* Takes the request out of the entry. See sup_update for its fields. */
 void update_begin(struct sup *s, struct sup_entry *e);
+void update_prepared(struct sup *s);
 void update_stopped(struct sup *s, struct sup_child *c);
 void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                     const struct sup_failure *failure);
@@ -23,8 +27,9 @@ void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome
 void update_replied(struct sup *s, bool has_failed, const uint8_t *term, size_t len);
 /* Call when a child has exited abnormally by itself. */
 void update_note_crash(struct sup *s, struct sup_child *c);
-/* Call after every event. Ends a wait that an exit has made pointless. */
-void update_notice_exits(struct sup *s);
+/* Call before each queue entry. Notices the exits that end the update's wait, because their entries may be
+ * waiting for the update, and suspends or resumes it. */
+void update_review(struct sup *s);
 void update_watch_over(struct sup *s);
 /* Frees the specs that were dropped. Call it when no action is left that could point into them. */
 void update_free_dropped(struct sup *s);

@@ -196,7 +196,7 @@ static const char *kind_of(const struct co *co, const struct msg *m)
     bool is_loading = co && co->msg && co->msg->kind == MSG_CAST && co->msg->activation == ACTIVATION_LOAD;
     if (is_loading || (co && (co->phase == PHASE_PREPARE || co->phase == PHASE_INIT)))
         return "start";
-    if (!m)
+    if (!m || m->activation == ACTIVATION_BEFORE_MOVE)
         return NULL;
     if (co->phase == PHASE_CALL)
         return m->activation ? "request" : "call";

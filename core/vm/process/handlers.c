@@ -34,8 +34,8 @@ void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p)
 
 static void forget(struct vm *vm, struct handlers *h)
 {
-    const int references[] = {h->init,        h->handle_call, h->handle_cast,
-                              h->handle_info, h->terminate,   h->handle_activation};
+    const int references[] = {h->init,      h->handle_call,       h->handle_cast, h->handle_info,
+                              h->terminate, h->handle_activation, h->before_move};
     if (h->number)
         map_remove(&vm->tables, h->number);
     list_remove(&h->idle);
@@ -88,7 +88,7 @@ static struct handlers *create(const char *name, size_t len, uint32_t number)
                    : mem_strndup("(table)", 7);
     h->number = name ? 0 : number;
     h->init = h->handle_call = h->handle_cast = h->handle_info = h->terminate = h->handle_activation =
-        LUA_NOREF;
+        h->before_move = LUA_NOREF;
     list_init(&h->idle);
     report_init(h);
     if (h->name)
@@ -117,6 +117,7 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
     h->terminate = reference(L, table, "terminate");
     h->handle_activation =
         reference(L, table, "\nactivation"); /* the newline avoids clashes with users' fields */
+    h->before_move = reference(L, table, "\nbefore_move");
     lua_pop(L, 1);
     if (!name)
         retire(vm, h); /* the table counts as unused until handlers_attach is called */

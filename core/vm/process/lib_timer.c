@@ -88,6 +88,8 @@ static struct msg *message_for(lua_State *L, int idx, struct named_dest *n)
     struct msg *m = encode_message(L, vm_thread(L), idx + 1, "message", 0, MSG_SEND);
     m->to = to;
     m->from = vm_current(L)->pid;
+    if (pid_eq(to, m->from))
+        m->ref = SEND_BY_OWN_TIMER;
     return m;
 }
 

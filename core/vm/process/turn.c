@@ -264,6 +264,11 @@ static int push_for_activation(lua_State *L, struct vm *vm, struct co *co, const
     return TURN_VALUES + 1;
 }
 
+static int activation_handler(const struct handlers *h, const struct msg *call)
+{
+    return call->activation == ACTIVATION_BEFORE_MOVE ? h->before_move : h->handle_activation;
+}
+
 static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, const struct handlers *h)
 {
     struct proc *p = co->proc;
@@ -275,7 +280,7 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
         process_refuse_call(vm->thread, p, m);
         return 0;
     }
-    if (m->activation && h->handle_activation == LUA_NOREF) {
+    if (m->activation && activation_handler(h, m) == LUA_NOREF) {
         process_refuse_request_id(vm->thread, p, m);
         return 0;
     }
@@ -296,7 +301,7 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
     co->from = m->from;
     co->ref = m->ref;
     if (m->activation)
-        return push_for_activation(L, vm, co, m, h->handle_activation);
+        return push_for_activation(L, vm, co, m, activation_handler(h, m));
 
     push_function(L, vm, h->handle_call);
     decode_message(L, vm, m->data, m->len);
@@ -853,6 +858,12 @@ static bool decodes_json(const struct proc *p)
     return h && h->routes;
 }
 
+static bool has_before_move(const struct proc *p)
+{
+    const struct handlers *h = p->kind_state;
+    return h && h->before_move != LUA_NOREF;
+}
+
 const struct proc_kind vm_kind = {
     .name = "lua",
     .run = run,
@@ -861,4 +872,5 @@ const struct proc_kind vm_kind = {
     .no_requests = true,
     .handle_at_once = activity_reply,
     .decodes_json = decodes_json,
+    .has_before_move = has_before_move,
 };

@@ -173,6 +173,7 @@ struct handlers {
     int handle_cast;
     int handle_info;
     int terminate;
+    int before_move;       /* handles ACTIVATION_BEFORE_MOVE */
     int handle_activation; /* handles calls and casts with a nonzero `activation` */
     bool local;        /* the behaviour belongs to this Lua state and cannot be spawned on another worker */
     bool takes_from;   /* handle_call has a third parameter */

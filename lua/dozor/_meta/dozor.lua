@@ -755,7 +755,8 @@ function supervisor.stop_child(sup, id) end
 ---manual restart does not count towards the restart intensity. Raises `child_not_found`, and the errors of a
 ---child that cannot start (see `supervisor.start`). Under `supervisor.start`, a child whose `init` fails is
 ---left stopped. If a child was running, and its start times out or its node fails, the supervisor tries
----again as it would after a crash, and those attempts do count. Waits.
+---again as it would after a crash, and those attempts do count. A child that changes nodes first runs
+---`before_move`, and finishes its open calls. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param node? string the id of the node to start it on; overrides the selector

@@ -342,10 +342,10 @@ function Flow.queue(supervisor, id) end
 ---Runs when the process ends, unless the process is killed. While `terminate` is waiting, calls to the pid or
 ---name of this process fail immediately.
 ---@field terminate? fun(reason: any, state: any)
----Runs as a turn before a child of `supervisor.start_shared` is moved or restarted by `restart_child`, and
----before its node shuts down. To delay the move, return `dozor.NOREPLY` and reply to `from` later; the child
----handles its messages meanwhile. The move waits as long as it would for a deferred reply, and may still be
----cancelled.
+---Runs as a turn before a planned operation stops a child: `dozor restart`, a move, a drain, an update, a
+---reload or its node's shutdown. To delay the stop, return `dozor.NOREPLY` and reply to `from` later; the
+---child handles its messages meanwhile, and the stop may still be cancelled. If the child has handled any
+---message since, this runs again as its last turn, which cannot delay the stop.
 ---@field before_move? fun(state: any, from: dozor.From): any
 ---@field backoff? dozor.Backoff the delays before a failed durable message or alarm is tried again
 ---Makes `dozor.query` faster, and never changes its results. Each index is a list of 1 to 3 durable fields:

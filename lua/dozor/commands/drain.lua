@@ -7,16 +7,21 @@ local find = require "dozor.inspect.find"
 local handover = require "dozor.coordinator.handover"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
+local request = require "dozor.runtime.request"
 local restart = require "dozor.commands.restart"
 local serve = require "dozor.control.serve"
 local shared_view = require "dozor.inspect.shared_view"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
+local update = require "dozor.runtime.update"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
 local PROGRESS_MS = 1000
+local LINEAGE_MS = 10000
+local RESTARTS_SIBLINGS = util.set_of { "rest_for_one", "one_for_all" }
+local IS_TEMPORARY = { message = "a temporary child is never restarted" }
 
 --- Returns the record of the node with this id or name, or refuses the command if that node is not up.
 local function node_named(word)
@@ -62,6 +67,14 @@ local function print_failed(client, moves)
   client.err("  for details: dozor why %s\n", text.quoted(first.path))
 end
 
+local function print_losses(client, moves)
+  local losses = { forgotten = {}, repeated = {} }
+  for _, move in ipairs(moves) do
+    handover.add_losses(losses, move.losses)
+  end
+  restart.print_losses(client, losses)
+end
+
 --- Prints the result of draining some children, and counts them in `totals` as "moved", "pinned" or "left".
 local function print_drained(client, all, began, totals)
   for _, moves in ipairs(group(all, "from")) do
@@ -81,6 +94,7 @@ local function print_drained(client, all, began, totals)
     else
       print_failed(client, moves)
     end
+    print_losses(client, moves)
     local total = totals[first.kind] and first.kind or "left"
     totals[total] = totals[total] + #moves
   end
@@ -97,38 +111,122 @@ local function pid_of(sup, id)
   if ok and child then return child.pid end
 end
 
---- Has a supervisor that is not shared restart its child, which moves the child off a draining node.
----@return dozor.coordinator.MoveKind, dozor.Error? cause
-local function move_child(sup, id, path)
-  local ok, err = handover.restart_child(sup.pid, id, pid_of(sup, id), path)
-  if ok or err.code == "child_not_found" then return "moved" end -- or it has exited in the meantime
-  if err.pinned then return "pinned" end
-  if err.code == "no_available_node" and pid_of(sup, id) then return "no_node", err end
-  return "failed", err
+--- Sends a supervisor the request to move a child, and notes in `move` what has come of it.
+local function request_move(sup, move, options)
+  local ok, result = pcall(request.call, sup.pid, request.RESTART_CHILD, options) ---@type boolean, any
+  if ok or result.code == "child_not_found" then return end -- or it has exited in the meantime
+
+  move.kind, move.cause, move.losses = "failed", result, nil
+  if result.pinned then
+    move.kind = "pinned"
+  elseif result.code == "no_available_node" and pid_of(sup, move.id) then
+    move.kind = "no_node"
+  end
 end
 
---- Moves the children of a supervisor that is not shared, one at a time. If one fails to start on its new
---- node, the next might too, so the rest stay. This runs in the command's process, so that it ends with the
---- command and survives the drained node.
-local function drain_children(client, sup, node, totals)
-  local began, ids, moves = core.now(), {}, {}
+--- Moves independent children one at a time. If one fails to start on its new node, the next might too, so
+--- the rest stay. Returns the moves that have been tried, without that one.
+local function move_each(client, sup, node, moves, totals)
   local print_progress = serve.progress_printer(client, PROGRESS_MS)
-  pcall(find.each_child, sup.pid, function(child) -- the supervisor may have moved with its parent
-    if child.node_id == node.id and child.pid then ids[#ids + 1] = child.id end
-  end)
-  for i, id in ipairs(ids) do
-    local path = child_path(sup.path, id)
-    local kind, cause = move_child(sup, id, path)
-    if kind == "failed" then
-      client.err("dozor: %s is now stopped: %s\n", path, text.line(text.reason(cause)))
-      client.err("  to start it again: dozor undrain %s; dozor start %s\n", node.name, text.quoted(path))
+  for i, move in ipairs(moves) do
+    move.losses = handover.losses_of(handover.walk { supervisor = sup.pid, ids = { move.id } })
+    request_move(sup, move, { id = move.id, purpose = "move" })
+    if move.kind == "failed" then
+      client.err("dozor: %s is now stopped: %s\n", move.path, text.line(text.reason(move.cause)))
+      client.err("  to start it again: dozor undrain %s; dozor start %s\n", node.name, text.quoted(move.path))
       totals.left = totals.left + 1
-      break
+      return table.move(moves, 1, i - 1, 1, {})
     end
-    moves[i] = { kind = kind, supervisor = sup.path, path = path, from = node.id, cause = cause }
-    print_progress("  %s  %s of %s\n", sup.path, text.number(i), text.number(#ids))
+    print_progress("  %s  %s of %s\n", sup.path, text.number(i), text.number(#moves))
+  end
+  return moves
+end
+
+--- Returns the moves of a group that can go ahead. A child stays if its move would restart a sibling that has
+--- no other node, because that sibling could not start again.
+local function possible_moves(sup, moves)
+  local blocker, last_blocked = nil, 0
+  for i, move in ipairs(moves) do
+    request_move(sup, move, { id = move.id, dry_run = true })
+    if move.kind ~= "moved" then
+      blocker, last_blocked = move, sup.strategy == "one_for_all" and #moves or i
+    end
+  end
+
+  for i = 1, last_blocked do
+    if blocker and moves[i].kind == "moved" then
+      moves[i].kind = "no_node"
+      moves[i].cause =
+        { message = ("a move would also restart %s, which has no other node"):format(blocker.path) }
+    end
+  end
+  return table.move(moves, last_blocked + 1, #moves, 1, {})
+end
+
+--- Moves children in one update, which also restarts the siblings that the strategy names. Returns the ids of
+--- all children that it has stopped, as a set.
+local function move_group(client, sup, moves)
+  local options, ids = { outdated = {}, moves = true, watch_ms = 0, reload = true, dry_run = true }, {}
+  for i, move in ipairs(moves) do
+    options.outdated[i] = move.pid
+  end
+
+  local ok, err = pcall(function()
+    for _, change in ipairs(update.request(sup.pid, options)) do
+      table.insert(ids, change.id)
+      local effect = change.is_job and "is temporary, and ends with" or "restarts with"
+      if change.because then client.out("  %s  %s %s\n", change.path, effect, change.because) end
+    end
+    moves[1].losses = handover.losses_of(handover.walk { supervisor = sup.pid, ids = ids })
+    options.dry_run = nil
+    update.request(sup.pid, options)
+  end)
+  for _, move in ipairs(ok and {} or moves) do
+    if not pid_of(sup, move.id) then
+      move.kind, move.cause = "failed", err
+    end
+  end
+  return util.set_of(ids)
+end
+
+--- Moves the children of a supervisor that is not shared. This runs in the command's process, so that it ends
+--- with the command and survives the drained node.
+---@param is_temporary? boolean the supervisor is a temporary child, or is below one
+local function drain_children(client, sup, node, is_temporary, totals)
+  local began, moves, spared = core.now(), {}, {}
+  pcall(find.each_child, sup.pid, function(child) -- the supervisor may have moved with its parent
+    if child.node_id ~= node.id or not child.pid then return end
+    local move = { kind = "moved", supervisor = sup.path, from = node.id, id = child.id, pid = child.pid }
+    move.path = child_path(sup.path, child.id)
+    if is_temporary or child.spec.restart == "temporary" then
+      move.kind, move.cause = "no_node", IS_TEMPORARY
+    end
+    table.insert(move.cause and spared or moves, move)
+  end)
+
+  local is_stopped = {}
+  if RESTARTS_SIBLINGS[sup.strategy] then
+    local possible = possible_moves(sup, moves)
+    if possible[1] then is_stopped = move_group(client, sup, possible) end
+  else
+    moves = move_each(client, sup, node, moves, totals)
+  end
+
+  for _, move in ipairs(spared) do
+    if not is_stopped[move.id] then table.insert(moves, move) end
   end
   print_drained(client, moves, began, totals)
+end
+
+--- Drains the supervisors from the top down. A child that is still on the node by then has been spared, and
+--- so is everything below it.
+local function drain_supervisors(client, supervisors, node, totals)
+  local lineage_of = find.lineage_finder(LINEAGE_MS)
+  util.stable_sort(supervisors, function(sup) return #sup.path end)
+  for _, sup in ipairs(supervisors) do
+    local lineage = lineage_of(sup.pid)
+    if not lineage.nodes[node.id] then drain_children(client, sup, node, lineage.is_temporary, totals) end
+  end
 end
 
 --- Exits with 0 if stopping the node would stop only children that are pinned to it.
@@ -141,9 +239,7 @@ function M.drain(client)
   client.out("%s  no longer accepting new children\n", node.name)
   if pid then drain_units(client, pid, node, totals) end
   local replies, silent = nodes.query("supervisors_of", node.id)
-  for _, sup in ipairs(nodes.concat_replies(replies)) do
-    drain_children(client, sup, node, totals)
-  end
+  drain_supervisors(client, nodes.concat_replies(replies), node, totals)
   for _, path in ipairs(nodes.query_one("roots_reaching_out", nil, node.id)) do
     totals.left = totals.left + 1
     client.out("  %s  not moved: this supervisor was started by a script on %s\n", path, node.name)
@@ -196,7 +292,7 @@ function M.move(client)
     return 0
   end
   client.audit("move", target.path .. " to " .. node.name)
-  local function move() return restart.restart_child(client, target, node.id) end
+  local function move() return restart.restart_child(client, target, "move", node.id) end
   return restart.patiently(client, target.path, move) and 0 or 1
 end
 
@@ -224,6 +320,7 @@ local function print_rebalanced(client, all, verb, totals)
     elseif first.kind == "failed" then
       print_failed(client, moves)
     end
+    print_losses(client, moves)
     totals[first.kind] = (totals[first.kind] or 0) + #moves
   end
 end

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local find = require "dozor.inspect.find"
+local handover = require "dozor.coordinator.handover"
 local messages = require "dozor.inspect.messages"
 local paths = require "dozor.runtime.path"
 local nodes = require "dozor.control.nodes"
@@ -99,15 +100,31 @@ local function report_failure(client, target, node, err)
   end
 end
 
---- Restarts the child, on `node` if one is given, and prints the outcome. Returns true if it started there.
-local function restart_child(client, target, node)
+--- Names the children that restarted supervisors have forgotten, or run again.
+---@param losses? dozor.coordinator.Losses
+function M.print_losses(client, losses)
+  for _, line in ipairs(losses and handover.describe_losses(losses) or {}) do
+    client.out("  note: %s: %s\n", line.text, line.children)
+  end
+end
+
+--- Restarts the child, or moves it to `node`, and prints the outcome. Returns false if that has failed.
+---@param purpose? "kill"|"move" default "restart"
+local function restart_child(client, target, purpose, node)
   local began = core.now()
-  local ok, result = pcall(shared_view.restart_child, target, node)
+  local losses = target.child.pid and handover.walk { supervisor = target.sup, ids = { target.child.id } }
+  local ok, result = pcall(shared_view.restart_child, target, purpose or "restart", node)
   if not ok then
     report_failure(client, target, node, result)
     return false
   end
+  if not result then
+    client.out("%s  has finished, so it was not started again\n", target.path)
+    return true
+  end
+
   print_running(client, target.path, result, began)
+  M.print_losses(client, losses)
   if not node or process.node_of(result) == node then return true end
   client.err("dozor: %s did not start on %s, whose log may have the cause\n", target.path, text.short(node))
   return false
@@ -118,13 +135,13 @@ M.restart_child = restart_child
 local function restart_units(client, target)
   local name, children = paths.last(target.path), {}
   for _, sup in ipairs(target.local_supervisors) do
-    find.each_child(sup, function(child) children[#children + 1] = child end)
+    find.each_child(sup, function(child)
+      local path, unit = paths.join(target.path, child.id), { name = name, id = child.id }
+      table.insert(children, { path = path, sup = sup, unit = unit, child = child, pid = child.pid })
+    end)
   end
   for _, child in ipairs(children) do
-    local path, unit = paths.join(target.path, child.id), { name = name, id = child.id }
-    if not restart_child(client, { path = path, unit = unit, child = child, pid = child.pid }) then
-      return 1
-    end
+    if not restart_child(client, child) then return 1 end
   end
   return 0
 end
@@ -266,7 +283,7 @@ end
 --- Kills a child while a manual restart is stopping it, so that its supervisor does not count a crash.
 local function kill_child(client, target)
   local exit_code
-  spawn.hidden(function() exit_code = restart_child(client, target) and 0 or 1 end)
+  spawn.hidden(function() exit_code = restart_child(client, target, "kill") and 0 or 1 end)
   while not exit_code do
     local child = supervisor.child(target.sup, target.child.id)
     if child and child.status == "stopping" and child.pid == target.pid then process.kill(child.pid) end

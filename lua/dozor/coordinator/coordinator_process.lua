@@ -264,8 +264,7 @@ end
 ---@field generation? integer the lease's generation, for `core.guard`; nil for a unit
 ---@field idle_ms? number an on-demand unit's idle timeout, which may be infinite
 ---@field pause_ms? number how long the alarms and the durable messages must wait; see pauses.lua
----@field is_durable? boolean with `has_before_move`: the traits that a grant with the start has assumed
----@field has_before_move? true
+---@field is_durable? boolean what a grant with the start has assumed
 
 --- Gives a unit's process its record, unless that has come with its start.
 waiting.grant_unit = units.grant

@@ -1,16 +1,18 @@
---- handover.lua - prepares a child for a move: waits, until a deadline, for a moment at which no call would
---- fail if the child stopped. A child is *ready* when its handler has returned, it has replied to its
---- *deferred* calls (those whose handlers have returned without a reply), and its remaining messages are held
---- for its next process. The processes of a tree are prepared in the order in which they stop.
---- core/proc/handover.h has the rules for one process.
+--- handover.lua - prepares children for a planned stop: runs `before_move` in every process below them, and
+--- waits, until a deadline, for a moment at which no call would fail if they stopped. Every planned operation
+--- uses it, with or without a coordinator. core/proc/handover.h has the rules for one process.
 ---
---- The child keeps handling messages while it has deferred calls, because their replies may depend on later
---- messages. If it never runs out of deferred calls, new calls are held back for increasing periods. So
---- `prepare` alternates between two modes, in which the child takes new calls ("serve") or does not ("hold").
+--- A process keeps handling messages while it has *deferred* calls (whose handlers have returned without a
+--- reply), because their replies may depend on later messages. If it never runs out of deferred calls, new
+--- calls are held back for increasing periods. So `prepare` alternates between two modes, in which a busy
+--- process takes new calls ("serve") or does not ("hold").
 
 local core = require "dozor.core"
 local log = require "dozor.log"
+local paths = require "dozor.runtime.path"
 local request = require "dozor.runtime.request"
+local tasks = require "dozor.coordinator.tasks"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -18,105 +20,254 @@ local SERVE_MS = 1000
 local FIRST_HOLD_MS, LONGEST_HOLD_MS = 500, 8000
 local STOP_WITHIN_MS = 5000 -- a process that has not been stopped this long after the deadline carries on
 local LAST_ROUND_MS = 100 -- the minimum timeout, so that a request at the deadline can still get a reply
+local REQUESTS_AT_ONCE = 1000
+local MAX_GROUP = 100 -- every request lists the group; a call from a further member waits for the next round
+local MAX_NAMED = 20 -- of the paths in one line of a report
 
 ---@class dozor.coordinator.Handover
----@field deadline number on the clock of `core.now`
----@field root dozor.Pid|true the root of the moving tree, or true for all children of remote supervisors
----@field pids dozor.Pid[] the processes that have been asked to prepare
+---@field supervisor dozor.Pid
+---@field ids? string[] the children that will stop; by default the supervisor itself does
+---@field deadline? number on the clock of `core.now`; `prepare` and `announce` need it
+---@field is_brief? boolean a child has at most its `shutdown_timeout_ms`, and none with `brutal_kill`
+---@field is_final? true|table<string, boolean> all or some of the children get no successor
 
-local function time_left(handover) return math.max(handover.deadline - core.now(), 0) end
+---@class dozor.coordinator.Member a process that is not a supervisor
+---@field pid dozor.Pid
+---@field path string
+---@field limit_ms number the shortest shutdown timeout from the top down to this process
+---@field is_final boolean
+---@field is_ready? boolean the reply to its latest request
 
---- Returns "ready", "busy" or "supervisor". Any error but a timeout, such as an exit, counts as ready.
-local function request_handover(handover, pid, mode, timeout_ms)
-  local options =
-    { mode = mode, root = handover.root, limit_ms = math.ceil(time_left(handover)) + STOP_WITHIN_MS }
-  local ok, reply = pcall(request.call, pid, request.HAND_OVER, options, timeout_ms)
+---@class dozor.coordinator.Losses the paths of the children that a restarted supervisor will not remember
+---@field forgotten string[] those that were added at run time
+---@field repeated string[] the listed ones that have finished, were stopped or are temporary
 
-  if ok and reply then return "ready" end
-  if ok then return "supervisor" end
-  if reply.code == "timeout" then return "busy" end
-  return "ready"
+---@class dozor.coordinator.Tree: dozor.coordinator.Losses what a handover covers
+---@field handover dozor.coordinator.Handover
+---@field members dozor.coordinator.Member[]
+---@field group dozor.Pid[] see core/proc/handover.h
+---@field began number
+---@field busy string[] the paths of the members that were not ready in time
+
+-- ----------------------------------------------------------------------------------------------- the walk --
+
+local function add_paths(list, parent, ids)
+  for _, id in ipairs(ids or {}) do
+    if id ~= "" then table.insert(list, paths.join(parent, id)) end
+  end
 end
 
---- Prepares the process and its descendants, and returns the first one that is not ready after `round_ms`.
-local function find_busy(handover, pid, mode, round_ms)
-  local timeout_ms = math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS))
-  local state = request_handover(handover, pid, mode, timeout_ms)
-  if state ~= "supervisor" then
-    table.insert(handover.pids, pid)
-    return state == "busy" and pid or nil
-  end
-
-  local ok, children = pcall(request.call, pid, request.CHILDREN, nil, SERVE_MS)
+--- Adds a supervisor's running descendants to the tree. One that has exited or does not reply has none.
+local function add_children(tree, parent, ids)
+  local handover = tree.handover
+  local timeout_ms = math.max((handover.deadline or 0) - core.now(), SERVE_MS)
+  local ok, reply = pcall(request.call, parent.pid, request.HAND_OVER, { ids = ids }, timeout_ms)
   if not ok then return end
-  for i = #children, 1, -1 do -- the order in which they stop
-    local busy = children[i].pid and find_busy(handover, children[i].pid, mode, round_ms)
-    if busy then return busy end
+  add_paths(tree.forgotten, reply.path, reply.forgotten)
+  add_paths(tree.repeated, reply.path, reply.repeated)
+
+  local final_ids = ids and type(handover.is_final) == "table" and handover.is_final or {}
+  for _, running in ipairs(reply.children) do
+    if running then
+      local id, pid, is_supervisor, shutdown_ms = unpack(running, 1, 4)
+      local child = { pid = pid, limit_ms = math.min(parent.limit_ms, shutdown_ms) }
+      child.is_final = parent.is_final or final_ids[id]
+      if ids and #tree.group < MAX_GROUP then table.insert(tree.group, pid) end
+
+      if is_supervisor then
+        add_children(tree, child)
+      elseif child.limit_ms > 0 or not handover.is_brief then
+        child.path = paths.join(reply.path, id)
+        table.insert(tree.members, child)
+      end
+    end
   end
 end
 
---- Lets the child's processes handle all messages again. Call this if the child is not going to be stopped.
+--- A process recognizes the descendants of its group only on its own node, so a tree that is spread over
+--- several nodes lists its members too.
+local function complete_group(tree)
+  local is_spread = false
+  for _, member in ipairs(tree.members) do
+    is_spread = is_spread or core.node_of(member.pid) ~= core.node_of(tree.group[1])
+  end
+  for i = 1, is_spread and math.min(#tree.members, MAX_GROUP - #tree.group) or 0 do
+    table.insert(tree.group, tree.members[i].pid)
+  end
+end
+
+--- Finds the processes that a handover covers, on all nodes. Waits, but disturbs none of them.
 ---@param handover dozor.coordinator.Handover
----@param except? dozor.Pid a process whose handover continues
-function M.cancel(handover, except)
-  local pids = handover.pids
-  handover.pids = {}
-  for _, pid in ipairs(pids) do
-    if pid ~= except then request_handover(handover, pid, "cancel", SERVE_MS) end
-  end
+---@return dozor.coordinator.Tree
+function M.walk(handover)
+  local tree = { handover = handover, began = core.now(), members = {}, forgotten = {}, repeated = {} }
+  tree.group = handover.ids and {} or { handover.supervisor }
+
+  local top = { pid = handover.supervisor, limit_ms = math.huge, is_final = handover.is_final == true }
+  add_children(tree, top, handover.ids)
+  complete_group(tree)
+  return tree
 end
 
---- Prepares a process, or a supervisor's whole tree. Waits until it is ready, or until the deadline.
----@param pid dozor.Pid
----@param deadline number on the clock of `core.now`
----@param with_remote_children? boolean all processes that other nodes supervise are leaving this node too
----@return dozor.coordinator.Handover
----@return boolean is_ready
-function M.prepare(pid, deadline, with_remote_children)
-  local handover = { deadline = deadline, root = with_remote_children or pid, pids = {} }
-  local mode, hold_ms = "serve", FIRST_HOLD_MS
-  local busy = find_busy(handover, pid, mode, SERVE_MS)
-  while busy and time_left(handover) > 0 do
-    M.cancel(handover, busy) -- the busy process may be waiting for a sibling
+-- ------------------------------------------------------------------------------------------------- rounds --
 
-    local round_ms = SERVE_MS
+local function time_left(tree, member)
+  local deadline = tree.handover.deadline or math.huge
+  if tree.handover.is_brief then deadline = math.min(deadline, tree.began + member.limit_ms) end
+  return deadline - core.now()
+end
+
+local function select_members(tree, is_wanted)
+  local some = {}
+  for _, member in ipairs(tree.members) do
+    if is_wanted(member) then table.insert(some, member) end
+  end
+  return some
+end
+
+--- Sends the members a request at the same time, and waits for their replies for at most `round_ms`.
+local function ask(tree, members, mode, round_ms)
+  local round_end = core.now() + round_ms
+  local limit_ms = math.ceil(math.max((tree.handover.deadline or 0) - core.now(), 0)) + STOP_WITHIN_MS
+  local options = { mode = mode, group = tree.group, limit_ms = limit_ms }
+
+  local function ask_one(member)
+    local timeout_ms = math.max(math.min(round_end - core.now(), time_left(tree, member)), LAST_ROUND_MS)
+    local ok, err = pcall(request.call, member.pid, request.HAND_OVER, options, timeout_ms)
+    member.is_ready = ok or err.code ~= "timeout" -- a process that has exited needs no more time
+  end
+  if #members == 1 then return ask_one(members[1]) end
+  tasks.each(members, ask_one, REQUESTS_AT_ONCE)
+end
+
+--- Waits until all members are ready at the same time, apart from those whose time is up.
+local function await_ready(tree)
+  local function is_awaited(member) return not member.is_ready and time_left(tree, member) > 0 end
+  local function is_ready(member) return member.is_ready end
+
+  local mode, round_ms, hold_ms = "serve", SERVE_MS, FIRST_HOLD_MS
+  ask(tree, tree.members, mode, round_ms)
+  local busy = select_members(tree, is_awaited)
+  while busy[1] do
+    -- The ready members carry on meanwhile, because a busy one may be waiting for them.
+    local others = select_members(tree, is_ready)
+    ask(tree, others, "open", SERVE_MS)
+
     if mode == "serve" then
-      mode = "hold"
-      round_ms = hold_ms
+      mode, round_ms = "hold", hold_ms
       hold_ms = math.min(2 * hold_ms, LONGEST_HOLD_MS)
     else
-      mode = "serve"
+      mode, round_ms = "serve", SERVE_MS
     end
+    ask(tree, busy, mode, round_ms)
 
-    -- Once the busy process is ready, the others must be prepared again, because they were cancelled above.
-    busy = find_busy(handover, busy, mode, round_ms) or find_busy(handover, pid, mode, round_ms)
+    if not select_members(tree, is_awaited)[1] then ask(tree, others, mode, round_ms) end
+    busy = select_members(tree, is_awaited)
   end
-  return handover, busy == nil
 end
 
---- Logs that a child will be stopped although it is not ready.
----@param fields { child: string?, process: dozor.Pid? }
-function M.report_interruption(fields)
-  log.warn("a child is still busy, and shutdown_timeout_ms is running out; its calls may fail", fields)
+local function has_new_member(tree, earlier)
+  local is_known = {}
+  for _, member in ipairs(earlier.members) do
+    is_known[member.pid] = true
+  end
+  return select_members(tree, function(member) return not is_known[member.pid] end)[1] ~= nil
 end
 
---- Prepares a child that is not a unit, and then has its supervisor restart it, which moves the child.
---- Returns true and the new pid, or false and the error.
----@param sup dozor.Pid
----@param id string
----@param pid dozor.Pid? the child's process
----@param path string
----@param node? string default: the node that the child's selector picks
-function M.restart_child(sup, id, pid, path, node)
-  local handover, is_ready = nil, true
-  if pid then
-    handover, is_ready = M.prepare(pid, core.now() + core.shutdown_timeout_ms)
-  end
-  if not is_ready then M.report_interruption { child = path } end
+-- ---------------------------------------------------------------------------------------------- handovers --
 
-  local ok, result = pcall(request.call, sup, request.RESTART_CHILD, { id = id, node = node })
-  if handover and not ok then M.cancel(handover) end
-  return ok, result
+--- Waits until the children are ready, or until the deadline. The caller must then stop them, or `cancel`.
+---@param handover dozor.coordinator.Handover
+---@return dozor.coordinator.Tree
+function M.prepare(handover)
+  local tree = M.walk(handover)
+  await_ready(tree)
+
+  -- Supervisors go on starting children meanwhile. There is only one more attempt for those, because a
+  -- `before_move` that crashes would get a new process each time.
+  local current = M.walk(handover)
+  if has_new_member(current, tree) then
+    current.began = tree.began
+    await_ready(current)
+  else
+    current.members = tree.members
+  end
+
+  current.busy = {}
+  for _, member in ipairs(current.members) do
+    if not member.is_ready then table.insert(current.busy, member.path) end
+  end
+
+  -- A process without a successor must handle the messages that it has set aside.
+  ask(current, select_members(current, function(member) return member.is_final end), "open", 0)
+  return current
+end
+
+--- Only runs `before_move`, and waits for its replies until the deadline. The children take all messages.
+---@param handover dozor.coordinator.Handover
+function M.announce(handover)
+  local tree = M.walk(handover)
+  ask(tree, tree.members, "open", math.huge)
+end
+
+--- Lets the children handle all messages again. Call this if they are not going to be stopped.
+---@param handover dozor.coordinator.Handover
+function M.cancel(handover)
+  local tree = M.walk(handover)
+  ask(tree, tree.members, "cancel", SERVE_MS)
+end
+
+-- ------------------------------------------------------------------------------------------------ reports --
+
+local LOSSES = {
+  { "forgotten", "stops and forgets the children that were added at run time" },
+  { "repeated", "runs its finished, stopped and temporary children again" },
+}
+
+local function list_of(all)
+  local shown = table.concat(all, ", ", 1, math.min(#all, MAX_NAMED))
+  return #all > MAX_NAMED and ("%s and %d more"):format(shown, #all - MAX_NAMED) or shown
+end
+
+--- Returns a tree's losses, or nil if it has none.
+---@param tree dozor.coordinator.Tree
+---@return dozor.coordinator.Losses?
+function M.losses_of(tree)
+  if tree.forgotten[1] or tree.repeated[1] then
+    return { forgotten = tree.forgotten, repeated = tree.repeated }
+  end
+end
+
+---@param losses dozor.coordinator.Losses
+---@param more? dozor.coordinator.Losses
+function M.add_losses(losses, more)
+  util.append(losses.forgotten, more and more.forgotten or {})
+  util.append(losses.repeated, more and more.repeated or {})
+end
+
+--- Returns a sentence and a list of children for each kind of loss that there is.
+---@param losses dozor.coordinator.Losses
+---@return { text: string, children: string }[]
+function M.describe_losses(losses)
+  local lines = {}
+  for _, kind in ipairs(LOSSES) do
+    local text = "a restarted supervisor knows only its spec, so it " .. kind[2]
+    if losses[kind[1]][1] then table.insert(lines, { text = text, children = list_of(losses[kind[1]]) }) end
+  end
+  return lines
+end
+
+--- Logs what the stop of a prepared tree will interrupt or lose.
+---@param tree dozor.coordinator.Tree
+---@param level? "info" for the losses; by default they are warnings
+function M.report(tree, level)
+  if tree.busy[1] then
+    local text = "a child is still busy, and shutdown_timeout_ms is running out; its calls may fail"
+    log.warn(text, { child = list_of(tree.busy) })
+  end
+  for _, line in ipairs(M.describe_losses(tree)) do
+    log[level or "warn"](line.text, { children = line.children })
+  end
 end
 
 return M

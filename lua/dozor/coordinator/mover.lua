@@ -7,10 +7,11 @@
 ---      after its start is over.
 ---   2. `destination` runs the selector, and asks the chosen node whether it would accept the unit. The unit
 ---      is not disturbed until a node has agreed, although that node reserves nothing.
----   3. `await_ready` calls the behaviour's `before_move`, and runs the *handover* (handover.lua): the
----      process finishes its current work, and sets the other messages aside. The job is suspended
----      meanwhile. If anything has changed, the move begins again, so `before_move` may run more than once.
----   4. `transfer` stops the process, keeps the claim, and sends the record's token to the new node.
+---   3. `await_ready` runs the *handover* (handover.lua): each process of the unit runs `before_move`,
+---      finishes its current work, and sets the other messages aside. The job is suspended meanwhile. If
+---      anything has changed, the move begins again.
+---   4. `transfer` stops the process, keeps the claim, and sends the record's token to the new node. A unit
+---      that has finished by then is released instead.
 ---   5. The new node claims the record with that token, and starts the unit (`directory.start_for_peer`). If
 ---      it does not, the old node releases the record and has the unit started on any node.
 ---
@@ -60,6 +61,7 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---@field from string
 ---@field to? string
 ---@field cause? dozor.Error
+---@field losses? dozor.coordinator.Losses
 
 ---@class dozor.coordinator.MoveOptions
 ---@field cause dozor.coordinator.MoveCause the cause that is reported in the event `child_migrated`
@@ -118,61 +120,45 @@ local function end_job_if_exited(unit)
   return true
 end
 
---- Begins the job again after a handover. Returns false if the process that got ready is no longer the unit's
---- process, unless the deadline leaves no time for another attempt.
-local function resume_job(unit, job, pid, deadline)
-  if not units.begin_job(unit, job) then return false end
-  if unit.pid == pid or core.now() >= deadline then return true end
-  units.end_job(unit)
-  return false
-end
-
---- Runs the behaviour's `before_move`, if it has one. Returns false if the child has not replied in time.
-local function run_before_move(unit, pid, deadline)
-  if not unit.has_before_move then return true end
-  local ok, err = pcall(peers.call_activation, pid, { is_moving = true }, math.max(deadline - core.now(), 0))
-  return ok or err.code ~= "timeout"
-end
-
---- Runs `before_move` ahead of a restart on the same node. Returns false if the job has not been resumed.
-local function run_before_restart(unit)
-  local pid, deadline = unit.pid, core.now() + core.shutdown_timeout_ms
-  if not pid or not unit.has_before_move then return true end
-
-  units.end_job(unit)
-  run_before_move(unit, pid, deadline)
-  return resume_job(unit, "restart", pid, deadline)
-end
-
 --- Waits until the unit is ready to stop. The job is suspended meanwhile, so that calls can still find the
---- unit, and continues only if the result is "ready". "changed" means that the unit has restarted or exited,
---- or that the node no longer accepts it.
+--- unit, and continues only if the result is "ready". "changed" means that the unit has exited, or that the
+--- node no longer accepts it.
+---@param request? dozor.coordinator.Request
 ---@param node string the unit's next node
 ---@param interrupt_at? number see `deadline` in dozor.coordinator.MoveOptions
 ---@return "ready"|"busy"|"changed"
+---@return dozor.coordinator.Losses?
 local function hand_over(unit, request, node, interrupt_at)
-  local pid, job, began = unit.pid, unit.job, core.now()
+  local job, began = unit.job, core.now()
   units.end_job(unit)
 
-  local deadline = interrupt_at or began + REBALANCE_WAIT_MS
-  local has_replied = run_before_move(unit, pid, deadline)
-  local prepared, is_prepared = handover.prepare(pid, deadline)
-  local is_ready = is_prepared and has_replied
-  if not is_ready and not interrupt_at then -- a move without a deadline never interrupts a unit
-    handover.cancel(prepared)
+  local plan = units.handover_of(unit, interrupt_at or began + REBALANCE_WAIT_MS)
+  plan.is_brief = request and request.purpose == "restart"
+  local tree = handover.prepare(plan)
+  if tree.busy[1] and not interrupt_at then -- a move without a deadline never interrupts a unit
+    handover.cancel(plan)
     return "busy"
   end
 
-  -- During the wait, the node may have begun to refuse units, and the process may have been replaced.
+  -- During the wait, the node may have begun to refuse units.
   local needs_check = node ~= core.node() and core.now() - began >= RECHECK_AFTER_MS
   local is_accepted = not needs_check or accepts(peers.get(node), request)
-  if not is_accepted or not resume_job(unit, job, pid, deadline) then
-    handover.cancel(prepared)
-    return "changed"
-  end
+  if not is_accepted then handover.cancel(plan) end
+  if not is_accepted or not units.begin_job(unit, job) then return "changed" end
 
-  if not is_ready then handover.report_interruption { child = unit.key } end
-  return "ready"
+  handover.report(tree)
+  return "ready", handover.losses_of(tree)
+end
+
+--- Lets a unit that no node takes over run `before_move` and finish its calls, during a job.
+---@param unit dozor.coordinator.Unit
+---@param deadline number
+function M.prepare_stop(unit, deadline)
+  local plan = units.handover_of(unit, deadline)
+  handover.announce(plan) -- a workflow's steps get the whole time
+
+  plan.is_brief, plan.is_final = true, true
+  handover.report(handover.prepare(plan))
 end
 
 local handovers = {} -- unit -> a condition that is signalled when the unit's handover has ended
@@ -180,8 +166,10 @@ local handovers = {} -- unit -> a condition that is signalled when the unit's ha
 --- Like `hand_over`, but for one move of a unit at a time. The job does not ensure that, because it is
 --- suspended. A move that gives up lets the child take its next message, which another move would interrupt.
 ---@return "ready"|"busy"|"changed"
+---@return dozor.coordinator.Losses?
 local function await_ready(unit, request, node, interrupt_at)
   if not unit.pid then return "ready" end -- it is waiting for its restart, so it has no work to finish
+  if request and request.purpose == "kill" then return "ready" end
 
   -- A move that has waited for another one must begin again. One that has no time left does not wait.
   if handovers[unit] then
@@ -196,29 +184,33 @@ local function await_ready(unit, request, node, interrupt_at)
 
   local ended = {}
   handovers[unit] = ended
-  local ok, result = pcall(hand_over, unit, request, node, interrupt_at)
+  local ok, result, losses = pcall(hand_over, unit, request, node, interrupt_at)
   handovers[unit] = nil
   tasks.wake(ended)
 
   if not ok then error(result, 0) end
-  return result
+  return result, losses
 end
 
 --- Stops the unit's process. Returns the record's token, or nil if this node has lost the record.
 local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED or nil) end
 
 --- Stops the unit, and starts it on the other node. Ends the job. Raises if the unit does not run afterwards,
---- unless it has just forgotten its state.
+--- unless it has just finished or forgotten its state.
 ---@return dozor.coordinator.Outcome
 local function transfer(unit, request, node)
   local progress = request.progress
   progress.token = stop_for_move(unit)
   progress.was_released = unit.reason == "shutdown" -- only a durable child needs this, and not a tree
 
+  -- A restart names the child, so it starts even a finished one.
+  local is_restart = request.cause == "restart_child" and request.purpose ~= "move"
+  if not is_restart and units.release_if_finished(unit) then return { kind = "done" } end
+
   -- A child that has forgotten its state is left asleep, because its `init` might save a new record.
   if unit.is_forgotten and request.cause ~= "restart_child" then
     claims.release(unit)
-    return { kind = "absent" }
+    return { kind = "done" }
   end
 
   -- The other node claims the record with this node's token. The record is not free in between, so no third
@@ -247,7 +239,7 @@ end
 --- Returns the request that starts the unit on its next node.
 ---@param to? string the only node that may start it
 ---@return dozor.coordinator.Request
-local function request_for(unit, cause, to)
+local function request_for(unit, cause, to, purpose)
   local request = requests.new {
     name = unit.registration.name,
     id = unit.id,
@@ -255,15 +247,16 @@ local function request_for(unit, cause, to)
     from_node = core.node(),
     cause = cause,
     to = to,
+    purpose = purpose,
   }
   request.progress.is_dynamic = unit.spec ~= nil
   return request
 end
 
---- Moves a unit if its selector picks another node. Returns the kind of the move, its `to` and its `cause`.
---- Returns nothing if the unit is gone, or stays on a node that it does not have to leave.
+--- Moves a unit if its selector picks another node. Returns the `kind`, `to`, `cause` and `losses` of the
+--- move. Returns nothing if the unit is gone, or stays on a node that it does not have to leave.
 ---@param options dozor.coordinator.MoveOptions
----@return dozor.coordinator.MoveKind?, string?, dozor.Error?
+---@return dozor.coordinator.MoveKind?, string?, dozor.Error?, dozor.coordinator.Losses?
 local function move_unit(unit, options)
   if not units.begin_job(unit, "move") then return end
 
@@ -274,9 +267,10 @@ local function move_unit(unit, options)
 
   -- The unit must stop, although no node accepts it. Its record keeps its desired state for a later start.
   if not node and options.must_stop then
-    if unit.pid then run_before_move(unit, unit.pid, options.deadline) end
+    M.prepare_stop(unit, options.deadline)
     stop_for_move(unit)
-    return claims.release(unit)
+    if not units.release_if_finished(unit) then claims.release(unit) end
+    return
   end
 
   local stays_here = not node or node == core.node()
@@ -292,24 +286,31 @@ local function move_unit(unit, options)
     return "moved", node
   end
 
-  local readiness = await_ready(unit, request, node, options.deadline)
+  local readiness, losses = await_ready(unit, request, node, options.deadline)
   if readiness == "changed" then return move_unit(unit, options) end
   if readiness == "busy" then return "busy" end
 
   local ok, outcome = pcall(transfer, unit, request, node) ---@type boolean, table
   if not ok then return "failed", nil, outcome end
-  if outcome.kind == "absent" then return end
+  if outcome.kind == "done" then return end
 
   -- If the chosen node has failed, the unit may have started on any other.
   local to = core.node_of(outcome.pid)
   if to == core.node() then return "no_node", nil, { cause = "placed on the same node again" } end
-  return "moved", to
+  return "moved", to, nil, losses
 end
 
 --- Restarts the unit on this node, and ends the job "restart". Raises the error of a failed start.
 ---@return dozor.coordinator.Outcome
-local function restart_here(unit)
-  if not run_before_restart(unit) then return { kind = "retry_now" } end
+local function restart_here(unit, request)
+  local deadline = core.now() + core.shutdown_timeout_ms
+  if request.purpose then
+    if await_ready(unit, request, core.node(), deadline) == "changed" then return { kind = "retry_now" } end
+  else -- `supervisor.restart_child` does not wait for open calls
+    units.end_job(unit)
+    handover.announce(units.handover_of(unit, deadline))
+    if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
+  end
 
   local ok, result = pcall(units.restart, unit)
   units.end_job(unit)
@@ -332,14 +333,18 @@ function M.restart(request)
     return outcome
   end
 
-  if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
-  local moving = request_for(unit, "restart_child", request.to)
+  local function outcome_of_change()
+    return { kind = request.purpose == "move" and unit.has_finished and "done" or "retry_now" }
+  end
+
+  if not units.begin_job(unit, "restart") then return outcome_of_change() end
+  local moving = request_for(unit, "restart_child", request.to, request.purpose)
   local node, cause = destination(unit, moving, {})
-  if end_job_if_exited(unit) then return { kind = "retry_now" } end
+  if end_job_if_exited(unit) then return outcome_of_change() end
 
   if node and node ~= core.node() then
     local readiness = await_ready(unit, moving, node, core.now() + core.shutdown_timeout_ms)
-    if readiness == "changed" then return { kind = "retry_now" } end
+    if readiness == "changed" then return outcome_of_change() end
     return transfer(unit, moving, node)
   end
 
@@ -350,7 +355,7 @@ function M.restart(request)
     units.end_job(unit)
     error(cause, 0)
   end
-  return restart_here(unit)
+  return restart_here(unit, request)
 end
 
 directory.at_holder.restart = M.restart
@@ -393,10 +398,10 @@ local function move_units(list, options)
   local moves, left, all_done = {}, #list, {}
 
   local function run(unit, done)
-    local ok, kind, to, cause = pcall(move_unit, unit, options)
+    local ok, kind, to, cause, losses = pcall(move_unit, unit, options)
     if ok and kind then
       local move = { kind = kind, path = unit.key, from = core.node(), to = to, cause = cause }
-      move.supervisor = path.escape(unit.registration.name)
+      move.supervisor, move.losses = path.escape(unit.registration.name), losses
       table.insert(moves, move)
     end
 

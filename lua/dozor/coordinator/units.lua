@@ -57,15 +57,14 @@ local me = peers.me
 ---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
 ---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
 ---@field is_durable? boolean the process saves its state in the record
----@field has_before_move? boolean the behaviour has that callback, which a move must call
+---@field has_finished? true the last process has ended the work by its own act, even if it was being stopped
 ---@field has_work? boolean the last process has left alarms or messages that are due
 ---@field is_forgotten? boolean the last process has called `dozor.forget`, and the unit is on demand
 ---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
 ---@field outcome? dozor.coordinator.Outcome why the start has failed, for all requests that waited for it
 
---- Whether a behaviour has `durable` and `before_move`. A unit's process sends this with its request for
---- the record.
----@alias dozor.coordinator.Traits { is_durable: boolean, has_before_move: true? }
+--- A unit's process sends this with its request for the record.
+---@alias dozor.coordinator.Traits { is_durable: boolean }
 
 --- Returns the key of a unit's record, which is the unit's path.
 ---@param name string
@@ -204,7 +203,6 @@ local function new_grant(unit, record, traits)
   -- The optional fields are written only if they change, because even a nil would make the table grow.
   unit.has_activation = true
   unit.is_durable = traits.is_durable
-  if unit.has_before_move ~= traits.has_before_move then unit.has_before_move = traits.has_before_move end
   if unit.has_work then unit.has_work = nil end
   if unit.is_forgotten then unit.is_forgotten = nil end
 
@@ -255,7 +253,6 @@ local function attach_grant(unit)
   unit.record = nil
   local grant = new_grant(unit, record, traits)
   grant.is_durable = traits.is_durable
-  if traits.has_before_move then grant.has_before_move = true end
   return core.pack(grant)
 end
 
@@ -269,6 +266,7 @@ local NORMAL_EXITS = { normal = true, shutdown = true }
 --- Whether the process exited because its work is done, so that the unit must not be started again. An
 --- always-on unit finishes only with a normal reason; any other reason means that its restart has failed.
 local function has_finished(unit)
+  if unit.has_finished then return true end
   local code = type(unit.reason) == "table" and unit.reason.code or unit.reason
   if INTERRUPTIONS[code] then return false end
   if unit.desired_state == "always" and not NORMAL_EXITS[code] then return false end
@@ -353,6 +351,7 @@ function M.on_report(report)
   elseif report.status == "restarting" then
     claims.step(unit, "crash", { reason = report.reason, retry_at = core.now() + report.retry_in_ms })
   else
+    if report.has_finished then unit.has_finished = true end
     on_exit(unit, report.reason)
   end
 end
@@ -375,6 +374,22 @@ function M.stop(unit, reason)
     tasks.wait(claims.changed(unit))
   end
   if claims.owns(unit) then return unit.token end
+end
+
+--- Ends a job that has stopped the unit, if the unit turns out to have finished. Returns true if it has.
+---@param unit dozor.coordinator.Unit
+---@return boolean
+function M.release_if_finished(unit)
+  if unit.has_finished then clean_up(unit) end
+  return unit.has_finished == true
+end
+
+--- Describes a handover of the unit, with all that is below it.
+---@param unit dozor.coordinator.Unit
+---@param deadline number
+---@return dozor.coordinator.Handover
+function M.handover_of(unit, deadline)
+  return { supervisor = unit.registration.supervisor, ids = { child_id(unit) }, deadline = deadline }
 end
 
 local function terminate_fenced(unit)
@@ -916,8 +931,12 @@ end
 
 --- Restarts the unit on this node, during a job. If the restart fails, the record keeps its desired state.
 ---@param unit dozor.coordinator.Unit
+---@param unless_finished? boolean return nil for a unit that finishes before it has stopped
 ---@return dozor.Pid
-function M.restart(unit) return call_supervisor(unit, core_request.RESTART_CHILD, { id = child_id(unit) }) end
+function M.restart(unit, unless_finished)
+  local purpose = unless_finished and "move" or nil
+  return call_supervisor(unit, core_request.RESTART_CHILD, { id = child_id(unit), purpose = purpose })
+end
 
 --- Whether the unit's selector names this node.
 ---@param unit dozor.coordinator.Unit

@@ -350,10 +350,10 @@ end
 local function restart(run, unit, stale_pid)
   local function is_due() return not (unit.pid and stale_pid) or unit.pid == stale_pid end
   if not mover.prepare_restart(unit, is_due) then return end
-  local ok, result = pcall(units.restart, unit) ---@type boolean, any
+  local ok, result = pcall(units.restart, unit, true) ---@type boolean, any
   if ok or IS_GONE[result.code] or not claims.has_lease(unit) then
     units.end_job(unit)
-    return ok and watch(run, unit.id, result)
+    return ok and result and watch(run, unit.id, result)
   end
   table.insert(run.share.failed, unit)
   note_failure(run, unit.id, result)
@@ -361,6 +361,7 @@ end
 
 local function move(run, unit)
   local is_moved, cause = mover.displace(unit)
+  if unit.has_finished then return end
   if cause and not LACKS_NODE[code_of(cause.cause)] then return note_failure(run, unit.id, cause) end
   if is_moved or unit.mode == "always_on" then start(run, unit.id) end -- to watch it, or to make it pending
 end
@@ -384,6 +385,7 @@ end
 local function stop_removed(share)
   tasks.each(units.list(share.registration.name), function(unit)
     if share.due[unit.id] ~= "remove" or not units.begin_job(unit, "change") then return end
+    mover.prepare_stop(unit, core.now() + core.shutdown_timeout_ms)
     units.stop(unit)
     table.insert(share.removed, unit)
   end, AT_ONCE)

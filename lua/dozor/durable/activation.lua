@@ -145,11 +145,10 @@ local function request_grant(self)
   return grant
 end
 
---- Returns the grant that has come with a unit's start, unless a reload has changed the behaviour's traits.
+--- Returns the grant that has come with a unit's start, unless a reload has added or removed `durable`.
 local function attached_grant(self)
   local grant, traits = core.start_grant(), self.class.traits
-  if not grant or grant.is_durable ~= traits.is_durable then return nil end
-  if grant.has_before_move == traits.has_before_move then return grant end
+  if grant and grant.is_durable == traits.is_durable then return grant end
 end
 
 local function take_grant(self)
@@ -315,7 +314,10 @@ local function finish_call(self, ...)
   commit.commit_finished_turns(self) -- the core then fails the call
 end
 
-local function before_move(self, from)
+--- A workflow needs no last turn, because its `before_move` only waits for the running steps.
+local function before_move(is_last_turn, self, from)
+  if is_last_turn and self.class.behavior[behaviors.WORKFLOW] then return true end
+  prepare_turn(self)
   if record.is_missing(self) then return true end
   if self.class.layout then core.hold_outgoing() end
   if self.class.history then history_rows.begin(self, "before_move") end
@@ -347,7 +349,6 @@ local function on_activation_message(message, self, from)
       return alarms.sleep_if_unused(self, message.unused_since, from)
     end
     if message.edit then return inbox.edit(self, message.edit) end
-    if message.is_moving then return before_move(self, from) end
     if message.saves then return save_version(self) end
     if not (message.id or message.slot) then
       if next(message) == nil then return true end -- see await_load
@@ -419,7 +420,7 @@ function M.wrap(name, behavior, is_unit, native)
   local class = { name = name, behavior = behavior, is_busy = native and native.is_busy }
   util.merge(class, behavior[behaviors.ENTITY] or {})
   class.changes_in_place = is_durable and not native
-  class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil or nil }
+  class.traits = { is_durable = is_durable }
   if is_durable then class.layout = saved_state.layout(name, behavior) end
   if not class.writes_history then class.history = history_rows.rules_of(behavior) end
   class.handlers = measured.handlers_of(class)
@@ -433,6 +434,7 @@ function M.wrap(name, behavior, is_unit, native)
     handle_info = wrap_one_way(class.handlers.info, "handle_info"),
     terminate = wrap_terminate(behavior.terminate),
     ["\nactivation"] = on_activation_message,
+    ["\nbefore_move"] = behavior.before_move and before_move,
   }
   if not class.history then return callbacks end
   for _, kind in ipairs { "call", "cast", "info" } do

@@ -284,4 +284,37 @@ function M.one(word, node)
   return serve.refuse(form, word, missing, M.hint(word))
 end
 
+---@class dozor.inspect.Lineage what holds for a process because of its own spec, or that of a child above it
+---@field is_temporary? boolean
+---@field nodes table<string, true> the nodes of those among them that are children
+
+--- Returns a function that finds a process's lineage, and remembers it. That function waits, and raises
+--- `timeout` if a supervisor does not respond.
+---@param timeout_ms number for each request
+---@return fun(pid: dozor.Pid): dozor.inspect.Lineage
+function M.lineage_finder(timeout_ms)
+  local function unless_gone(ok, result)
+    if not ok and result.code == "timeout" then error(result, 0) end
+    return ok and result or nil
+  end
+
+  local known = {}
+  local function lineage_of(pid)
+    if known[pid] then return known[pid] end
+    local info = unless_gone(pcall(request.info, pid, timeout_ms))
+    local parent = info and info.supervisor
+    local above = parent and lineage_of(parent) or { nodes = {} }
+    local child = parent and unless_gone(pcall(request.call, parent, request.CHILD, pid, timeout_ms))
+
+    known[pid] = child
+        and {
+          is_temporary = above.is_temporary or child.spec.restart == "temporary",
+          nodes = util.merge({ [child.node_id] = true }, above.nodes),
+        }
+      or above
+    return known[pid]
+  end
+  return lineage_of
+end
+
 return M

@@ -60,9 +60,7 @@ local function child_finder(timeout_ms)
   local infos = {}
   local function info_of(pid)
     if infos[pid] == nil then
-      local ok, info = pcall(request.without_flush, function() ---@type boolean, any
-        return core.send_control("info", pid, nil, timeout_ms) ~= false and core.result()
-      end)
+      local ok, info = pcall(request.info, pid, timeout_ms) ---@type boolean, any
       if not ok and info.code ~= "noproc" then error(info, 0) end
       infos[pid] = ok and info
     end
@@ -80,12 +78,10 @@ local function child_finder(timeout_ms)
   end
 end
 
-local function is_temporary(child) return child.spec ~= nil and child.spec.restart == "temporary" end
-
 --- Returns the set of the pids of a supervisor's temporary children, which is empty if it has gone.
 local function temporary_children(sup)
   local ok, result = pcall(find.select_children, sup, function(child) ---@type boolean, any
-    return is_temporary(child) and child.pid
+    return child.spec.restart == "temporary" and child.pid
   end)
   if not ok and not find.GONE[result.code] and result.code ~= "noconnection" then error(result, 0) end
   return util.set_of(ok and result or {})
@@ -103,13 +99,14 @@ function M.list(reading)
   end
 
   local temporary, find_child = {}, child_finder(WORKER_MS)
+  local lineage_of = find.lineage_finder(WORKER_MS)
   for _, entry in ipairs(list) do
     find_child(entry)
     local sup = entry.supervisor
     entry.file = files[entry.behavior]
     if sup then
       temporary[sup] = temporary[sup] or temporary_children(sup)
-      entry.keeps = temporary[sup][entry.pid] and "temporary" or nil
+      if temporary[sup][entry.pid] or lineage_of(sup).is_temporary then entry.keeps = "temporary" end
     else
       entry.keeps = "unsupervised"
     end
@@ -126,13 +123,15 @@ function M.behaviors()
   if not next(revisions) then return found end
 
   local find_child, deadline = child_finder(STATUS_MS), core.now() + 2 * STATUS_MS
+  local lineage_of = find.lineage_finder(STATUS_MS)
   nodes.at_once(threads(), function(thread)
     each_outdated(thread, revisions, STATUS_MS, function(entry)
       if found[entry.behavior] or core.now() > deadline then return end
       find_child(entry)
       if not entry.supervisor then return end
-      local ok, child = pcall(request.call, entry.supervisor, request.CHILD, entry.pid, STATUS_MS)
-      if ok and child and not is_temporary(child) then found[entry.behavior] = true end
+      local ok, lineage = pcall(lineage_of, entry.pid)
+      local is_child = ok and next(lineage.nodes) ~= nil
+      if is_child and not lineage.is_temporary then found[entry.behavior] = true end
     end)
   end, 2 * STATUS_MS)
   return util.sorted_keys(found)

@@ -8,7 +8,6 @@ local coordinator = require "dozor.routing.coordinator"
 local shared_specs = require "dozor.routing.shared_specs"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local errors = require "dozor.runtime.errors"
-local handover = require "dozor.coordinator.handover"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local records = require "dozor.inspect.records"
@@ -392,21 +391,20 @@ end
 
 -- ----------------------------------------------------------------------------------------------- changing --
 
---- Returns the name of the target's supervisor if that is shared, and otherwise its pid.
----@return dozor.Dest
-local function supervisor_of(target) return target.unit and target.unit.name or target.sup end
-
 --- Restarts a child, on `node` if one is given. A unit is restarted through the name of its shared
 --- supervisor, so that its record is updated too.
 ---@param target dozor.inspect.Target
----@return dozor.Pid
-function M.restart_child(target, node)
+---@param purpose "kill"|"restart"|"move"
+---@param node? string
+---@return dozor.Pid? pid nil if the child has finished instead of moving
+function M.restart_child(target, purpose, node)
   local unit = target.unit
-  if unit and not unit.id then return shared_supervisor.restart_child(unit, false, node) end
-  if unit or not node then return supervisor.restart_child(supervisor_of(target), target.child.id, node) end
-  local ok, pid = handover.restart_child(target.sup, target.child.id, target.pid, target.path, node)
-  if not ok then error(pid, 0) end
-  return pid
+  if unit then return shared_supervisor.restart_child(unit, unit.id or false, node, purpose) end
+  return request.call(
+    target.sup,
+    request.RESTART_CHILD,
+    { id = target.child.id, node = node, purpose = purpose }
+  )
 end
 
 --- Stops a child until it is started manually.
@@ -414,7 +412,7 @@ end
 function M.stop_child(target)
   local unit = target.unit
   if unit and not unit.id then return shared_supervisor.change_child(unit, false, "stop") end
-  supervisor.stop_child(supervisor_of(target), target.child.id)
+  supervisor.stop_child(unit and unit.name or target.sup, target.child.id)
 end
 
 return M

@@ -461,9 +461,10 @@ end
 
 ---@param id string|false the child's id, or false for the whole tree
 ---@param node? string
+---@param purpose? "kill"|"restart"|"move" see coordinator/requests.lua
 ---@return dozor.Pid
-function M.restart_child(shared, id, node)
-  return on_unit("restart", shared, id, { is_manual = true, to = node }).pid
+function M.restart_child(shared, id, node, purpose)
+  return on_unit("restart", shared, id, { is_manual = true, to = node, purpose = purpose }).pid
 end
 
 --- Deletes the records at and below the path of a child that is not a unit. Its processes must have exited.

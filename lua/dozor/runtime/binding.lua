@@ -60,11 +60,22 @@ local function spawn_elsewhere(thread)
   return core.result()
 end
 
+--- Returns the callbacks that the core runs for a behaviour.
+local function callbacks_of(name, behavior, is_unit)
+  if is_unit or behavior.durable ~= nil then return ports.activation.wrap(name, behavior, is_unit) end
+  if not behavior.before_move then return behavior end
+
+  -- The core runs this like `handle_call`; see core/proc/handover.h.
+  local function before_move(_, state, from)
+    return behavior.before_move(state, from) == core.NOREPLY and core.NOREPLY or true
+  end
+  return setmetatable({ ["\nbefore_move"] = before_move }, { __index = behavior })
+end
+
 local function bind_value(name, value, is_local, is_unit)
   local revision = sources.revision(name)
   behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
-  local run = value
-  if is_unit or value.durable ~= nil then run = ports.activation.wrap(name, value, is_unit) end
+  local run = callbacks_of(name, value, is_unit)
   local routes = http_json.routers[value.handle_call] ~= nil
 
   -- `wrap` may wait. If a reload has come meanwhile, the start resolves the name again.
@@ -106,7 +117,7 @@ function M.bind_table(behavior, number, is_unit)
     errors.raise("bad_argument", text, fields)
   end
   if behavior.jit == false then interpret_table(behavior) end
-  local run = is_unit and ports.activation.wrap("(table)", behavior, true) or behavior
+  local run = callbacks_of("(table)", behavior, is_unit)
   core.behavior_bind(nil, number, run, takes_from(behavior), true, counts_args(behavior.init), is_unit)
 end
 

@@ -70,4 +70,14 @@ function M.call(dest, code, value, timeout_ms, with_functions)
   return M.without_flush(send_and_wait, dest, code, value, timeout_ms, with_functions)
 end
 
+--- Like `dozor.info`, with a timeout. Returns false or nil for a process that has exited.
+---@param pid dozor.Pid
+---@param timeout_ms number
+---@return any
+function M.info(pid, timeout_ms)
+  return M.without_flush(
+    function() return core.send_control("info", pid, nil, timeout_ms) ~= false and core.result() end
+  )
+end
+
 return M

@@ -12,6 +12,7 @@ local M = {}
 ---@class dozor.runtime.UpdateRequest
 ---@field spec? table prepared by runtime/spec.lua; without it, the supervisor keeps its own
 ---@field outdated? dozor.Pid[] the children, at any depth, that restart as if their spec had changed
+---@field moves? boolean the selector chooses a node again for each outdated child
 ---@field dry_run? boolean only report the changes
 ---@field watch_ms? integer how long after the last start a crash fails the update; default 500
 ---@field reload? any identifies a reload; true stands for the calling process. The children of a changed
@@ -33,6 +34,7 @@ local M = {}
 ---@field outdated? dozor.Pid the child's pid, if the request lists it
 ---@field because? string the id of the sibling whose change takes this child along
 ---@field moves? boolean the new spec excludes the child's node
+---@field is_supervisor? boolean a running supervisor restarts
 ---@field reordered? boolean
 ---@field old_template? boolean the child was started from an older template
 ---@field is_job? boolean a running temporary child, which either stops for good or keeps its code

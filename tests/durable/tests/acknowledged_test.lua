@@ -302,7 +302,10 @@ test("neither a move nor a change from outside an operation creates an entity th
     return require("dozor.coordinator.peers").call_activation(dozor.whereis(W.address()), request, 1000)
   end
   test.raises("not_found", dozor.call, W.address(), "get")
-  test.equal({ call_activation { is_moving = true }, leaked.score }, { true, 0 })
+  for _, mode in ipairs { "open", "cancel" } do
+    local request = require "dozor.runtime.request"
+    test.equal({ request.call(dozor.whereis(W.address()), request.HAND_OVER, { mode = mode }), leaked.score }, { true, 0 })
+  end
   test.expect_crash "before it was created"
   leaked.score = 2
   test.raises("call_failed", call_activation, { saves = true })

@@ -101,11 +101,9 @@ function M.supervisors_of(node)
   local list = {}
   common.each_supervisor(function(stats, pid)
     if stats.children_by_node[node] and not stats.is_local_supervisor then
-      list[#list + 1] = { pid = pid, path = stats.path }
+      list[#list + 1] = { pid = pid, path = stats.path, strategy = stats.strategy }
     end
   end)
-  -- Parents come first, because their subtrees move with them.
-  table.sort(list, function(a, b) return #a.path < #b.path end)
   return list
 end
 

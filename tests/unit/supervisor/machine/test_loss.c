@@ -24,7 +24,7 @@ static void a_replacement_whose_init_fails_tries_another_node_if_there_is_one(vo
     for (uint32_t nodes = 2; nodes <= 3; nodes++) {
         struct world *w =
             world_cluster("{ node_selector = \"hash\", children = { " ON("a", "") " } }", nodes);
-        sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5);
+        sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5, RESTART_BY_PROGRAM);
         world_run(w);
 
         world_fail(w, "a", 1);
@@ -43,7 +43,7 @@ static void a_replacement_tries_every_node_before_it_tries_one_again(void **stat
         "{ node_selector = \"hash\", restart_intensity = { max_restarts = 9 }, children = { " ON("a",
                                                                                                  "") " } }",
         4);
-    sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5);
+    sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5, RESTART_BY_PROGRAM);
     world_run(w);
 
     world_fail(w, "a", 3);

@@ -266,7 +266,8 @@ static void one_event(struct model *m, bool simple)
         break;
     case 4:
         any_id(m, id, sizeof id);
-        sup_restart_child(w->sup, w->now, (uint64_t)m->requests++, id, strlen(id), NULL, 0);
+        sup_restart_child(w->sup, w->now, (uint64_t)m->requests++, id, strlen(id), NULL, 0,
+                          RESTART_BY_PROGRAM);
         break;
     case 5:
         world_fail(w, any_id(m, id, sizeof id), 1);

@@ -129,7 +129,7 @@ static void only_a_changed_where_or_node_moves_a_child(void **state)
     EXPECT(w, ONE(", node_selector = { where = { role = \"db\" } }"),
            "restart a node_selector moves pending: no available node has role = \"db\"; ");
 
-    sup_restart_child(w->sup, w->now, 2, "a", 1, "b@h:2", 5);
+    sup_restart_child(w->sup, w->now, 2, "a", 1, "b@h:2", 5, RESTART_BY_PROGRAM);
     world_run(w);
     EXPECT(w, ONE(", node_selector = { node = \"a\" }"), "");
     EXPECT(w, ONE(", node_selector = { where = { role = \"edge\" } }"), "apply a node_selector; ");

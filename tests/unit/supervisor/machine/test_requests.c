@@ -325,13 +325,13 @@ static void child_moves_to_the_named_node_and_stays_there(void **state)
     (void)state;
     struct world *w = world_started(WORLD_THREE);
     w->node_count = 2;
-    sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5);
+    sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5, RESTART_BY_PROGRAM);
     world_run(w);
     world_expect(w, "stop a 5000\nstart a@1\n+ restarted a 1 shutdown\nreply 1 ok a\n");
     world_end(w, "a", "\"boom\"");
     world_run(w);
     world_expect(w, "start a@1\n+ restarted a 2 boom\n");
-    sup_restart_child(w->sup, w->now, 2, "a", 1, "x@h:9", 5);
+    sup_restart_child(w->sup, w->now, 2, "a", 1, "x@h:9", 5, RESTART_BY_PROGRAM);
     world_run(w);
     world_expect(w, "reply 2 no_available_node the node is unknown\n");
     world_delete(w);

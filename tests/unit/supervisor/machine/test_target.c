@@ -6,7 +6,7 @@
 
 static void move(struct world *w, uint64_t who, const char *node)
 {
-    sup_restart_child(w->sup, w->now, who, "a", 1, node, strlen(node));
+    sup_restart_child(w->sup, w->now, who, "a", 1, node, strlen(node), RESTART_BY_PROGRAM);
     world_run(w);
 }
 
@@ -35,7 +35,7 @@ static void functions_and_saved_state_pin_a_child_to_its_node(void **state)
         if (i == 1)
             sup_pin_child(w->sup, "a", 1);
         w->nodes[0].draining = true;
-        sup_restart_child(w->sup, w->now, 1, "a", 1, NULL, 0);
+        sup_restart_child(w->sup, w->now, 1, "a", 1, NULL, 0, RESTART_BY_PROGRAM);
         const struct sup_action *a = sup_next_action(w->sup);
         assert_int_equal(a->type, SUP_REPLY);
         assert_int_equal(a->as.reply.code, ERR_NONODE);

@@ -13,18 +13,6 @@
 #define NESTED(list) "{ id = \"n\", supervisor = { children = { " list " } } }"
 #define POOL(args)   "{ child_template = { behavior = \"w\", args = { " args " } } }"
 
-/* Like world_expect, but ignores the events and the timers. */
-static void expect(struct world *w, const char *expected)
-{
-    char text[1024] = "", *rest;
-    buf_append_u8(&w->trace, 0);
-    for (char *line = strtok_r((char *)w->trace.data, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest))
-        if (line[0] != '+' && strncmp(line, "timer", 5) != 0)
-            snprintf(text + strlen(text), sizeof text - strlen(text), "%s%s", text[0] ? ", " : "", line);
-    assert_string_equal(text, expected);
-    world_forget(w);
-}
-
 static void expect_args(struct world *w, const char *id, const char *expected)
 {
     char text[64];
@@ -51,9 +39,9 @@ static void children_stop_in_reverse_order_and_start_in_order(void **state)
     world_start_child(w, 2, ON("x", ""));
     world_forget(w);
     WORLD_UPDATE(w, REST(A "," ON("d", "") "," C), "");
-    expect(w, "stop x 5000, stop c 5000, stop b 5000, start d@0, start c@0, start x@0");
+    world_expect_steps(w, "stop x 5000, stop c 5000, stop b 5000, start d@0, start c@0, start x@0");
     world_pass(w, 499);
-    expect(w, "");
+    world_expect_steps(w, "");
     world_pass(w, 1);
     world_expect(w, "+ stopped b shutdown\nreply 1 ok\n");
     world_expect_children(w, "a:running d:running c:running x:running");
@@ -69,9 +57,9 @@ static void an_update_that_starts_nothing_replies_at_once_and_applies(void **sta
     WORLD_UPDATE(
         w, "{ strategy = \"one_for_all\", children = { " A "," ON("b", ", shutdown_timeout_ms = 7") " } }",
         "");
-    expect(w, "reply 1 ok");
+    world_expect_steps(w, "reply 1 ok");
     world_crash(w, "a");
-    expect(w, "stop b 7, start a@0, start b@0");
+    world_expect_steps(w, "stop b 7, start a@0, start b@0");
 
     /* That restart still counts under a lower limit. */
     WORLD_UPDATE(w, "{ restart_intensity = { max_restarts = 1 }, children = { " A "," B " } }", "");
@@ -104,8 +92,8 @@ static void a_failed_start_returns_to_the_old_spec(void **state)
     world_forget(w);
     world_fail(w, "d", 1);
     WORLD_UPDATE(w, ONE(NEW("a") "," ON("d", "") "," C), "");
-    expect(w,
-           "stop j 5000, stop b 5000, stop a 5000, start a@0, start d@0, stop a 5000, start a@0, start b@0, "
+    world_expect_steps(
+        w, "stop j 5000, stop b 5000, stop a 5000, start a@0, start d@0, stop a 5000, start a@0, start b@0, "
            "reply 1 child_start_failed no luck");
     world_expect_children(w, "a:running b:running c:running h:stopped");
     expect_args(w, "a", "{}");
@@ -121,9 +109,9 @@ static void only_the_crash_of_a_started_child_fails_the_watch(void **state)
     world_forget(w);
     world_crash(w, "b");
     world_pass(w, 499);
-    expect(w, "");
+    world_expect_steps(w, "");
     world_crash(w, "a");
-    expect(w, "start a@0, reply 1 child_start_failed boom, start b@0");
+    world_expect_steps(w, "start a@0, reply 1 child_start_failed boom, start b@0");
     assert_int_equal(w->sup->total_restarts, 1);
     world_delete(w);
 }
@@ -134,8 +122,9 @@ static void a_child_that_fails_with_the_old_spec_too_is_restarted_as_usual(void 
     struct world *w = world_started("{ children = { " A "," B " } }");
     world_fail(w, "a", 2);
     WORLD_UPDATE(w, "{ children = { " NEW("a") "," NEW("b") " } }", "");
-    expect(w, "stop b 5000, stop a 5000, start a@0, start a@0, start b@0, reply 1 child_start_failed no "
-              "luck, start a@0");
+    world_expect_steps(
+        w, "stop b 5000, stop a 5000, start a@0, start a@0, start b@0, reply 1 child_start_failed no "
+           "luck, start a@0");
     world_fail(w, "a", 9);
     WORLD_UPDATE(w, "{ children = { " NEW("a") "," B " } }", "");
     assert_true(w->exited);
@@ -147,10 +136,10 @@ static void a_child_without_a_node_is_pending_until_an_update_finds_one(void **s
     (void)state;
     struct world *w = world_cluster(REST(A "," B), 2);
     WORLD_UPDATE(w, REST(ON("a", ", node_selector = { where = { x = 1 } }") "," B), "");
-    expect(w, "stop b 5000, stop a 5000, reply 1 ok");
+    world_expect_steps(w, "stop b 5000, stop a 5000, reply 1 ok");
     world_expect_children(w, "a:pending b:restarting");
     WORLD_UPDATE(w, REST(AT("a", "b@h:2", "") "," B), "watch_ms = 0,");
-    expect(w, "start a@1, start b@0, reply 1 ok");
+    world_expect_steps(w, "start a@1, start b@0, reply 1 ok");
     world_delete(w);
 }
 
@@ -161,7 +150,7 @@ static void a_child_that_finishes_while_it_is_stopped_stays_finished(void **stat
     w->hold_stops = true;
     WORLD_UPDATE(w, ONE(ON("a", ", restart = \"transient\", args = { 1 }")), "");
     world_end(w, "a", "\"normal\"");
-    expect(w, "stop a 5000, reply 1 ok");
+    world_expect_steps(w, "stop a 5000, reply 1 ok");
     world_expect_children(w, "a:stopped");
     world_delete(w);
 }
@@ -175,7 +164,7 @@ static void a_waiting_child_that_becomes_temporary_is_not_restarted(void **state
     world_forget(w);
     WORLD_UPDATE(w, REST(JOB("a") "," B), "");
     world_pass(w, 2000);
-    expect(w, "start b@0, reply 1 ok");
+    world_expect_steps(w, "start b@0, reply 1 ok");
     world_expect_children(w, "b:running");
     world_delete(w);
 }
@@ -190,9 +179,9 @@ static void requests_wait_for_the_update_unless_they_end_a_starting_child(void *
     world_terminate_child(w, 3, "a");
     w->hold_starts = false;
     world_run(w);
-    expect(w, "stop b 5000, stop a 5000, start a@0, cancel a, reply 3 ok, start b@0");
+    world_expect_steps(w, "stop b 5000, stop a 5000, start a@0, cancel a, reply 3 ok, start b@0");
     world_pass(w, 500);
-    expect(w, "reply 1 ok, start c@0, reply 2 ok c");
+    world_expect_steps(w, "reply 1 ok, start c@0, reply 2 ok c");
     world_delete(w);
 }
 
@@ -248,7 +237,7 @@ static void an_eviction_continues_under_the_new_strategy(void **state)
     sup_node_leaving(w->sup, w->now, 1);
     w->hold_stops = false;
     world_run(w);
-    expect(w, "stop a 5000, start a@0, reply 1 ok, stop b 5000, start b@0");
+    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok, stop b 5000, start b@0");
     world_delete(w);
 }
 
@@ -260,15 +249,15 @@ static void a_template_applies_to_later_starts_and_a_reload_restarts_in_turn(voi
         world_start_child(w, 2, "{ 9 }");
     world_forget(w);
     WORLD_UPDATE(w, POOL("3"), "");
-    expect(w, "reply 1 ok");
+    world_expect_steps(w, "reply 1 ok");
     expect_args(w, "child_1", "{3, 9}");
 
     WORLD_UPDATE(w, POOL("4"), "reload = 1,");
-    expect(w, "stop child_1 5000, start child_1@0");
+    world_expect_steps(w, "stop child_1 5000, start child_1@0");
     world_pass(w, 500);
-    expect(w, "stop child_2 5000, start child_2@0, stop child_3 5000, start child_3@0");
+    world_expect_steps(w, "stop child_2 5000, start child_2@0, stop child_3 5000, start child_3@0");
     world_pass(w, 500);
-    expect(w, "reply 1 ok");
+    world_expect_steps(w, "reply 1 ok");
     world_delete(w);
 }
 
@@ -281,10 +270,10 @@ static void an_undo_restarts_only_what_the_reload_has_reached(void **state)
     world_forget(w);
     world_fail(w, "child_1", 1);
     WORLD_UPDATE(w, POOL("2"), "reload = 1,");
-    expect(w, "stop child_1 5000, start child_1@0, reply 1 child_start_failed no luck");
+    world_expect_steps(w, "stop child_1 5000, start child_1@0, reply 1 child_start_failed no luck");
 
     world_request_update(w, "undo = true, reload = 1,", "");
-    expect(w, "start child_1@0, reply 1 ok");
+    world_expect_steps(w, "start child_1@0, reply 1 ok");
     expect_args(w, "child_1", "{1}");
     assert_int_equal(count_specs(w), 1);
     world_delete(w);
@@ -299,10 +288,10 @@ static void an_undo_belongs_to_its_reload_and_starts_nothing_that_had_ended(void
     WORLD_UPDATE(w, ONE(A), "reload = 1,");
     world_forget(w);
     world_request_update(w, "undo = true, reload = 2,", "");
-    expect(w, "reply 1 ok");
+    world_expect_steps(w, "reply 1 ok");
     world_request_update(w, "undo = true, reload = 1,", "");
     world_request_update(w, "undo = true, reload = 1,", "");
-    expect(w, "start c@0, reply 1 ok, reply 1 ok");
+    world_expect_steps(w, "start c@0, reply 1 ok, reply 1 ok");
     world_expect_children(w, "a:running b:stopped c:running");
     world_delete(w);
 }
@@ -316,9 +305,9 @@ static void a_protected_supervisor_retries_every_second(void **state)
     world_fail(w, "a", 2);
     world_crash(w, "a");
     for (int i = 0; i < 2; i++) {
-        expect(w, "start a@0");
+        world_expect_steps(w, "start a@0");
         world_pass(w, 999);
-        expect(w, "");
+        world_expect_steps(w, "");
         world_pass(w, 1);
     }
     world_expect_children(w, "a:running");
@@ -333,18 +322,18 @@ static void a_nested_supervisor_is_asked_updated_confirmed_and_undone(void **sta
     (void)state;
     struct world *w = world_started(ONE(NESTED(A) "," B));
     WORLD_UPDATE(w, ONE(NESTED(NEW("a")) "," NEW("b")), "");
-    expect(w, "plan n");
+    world_expect_steps(w, "plan n");
     world_nested_reply(w, true, "{ code = \"invalid_spec\" }");
-    expect(w, "reply 1 invalid_spec");
+    world_expect_steps(w, "reply 1 invalid_spec");
 
     WORLD_UPDATE(w, ONE(NESTED(NEW("a")) "," NEW("b")), "");
     world_nested_reply(w, false, "{ {} }");
     world_nested_reply(w, false, "true");
-    expect(w, "plan n, stop b 5000, update n, start b@0");
+    world_expect_steps(w, "plan n, stop b 5000, update n, start b@0");
     world_pass(w, 500);
     world_nested_reply(w, true, "{ code = \"child_start_failed\", cause = \"late\" }");
     world_nested_reply(w, false, "true");
-    expect(w, "confirm n, stop b 5000, undo n, start b@0, reply 1 child_start_failed late");
+    world_expect_steps(w, "confirm n, stop b 5000, undo n, start b@0, reply 1 child_start_failed late");
     world_delete(w);
 }
 
@@ -354,9 +343,9 @@ static void the_loss_of_a_nested_supervisor_ends_the_wait_for_it(void **state)
     struct world *w = world_cluster(SPREAD(B "," NESTED(A)), 2);
     WORLD_UPDATE(w, SPREAD(B "," NESTED(NEW("a"))), "");
     world_lose_node(w, 1);
-    expect(w, "plan n, reply 1 ok, start n@0");
+    world_expect_steps(w, "plan n, reply 1 ok, start n@0");
     world_nested_reply(w, false, "{}");
-    expect(w, "");
+    world_expect_steps(w, "");
     world_delete(w);
 }
 
@@ -368,9 +357,10 @@ static void a_nested_supervisor_keeps_a_crash_for_its_parent_and_does_not_count_
     world_start_child(w, 2, B);
     world_crash(w, "a");
     world_request_update(w, "is_nested = true, confirm = true,", "");
-    expect(w, "stop a 5000, start a@0, reply 1 ok, start b@0, reply 2 ok b, reply 1 child_start_failed boom");
+    world_expect_steps(
+        w, "stop a 5000, start a@0, reply 1 ok, start b@0, reply 2 ok b, reply 1 child_start_failed boom");
     WORLD_UPDATE(w, ONE(A), "is_nested = true, undo = true,");
-    expect(w, "start a@0, reply 1 ok");
+    world_expect_steps(w, "start a@0, reply 1 ok");
     world_delete(w);
 }
 
@@ -382,9 +372,9 @@ static void functions_are_released_with_the_spec_that_is_dropped(void **state)
     WORLD_UPDATE(w, WITH_TABLE, "");
     WORLD_UPDATE(w, WITH_TABLE, "dry_run = true,");
     WORLD_UPDATE(w, "{ name = \"n\", children = { { id = \"a\", behavior = table } } }", "");
-    expect(w, "reply 1 ok, release 1, reply 1 ok, release 1, release 1, reply 1 invalid_spec");
+    world_expect_steps(w, "reply 1 ok, release 1, reply 1 ok, release 1, release 1, reply 1 invalid_spec");
     WORLD_UPDATE(w, WITH_TABLE, "is_nested = true,");
-    expect(w, "reply 1 ok");
+    world_expect_steps(w, "reply 1 ok");
     world_delete(w);
 }
 
@@ -396,11 +386,11 @@ static void an_old_template_is_kept_while_a_nested_supervisor_uses_its_functions
     world_start_child(w, 2, "{}");
     world_forget(w);
     WORLD_UPDATE(w, TREES(A), "");
-    expect(w, "reply 1 ok");
+    world_expect_steps(w, "reply 1 ok");
     world_restart_child(w, 2, "child_1");
     world_forget(w);
     WORLD_UPDATE(w, TREES(A), "");
-    expect(w, "reply 1 ok, release 1");
+    world_expect_steps(w, "reply 1 ok, release 1");
     assert_int_equal(count_specs(w), 1);
     world_delete(w);
 }
@@ -419,7 +409,8 @@ static void a_removed_unit_keeps_its_spec_while_it_starts_and_runs(void **state)
     w->hold_starts = false;
     world_run(w);
     world_terminate_child(w, 3, "a");
-    expect(w, "start a@0, reply 1 ok, reply 1 ok, reply 2 ok a, stop a 7, unit a ended shutdown, reply 3 ok");
+    world_expect_steps(
+        w, "start a@0, reply 1 ok, reply 1 ok, reply 2 ok a, stop a 7, unit a ended shutdown, reply 3 ok");
     WORLD_UPDATE(w, UNITS(C), "");
     assert_int_equal(count_specs(w), 1);
     world_delete(w);

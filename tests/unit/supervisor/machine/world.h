@@ -69,7 +69,8 @@ struct world {
     struct pid stops[WORLD_PROCS];
     uint32_t stop_count;
     uint32_t stop_next;
-    struct pid preparing[WORLD_PROCS]; /* the processes of all PREPARE actions, in order */
+    uint64_t preparing[WORLD_PROCS]; /* the tokens of all PREPARE actions, in order */
+    bool hold_handovers;             /* the test ends them, and the trace shows them */
     uint32_t prepare_count;
     uint32_t prepare_next;
     uint64_t asked;  /* token of the last SELECT */
@@ -294,8 +295,10 @@ static inline void world_drain(struct world *w)
             world_cancel(w, a->as.cancel.token);
             break;
         case SUP_PREPARE:
-            for (uint32_t i = 0; i < a->as.prepare.count; i++)
-                w->preparing[w->prepare_count++] = a->as.prepare.pids[i];
+            for (uint32_t i = 0; w->hold_handovers && i < a->as.prepare.count; i++)
+                world_line(w, "%s %s", a->as.prepare.is_cancelled ? "release" : "prepare",
+                           a->as.prepare.children[i].id);
+            w->preparing[w->prepare_count++] = a->as.prepare.token;
             break;
         case SUP_UPDATE_NESTED:
             w->nested = a->as.nested.token;
@@ -372,7 +375,8 @@ static inline void world_gone(struct world *w, struct world_proc *p, const char 
     assert_true(p->live);
     p->live = false;
     p->stopping = false;
-    sup_exited(w->sup, w->now, p->pid, term.data, term.len, SUP_EXITED);
+    sup_exited(w->sup, w->now, p->pid, term.data, term.len,
+               strstr(reason, "normal") ? SUP_VOLUNTARY : SUP_EXITED);
     world_drain(w);
     buf_fini(&term);
 }
@@ -407,9 +411,9 @@ static inline bool world_step(struct world *w)
         world_answer_start(w, s, s->cancelled ? ERR_SHUTDOWN : code, refused);
         return true;
     }
-    if (w->prepare_next < w->prepare_count) {
-        sup_prepared(w->sup, w->now, &w->preparing[w->prepare_next], w->prepare_count - w->prepare_next);
-        w->prepare_next = w->prepare_count;
+    if (w->prepare_next < w->prepare_count && !w->hold_handovers) {
+        while (w->prepare_next < w->prepare_count)
+            sup_prepared(w->sup, w->now, w->preparing[w->prepare_next++]);
         world_drain(w);
         return true;
     }
@@ -434,6 +438,18 @@ static inline void world_expect(struct world *w, const char *trace)
 static inline void world_forget(struct world *w)
 {
     buf_clear(&w->trace);
+}
+
+/* Like world_expect, but ignores the events and the timers, and separates the lines with commas. */
+static inline void world_expect_steps(struct world *w, const char *expected)
+{
+    char text[1024] = "", *rest;
+    buf_append_u8(&w->trace, 0);
+    for (char *line = strtok_r((char *)w->trace.data, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest))
+        if (line[0] != '+' && strncmp(line, "timer", 5) != 0)
+            snprintf(text + strlen(text), sizeof text - strlen(text), "%s%s", text[0] ? ", " : "", line);
+    assert_string_equal(text, expected);
+    world_forget(w);
 }
 
 static inline size_t world_nodes(struct sup_nodes *port, const struct candidate **out)
@@ -577,7 +593,7 @@ static inline void world_stop_child(struct world *w, uint64_t who, const char *i
 
 static inline void world_restart_child(struct world *w, uint64_t who, const char *id)
 {
-    sup_restart_child(w->sup, w->now, who, id, strlen(id), NULL, 0);
+    sup_restart_child(w->sup, w->now, who, id, strlen(id), NULL, 0, RESTART_BY_PROGRAM);
     world_run(w);
 }
 

@@ -1,0 +1,53 @@
+--- handover_service.lua - the process "@handover", which runs handovers for the core, because the system
+--- thread runs no Lua. The host starts it on first use. A supervisor calls it on its own node before a
+--- restart or an update, and on a node that leaves before it evicts the children there. A host that shuts
+--- down calls it before it stops each root supervisor.
+
+local core = require "dozor.core"
+local coordinator = require "dozor.routing.coordinator"
+local handover = require "dozor.coordinator.handover"
+local process = require "dozor.process"
+local tasks = require "dozor.coordinator.tasks"
+
+local M = {}
+
+--- The share of a shutdown's remaining time for the handover of one root. The rest is for the other roots,
+--- and for the children's `terminate`.
+local ROOT_FRACTION = 0.5
+
+local shutdown_deadline ---@type number? set once this node shuts down
+
+---@param request { time_left_ms: integer, supervisor: dozor.Pid? }
+local function serve_shutdown(request)
+  local now = core.now()
+  shutdown_deadline = shutdown_deadline or now + coordinator.WAIT_FRACTION * request.time_left_ms
+  if not request.supervisor then return end
+
+  local deadline = now + ROOT_FRACTION * request.time_left_ms
+  local root = { supervisor = request.supervisor, deadline = deadline, is_brief = true, is_final = true }
+  handover.report(handover.prepare(root), "info")
+end
+
+---@param request dozor.coordinator.Handover|{ is_cancelled: boolean }
+local function serve_supervisor(request)
+  if request.is_cancelled then return handover.cancel(request) end
+
+  -- A node that leaves by `cluster.stop` does not wait for busy children.
+  if core.node_of(request.supervisor) ~= core.node() and not shutdown_deadline then return end
+  request.deadline = shutdown_deadline or core.now() + core.shutdown_timeout_ms
+  handover.report(handover.prepare(request))
+end
+
+local function serve(call)
+  local ok, err = pcall(call.message.time_left_ms and serve_shutdown or serve_supervisor, call.message)
+  process.reply(call.from, true) -- the caller must go on in any case
+  if not ok then error(err, 0) end
+end
+
+function M.run()
+  while true do
+    tasks.start(serve, process.receive())
+  end
+end
+
+return M

@@ -1,0 +1,156 @@
+/* The handover before a planned stop, and what a supervisor does meanwhile. */
+#include "world.h"
+
+#define A          ON("a", "")
+#define B          ON("b", "")
+#define NEW_A      ON("a", ", args = { 1 }")
+#define ONE(list)  "{ children = { " list " } }"
+#define REST(list) "{ strategy = \"rest_for_one\", children = { " list " } }"
+
+static struct world *holding(const char *spec)
+{
+    struct world *w = world_started(spec);
+    w->hold_handovers = true;
+    return w;
+}
+
+static void end_handover(struct world *w)
+{
+    assert_true(w->prepare_next < w->prepare_count);
+    sup_prepared(w->sup, w->now, w->preparing[w->prepare_next++]);
+    world_run(w);
+}
+
+static void restart_a(struct world *w, enum restart_purpose purpose)
+{
+    sup_restart_child(w->sup, w->now, 1, "a", 1, NULL, 0, purpose);
+    world_run(w);
+}
+
+static void a_supervisor_answers_and_restarts_during_a_handover(void **state)
+{
+    (void)state;
+    struct world *w = holding(ONE(A "," B));
+    restart_a(w, RESTART_BY_OPERATOR);
+    world_crash(w, "b");
+    world_start_child(w, 2, ON("x", ""));
+    world_expect_steps(w, "prepare a, start b@0, start x@0, reply 2 ok x");
+    end_handover(w);
+    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok a");
+    world_delete(w);
+}
+
+static void a_kill_and_a_local_restart_child_have_no_handover(void **state)
+{
+    (void)state;
+    struct world *w = holding(ONE(A));
+    restart_a(w, RESTART_AT_ONCE);
+    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok a");
+    restart_a(w, RESTART_BY_PROGRAM);
+    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok a");
+    world_delete(w);
+}
+
+static void a_stop_child_during_the_handover_wins(void **state)
+{
+    (void)state;
+    struct world *w = holding(ONE(A));
+    restart_a(w, RESTART_BY_OPERATOR);
+    world_stop_child(w, 2, "a");
+    end_handover(w);
+    assert_int_equal(w->replies, 2);
+    world_expect_children(w, "a:stopped");
+    world_delete(w);
+}
+
+static void a_move_starts_a_child_again_unless_it_has_ended_by_its_own_act(void **state)
+{
+    (void)state;
+    for (int is_voluntary = 0; is_voluntary < 2; is_voluntary++) {
+        struct world *w = holding(ONE(ON("a", ", restart = \"transient\"")));
+        w->hold_stops = true;
+        restart_a(w, RESTART_TO_MOVE);
+        end_handover(w);
+        world_expect_steps(w, "prepare a, stop a 5000");
+        world_end_as(w, "a", "\"normal\"", is_voluntary ? SUP_VOLUNTARY : SUP_EXITED);
+        world_expect_steps(w, is_voluntary ? "reply 1 ok" : "start a@0, reply 1 ok a");
+        world_delete(w);
+    }
+}
+
+static void a_crash_in_the_handover_is_not_counted(void **state)
+{
+    (void)state;
+    struct world *w = holding("{ restart_intensity = { max_restarts = 0 }, children = { " A " } }");
+    restart_a(w, RESTART_TO_MOVE);
+    world_end_as(w, "a", "\"boom\"", SUP_VOLUNTARY | SUP_IN_HANDOVER);
+    end_handover(w);
+    world_expect_children(w, "a:running");
+    world_delete(w);
+}
+
+static void an_update_plans_again_for_a_child_that_was_added_during_its_handover(void **state)
+{
+    (void)state;
+    struct world *w = holding(REST(A "," B));
+    WORLD_UPDATE(w, REST(NEW_A "," B), "watch_ms = 0,");
+    world_start_child(w, 2, ON("x", ""));
+    world_expect_steps(w, "prepare a, prepare b, start x@0, reply 2 ok x");
+    end_handover(w);
+    world_expect_steps(w,
+                       "stop x 5000, stop b 5000, stop a 5000, start a@0, start b@0, start x@0, reply 1 ok");
+    world_delete(w);
+}
+
+static void an_update_that_has_become_invalid_releases_its_children(void **state)
+{
+    (void)state;
+    struct world *w = holding(ONE(A));
+    WORLD_UPDATE(w, ONE(NEW_A "," B), "");
+    world_start_child(w, 2, B);
+    world_forget(w);
+    end_handover(w);
+    world_expect_steps(w, "reply 1 invalid_spec, release a");
+    world_delete(w);
+}
+
+static void a_second_update_waits_for_the_first(void **state)
+{
+    (void)state;
+    struct world *w = holding(ONE(A));
+    WORLD_UPDATE(w, ONE(NEW_A), "watch_ms = 0,");
+    WORLD_UPDATE(w, ONE(NEW_A "," B), "watch_ms = 0,");
+    world_expect_steps(w, "prepare a");
+    end_handover(w);
+    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok, start b@0, reply 1 ok");
+    world_delete(w);
+}
+
+static void a_stop_answers_every_request_that_waits_for_a_handover(void **state)
+{
+    (void)state;
+    struct world *w = holding(ONE(A));
+    restart_a(w, RESTART_BY_OPERATOR);
+    WORLD_UPDATE(w, ONE(NEW_A), "");
+    WORLD_UPDATE(w, ONE(B), "");
+    world_stop(w, 2, "\"shutdown\"");
+    assert_true(w->exited);
+    assert_int_equal(w->replies, 4);
+    world_delete(w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_supervisor_answers_and_restarts_during_a_handover),
+        cmocka_unit_test(a_kill_and_a_local_restart_child_have_no_handover),
+        cmocka_unit_test(a_stop_child_during_the_handover_wins),
+        cmocka_unit_test(a_move_starts_a_child_again_unless_it_has_ended_by_its_own_act),
+        cmocka_unit_test(a_crash_in_the_handover_is_not_counted),
+        cmocka_unit_test(an_update_plans_again_for_a_child_that_was_added_during_its_handover),
+        cmocka_unit_test(an_update_that_has_become_invalid_releases_its_children),
+        cmocka_unit_test(a_second_update_waits_for_the_first),
+        cmocka_unit_test(a_stop_answers_every_request_that_waits_for_a_handover),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

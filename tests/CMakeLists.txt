@@ -90,6 +90,7 @@ add_dependencies(integration-helpers dozor-bin ${helpers})
 
 if(TARGET dozor-bin)
   include(${CMAKE_CURRENT_LIST_DIR}/spec/tests.cmake)
+  include(${CMAKE_CURRENT_LIST_DIR}/matrix/tests.cmake)
   include(${CMAKE_CURRENT_LIST_DIR}/bench/tests.cmake)
   include(${CMAKE_CURRENT_LIST_DIR}/integration/tests.cmake)
   include(${CMAKE_CURRENT_LIST_DIR}/cluster/tests.cmake)

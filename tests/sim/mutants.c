@@ -148,6 +148,19 @@ static const struct replacement {
      " end"},
     {"old_record", "dozor.store.sqlite.engine", "save.key, save.value, save.alarms",
      "save.key, self[save.key] or save.value, save.alarms self[key] = save.value"},
+    /* One mistake for each rule of planned operations, in their order. */
+    {"no_last_turn", "dozor.durable.activation", "is_last_turn and self.class.behavior[behaviors.WORKFLOW]",
+     "is_last_turn"},
+    {"drain_ignores_where", "dozor.commands.drain", "purpose = \"move\"",
+     "purpose = 'move', node = core.node()"},
+    {"drain_moves_temporary", "dozor.commands.drain", "is_temporary or child.spec.restart == \"temporary\"",
+     "false"},
+    {"drain_enters_spared", "dozor.commands.drain", "not lineage.nodes[node.id]", "true"},
+    {"handover_stays_at_top", "dozor.coordinator.handover", "add_children(tree, child)", ""},
+    {"path_does_not_wait", "dozor.coordinator.directory", "\"running\" then return result end",
+     "'running' then fail_nested(request, depth, 'noproc', 'is restarting') end"},
+    {"repeats_silently", "dozor.coordinator.handover", "add_paths(tree.repeated, reply.path, reply.repeated)",
+     ""},
     /* A lease's validity is measured from the reply to its renewal, however late that reply is. */
     {"valid_from_reply", "dozor.coordinator.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
     /* A lease is expired while its holder still considers it valid. */

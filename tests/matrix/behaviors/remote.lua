@@ -1,0 +1,19 @@
+--- remote.lua - performs one action for the test on the node where it is spawned.
+local dozor = require "dozor"
+
+local WORKERS = { plain = true, durable = true, saving = true, native = true, sibling = true }
+
+local actions = { shutdown = dozor.shutdown, start = dozor.supervisor.start, update = dozor.supervisor.update }
+
+--- Reaches every process, including any that its supervisor has lost track of.
+function actions.census()
+  for _, pid in ipairs(dozor.processes()) do
+    local info = dozor.info(pid)
+    if info and WORKERS[info.behavior] then dozor.send(pid, "census") end
+  end
+end
+
+return {
+  init = function() return {} end,
+  handle_call = function(msg) return { pcall(actions[msg[1]], unpack(msg, 2)) } end,
+}

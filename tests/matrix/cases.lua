@@ -1,0 +1,132 @@
+--- cases.lua - the axes of the matrix, and the tree of each case: ROOT/{elder, x, younger}. The *worker* is
+--- x, or w if x is the `rest_for_one` supervisor x/{elder, w, younger}. The restart type and the state
+--- belong to the *subject*, which is the worker unless the shape is "subtree".
+
+local M = {}
+
+local AXES = {
+  -- supervisor.start; independent children of start_shared; a shared `rest_for_one` tree
+  { "kind", { "start", "shared", "tree" } },
+  { "how", { "listed", "added", "template" } },
+  -- Everything begins on node B, but "outward" has the worker on C, and "inward" has everything else there.
+  { "shape", { "flat", "subtree", "leaf", "outward", "inward" } },
+  -- "saving" saves its state only in before_move, and "native" is written in C.
+  { "code", { "plain", "durable", "saving", "pool", "native" } },
+  { "restart", { "permanent", "transient", "temporary" } },
+  -- A "finishing" child finishes during its handover.
+  { "state", { "running", "finished", "finishing", "stopped", "sleeping" } },
+}
+
+local function new_case(values, op)
+  local case = { op = op, values = { op.name, unpack(values) }, root = table.concat(values, "_") }
+  for i, axis in ipairs(AXES) do
+    case[axis[1]] = values[i]
+  end
+  case.name = op.name .. ":" .. case.root
+  case.x = case.root .. "/x"
+  case.worker = case.shape == "flat" and case.x or case.x .. "/w"
+  case.subject = case.shape == "subtree" and case.x or case.worker
+  case.parent = case.subject:match "^(.*)/"
+  case.runs = case.state == "running" or case.state == "finishing"
+  case.can_finish = case.state == "finished" or case.state == "finishing"
+  case.is_spread = case.shape == "outward" or case.shape == "inward"
+  case.is_on_demand = case.kind == "shared" and case.how == "template" and case.subject == case.x
+  case.has_before_move = case.code ~= "pool" and case.code ~= "native"
+  return case
+end
+
+local function is_possible(case)
+  if case.kind == "tree" and case.how == "template" then return false end
+  if case.can_finish and (case.restart == "permanent" or case.code == "pool") then return false end
+  if case.state == "finishing" and (case.op.is_crash or not case.has_before_move) then return false end
+  if case.state == "sleeping" and not (case.is_on_demand and case.shape == "flat" and case.code ~= "pool") then return false end
+  if case.code == "saving" and case.state ~= "running" then return false end -- it would repeat "durable"
+  return not case.op.applies or case.op.applies(case)
+end
+
+--- Durable workers take every combination. To save time, the other codes vary either the tree or their life.
+local function is_redundant(case)
+  if case.restart == "permanent" and case.state == "running" then return false end
+  if case.code == "durable" then return case.is_spread and case.how ~= "listed" end
+  return case.shape ~= "flat" or case.code ~= "plain" and case.how ~= "listed" and case.state ~= "sleeping"
+end
+
+--- Returns every case of these operations.
+function M.all(operations)
+  local cases = {}
+  local function expand(op, values, depth)
+    if depth > #AXES then
+      local case = new_case(values, op)
+      if is_possible(case) and not is_redundant(case) then cases[#cases + 1] = case end
+      return
+    end
+    for _, value in ipairs(AXES[depth][2]) do
+      values[depth] = value
+      expand(op, values, depth + 1)
+    end
+  end
+  for _, op in ipairs(operations) do
+    expand(op, {}, 1)
+  end
+  return cases
+end
+
+--- Returns cases in which each operation meets every value or, with `has_pairs`, every pair of values.
+function M.covering(cases, has_pairs)
+  local STRIDE = 104729 -- a prime above the number of cases, so each is visited once, in a scattered order
+  local chosen, covered = {}, {}
+  for n = 1, #cases do
+    local case, is_new = cases[n * STRIDE % #cases + 1], false
+    for i = 2, #case.values do
+      for j = i, has_pairs and #case.values or i do
+        local key = case.op.name .. " " .. case.values[i] .. " " .. case.values[j]
+        is_new = is_new or not covered[key]
+        covered[key] = true
+      end
+    end
+    if is_new then chosen[#chosen + 1] = case end
+  end
+  return chosen
+end
+
+local function selector(is_on_c) return { where = { role = "work" }, by = is_on_c and "on_c" or "preferred" } end
+
+local function sibling(parent, id) return { id = id, behavior = "sibling", args = { parent .. "/" .. id } } end
+
+--- Returns the spec of x, without an id. Another `revision` changes only the worker's arguments.
+function M.child_spec(case, revision)
+  local worker = { behavior = case.code, args = { case.worker, revision } }
+  if case.code == "pool" then
+    worker = { behavior = "pool", args = { { behavior = "plain", args = worker.args, size = 1 } } }
+  end
+  if case.subject == case.worker then worker.restart = case.restart end
+  if case.shape == "flat" then return worker end
+
+  worker.id = "w"
+  if case.is_spread then worker.node_selector = selector(case.shape == "outward") end
+  local children = { sibling(case.x, "elder"), worker, sibling(case.x, "younger") }
+  local x = { supervisor = { strategy = "rest_for_one", children = children } }
+  if case.shape == "subtree" then x.restart = case.restart end
+  if case.shape == "subtree" and case.can_finish then
+    worker.restart, worker.significant, x.supervisor.auto_shutdown = "transient", true, "any_significant"
+  end
+  return x
+end
+
+function M.root_spec(case, revision)
+  local root = { name = case.root, node_selector = selector(case.shape == "inward") }
+  local x = M.child_spec(case, revision)
+  if case.kind == "tree" then root.strategy = "rest_for_one" end
+  if case.state == "sleeping" then root.idle_timeout_ms = 200 end
+  if case.how == "template" then
+    root.child_template = x
+  elseif case.how == "added" then
+    root.children = { sibling(case.root, "elder") }
+  else
+    x.id = "x"
+    root.children = { sibling(case.root, "elder"), x, sibling(case.root, "younger") }
+  end
+  return root
+end
+
+return M

@@ -1,0 +1,130 @@
+--- operations.lua - what the matrix does to its cases. An operation has these fields:
+---   run() or each(case)  acts on the cluster or on one case, and returns { ok, text } like cluster.command
+---   applies(case)        false if the case makes no sense
+---   targets(case)        the topmost paths that it acts on
+---   destination(case)    the node on which a worker below a target must end up
+---   names                the operator names the targets, so their siblings stay
+---   spares               it leaves temporary children alone
+---   max_starts           how often it may start a worker; default 1
+---   is_crash, is_quiet   it is not planned; the client sends nothing meanwhile
+
+local cases = require "cases"
+local cluster = require "cluster"
+local dozor = require "dozor"
+
+local A, B, C, command = cluster.A, cluster.B, cluster.C, cluster.command
+local DONE = { ok = true, text = "" }
+
+local function runs(case) return case.runs end
+local function nothing() return {} end
+local function subject(case) return { case.subject } end
+local function on_c() return C end
+
+local function everything(case)
+  return case.kind == "tree" and { case.root } or { case.root .. "/elder", case.x, case.root .. "/younger" }
+end
+
+local function all_on_b(case) return case.shape == "inward" and { case.worker } or everything(case) end
+local function parent(case) return case.parent == case.root and everything(case) or { case.parent } end
+local function lua_worker(case) return case.code == "native" and {} or { case.worker } end
+local function other_node(case) return case.shape == "outward" and B or C end
+local function victim(case) return case.runs and case.worker or case.root .. "/elder" end
+
+return {
+  { name = "nothing", targets = nothing, run = function() return DONE end },
+  {
+    name = "crash", is_crash = true, is_quiet = true,
+    applies = function(case) return case.runs or case.how ~= "template" end,
+    targets = function(case) return { victim(case) } end,
+    each = function(case)
+      dozor.kill(cluster.pid_of(victim(case)))
+      return DONE
+    end,
+  },
+  {
+    name = "kill9", is_crash = true, is_quiet = true, targets = all_on_b,
+    run = function() return cluster.bounce({ B }, true) end,
+  },
+  {
+    name = "restart", names = true, applies = runs, targets = subject,
+    each = function(case) return command("restart", case.subject) end,
+  },
+  {
+    name = "restart_parent", names = true, targets = parent,
+    each = function(case) return command("restart", case.parent) end,
+  },
+  {
+    name = "move", names = true, applies = runs, targets = subject, destination = other_node,
+    each = function(case) return command("move", case.subject, other_node(case)) end,
+  },
+  {
+    name = "move_outside", names = true, applies = runs, targets = subject, destination = function() return A end,
+    each = function(case) return command("move", case.subject, A) end,
+  },
+  {
+    name = "move_parent", names = true, targets = parent, destination = on_c,
+    applies = function(case) return case.parent ~= case.root or case.kind == "tree" end,
+    each = function(case)
+      cluster.write("preferred", C)
+      return command("move", case.parent, case.shape == "inward" and B or C)
+    end,
+  },
+  {
+    name = "drain", spares = true, targets = all_on_b, destination = on_c,
+    run = function()
+      local text = command("drain", B).text -- it exits with 1 if it has spared a child
+      return { ok = command("undrain", B).ok, text = text }
+    end,
+  },
+  {
+    name = "drain_nowhere", targets = nothing,
+    applies = function(case) return not case.is_spread end,
+    run = function()
+      local text = command("drain", C).text .. command("drain", B).text
+      return { ok = command("undrain", C).ok and command("undrain", B).ok, text = text }
+    end,
+  },
+  {
+    name = "rebalance", spares = true, destination = on_c,
+    targets = function(case) return (case.kind == "start" or case.shape == "inward") and {} or everything(case) end,
+    run = function()
+      cluster.write("preferred", C)
+      return command "rebalance"
+    end,
+  },
+  { name = "sigterm", targets = all_on_b, run = function() return cluster.bounce { B } end },
+  {
+    name = "rolling", max_starts = 2, targets = everything,
+    run = function() return { ok = true, text = cluster.bounce({ B }).text .. cluster.bounce({ C }).text } end,
+  },
+  { name = "stop_start", is_quiet = true, targets = everything, run = function() return cluster.bounce { B, C } end },
+  {
+    name = "update", spares = true,
+    targets = function(case) return case.how == "listed" and { case.worker } or {} end,
+    each = function(case)
+      for _, node in ipairs(case.kind == "start" and { A } or { A, B, C }) do
+        local ok, err = cluster.on(node, "update", case.root, cases.root_spec(case, 2))
+        if not ok then return { ok = false, text = tostring(err) } end
+      end
+      return DONE
+    end,
+  },
+  {
+    name = "reload", spares = true, targets = lua_worker,
+    run = function()
+      cluster.install(cluster.release + 1)
+      return command "reload"
+    end,
+  },
+  {
+    name = "undone_reload", spares = true, max_starts = 2, targets = lua_worker,
+    run = function()
+      local release = cluster.release
+      dozor.supervisor.start { name = "last", children = { { id = "x", behavior = "plain", args = { "last/x" } } } }
+      cluster.install "bad"
+      local result = command "reload"
+      cluster.install(release)
+      return { ok = not result.ok and result.text:find "bad release", text = result.text }
+    end,
+  },
+}

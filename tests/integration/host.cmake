@@ -37,6 +37,7 @@ dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_po
 dz_test(integration/cold_start LABELS release_only COST 50 COMMAND bash ${here}/cold_start.sh ${dozor})
 dz_test(integration/start_order LABELS release_only COST 20 COMMAND bash ${here}/start_order.sh ${dozor})
 dz_test(integration/reload_config LABELS release_only COST 60 COMMAND bash ${here}/reload_config.sh ${dozor})
+dz_test(integration/room LABELS release_only COMMAND bash ${here}/room.sh ${dozor})
 dz_test(integration/start_shared LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
 dz_test(integration/health LABELS release_only COST 100 ENVIRONMENT no_proxy=*
   COMMAND ${with_postgres} ${dozor} run --workers 1 ${PROJECT_SOURCE_DIR}/tests/health/run.lua)

@@ -665,8 +665,9 @@ LUA
   expect err "back up each with --node"
   run 0 "$dozor" state backup "$work/each/b.db" --node b
   expect out "b.db (the store of b)"
-  rm "$XDG_RUNTIME_DIR"/dozor/b*.sock # as if b were on another machine
-  run 2 "$dozor" state backup "$work/each/remote.db" --node b
+  mkdir -m 700 "$work/only_a" "$work/only_a/dozor" # as if b were on another machine
+  ln "$XDG_RUNTIME_DIR"/dozor/a*.sock "$work/only_a/dozor"
+  XDG_RUNTIME_DIR="$work/only_a" run 2 "$dozor" state backup "$work/each/remote.db" --node b
   expect err "run this command on the machine of b"
   [ "$(ls "$work/each")" = b.db ] || fail "a refused backup has left a file"
 }

@@ -579,6 +579,7 @@ void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, 
             close(fd);
         return;
     }
+    spawn_note_parent(t->rt, slot, from); /* so that the handlers count as parts of the server's tree */
     process_init(t, &l->proc, &listener_kind, slot, pid, msg);
     if (!o->internal) {
         enlist(all, l);

@@ -731,3 +731,30 @@ describe("dozor.http.files", function()
     end)
   end)
 end)
+
+describe("a server in a group that an update restarts", function()
+  it("finishes a request that calls an older sibling by its address", function()
+    local S, is_open = dozor.supervisor, false
+    dozor.behaviors.register("spec_stock", { init = function(n) return { n = n } end, handle_call = function(_, state) return state.n end })
+    dozor.behaviors.register("spec_shop", {
+      init = function() return {} end,
+      handle_call = function()
+        is_open = true
+        wait_until(function() return S.child("shop", "web").status == "stopping" end)
+        return dozor.call(dozor.address("shop", "stock"), "get")
+      end,
+    })
+    local function spec(n)
+      local web = { id = "web", behavior = "http_server", args = { { port = 0, behavior = "spec_shop" } } }
+      return { name = "shop", strategy = "rest_for_one", children = { { id = "stock", behavior = "spec_stock", args = { n } }, web } }
+    end
+
+    S.start(spec "old")
+    local me, url = dozor.self(), "http://127.0.0.1:" .. http_server.port(S.child("shop", "web").pid)
+    dozor.spawn(function() dozor.send(me, (select(2, pcall(dozor.http.request, { url = url })))) end)
+    wait_until(function() return is_open end)
+    S.update("shop", spec "new")
+    equal(expect_message().body, "old")
+    S.stop "shop"
+  end)
+end)

@@ -30,11 +30,11 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
         blob_unref(p->exit);
     p->exit = blob_ref(reason);
     table_set_ending(p->slot);
+    if (!(p->flags & PROC_EXITING))
+        p->was_leaving = false;
     p->flags |= PROC_EXITING | (is_kill ? PROC_NO_TERMINATE : 0);
-    if (p->role & ROLE_LEAVING) {
-        p->was_leaving = true;
+    if (p->role & ROLE_LEAVING)
         handover_end(t, p);
-    }
 
     /* The exit continues in a turn of the process, even if the process was waiting or paused. */
     if (p->state == PROC_IDLE || p->state == PROC_WAITING) {

@@ -163,7 +163,8 @@ static bool must_handle(const struct rt *rt, const struct proc *p, const struct 
 
     if (msg_is_addressed(m))
         return h->state == HANDOVER_SERVING && is_busy;
-    if (h->state == HANDOVER_STOPPING && !(m->kind == MSG_SEND && m->ref == SEND_BY_OWN_TIMER))
+    bool is_own_timer = m->kind == MSG_SEND && m->ref == SEND_BY_OWN_TIMER;
+    if (!is_own_timer && (h->state == HANDOVER_STOPPING || pid_is_none(h->requester)))
         return true;
     return h->marker || is_busy;
 }
@@ -234,7 +235,7 @@ void handover_sift(struct thread *t, struct proc *p)
         bool was_awaited = !pid_is_none(h->requester);
         h->state = HANDOVER_READY;
         reply_to_requester(t, p);
-        if (was_awaited) { /* the calls to the pid are urgent from now on */
+        if (was_awaited) { /* the messages to the pid no longer wait */
             restore(p);
             handover_sift(t, p);
         }
@@ -271,6 +272,7 @@ void handover_end(struct thread *t, struct proc *p)
     mem_free(h->group);
     mem_free(h);
     p->handover = NULL;
+    p->was_leaving = true;
     p->role &= (uint8_t)~ROLE_LEAVING;
 }
 
@@ -302,6 +304,18 @@ static int begin(struct proc *p)
     p->handover = h;
     p->role |= ROLE_LEAVING;
     return OK;
+}
+
+void handover_reopen(struct thread *t, struct proc *p)
+{
+    if (p->handover || !has_callback(p))
+        return;
+    struct handover *h = p->handover = zalloc_must(1, sizeof *h);
+    h->state = HANDOVER_OPEN;
+    h->callback_ref = rt_next_ref(t->rt); /* as if `before_move` had replied before the previous turn */
+    h->callback_turn = p->handled - 1;
+    mailbox_init(&h->aside);
+    p->role |= ROLE_LEAVING;
 }
 
 /* If memory runs out, the group is empty. A pid of an unknown node is left out, because it cannot call. */

@@ -9,8 +9,8 @@
  * and return to their senders when the process exits. A ready process handles only the messages that cannot
  * wait for its successor:
  *  - casts to its address whose sender's node is gone;
- *  - calls to its pid, and calls from the group that stops with it, which may need the replies to get ready;
- *  - when it is told to stop, the other messages to its pid, except those of its own timers.
+ *  - messages to its pid, except those of its own timers;
+ *  - calls from the group that stops with it, which may need the replies to get ready or to stop.
  * If it has handled any message since `before_move`, that runs again as its last turn.
  *
  * REQ_HAND_OVER is { mode =, group =, limit_ms = }. The group consists of the pids in the list `group`, and of
@@ -41,6 +41,9 @@ void handover_sift(struct thread *t, struct proc *p);
 void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);
+/* Call before a STOP is mailed to a process whose handover has ended, to give it its last turn. The handover may
+ * have expired while its supervisor was stopping the siblings, or another operation may have cancelled it. */
+void handover_reopen(struct thread *t, struct proc *p);
 /* Cancels the handover if `ref` is its latest request, unless the process is stopping. */
 void handover_expire(struct thread *t, struct proc *p, uint64_t ref);
 /* Returns the messages that a process with ROLE_LEAVING has set aside. */

@@ -295,6 +295,9 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
         return;
     }
 
+    if (p->was_leaving)
+        handover_reopen(t, p);
+
     /* An idle process has no work that could delay the STOP, unless a handover has set some aside. */
     if (p->state != PROC_IDLE || (p->role & ROLE_LEAVING))
         limit_stop(t, p, m);

@@ -82,9 +82,10 @@ static void a_cancelled_handover_keeps_the_order_of_the_messages(void **state)
     fixture_init(&s);
     ask(&s, "serve");
     cast(&s, 1, MSG_ADDRESSED);
-    cast(&s, 2, 0);
+    cast(&s, 9, 0); /* a message to the pid cannot wait for a successor */
+    cast(&s, 2, MSG_ADDRESSED);
     stepped_turn(&s.runtime);
-    stepped_expect(&s.runtime, "k reply true;");
+    stepped_expect(&s.runtime, "k reply true;a cast 9;");
     ask(&s, "cancel");
     cast(&s, 3, MSG_ADDRESSED);
     stepped_turn(&s.runtime);

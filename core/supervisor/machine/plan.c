@@ -240,7 +240,11 @@ static enum child_change own_change(const struct plan *p, const struct sup_child
 
     bool has_changed = (takes_spec(p) && has_old_fields(p, c, next)) || must_move(p, c, next);
     bool is_due = has_changed || (p->s->update.is_undo && c->update.has_failed);
-    bool is_outdated = map_get(&p->outdated, (uintptr_t)c) != NULL;
+
+    /* A child that has lost its outdated process during the handover has yet to show that the new code starts. */
+    bool is_untried =
+        p->s->update.was_suspended && c->update.change >= CHANGE_RESTART_IN_TURN && !child_has_process(c);
+    bool is_outdated = is_untried || map_get(&p->outdated, (uintptr_t)c) != NULL;
     if ((is_due || is_outdated) && !plan_is_job(c, next)) {
         bool is_alone = strategy_scope_of(p->to->strategy) == SCOPE_SELF;
         return is_alone && (p->to->child_template || !is_due) ? CHANGE_RESTART_IN_TURN : CHANGE_RESTART;

@@ -461,6 +461,10 @@ static bool becomes_pending(const struct sup *s, const struct sup_child *c, enum
     if (!s->op.was_active || c->spec->restart == TEMPORARY)
         return false;
 
+    /* The failure may be that of a reload's new code. The reload must see it, and its undo must start the child. */
+    if (outcome == OUTCOME_FAILED && s->update.is_suspended && c->update.change >= CHANGE_RESTART_IN_TURN)
+        return true;
+
     /* A problem with the new node or with the store must not stop the child permanently. Either of them can
      * also cause a timeout. */
     if (outcome == OUTCOME_FAILED)

@@ -274,6 +274,7 @@ static void reply(struct sup *s)
 
 static void end_operation(struct sup *s)
 {
+    s->update.was_suspended = false;
     prepare_release_all(s, PREPARE_UPDATE);
     forget_request(&s->update);
     drop_unused_specs(s);

@@ -171,10 +171,12 @@ local function await_ready(unit, request, node, interrupt_at)
   if not unit.pid then return "ready" end -- it is waiting for its restart, so it has no work to finish
   if request and request.purpose == "kill" then return "ready" end
 
-  -- A move that has waited for another one must begin again. One that has no time left does not wait.
+  -- A move that has waited for another one must begin again. One that has no time left does not wait,
+  -- and neither does `dozor restart`, which may be meant to cure the child that the other one waits for.
   if handovers[unit] then
     local patience_ms = interrupt_at and interrupt_at - core.now() or REBALANCE_WAIT_MS
-    if patience_ms <= 0 then return hand_over(unit, request, node, interrupt_at) end
+    local is_restart = request and request.purpose == "restart"
+    if patience_ms <= 0 or is_restart then return hand_over(unit, request, node, interrupt_at) end
 
     units.end_job(unit)
     local has_ended = tasks.wait(handovers[unit], patience_ms)
@@ -312,7 +314,8 @@ local function restart_here(unit, request)
     if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
   end
 
-  local ok, result = pcall(units.restart, unit)
+  local ok, result = pcall(units.restart, unit) ---@type boolean, any
+  if not ok then unit.restart_error = result end
   units.end_job(unit)
   if not ok then error(result, 0) end
   return { kind = "running", pid = result }

@@ -349,7 +349,11 @@ end
 
 local function restart(run, unit, stale_pid)
   local function is_due() return not (unit.pid and stale_pid) or unit.pid == stale_pid end
-  if not mover.prepare_restart(unit, is_due) then return end
+  if not mover.prepare_restart(unit, is_due) then
+    local err = unit.restart_error -- another restart has come first, and has tried the new code
+    return err and not IS_GONE[err.code] and note_failure(run, unit.id, err)
+  end
+
   local ok, result = pcall(units.restart, unit, true) ---@type boolean, any
   if ok or IS_GONE[result.code] or not claims.has_lease(unit) then
     units.end_job(unit)

@@ -11,11 +11,12 @@ local tasks = require "dozor.coordinator.tasks"
 
 local M = {}
 
---- The share of a shutdown's remaining time for the handover of one root. The rest is for the other roots,
---- and for the children's `terminate`.
+--- The share of a shutdown's remaining time for the handovers of all roots together. The rest is for the
+--- children's `terminate`.
 local ROOT_FRACTION = 0.5
 
 local shutdown_deadline ---@type number? set once this node shuts down
+local roots_left_ms ---@type number? what remains of that share
 
 ---@param request { time_left_ms: integer, supervisor: dozor.Pid? }
 local function serve_shutdown(request)
@@ -23,9 +24,11 @@ local function serve_shutdown(request)
   shutdown_deadline = shutdown_deadline or now + coordinator.WAIT_FRACTION * request.time_left_ms
   if not request.supervisor then return end
 
-  local deadline = now + ROOT_FRACTION * request.time_left_ms
+  roots_left_ms = math.min(roots_left_ms or math.huge, ROOT_FRACTION * request.time_left_ms)
+  local deadline = now + roots_left_ms
   local root = { supervisor = request.supervisor, deadline = deadline, is_brief = true, is_final = true }
   handover.report(handover.prepare(root), "info")
+  roots_left_ms = math.max(deadline - core.now(), 0)
 end
 
 ---@param request dozor.coordinator.Handover|{ is_cancelled: boolean }

@@ -156,7 +156,7 @@ static const struct replacement {
     {"drain_moves_temporary", "dozor.commands.drain", "is_temporary or child.spec.restart == \"temporary\"",
      "false"},
     {"drain_enters_spared", "dozor.commands.drain", "not lineage.nodes[node.id]", "true"},
-    {"handover_stays_at_top", "dozor.coordinator.handover", "add_children(tree, child)", ""},
+    {"handover_stays_at_top", "dozor.coordinator.handover", "table.insert(nested, child)", ""},
     {"path_does_not_wait", "dozor.coordinator.directory", "\"running\" then return result end",
      "'running' then fail_nested(request, depth, 'noproc', 'is restarting') end"},
     {"repeats_silently", "dozor.coordinator.handover", "add_paths(tree.repeated, reply.path, reply.repeated)",

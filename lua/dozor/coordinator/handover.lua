@@ -57,8 +57,15 @@ local function add_paths(list, parent, ids)
   end
 end
 
---- Adds a supervisor's running descendants to the tree. One that has exited or does not reply has none.
-local function add_children(tree, parent, ids)
+--- Calls `fn` for all items at the same time, and waits for the calls.
+local function each(list, fn)
+  if #list == 1 then return fn(list[1]) end
+  tasks.each(list, fn, REQUESTS_AT_ONCE)
+end
+
+--- Adds a supervisor's running children to the tree, or to `nested` if they are supervisors. One that has
+--- exited or does not reply has none.
+local function add_children(tree, nested, parent, ids)
   local handover = tree.handover
   local timeout_ms = math.max((handover.deadline or 0) - core.now(), SERVE_MS)
   local ok, reply = pcall(request.call, parent.pid, request.HAND_OVER, { ids = ids }, timeout_ms)
@@ -66,7 +73,8 @@ local function add_children(tree, parent, ids)
   add_paths(tree.forgotten, reply.path, reply.forgotten)
   add_paths(tree.repeated, reply.path, reply.repeated)
 
-  local final_ids = ids and type(handover.is_final) == "table" and handover.is_final or {}
+  local final_ids = ids and type(handover.is_final) == "table" and handover.is_final
+    or util.set_of(reply.forgotten or {})
   for _, running in ipairs(reply.children) do
     if running then
       local id, pid, is_supervisor, shutdown_ms = unpack(running, 1, 4)
@@ -75,7 +83,7 @@ local function add_children(tree, parent, ids)
       if ids and #tree.group < MAX_GROUP then table.insert(tree.group, pid) end
 
       if is_supervisor then
-        add_children(tree, child)
+        table.insert(nested, child)
       elseif child.limit_ms > 0 or not handover.is_brief then
         child.path = paths.join(reply.path, id)
         table.insert(tree.members, child)
@@ -85,14 +93,15 @@ local function add_children(tree, parent, ids)
 end
 
 --- A process recognizes the descendants of its group only on its own node, so a tree that is spread over
---- several nodes lists its members too.
+--- several nodes lists its members too, if they are few enough.
 local function complete_group(tree)
+  if #tree.group + #tree.members > MAX_GROUP then return end
   local is_spread = false
   for _, member in ipairs(tree.members) do
     is_spread = is_spread or core.node_of(member.pid) ~= core.node_of(tree.group[1])
   end
-  for i = 1, is_spread and math.min(#tree.members, MAX_GROUP - #tree.group) or 0 do
-    table.insert(tree.group, tree.members[i].pid)
+  for _, member in ipairs(is_spread and tree.members or {}) do
+    table.insert(tree.group, member.pid)
   end
 end
 
@@ -100,12 +109,20 @@ end
 ---@param handover dozor.coordinator.Handover
 ---@return dozor.coordinator.Tree
 function M.walk(handover)
-  local tree = { handover = handover, began = core.now(), members = {}, forgotten = {}, repeated = {} }
+  local tree = { handover = handover, members = {}, forgotten = {}, repeated = {} }
   tree.group = handover.ids and {} or { handover.supervisor }
 
   local top = { pid = handover.supervisor, limit_ms = math.huge, is_final = handover.is_final == true }
-  add_children(tree, top, handover.ids)
+  local nested = {}
+  add_children(tree, nested, top, handover.ids)
+  while nested[1] do
+    local level = nested
+    nested = {}
+    each(level, function(supervisor) add_children(tree, nested, supervisor) end)
+  end
+
   complete_group(tree)
+  tree.began = core.now()
   return tree
 end
 
@@ -136,8 +153,7 @@ local function ask(tree, members, mode, round_ms)
     local ok, err = pcall(request.call, member.pid, request.HAND_OVER, options, timeout_ms)
     member.is_ready = ok or err.code ~= "timeout" -- a process that has exited needs no more time
   end
-  if #members == 1 then return ask_one(members[1]) end
-  tasks.each(members, ask_one, REQUESTS_AT_ONCE)
+  each(members, ask_one)
 end
 
 --- Waits until all members are ready at the same time, apart from those whose time is up.

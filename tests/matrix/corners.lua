@@ -16,6 +16,17 @@ end
 
 local function pid() return dozor.call(X, "pid", 60000) end
 
+--- Takes the children's reports so far, and returns them as one string.
+local function reports()
+  local all = {}
+  for report in function() return (dozor.receive(0)) end do
+    all[#all + 1] = report
+  end
+  return table.concat(all, " ")
+end
+
+local function start_nested(spec) S.start { name = "top", children = { { id = "n", supervisor = spec } } } end
+
 --- Runs a command that must replace the process of x, and returns its duration.
 local function time_to_replace(old, ...)
   local began = dozor.now()
@@ -99,4 +110,74 @@ test("a node's stop runs before_move below its own root supervisors", function()
   assert(cluster.on(cluster.B, "start", { name = "own", children = { nested } }))
   cluster.bounce { cluster.B }
   test.equal(dozor.receive(0), "before_move")
+end)
+
+test("before_move is the last turn even if the siblings' stops outlast the handover", function()
+  start_nested { children = { child("x", "none", { name = "x" }), child("slow", 40000, { shutdown_timeout_ms = 60000 }) } }
+  dozor.spawn(function()
+    dozor.sleep(35000)
+    dozor.call("x", "note")
+  end)
+  assert(command("restart", "top/n").ok)
+  test.equal(reports(), "before_move before_move call terminated before_move")
+end)
+
+test("a ready child handles the casts on which a sibling's terminate depends", function()
+  start_nested { children = { child("disk", "none", { name = "disk" }), child("db", "none", { name = "db" }), child("x", "flushes") } }
+  assert(command("restart", "top/n").ok)
+  assert(reports():find "flushed")
+  S.stop "top"
+end)
+
+test("a child that will be forgotten handles its mailbox", function()
+  start_nested { name = "inner" }
+  S.start_child("inner", child("x", "none"))
+  local address = dozor.address("top", "n", "x")
+  dozor.call(address, "pid")
+  for _ = 1, 20 do
+    dozor.cast(address, "work")
+  end
+  assert(command("restart", "top/n").ok)
+  test.equal(select(2, reports():gsub("cast", "")), 20)
+end)
+
+test("busy roots leave the last root of a stopping node time to terminate", function()
+  cluster.start(cluster.B)
+  for i = 1, 7 do
+    assert(cluster.on(cluster.B, "start", { name = "own" .. i, children = { child("x", i == 1 and 4500 or "never_replies") } }))
+  end
+  cluster.bounce { cluster.B }
+  assert(reports():find "terminated")
+end)
+
+for _, strategy in ipairs { "one_for_one", "one_for_all" } do
+  test(strategy .. ": an update fails if a restart during its handover has not started the new code", function()
+    test.expect_crash "bad code"
+    local top = S.start { name = "top", strategy = strategy, children = { child("x", "never_replies", { shutdown_timeout_ms = 100 }) } }
+    dozor.spawn(function()
+      dozor.register "bad_code"
+      dozor.sleep(1000)
+      assert(not command("restart", "top/x").ok)
+      dozor.sleep "infinity"
+    end)
+    local ok, err = pcall(require("dozor.runtime.update").request, top, { outdated = { pid() }, reload = true })
+    assert(not ok and tostring(err):find "bad code", tostring(err))
+  end)
+end
+
+test("so does the update of a shared supervisor, and that restart does not wait for it", function()
+  local function spec(habit) return { name = "top", children = { child("x", habit, { shutdown_timeout_ms = 100 }) } } end
+  test.expect_crash "bad code"
+  S.start_shared(spec "never_replies")
+  pid()
+  dozor.spawn(function()
+    dozor.register "bad_code"
+    dozor.sleep(1000)
+    assert(not command("restart", "top/x").ok)
+  end)
+
+  local began = dozor.now()
+  local ok, err = pcall(S.update, "top", spec "none")
+  assert(not ok and tostring(err):find "bad code", tostring(err))
+  assert(dozor.now() - began < 10000 and pid())
 end)

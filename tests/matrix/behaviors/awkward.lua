@@ -1,13 +1,32 @@
---- awkward.lua - a child for corners.lua, whose `before_move` does what its first argument says.
+--- awkward.lua - a child for corners.lua, whose first argument says how it behaves when it is stopped.
 local dozor = require "dozor"
 
 local M = {}
 
-function M.init(habit, observer) return { habit = habit, observer = observer } end
+function M.init(habit, observer)
+  assert(not dozor.whereis "bad_code", "bad code")
+  return { habit = habit, observer = observer }
+end
 
-function M.handle_call() return dozor.self() end
+function M.handle_call(msg, state, from)
+  if msg == "note" then dozor.send(state.observer, "call") end
+  if msg ~= "relay" then return dozor.self() end
+  dozor.cast("disk", { from = from })
+  return dozor.NOREPLY
+end
 
-function M.handle_cast() dozor.sleep "infinity" end
+function M.handle_cast(msg, state)
+  if msg.from then return dozor.reply(msg.from, "flushed") end
+  dozor.sleep(msg == "hang" and "infinity" or 10)
+  dozor.send(state.observer, "cast")
+end
+
+function M.terminate(_, state)
+  if state.habit == "flushes" then dozor.send(state.observer, dozor.call("db", "relay")) end
+  if type(state.habit) ~= "number" then return end
+  dozor.sleep(state.habit)
+  dozor.send(state.observer, "terminated")
+end
 
 function M.before_move(state)
   dozor.send(state.observer, "before_move")

@@ -86,6 +86,14 @@ void requests_target_found(struct sup *s, struct start_result result)
         sup_op_end(s);
         return;
     }
+
+    /* The child may have been restarted on the named node during the handover, for example after a node loss. */
+    if (s->op.purpose == RESTART_TO_MOVE && c->phase == IS_RUNNING && c->at.node_hash == s->op.target.to) {
+        prepare_release(s, c, PREPARE_RESTART);
+        report_pid(s, s->op.requester, c);
+        sup_op_end(s);
+        return;
+    }
     if (needs_handover(s, c)) {
         hand_over(s, c);
         return;

@@ -78,6 +78,23 @@ static void a_move_starts_a_child_again_unless_it_has_ended_by_its_own_act(void 
     }
 }
 
+static void a_move_ends_if_the_child_has_reached_its_node_meanwhile(void **state)
+{
+    (void)state;
+    struct world *w = world_cluster(ONE(A), 2);
+    sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5, RESTART_TO_MOVE);
+    world_run(w);
+
+    w->hold_handovers = true;
+    sup_restart_child(w->sup, w->now, 2, "a", 1, "a@h:1", 5, RESTART_TO_MOVE);
+    world_run(w);
+    world_lose_node(w, 1);
+    world_forget(w);
+    end_handover(w);
+    world_expect_steps(w, "release a, reply 2 ok a");
+    world_delete(w);
+}
+
 static void a_crash_in_the_handover_is_not_counted(void **state)
 {
     (void)state;
@@ -146,6 +163,7 @@ int main(void)
         cmocka_unit_test(a_kill_and_a_local_restart_child_have_no_handover),
         cmocka_unit_test(a_stop_child_during_the_handover_wins),
         cmocka_unit_test(a_move_starts_a_child_again_unless_it_has_ended_by_its_own_act),
+        cmocka_unit_test(a_move_ends_if_the_child_has_reached_its_node_meanwhile),
         cmocka_unit_test(a_crash_in_the_handover_is_not_counted),
         cmocka_unit_test(an_update_plans_again_for_a_child_that_was_added_during_its_handover),
         cmocka_unit_test(an_update_that_has_become_invalid_releases_its_children),

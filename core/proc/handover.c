@@ -20,6 +20,7 @@ struct handover {
     uint32_t group_count;
     struct ref urgent;  /* the urgent call that is handled next; the ref is 0 if there is none */
     uint32_t gone_node; /* the most recent sender's node that was found to be disconnected */
+    bool is_final;      /* the process gets no successor */
     bool was_busy;      /* the process owed a reply after its previous turn */
 
     uint64_t callback_ref;  /* of the latest call of `before_move`, or 0 */
@@ -211,6 +212,10 @@ static bool find_next_turn(struct thread *t, struct proc *p, bool is_busy)
 void handover_sift(struct thread *t, struct proc *p)
 {
     struct handover *h = p->handover;
+    if ((p->flags & PROC_STOP_MAILED) && h->is_final) {
+        h->state = HANDOVER_OPEN;
+        restore(p);
+    }
     if (h->state == HANDOVER_OPEN) {
         find_next_turn(t, p, false);
         if (!awaits_callback(p))
@@ -347,6 +352,16 @@ static void open_mailbox(struct thread *t, struct proc *p)
 
 static int take_request(struct thread *t, struct proc *p, const struct msg *m)
 {
+    bool is_last = read_field_is(m->data, m->len, "mode", "last");
+    if (is_last || read_field_is(m->data, m->len, "mode", "final")) {
+        if (is_last && !(p->flags & (PROC_PLAIN | PROC_EXITING)))
+            p->was_leaving = true;
+        if (!is_last && p->handover)
+            p->handover->is_final = true;
+        reply_true(t, p, m->from, m->ref);
+        return OK;
+    }
+
     bool holds = read_field_is(m->data, m->len, "mode", "hold");
     bool opens = read_field_is(m->data, m->len, "mode", "open");
     bool cancels = read_field_is(m->data, m->len, "mode", "cancel");
@@ -363,6 +378,7 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
     struct handover *h = p->handover;
     h->requester = m->from;
     h->ref = m->ref;
+    h->is_final |= read_field_is_true(m->data, m->len, "is_final");
     read_group(t->rt, h, m);
     int64_t limit_ms;
     if (read_find_int(m->data, m->len, "limit_ms", &limit_ms) && limit_ms >= 0)

@@ -23,6 +23,12 @@
  *   "open"     The process takes all messages. The reply is true when `before_move` has replied.
  *   "cancel"   The handover ends.
  *
+ * Two more modes begin no handover, but qualify the next stop:
+ *
+ *   "last"     `before_move` is the last turn, even if the process has started after the handover of its tree.
+ *   "final"    The process gets no successor, so it handles what it has set aside. Any other request can say
+ *              so with `is_final = true`.
+ *
  * With `limit_ms`, the handover cancels itself after that time, because the requester may have been killed or
  * cut off. A later request replaces an earlier one. A process that runs a function has no turns, so it is
  * always ready. A supervisor lists its children instead (supervisor/info.h). */

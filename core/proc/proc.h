@@ -151,7 +151,7 @@ struct proc {
     uint32_t kind_index;
     uint8_t exit_how : 4;      /* enum exit_how */
     bool was_told_to_exit : 1; /* the exit is the response to a stop or an exit signal */
-    bool was_leaving : 1;      /* a handover has ended; with PROC_EXITING, the exit has ended it */
+    bool was_leaving : 1;      /* a stop gets a last turn; with PROC_EXITING, the exit has ended a handover */
     bool may_sleep : 1;        /* the process has saved its state, and a message would start it again */
     bool is_in_reserve : 1;    /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
     uint8_t lease_generation;  /* with ROLE_GUARDED: the only lease under which the process may run */

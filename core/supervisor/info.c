@@ -844,6 +844,19 @@ void info_log_event(struct supervisor *s, const struct sup_event *e)
                   NULL);
 }
 
+void info_log_late_finish(struct supervisor *s, const struct msg *m)
+{
+    char child[TEXT_MAX];
+    const struct sup_child *c = children_by_pid(s->sup, m->from);
+    bool is_listed = c != NULL && c->own_spec == NULL && s->sup->spec->child_template == NULL;
+    if (!is_listed || c->spec->restart != TRANSIENT || !strategy_reason_is_normal(m->data, m->len))
+        return;
+
+    log_info(log_of(s),
+             "a child has finished while its supervisor was stopping, and runs again if that restarts",
+             "child", path_for_log(s, c->id, child), NULL);
+}
+
 void info_log_kill(struct supervisor *s, const struct sup_stop_action *a)
 {
     const struct sup_child *c = children_by_pid(s->sup, a->pid);

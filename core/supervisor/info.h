@@ -6,7 +6,8 @@
 
 /* Replies to a query. Returns false if the request is not a query.
  * REQ_HAND_OVER is a query too: { ids = } -> { path =, children = } for those ids. Without `ids`, the reply is for
- * all children, and also has `forgotten` and `repeated`; see lua/dozor/coordinator/handover.lua. */
+ * all children, and also has `forgotten` and `repeated`; see lua/dozor/coordinator/handover.lua. With `is_leaving`,
+ * the supervisor's next stop counts as planned. The modes "last" and "final" are as in proc/handover.h. */
 bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
 /* Sends { type = "unit", name =, id =, status =, ... } to the node's coordinator (see supervisor/machine/units.h). */
@@ -22,6 +23,8 @@ void info_log_event(struct supervisor *s, const struct sup_event *event);
 void info_log_error(struct supervisor *s, const struct sup_logged_error *logged_error);
 /* Logs that a process is being killed because it did not exit in time. */
 void info_log_kill(struct supervisor *s, const struct sup_stop_action *kill);
+/* Names a transient child that has finished too late for the handover's report. */
+void info_log_late_finish(struct supervisor *s, const struct msg *child_exit);
 /* Logs how many log lines were suppressed, if any. */
 void info_log_end(struct supervisor *s);
 /* Adds the restarts and moves since the last call to the host's metrics, which outlive the supervisor. */

@@ -174,6 +174,7 @@ static void prepare(struct thread *t, struct supervisor *s, const struct sup_pre
 {
     const struct place_ports *ports = &s->driver->ports;
     release_requester(t, s, a);
+    s->has_prepared = true;
 
     struct build b = BUILD_EMPTY;
     build_map(&b, 5);
@@ -199,6 +200,51 @@ static void prepare(struct thread *t, struct supervisor *s, const struct sup_pre
     if (err)
         proc_send_error(t, PID_NONE, supervisor_pid(s), a->token, err, NULL);
     msg_free(m);
+}
+
+/* Sends a child a mode of REQ_HAND_OVER that qualifies the next STOP. The reply is ignored. */
+static void send_mode(struct thread *t, struct supervisor *s, struct pid child, const char *mode)
+{
+    struct build b = BUILD_EMPTY;
+    buf_reserve_must(b.buf, 32);
+    build_map(&b, 1);
+    build_kstring(&b, "mode", mode);
+
+    struct msg *m = msg_from_build_must(MSG_REQUEST, &b);
+    m->operation = REQ_HAND_OVER;
+    m->from = supervisor_pid(s);
+    m->to = child;
+    m->ref = rt_next_ref(t->rt);
+    proc_send_must(t, m);
+}
+
+/* Tells a child that is about to be stopped what has changed since the handover. The child may have started too
+ * late for that, and the tree may have finished or been stopped for good. */
+static void qualify_stop(struct thread *t, struct supervisor *s, struct pid child)
+{
+    const struct sup *sup = s->sup;
+    const struct sup_child *c = children_by_pid(sup, child);
+    if (c == NULL || sup_is_local_supervisor(sup)) /* only the coordinator knows why a unit stops */
+        return;
+
+    bool leaves_with_tree = s->is_leaving && sup->phase == PHASE_STOPPING;
+    if (leaves_with_tree || (sup->op.kind == OP_UPDATE && c->prepared_for == PREPARE_NONE))
+        send_mode(t, s, child, "last");
+
+    bool may_be_in_handover = s->is_leaving || s->has_prepared;
+    bool tree_ends = !s->is_leaving || s->is_final || sup->is_auto_shutdown || sup->significant_finished;
+    if (may_be_in_handover && (c->stop_reason != STOP_OWN || (sup->phase == PHASE_STOPPING && tree_ends)))
+        send_mode(t, s, child, "final");
+}
+
+/* Notes what a REQ_HAND_OVER says about this supervisor's own stop. Returns true if it needs no list of children. */
+static bool note_handover(struct supervisor *s, const struct msg *m)
+{
+    bool is_last = read_field_is(m->data, m->len, "mode", "last");
+    bool is_final = read_field_is(m->data, m->len, "mode", "final");
+    s->is_leaving |= is_last || read_field_is_true(m->data, m->len, "is_leaving");
+    s->is_final |= is_final;
+    return is_last || is_final;
 }
 
 /* --- updates --- */
@@ -356,6 +402,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
     case SUP_STOP:
         if (!sup_is_local_supervisor(s->sup))
             release_callers(t, s, a->as.stop.pid);
+        qualify_stop(t, s, a->as.stop.pid);
         stop(t, s, &a->as.stop);
         break;
     case SUP_KILL:
@@ -462,6 +509,9 @@ static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t no
         starts_keep_early(s, m);
         return;
     }
+    if (s->is_leaving && s->sup->phase == PHASE_STOPPING && (how & SUP_VOLUNTARY))
+        info_log_late_finish(s, m);
+
     if (lost)
         sup_worker_lost(s->sup, now, &pid, 1, code == EXIT_WORKER_STUCK ? &pid : NULL, m->data, m->len);
     else
@@ -535,6 +585,10 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
 {
     const char *id = NULL, *node = NULL;
     size_t len = 0, node_len = 0;
+    if (m->operation == REQ_HAND_OVER && note_handover(s, m)) {
+        proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
+        return;
+    }
     if (info_reply(t, s, m))
         return;
     if (m->operation == REQ_RETRY_PENDING) {

@@ -40,6 +40,9 @@ struct supervisor {
     bool is_dynamic;      /* the supervisor was started with SPAWN_DYNAMIC */
     bool
         is_tree_unit; /* the spec has ROLE_TREE_UNIT; other threads must not read the spec, which an update replaces */
+    bool is_leaving;   /* a planned operation has begun to hand this supervisor's tree over */
+    bool is_final;     /* no successor will get the messages that its children have set aside */
+    bool has_prepared; /* it has had some of its own children handed over */
     bool ready;
     bool gave_up;        /* the supervisor exceeded its restart intensity */
     bool child_failed;   /* see struct sup_exit */

@@ -129,16 +129,50 @@ test("a ready child handles the casts on which a sibling's terminate depends", f
   S.stop "top"
 end)
 
-test("a child that will be forgotten handles its mailbox", function()
-  start_nested { name = "inner" }
-  S.start_child("inner", child("x", "none"))
+--- Queues casts for top/n/x, and checks that all are handled despite `operation`.
+local function expect_all_casts(operation)
   local address = dozor.address("top", "n", "x")
   dozor.call(address, "pid")
   for _ = 1, 20 do
     dozor.cast(address, "work")
   end
-  assert(command("restart", "top/n").ok)
+  operation()
+  test.eventually(function() return not dozor.whereis(address) end)
   test.equal(select(2, reports():gsub("cast", "")), 20)
+end
+
+test("a child that will be forgotten handles its mailbox", function()
+  start_nested { name = "inner" }
+  S.start_child("inner", child("x", "none"))
+  expect_all_casts(function() assert(command("restart", "top/n").ok) end)
+end)
+
+for _, kind in ipairs { "start", "start_shared" } do
+  test(kind .. ": so does a child whose tree is stopped during its handover", function()
+    S[kind] { name = "top", children = { { id = "n", supervisor = { children = { child("x", "none"), child("y", "never_replies") } } } } }
+    expect_all_casts(function()
+      dozor.spawn(function() command("restart", "top/n") end)
+      test.eventually(function() return dozor.info(dozor.self()).mailbox >= 3 end)
+      S.stop_child("top", "n")
+    end)
+  end)
+
+  test(kind .. ": and one whose tree finishes during its handover", function()
+    local inner = { child("x", "none"), child("job", "finishes", { restart = "transient", significant = true }) }
+    S[kind] { name = "top", children = { { id = "n", restart = "transient", supervisor = { auto_shutdown = "any_significant", children = inner } } } }
+    cluster.start(cluster.B)
+    expect_all_casts(function() assert(command("move", "top/n", cluster.B).ok) end)
+  end)
+end
+
+test("a child that restarts after the handover of its tree still gets the last turn", function()
+  start_nested { children = { { id = "m", supervisor = { children = { child("x", "none", { name = "x" }) } } }, child("slow", 2000) } }
+  dozor.spawn(function()
+    dozor.sleep(1000)
+    dozor.kill "x"
+  end)
+  assert(command("restart", "top/n").ok)
+  test.equal(reports(), "before_move before_move terminated before_move")
 end)
 
 test("busy roots leave the last root of a stopping node time to terminate", function()

@@ -68,7 +68,8 @@ end
 local function add_children(tree, nested, parent, ids)
   local handover = tree.handover
   local timeout_ms = math.max((handover.deadline or 0) - core.now(), SERVE_MS)
-  local ok, reply = pcall(request.call, parent.pid, request.HAND_OVER, { ids = ids }, timeout_ms)
+  local query = { ids = ids, is_leaving = not ids and handover.deadline ~= nil }
+  local ok, reply = pcall(request.call, parent.pid, request.HAND_OVER, query, timeout_ms)
   if not ok then return end
   add_paths(tree.forgotten, reply.path, reply.forgotten)
   add_paths(tree.repeated, reply.path, reply.repeated)
@@ -146,9 +147,9 @@ end
 local function ask(tree, members, mode, round_ms)
   local round_end = core.now() + round_ms
   local limit_ms = math.ceil(math.max((tree.handover.deadline or 0) - core.now(), 0)) + STOP_WITHIN_MS
-  local options = { mode = mode, group = tree.group, limit_ms = limit_ms }
 
   local function ask_one(member)
+    local options = { mode = mode, group = tree.group, limit_ms = limit_ms, is_final = member.is_final }
     local timeout_ms = math.max(math.min(round_end - core.now(), time_left(tree, member)), LAST_ROUND_MS)
     local ok, err = pcall(request.call, member.pid, request.HAND_OVER, options, timeout_ms)
     member.is_ready = ok or err.code ~= "timeout" -- a process that has exited needs no more time
@@ -200,7 +201,7 @@ function M.prepare(handover)
   await_ready(tree)
 
   -- Supervisors go on starting children meanwhile. There is only one more attempt for those, because a
-  -- `before_move` that crashes would get a new process each time.
+  -- `before_move` that crashes would get a new process each time. Later ones get only the last turn.
   local current = M.walk(handover)
   if has_new_member(current, tree) then
     current.began = tree.began
@@ -214,7 +215,7 @@ function M.prepare(handover)
     if not member.is_ready then table.insert(current.busy, member.path) end
   end
 
-  -- A process without a successor must handle the messages that it has set aside.
+  -- A process without a successor begins at once with the messages that it has set aside.
   ask(current, select_members(current, function(member) return member.is_final end), "open", 0)
   return current
 end

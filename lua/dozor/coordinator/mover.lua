@@ -134,6 +134,7 @@ local function hand_over(unit, request, node, interrupt_at)
 
   local plan = units.handover_of(unit, interrupt_at or began + REBALANCE_WAIT_MS)
   plan.is_brief = request and request.purpose == "restart"
+  unit.was_handed_over = true
   local tree = handover.prepare(plan)
   if tree.busy[1] and not interrupt_at then -- a move without a deadline never interrupts a unit
     handover.cancel(plan)

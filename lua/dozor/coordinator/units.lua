@@ -59,6 +59,7 @@ local me = peers.me
 ---@field is_durable? boolean the process saves its state in the record
 ---@field has_finished? true the last process has ended the work by its own act, even if it was being stopped
 ---@field restart_error? dozor.Error why a restart on request has failed, which ends the unit
+---@field was_handed_over? true a handover has begun, so the processes may have set messages aside
 ---@field has_work? boolean the last process has left alarms or messages that are due
 ---@field is_forgotten? boolean the last process has called `dozor.forget`, and the unit is on demand
 ---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
@@ -907,6 +908,9 @@ end
 
 local function apply_change(unit, change)
   if unit.state == "claiming" and not acquire(unit) then return false end
+  if unit.was_handed_over and unit.pid then
+    pcall(core_request.call, unit.pid, core_request.HAND_OVER, { mode = "final" }, 0)
+  end
   if not M.stop(unit) then return false end -- the record was lost while the child stopped
   return changes[change](unit)
 end

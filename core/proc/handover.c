@@ -390,6 +390,12 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
         open_mailbox(t, p);
     else if (h->state != HANDOVER_READY)
         h->state = holds ? HANDOVER_HOLDING : HANDOVER_SERVING;
+
+    /* A shutdown does not wait for an unavailable store, unless `before_move` may have something to save. */
+    bool awaits_store =
+        (p->role & ROLE_PAUSED) || (p->state == PROC_WAITING && (p->flags & PROC_INTERRUPTIBLE));
+    if (h->is_final && awaits_store && !has_callback(p))
+        reply_to_requester(t, p);
     return OK;
 }
 

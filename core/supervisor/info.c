@@ -851,9 +851,11 @@ void info_log_late_finish(struct supervisor *s, const struct msg *m)
     bool is_listed = c != NULL && c->own_spec == NULL && s->sup->spec->child_template == NULL;
     if (!is_listed || c->spec->restart != TRANSIENT || !strategy_reason_is_normal(m->data, m->len))
         return;
+    if (c->spec->significant && s->sup->spec->auto_shutdown == AUTO_ANY_SIGNIFICANT)
+        return; /* the supervisor finishes too */
 
-    log_info(log_of(s),
-             "a child has finished while its supervisor was stopping, and runs again if that restarts",
+    log_warn(log_of(s),
+             "a child has finished, but its supervisor knows only its spec, and runs it again if it restarts",
              "child", path_for_log(s, c->id, child), NULL);
 }
 

@@ -23,7 +23,7 @@ void info_log_event(struct supervisor *s, const struct sup_event *event);
 void info_log_error(struct supervisor *s, const struct sup_logged_error *logged_error);
 /* Logs that a process is being killed because it did not exit in time. */
 void info_log_kill(struct supervisor *s, const struct sup_stop_action *kill);
-/* Names a transient child that has finished too late for the handover's report. */
+/* Names a transient child that finishes once its tree is leaving, which the handover's report may miss. */
 void info_log_late_finish(struct supervisor *s, const struct msg *child_exit);
 /* Logs how many log lines were suppressed, if any. */
 void info_log_end(struct supervisor *s);

@@ -509,7 +509,7 @@ static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t no
         starts_keep_early(s, m);
         return;
     }
-    if (s->is_leaving && s->sup->phase == PHASE_STOPPING && (how & SUP_VOLUNTARY))
+    if (s->is_leaving && !s->sup->is_auto_shutdown && (how & SUP_VOLUNTARY))
         info_log_late_finish(s, m);
 
     if (lost)

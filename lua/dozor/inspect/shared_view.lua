@@ -412,7 +412,7 @@ end
 function M.stop_child(target)
   local unit = target.unit
   if unit and not unit.id then return shared_supervisor.change_child(unit, false, "stop") end
-  supervisor.stop_child(unit and unit.name or target.sup, target.child.id)
+  supervisor.stop_child(unit and unit.name or assert(target.sup), target.child.id)
 end
 
 return M

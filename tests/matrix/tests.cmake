@@ -6,7 +6,10 @@ dz_test(matrix/sample LABELS first_tier COMMAND ${matrix} sample)
 dz_test(matrix/pairs LABELS release_only COMMAND ${matrix} pairs)
 dz_test(matrix/corners LABELS first_tier WORKING_DIRECTORY ${CMAKE_CURRENT_LIST_DIR} COMMAND ${dozor} test corners.lua)
 
-# A mistake against each rule; see tests/sim/mutants.c.
+# A mistake against each rule; see tests/sim/mutants.c. A build with sanitizers has no mutants.
+if(NOT TARGET dozor-mutant-17)
+  return()
+endif()
 function(dz_matrix_mutant rule mistake cases)
   dz_test(matrix/mutant_${mistake} ENVIRONMENT MISTAKE=${mistake} ONLY=${cases} PASS_REGULAR_EXPRESSION "breaks rule ${rule}"
     COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/run.sh $<TARGET_FILE:dozor-mutant-17> $<TARGET_FILE:matrix_plugin> pairs)

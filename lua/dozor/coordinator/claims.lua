@@ -143,12 +143,18 @@ function M.owns(claim)
   return claim.token ~= nil and M.has_lease(claim)
 end
 
-local function write(claim, operation, ...)
+--- Calls `fn`, which changes the record, while `owns` waits. It raises if the store has failed permanently.
+local function while_writing(claim, operation, fn, ...)
   claim.write = operation
-  local result = client.call(operation, claim.key, claim.lease, ...)
+  local ok, result, more = pcall(fn, ...)
   claim.write = nil
   M.notify(claim) -- the waiting tasks run only when the caller waits again
-  return result
+  if not ok then error(result, 0) end
+  return result, more
+end
+
+local function write(claim, operation, ...)
+  return (while_writing(claim, operation, client.call, operation, claim.key, claim.lease, ...))
 end
 
 --- Makes one claim, and returns the record or false.
@@ -190,10 +196,7 @@ end
 ---@return dozor.coordinator.ClaimedRecord? record nil if another node has it, or this node has lost its lease
 ---@return table? seen the result of the look-up that has ended the attempt
 function M.acquire(claim, seen_token, was_released)
-  claim.write = "claim"
-  local record, seen = compare_and_set(claim, seen_token, was_released)
-  claim.write = nil
-  M.notify(claim)
+  local record, seen = while_writing(claim, "claim", compare_and_set, claim, seen_token, was_released)
   if not record or not M.has_lease(claim) then
     claim.token = nil
     return nil, seen

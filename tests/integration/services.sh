@@ -105,9 +105,11 @@ local probe = dozor.uv.new_tcp() -- a free port, which the restarted server has 
 probe:bind("127.0.0.1", 0)
 local port = probe:getsockname().port
 dozor.await(function(done) probe:close(done) end)
-dozor.supervisor.start { children = { { id = "links", behavior = "tcp_server", args = { { port = port, behavior = "link" } } } } }
+dozor.supervisor.start { children = { { id = "links", name = "links", behavior = "tcp_server", args = { { port = port, behavior = "link" } } } } }
 
 local function echoes()
+  -- A listener outlives its server for a moment, if only the server was on the lost worker.
+  if not pcall(dozor.behaviors.get("tcp_server").port, "links") then return false end
   local ok, c = pcall(client.connect, port)
   return ok and c:send("here\n"):receive "\n" == "here\n"
 end

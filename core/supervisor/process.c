@@ -227,7 +227,8 @@ static void qualify_stop(struct thread *t, struct supervisor *s, struct pid chil
     if (c == NULL || sup_is_local_supervisor(sup)) /* only the coordinator knows why a unit stops */
         return;
 
-    bool leaves_with_tree = s->is_leaving && sup->phase == PHASE_STOPPING;
+    /* A start that fails may be part of any planned operation, and its children may have answered calls. */
+    bool leaves_with_tree = (s->is_leaving || !s->ready) && sup->phase == PHASE_STOPPING;
     if (leaves_with_tree || (sup->op.kind == OP_UPDATE && c->prepared_for == PREPARE_NONE))
         send_mode(t, s, child, "last");
 

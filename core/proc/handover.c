@@ -14,6 +14,7 @@ struct handover {
     enum handover_state state;
     struct mailbox aside;     /* in order of arrival; all are older than the messages in the mailbox */
     const struct msg *marker; /* queued after the messages that arrived before the handover; or NULL */
+    uint64_t backlog_end_ms;  /* until then, it also handles those of them that were sent to its address */
     struct pid requester;     /* the process that waits for the reply, or PID_NONE */
     uint64_t ref;
     struct pid *group;
@@ -162,8 +163,10 @@ static bool must_handle(const struct rt *rt, const struct proc *p, const struct 
     if (h->urgent.num && m->kind != MSG_CALL && (msg_is_addressed(m) || is_sent_by(m, h->urgent.owner)))
         return true;
 
-    if (msg_is_addressed(m))
-        return h->state == HANDOVER_SERVING && is_busy;
+    if (msg_is_addressed(m)) {
+        bool is_backlog = h->marker && env_now_ms(rt->env) < h->backlog_end_ms;
+        return is_backlog || (h->state == HANDOVER_SERVING && is_busy);
+    }
     bool is_own_timer = m->kind == MSG_SEND && m->ref == SEND_BY_OWN_TIMER;
     if (!is_own_timer && (h->state == HANDOVER_STOPPING || pid_is_none(h->requester)))
         return true;
@@ -294,7 +297,7 @@ struct mailbox *handover_aside(const struct proc *p)
     return &p->handover->aside;
 }
 
-static int begin(struct proc *p)
+static int begin(struct thread *t, struct proc *p, const struct msg *request)
 {
     struct handover *h = mem_zalloc(1, sizeof *h);
     struct msg *marker = h ? msg_new(MSG_NOTICE, 0) : NULL;
@@ -302,6 +305,11 @@ static int begin(struct proc *p)
         mem_free(h);
         return ERR_NOMEM;
     }
+
+    int64_t backlog_ms;
+    if (read_find_int(request->data, request->len, "backlog_ms", &backlog_ms) && backlog_ms > 0)
+        h->backlog_end_ms = env_now_ms(t->rt->env) + (uint64_t)backlog_ms;
+
     marker->operation = REQ_HAND_OVER;
     mailbox_push(&p->mail, marker);
     mailbox_init(&h->aside);
@@ -373,7 +381,7 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
         reply_true(t, p, m->from, m->ref);
         return OK;
     }
-    if (!p->handover && begin(p))
+    if (!p->handover && begin(t, p, m))
         return ERR_NOMEM;
     struct handover *h = p->handover;
     h->requester = m->from;

@@ -3,18 +3,19 @@
  * Threads: the thread of the process.
  * Fails:   REQ_HAND_OVER fails with out_of_memory or bad_argument.
  *
- * The process first handles the messages that were sent to its pid before the handover began, and then its
- * `before_move`, as a call from itself. It is *ready* when it is between two turns, and has replied to every
- * call that it has taken, apart from those with ACTIVATION_REPEATABLE. Messages to its address are set aside,
- * and return to their senders when the process exits. A ready process handles only the messages that cannot
- * wait for its successor:
+ * The process first handles the messages that arrived before the handover began, as it would before any stop,
+ * because a successor may never start. For those that were sent to its address, it has `backlog_ms`. It then
+ * handles its `before_move`, as a call from itself. It is *ready* when it is between two turns, and has replied
+ * to every call that it has taken, apart from those with ACTIVATION_REPEATABLE. The other messages to its
+ * address are set aside, and return to their senders when the process exits. A ready process handles only the
+ * messages that cannot wait for its successor:
  *  - casts to its address whose sender's node is gone;
  *  - messages to its pid, except those of its own timers;
  *  - calls from the group that stops with it, which may need the replies to get ready or to stop.
  * If it has handled any message since `before_move`, that runs again as its last turn.
  *
- * REQ_HAND_OVER is { mode =, group =, limit_ms = }. The group consists of the pids in the list `group`, and of
- * their descendants on this node.
+ * REQ_HAND_OVER is { mode =, group =, backlog_ms =, limit_ms = }. The group consists of the pids in the list
+ * `group`, and of their descendants on this node.
  *
  *   "serve"    While the process has deferred calls, it goes on taking all messages, because a reply may
  *              depend on one of them. The reply is true when the process is ready.

@@ -141,14 +141,52 @@ local function expect_all_casts(operation)
   test.equal(select(2, reports():gsub("cast", "")), 20)
 end
 
-test("a child that will be forgotten handles its mailbox", function()
-  start_nested { name = "inner" }
-  S.start_child("inner", child("x", "none"))
-  expect_all_casts(function() assert(command("restart", "top/n").ok) end)
-end)
-
 for _, kind in ipairs { "start", "start_shared" } do
-  test(kind .. ": so does a child whose tree is stopped during its handover", function()
+  local function nested(spec) return { name = "top", children = { { id = "n", supervisor = spec } } } end
+
+  test(kind .. ": a child that will be forgotten handles its mailbox", function()
+    S[kind](nested {})
+    S.start_child(S.child("top", "n").pid, child("x", "none"))
+    expect_all_casts(function() assert(command("restart", "top/n").ok) end)
+  end)
+
+  test(kind .. ": so does one that is missing from its restarted supervisor's new spec", function()
+    local function spec(habit, inner)
+      return { name = "top", strategy = "rest_for_one", children = { child("elder", habit), { id = "n", supervisor = { children = inner } } } }
+    end
+    S[kind](spec("none", { child("x", "none") }))
+    expect_all_casts(function() S.update("top", spec("changed", {})) end)
+  end)
+
+  test(kind .. ": and one whose restart becomes a stop while a sibling terminates", function()
+    S[kind](nested { children = { child("x", "none"), child("slow", 2000) } })
+    expect_all_casts(function()
+      dozor.spawn(function() command("restart", "top/n") end)
+      test.eventually(function() return S.child("top", "n").status == "stopping" end)
+      S.stop "top"
+    end)
+  end)
+
+  test(kind .. ": a backlog that outlasts the handover goes to the next process", function()
+    S[kind] { name = "top", children = { child("x", "none", { shutdown_timeout_ms = 100 }) } }
+    local old = pid()
+    for _ = 1, 200 do
+      dozor.cast(X, "work")
+    end
+    time_to_replace(old, "restart", "top/x")
+    local all = reports()
+    test.equal({ select(2, all:gsub("cast", "")), all:find "cast before_move cast" ~= nil }, { 200, true })
+  end)
+
+  test(kind .. ": the children of a supervisor whose start fails get the last turn", function()
+    test.expect_crash "failed after a call"
+    S[kind] { name = "top" }
+    local spec = nested { children = { child("x", "none", { name = "x" }), child("w", "calls_and_fails") } }
+    assert(not pcall(S.update, "top", spec))
+    test.equal(reports(), "call before_move")
+  end)
+
+  test(kind .. ": a child whose tree is stopped during its handover handles its mailbox", function()
     S[kind] { name = "top", children = { { id = "n", supervisor = { children = { child("x", "none"), child("y", "never_replies") } } } } }
     expect_all_casts(function()
       dozor.spawn(function() command("restart", "top/n") end)

@@ -18,6 +18,7 @@ local M = {}
 
 local SERVE_MS = 1000
 local FIRST_HOLD_MS, LONGEST_HOLD_MS = 500, 8000
+local BACKLOG_FRACTION = 0.5 -- of a child's shutdown timeout, which is what any stop allows for its mailbox
 local STOP_WITHIN_MS = 5000 -- a process that has not been stopped this long after the deadline carries on
 local LAST_ROUND_MS = 100 -- the minimum timeout, so that a request at the deadline can still get a reply
 local REQUESTS_AT_ONCE = 1000
@@ -74,8 +75,7 @@ local function add_children(tree, nested, parent, ids)
   add_paths(tree.forgotten, reply.path, reply.forgotten)
   add_paths(tree.repeated, reply.path, reply.repeated)
 
-  local final_ids = ids and type(handover.is_final) == "table" and handover.is_final
-    or util.set_of(reply.forgotten or {})
+  local final_ids = ids and type(handover.is_final) == "table" and handover.is_final or {}
   for _, running in ipairs(reply.children) do
     if running then
       local id, pid, is_supervisor, shutdown_ms = unpack(running, 1, 4)
@@ -150,6 +150,7 @@ local function ask(tree, members, mode, round_ms)
 
   local function ask_one(member)
     local options = { mode = mode, group = tree.group, limit_ms = limit_ms, is_final = member.is_final }
+    options.backlog_ms = math.floor(BACKLOG_FRACTION * math.min(member.limit_ms, time_left(tree, member)))
     local timeout_ms = math.max(math.min(round_end - core.now(), time_left(tree, member)), LAST_ROUND_MS)
     local ok, err = pcall(request.call, member.pid, request.HAND_OVER, options, timeout_ms)
     member.is_ready = ok or err.code ~= "timeout" -- a process that has exited needs no more time
@@ -214,9 +215,6 @@ function M.prepare(handover)
   for _, member in ipairs(current.members) do
     if not member.is_ready then table.insert(current.busy, member.path) end
   end
-
-  -- A process without a successor begins at once with the messages that it has set aside.
-  ask(current, select_members(current, function(member) return member.is_final end), "open", 0)
   return current
 end
 
@@ -243,7 +241,8 @@ local LOSSES = {
 
 local function list_of(all)
   local shown = table.concat(all, ", ", 1, math.min(#all, MAX_NAMED))
-  return #all > MAX_NAMED and ("%s and %d more"):format(shown, #all - MAX_NAMED) or shown
+  if #all <= MAX_NAMED then return shown end
+  return ("%s and %d more"):format(shown, #all - MAX_NAMED)
 end
 
 --- Returns a tree's losses, or nil if it has none.

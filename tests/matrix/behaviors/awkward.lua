@@ -5,6 +5,10 @@ local M = {}
 
 function M.init(habit, observer)
   assert(not dozor.whereis "bad_code", "bad code")
+  if habit == "calls_and_fails" then
+    dozor.call("x", "note")
+    error "failed after a call"
+  end
   return { habit = habit, observer = observer }
 end
 

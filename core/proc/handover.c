@@ -2,6 +2,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/log.h"
 #include "proc/deadline.h"
 #include "proc/delay.h"
 #include "proc/request.h"
@@ -26,6 +27,7 @@ struct handover {
 
     uint64_t callback_ref;  /* of the latest call of `before_move`, or 0 */
     uint32_t callback_turn; /* the value of proc.handled once the process has taken that call */
+    uint64_t last_turn_ms;  /* from then on, the process skips to its last turn; 0 until it is stopped */
     bool has_last_turn;     /* that call is the one before the STOP */
 };
 
@@ -108,6 +110,11 @@ static bool needs_last_turn(const struct proc *p)
     return h->callback_ref != 0 && !h->has_last_turn && p->handled != h->callback_turn;
 }
 
+static bool is_last_turn_due(const struct rt *rt, const struct handover *h)
+{
+    return h->last_turn_ms != 0 && env_now_ms(rt->env) >= h->last_turn_ms;
+}
+
 /* --- which messages the process handles --- */
 
 /* True for a cast to the address that cannot be returned, because its sender's node is gone. */
@@ -136,7 +143,7 @@ static bool is_from_group(const struct rt *rt, const struct handover *h, const s
  * stream of them would keep the process from ever getting ready. */
 static bool is_urgent(const struct rt *rt, const struct handover *h, const struct msg *m)
 {
-    if (m->kind != MSG_CALL || is_callback(m) || h->state == HANDOVER_OPEN)
+    if (m->kind != MSG_CALL || h->state == HANDOVER_OPEN)
         return false;
     return (!msg_is_addressed(m) && pid_is_none(h->requester)) || is_from_group(rt, h, m);
 }
@@ -153,9 +160,7 @@ static bool owes_reply(const struct proc *p)
 static bool must_handle(const struct rt *rt, const struct proc *p, const struct msg *m, bool is_busy)
 {
     const struct handover *h = p->handover;
-    if (h->state == HANDOVER_OPEN || m->kind == MSG_STOP || is_callback(m))
-        return true;
-    if (is_orphan(rt, m) || is_urgent(rt, h, m))
+    if (h->state == HANDOVER_OPEN || is_orphan(rt, m) || is_urgent(rt, h, m))
         return true;
 
     /* Messages that were sent before an urgent call must be handled first. A cast to the address does
@@ -191,18 +196,21 @@ static bool needs_earlier_messages(const struct rt *rt, struct handover *h, cons
 static bool find_next_turn(struct thread *t, struct proc *p, bool is_busy)
 {
     struct handover *h = p->handover;
+    bool is_hurried = is_last_turn_due(t->rt, h);
     struct msg *m;
     while ((m = mailbox_peek(&p->mail)) != NULL) {
         if (m == h->marker) {
             h->marker = NULL;
             msg_free(mailbox_pop(&p->mail));
             if (has_callback(p))
-                queue_callback(t, p, false);
+                queue_callback(t, p, is_hurried);
         } else if (m->kind == MSG_STOP && needs_last_turn(p)) {
             queue_callback(t, p, true);
-        } else if (needs_earlier_messages(t->rt, h, m)) {
+        } else if (m->kind == MSG_STOP || is_callback(m)) {
+            return true;
+        } else if (!is_hurried && needs_earlier_messages(t->rt, h, m)) {
             restore(p);
-        } else if (must_handle(t->rt, p, m, is_busy)) {
+        } else if (!is_hurried && must_handle(t->rt, p, m, is_busy)) {
             return true;
         } else {
             mailbox_push(&h->aside, mailbox_pop(&p->mail)); /* the message keeps its reserved room */
@@ -319,16 +327,38 @@ static int begin(struct thread *t, struct proc *p, const struct msg *request)
     return OK;
 }
 
-void handover_reopen(struct thread *t, struct proc *p)
+static void reopen(struct thread *t, struct proc *p)
 {
-    if (p->handover || !has_callback(p))
-        return;
     struct handover *h = p->handover = zalloc_must(1, sizeof *h);
     h->state = HANDOVER_OPEN;
     h->callback_ref = rt_next_ref(t->rt); /* as if `before_move` had replied before the previous turn */
     h->callback_turn = p->handled - 1;
     mailbox_init(&h->aside);
     p->role |= ROLE_LEAVING;
+}
+
+void handover_note_stop(struct thread *t, struct proc *p, uint64_t patience_ms)
+{
+    if (!has_callback(p))
+        return;
+    if (!p->handover)
+        reopen(t, p);
+
+    /* The other half of the time is for the handler that is running by then, and for the last turn. */
+    if (patience_ms != TIME_FOREVER && p->handover->last_turn_ms == 0)
+        p->handover->last_turn_ms = env_now_ms(t->rt->env) + patience_ms / 2;
+}
+
+void handover_note_interrupt(struct thread *t, struct proc *p)
+{
+    if (!has_callback(p))
+        return;
+
+    char pid[PID_TEXT_MAX];
+    pid_format(&t->rt->nodes, p->pid, pid);
+    log_warn(t->rt->log,
+             "interrupted a busy child before the end of its last before_move; raise its shutdown_timeout_ms",
+             "process", pid, NULL);
 }
 
 /* If memory runs out, the group is empty. A pid of an unknown node is left out, because it cannot call. */

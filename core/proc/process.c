@@ -252,8 +252,12 @@ static void on_break_off(struct thread *t, struct proc *p, const struct msg *m)
     bool is_time_up = m->ref == 0;
     bool still_waits_for_sender =
         p->state == PROC_WAITING && p->wait->kind == WAIT_REPLY && p->wait->ref == m->ref;
-    if (!(p->flags & PROC_EXITING) && (is_time_up || still_waits_for_sender))
-        process_heed_stop(t, p);
+    if ((p->flags & PROC_EXITING) || !(is_time_up || still_waits_for_sender))
+        return;
+
+    if (p->role & ROLE_LEAVING)
+        handover_note_interrupt(t, p);
+    process_heed_stop(t, p);
 }
 
 /* Queues an EXIT with the reason of the STOP. The STOP remains pending until the process has exited. Returns
@@ -295,8 +299,8 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
         return;
     }
 
-    if (p->was_leaving)
-        handover_reopen(t, p);
+    if (p->was_leaving || (p->role & ROLE_LEAVING))
+        handover_note_stop(t, p, stop_patience_ms(m->stop_code));
 
     /* An idle process has no work that could delay the STOP, unless a handover has set some aside. */
     if (p->state != PROC_IDLE || (p->role & ROLE_LEAVING))

@@ -178,6 +178,16 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.equal({ select(2, all:gsub("cast", "")), all:find "cast before_move cast" ~= nil }, { 200, true })
   end)
 
+  test(kind .. ": a backlog that cannot be passed on does not displace the last turn", function()
+    S[kind] { name = "top", children = { child("x", "none", { shutdown_timeout_ms = 200 }) } }
+    local old = pid()
+    for _ = 1, 200 do
+      dozor.cast(old, "work")
+    end
+    time_to_replace(old, "restart", "top/x")
+    test.equal(reports():match "%S+ %S+$", "cast before_move")
+  end)
+
   test(kind .. ": the children of a supervisor whose start fails get the last turn", function()
     test.expect_crash "failed after a call"
     S[kind] { name = "top" }

@@ -190,7 +190,7 @@ static void forget(struct membership *m, struct node *n)
 
 static void count_flap(struct node *n, uint64_t now_ms)
 {
-    if (n->flaps == 0 || now_ms - n->flap_ms > MEMBERSHIP_FLAP_WINDOW_MS) {
+    if (n->flaps == 0 || now_ms > n->flap_ms + MEMBERSHIP_FLAP_WINDOW_MS) {
         n->flap_ms = now_ms;
         n->flaps = 0;
     }
@@ -549,9 +549,9 @@ static void tick_node(struct membership *m, struct node *n, uint64_t now_ms)
     }
     if (n->dial_ms && now_ms >= n->dial_ms)
         dial(m, n);
-    if (!n->seed && now_ms - n->since_ms >= retention_ms(n))
+    if (!n->seed && now_ms >= n->since_ms + retention_ms(n))
         forget(m, n);
-    if (n->seed && n->status == NODE_UNMET && now_ms - n->since_ms >= MEMBERSHIP_SEED_MS)
+    if (n->seed && n->status == NODE_UNMET && now_ms >= n->since_ms + MEMBERSHIP_SEED_MS)
         set_status(m, n, NODE_DOWN, "never met", now_ms);
 }
 

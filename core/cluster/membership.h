@@ -145,6 +145,7 @@ void membership_verdict(struct membership *m, const char *id, size_t len, uint64
 /* Call when a dial or a handshake has failed. `id` may be NULL. */
 void membership_failed(struct membership *m, const char *id, enum refusal why, uint64_t now_ms);
 void membership_stalled(struct membership *m, uint64_t stall_ms, uint64_t now_ms);
+/* `now_ms` may be earlier than the times of the latest events; see membership_would_judge. */
 void membership_tick(struct membership *m, uint64_t now_ms);
 /* Call when this host gets a new incarnation. All sessions are ended and then re-established. */
 void membership_renounce(struct membership *m, uint64_t now_ms);

@@ -307,6 +307,24 @@ static void lost_nodes_are_dialled_for_an_hour_and_then_forgotten(void **state)
     end(&s);
 }
 
+static void tick_keeps_the_nodes_that_were_lost_or_learnt_after_its_time(void **state)
+{
+    struct script s;
+    (void)state;
+    begin(&s);
+    up(&s, "b@h:2", 1, 7, 0);
+    membership_closed(&s.m, 1, PEER_REFUSED, 9);
+    assert_true(membership_would_judge(&s.m, 10));
+
+    /* The clock advances while the caller reads the pending input. */
+    membership_verdict(&s.m, "b@h:2", 5, 7, 0, 11);
+    membership_learnt(&s.m, "c@h:3", 5, 7, 11);
+    expect(&s, "lost b reported close announce verdict;dial b;dial c;");
+    membership_tick(&s.m, 10);
+    expect(&s, "");
+    end(&s);
+}
+
 static void connected_peers_get_heartbeats_and_periodic_member_lists(void **state)
 {
     struct script s;
@@ -461,6 +479,7 @@ int main(void)
         cmocka_unit_test(verdict_on_a_silent_node_applies_unless_it_predates_the_last_known_rejoin),
         cmocka_unit_test(rejected_node_has_status_refused),
         cmocka_unit_test(lost_nodes_are_dialled_for_an_hour_and_then_forgotten),
+        cmocka_unit_test(tick_keeps_the_nodes_that_were_lost_or_learnt_after_its_time),
         cmocka_unit_test(connected_peers_get_heartbeats_and_periodic_member_lists),
         cmocka_unit_test(unreachable_seed_is_reported_once_and_retried),
         cmocka_unit_test(startup_completes_after_trying_all_seeds_and_their_peers),

@@ -84,7 +84,11 @@ local function find_node(wanted, field, can_wait)
   local hint = spelling.hint(wanted, known)
   local text = ("the config has no node '%s'; its nodes are %s%s"):format(wanted, quoted(known), hint)
   local may_join = is_open or is_id or can_wait
-  report(may_join and "warning" or "error", field, may_join and text .. MAY_JOIN or text)
+  if may_join then
+    report("warning", field, text .. MAY_JOIN)
+  else
+    report("error", field, text)
+  end
   return found
 end
 

@@ -174,8 +174,11 @@ local function move_group(client, sup, moves)
   local ok, err = pcall(function()
     for _, change in ipairs(update.request(sup.pid, options)) do
       table.insert(ids, change.id)
-      local effect = change.is_job and "is temporary, and ends with" or "restarts with"
-      if change.because then client.out("  %s  %s %s\n", change.path, effect, change.because) end
+      if change.because and change.is_job then
+        client.out("  %s  is temporary, and ends with %s\n", change.path, change.because)
+      elseif change.because then
+        client.out("  %s  restarts with %s\n", change.path, change.because)
+      end
     end
     moves[1].losses = handover.losses_of(handover.walk { supervisor = sup.pid, ids = ids })
     options.dry_run = nil

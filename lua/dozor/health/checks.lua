@@ -139,7 +139,12 @@ function M.may_dismiss(code) return not M.BY_CODE[code].is_unready and code ~= "
 ---@param problems dozor.health.Problem[]
 function M.sort(problems)
   util.stable_sort(problems, function(problem)
-    local group = problem.is_dismissed and 2 or problem.severity == "info" and 1 or 0
+    local group = 0
+    if problem.is_dismissed then
+      group = 2
+    elseif problem.severity == "info" then
+      group = 1
+    end
     return group * #M.ALL + M.BY_CODE[problem.code].rank
   end)
 end

@@ -416,7 +416,8 @@ struct sup {
     bool gave_up;            /* the supervisor is exiting because of too many restarts */
     bool is_auto_shutdown;   /* the supervisor is exiting because of auto_shutdown */
     bool significant_failed; /* a significant child has failed, and was not restarted */
-    /* What the shutdown has found among the significant children so far. */
+    /* During a shutdown: whether any significant child has finished by itself, and whether any has been
+     * removed before it finished. They decide whether the supervisor's exit counts as an auto-shutdown. */
     bool significant_finished, significant_interrupted;
     struct sup_blob exit_reason;
     int start_error_code; /* the code of the error that supervisor.start raises if startup fails */

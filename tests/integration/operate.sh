@@ -159,7 +159,7 @@ LUA
   run 0 "$dozor" call tied/y x
   run 0 "$dozor" undrain b
   run 1 "$dozor" drain a # its script has started the supervisors
-  expect out "this supervisor was started by a script on a"
+  expect out "this root supervisor is not shared, and stops with a"
 }
 
 # Each child's init waits for a file of its own, so the test decides when the drain goes on.

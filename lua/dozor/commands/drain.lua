@@ -245,7 +245,7 @@ function M.drain(client)
   drain_supervisors(client, nodes.concat_replies(replies), node, totals)
   for _, path in ipairs(nodes.query_one("roots_reaching_out", nil, node.id)) do
     totals.left = totals.left + 1
-    client.out("  %s  not moved: this supervisor was started by a script on %s\n", path, node.name)
+    client.out("  %s  not moved: this root supervisor is not shared, and stops with %s\n", path, node.name)
   end
   if #silent > 0 then
     nodes.print_silent(client.err, silent)

@@ -163,6 +163,18 @@ local function possible_moves(sup, moves)
   return table.move(moves, last_blocked + 1, #moves, 1, {})
 end
 
+--- After a failed update, notes in `moves` which children are stopped, or still run on the drained node.
+local function note_unmoved(sup, moves, err)
+  for _, move in ipairs(moves) do
+    local pid = pid_of(sup, move.id)
+    if not pid then
+      move.kind, move.cause = "failed", err
+    elseif core.node_of(pid) == move.from then
+      move.kind, move.cause = "no_node", err
+    end
+  end
+end
+
 --- Moves children in one update, which also restarts the siblings that the strategy names. Returns the ids of
 --- all children that it has stopped, as a set.
 local function move_group(client, sup, moves)
@@ -184,11 +196,7 @@ local function move_group(client, sup, moves)
     options.dry_run = nil
     update.request(sup.pid, options)
   end)
-  for _, move in ipairs(ok and {} or moves) do
-    if not pid_of(sup, move.id) then
-      move.kind, move.cause = "failed", err
-    end
-  end
+  if not ok then note_unmoved(sup, moves, err) end
   return util.set_of(ids)
 end
 

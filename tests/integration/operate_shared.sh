@@ -131,6 +131,10 @@ waits_deadlocks_and_log_lines_name_the_child() {
   sees "rooms/a%2Fb  " why rooms/a%2Fb
   run 2 "$dozor" why rooms/a/b
   expect err "if 'a/b' is one id, write rooms/a%2Fb"
+  for path in rooms/ended/book jobs/ended/book; do
+    run 2 "$dozor" why "$path"
+    ! says err "%2F" || fail "the hint names a child that does not exist"
+  done
   run 2 "$dozor" state show rooms/a/b
   expect err "write rooms/a%2Fb"
   sees "%2F" why --help

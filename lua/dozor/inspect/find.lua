@@ -230,13 +230,24 @@ function M.hint(word)
   return ("; if '%s' is one id, write %s"):format(id, text.quoted(child_path(root, id)))
 end
 
+--- Like `hint`, for a word that may also be the path of a nested child. It suggests an escaped id only if
+--- there is a child with that id.
+local function checked_hint(word)
+  local root, id = word:match "^([^/]+)/([^/]*/.*)$"
+  if not id then return M.hint(word) end
+
+  local child = (descend(child_path(root, id)) or {}).child
+  if not child or child.status == "absent" then return shared_specs.hint(root) end
+  return M.hint(word)
+end
+
 --- Raises a usage error if `word` was not found because a supervisor above it is not running.
 local function refuse_ended(word)
   local above = word:match "^(.+)/[^/]+$"
   local unit = above and M.maybe(above)
   if unit and unit.unit and not unit.pid then
     local form = "%s is not running because %s is not running; see dozor why %s%s"
-    serve.refuse(form, word, above, text.quoted(above), M.hint(word))
+    serve.refuse(form, word, above, text.quoted(above), checked_hint(word))
   end
   for _, reply in ipairs((nodes.query("departed", { word = word, limit = 0 }))) do
     local ended, withdrawn = reply.value.ended, reply.value.withdrawn
@@ -279,9 +290,9 @@ function M.one(word, node)
   for i, one in ipairs(silent) do
     silent_nodes[i] = one.node
   end
-  local missing = #silent > 0 and "; no reply from " .. table.concat(silent_nodes, ", ") or ""
   local form = "there is no child, supervisor or process '%s'%s; see dozor tree%s"
-  return serve.refuse(form, word, missing, M.hint(word))
+  if #silent == 0 then return serve.refuse(form, word, "", checked_hint(word)) end
+  return serve.refuse(form, word, "; no reply from " .. table.concat(silent_nodes, ", "), M.hint(word))
 end
 
 ---@class dozor.inspect.Lineage what holds for a process because of its own spec, or that of a child above it

@@ -10,6 +10,7 @@ end
 
 function M.handle_call(message)
   if not message.ask then return dozor.self() end
+  dozor.send(message.notify, "handling")
   dozor.sleep(message.after_ms)
   return dozor.call(message.ask, {}, 1000)
 end

@@ -16,6 +16,8 @@ local function address(...) return dozor.address("rooms", "r", ...) end
 
 local WORLD = address("zone", "world")
 
+local function wait_for_world() test.eventually(function() return dozor.whereis(WORLD) end) end
+
 --- Casts and calls to `dest` while `operation` runs, and checks that each cast is handled once, in order.
 local function under_traffic(dest, operation)
   local me, is_done, sent = dozor.self(), false, 0
@@ -43,7 +45,7 @@ local function test_kind(kind, start)
   test(kind .. ": messages wait in order while the child or any ancestor restarts or moves", function()
     local nodes = { test.start_node(), test.start_node() }
     start()
-    dozor.sleep(1000)
+    wait_for_world()
     under_traffic(WORLD, function() S.restart_child(dozor.whereis(address "zone"), "world") end)
     under_traffic(WORLD, function() S.restart_child(dozor.whereis(address()), "zone") end)
     for _, node in ipairs(nodes) do
@@ -83,20 +85,20 @@ end)
 test("a member can call another one while a move waits for it", function()
   local node = test.start_node()
   S.start_shared { name = "rooms", children = ROOMS }
-  dozor.sleep(1000)
+  wait_for_world()
   S.restart_child("rooms", "r", dozor.node())
   local world = dozor.whereis(WORLD)
-  dozor.spawn(function()
-    dozor.sleep(50)
+  local mover = dozor.spawn(function()
+    dozor.receive() -- the member has begun to handle the call
     S.restart_child("rooms", "r", node)
   end)
-  test.equal(dozor.call(address "chat", { ask = WORLD, after_ms = 200 }), world)
+  test.equal(dozor.call(address "chat", { ask = WORLD, after_ms = 200, notify = mover }), world)
 end)
 
 test("a path leads to the new subtree after the loss of its node", function()
   local node = test.start_node()
   S.start_shared { name = "rooms", children = ROOMS }
-  dozor.sleep(1000)
+  wait_for_world()
   S.restart_child("rooms", "r", node)
   local before = dozor.call(WORLD, {})
   test.crash_node(node)

@@ -79,6 +79,7 @@ local function follow_marks(world)
       world.marks[path] = world.marks[path] or {}
       table.insert(world.marks[path], { what = what, node = node, pid = pid, value = value })
       if what == "init" or what == "terminate" then world.changed_at = dozor.now() end
+      if what == "alive" then world.uncounted = world.uncounted - 1 end
 
       local case = world.clients[path]
       if case and (what == "before_move" or what == "terminate") and not case.seen.aimed_at[what .. pid] then
@@ -99,9 +100,10 @@ local function take_census(world)
   world.clients = {}
   cluster.wait_until(function() return world.tasks == 0 end)
   for _, node in ipairs { cluster.A, cluster.B, cluster.C } do
-    assert(cluster.on(node, "census"))
+    local _, asked = assert(cluster.on(node, "census"))
+    world.uncounted = world.uncounted + asked
   end
-  dozor.sleep(100)
+  cluster.wait_until(function() return world.uncounted == 0 end)
 end
 
 local function prepare(case)
@@ -143,7 +145,7 @@ end
 local function run(op, batch)
   cluster.write("marks", "")
   cluster.write("preferred", cluster.B)
-  local world = { file = assert(io.open "marks"), marks = {}, clients = {}, tasks = 0 }
+  local world = { file = assert(io.open "marks"), marks = {}, clients = {}, tasks = 0, uncounted = 0 }
   local follower = dozor.spawn(function() follow_marks(world) end)
   cluster.start(cluster.B)
   cluster.start(cluster.C)
@@ -163,7 +165,9 @@ local function run(op, batch)
       in_background(world, function() keep_polling(world, case) end)
     end
   end
-  dozor.sleep(100) -- into the first poll
+  for _, case in pairs(world.clients) do
+    cluster.wait_until(function() return case.seen.marks("poll")[1] end)
+  end
   local result = op.run and op.run()
   cluster.each(batch, function(case) case.seen.result = result or op.each(case) end)
   take_census(world)
@@ -177,7 +181,7 @@ end
 local function print_failure(case, findings)
   local steps = {}
   for _, mark in ipairs(case.seen.marks()) do
-    if mark.what ~= "call" and mark.what ~= "cast" then
+    if mark.what ~= "call" and mark.what ~= "poll" and mark.what ~= "cast" then
       steps[#steps + 1] = ("%s(%s) on %s"):format(mark.what, mark.value, mark.node:match "^[^@]*")
     end
   end

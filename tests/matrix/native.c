@@ -50,6 +50,7 @@ static int call(dz_context *context, void *state, dz_reader *message, dz_from fr
         return 0;
     }
 
+    mark(context, w, "poll", 0);
     w->poll = from;
     dz_builder_bool(reply, true);
     int err = dz_context_start_timer(context, POLL_MS, reply, NULL);

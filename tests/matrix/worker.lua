@@ -4,7 +4,7 @@ local CODE, RELEASE = "plain", "1"
 
 local dozor = require "dozor"
 
-local POLL_MS, TERMINATE_MS = 400, 30
+local POLL_MS, INIT_MS, TERMINATE_MS = 400, 10, 30
 
 local M = { durable = ({ durable = { "count" }, saving = { "saved" } })[CODE] }
 
@@ -18,6 +18,7 @@ function M.init(path)
   assert(path ~= "last/x" or RELEASE ~= "bad", "bad release")
   local state = { path = path, count = 0, saved = 0 }
   mark(state, "init", RELEASE)
+  if CODE ~= "sibling" then dozor.sleep(INIT_MS) end -- the returned messages find the child starting
   return state
 end
 
@@ -26,11 +27,12 @@ if CODE == "saving" then
 end
 
 function M.handle_call(msg, state, from)
-  mark(state, "call", msg)
   if msg == "poll" then
+    mark(state, "poll")
     dozor.send_after(POLL_MS, dozor.self(), { poll = from })
     return dozor.NOREPLY
   end
+  mark(state, "call", msg)
   state.count = state.count + 1
   return state.count
 end

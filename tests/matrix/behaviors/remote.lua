@@ -5,12 +5,17 @@ local WORKERS = { plain = true, durable = true, saving = true, native = true, si
 
 local actions = { shutdown = dozor.shutdown, start = dozor.supervisor.start, update = dozor.supervisor.update }
 
---- Reaches every process, including any that its supervisor has lost track of.
+--- Reaches every process, including any that its supervisor has lost track of. Returns their number.
 function actions.census()
+  local count = 0
   for _, pid in ipairs(dozor.processes()) do
     local info = dozor.info(pid)
-    if info and WORKERS[info.behavior] then dozor.send(pid, "census") end
+    if info and WORKERS[info.behavior] then
+      dozor.send(pid, "census")
+      count = count + 1
+    end
   end
+  return count
 end
 
 return {

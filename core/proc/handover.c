@@ -68,6 +68,13 @@ static void restore(struct proc *p)
     mailbox_init(aside);
 }
 
+static void warn(struct thread *t, const struct proc *p, const char *text)
+{
+    char pid[PID_TEXT_MAX];
+    pid_format(&t->rt->nodes, p->pid, pid);
+    log_warn(t->rt->log, text, "process", pid, NULL);
+}
+
 /* --- before_move --- */
 
 static bool has_callback(const struct proc *p)
@@ -276,9 +283,23 @@ void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref)
 
 /* --- requests --- */
 
+/* True if a message that was set aside cannot reach the next process, and its sender will not learn of that. */
+static bool drops_messages(const struct rt *rt, const struct handover *h)
+{
+    for (const struct msg *m = h->aside.head; m != NULL; m = msg_next(m)) {
+        bool is_one_way = m->kind == MSG_CAST || (m->kind == MSG_SEND && m->ref != SEND_BY_OWN_TIMER);
+        if (is_one_way && (!msg_is_addressed(m) || is_orphan(rt, m)))
+            return true;
+    }
+    return false;
+}
+
 void handover_end(struct thread *t, struct proc *p)
 {
     struct handover *h = p->handover;
+    if (is_last_turn_due(t->rt, h) && drops_messages(t->rt, h))
+        warn(t, p,
+             "dropped the messages that a stopping child had no time for; raise its shutdown_timeout_ms");
     restore(p);
     deadline_excuse(p);
     reply_to_requester(t, p);
@@ -337,28 +358,26 @@ static void reopen(struct thread *t, struct proc *p)
     p->role |= ROLE_LEAVING;
 }
 
-void handover_note_stop(struct thread *t, struct proc *p, uint64_t patience_ms)
+uint64_t handover_note_stop(struct thread *t, struct proc *p, uint64_t patience_ms)
 {
     if (!has_callback(p))
-        return;
+        return patience_ms;
     if (!p->handover)
         reopen(t, p);
+    if (patience_ms == TIME_FOREVER)
+        return patience_ms;
 
-    /* The other half of the time is for the handler that is running by then, and for the last turn. */
-    if (patience_ms != TIME_FOREVER && p->handover->last_turn_ms == 0)
-        p->handover->last_turn_ms = env_now_ms(t->rt->env) + patience_ms / 2;
+    /* The added time is for the handler that is running by then, and for the last turn. */
+    if (p->handover->last_turn_ms == 0)
+        p->handover->last_turn_ms = env_now_ms(t->rt->env) + patience_ms;
+    return patience_ms + patience_ms / 2;
 }
 
 void handover_note_interrupt(struct thread *t, struct proc *p)
 {
-    if (!has_callback(p))
-        return;
-
-    char pid[PID_TEXT_MAX];
-    pid_format(&t->rt->nodes, p->pid, pid);
-    log_warn(t->rt->log,
-             "interrupted a busy child before the end of its last before_move; raise its shutdown_timeout_ms",
-             "process", pid, NULL);
+    warn(t, p,
+         "interrupted a busy child, which loses its last turn and the messages to its pid; raise its "
+         "shutdown_timeout_ms");
 }
 
 /* If memory runs out, the group is empty. A pid of an unknown node is left out, because it cannot call. */

@@ -48,11 +48,11 @@ void handover_sift(struct thread *t, struct proc *p);
 void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);
-/* Call before a STOP is mailed to a process that has or had a handover. Gives it its last turn, before its handlers
- * are interrupted after `patience_ms`, however long its mailbox is. The handover may have expired while its
+/* Call before a STOP is mailed to a process that has or had a handover. Gives it its last turn, at the latest
+ * after `patience_ms`, and returns the time after which to interrupt it. The handover may have expired while its
  * supervisor was stopping the siblings, or another operation may have cancelled it. */
-void handover_note_stop(struct thread *t, struct proc *p, uint64_t patience_ms);
-/* Call before a STOP interrupts a process that has ROLE_LEAVING. Logs the loss of its last turn. */
+uint64_t handover_note_stop(struct thread *t, struct proc *p, uint64_t patience_ms);
+/* Call before a STOP interrupts a process that has ROLE_LEAVING. Logs what it loses. */
 void handover_note_interrupt(struct thread *t, struct proc *p);
 /* Cancels the handover if `ref` is its latest request, unless the process is stopping. */
 void handover_expire(struct thread *t, struct proc *p, uint64_t ref);

@@ -235,10 +235,9 @@ void process_heed_stop(struct thread *t, struct proc *p)
 
 /* Schedules the notices that make a queued STOP take effect even if the handlers before it are still
  * waiting. */
-static void limit_stop(struct thread *t, struct proc *p, const struct msg *m)
+static void limit_stop(struct thread *t, struct proc *p, const struct msg *m, uint64_t patience_ms)
 {
     const struct wait *w = p->state == PROC_WAITING ? p->wait : NULL;
-    uint64_t patience_ms = stop_patience_ms(m->stop_code);
     if (patience_ms != TIME_FOREVER)
         delay_notice(t, p->pid, REQ_BREAK_OFF, 0, patience_ms);
 
@@ -299,12 +298,13 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
         return;
     }
 
+    uint64_t patience_ms = stop_patience_ms(m->stop_code);
     if (p->was_leaving || (p->role & ROLE_LEAVING))
-        handover_note_stop(t, p, stop_patience_ms(m->stop_code));
+        patience_ms = handover_note_stop(t, p, patience_ms);
 
     /* An idle process has no work that could delay the STOP, unless a handover has set some aside. */
     if (p->state != PROC_IDLE || (p->role & ROLE_LEAVING))
-        limit_stop(t, p, m);
+        limit_stop(t, p, m, patience_ms);
     p->flags |= PROC_STOP_MAILED;
     process_mail(t, p, m);
 }

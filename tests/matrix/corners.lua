@@ -188,6 +188,13 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.equal(reports():match "%S+ %S+$", "cast before_move")
   end)
 
+  test(kind .. ": the last turn does not shorten the time for the mailbox", function()
+    S[kind](nested { children = { child("x", "none", { name = "x" }), child("y", "sends_work") } })
+    assert(command("restart", "top/n").ok)
+    test.equal(select(2, reports():gsub("cast", "")), 200)
+    S.stop "top"
+  end)
+
   test(kind .. ": the children of a supervisor whose start fails get the last turn", function()
     test.expect_crash "failed after a call"
     S[kind] { name = "top" }

@@ -27,6 +27,9 @@ end
 
 function M.terminate(_, state)
   if state.habit == "flushes" then dozor.send(state.observer, dozor.call("db", "relay")) end
+  for _ = 1, state.habit == "sends_work" and 200 or 0 do
+    dozor.cast("x", "work")
+  end
   if type(state.habit) ~= "number" then return end
   dozor.sleep(state.habit)
   dozor.send(state.observer, "terminated")

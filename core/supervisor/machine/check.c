@@ -35,6 +35,9 @@ static const char *check_progress(const struct sup *s, const struct sup_child *c
     INVARIANT(c->phase != IS_ENDED || is_queued || s->op.kind == OP_RESTART_GROUP);
     INVARIANT(c->phase != IS_RETRYING || is_queued);
     INVARIANT((c->phase != IS_DELAYED && c->phase != IS_UNPLACED) || heap_holds(&c->timer) || is_queued);
+    INVARIANT(c->turn != TURN_BUSY || is_busy);
+    INVARIANT(c->turn != TURN_HANDOVER || map_get(&s->preparations, c->turn_token) != NULL);
+    INVARIANT(c->turn != TURN_READY || (s->update.is_suspended && s->op.kind != OP_NONE));
     INVARIANT(c->stop_reason == STOP_OWN || is_busy);
     if (c->unit == NULL) {
         INVARIANT(s->op.kind != OP_NONE || !is_busy || c->eviction == EVICTION_STOPPING);
@@ -93,10 +96,11 @@ const char *sup_check(struct sup *s)
     INVARIANT(is_free || s->phase != PHASE_READY || !sup_is_local_supervisor(s));
     INVARIANT((s->op.target.token != 0) == heap_holds(&s->target_timer));
     INVARIANT(s->op.kind == OP_UPDATE || !heap_holds(&s->update.timer));
-    INVARIANT(s->op.kind == OP_UPDATE || s->update.is_suspended || s->update.nested == NULL);
-    INVARIANT(!is_free || !s->update.is_suspended || s->update.nested != NULL || s->preparations.count > 0);
+    INVARIANT(s->op.kind == OP_UPDATE || s->update.is_suspended || list_empty(&s->update.wave));
+    INVARIANT(!is_free || !s->update.is_suspended || !list_empty(&s->update.wave) ||
+              s->preparations.count > 0);
     INVARIANT(s->op.kind != OP_UPDATE || s->op.waiting != NULL || s->preparations.count > 0 ||
-              s->update.nested != NULL || heap_holds(&s->update.timer) || s->by_token.count > 0 ||
+              !list_empty(&s->update.wave) || heap_holds(&s->update.timer) || s->by_token.count > 0 ||
               s->by_status[CHILD_STOPPING] > 0);
     INVARIANT(s->phase != PHASE_ENDED || s->child_count == 0);
     s->check_credit += CHECK_CHILDREN_PER_STEP;

@@ -76,6 +76,7 @@ struct sup_child *children_add(struct sup *s, const char *id, const struct child
     list_push_back(&s->children, &c->order);
     list_init(&c->group);
     list_init(&c->todo);
+    list_init(&c->wave);
     heap_node_init(&c->timer);
     c->seq = s->next_seq++;
     c->spec = spec;
@@ -101,6 +102,7 @@ void children_remove(struct sup *s, struct sup_child *c)
     heap_remove(&s->timers, &c->timer);
     list_remove(&c->group);
     list_remove(&c->todo);
+    list_remove(&c->wave);
     list_remove(&c->order);
     list_push_back(&s->removed, &c->order);
     /* If the id is reused, the new child must get higher epochs. Generated ids are never reused. */

@@ -16,6 +16,7 @@
 #include "supervisor/machine/target.h"
 #include "supervisor/machine/units.h"
 #include "supervisor/machine/update.h"
+#include "supervisor/machine/wave.h"
 
 /* An event takes these steps:
  *  1. begin_event advances the clock.
@@ -51,6 +52,8 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
     list_init(&s->queue);
     list_init(&s->op.todo);
     list_init(&s->update.deferred);
+    list_init(&s->update.wave);
+    map_init(&s->update.kinds);
     map_init(&s->preparations);
     smap_init(&s->by_id);
     map_init(&s->by_token);
@@ -82,6 +85,7 @@ void sup_delete(struct sup *s)
 
     /* The heap must be finalized first, because its nodes are embedded in the children. */
     heap_fini(&s->timers);
+    wave_clear(s);
     free_children(&s->children);
     free_children(&s->removed);
 
@@ -179,7 +183,7 @@ static void run_queue(struct sup *s)
         struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
         if (sup_is_local_supervisor(s) && units_defer(s, e))
             continue; /* the busy child owns the entry now */
-        if (e->type == ENTRY_UPDATE && s->update.is_suspended) {
+        if (s->update.is_suspended && update_defers(s, e)) {
             list_push_back(&s->update.deferred, &e->node);
             continue;
         }
@@ -620,7 +624,7 @@ void sup_nested_replied(struct sup *s, uint64_t now_ms, uint64_t token, bool is_
 {
     if (!begin_event(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_NESTED)
         return;
-    update_replied(s, is_error, term, len);
+    update_replied(s, token, is_error, term, len);
     run_queue(s);
 }
 
@@ -647,7 +651,7 @@ enum sup_wait sup_waits_for(const struct sup *s, uint64_t token)
 {
     if (is_target_token(s, token))
         return s->op.target.probing ? WAITS_FOR_PROBE : WAITS_FOR_SELECTOR;
-    if (s->update.nested != NULL && token == s->update.token)
+    if (wave_find(s, TURN_NESTED, token) != NULL)
         return WAITS_FOR_NESTED;
 
     const struct sup_child *c = map_get(&s->by_token, token);
@@ -763,7 +767,7 @@ static void on_prepared(struct sup *s, uint64_t token)
     if (p->purpose == PREPARE_EVICTION) {
         loss_prepared(s, p);
     } else if (p->purpose == PREPARE_UPDATE) {
-        update_prepared(s);
+        update_prepared(s, token);
     } else {
         list_push_front(&s->queue, &p->entry->node); /* the child's callers are waiting */
         p->entry = NULL;

@@ -247,7 +247,7 @@ static enum child_change own_change(const struct plan *p, const struct sup_child
     bool is_outdated = is_untried || map_get(&p->outdated, (uintptr_t)c) != NULL;
     if ((is_due || is_outdated) && !plan_is_job(c, next)) {
         bool is_alone = strategy_scope_of(p->to->strategy) == SCOPE_SELF;
-        return is_alone && (p->to->child_template || !is_due) ? CHANGE_RESTART_IN_TURN : CHANGE_RESTART;
+        return is_alone ? CHANGE_RESTART_IN_TURN : CHANGE_RESTART;
     }
 
     bool may_find_node = c->phase == IS_UNPLACED && !is_same_selector(sup_spec_selector(p->from, c->spec),

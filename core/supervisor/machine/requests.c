@@ -25,6 +25,15 @@ static void end_request(struct sup *s, struct sup_child *next)
         sup_op_end(s);
 }
 
+struct sup_child *requests_child_of(const struct sup *s, const struct sup_entry *e)
+{
+    const char *id = e->id;
+    size_t len = id ? strlen(id) : 0;
+    if (id == NULL && !read_find_string(e->term.data, e->term.len, "ensure", &id, &len))
+        return NULL;
+    return children_find(s, id, len);
+}
+
 void requests_start_again(struct sup *s, struct sup_child *c)
 {
     /* An explicitly requested start resets the history of crashes and losses. */

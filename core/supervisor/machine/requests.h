@@ -33,5 +33,7 @@ void requests_handle_restart(struct sup *s, struct sup_entry *e);
 void requests_target_found(struct sup *s, struct start_result result);
 void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                       const struct sup_failure *failure);
+/* Returns the existing child that a request names, or NULL. */
+struct sup_child *requests_child_of(const struct sup *s, const struct sup_entry *e);
 
 #endif

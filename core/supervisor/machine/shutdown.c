@@ -9,6 +9,7 @@
 #include "supervisor/machine/place.h"
 #include "supervisor/machine/prepare.h"
 #include "supervisor/machine/report.h"
+#include "supervisor/machine/wave.h"
 #include "supervisor/machine/target.h"
 
 static bool stops_all_at_once(const struct sup *s)
@@ -213,7 +214,7 @@ static void abort_update(struct sup *s)
 {
     struct sup_update *u = &s->update;
     heap_remove(&s->timers, &u->timer);
-    u->nested = NULL;
+    wave_clear(s);
     u->is_suspended = false;
     list_splice_back(&s->queue, &u->deferred);
 

@@ -1,6 +1,6 @@
 /* state.h - the data of a supervisor's state machine, shared by its modules: machine, update, plan,
- * units, requests, target, loss, restart, shutdown, prepare, place, children, report. Each module depends only
- * on later modules in this list.
+ * units, requests, target, loss, restart, shutdown, wave, prepare, place, children, report. Each module
+ * depends only on later modules in this list.
  * Owns:    see each struct.
  * Threads: one at a time.
  *
@@ -109,10 +109,18 @@ enum child_change {
     CHANGE_NESTED_CODE, /* a supervisor, which gets the outdated pids */
     CHANGE_NESTED_SPEC, /* a supervisor, which also gets its new spec */
     CHANGE_RETRY, /* the child has no process; its next attempt is brought forward, without its siblings */
-    CHANGE_RESTART_IN_TURN, /* the child stops only after the one before it has started */
-    CHANGE_RESTART_NEXT,    /* its turn has come, and it is being handed over */
+    CHANGE_RESTART_IN_TURN, /* an independent child, which runs until its wave (see wave.h) */
     CHANGE_RESTART,
     CHANGE_REMOVE,
+};
+
+/* What an update is waiting for, for a child in its current wave. */
+enum child_turn {
+    TURN_NONE, /* the child is not in the wave */
+    TURN_HANDOVER,
+    TURN_READY,  /* nothing: the update can stop or start the child */
+    TURN_BUSY,   /* its stop or its start */
+    TURN_NESTED, /* the reply of a child that is a supervisor */
 };
 
 /* A child's state in updates. A start resets all fields but `change`, `is_watched` and `is_misplaced`. */
@@ -212,6 +220,9 @@ struct sup_child {
     struct sup_blob end;       /* the last exit reason */
     struct sup_blob failure;   /* why the last restart attempt failed */
     struct child_update update;
+    struct list wave; /* linked into sup_update.wave, unless `turn` is TURN_NONE */
+    enum child_turn turn;
+    uint64_t turn_token; /* identifies the reply for TURN_HANDOVER and TURN_NESTED */
 };
 
 /* The supervisor's children and starts on one node. */
@@ -308,7 +319,9 @@ enum update_step {
     UPDATE_PLAN,    /* collects the changes and refusals of the nested supervisors */
     UPDATE_PREPARE, /* hands over the children that UPDATE_STOP stops */
     UPDATE_STOP,    /* stops children in reverse order, and then takes the new spec */
-    UPDATE_START,   /* starts children and updates nested supervisors, in order */
+    UPDATE_START,   /* starts children and updates nested supervisors, in order, apart from the followers */
+    UPDATE_CHECK,   /* like UPDATE_CONFIRM, before the followers are disturbed */
+    UPDATE_FOLLOW,  /* like UPDATE_START, for the followers (see wave.h) */
     UPDATE_CONFIRM, /* waits for crashes, and then asks the nested supervisors for theirs */
     UPDATE_END,
 };
@@ -338,21 +351,24 @@ struct sup_update {
     uint64_t reload; /* a digest of the reload's id, or 0 */
     uint64_t watch_ms;
     bool has_spec, is_internal, is_nested, is_dry_run, is_undo, is_public, moves;
+    bool leaves_watch; /* the requester waits for crashes, and then sends `confirm` */
     uint64_t requester;
 
     /* The operation. */
     enum update_step step;
     struct sup_spec *from, *to;    /* `to` is NULL for a `confirm` */
     struct sup_child *cursor;      /* the next child of the step */
-    enum update_handover handover; /* the latest one of the step */
-    bool is_suspended;             /* other operations may run; see update.h */
-    bool was_suspended;            /* the children may have changed since the plan */
-    struct list deferred;          /* the updates (sup_entry) that have arrived meanwhile */
-    struct sup_child *nested;      /* the supervisor whose reply is outstanding */
-    uint64_t token;                /* identifies that reply */
-    struct heap_node timer;        /* in sup.timers while the update waits for crashes */
+    enum update_handover handover; /* that of UPDATE_PREPARE */
+    uint64_t handover_token;
+    bool is_suspended;      /* other operations may run; see update.h */
+    bool was_suspended;     /* the children may have changed since the plan */
+    struct list deferred;   /* the requests (sup_entry) that must wait even so */
+    struct heap_node timer; /* in sup.timers while the update waits for crashes */
     uint32_t start_count;
-    bool has_watched_first;
+    struct list wave;
+    struct map kinds;
+    uint32_t turn_count, wave_number, wave_size;
+    bool has_followers;
     bool is_blocked; /* the strategy keeps the remaining children from starting */
     int code;        /* of `error` */
     struct sup_blob error;

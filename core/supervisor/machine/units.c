@@ -14,18 +14,9 @@
 
 /* --- requests that wait for their child --- */
 
-static struct sup_child *child_of(const struct sup *s, const struct sup_entry *e)
-{
-    const char *id = e->id;
-    size_t len = id ? strlen(id) : 0;
-    if (id == NULL && !read_find_string(e->term.data, e->term.len, "ensure", &id, &len))
-        return NULL;
-    return children_find(s, id, len);
-}
-
 bool units_defer(struct sup *s, struct sup_entry *e)
 {
-    struct sup_child *c = e->type <= ENTRY_RESTART_CHILD ? child_of(s, e) : NULL;
+    struct sup_child *c = e->type <= ENTRY_RESTART_CHILD ? requests_child_of(s, e) : NULL;
     if (c == NULL || !(child_is_starting(c) || c->status == CHILD_STOPPING))
         return false;
     /* terminate_child does not wait for a start, and takes precedence over a restart_child in progress. */
@@ -108,7 +99,7 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
 
 static struct sup_child *find_or_refuse(struct sup *s, const struct sup_entry *e)
 {
-    struct sup_child *c = child_of(s, e);
+    struct sup_child *c = requests_child_of(s, e);
     if (c == NULL)
         report_error(s, e->requester, ERR_NOCHILD, e->id);
     return c;

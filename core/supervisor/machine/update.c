@@ -13,6 +13,7 @@
 #include "supervisor/machine/report.h"
 #include "supervisor/machine/requests.h"
 #include "supervisor/machine/restart.h"
+#include "supervisor/machine/wave.h"
 #include "term/digest.h"
 
 /* The values of sup_update.ended. The map stores them as pointers, so none is 0. */
@@ -275,6 +276,7 @@ static void reply(struct sup *s)
 static void end_operation(struct sup *s)
 {
     s->update.was_suspended = false;
+    wave_clear(s);
     prepare_release_all(s, PREPARE_UPDATE);
     forget_request(&s->update);
     drop_unused_specs(s);
@@ -331,7 +333,7 @@ static void copy_field(struct build *b, const struct sup_blob *request, const ch
 static bool ask_nested(struct sup *s, struct sup_child *c)
 {
     struct sup_update *u = &s->update;
-    bool confirms = u->step == UPDATE_CONFIRM;
+    bool confirms = u->step == UPDATE_CHECK || u->step == UPDATE_CONFIRM;
     bool has_spec = u->step == UPDATE_PLAN ? c->update.has_nested_spec
                                            : !confirms && c->update.change == CHANGE_NESTED_SPEC;
     bool is_due = confirms ? c->update.is_watched && c->is_supervisor
@@ -347,7 +349,7 @@ static bool ask_nested(struct sup *s, struct sup_child *c)
     build_kbool(&b, "confirm", confirms);
     build_kbool(&b, "undo", u->is_undo);
     build_kbool(&b, "is_public", u->is_public);
-    build_kint(&b, "watch_ms", u->start_count == 0 ? (int64_t)u->watch_ms : 0);
+    build_kint(&b, "watch_ms", u->step == UPDATE_START ? (int64_t)u->watch_ms : 0);
     copy_field(&b, &u->request, "reload", true);
     copy_field(&b, &u->request, "outdated", !confirms && u->outdated_count > 0);
     if (has_spec) {
@@ -360,15 +362,16 @@ static bool ask_nested(struct sup *s, struct sup_child *c)
     if (build_done(&b) == OK)
         request.term = report_own(s, buf_detach(b.buf, &request.len));
     build_fini(&b);
-    request.token = u->token = atomic_fetch_add_explicit(s->tokens, 1, memory_order_relaxed);
+    request.token = c->turn_token = atomic_fetch_add_explicit(s->tokens, 1, memory_order_relaxed);
     report_action(s, SUP_UPDATE_NESTED)->as.nested = request;
-    c->update.is_watched |= u->step == UPDATE_START && !u->is_undo;
-    u->nested = c;
+    wave_set_turn(s, c, TURN_NESTED);
     return true;
 }
 
+/* Asks the nested supervisors one at a time. Returns false when all have replied. */
 static bool ask_next_nested(struct sup *s)
 {
+    ASSERT(list_empty(&s->update.wave));
     struct sup_child *c;
     while ((c = s->update.cursor) != NULL) {
         s->update.cursor = children_next(s, c);
@@ -402,13 +405,13 @@ static bool plan_step(struct sup *s)
 }
 
 /* Begins a handover, and takes ownership of `p`. Returns false if none of its children is running. */
-static bool await_handover(struct sup *s, struct preparation *p)
+static bool await_handover(struct sup *s, struct preparation *p, uint64_t *token)
 {
     struct sup_prepare *action = prepare_begin(s, p);
     if (action == NULL)
         return false;
     action->requester = s->update.requester;
-    s->update.handover = HANDOVER_AWAITED;
+    *token = action->token;
     return true;
 }
 
@@ -427,8 +430,10 @@ static bool prepare_step(struct sup *s)
         for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
             if (c->update.change >= CHANGE_RESTART)
                 prepare_add(p, c, c->update.change == CHANGE_REMOVE);
-        if (await_handover(s, p))
+        if (await_handover(s, p, &u->handover_token)) {
+            u->handover = HANDOVER_AWAITED;
             return true;
+        }
     }
 
     /* Children may have been added, restarted or stopped during the handover. */
@@ -457,6 +462,8 @@ static bool stop_step(struct sup *s)
     }
 
     take_spec(s);
+    wave_plan(s);
+    s->update.has_followers = false;
     s->update.is_blocked = is_group_waiting(s);
     enter_step(s, UPDATE_START);
     return false;
@@ -471,57 +478,116 @@ static bool begin_watch(struct sup *s)
     return true;
 }
 
-/* Stops a child that restarts in its turn. The first start is watched before a second child is stopped, so
- * that code which crashes soon after its start does not reach all children. */
-static bool take_turn(struct sup *s, struct sup_child *c)
+/* An undo goes on after a failure. */
+static bool must_stop(struct sup *s)
+{
+    return !s->update.is_undo && has_failed(s);
+}
+
+static void begin_turn(struct sup *s, struct sup_child *c)
+{
+    if (ask_nested(s, c)) {
+        c->update.change = CHANGE_NONE;
+        c->update.is_watched = !s->update.is_undo;
+        return;
+    }
+
+    wave_set_turn(s, c, TURN_READY);
+    if (c->update.change != CHANGE_RESTART_IN_TURN)
+        return;
+    struct preparation *p = prepare_new(PREPARE_UPDATE, SUP_NO_NODE);
+    prepare_add(p, c, false);
+    if (await_handover(s, p, &c->turn_token))
+        wave_set_turn(s, c, TURN_HANDOVER);
+}
+
+/* Stops or starts a child that is ready for that. Returns false if its turn is over instead. */
+static bool continue_turn(struct sup *s, struct sup_child *c)
 {
     struct sup_update *u = &s->update;
-    if (u->start_count == 1 && !u->has_watched_first) {
-        u->has_watched_first = true;
-        if (begin_watch(s))
-            return true;
+    if (must_stop(s)) {
+        prepare_release(s, c, PREPARE_UPDATE);
+        return false;
     }
 
-    /* The mark changes first, so that a child whose process is replaced meanwhile gets no second handover. */
     if (c->update.change == CHANGE_RESTART_IN_TURN) {
-        c->update.change = CHANGE_RESTART_NEXT;
-        struct preparation *p = prepare_new(PREPARE_UPDATE, SUP_NO_NODE);
-        prepare_add(p, c, false);
-        if (await_handover(s, p))
+        c->update.change = CHANGE_RESTART;
+        if (children_stop_for_op(s, c))
             return true;
+        park(s, c);
     }
 
-    c->update.change = CHANGE_RESTART;
-    if (children_stop_for_op(s, c))
-        return true;
-    park(s, c);
-    return false;
+    u->is_blocked |= restart_blocks_group(s, c);
+    bool stays_down = c->update.change == CHANGE_REMOVE || plan_is_job(c, c->spec) || u->is_blocked;
+    if (c->phase != IS_IN_GROUP || stays_down)
+        return false;
+
+    c->update.is_watched = !u->is_undo;
+    c->backoff_step = 0;
+    children_forget_limit(c);
+    place_launch(s, c, PLACE_SAME_NODE);
+    return true;
+}
+
+/* Returns false once the turns of all members are over. */
+static bool continue_wave(struct sup *s)
+{
+    list_each_safe(&s->update.wave, it)
+    {
+        struct sup_child *c = wave_member(it);
+        if (c->turn == TURN_READY)
+            wave_set_turn(s, c, continue_turn(s, c) ? TURN_BUSY : TURN_NONE);
+    }
+    return !list_empty(&s->update.wave);
 }
 
 static bool start_step(struct sup *s)
 {
     struct sup_update *u = &s->update;
-    struct sup_child *c;
-    while ((c = s->update.cursor) != NULL && (u->is_undo || !has_failed(s))) {
-        bool has_turn = c->update.change == CHANGE_RESTART_IN_TURN || c->update.change == CHANGE_RESTART_NEXT;
-        if (has_turn && take_turn(s, c))
-            return true;
-        s->update.cursor = children_next(s, c);
-        u->is_blocked |= restart_blocks_group(s, c);
-        if (ask_nested(s, c))
-            return true;
-        if (c->phase != IS_IN_GROUP || c->update.change == CHANGE_REMOVE || plan_is_job(c, c->spec) ||
-            u->is_blocked)
-            continue;
-
-        c->update.is_watched = !u->is_undo;
-        c->backoff_step = 0;
-        children_forget_limit(c);
-        place_launch(s, c, PLACE_SAME_NODE);
+    if (continue_wave(s))
         return true;
+
+    struct sup_child *c = u->cursor;
+    if (c != NULL && !must_stop(s)) {
+        u->cursor = children_next(s, c);
+        if (child_has_process(c) && wave_is_follower(s, c)) /* a child that is down has nothing to lose */
+            u->has_followers = true;
+        else
+            begin_turn(s, c);
+        return false;
     }
 
-    if (u->is_undo || (u->is_nested && !has_failed(s))) {
+    /* Code that crashes soon after its start must not reach the followers. */
+    bool is_watching = u->has_followers && !must_stop(s) && begin_watch(s);
+    enter_step(s, is_watching ? UPDATE_CHECK : UPDATE_FOLLOW);
+    return is_watching;
+}
+
+static bool check_step(struct sup *s)
+{
+    if (ask_next_nested(s))
+        return true;
+    enter_step(s, UPDATE_FOLLOW);
+    return false;
+}
+
+static bool follow_step(struct sup *s)
+{
+    struct sup_update *u = &s->update;
+    if (continue_wave(s))
+        return true;
+
+    for (; u->cursor != NULL && !must_stop(s); u->cursor = children_next(s, u->cursor)) {
+        if (!wave_is_follower(s, u->cursor))
+            continue;
+        if (!wave_reserve(s, u->cursor))
+            break;
+        begin_turn(s, u->cursor);
+    }
+    if (!list_empty(&u->wave))
+        return false;
+
+    if (u->is_undo || (u->leaves_watch && !has_failed(s))) {
         u->awaits_confirm = !u->is_undo;
         enter_step(s, UPDATE_END);
         return false;
@@ -564,8 +630,9 @@ static bool end_step(struct sup *s)
 static void advance(struct sup *s)
 {
     static bool (*const steps[])(struct sup *) = {
-        [UPDATE_PLAN] = plan_step,   [UPDATE_PREPARE] = prepare_step, [UPDATE_STOP] = stop_step,
-        [UPDATE_START] = start_step, [UPDATE_CONFIRM] = confirm_step, [UPDATE_END] = end_step};
+        [UPDATE_PLAN] = plan_step,       [UPDATE_PREPARE] = prepare_step, [UPDATE_STOP] = stop_step,
+        [UPDATE_START] = start_step,     [UPDATE_CHECK] = check_step,     [UPDATE_FOLLOW] = follow_step,
+        [UPDATE_CONFIRM] = confirm_step, [UPDATE_END] = end_step};
     while (s->op.kind == OP_UPDATE && !steps[s->update.step](s)) {
     }
 }
@@ -610,6 +677,7 @@ static void read_request(struct sup *s, struct sup_entry *e)
     size_t len = u->request.len;
     u->is_internal = read_field_is_true(term, len, "is_internal");
     u->is_nested = read_field_is_true(term, len, "is_nested");
+    u->leaves_watch = u->is_nested || read_field_is_true(term, len, "leaves_watch");
     u->is_dry_run = read_field_is_true(term, len, "dry_run");
     u->is_undo = read_field_is_true(term, len, "undo");
     u->moves = read_field_is_true(term, len, "moves");
@@ -624,7 +692,6 @@ static void read_request(struct sup *s, struct sup_entry *e)
     u->from = s->spec;
     u->to = NULL;
     u->start_count = u->change_count = 0;
-    u->has_watched_first = false;
     buf_init(&u->change_bytes);
     build_init(&u->changes, &u->change_bytes);
 }
@@ -680,6 +747,8 @@ void update_begin(struct sup *s, struct sup_entry *e)
 void update_stopped(struct sup *s, struct sup_child *c)
 {
     park(s, c);
+    if (c->turn == TURN_BUSY)
+        wave_set_turn(s, c, TURN_READY);
     advance(s);
 }
 
@@ -691,7 +760,9 @@ void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome
     if (is_failure && !has_failed(s))
         u->code = report_start_error(s, c, failure, &u->error);
 
+    wave_set_turn(s, c, TURN_NONE);
     if (outcome == OUTCOME_UP) {
+        wave_note_started(s, c);
         u->start_count++;
     } else if (outcome == OUTCOME_ABORTED) {
         children_end_terminate(s, c);
@@ -715,14 +786,14 @@ static bool is_gone(int code)
            code == ERR_NOSUPERVISOR;
 }
 
-void update_replied(struct sup *s, bool is_error, const uint8_t *term, size_t len)
+void update_replied(struct sup *s, uint64_t token, bool is_error, const uint8_t *term, size_t len)
 {
     struct sup_update *u = &s->update;
-    struct sup_child *c = u->nested;
+    struct sup_child *c = wave_find(s, TURN_NESTED, token);
     struct read r;
     uint32_t count;
     bool has_started;
-    u->nested = NULL;
+    wave_set_turn(s, c, TURN_NONE);
     read_init(&r, term, len);
 
     if (is_error) {
@@ -737,8 +808,9 @@ void update_replied(struct sup *s, bool is_error, const uint8_t *term, size_t le
         else if (c->update.change != CHANGE_RESTART)
             c->update.change = CHANGE_NONE;
         u->change_count += count;
-    } else if (read_bool(&r, &has_started) == OK) {
-        u->start_count += has_started;
+    } else if (read_bool(&r, &has_started) == OK && has_started) {
+        wave_note_started(s, c);
+        u->start_count++;
     }
     advance(s);
 }
@@ -754,24 +826,46 @@ void update_note_crash(struct sup *s, struct sup_child *c)
         report_start_error(s, c, &crash, &s->update.crash);
 }
 
-void update_prepared(struct sup *s)
+void update_prepared(struct sup *s, uint64_t token)
 {
-    s->update.handover = HANDOVER_DONE;
+    struct sup_child *c = wave_find(s, TURN_HANDOVER, token);
+    if (c != NULL)
+        wave_set_turn(s, c, TURN_READY);
+    else if (token == s->update.handover_token)
+        s->update.handover = HANDOVER_DONE;
+    else
+        return; /* the child was terminated during its handover */
     advance(s);
 }
 
-/* True while the update waits for a handover, or for a nested supervisor that may be waiting for one. */
-static bool waits_for_children(const struct sup_update *u)
+bool update_defers(const struct sup *s, const struct sup_entry *e)
 {
-    return u->handover == HANDOVER_AWAITED || (u->step == UPDATE_START && u->nested != NULL);
+    bool starts = e->type == ENTRY_START_CHILD || e->type == ENTRY_RESTART_CHILD;
+    const struct sup_child *c = starts && s->update.step != UPDATE_PREPARE ? requests_child_of(s, e) : NULL;
+    return e->type == ENTRY_UPDATE || (c != NULL && c->update.change == CHANGE_REMOVE);
 }
 
-/* True if other operations can run, because the update has no stopped child yet to start or to remove. */
+/* True while the update waits only for handovers, or for nested supervisors that may be waiting for one. */
+static bool waits_for_children(const struct sup_update *u)
+{
+    if (u->step != UPDATE_START && u->step != UPDATE_FOLLOW)
+        return u->handover == HANDOVER_AWAITED;
+
+    list_each(&u->wave, it)
+    {
+        if (wave_member(it)->turn == TURN_READY || wave_member(it)->turn == TURN_BUSY)
+            return false;
+    }
+    return !list_empty(&u->wave);
+}
+
+/* True if other operations can run, because they cannot concern the children that the update has stopped. */
 static bool can_suspend(struct sup *s)
 {
     if (!waits_for_children(&s->update) || has_failed(s))
         return false;
-    if (s->update.step == UPDATE_PREPARE || s->spec->child_template != NULL)
+    bool are_unrelated = sup_has_independent_children(s) && s->spec->auto_shutdown == AUTO_NEVER;
+    if (s->update.step == UPDATE_PREPARE || are_unrelated)
         return true;
 
     for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
@@ -793,11 +887,25 @@ static void resume(struct sup *s)
     advance(s);
 }
 
+/* Ends the waits for the nested supervisors that have exited. Returns true if there was one. */
+static bool forget_exited(struct sup *s)
+{
+    bool has_any = false;
+    list_each_safe(&s->update.wave, it)
+    {
+        struct sup_child *c = wave_member(it);
+        if (c->turn == TURN_NESTED && !child_has_process(c)) {
+            wave_set_turn(s, c, TURN_NONE);
+            has_any = true;
+        }
+    }
+    return has_any;
+}
+
 void update_review(struct sup *s)
 {
     struct sup_update *u = &s->update;
-    if (u->nested != NULL && !child_has_process(u->nested)) {
-        u->nested = NULL;
+    if (forget_exited(s)) {
         advance(s);
     } else if (heap_holds(&u->timer) && has_failed(s)) {
         heap_remove(&s->timers, &u->timer);

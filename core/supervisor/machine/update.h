@@ -8,8 +8,8 @@
  * not wait for crashes itself. It serves requests again at once, because a later sibling may need it in order to
  * start, and it remembers the first crash until `confirm`.
  *
- * While the update waits for a handover, it is *suspended* for the supervisor's other work, unless it has
- * stopped children that it has yet to start or remove. Only later updates go on waiting.
+ * While the update waits only for handovers, it is *suspended* for the supervisor's other work, unless it has
+ * stopped a part of a group. Later updates go on waiting.
  *
  * A local supervisor (units.h) only takes the spec and reports the changes. Its coordinator acts on them. */
 #ifndef SUPERVISOR_MACHINE_UPDATE_H
@@ -19,12 +19,14 @@
 
 /* Takes the request out of the entry. See sup_update for its fields. */
 void update_begin(struct sup *s, struct sup_entry *e);
-void update_prepared(struct sup *s);
+void update_prepared(struct sup *s, uint64_t token);
+/* True if a request must wait for the end of the update, although that is suspended. */
+bool update_defers(const struct sup *s, const struct sup_entry *e);
 void update_stopped(struct sup *s, struct sup_child *c);
 void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                     const struct sup_failure *failure);
 /* Handles the reply of the nested supervisor. `term` is an error table if `has_failed`. */
-void update_replied(struct sup *s, bool has_failed, const uint8_t *term, size_t len);
+void update_replied(struct sup *s, uint64_t token, bool has_failed, const uint8_t *term, size_t len);
 /* Call when a child has exited abnormally by itself. */
 void update_note_crash(struct sup *s, struct sup_child *c);
 /* Call before each queue entry. Notices the exits that end the update's wait, because their entries may be

@@ -23,6 +23,7 @@ local tasks = require "dozor.coordinator.tasks"
 local units = require "dozor.coordinator.units"
 local update = require "dozor.runtime.update"
 local util = require "dozor.runtime.util"
+local waves = require "dozor.routing.waves"
 
 local M = {}
 
@@ -47,6 +48,7 @@ local me = peers.me
 
 ---@class dozor.coordinator.Stale
 ---@field pid? dozor.Pid the process that has the wrong spec or code; a later one needs no restart
+---@field behavior? string
 ---@field moves? boolean the spec excludes this node
 
 ---@type table<dozor.coordinator.Registration, dozor.coordinator.Share>
@@ -221,7 +223,8 @@ function M.take(job)
   for _, change in ipairs(job.changes) do
     local unit = change.id and units.find { name = job.name, id = registration.kind == "units" and change.id }
     if unit and change.action == "restart" then
-      share.stale[unit] = { pid = unit.pid, moves = change.moves or (share.stale[unit] or {}).moves }
+      local moves = change.moves or (share.stale[unit] or {}).moves
+      share.stale[unit] = { pid = unit.pid, behavior = change.behavior, moves = moves }
     elseif unit and change.action == "nested" and unit.pid then
       table.insert(nested, { id = unit.id, pid = unit.pid })
       if is_first then before.nested[unit.pid] = true end
@@ -291,6 +294,7 @@ local function watch(run, id, pid)
   run.started_at = core.now()
   table.insert(run.started, { id = id, pid = pid })
   process.send(run.watcher, run.started[#run.started])
+  return true
 end
 
 --- Asks the started children that are supervisors whether a child of theirs has crashed.
@@ -307,6 +311,7 @@ end
 local function await_watch(run)
   if run.failure or not run.started_at then return end
   tasks.wait(run.has_failed, run.started_at + run.watch_ms - core.now())
+  confirm_started(run)
 end
 
 --- Stops a removed child if it runs here, and marks its record unless another node owns that.
@@ -368,27 +373,27 @@ local function move(run, unit)
   if unit.has_finished then return end
   if cause and not LACKS_NODE[code_of(cause.cause)] then return note_failure(run, unit.id, cause) end
   if is_moved or unit.mode == "always_on" then start(run, unit.id) end -- to watch it, or to make it pending
+  return is_moved
 end
 
---- Calls `fn(key, value)` for the entries that `accepts` selects, and removes each as its turn comes.
-local function work_off(run, entries, accepts, limit, fn)
-  local keys = {}
-  for key, value in pairs(entries) do
-    if accepts(value) then keys[#keys + 1] = key end
-  end
-  table.sort(keys, function(a, b) return (a.key or a) < (b.key or b) end) -- units or ids
-  tasks.each(keys, function(key)
-    local value = entries[key]
-    if run.failure and not run.is_undo then return end
-    entries[key] = nil
-    fn(key, value)
-  end, limit)
+--- Calls `fn(id, due)` for the removals or for the starts that are due, and forgets each as its turn comes.
+local function work_off(run, is_removal, fn)
+  local entries = run.share.due
+  tasks.each(util.sorted_keys(entries), function(id)
+    local due = entries[id]
+    if (due == "remove") ~= is_removal or run.failure and not run.is_undo then return end
+    entries[id] = nil
+    fn(id, due)
+  end, AT_ONCE)
 end
 
 --- Stops the removed children that run here. Their jobs go on, so that their messages wait for the outcome.
 local function stop_removed(share)
+  local is_stopped = util.set_of(share.removed)
   tasks.each(units.list(share.registration.name), function(unit)
-    if share.due[unit.id] ~= "remove" or not units.begin_job(unit, "change") then return end
+    if share.due[unit.id] ~= "remove" or is_stopped[unit] or not units.begin_job(unit, "change") then
+      return
+    end
     mover.prepare_stop(unit, core.now() + core.shutdown_timeout_ms)
     units.stop(unit)
     table.insert(share.removed, unit)
@@ -397,29 +402,31 @@ end
 
 local function remove_due(run)
   release_removed(run.share)
-  work_off(
-    run,
-    run.share.due,
-    function(due) return due == "remove" end,
-    AT_ONCE,
-    function(id) remove(run, id) end
-  )
+  work_off(run, true, function(id) remove(run, id) end)
 end
 
 local function start_due(run)
   local function start_one(id, due) start(run, id, due == "restore" and "undo" or true) end
-  work_off(run, run.share.due, function(due) return due ~= "remove" end, AT_ONCE, start_one)
+  work_off(run, false, start_one)
 end
 
---- Restarts the stale units that stay on this node, one at a time. The first one is watched before a second
---- one stops, so that code which crashes soon after its start does not reach them all.
+--- Restarts or moves the stale units, in waves.
 local function restart_stale(run)
-  local count = 0
-  work_off(run, run.share.stale, function(stale) return not stale.moves end, 1, function(unit, stale)
-    count = count + 1
-    if count == 2 then await_watch(run) end
-    if run.is_undo or not run.failure then restart(run, unit, stale.pid) end
-  end)
+  local entries, list = run.share.stale, {}
+  for unit in pairs(entries) do
+    table.insert(list, unit)
+  end
+  table.sort(list, function(a, b) return a.key < b.key end)
+
+  local function kind_of(unit) return entries[unit].behavior or "" end
+  local function restart_one(unit)
+    if run.failure and not run.is_undo then return end
+    local stale = entries[unit]
+    entries[unit] = nil
+    if stale.moves then return move(run, unit) end
+    return restart(run, unit, stale.pid)
+  end
+  waves.run(list, kind_of, restart_one, function() await_watch(run) end)
 end
 
 --- Tries the listed units that this node knows to be down, which the new spec may allow to start. They were
@@ -453,6 +460,14 @@ local function hold_failed(share, owner)
   end)
 end
 
+--- Stops the removed children before `apply`, because another node's `apply` may start the added ones first.
+---@param job { name: string, owner: dozor.Pid }
+function M.stop_removed(job)
+  local share = share_of(job.name)
+  stop_removed(share)
+  if share.removed[1] then hold_failed(share, job.owner) end
+end
+
 --- Does what is due, and raises `child_start_failed` if a child fails to start, or crashes before `watch_ms`
 --- have passed since the last start.
 ---@param job dozor.coordinator.UpdateJob
@@ -468,7 +483,7 @@ function M.apply(job)
   local run = { share = share, is_undo = job.is_undo, watch_ms = job.watch_ms, started = {}, has_failed = {} }
   run.watcher = spawn.hidden(function() watch_children(run) end)
   release_failed(share)
-  release_removed(share)
+  if job.is_undo then release_removed(share) end
   stop_removed(share)
   tasks.each(registration.kind == "units" and registration.order or {}, function(id)
     local unit = units.find { name = job.name, id = id }
@@ -476,11 +491,9 @@ function M.apply(job)
   end, AT_ONCE)
   restart_stale(run)
   start_due(run)
-  work_off(run, share.stale, function() return true end, AT_ONCE, function(unit) move(run, unit) end)
   if job.is_undo or not run.failure then retry_down(registration, failed) end
 
   await_watch(run)
-  confirm_started(run)
   process.send(run.watcher, "stop")
   if job.is_undo then release_failed(share) end
   if job.is_undo or not run.failure then remove_due(run) end

@@ -19,6 +19,7 @@ local shared_supervisor = require "dozor.routing.shared_supervisor"
 local spawn = require "dozor.runtime.spawn"
 local update = require "dozor.runtime.update"
 local util = require "dozor.runtime.util"
+local waves = require "dozor.routing.waves"
 
 local M = {}
 
@@ -78,7 +79,7 @@ end
 --- Sends a request to a supervisor, which keeps its old spec for an undo by the job's owner.
 local function send(job, sup, options)
   options.reload, options.is_public = job.owner, job.is_public
-  options.outdated, options.watch_ms = job.outdated, job.watch_ms
+  options.outdated = job.outdated
   return update.request(sup, options)
 end
 
@@ -181,28 +182,75 @@ local function in_turn(job, fn)
   error(result, 0)
 end
 
+--- Returns the behaviours that the changes start, as one string; nil if they start nothing.
+local function kind_of(changes)
+  local names = {}
+  for _, change in ipairs(changes) do
+    if change.action == "start" or change.action == "restart" then names[change.behavior or ""] = true end
+  end
+  return next(names) and table.concat(util.sorted_keys(names), " ")
+end
+
+--- Updates the units that are supervisors, in waves, and raises the first error. An undo goes on after one.
+local function update_all_nested(job, nested, is_undo)
+  local watch_ms = is_undo and 0 or job.watch_ms or WATCH_MS
+  if job.kind == "tree" then -- like any root, it watches itself, and its removed children's messages wait
+    return nested[1] and update_nested(job, false, nested[1].pid, { undo = is_undo, watch_ms = watch_ms })
+  end
+
+  local inner_watch_ms = watch_ms -- only the first subtree of a kind has to try its own first children
+  local failure, watched, watch_end = nil, {}, 0
+
+  local function update_one(unit)
+    if failure and not is_undo then return end
+    local options = { undo = is_undo, leaves_watch = true, watch_ms = inner_watch_ms }
+    local ok, result = pcall(update_nested, job, unit.id, unit.pid, options)
+    if not ok then failure = failure or result end
+    table.insert(watched, unit)
+    if not (ok and kind_of(result)) then return false end
+    watch_end = core.now() + watch_ms
+    return true
+  end
+
+  local function watch()
+    if not failure and watch_end > core.now() then process.sleep(math.ceil(watch_end - core.now())) end
+    for _, unit in ipairs(watched) do
+      local ok, err = pcall(update.request, unit.pid, { confirm = true }) ---@type boolean, any
+      if not ok and err.code == "child_start_failed" then failure = failure or err end
+    end
+    watched, inner_watch_ms = {}, 0
+  end
+
+  local restarting = {}
+  for _, unit in ipairs(nested) do
+    local ok, changes = pcall(update_nested, job, unit.id, unit.pid, { undo = is_undo, dry_run = true })
+    unit.kind = ok and kind_of(changes)
+    if unit.kind then
+      table.insert(restarting, unit)
+    else
+      update_one(unit)
+    end
+  end
+  waves.run(restarting, function(unit) return unit.kind end, update_one, watch)
+  watch()
+  if failure then error(failure, 0) end
+end
+
 local function make_changes(job)
   local nested = take(job)
   -- A supervisor that was starting meanwhile has the old spec, and is listed only once it runs.
   if coordinator.call("await_supervisors", job.name) then nested = take(job) end
   apply(job, {})
-  for _, unit in ipairs(nested) do
-    update_nested(job, unit.id, unit.pid, {})
-  end
+  update_all_nested(job, nested)
 end
 
 --- Returns to the old spec. Goes on after a failure, and then raises the first error.
 local function undo_changes(job)
   job.spec = nil
   local nested = take(job, true)
-  local ok, failure = pcall(apply, job, { is_undo = true })
-  for _, unit in ipairs(nested) do
-    local is_undone, err = pcall(update_nested, job, unit.id, unit.pid, { undo = true })
-    if ok and not is_undone then
-      ok, failure = false, err
-    end
-  end
-  if not ok then error(failure, 0) end
+  local is_applied, apply_error = pcall(apply, job, { is_undo = true })
+  local is_updated, nested_error = pcall(update_all_nested, job, nested, true)
+  if not (is_applied and is_updated) then error(apply_error or nested_error, 0) end
 end
 
 --- See `supervisor.update`.
@@ -225,13 +273,16 @@ end
 
 -- ----------------------------------------------------------------------------------------------- a reload --
 
---- Gives the share a spec for the starts from now on. Starts and stops nothing.
+--- Gives the share a spec for the starts from now on. Stops the removed children, and starts nothing.
 ---@param name string
 ---@param spec table
 ---@param spec_name? string
 function M.prepare(name, spec, spec_name)
   local job = new_job(name, { spec = spec, spec_name = spec_name })
-  in_turn(job, function() take(job) end)
+  in_turn(job, function()
+    take(job)
+    coordinator.call("stop_removed", { name = name, owner = job.owner })
+  end)
 end
 
 --- Like `request` in runtime/update.lua, with the calling process as the reload. After a failure the new spec

@@ -15,6 +15,7 @@ local M = {}
 ---@field moves? boolean the selector chooses a node again for each outdated child
 ---@field dry_run? boolean only report the changes
 ---@field watch_ms? integer how long after the last start a crash fails the update; default 500
+---@field leaves_watch? boolean the caller waits for crashes after the last start, and then sends `confirm`
 ---@field reload? any identifies a reload; true stands for the calling process. The children of a changed
 ---   template then restart too, and a failure is not rolled back, but left to `undo`.
 ---@field is_public? boolean with `reload`: acts as without it, but keeps the old spec for `undo`

@@ -438,12 +438,12 @@ test("a shared child cannot wait for an update that restarts it", function()
   test.equal(ask("a", { "supervisor.update", "top", spec(2) })[2].code, "cannot_wait")
 end)
 
-test("an undo after the first round restarts nothing", function()
+test("an undo after the first round only starts the removed child again", function()
   start(top(kid "x", kid "y"))
   step("prepare", "top", top(kid("x", 2), kid "z"))
   undo()
   assert_no_trace_of "z"
-  test.equal(starts, {})
+  test.equal(starts, { y = { 1 } })
 end)
 
 test("the next update finishes a reload that was cut short", function()
@@ -454,7 +454,7 @@ test("the next update finishes a reload that was cut short", function()
   for _, node in ipairs(nodes) do
     for _, change in ipairs(step_on(node, "update", "top", { spec = spec, dry_run = true })) do actions[change.id] = change.action end
   end
-  test.equal(actions, { x = "restart", y = "stop", z = "start" })
+  test.equal(actions, { x = "restart", z = "start" }) -- y has stopped
   reload(spec)
   test.equal(starts, { x = { 2 }, z = { 1 } })
   assert_no_trace_of "y"

@@ -43,7 +43,7 @@ case("a nested supervisor on another node changes in place, and restarts with th
   start(tree(node, 1, 1, 1))
   local nested = H.pid "n"
   supervisor.update("sup", tree(node, 1, 2, 2))
-  equal(H.journal(), "-d1 -c1 -b1 +b2 +c1 +d2")
+  equal(H.journal(), "-c1 -b1 +b2 +c1 -d1 +d2")
   equal(H.pid "n", nested)
   supervisor.restart_child("sup", "n")
   equal(H.journal(), "-c1 -b2 +b2 +c1")

@@ -327,7 +327,7 @@ static void check_records(struct model *m)
 static void check_placement(struct model *m)
 {
     struct sup *s = m->w->sup;
-    bool is_waiting = false, is_blocked = s->op.kind != OP_NONE;
+    bool is_waiting = false, is_blocked = s->op.kind != OP_NONE || s->update.is_suspended;
     for (const struct sup_child *c = children_first(s); c; c = children_next(s, c)) {
         if (strncmp(c->id, "core", 4) == 0 && child_has_process(c))
             assert_int_equal(c->at.node, CORE_NODE);
@@ -339,7 +339,7 @@ static void check_placement(struct model *m)
 
 static void check_spec(struct model *m)
 {
-    if (m->max_restarts != 0 && m->w->sup->op.kind != OP_UPDATE)
+    if (m->max_restarts != 0 && m->w->sup->op.kind != OP_UPDATE && !m->w->sup->update.is_suspended)
         assert_int_equal(m->w->sup->spec->max_restarts, m->max_restarts);
 }
 

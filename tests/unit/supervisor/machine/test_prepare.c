@@ -122,12 +122,26 @@ static void an_update_plans_again_for_a_child_that_was_added_during_its_handover
 static void an_update_that_has_become_invalid_releases_its_children(void **state)
 {
     (void)state;
-    struct world *w = holding(ONE(A));
-    WORLD_UPDATE(w, ONE(NEW_A "," B), "");
+    struct world *w = holding(REST(A));
+    WORLD_UPDATE(w, REST(NEW_A "," B), "");
     world_start_child(w, 2, B);
     world_forget(w);
     end_handover(w);
     world_expect_steps(w, "reply 1 invalid_spec, release a");
+    world_delete(w);
+}
+
+static void a_removed_child_cannot_be_restarted_during_a_later_handover(void **state)
+{
+    (void)state;
+    struct world *w = holding(ONE(A "," B));
+    WORLD_UPDATE(w, ONE(NEW_A), "watch_ms = 0,");
+    end_handover(w);
+    world_restart_child(w, 2, "b");
+    world_start_child(w, 3, ON("c", ""));
+    world_expect_steps(w, "prepare b, stop b 5000, prepare a, start c@0, reply 3 ok c");
+    end_handover(w);
+    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok, reply 2 child_not_found");
     world_delete(w);
 }
 
@@ -167,6 +181,7 @@ int main(void)
         cmocka_unit_test(a_crash_in_the_handover_is_not_counted),
         cmocka_unit_test(an_update_plans_again_for_a_child_that_was_added_during_its_handover),
         cmocka_unit_test(an_update_that_has_become_invalid_releases_its_children),
+        cmocka_unit_test(a_removed_child_cannot_be_restarted_during_a_later_handover),
         cmocka_unit_test(a_second_update_waits_for_the_first),
         cmocka_unit_test(a_stop_answers_every_request_that_waits_for_a_handover),
     };

@@ -122,9 +122,7 @@ static void a_child_that_fails_with_the_old_spec_too_is_restarted_as_usual(void 
     struct world *w = world_started("{ children = { " A "," B " } }");
     world_fail(w, "a", 2);
     WORLD_UPDATE(w, "{ children = { " NEW("a") "," NEW("b") " } }", "");
-    world_expect_steps(
-        w, "stop b 5000, stop a 5000, start a@0, start a@0, start b@0, reply 1 child_start_failed no "
-           "luck, start a@0");
+    world_expect_steps(w, "stop a 5000, start a@0, start a@0, reply 1 child_start_failed no luck, start a@0");
     world_fail(w, "a", 9);
     WORLD_UPDATE(w, "{ children = { " NEW("a") "," B " } }", "");
     assert_true(w->exited);
@@ -172,9 +170,9 @@ static void a_waiting_child_that_becomes_temporary_is_not_restarted(void **state
 static void requests_wait_for_the_update_unless_they_end_a_starting_child(void **state)
 {
     (void)state;
-    struct world *w = world_started(ONE(A "," B));
+    struct world *w = world_started(REST(A "," B));
     w->hold_starts = true;
-    WORLD_UPDATE(w, ONE(NEW("a") "," NEW("b")), "");
+    WORLD_UPDATE(w, REST(NEW("a") "," NEW("b")), "");
     world_start_child(w, 2, C);
     world_terminate_child(w, 3, "a");
     w->hold_starts = false;
@@ -329,11 +327,11 @@ static void a_nested_supervisor_is_asked_updated_confirmed_and_undone(void **sta
     WORLD_UPDATE(w, ONE(NESTED(NEW("a")) "," NEW("b")), "");
     world_nested_reply(w, false, "{ {} }");
     world_nested_reply(w, false, "true");
-    world_expect_steps(w, "plan n, stop b 5000, update n, start b@0");
+    world_expect_steps(w, "plan n, update n, stop b 5000, start b@0");
     world_pass(w, 500);
     world_nested_reply(w, true, "{ code = \"child_start_failed\", cause = \"late\" }");
     world_nested_reply(w, false, "true");
-    world_expect_steps(w, "confirm n, stop b 5000, undo n, start b@0, reply 1 child_start_failed late");
+    world_expect_steps(w, "confirm n, undo n, stop b 5000, start b@0, reply 1 child_start_failed late");
     world_delete(w);
 }
 

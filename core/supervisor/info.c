@@ -171,6 +171,23 @@ static const struct sup_child *requested_child(const struct sup *sup, const stru
     return read_string(&r, &id, &len) == OK ? children_find(sup, id, len) : NULL;
 }
 
+static void put_details(struct build *b, const struct sup_child *c)
+{
+    if (c == NULL) {
+        build_nil(b);
+        return;
+    }
+
+    struct read args;
+    if (c->args.data != NULL)
+        read_init(&args, c->args.data, c->args.len);
+    else
+        read_init(&args, c->spec->args, c->spec->args_len);
+    build_map(b, 1);
+    build_key(b, "args");
+    spec_copy_plain(b, &args);
+}
+
 static const char *pin_name(const struct sup *sup, const struct sup_child *c)
 {
     static const char *const names[] = {
@@ -362,6 +379,9 @@ static bool put_reply(struct build *b, const struct supervisor *s, const struct 
         return true;
     case REQ_CHILD:
         put_one_child(b, s, m);
+        return true;
+    case REQ_CHILD_DETAILS:
+        put_details(b, requested_child(s->sup, m));
         return true;
     case REQ_HAND_OVER:
         put_handover(b, s, m);

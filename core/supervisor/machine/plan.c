@@ -226,7 +226,8 @@ static enum child_change nested_change(const struct plan *p, const struct sup_ch
     bool may_differ = u->reload != 0 || c->unit != NULL || !plan_is_same_source(c->spec, next);
     if (can_take_spec && next->supervisor != NULL && c->own_spec == NULL && may_differ)
         return CHANGE_NESTED_SPEC;
-    return u->outdated_count > 0 || (u->is_undo && u->reload != 0) ? CHANGE_NESTED_CODE : CHANGE_NONE;
+    bool may_have_work = u->outdated_count > 0 || u->release != 0 || (u->is_undo && u->reload != 0);
+    return may_have_work ? CHANGE_NESTED_CODE : CHANGE_NONE;
 }
 
 /* Returns the child's change, leaving aside its siblings. */
@@ -473,6 +474,7 @@ static void describe_child(const struct plan *p, const struct sup_child *c, cons
                  ? pending_cause(p, c->id, next, cause)
                  : NULL);
     put_flag(&e, "is_supervisor", restarts && c->is_supervisor && child_has_process(c));
+    put_flag(&e, "gets_spec", c->update.change == CHANGE_NESTED_SPEC);
     put_flag(&e, "moves", moves);
     put_flag(&e, "reordered", is_reordered);
     put_flag(&e, "old_template", restarts && is_templated && takes_spec(p) && has_old_fields(p, c, next));

@@ -106,7 +106,7 @@ struct child_unit {
 /* An update's action for a child (see plan.h). */
 enum child_change {
     CHANGE_NONE,
-    CHANGE_NESTED_CODE, /* a supervisor, which gets the outdated pids */
+    CHANGE_NESTED_CODE, /* a supervisor, which may have outdated children or a staged spec */
     CHANGE_NESTED_SPEC, /* a supervisor, which also gets its new spec */
     CHANGE_RETRY, /* the child has no process; its next attempt is brought forward, without its siblings */
     CHANGE_RESTART_IN_TURN, /* an independent child, which runs until its wave (see wave.h) */
@@ -339,16 +339,19 @@ struct sup_update {
     struct sup_spec *dropped;  /* specs that only queued actions may still point to */
     struct sup_spec *previous; /* the spec from before the reload `previous_reload`, or NULL */
     uint64_t previous_reload;
-    struct smap ended;     /* the ids that the last update has removed, and that an undo must not start */
-    struct sup_blob crash; /* the error for the first crash of a watched child */
-    bool awaits_confirm;   /* the parent's update is still watching the children that this one has started */
+    struct sup_spec *staged; /* the spec that an update of the release `staged_release` takes, or NULL */
+    uint64_t staged_release; /* 0 if no spec was ever staged */
+    struct smap ended;       /* the ids that the last update has removed, and that an undo must not start */
+    struct sup_blob crash;   /* the error for the first crash of a watched child */
+    bool awaits_confirm; /* the parent's update is still watching the children that this one has started */
 
     /* The request; see sup_update. */
     struct sup_blob request;
     char *path;
     struct outdated_pid *outdated;
     size_t outdated_count;
-    uint64_t reload; /* a digest of the reload's id, or 0 */
+    uint64_t reload;  /* a digest of the reload's id, or 0 */
+    uint64_t release; /* likewise */
     uint64_t watch_ms;
     bool has_spec, is_internal, is_nested, is_dry_run, is_undo, is_public, moves;
     bool leaves_watch; /* the requester waits for crashes, and then sends `confirm` */

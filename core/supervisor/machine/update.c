@@ -23,7 +23,7 @@ enum ending { WAS_HELD = 1, HAD_FINISHED, HAD_NO_RECORD };
 
 static bool is_needed(const struct sup *s, const struct sup_spec *spec)
 {
-    if (spec == s->spec || spec == s->update.previous)
+    if (spec == s->spec || spec == s->update.previous || spec == s->update.staged)
         return true;
     for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
         if (c->update.uses_functions_of == spec || (c->unit && c->spec == plan_listed(spec, c->id)))
@@ -31,10 +31,15 @@ static bool is_needed(const struct sup *s, const struct sup_spec *spec)
     return false;
 }
 
+static bool gets_spec_from_parent(const struct sup_update *u)
+{
+    return u->is_nested && u->staged_release == 0;
+}
+
 /* The functions in a spec from the parent are retained for the root, which releases them. */
 static void release_functions(struct sup *s, const uint8_t *term, size_t len)
 {
-    if (s->update.is_nested)
+    if (gets_spec_from_parent(&s->update))
         return;
     struct sup_blob functions = requests_functions_in(term, len);
     report_release(s, &functions);
@@ -209,7 +214,7 @@ static void take_spec(struct sup *s)
         arrange_children(s);
     }
     /* A second update within one reload leaves the spec from before that reload. */
-    if (u->is_undo || u->is_nested || u->reload == 0)
+    if (u->is_undo || gets_spec_from_parent(u) || u->reload == 0)
         u->previous = NULL;
     else if (u->previous == NULL || u->previous_reload != u->reload)
         u->previous = s->spec;
@@ -342,7 +347,7 @@ static bool ask_nested(struct sup *s, struct sup_child *c)
         return false;
 
     struct build b = BUILD_EMPTY;
-    build_map(&b, 9u + has_spec);
+    build_map(&b, 10u + has_spec);
     build_kbool(&b, "is_internal", true);
     build_kbool(&b, "is_nested", true);
     build_kbool(&b, "dry_run", u->step == UPDATE_PLAN);
@@ -351,6 +356,7 @@ static bool ask_nested(struct sup *s, struct sup_child *c)
     build_kbool(&b, "is_public", u->is_public);
     build_kint(&b, "watch_ms", u->step == UPDATE_START ? (int64_t)u->watch_ms : 0);
     copy_field(&b, &u->request, "reload", true);
+    copy_field(&b, &u->request, "release", true);
     copy_field(&b, &u->request, "outdated", !confirms && u->outdated_count > 0);
     if (has_spec) {
         const struct sup_spec *spec = plan_spec_of(u->to, c)->supervisor;
@@ -646,6 +652,13 @@ static bool find_value(const struct sup_blob *request, const char *key, struct r
            head.type != TERM_NIL;
 }
 
+/* Returns 0 if the request lacks the field. */
+static uint64_t digest_of_field(const struct sup_blob *request, const char *key)
+{
+    struct read value;
+    return find_value(request, key, &value) ? digest_of(value.at, (size_t)(value.end - value.at)) : 0;
+}
+
 static void read_outdated(struct sup_update *u, const struct sup_blob *pids)
 {
     struct read list;
@@ -666,7 +679,6 @@ static void read_outdated(struct sup_update *u, const struct sup_blob *pids)
 static void read_request(struct sup *s, struct sup_entry *e)
 {
     struct sup_update *u = &s->update;
-    struct read reload;
     int64_t watch_ms = SUP_WATCH_MS;
     u->request = e->term;
     u->path = e->id;
@@ -682,9 +694,8 @@ static void read_request(struct sup *s, struct sup_entry *e)
     u->is_undo = read_field_is_true(term, len, "undo");
     u->moves = read_field_is_true(term, len, "moves");
     u->is_public = read_field_is_true(term, len, "is_public");
-    u->reload = find_value(&u->request, "reload", &reload)
-                    ? digest_of(reload.at, (size_t)(reload.end - reload.at))
-                    : 0;
+    u->reload = digest_of_field(&u->request, "reload");
+    u->release = digest_of_field(&u->request, "release");
     read_find_int(term, len, "watch_ms", &watch_ms);
     u->watch_ms = watch_ms > 0 ? (uint64_t)watch_ms : 0;
     read_outdated(u, &e->pids);
@@ -696,6 +707,14 @@ static void read_request(struct sup *s, struct sup_entry *e)
     build_init(&u->changes, &u->change_bytes);
 }
 
+/* Returns the spec for a request that has none, or NULL if the supervisor keeps its own. */
+static struct sup_spec *implied_spec(const struct sup_update *u)
+{
+    if (u->is_undo)
+        return u->previous_reload == u->reload ? u->previous : NULL;
+    return u->staged_release == u->release ? u->staged : NULL;
+}
+
 /* Sets update.to. On failure, replies with the error and returns false. */
 static bool choose_spec(struct sup *s)
 {
@@ -703,10 +722,12 @@ static bool choose_spec(struct sup *s)
     struct field_error error;
     struct read given;
     if (!find_value(&u->request, "spec", &given)) {
-        bool goes_back = u->is_undo && !u->is_nested && u->previous && u->previous_reload == u->reload;
-        u->to = goes_back ? u->previous : s->spec;
-        u->has_spec = goes_back;
-        return true;
+        u->has_spec = implied_spec(u) != NULL;
+        u->to = u->has_spec ? implied_spec(u) : s->spec;
+        if (u->to != u->staged || u->is_undo || !is_refused(s, &error))
+            return true;
+        report_spec_error(s, u->requester, &error);
+        return false;
     }
 
     size_t len = (size_t)(given.end - given.at);
@@ -732,12 +753,16 @@ void update_begin(struct sup *s, struct sup_entry *e)
 
     if (read_field_is_true(u->request.data, u->request.len, "confirm")) {
         enter_step(s, UPDATE_CONFIRM);
-    } else if (choose_spec(s)) {
-        plan_make(s, u->is_dry_run || (u->is_internal && !u->is_nested));
-        enter_step(s, UPDATE_PLAN);
-    } else {
+    } else if (!choose_spec(s)) {
         forget_request(u);
         sup_op_end(s);
+    } else if (read_field_is_true(u->request.data, u->request.len, "stage")) {
+        u->staged = u->to;
+        u->staged_release = u->release;
+        finish(s);
+    } else {
+        plan_make(s, u->is_dry_run || (u->is_internal && !u->is_nested));
+        enter_step(s, UPDATE_PLAN);
     }
     advance(s);
 }

@@ -8,6 +8,9 @@
  * not wait for crashes itself. It serves requests again at once, because a later sibling may need it in order to
  * start, and it remembers the first crash until `confirm`.
  *
+ * The parent does not know a nested spec that it has only named. A reload therefore *stages* the new one in the
+ * nested supervisor, which then treats it as if it had come with the parent's requests.
+ *
  * While the update waits only for handovers, it is *suspended* for the supervisor's other work, unless it has
  * stopped a part of a group. Later updates go on waiting.
  *

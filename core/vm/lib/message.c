@@ -526,6 +526,7 @@ static const struct {
     REQUEST(PIN_CHILD, "request"),
     REQUEST(PIN_OF, "request"),
     REQUEST(STAYS_STOPPED, "request"),
+    REQUEST(CHILD_DETAILS, "request"),
     REQUEST(LISTED_SPEC, "request"),
     REQUEST(UPDATE, "supervisor.update"),
     REQUEST(PROTECT_SUPERVISORS, "request"),

@@ -229,7 +229,9 @@ function M.take(job)
       table.insert(nested, { id = unit.id, pid = unit.pid })
       if is_first then before.nested[unit.pid] = true end
       -- A supervisor that has started with the new spec has no old one to return to.
-      if is_return and not before.nested[unit.pid] then share.stale[unit] = { pid = unit.pid } end
+      if is_return and change.gets_spec and not before.nested[unit.pid] then
+        share.stale[unit] = { pid = unit.pid }
+      end
     end
   end
   return nested

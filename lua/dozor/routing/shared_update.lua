@@ -36,6 +36,7 @@ local IS_GONE = util.set_of { "supervisor_not_found", "noproc", "call_failed" }
 ---@field spec? table as the user has written it; by default the share keeps its own
 ---@field spec_name? string the name under which the spec is registered
 ---@field outdated? dozor.Pid[] the processes to restart, on any node
+---@field release? any see runtime/update.lua
 ---@field dry_run? boolean
 ---@field watch_ms? number
 
@@ -47,6 +48,7 @@ local IS_GONE = util.set_of { "supervisor_not_found", "noproc", "call_failed" }
 ---@field is_public? boolean the update is `supervisor.update`, and not part of a reload
 ---@field spec? table prepared
 ---@field outdated? dozor.Pid[]
+---@field release? any
 ---@field watch_ms? number
 
 local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
@@ -60,7 +62,7 @@ local function new_job(name, options)
     errors.raise("supervisor_not_found", text:format(name), { supervisor = name })
   end
   local job = { name = name, kind = own.kind, supervisor = own.supervisor, owner = core.self() }
-  job.outdated, job.watch_ms = options.outdated, options.watch_ms
+  job.outdated, job.release, job.watch_ms = options.outdated, options.release, options.watch_ms
   if not options.spec then return job end
 
   job.spec = shared_supervisor.prepare(options.spec, options.spec_name)
@@ -79,7 +81,7 @@ end
 --- Sends a request to a supervisor, which keeps its old spec for an undo by the job's owner.
 local function send(job, sup, options)
   options.reload, options.is_public = job.owner, job.is_public
-  options.outdated = job.outdated
+  options.outdated, options.release = job.outdated, job.release
   return update.request(sup, options)
 end
 

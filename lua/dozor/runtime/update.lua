@@ -18,6 +18,8 @@ local M = {}
 ---@field leaves_watch? boolean the caller waits for crashes after the last start, and then sends `confirm`
 ---@field reload? any identifies a reload; true stands for the calling process. The children of a changed
 ---   template then restart too, and a failure is not rolled back, but left to `undo`.
+---@field release? any identifies a reload on all nodes. Nested supervisors take the specs staged for it.
+---@field stage? boolean only keep `spec` for `release`
 ---@field is_public? boolean with `reload`: acts as without it, but keeps the old spec for `undo`
 ---@field confirm? boolean only raises the first crash of a child since the supervisor has started
 ---@field undo? boolean returns to the spec from before that reload, if the reload has changed it
@@ -29,6 +31,7 @@ local M = {}
 ---@field id? string absent for the supervisor's own fields, and "*" for its template
 ---@field path string
 ---@field fields { field: string, old: any, new: any }[]
+---@field gets_spec? boolean for "nested": the unit's spec is a part of this one
 ---@field is_template? boolean
 ---@field node? string where the child is running
 ---@field behavior? string

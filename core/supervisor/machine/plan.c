@@ -96,9 +96,13 @@ static struct sup_child *record_of(const struct sup *s, const struct child_spec 
 
 bool plan_adds(const struct sup *s, const struct child_spec *spec)
 {
-    /* A child of the running spec that has no record has finished, or was terminated. */
-    if (plan_listed(s->spec, spec->id) || record_of(s, spec))
+    if (record_of(s, spec))
         return false;
+
+    /* A child of the running spec that has no record has finished, or was terminated. A unit may run elsewhere. */
+    const struct child_spec *old = plan_listed(s->spec, spec->id);
+    if (old != NULL)
+        return old->restart != PERMANENT && spec->restart == PERMANENT && !sup_is_local_supervisor(s);
     if (!s->update.is_undo)
         return true;
     return spec->restart != TEMPORARY && !smap_get(&s->update.ended, spec->id, strlen(spec->id));
@@ -157,13 +161,20 @@ static const struct candidate *node_of(const struct sup *s, const struct sup_chi
     return NULL;
 }
 
+/* True if a reload must check the child's node, because a peer may have chosen that by another spec. */
+static bool may_be_misplaced(const struct sup *s, const struct sup_child *c)
+{
+    return s->update.release != 0 && c->unit != NULL && !c->unit->is_placed_by_hand;
+}
+
 bool plan_is_misplaced(const struct sup *s, const struct sup_child *c, const struct child_spec *next)
 {
     const struct dz_selector *selector = sup_spec_selector(s->update.to, next);
     if (next->function_at != NULL && c->at.node != SUP_NO_NODE && !c->at.local)
         return true;
     /* A child that restart_child has moved against an unchanged selector stays where it is. */
-    if (!c->update.is_misplaced && is_same_limit(sup_spec_selector(s->spec, c->spec), selector))
+    if (!c->update.is_misplaced && !may_be_misplaced(s, c) &&
+        is_same_limit(sup_spec_selector(s->spec, c->spec), selector))
         return false;
 
     const struct candidate *node = node_of(s, c);
@@ -212,7 +223,8 @@ static bool takes_spec(const struct plan *p)
 static bool must_move(const struct plan *p, const struct sup_child *c, const struct child_spec *next)
 {
     bool is_by_supervisor = p->s->update.has_spec && !(next->given & GIVEN_SELECTOR) && !next->function_at;
-    return (takes_spec(p) || is_by_supervisor) && plan_is_misplaced(p->s, c, next);
+    return (takes_spec(p) || is_by_supervisor || may_be_misplaced(p->s, c)) &&
+           plan_is_misplaced(p->s, c, next);
 }
 
 static enum child_change nested_change(const struct plan *p, const struct sup_child *c,
@@ -532,6 +544,9 @@ void plan_make(struct sup *s, bool describes)
     }
 
     compare_orders(&p);
+    for (size_t i = 0; i < p.to->child_count; i++)
+        if (plan_adds(s, &p.to->children[i]))
+            note_change(&p, i, p.to->children[i].id);
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
         c->update.change = own_change(&p, c);
         c->update.has_nested_spec = c->update.change == CHANGE_NESTED_SPEC;

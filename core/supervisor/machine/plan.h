@@ -16,9 +16,10 @@ void plan_make(struct sup *s, bool describes);
 const struct child_spec *plan_listed(const struct sup_spec *spec, const char *id);
 /* Returns the child's spec under `to`, or NULL if `to` removes the child. */
 const struct child_spec *plan_spec_of(const struct sup_spec *to, const struct sup_child *c);
-/* True if the update starts this child of update.to for the first time. */
+/* True if the update starts this child of update.to, which has no record. */
 bool plan_adds(const struct sup *s, const struct child_spec *spec);
-/* True if the child's node is excluded by a `where` or a `node` that has changed since the child started. */
+/* True if the child's node is excluded by a `where` or a `node` that has changed since the child started,
+ * or that another node has disregarded. */
 bool plan_is_misplaced(const struct sup *s, const struct sup_child *c, const struct child_spec *next);
 bool plan_is_same_source(const struct child_spec *a, const struct child_spec *b);
 /* Returns a digest of the fields whose change restarts a child. */

@@ -97,7 +97,8 @@ struct child_unit {
     uint64_t requester;  /* the sender of the current request */
     struct list waiting; /* requests (sup_entry) that arrived while this child was busy */
     bool is_always_on; /* the store remembers the child, so it is started again after the loss of its node */
-    uint64_t root_epoch; /* derived from the child's fencing token; 0 if it has no token */
+    bool is_placed_by_hand; /* an operator has chosen this node, whatever the selector allows */
+    uint64_t root_epoch;    /* derived from the child's fencing token; 0 if it has no token */
     char *from_node; /* the node that the child moved from, or NULL; cleared when the child first starts */
     char *cause;     /* why the child moved */
     struct sup_blob grant; /* see spawn.grant; cleared when the first process is requested */

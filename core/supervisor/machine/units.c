@@ -89,6 +89,7 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
     if (c == NULL)
         return NULL;
     c->unit->is_always_on = read_find(e->term.data, e->term.len, "always_on", &r);
+    c->unit->is_placed_by_hand = read_find(e->term.data, e->term.len, "by_hand", &r);
     c->unit->root_epoch = token * SUP_TOKEN_STEP;
     c->unit->from_node = find_text(&e->term, "from_node");
     c->unit->cause = c->unit->from_node ? find_text(&e->term, "cause") : NULL;

@@ -17,7 +17,7 @@
 
 /* If the requested child is busy, adds the entry to the child's waiting list and returns true. */
 bool units_defer(struct sup *s, struct sup_entry *e);
-/* The term is a child spec, a list of args, or { ensure = id, with =, token =, from_node =, cause =,
+/* The term is a child spec, a list of args, or { ensure = id, with =, token =, from_node =, cause =, by_hand =,
  * grant = }. Only the child's first process gets the string `grant`. { ensure = id, next_with = } only
  * replaces the args of an existing child. */
 void units_handle_start(struct sup *s, const struct sup_entry *e);

@@ -153,7 +153,7 @@ static struct sup_child *record_for(struct sup *s, const struct child_spec *spec
 {
     struct sup_update *u = &s->update;
     struct sup_child *c = children_find(s, spec->id, strlen(spec->id));
-    if (c != NULL || plan_listed(s->spec, spec->id))
+    if (c != NULL || (plan_listed(s->spec, spec->id) && !plan_adds(s, spec)))
         return c;
 
     uintptr_t ending = u->is_undo ? (uintptr_t)smap_get(&u->ended, spec->id, strlen(spec->id)) : 0;

@@ -538,6 +538,7 @@ local function start_argument(unit, request, with)
   start.token = unit.token
   start.grant = attach_grant(unit)
   if request.always_on or unit.desired_state == "always" then start.always_on = true end
+  if request.to then start.by_hand = true end
 
   local from_node, cause = requests.departure_of(request)
   if from_node and from_node ~= core.node() then -- for the event `child_migrated`

@@ -167,6 +167,18 @@ static void a_waiting_child_that_becomes_temporary_is_not_restarted(void **state
     world_delete(w);
 }
 
+static void a_child_without_a_record_starts_when_it_becomes_permanent(void **state)
+{
+    (void)state;
+    struct world *w = world_started(REST(JOB("a") "," B "," C));
+    world_crash(w, "a");
+    world_terminate_child(w, 2, "c");
+    world_forget(w);
+    WORLD_UPDATE(w, REST(A "," B "," C), "watch_ms = 0,");
+    world_expect_steps(w, "stop b 5000, start a@0, start b@0, reply 1 ok");
+    world_delete(w);
+}
+
 static void requests_wait_for_the_update_unless_they_end_a_starting_child(void **state)
 {
     (void)state;
@@ -426,6 +438,7 @@ int main(void)
         cmocka_unit_test(a_child_without_a_node_is_pending_until_an_update_finds_one),
         cmocka_unit_test(a_child_that_finishes_while_it_is_stopped_stays_finished),
         cmocka_unit_test(a_waiting_child_that_becomes_temporary_is_not_restarted),
+        cmocka_unit_test(a_child_without_a_record_starts_when_it_becomes_permanent),
         cmocka_unit_test(requests_wait_for_the_update_unless_they_end_a_starting_child),
         cmocka_unit_test(a_stop_ends_the_update_at_every_step),
         cmocka_unit_test(a_lost_node_is_no_failure),

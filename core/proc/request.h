@@ -25,7 +25,7 @@ enum request {
     REQ_PIN_OF = 14,        /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
     REQ_UPDATE = 15,        /* { spec=, ... } -> nil or a list of changes: see sup_update_request */
 
-    /* A request to a supervisor: id -> { args = }, with those of the template; nil if there is no such child. */
+    /* A request to a supervisor: id -> { args =, is_exit_ignored = } (see sup_child), or nil. */
     REQ_CHILD_DETAILS = 29,
 
     /* A request to a supervisor: id -> the child's entry in the current spec; true if it has functions; nil if the

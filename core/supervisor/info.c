@@ -183,7 +183,8 @@ static void put_details(struct build *b, const struct sup_child *c)
         read_init(&args, c->args.data, c->args.len);
     else
         read_init(&args, c->spec->args, c->spec->args_len);
-    build_map(b, 1);
+    build_map(b, 2);
+    build_kbool(b, "is_exit_ignored", c->is_exit_ignored);
     build_key(b, "args");
     spec_copy_plain(b, &args);
 }

@@ -285,7 +285,7 @@ void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, 
     n->count--;
     s->active--;
     children_release_node(s, n);
-    c->lost = false;
+    c->lost = c->is_exit_ignored = false;
     c->prepared_for = PREPARE_NONE;
     if (unwanted)
         return;

@@ -752,7 +752,9 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
             children_set_status(s, c, CHILD_STOPPED);
         on_stopped(s, c);
     } else {
-        if (is_crash(c, how))
+        c->durable = how & SUP_DURABLE;
+        c->is_exit_ignored = !restart_is_counted(s, c, how);
+        if (is_crash(c, how) && !c->is_exit_ignored)
             update_note_crash(s, c);
         queue_exit(s, c, how);
     }

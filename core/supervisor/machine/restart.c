@@ -189,8 +189,7 @@ static bool returns_to_coordinator(const struct sup_child *c, unsigned how)
            strategy_reason_is_too_old(c->end.data, c->end.len);
 }
 
-/* True if the exit counts towards a restart limit. */
-static bool is_counted(const struct sup *s, const struct sup_child *c, unsigned how)
+bool restart_is_counted(const struct sup *s, const struct sup_child *c, unsigned how)
 {
     /* The loss of a lease is a failure of the node, and not of the child. */
     if (how & SUP_FENCED)
@@ -209,7 +208,6 @@ static bool is_counted(const struct sup *s, const struct sup_child *c, unsigned 
 void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
 {
     children_set_phase(s, c, IS_IDLE);
-    c->durable = how & SUP_DURABLE;
 
     /* A child that was superseded (or has requested a pause), or whose code is too old, is started again
      * without its siblings, and the restart is not counted. For a unit, the coordinator does that instead. */
@@ -235,7 +233,7 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
     }
 
     uint64_t delay_ms = 0;
-    if (is_counted(s, c, how) && !restart_count(s, c, &c->end, &delay_ms))
+    if (restart_is_counted(s, c, how) && !restart_count(s, c, &c->end, &delay_ms))
         return; /* the supervisor has given up */
 
     s->total_restarts++;

@@ -50,5 +50,7 @@ void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
 /* Marks a child that has no process as pending. Placement is retried with backoff, and also whenever a node
  * comes up. */
 void restart_wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
+/* True if the exit counts towards a restart limit. */
+bool restart_is_counted(const struct sup *s, const struct sup_child *c, unsigned how);
 
 #endif

@@ -182,6 +182,7 @@ struct sup_child {
     bool has_generated_id;
     bool has_start_function;   /* the last start called a function; an update may have changed `spec` since */
     bool durable;              /* the child's last process was durable */
+    bool is_exit_ignored;      /* the restart limit ignores that process's exit, and so does an update */
     struct child_limit *limit; /* NULL until the first crash that counts towards the child's own limit */
     struct child_unit *unit;   /* set only in a local supervisor; allocated directly after this struct */
 

@@ -267,13 +267,19 @@ local function note_failure(run, id, cause)
   tasks.wake(run.has_failed)
 end
 
---- Returns why a process that had exited before it was monitored did so, if its local supervisor knows.
-local function last_exit(name, id, pid)
+--- Returns why a child's process has crashed, or nil if it has not, or if the restart limit ignores that.
+local function crash_of(name, id, pid, reason)
   local profile = peers.get(core.node_of(pid))
   local registration = profile and profile.registrations[name]
-  if not registration then return "noconnection" end
-  local ok, child = pcall(core_request.call, registration.supervisor, core_request.CHILD, id or name)
-  return ok and child and child.last_exit or "normal"
+  local function ask(operation)
+    if not registration then return {} end
+    local ok, reply = pcall(core_request.call, registration.supervisor, operation, id or name)
+    return ok and reply or {}
+  end
+
+  if reason == "noproc" then reason = ask(core_request.CHILD).last_exit end -- it was monitored too late
+  if IS_NO_CRASH[code_of(reason)] or ask(core_request.CHILD_DETAILS).is_exit_ignored then return nil end
+  return reason
 end
 
 --- The body of a process that monitors the started children, until it receives "stop".
@@ -283,9 +289,9 @@ local function watch_children(run)
     local message = process.receive()
     if message == "stop" then return end
     if message.type == "down" then
-      local id, reason = ids[message.ref], message.reason
-      if reason == "noproc" then reason = last_exit(run.share.registration.name, id, message.pid) end
-      if not IS_NO_CRASH[code_of(reason)] then note_failure(run, id, reason) end
+      local id = ids[message.ref]
+      local reason = crash_of(run.share.registration.name, id, message.pid, message.reason)
+      if reason then note_failure(run, id, reason) end
     else
       ids[process.monitor(message.pid)] = message.id
     end

@@ -43,6 +43,7 @@ local me = peers.me
 ---@field stale table<dozor.coordinator.Unit, dozor.coordinator.Stale> the units that must restart
 ---@field is_undoing? boolean `stale` comes from an undo
 ---@field failed dozor.coordinator.Unit[] their restart has failed, and their job keeps their callers waiting
+---@field crashed any[] the ids of those that have crashed while the last update watched them
 ---@field removed dozor.coordinator.Unit[] likewise stopped, until it is known whether the update succeeds
 ---@field before? { owner: dozor.Pid, fields: table, template_args: string?, nested: table } for an undo
 
@@ -61,7 +62,15 @@ local function share_of(name)
   local registration = me.registrations[name]
     or units.fail({ name = name, id = false }, "supervisor_not_found", "has no supervisor on this node")
   shares[registration] = shares[registration]
-    or { registration = registration, turn = {}, due = {}, stale = {}, failed = {}, removed = {} }
+    or {
+      registration = registration,
+      turn = {},
+      due = {},
+      stale = {},
+      failed = {},
+      crashed = {},
+      removed = {},
+    }
   return shares[registration]
 end
 
@@ -269,6 +278,7 @@ end
 
 --- Returns why a child's process has crashed, or nil if it has not, or if the restart limit ignores that.
 local function crash_of(name, id, pid, reason)
+  if IS_NO_CRASH[code_of(reason)] then return nil end
   local profile = peers.get(core.node_of(pid))
   local registration = profile and profile.registrations[name]
   local function ask(operation)
@@ -277,7 +287,13 @@ local function crash_of(name, id, pid, reason)
     return ok and reply or {}
   end
 
-  if reason == "noproc" then reason = ask(core_request.CHILD).last_exit end -- it was monitored too late
+  -- The supervisor gets its notice of the exit directly after the monitors, so a request may overtake it.
+  local child
+  repeat
+    child = ask(core_request.CHILD)
+  until child.pid ~= pid
+
+  if reason == "noproc" then reason = child.last_exit end -- it was monitored too late
   if IS_NO_CRASH[code_of(reason)] or ask(core_request.CHILD_DETAILS).is_exit_ignored then return nil end
   return reason
 end
@@ -291,7 +307,10 @@ local function watch_children(run)
     if message.type == "down" then
       local id = ids[message.ref]
       local reason = crash_of(run.share.registration.name, id, message.pid, message.reason)
-      if reason then note_failure(run, id, reason) end
+      if reason then
+        table.insert(run.share.crashed, id)
+        note_failure(run, id, reason)
+      end
     else
       ids[process.monitor(message.pid)] = message.id
     end
@@ -434,7 +453,8 @@ local function restart_stale(run)
     if stale.moves then return move(run, unit) end
     return restart(run, unit, stale.pid)
   end
-  waves.run(list, kind_of, restart_one, function() await_watch(run) end)
+  local ok, err = pcall(waves.run, list, kind_of, restart_one, function() await_watch(run) end)
+  if not ok then run.failure = run.failure or err end
 end
 
 --- Tries the listed units that this node knows to be down, which the new spec may allow to start. They were
@@ -487,6 +507,13 @@ function M.apply(job)
       share.due[id] = "start"
     end
   end
+
+  -- An undo does not leave a crashed child to wait for its next attempt.
+  for _, id in ipairs(job.is_undo and share.crashed or {}) do
+    local unit = units.find { name = job.name, id = id }
+    if unit and not unit.pid then share.stale[unit] = share.stale[unit] or {} end
+  end
+  share.crashed = {}
 
   local run = { share = share, is_undo = job.is_undo, watch_ms = job.watch_ms, started = {}, has_failed = {} }
   run.watcher = spawn.hidden(function() watch_children(run) end)

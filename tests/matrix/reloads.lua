@@ -1,0 +1,203 @@
+--- reloads.lua - the order in which `dozor reload` restarts children, and what it compares.
+
+local cluster = require "cluster"
+local dozor = require "dozor"
+local test = require "dozor.test"
+
+local S, command = dozor.supervisor, cluster.command
+
+local STEP_MS, WATCH_MS = 100, 500 -- a child's `init` and its `terminate` each take one step
+local DURABLE = '{ "saved" }'
+local SOURCE = [[
+local dozor = require "dozor"
+local RELEASE, OBSERVER = %q, { name = "observer", node = %q }
+return {
+  durable = %s,
+  init = function(arg)
+    assert(arg ~= "bad", "bad argument")
+    dozor.sleep(100)
+    dozor.cast(OBSERVER, { started = RELEASE })
+    if RELEASE == "crashing" then dozor.send_after(300, dozor.self(), "crash") end
+    return { arg = arg, saved = 0 }
+  end,
+  handle_call = function(msg, state)
+    assert(msg ~= "crash", "bad request")
+    return { pid = dozor.self(), arg = state.arg, release = RELEASE }
+  end,
+  handle_info = function() error "bad release" end,
+  terminate = function()
+    dozor.cast(OBSERVER, {})
+    dozor.sleep(100)
+  end,
+}]]
+
+local seen -- by the observer
+
+local function install(release)
+  cluster.write("behaviors/slow.lua", SOURCE:format(release, cluster.A, "nil"))
+  cluster.write("behaviors/entity.lua", SOURCE:format(release, cluster.A, DURABLE))
+end
+
+local function write_spec(name, source) cluster.write("behaviors/" .. name .. ".lua", "return " .. source) end
+local function ask(...) return dozor.call(dozor.address("top", ...), "get", 60000) end
+
+local function observe(report)
+  seen.running = seen.running + (report.started and 1 or -1)
+  if report.started then
+    seen.starts[report.started] = (seen.starts[report.started] or 0) + 1
+  else
+    seen.least = math.min(seen.least, seen.running)
+  end
+end
+
+local function reload()
+  local result = command "reload"
+  assert(result.ok, result.text)
+  return result.text
+end
+
+local function set_up()
+  seen = { running = 0, least = math.huge, starts = {} }
+  dozor.spawn({ init = function() return {} end, handle_cast = observe }, {}, { name = "observer" })
+  install "old"
+  reload() -- the first node keeps its code from one test to the next
+  cluster.start(cluster.B)
+  cluster.start(cluster.C)
+end
+
+local function listed(count, fields)
+  local children = {}
+  for i = 1, count do
+    children[i] = { id = "c" .. i, behavior = fields.behavior, supervisor = fields.supervisor }
+  end
+  return children
+end
+
+-- -------------------------------------------------------------------------------------------------- waves --
+
+local COUNT, FLAT = 48, { behavior = "slow" }
+local function subtree(count) return { supervisor = { children = listed(count, FLAT) } } end
+
+local function from_template(kind, count, template)
+  S[kind] { name = "top", child_template = template }
+  for i = 1, count do
+    S.ensure_child("top", "c" .. i, {})
+  end
+end
+
+local SHAPES = {
+  { "listed children", function(kind) S[kind] { name = "top", children = listed(COUNT, FLAT) } end },
+  { "a template's children", function(kind) from_template(kind, COUNT, FLAT) end },
+  { "listed subtrees", function(kind) S[kind] { name = "top", children = listed(COUNT, subtree(1)) } end },
+  { "a template's subtrees", function(kind) from_template(kind, COUNT, subtree(1)) end },
+  { "one large subtree", function(kind) from_template(kind, 1, subtree(COUNT)) end },
+}
+
+for _, kind in ipairs { "start", "start_shared" } do
+  for _, shape in ipairs(SHAPES) do
+    local function start()
+      set_up()
+      shape[2](kind)
+      cluster.wait_until(function() return seen.running == COUNT end)
+    end
+
+    test(("%s, %s: at most a quarter is down, but not one by one"):format(kind, shape[1]), function()
+      start()
+      install "new"
+      local began = dozor.now()
+      reload()
+      test.equal(seen.starts, { old = COUNT, new = COUNT })
+      assert(seen.least >= COUNT * 3 / 4, seen.least)
+      assert(dozor.now() - began < COUNT * STEP_MS + 2 * WATCH_MS, dozor.now() - began)
+    end)
+
+    test(("%s, %s: code that soon crashes reaches only one child"):format(kind, shape[1]), function()
+      test.expect_crash "bad release"
+      start()
+      install "crashing"
+      assert(command("reload").text:find "the reload was undone")
+      test.equal({ seen.starts, seen.running }, { { old = COUNT + 1, crashing = 1 }, COUNT })
+    end)
+  end
+end
+
+test("the nodes' own supervisors take turns", function()
+  set_up()
+  for _, node in ipairs { cluster.A, cluster.B, cluster.C } do
+    assert(cluster.on(node, "start", { children = listed(1, FLAT) }))
+  end
+  install "new"
+  reload()
+  test.equal({ seen.starts.new, seen.least }, { 3, 2 })
+end)
+
+-- --------------------------------------------------------------------------------------- what is compared --
+
+for _, kind in ipairs { "start", "start_shared" } do
+  test(kind .. ": a bad request to an entity is reported, and does not undo a reload", function()
+    test.expect_crash "bad request"
+    set_up()
+    S[kind] { name = "top", children = { { id = "x", behavior = "entity" } } }
+    ask "x"
+    dozor.spawn(function()
+      cluster.wait_until(function() return seen.starts.new end)
+      assert(not pcall(dozor.call, dozor.address("top", "x"), "crash"))
+    end)
+    install "new"
+    assert(reload():find "1 crash on [^\n]*top/x: [^\n]*bad request")
+    test.equal(ask("x").release, "new")
+  end)
+
+  local INNER = [[function(prefix) return { children = {
+    { id = "same", behavior = "slow" }, { id = "x", behavior = "slow", args = { prefix .. %q } } } } end]]
+
+  test(kind .. ": a template's named spec changes only its changed children, and only if it is applied", function()
+    test.expect_crash "bad argument"
+    write_spec("inner", INNER:format "1")
+    set_up()
+    S[kind] { name = "top", node_selector = { node = cluster.B }, child_template = { supervisor = "inner" } }
+    S.ensure_child("top", "a", { "a" })
+    S.ensure_child("top", "b", { "b" })
+    local same = ask("a", "same").pid
+
+    write_spec("inner", INNER:format "ad") -- fails in the second subtree
+    assert(command("reload").text:find "the reload was undone")
+    test.equal({ ask("a", "x").arg, ask("b", "x").arg }, { "a1", "b1" })
+    write_spec("inner", INNER:format "1")
+    assert(reload():find "nothing has changed")
+
+    write_spec("inner", INNER:format "2")
+    reload()
+    test.equal({ ask("a", "x").arg, ask("b", "x").arg, ask("a", "same").pid }, { "a2", "b2", same })
+  end)
+
+  test(kind .. ": a named spec is compared under the new strategy of the named spec above it", function()
+    local OUTER = [[{ strategy = %q, children = {
+      { id = "elder", behavior = "entity" }, { id = "m", supervisor = "inner", args = { "" } } } }]]
+    write_spec("outer", OUTER:format "rest_for_one")
+    write_spec("inner", INNER:format "1")
+    set_up()
+    S[kind] { name = "top", children = { { id = "n", supervisor = "outer" } } }
+    local same = ask("n", "m", "same").pid
+
+    write_spec("outer", OUTER:format "one_for_one")
+    write_spec("inner", INNER:format "2")
+    cluster.write("behaviors/entity.lua", SOURCE:format("new", cluster.A, DURABLE))
+    reload()
+    test.equal({ ask("n", "elder").release, ask("n", "m", "x").arg, ask("n", "m", "same").pid }, { "new", "2", same })
+  end)
+end
+
+test("a child that a peer's older spec has misplaced moves, but not one that an operator has moved", function()
+  local function spec(node) return { name = "top", node_selector = { node = node }, child_template = FLAT } end
+  set_up()
+  S.start_shared(spec(cluster.C))
+  S.update("top", spec(cluster.B))
+  test.equal(dozor.node_of(ask("misplaced").pid), cluster.B)
+  S.update("top", spec(cluster.C))
+  ask "moved"
+  assert(command("move", "top/moved", cluster.A).ok)
+
+  reload()
+  test.equal({ dozor.node_of(ask("misplaced").pid), dozor.node_of(ask("moved").pid) }, { cluster.C, cluster.A })
+end)

@@ -1,0 +1,141 @@
+--- reload_checks.lua - the checks of a reload's plan against the store, the nodes without a config, and the
+--- unfinished workflows. They run in the reload's own process (reload.lua). `readings` are the nodes' replies
+--- to the request "read".
+
+local serve = require "dozor.control.serve"
+local store = require "dozor.store.client"
+local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
+local workflow_records = require "dozor.inspect.workflow_records"
+local workflows_check = require "dozor.commands.workflows_check"
+
+local M = {}
+
+---@alias dozor.commands.Ask fun(name: string, args: any): table[] sends a request to all nodes
+
+local function first_true(replies)
+  for _, reply in ipairs(replies) do
+    if reply.value then return reply end
+  end
+end
+
+--- Ends a reload that has not changed anything yet.
+function M.refuse(template, ...) serve.refuse("nothing was changed; " .. template, ...) end
+
+--- Returns an error as one line, without the paths that a failed `require` has searched.
+function M.line_of(err)
+  local line = text.line(text.reason(err))
+  return (line:gsub("(module '[^']*' not found):.*", "%1"))
+end
+
+function M.refuse_on(node, err) M.refuse("on %s: %s", text.short(node), M.line_of(err)) end
+
+-- -------------------------------------------------------------------------------------------------- store --
+
+--- Describes the first outage among the replies to the request "store_error", if there is one.
+---@return string?
+function M.outage_of(replies)
+  local reply = first_true(replies)
+  return reply and ("the store is unavailable on %s: %s"):format(text.short(reply.node), reply.value)
+end
+
+--- During an outage, refuses the changes that may need the store. A durable child would only wait for its
+--- state, so the reload would not see it fail.
+---@param outage string
+---@param ask dozor.commands.Ask
+function M.refuse_store_users(outage, steps, ask)
+  local is_storeless = {}
+  local function may_be_durable(name)
+    if not name then return true end -- such as a nested supervisor, whose children the plan does not list
+    is_storeless[name] = is_storeless[name] or first_true(ask("is_storeless", name))
+    return not is_storeless[name]
+  end
+
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      local starts_child = change.id and (change.action == "start" or change.action == "restart")
+      if step.is_shared or starts_child and may_be_durable(change.behavior) then
+        M.refuse("%s cannot change while %s", change.path, outage)
+      end
+    end
+  end
+end
+
+-- ------------------------------------------------------------------------------------------- shared specs --
+
+--- Refuses to change the spec of a shared supervisor that some node has not started from the config.
+---@param steps table[] of all nodes, including those that have nothing to do
+---@param ask dozor.commands.Ask
+function M.refuse_unconfigured_shares(steps, ask)
+  for _, step in ipairs(steps) do
+    local is_unconfigured = step.is_shared and step.action == "update" and not step.field
+    if is_unconfigured and first_true(ask("has_new_spec", step.path)) then
+      local form = "%s runs the shared supervisor %s without the config, so a reload cannot change its spec "
+        .. "there; stop that node, reload, and start it with the new spec"
+      M.refuse(form, text.short(step.node), step.path)
+    end
+  end
+end
+
+-- ---------------------------------------------------------------------------------------------- workflows --
+
+--- Returns the paths of the supervisors that may have workflows: shared ones, and those that run one now.
+local function workflow_supervisors(name, steps)
+  local found = workflow_records.supervisors_everywhere() ---@type table<string, any>
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      if change.behavior == name and change.outdated then found[change.supervisor] = true end
+    end
+  end
+  return util.sorted_keys(found)
+end
+
+--- Returns a check for each workflow with new code, and for each store.
+---@return dozor.commands.CheckJob[]
+local function check_jobs(readings, steps)
+  local jobs = {}
+  for _, reply in ipairs(readings) do
+    for _, name in ipairs(reply.value.code.workflows) do
+      local key = store.shared() and name or name .. " " .. reply.node
+      if not jobs[key] then
+        local supervisors = workflow_supervisors(name, steps)
+        jobs[key] =
+          { key = key, node = reply.node, behavior = name, supervisors = supervisors, is_reload = true }
+      end
+    end
+  end
+  return util.sorted_values(jobs, "key")
+end
+
+--- Returns true if the new code would stop a workflow that the running code does not stop. The check comes
+--- before any node takes the code, because a workflow that wakes after that gets the new code.
+---@param client dozor.control.Client
+---@param outage? string
+function M.strands_workflows(client, readings, steps, outage)
+  for _, reply in ipairs(outage and readings or {}) do
+    local name = reply.value.code.workflows[1]
+    if name then M.refuse("the workflows of %s cannot be checked while %s", name, outage) end
+  end
+
+  local result = workflows_check.new_result()
+  for _, job in ipairs(check_jobs(readings, steps)) do
+    local ok, err = pcall(workflows_check.run, client, job, result)
+    if not ok then M.refuse_on(job.node, err) end
+    if result.failed > 0 then break end
+  end
+  local checked = text.plural(result.checked, "unfinished workflow")
+  if result.failed == 0 then
+    if result.checked > 0 then client.out("replayed %s against the new code\n", checked) end
+    return false
+  end
+  client.err(
+    "dozor: nothing was changed; the new code would stop %s of %s\n",
+    text.number(result.failed),
+    checked
+  )
+  workflows_check.print_findings(client.err, result)
+  client.err "  to load it anyway: dozor reload --force\n"
+  return true
+end
+
+return M

@@ -1,0 +1,108 @@
+#!/usr/bin/env bash
+# reload_checks.sh DOZOR - `dozor reload` with what lies outside the specs: the store, scripts, other nodes and release folders.
+# $POSTGRES is the address of a database.
+dozor="$(realpath "$1")"
+# shellcheck source=tests/integration/lib.sh
+source "$(dirname "$0")/lib.sh"
+export XDG_RUNTIME_DIR="$work"
+
+begin() {
+  port=$(free_port 2)
+  a="a@127.0.0.1:$port" b="b@127.0.0.1:$((port + 1))"
+  rm -rf "$work/app" "$work"/*.log
+  write app/behaviors/plain.lua <<'LUA'
+return { init = function(label) return { label = label } end, handle_call = function(_, state) return "v1" .. state.label end }
+LUA
+  cd "$work/app" || fail "no directory"
+}
+
+config() { # config FIELDS [NODES]
+  cat >cluster.lua <<LUA
+local function child(id, behavior, node) return { id = id, behavior = behavior, args = { id }, node_selector = node and { node = node } } end
+return { nodes = { ${2:-"{ id = '$a' }"} }, $1 }
+LUA
+}
+
+up() { start "$1" "$dozor" up --node "$@" cluster.lua; }
+prints() { timeout 30 "$dozor" "${@:2}" >"$work/printed.log" 2>&1 && says printed "$1"; }
+await() { wait_until prints "$@" || fail "dozor ${*:2} does not print: $1"; } # await TEXT COMMAND...
+
+# refuses FILE SCRIPT TEXT: a reload is refused after sed has edited the file, which is then restored.
+refuses() {
+  sed -i.good "$2" "$1"
+  run 2 "$dozor" reload
+  says out "$3" || expect err "$3"
+  mv "$1.good" "$1"
+}
+
+an_outage_refuses_only_the_changes_that_need_the_store() {
+  begin
+  sed 's/{ init/{ durable = true, init/' behaviors/plain.lua >behaviors/till.lua
+  cp behaviors/plain.lua behaviors/site.lua
+  echo 'return require("dozor").workflow { run = function() return "v1" end }' >behaviors/order.lua
+  config "supervisors = { { name = 'shop', children = { child('web', 'plain'), { id = 'in', supervisor = { children = { child('till', 'till') } } } } } },
+    shared_supervisors = { { name = 'sites', children = { child('x', 'site') } }, { name = 'orders', child_template = { behavior = 'order' } } }"
+  ln -s "${POSTGRES#*host=}" "$work/server"
+  up a --store "postgres://dozor@/postgres?host=$work/server" --store-prefix outage
+  await v1till call shop/in/till 0
+  await v1x call sites/x 0
+  rm "$work/server"
+  run 0 psql "$POSTGRES" -c "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'dozor%'"
+
+  local cause="while the store is unavailable on a: PostgreSQL"
+  refuses behaviors/till.lua s/v1/v2/ "shop/in/till cannot change $cause"
+  refuses behaviors/plain.lua 's/{ init/{ durable = true, init/' "shop/web cannot change $cause"
+  refuses cluster.lua "s/'in'/'new'/" "shop/new cannot change $cause"
+  refuses behaviors/site.lua s/v1/v2/ "sites/x cannot change $cause"
+  refuses cluster.lua "s/child('x', 'site')/&, child('y', 'site')/" "$cause"
+  refuses behaviors/order.lua s/v1/v2/ "the workflows of order cannot be checked $cause"
+  sed -i s/v1/v2/ behaviors/plain.lua
+  run 0 "$dozor" reload
+  await v2web call shop/web 0
+
+  ln -s "${POSTGRES#*host=}" "$work/server"
+  sed -i s/v1/v2/ behaviors/till.lua
+  await "1 child restarted" reload
+  await v2till call shop/in/till 0
+}
+
+a_changed_script_needs_a_restart() {
+  begin
+  echo 'print "v1"' >main.lua
+  config "supervisors = { { name = 's', children = { child('x', 'plain') } } }" "{ id = '$a', script = 'main.lua' }"
+  up a
+  await v1x call s/x 0
+  refuses main.lua s/v1/v2/ "! main.lua  is a script, and has changed"
+  await "nothing has changed" reload
+}
+
+a_node_without_the_config_takes_new_code_but_no_new_shared_spec() {
+  local secret=0123456789abcdef0123456789abcdef name
+  begin
+  config "cluster = { secret = '$secret' }, shared_supervisors = {
+    { name = 'units', children = { child('x', 'plain', 'b') } },
+    { name = 'tree', strategy = 'one_for_all', children = { child('x', 'plain', 'b') } },
+    { name = 'nested', children = { { id = 'in', node_selector = { node = 'b' }, supervisor = { children = { child('x', 'plain') } } } } },
+  }" "{ id = '$a' }, { id = '$b' }"
+  cat >main.lua <<LUA
+local dozor = require "dozor"
+dozor.cluster.start { node_name = "b", host = "127.0.0.1", port = $((port + 1)), seeds = { "$a" }, secret = "$secret" }
+for _, spec in ipairs(dofile("cluster.lua").shared_supervisors) do dozor.supervisor.start_shared(spec) end
+LUA
+  up a --store "$POSTGRES"
+  start b "$dozor" run --store "$POSTGRES" main.lua
+  for name in units tree nested/in; do await v1x call "$name/x" 0; done
+
+  for name in units tree nested; do
+    refuses cluster.lua "/'$name'/s/'x'/'y'/" "b runs the shared supervisor $name without the config"
+  done
+  refuses cluster.lua "/'units'/d" "b runs the shared supervisor units without the config"
+  sed -i s/v1/v2/ behaviors/plain.lua
+  run 0 "$dozor" reload
+  for name in units tree nested/in; do await v2x call "$name/x" 0; done
+}
+
+run_tests \
+  an_outage_refuses_only_the_changes_that_need_the_store \
+  a_changed_script_needs_a_restart \
+  a_node_without_the_config_takes_new_code_but_no_new_shared_spec

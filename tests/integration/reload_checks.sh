@@ -102,7 +102,80 @@ LUA
   for name in units tree nested/in; do await v2x call "$name/x" 0; done
 }
 
+# Starts a reload that adds a step to a module of the workflows, and then waits in a child that fails once the file "fail" exists.
+start_failing_reload() {
+  begin
+  echo 'return { "charge" }' >steps.lua
+  cat >behaviors/order.lua <<'LUA'
+local dozor, steps = require "dozor", require "steps"
+return dozor.workflow { signals = { paid = true, shipped = true }, run = function(flow)
+  -- With the file "hold", a replay with the old code waits here, after the history has been read.
+  while #steps == 1 and os.rename("hold", "hold") do io.open("held", "w"):close() end
+  flow.wait "paid"
+  for _, name in ipairs(steps) do flow.step(name, function() return true end) end
+  flow.wait "shipped"
+end }
+LUA
+  config "shared_supervisors = { { name = 'orders', child_template = { behavior = 'order' } } },
+    supervisors = { { name = 's', children = { { id = 'x', behavior = 'plain', args = { 'x' }, start_timeout_ms = 600000 } } } }"
+  up a
+  await v1x call s/x 0
+  run 0 "$dozor" call orders/1 '{ start = {} }'
+  sed -i 's/{/{ "check",/' steps.lua
+  break_plain
+}
+
+break_plain() {
+  sed -i.good 's/function(label)/& io.open("began", "w"):close() repeat require("dozor").sleep(10) until io.open "fail" error "a bug"/' behaviors/plain.lua
+  start reload "$dozor" reload
+  reload=$started
+  wait_until test -e began || fail "the reload does not reach the child"
+}
+
+pay() { run 0 "$dozor" call orders/1 paid && await shipped call orders/1 get; }
+
+expect_failure() {
+  touch fail
+  wait "$reload" && fail "the reload has succeeded"
+  expect reload "$1"
+  mv behaviors/plain.lua{.good,}
+}
+
+finish_order() {
+  run 0 "$dozor" reload
+  run 0 "$dozor" call orders/1 shipped
+  await '"done"' call orders/1 get
+}
+
+a_reload_is_undone_if_no_workflow_has_taken_a_new_step() {
+  start_failing_reload
+  expect_failure "the reload was undone"
+  ! says reload "with the old code" || fail "the check reports something"
+}
+
+a_reload_stops_if_its_undo_would_strand_a_workflow() {
+  start_failing_reload
+  pay
+  expect_failure "the reload has stopped"
+  expect reload "orders/1: history_mismatch"
+  finish_order
+}
+
+an_undo_names_a_workflow_that_has_gone_on_since_the_check() {
+  start_failing_reload
+  touch hold fail
+  wait_until test -e held || fail "the workflow is not replayed with the old code"
+  pay
+  rm hold
+  expect_failure "the reload was undone"
+  expect reload "orders/1: history_mismatch"
+  finish_order
+}
+
 run_tests \
   an_outage_refuses_only_the_changes_that_need_the_store \
   a_changed_script_needs_a_restart \
-  a_node_without_the_config_takes_new_code_but_no_new_shared_spec
+  a_node_without_the_config_takes_new_code_but_no_new_shared_spec \
+  a_reload_is_undone_if_no_workflow_has_taken_a_new_step \
+  a_reload_stops_if_its_undo_would_strand_a_workflow \
+  an_undo_names_a_workflow_that_has_gone_on_since_the_check

@@ -79,6 +79,14 @@ end
 
 -- ---------------------------------------------------------------------------------------------- workflows --
 
+--- Returns the name of a workflow that gets new code, if there is one.
+---@return string?
+function M.changed_workflow(readings)
+  for _, reply in ipairs(readings) do
+    if reply.value.code.workflows[1] then return reply.value.code.workflows[1] end
+  end
+end
+
 --- Returns the paths of the supervisors that may have workflows: shared ones, and those that run one now.
 local function workflow_supervisors(name, steps)
   local found = workflow_records.supervisors_everywhere() ---@type table<string, any>
@@ -92,7 +100,7 @@ end
 
 --- Returns a check for each workflow with new code, and for each store.
 ---@return dozor.commands.CheckJob[]
-local function check_jobs(readings, steps)
+local function check_jobs(readings, steps, is_undo)
   local jobs = {}
   for _, reply in ipairs(readings) do
     for _, name in ipairs(reply.value.code.workflows) do
@@ -101,6 +109,7 @@ local function check_jobs(readings, steps)
         local supervisors = workflow_supervisors(name, steps)
         jobs[key] =
           { key = key, node = reply.node, behavior = name, supervisors = supervisors, is_reload = true }
+        jobs[key].undo = is_undo and reply.value.undo or nil
       end
     end
   end
@@ -112,10 +121,8 @@ end
 ---@param client dozor.control.Client
 ---@param outage? string
 function M.strands_workflows(client, readings, steps, outage)
-  for _, reply in ipairs(outage and readings or {}) do
-    local name = reply.value.code.workflows[1]
-    if name then M.refuse("the workflows of %s cannot be checked while %s", name, outage) end
-  end
+  local name = outage and M.changed_workflow(readings)
+  if name then M.refuse("the workflows of %s cannot be checked while %s", name, outage) end
 
   local result = workflows_check.new_result()
   for _, job in ipairs(check_jobs(readings, steps)) do
@@ -136,6 +143,27 @@ function M.strands_workflows(client, readings, steps, outage)
   workflows_check.print_findings(client.err, result)
   client.err "  to load it anyway: dozor reload --force\n"
   return true
+end
+
+--- Replays the workflows with the code from before the reload, which may have been undone by now. Reports
+--- those that only this code stops, or that the check has failed, and then returns true.
+---@param client dozor.control.Client
+---@param outage? string
+function M.undo_strands_workflows(client, readings, steps, outage)
+  local result = workflows_check.new_result()
+  local ok, err = pcall(function()
+    if outage then error(outage, 0) end
+    for _, job in ipairs(check_jobs(readings, steps, true)) do
+      workflows_check.run(client, job, result)
+    end
+  end)
+
+  if not ok then client.err("  the workflows cannot be checked with the old code: %s\n", M.line_of(err)) end
+  if result.failed > 0 then
+    client.err("  %s cannot continue with the old code:\n", text.plural(result.failed, "workflow"))
+    workflows_check.print_findings(client.err, result)
+  end
+  return not ok or result.failed > 0
 end
 
 return M

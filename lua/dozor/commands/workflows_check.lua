@@ -23,6 +23,9 @@ local KINDS = 20
 ---@field directory? string has the new code; by default, the node's files are read again
 ---@field behavior? string only its workflows are checked
 ---@field is_reload? boolean use a reload's code, and omit what also stops a workflow in the running code
+---@field undo? dozor.commands.Undo check the undo of that reload instead
+
+---@alias dozor.commands.Undo { from: integer, to: integer } the ids of a node's new and old snapshots
 
 ---@class dozor.commands.CheckResult
 ---@field ok? boolean set at the end of the command
@@ -95,7 +98,7 @@ end
 
 local function check_all(client, ask, job, result)
   local print_progress = serve.progress_printer(client, PROGRESS_MS)
-  ask("begin", { directory = job.directory, is_reload = job.is_reload }, REPLAY_MS)
+  ask("begin", { directory = job.directory, is_reload = job.is_reload, undo = job.undo }, REPLAY_MS)
   for _, supervisor in ipairs(job.supervisors) do
     local args = { supervisor = supervisor, behavior = job.behavior }
     repeat

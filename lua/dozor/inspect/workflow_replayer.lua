@@ -28,6 +28,7 @@ local LACKS_ROWS = { code = "history_mismatch", message = "the history lacks row
 ---@field directory? string
 ---@field require? fun(name: string): any for the new code
 ---@field reading? dozor.runtime.Reading for a reload, whose candidate code is the new code
+---@field undone? dozor.runtime.Reading for an undo: the code that it takes back, which counts as running
 ---@field page table[] the workflows of the last `read`, each with its `rows`
 ---@field loaded { new: table, running: table } the behaviours, by name
 ---@field files table<string, string> from which the new code has been loaded, by name
@@ -86,7 +87,7 @@ end
 
 local handle = {}
 
----@param args { directory: string?, is_reload: boolean? }
+---@param args { directory: string?, is_reload: boolean?, undo: dozor.commands.Undo? }
 function handle.begin(args)
   require "dozor"
   settings.catch_up()
@@ -96,7 +97,11 @@ function handle.begin(args)
   end
   check = { directory = directory, page = {}, loaded = { new = {}, running = {} }, files = {} }
   local root = not args.is_reload and (directory or core.script_dir)
-  check.reading = args.is_reload and code.read() or nil
+  if args.undo then
+    check.reading, check.undone = code.read_snapshot(args.undo.to), code.read_snapshot(args.undo.from)
+  elseif args.is_reload then
+    check.reading = code.read()
+  end
   check.require = root and private_require(root) or nil
 end
 
@@ -181,7 +186,9 @@ function handle.replay(args)
   local record, known = check.page[args.index], check.loaded[args.version]
   if record.has_ended then return nil end
   local name = record.behavior
-  known[name] = known[name] or behaviors.compile(name, running_source(name))
+  known[name] = known[name]
+    or check.undone and code.evaluate(check.undone, behaviors.get, name)
+    or behaviors.compile(name, running_source(name))
   local bug = bug_in(record, known[name])
   if not bug then return nil end
   local message = bug.where and ("%s: %s"):format(bug.where, bug.message) or bug.message

@@ -16,9 +16,8 @@
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
 ---
---- A relative cwd is relative to the cluster config, or else to the script. A program such as "./migrate" is
---- relative to cwd. Without cwd, it is looked for beside the config or script first, and it runs in the
---- host's working directory.
+--- By default, cwd is the folder of the cluster config, or else of the script, and a relative cwd is relative
+--- to that folder. A program such as "./migrate" is relative to cwd.
 ---
 --- The dozor process ends when the external program exits. The process's exit reason is `normal` if the exit
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
@@ -188,7 +187,7 @@ local function check_all(o)
     check.fail("command", "a list that starts with the program name, or a shell command", command)
   end
   local is_valid_cwd = type(o.cwd) == "string" and (IS_SIMULATED or is_directory(o.cwd))
-  if o.cwd ~= nil and not is_valid_cwd then check.fail("cwd", "an existing directory", o.cwd) end
+  if not is_valid_cwd then check.fail("cwd", "an existing directory", o.cwd) end
   if o.env ~= nil and type(o.env) ~= "table" then
     check.fail("env", "a table of environment variables", o.env)
   end
@@ -214,7 +213,7 @@ local function is_program(name, options)
   if name:sub(1, 1) == "/" then
     found = is_executable(name)
   elseif name:find "/" then
-    found = is_executable((cwd or ".") .. "/" .. name)
+    found = is_executable(cwd .. "/" .. name)
   else
     for dir in (path or os.getenv "PATH" or "/usr/bin:/bin"):gmatch "[^:]+" do
       found = found or is_executable(dir .. "/" .. name)
@@ -223,22 +222,13 @@ local function is_program(name, options)
   return found
 end
 
---- Returns the path of a program that is given relative to the config or script, if it is there.
-local function beside_project(name, options)
-  if options.cwd or not name:find "^[^/]+/" then return nil end
-  local path = dozor.resolve_path(name)
-  return is_executable(path) and path or nil
-end
-
 --- Makes a simple command replace its shell, so that the program gets the signals. bash does this by itself,
 --- but dash does not.
 local function script_of(command, options)
   local name, rest = command:match "^([^%s;&|()]+)(.*)$"
   if not name then return command end
-  local path = beside_project(name, options)
-  if path then command = "'" .. path:gsub("'", "'\\''") .. "'" .. rest end
   local is_simple = not rest:find "[;&|()\n]"
-  if is_simple and (path or is_program(name, options)) then return "exec " .. command end
+  if is_simple and is_program(name, options) then return "exec " .. command end
   return command
 end
 
@@ -261,14 +251,14 @@ end
 local function command_of(options)
   local command = options.command
   if type(command) == "string" then return { "/bin/sh", "-c", script_of(command, options) } end
-  local name = beside_project(command[1], options) or command[1]
   -- After the start, the only symptom of a missing program would be an exit code.
-  if not is_program(name, options) then check.fail("command[1]", "an existing executable", command[1]) end
+  if not is_program(command[1], options) then
+    check.fail("command[1]", "an existing executable", command[1])
+  end
   local list = {}
   for i, word in ipairs(command) do
     list[i] = text_of(word)
   end
-  list[1] = name
   return list
 end
 
@@ -656,7 +646,7 @@ end
 
 function M.init(options)
   check_names(options)
-  local o = { stop_signal = "sigterm", log_level = "info" }
+  local o = { cwd = ".", stop_signal = "sigterm", log_level = "info" }
   for name, value in pairs(options or {}) do
     o[name] = value
   end

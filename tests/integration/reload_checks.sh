@@ -172,10 +172,53 @@ an_undo_names_a_workflow_that_has_gone_on_since_the_check() {
   finish_order
 }
 
+a_program_and_the_config_follow_the_link_to_a_new_release() {
+  local number
+  begin
+  config "supervisors = { { name = 's', children = {
+    { id = 'x', behavior = 'program', args = { { command = { 'sh', 'run.sh', io.open('label'):read() } } } } } } }"
+  for number in 1 2 3; do
+    write "app/r$number/run.sh" <<<"echo program $number with \$1; exec sleep 3600"
+    echo "label$number" >"r$number/label"
+    cp cluster.lua "r$number"
+  done
+  ln -s r1 current && cd current || fail "no link"
+  start up "$dozor" up "$work/app/current/cluster.lua"
+  cd "$work/app" || fail "no directory"
+  wait_until says up "program 1 with label1" || fail "the program does not start"
+  await healthy status
+
+  for number in 2 3; do
+    ln -sfn "r$number" current
+    run 0 "$dozor" reload
+    wait_until says up "program $number with label$number" || fail "release $number does not run"
+    rm -r "r$((number - 1))"
+  done
+}
+
+the_default_store_is_refused_behind_the_link() {
+  begin
+  sed -i 's/{ init/{ durable = true, init/' behaviors/plain.lua
+  echo 'require("dozor").supervisor.start { name = "s", children = { { id = "x", behavior = "plain" } } }' >main.lua
+  config "shared_supervisors = { { name = 's', children = { child('x', 'plain') } } }"
+  ln -s app "$work/current"
+  run 1 "$dozor" up "$work/current/cluster.lua"
+  expect err "outside the project with --store"
+  run 1 "$dozor" run "$work/current/main.lua"
+  expect err "outside the project with --store"
+  [ ! -e dozor-state ] || fail "the store was created"
+
+  mkdir "$work/state" && ln -s "$work/state" dozor-state
+  start up "$dozor" up "$work/current/cluster.lua"
+  await v1x call s/x 0
+}
+
 run_tests \
   an_outage_refuses_only_the_changes_that_need_the_store \
   a_changed_script_needs_a_restart \
   a_node_without_the_config_takes_new_code_but_no_new_shared_spec \
   a_reload_is_undone_if_no_workflow_has_taken_a_new_step \
   a_reload_stops_if_its_undo_would_strand_a_workflow \
-  an_undo_names_a_workflow_that_has_gone_on_since_the_check
+  an_undo_names_a_workflow_that_has_gone_on_since_the_check \
+  a_program_and_the_config_follow_the_link_to_a_new_release \
+  the_default_store_is_refused_behind_the_link

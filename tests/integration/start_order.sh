@@ -274,7 +274,7 @@ return { nodes = { { id = "a@127.0.0.1:$(free_port)", script = "../scripts/stop.
 LUA
   cd "$work/scripts" || fail "no directory"
   run 0 "$dozor" up "../it's here/cluster.lua"
-  for line in "1 in bin" "2 in scripts" "3 in scripts" "4 in scripts"; do expect err "tool $line."; done
+  for line in "1 in bin" {2,3,4}" in it's here"; do expect err "tool $line."; done
 }
 
 # stops_while_starting FIELDS

@@ -857,7 +857,7 @@ function Flow.queue(supervisor, id) end
 ---The options of the behaviour `program`, as in `dozor.spawn("program", { options })`.
 ---@class dozor.ProgramOptions
 ---@field command string[]|string the program and its arguments; a string is run by sh
----@field cwd? string the working directory; a relative one is resolved as by `dozor.resolve_path`
+---@field cwd? string the working directory, resolved as by `dozor.resolve_path`; default "."
 ---Added to the host's environment; false removes a variable. `PGPASSWORD`, `OTEL_EXPORTER_OTLP_*HEADERS` and
 ---`DOZOR_*` are not inherited.
 ---@field env? table<string, string|false>

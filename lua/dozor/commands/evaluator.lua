@@ -28,7 +28,11 @@ end
 ---@return table
 function M.spawn_options(path, exchange_fd, errors)
   local args = { "up", "--evaluate-fd", "3", "--", path }
-  return { args = args, stdio = { nil, nil, errors, exchange_fd }, detached = true }
+
+  -- A working directory does not follow a link to the next release, and the old release may be deleted.
+  local folder = path:match "^(/.*)/"
+  local cwd = folder and uv.fs_realpath(folder) ~= folder and folder or nil
+  return { args = args, cwd = cwd, stdio = { nil, nil, errors, exchange_fd }, detached = true }
 end
 
 return M

@@ -89,7 +89,18 @@ function M.settings()
   return settings
 end
 
+--- Refuses the default directory if the project's folder is a link, unless the directory is a link too.
+local function check_outside_release(uv, dir)
+  local config = core.configured_start and core.unpack(core.configured_start).path
+  local project = config and config:match "^(.*)/" or core.script_dir or "."
+  if dir ~= project .. "/dozor-state" or not uv.fs_readlink(project) or uv.fs_readlink(dir) then return end
+  local text = "%s: the store would be left behind when the link %s is switched to another release; name a "
+    .. "directory outside the project with --store or host.store, and move any saved state there"
+  error({ message = text:format(dir, project), fatal = true }, 0)
+end
+
 local function make_directory(uv, dir)
+  check_outside_release(uv, dir)
   if uv.fs_stat(dir) then return end
   local ok, err = uv.fs_mkdir(dir, 448) -- rwx for the owner
   if ok and dir ~= core.store then log.info("created the state directory", { store = dir }) end

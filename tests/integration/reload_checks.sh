@@ -213,6 +213,26 @@ the_default_store_is_refused_behind_the_link() {
   await v1x call s/x 0
 }
 
+a_node_that_started_during_an_undone_reload_gets_its_share() {
+  local own="supervisors = { { name = 's', children = { { id = 'x', behavior = 'plain', args = { 'x' }, start_timeout_ms = 600000 } } } }"
+  begin
+  cp behaviors/plain.lua behaviors/site.lua
+  config "$own" "{ id = '$a' }, { id = '$b' }"
+  up a
+  await v1x call s/x 0
+  config "$own, shared_supervisors = { { name = 'extra', children = { child('y', 'site', 'b') } } }" "{ id = '$a' }, { id = '$b' }"
+  break_plain
+  up b
+  await v1y call extra/y 0
+  expect_failure "the reload was undone"
+
+  run 0 "$dozor" reload
+  await v1y call extra/y 0
+  run 0 "$dozor" shell <<<'dozor.supervisor.stop "extra"'
+  run 0 "$dozor" reload
+  expect out "nothing has changed"
+}
+
 run_tests \
   an_outage_refuses_only_the_changes_that_need_the_store \
   a_changed_script_needs_a_restart \
@@ -221,4 +241,5 @@ run_tests \
   a_reload_stops_if_its_undo_would_strand_a_workflow \
   an_undo_names_a_workflow_that_has_gone_on_since_the_check \
   a_program_and_the_config_follow_the_link_to_a_new_release \
-  the_default_store_is_refused_behind_the_link
+  the_default_store_is_refused_behind_the_link \
+  a_node_that_started_during_an_undone_reload_gets_its_share

@@ -46,7 +46,8 @@ end
 
 --- Adds a node's reply to the request "read".
 ---@param plan dozor.commands.Plan
-function M.add_reading(plan, read)
+---@param notes dozor.commands.Remark[] those of the same node
+function M.add_reading(plan, read, notes)
   for _, file in ipairs(read.code.changed) do
     add_once(plan.files, file)
   end
@@ -63,7 +64,7 @@ function M.add_reading(plan, read)
   for _, obstacle in ipairs(read.obstacles) do
     add_obstacle(plan, obstacle.subject, obstacle.text .. "; needs a rolling restart")
   end
-  for _, note in ipairs(read.notes) do
+  for _, note in ipairs(notes) do
     add_once(plan.notes, ("%s: %s"):format(note.subject, note.text))
   end
   for _, raised in ipairs(read.code.versions) do

@@ -233,6 +233,18 @@ a_node_that_started_during_an_undone_reload_gets_its_share() {
   expect out "nothing has changed"
 }
 
+the_plan_warns_of_a_lowered_version() {
+  begin
+  sed -i 's/{ init/{ durable = true, version = 2, upgrade = function() end, init/' behaviors/plain.lua
+  config "shared_supervisors = { { name = 's', child_template = { behavior = 'plain' } } }"
+  up a
+  await healthy status
+  sed -i 's/version = 2, upgrade = function() end,//' behaviors/plain.lua
+  run 0 "$dozor" reload --dry-run --json
+  expect out "the version of plain is lowered from 2 to 1"
+  expect out '"is_reversible":true'
+}
+
 run_tests \
   an_outage_refuses_only_the_changes_that_need_the_store \
   a_changed_script_needs_a_restart \
@@ -242,4 +254,5 @@ run_tests \
   an_undo_names_a_workflow_that_has_gone_on_since_the_check \
   a_program_and_the_config_follow_the_link_to_a_new_release \
   the_default_store_is_refused_behind_the_link \
-  a_node_that_started_during_an_undone_reload_gets_its_share
+  a_node_that_started_during_an_undone_reload_gets_its_share \
+  the_plan_warns_of_a_lowered_version

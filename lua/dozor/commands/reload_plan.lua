@@ -11,6 +11,8 @@ local M = {}
 local SIGNS = { start = "+", stop = "-", restart = "~", apply = "~" }
 local MOST_SIBLINGS = 8 -- more are only counted
 
+local RAISED = "the version of %s is raised from %d to %d, so this reload cannot be undone"
+local LOWERED = "the version of %s is lowered from %d to %d, so children with newer records cannot start"
 local KEEP_THEIR_CODE = "scripts, open connections, temporary children and unsupervised processes "
   .. "keep their old code until they end"
 
@@ -67,10 +69,10 @@ function M.add_reading(plan, read, notes)
   for _, note in ipairs(notes) do
     add_once(plan.notes, ("%s: %s"):format(note.subject, note.text))
   end
-  for _, raised in ipairs(read.code.versions) do
-    local form = "the version of %s is raised from %d to %d, so this reload cannot be undone"
-    add_once(plan.notes, form:format(raised.behavior, raised.old, raised.new))
-    plan.is_reversible = false
+  for _, version in ipairs(read.code.versions) do
+    local is_raised = version.new > version.old
+    add_once(plan.notes, (is_raised and RAISED or LOWERED):format(version.behavior, version.old, version.new))
+    if is_raised then plan.is_reversible = false end
   end
 end
 

@@ -245,6 +245,16 @@ the_plan_warns_of_a_lowered_version() {
   expect out '"is_reversible":true'
 }
 
+an_unreadable_behaviour_is_not_called_removed() {
+  begin
+  config "supervisors = { { name = 's', children = { child('x', 'plain') } } }"
+  up a
+  await v1x call s/x 0
+  ln -sf /proc/sys/vm/drop_caches behaviors/plain.lua # not even root may read this file
+  run 2 "$dozor" reload
+  expect err "cannot read behaviors/plain.lua"
+}
+
 run_tests \
   an_outage_refuses_only_the_changes_that_need_the_store \
   a_changed_script_needs_a_restart \
@@ -255,4 +265,5 @@ run_tests \
   a_program_and_the_config_follow_the_link_to_a_new_release \
   the_default_store_is_refused_behind_the_link \
   a_node_that_started_during_an_undone_reload_gets_its_share \
-  the_plan_warns_of_a_lowered_version
+  the_plan_warns_of_a_lowered_version \
+  an_unreadable_behaviour_is_not_called_removed

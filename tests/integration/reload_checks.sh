@@ -255,6 +255,16 @@ an_unreadable_behaviour_is_not_called_removed() {
   expect err "cannot read behaviors/plain.lua"
 }
 
+a_supervisor_cannot_change_between_shared_and_ordinary() {
+  begin
+  config "supervisors = { { name = 'own', children = { child('x', 'plain') } } },
+    shared_supervisors = { { name = 'all', children = { child('x', 'plain') } } }"
+  up a
+  await v1x call own/x 0
+  refuses cluster.lua "s/'all'/'new'/; s/'own'/'all'/" "all cannot change between a shared and an ordinary supervisor"
+  refuses cluster.lua "s/'own'/'new'/; s/'all'/'own'/" "own cannot change between a shared and an ordinary supervisor"
+}
+
 run_tests \
   an_outage_refuses_only_the_changes_that_need_the_store \
   a_changed_script_needs_a_restart \
@@ -266,4 +276,5 @@ run_tests \
   the_default_store_is_refused_behind_the_link \
   a_node_that_started_during_an_undone_reload_gets_its_share \
   the_plan_warns_of_a_lowered_version \
-  an_unreadable_behaviour_is_not_called_removed
+  an_unreadable_behaviour_is_not_called_removed \
+  a_supervisor_cannot_change_between_shared_and_ordinary

@@ -88,6 +88,9 @@ enum request {
     REQ_ACTIVITY = 88,
     REQ_REFUSE_CALL = 89, /* { call=, error= } -> true if the unhandled call was failed with that error */
 
+    /* A request to a connection: { dry_run= } -> false if the connection keeps its handler; see serve/connection.h. */
+    REQ_REPLACE_HANDLER = 92,
+
     /* Messages between components of the core. */
     REQ_TICK = 96,    /* NOTICE sent by delay_notice; `ref` identifies the timer */
     REQ_NODE_UP = 97, /* NOTICE to system processes; data: the node id; ref: the node's number */

@@ -9,7 +9,10 @@
  * connection also ends on a timeout, or when the handler or the listener (the connection's parent) exits. A
  * SEND, CAST or CALL to the connection is written to the client as soon as the message arrives. A CALL gets
  * its reply once the socket has accepted the data. On an HTTP connection, such messages are queued until a
- * pending response opens a stream or a WebSocket. */
+ * pending response opens a stream or a WebSocket.
+ *
+ * After REQ_REPLACE_HANDLER, the handler of an HTTP connection answers its pending requests and stops, and
+ * the next request starts a new one. A stream, a WebSocket or a TCP connection keeps its handler. */
 #ifndef SERVE_CONNECTION_H
 #define SERVE_CONNECTION_H
 

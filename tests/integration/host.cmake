@@ -23,6 +23,7 @@ dz_shell_test(operate LABELS release_only COST 100)
 dz_shell_test(operate_shared LABELS release_only COST 100)
 dz_shell_test(compute LABELS release_only)
 dz_shell_test(reload LABELS release_only COST 100)
+dz_shell_test(reload_http COST 20)
 dz_shell_test(state LABELS release_only COST 100)
 dz_shell_test(typescript LABELS release_only ENVIRONMENT no_proxy=*)
 

@@ -531,6 +531,7 @@ static const struct {
     REQUEST(UPDATE, "supervisor.update"),
     REQUEST(PROTECT_SUPERVISORS, "request"),
     REQUEST(HAND_OVER, "request"),
+    REQUEST(REPLACE_HANDLER, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),
     REQUEST(CLUSTER_STOP, "cluster.stop"),
     REQUEST(CLUSTER_NODES, "cluster.nodes"),

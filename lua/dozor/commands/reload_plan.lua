@@ -13,7 +13,7 @@ local MOST_SIBLINGS = 8 -- more are only counted
 
 local RAISED = "the version of %s is raised from %d to %d, so this reload cannot be undone"
 local LOWERED = "the version of %s is lowered from %d to %d, so children with newer records cannot start"
-local KEEP_THEIR_CODE = "scripts, open connections, temporary children and unsupervised processes "
+local KEEP_THEIR_CODE = "scripts, temporary children and unsupervised processes "
   .. "keep their old code until they end"
 
 ---@class dozor.commands.Plan the fields that --json adds
@@ -120,9 +120,15 @@ end
 ---@param outdated table<dozor.Pid, { file: string, keeps: string? }>
 function M.add_steps(plan, steps, outdated)
   plan.changes = merge(steps, outdated)
+  local streams = 0
   for _, entry in pairs(outdated) do
-    if entry.keeps then return add_once(plan.notes, KEEP_THEIR_CODE) end
+    if entry.keeps == "stream" then streams = streams + 1 end
+    if entry.keeps == "temporary" or entry.keeps == "unsupervised" then
+      add_once(plan.notes, KEEP_THEIR_CODE)
+    end
   end
+  local note = "open WebSockets, streams and TCP connections that keep their old code: "
+  if streams > 0 then table.insert(plan.notes, note .. text.number(streams)) end
 end
 
 -- --------------------------------------------------------------------------------------------------- text --

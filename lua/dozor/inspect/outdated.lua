@@ -7,6 +7,7 @@
 local core = require "dozor.core"
 local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
+local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local sources = require "dozor.runtime.sources"
 local util = require "dozor.runtime.util"
@@ -16,6 +17,7 @@ local M = {}
 local WORKER_MS = 10000
 local NO_REVISION = -1
 local STATUS_MS = 300
+local POLL_MS = 20
 
 ---@class dozor.inspect.Outdated
 ---@field pid dozor.Pid
@@ -23,7 +25,8 @@ local STATUS_MS = 300
 ---@field is_spawned? boolean `behavior` is that of a process which the child `pid` has spawned
 ---@field file string the changed file that is the reason
 ---@field supervisor? dozor.Pid
----@field keeps? "unsupervised"|"temporary" why a reload does not restart the process
+---@field keeps? "unsupervised"|"temporary"|"request"|"stream" why no supervisor restarts the process. The
+--- last two are for a connection's handler, which ends after its HTTP requests, or else with its connection.
 
 --- Returns the revision that each reloaded behaviour should have, and the file that is the reason.
 local function wanted_revisions(reading)
@@ -87,24 +90,48 @@ local function temporary_children(sup)
   return util.set_of(ok and result or {})
 end
 
+--- Asks a handler's connection to replace it. Returns the entry's `keeps`, or nil for any other parent.
+local function ask_connection(pid, is_dry_run)
+  local ok, result = pcall(function() ---@type boolean, any
+    local info = request.info(pid, WORKER_MS)
+    if not info or info.behavior ~= "connection" then return nil end
+    local is_replaced = request.call(pid, request.REPLACE_HANDLER, { dry_run = is_dry_run }, WORKER_MS)
+    return is_replaced and "request" or "stream"
+  end)
+  if not ok and result.code == "timeout" then error(result, 0) end
+  return ok and result or nil
+end
+
 --- Returns the outdated processes, and those that taking the reading would make so. Only processes of a named
 --- behaviour are known, and a child is listed once for each of them. Waits, and raises `timeout` if a worker
 --- or a supervisor does not respond.
 ---@param reading? dozor.runtime.Reading
+---@param replaces_handlers? boolean makes HTTP connections replace their outdated handlers
 ---@return dozor.inspect.Outdated[]
-function M.list(reading)
+function M.list(reading, replaces_handlers)
   local list, revisions, files = {}, wanted_revisions(reading)
   for _, thread in ipairs(next(revisions) and threads() or {}) do
     each_outdated(thread, revisions, WORKER_MS, function(entry) list[#list + 1] = entry end)
   end
 
-  local temporary, find_child = {}, child_finder(WORKER_MS)
-  local lineage_of = find.lineage_finder(WORKER_MS)
+  local parents, is_parent, find_child = {}, {}, child_finder(WORKER_MS)
   for _, entry in ipairs(list) do
     find_child(entry)
     local sup = entry.supervisor
+    if sup and not is_parent[sup] then
+      parents[#parents + 1], is_parent[sup] = sup, true
+    end
+  end
+  local connections = {}
+  nodes.run_all(parents, function(pid) connections[pid] = ask_connection(pid, not replaces_handlers) end)
+
+  local temporary, lineage_of = {}, find.lineage_finder(WORKER_MS)
+  for _, entry in ipairs(list) do
+    local sup = entry.supervisor
     entry.file = files[entry.behavior]
-    if sup then
+    if connections[sup] then
+      entry.keeps = connections[sup]
+    elseif sup then
       temporary[sup] = temporary[sup] or temporary_children(sup)
       if temporary[sup][entry.pid] or lineage_of(sup).is_temporary then entry.keeps = "temporary" end
     else
@@ -112,6 +139,17 @@ function M.list(reading)
     end
   end
   return list
+end
+
+--- Waits until no outdated handler has an HTTP request left, for at most the host's shutdown limit.
+function M.await_requests()
+  local deadline = core.now() + core.shutdown_timeout_ms
+  for _, entry in ipairs(M.list(nil, true)) do
+    while entry.keeps == "request" and process.alive(entry.pid) and core.now() < deadline do
+      process.sleep(POLL_MS)
+      entry.keeps = ask_connection(entry.supervisor, true) -- the response may have opened a stream
+    end
+  end
 end
 
 --- Returns the sorted behaviours of the outdated processes that a reload would restart. It is quick enough

@@ -377,6 +377,17 @@ static int drain(struct service_parts *host, struct service_request *q)
     return OK;
 }
 
+static int keep_socket(struct service_parts *host, struct service_request *q)
+{
+    const char *address;
+    size_t len;
+    build_nil(&q->reply);
+    if (read_string(&q->value, &address, &len) == OK)
+        return listeners_keep(host->listeners, address, len);
+    listeners_release(host->listeners);
+    return OK;
+}
+
 static int protect_supervisors(struct service_parts *host, struct service_request *q)
 {
     bool on;
@@ -423,6 +434,7 @@ static void dispatch(struct service_parts *host, struct thread *t, const struct 
         [REQ_RUNNING] = running,
         [REQ_DUMP] = dump,
         [REQ_PROTECT_SUPERVISORS] = protect_supervisors,
+        [REQ_KEEP_SOCKET] = keep_socket,
     };
     bool known = m->operation < sizeof handlers / sizeof handlers[0] && handlers[m->operation];
     struct service_request q = {.t = t,

@@ -63,6 +63,7 @@ enum request {
     REQ_SUPERSEDE = 48,
     REQ_CLUSTER_DIAL = 49,        /* { id, incarnation } -> nil */
     REQ_PROTECT_SUPERVISORS = 50, /* bool -> nil: see driver_protect; `from` must be on this node */
+    REQ_KEEP_SOCKET = 51,         /* address -> nil: see listeners_keep; nil -> nil: see listeners_release */
 
     /* Requests to rt->events. */
     /* Publishes an event. Sent as a NOTICE, or as a request whose reply is nil. data: a map with `type` and

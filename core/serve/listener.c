@@ -45,6 +45,7 @@ struct listener {
     bool is_scarce; /* descriptors have run low once, so every accept now checks for them first */
     bool ends;      /* accepts no more connections */
     bool draining;
+    bool has_left_socket;     /* see listeners_keep */
     bool stops;               /* the listener exits once it is drained */
     uint64_t next_warning_ns; /* when cannot_accept may log again */
     /* For listeners_build on other threads. relaxed: each value stands alone, and publishes no data. */
@@ -250,13 +251,27 @@ static void on_handshakes_over(struct thread *t, struct timer *timer)
     process_ready(t, &l->proc);
 }
 
+static void leave_socket_if_kept(struct listener *l)
+{
+    pthread_mutex_lock(&l->all->lock);
+    int *kept = smap_get(&l->all->kept, l->options->address, strlen(l->options->address));
+    if (kept && (*kept = fcntl(l->fd, F_DUPFD_CLOEXEC, 0)) >= 0) {
+        pause_for(l, 0);
+        l->ends = l->has_left_socket = true;
+    }
+    pthread_mutex_unlock(&l->all->lock);
+}
+
 static void drain(struct thread *t, struct listener *l)
 {
     struct pid pid;
     if (l->draining)
         return;
     l->draining = true;
-    refuse_new_handshakes(l->fd);
+    if (l->stops && l->all && !l->ends)
+        leave_socket_if_kept(l);
+    if (!l->has_left_socket)
+        refuse_new_handshakes(l->fd);
     timer_start_must(t, &l->handshakes, env_now_ns(t->rt->env) + HANDSHAKE_MS * 1000000u);
     for (uint32_t it = 0; next_connection(l, &it, &pid);)
         proc_send_notice(t, l->proc.pid, pid, REQ_DRAIN_SERVER, NULL);
@@ -409,7 +424,8 @@ static void dispose(struct thread *t, struct proc *p)
         list_remove(&l->in_all);
         pthread_mutex_unlock(&l->all->lock);
     }
-    (void)shutdown(l->fd, SHUT_RDWR); /* frees the address, even if a forked process has a copy of fd */
+    if (!l->has_left_socket)
+        (void)shutdown(l->fd, SHUT_RDWR); /* frees the address, even if a forked process has a copy of fd */
     if (section_is_closed(&worker_of_thread(t)->section)) { /* a lost worker's memory is never freed */
         end_connections(t, l, t->rt->reasons[REASON_WORKER_STUCK]);
         return;
@@ -457,6 +473,20 @@ static int resolve(const struct serve_options *o, struct sockaddr_storage *out, 
     v6->sin6_family = AF_INET6;
     v6->sin6_port = htons(o->port);
     return inet_pton(AF_INET6, host, &v6->sin6_addr) == 1 ? 0 : EINVAL;
+}
+
+/* Returns the socket that a stopped listener has left at the address, or -1. */
+static int take_kept_socket(struct listeners *all, const struct sockaddr_storage *address)
+{
+    char text[PEER_TEXT];
+    connection_format_address(address, text);
+    pthread_mutex_lock(&all->lock);
+    int *kept = smap_get(&all->kept, text, strlen(text));
+    int fd = kept ? *kept : -1;
+    if (kept)
+        *kept = -1;
+    pthread_mutex_unlock(&all->lock);
+    return fd;
 }
 
 /* Returns the listening socket, or -1 with errno set. Accepted sockets inherit the socket's options. */
@@ -570,7 +600,9 @@ void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, 
     free_addresses(t);
     err = resolve(o, &address, &len);
     errno = err;
-    int fd = err ? -1 : listen_at(&address, len);
+    int fd = err ? -1 : take_kept_socket(all, &address);
+    if (!err && fd < 0)
+        fd = listen_at(&address, len);
     struct listener *l = fd < 0 ? NULL : new_listener(t, o, fd);
     if (!l) {
         refuse(t, slot, msg, o, fd < 0 ? errno : ENOMEM);
@@ -612,12 +644,43 @@ void listeners_init(struct listeners *all, struct metrics *metrics)
     all->metrics = metrics;
     pthread_mutex_init(&all->lock, NULL);
     list_init(&all->all);
+    smap_init(&all->kept);
     all->closed = false;
 }
 
 void listeners_fini(struct listeners *all)
 {
+    listeners_release(all);
     pthread_mutex_destroy(&all->lock);
+}
+
+int listeners_keep(struct listeners *all, const char *address, size_t len)
+{
+    int *kept = zalloc_must(1, sizeof *kept);
+    *kept = -1;
+    pthread_mutex_lock(&all->lock);
+    bool is_known = smap_get(&all->kept, address, len) != NULL;
+    int err = is_known ? OK : smap_put(&all->kept, address, len, kept);
+    pthread_mutex_unlock(&all->lock);
+    if (is_known || err)
+        mem_free(kept);
+    return err;
+}
+
+static void close_kept(void *value)
+{
+    int *kept = value;
+    if (*kept >= 0)
+        close(*kept);
+    mem_free(kept);
+}
+
+void listeners_release(struct listeners *all)
+{
+    pthread_mutex_lock(&all->lock);
+    smap_fini_with(&all->kept, close_kept);
+    smap_init(&all->kept);
+    pthread_mutex_unlock(&all->lock);
 }
 
 static void build_one(const struct listener *l, struct build *b)

@@ -20,8 +20,9 @@
 struct listeners {
     struct metrics *metrics; /* the registry for the listeners' request metrics, or NULL */
     pthread_mutex_t lock;
-    struct list all; /* guarded by `lock` */
-    bool closed;     /* guarded by `lock`; if true, new listeners accept no connections */
+    struct list all;  /* guarded by `lock` */
+    struct smap kept; /* guarded by `lock`; by address, an int: a stopped listener's socket, or -1 */
+    bool closed;      /* guarded by `lock`; if true, new listeners accept no connections */
 };
 
 void listeners_init(struct listeners *all, struct metrics *metrics);
@@ -30,6 +31,12 @@ void listeners_fini(struct listeners *all);
  * connections. */
 void listeners_close(struct listeners *all, struct thread *t,
                      void (*visit)(void *ctx, struct thread *t, struct pid listener), void *ctx);
+
+/* From now on, a listener at this address, such as "127.0.0.1:80", leaves its socket to the next one when it
+ * gets a STOP. New clients wait in the backlog meanwhile. Returns 0 or ERR_NOMEM. */
+int listeners_keep(struct listeners *all, const char *address, size_t len);
+/* Ends that for all addresses, and closes the sockets that no listener has taken. */
+void listeners_release(struct listeners *all);
 
 /* Builds the list of { address, connections, max_connections, accept_error } of all listeners.
  * `accept_error` is nil unless the listener is waiting for descriptors or memory. */

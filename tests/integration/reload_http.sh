@@ -45,7 +45,7 @@ return {
 LUA
 write project/cluster.lua <<LUA
 local servers = { name = "servers", node_selector = "local", children = {
-  { id = "http", behavior = "http_server", args = { { port = $port, behavior = "web", args = { "red" } } } },
+  { id = "http", shutdown_timeout_ms = 60000, behavior = "http_server", args = { { port = $port, behavior = "web", args = { "red" } } } },
   { id = "tcp", behavior = "tcp_server", args = { { port = $((port + 1)), behavior = "echo" } } },
 } }
 local shop = { name = "shop", node_selector = "local", restart_intensity = { max_restarts = 0, within_ms = 5000 }, children = { { id = "stock", behavior = "stock" } } }
@@ -68,7 +68,7 @@ start_cluster() {
 }
 
 # The connections are file descriptors, so nothing reconnects unnoticed.
-connect() { eval "exec $1<>/dev/tcp/127.0.0.1/${2:-$port}"; }
+connect() { eval "exec $1<>/dev/tcp/127.0.0.1/${2:-$port}" || fail "connection $1 is refused"; }
 get() { printf 'GET %s HTTP/1.1\r\nHost: test\r\n%b\r\n' "$2" "${3:-}" >&"$1"; }
 upgrade() { get "$1" "$2" 'Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n'; }
 read_line() { LC_ALL=C read -r -t $((30 * time_scale)) -u "$1" line || fail "connection $1 has no output"; }
@@ -137,13 +137,19 @@ a_request_that_is_pipelined_after_an_old_one_gets_the_new_code() {
   expect_exit 0
 }
 
-no_connection_keeps_the_old_args_of_its_server() {
+a_server_gets_new_args_without_refusing_a_client() {
   start_cluster
   connect 5 && expect_get 5 / "red v1"
+  connect 6 && get 6 /held/1 && await_held 1
   sed -i 's/"red"/"blue"/' cluster.lua
-  run 0 "$dozor" reload
-  run 0 cat <&5
-  connect 5 && expect_get 5 / "blue v1"
+  start_reload
+  run 0 cat <&5 # the stopping server closes the idle connection
+  connect 7 && get 7 /
+  touch open-1 && expect_body 6 "held v1" && expect_body 7 "blue v1"
+  expect_exit 0
+
+  run 0 "$dozor" stop servers/http --node a
+  ! (connect 5) 2>/dev/null || fail "the port stays open after the reload"
 }
 
 streams_keep_their_code_and_do_not_delay_the_reload() {
@@ -207,7 +213,7 @@ the_wait_for_a_request_ends_at_the_shutdown_limit() {
 run_tests \
   a_kept_alive_connection_gets_the_new_code \
   a_request_that_is_pipelined_after_an_old_one_gets_the_new_code \
-  no_connection_keeps_the_old_args_of_its_server \
+  a_server_gets_new_args_without_refusing_a_client \
   streams_keep_their_code_and_do_not_delay_the_reload \
   old_requests_make_no_supervisor_give_up \
   an_undo_replaces_the_new_handlers_and_waits_for_their_requests \

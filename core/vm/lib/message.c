@@ -530,6 +530,7 @@ static const struct {
     REQUEST(LISTED_SPEC, "request"),
     REQUEST(UPDATE, "supervisor.update"),
     REQUEST(PROTECT_SUPERVISORS, "request"),
+    REQUEST(KEEP_SOCKET, "request"),
     REQUEST(HAND_OVER, "request"),
     REQUEST(REPLACE_HANDLER, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),

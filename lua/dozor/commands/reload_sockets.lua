@@ -1,0 +1,40 @@
+--- reload_sockets.lua - keeps the ports of this node's servers open while a reload restarts them. A proxy
+--- that is refused once may avoid the node for many seconds.
+
+local core = require "dozor.core"
+local find = require "dozor.inspect.find"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+
+local M = {}
+
+local SERVERS = { http_server = true, tcp_server = true }
+
+--- A server that may get another address or node must free its port, which another OS process may need.
+local function keep_if_it_stays(change)
+  for _, field in ipairs(change.fields or {}) do
+    local old, new = field.old, field.new
+    if field.field == "args" and (old[1].host ~= new[1].host or old[1].port ~= new[1].port) then return end
+  end
+  for _, target in ipairs(find.all(change.path)) do
+    local is_here = target.child.node == core.node()
+    if is_here and request.call(target.sup, request.PIN_OF, target.child.id) ~= "none" then
+      request.call(core.system(), request.KEEP_SOCKET, process.call(target.pid, "stats").address)
+    end
+  end
+end
+
+--- Keeps the sockets until `release`. Skips a server that has gone, or whose new arguments are invalid.
+---@param steps table[] this node's plan
+function M.keep(steps)
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      local restarts_server = change.action == "restart" and SERVERS[change.behavior]
+      if restarts_server and not change.moves then pcall(keep_if_it_stays, change) end
+    end
+  end
+end
+
+function M.release() request.call(core.system(), request.KEEP_SOCKET) end
+
+return M

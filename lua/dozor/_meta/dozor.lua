@@ -674,7 +674,8 @@ function supervisor.stop(sup, reason) end
 ---  So does one whose node is excluded by a new `where` or `node`. An added child starts at its position, and
 ---  a removed child stops and keeps its saved state.
 ---- Such a child takes its siblings along as the new strategy says, and so does a change of the order.
----  Children stop in reverse order and start in order. None of this counts towards the restart intensity.
+---  A group stops in reverse order and starts in order. Independent children restart a quarter at a time,
+---  after one of each behaviour has run for 500 ms. None of this counts towards the restart intensity.
 ---- All other fields apply from now on, and restart nothing. A changed `child_template` applies to the
 ---  children that start or restart from now on. A nested spec follows the same rules inside its supervisor.
 ---- A child that has finished or was stopped stays so. A running temporary child keeps its code and
@@ -682,9 +683,10 @@ function supervisor.stop(sup, reason) end
 ---- Messages to a child's address wait, as during any restart. A child without a suitable node is pending.
 ---
 ---Waits until 500 ms after the last start, but never for a node. The supervisor handles other requests and
----other crashes afterwards. If a child fails to start, or one that the update has started crashes before
----then, the supervisor returns to its old spec and starts the old children again. The function then raises
----`child_start_failed` (with `child_id` and `cause`) or another error of `supervisor.start`.
+---other crashes afterwards, or during a handover. If a child fails to start, or one that the update has
+---started has a crash that a restart limit would count, the supervisor returns to its old spec and starts
+---the old children again. The function then raises `child_start_failed` (with `child_id` and `cause`) or
+---another error of `supervisor.start`.
 ---
 ---Raises `invalid_spec`, and changes nothing, for another `name`, a change to or from a template, a change
 ---between shared children and a shared tree, or the id of a child that was added at run time. Raises

@@ -510,7 +510,7 @@ function M.apply(job)
 
   -- An undo does not leave a crashed child to wait for its next attempt.
   for _, id in ipairs(job.is_undo and share.crashed or {}) do
-    local unit = units.find { name = job.name, id = id }
+    local unit = share.due[id] ~= "remove" and units.find { name = job.name, id = id }
     if unit and not unit.pid then share.stale[unit] = share.stale[unit] or {} end
   end
   share.crashed = {}

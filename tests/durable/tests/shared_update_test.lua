@@ -423,6 +423,13 @@ test("a child that crashes after its restart keeps the others from restarting", 
   test.equal({ ask("a").version, ask("b").pid }, { 1, b })
 end)
 
+test("an undo removes an added child that is waiting for its restart", function()
+  test.expect_crash "a planned failure"
+  start(top(kid "a"))
+  test.raises("child_start_failed", reload_or_undo, top(kid "a", kid("b", "crashing", { backoff = { first_ms = 5000 } })))
+  assert_no_trace_of "b"
+end)
+
 test("an update survives the exit of its caller, and the next one waits for it", function()
   start(top(kid("x", 1, on(1))))
   local caller = dozor.spawn(function() S.update("top", top(kid("x", 2, on(1)), kid "y")) end)

@@ -15,7 +15,7 @@ return {
   durable = %s,
   init = function(arg)
     assert(arg ~= "bad", "bad argument")
-    dozor.sleep(100)
+    dozor.sleep(arg == "late" and 3000 or 100)
     dozor.cast(OBSERVER, { started = RELEASE })
     if RELEASE == "crashing" then dozor.send_after(300, dozor.self(), "crash") end
     return { arg = arg, saved = 0 }
@@ -146,6 +146,16 @@ for _, kind in ipairs { "start", "start_shared" } do
     install "new"
     assert(reload():find "1 crash on [^\n]*top/x: [^\n]*bad request")
     test.equal(ask("x").release, "new")
+  end)
+
+  test(kind .. ": a child that is still starting gets the new code", function()
+    set_up()
+    S[kind] { name = "top", node_selector = "local_first", child_template = FLAT }
+    dozor.spawn(function() S.ensure_child("top", "x", { "late" }) end)
+    cluster.wait_until(function() return (S.children("top")[1] or {}).status == "starting" end)
+    install "new"
+    reload()
+    test.equal({ ask("x").release, seen.starts }, { "new", { old = 1, new = 1 } })
   end)
 
   local INNER = [[function(prefix) return { children = {

@@ -308,7 +308,7 @@ waiting.start_shared = after_greeting(registrations.start_shared)
 
 waiting.begin_update = updates.begin
 immediate.take_update = updates.take
-waiting.await_supervisors = updates.await_supervisors
+waiting.await_starts = updates.await_starts
 waiting.stop_removed = updates.stop_removed
 waiting.apply_update = updates.apply
 immediate.end_update = updates.finish

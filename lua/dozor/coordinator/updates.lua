@@ -82,26 +82,21 @@ end
 
 local function code_of(reason) return type(reason) == "table" and reason.code or reason end
 
---- Waits until the trees and the nested supervisors on this node have finished their starts, because only a
---- running supervisor can be updated. Returns whether this node has any.
+--- Waits for the starts that are in progress, and for the jobs of the trees and the nested supervisors. An
+--- update sees the code or the nested spec only of a running unit.
 ---@param name string
----@return boolean
-function M.await_supervisors(name)
-  local registration, has_any = share_of(name).registration, false
-  for _, id in ipairs(listed_ids(registration)) do
-    local unit = (not id or registration.children[id].has_inline_spec) and units.find { name = name, id = id }
-    if unit and unit.state == "restarting" and unit.retry_at <= core.now() then
+function M.await_starts(name)
+  local registration = share_of(name).registration
+  for _, unit in ipairs(units.list(name)) do
+    local is_supervisor = not unit.id or (registration.children[unit.id] or {}).has_inline_spec
+    if unit.state == "restarting" and unit.retry_at <= core.now() then tasks.wait(claims.changed(unit)) end
+    while unit.state == "starting" or is_supervisor and unit.job and unit.state ~= "stopped" do
       tasks.wait(claims.changed(unit))
     end
-    while unit and unit.job and unit.state ~= "stopped" do
-      tasks.wait(claims.changed(unit))
-    end
-    has_any = has_any or not not unit
   end
-  return has_any
 end
 
---- Waits until no other update of the supervisor is running on this node, and then like `await_supervisors`.
+--- Waits until no other update of the supervisor is running on this node, and then like `await_starts`.
 ---@param job { name: string, updater: dozor.Pid }
 function M.begin(job)
   local share = share_of(job.name)
@@ -109,7 +104,7 @@ function M.begin(job)
     tasks.wait(share.turn, directory.ROUND_MS) -- the timeout is for an updater whose worker has died
   end
   share.updater = job.updater
-  M.await_supervisors(job.name)
+  M.await_starts(job.name)
 end
 
 --- Lets the next update begin. Raises `supervisor_not_found` if the supervisor has stopped meanwhile, or the

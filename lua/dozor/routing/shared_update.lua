@@ -239,9 +239,10 @@ local function update_all_nested(job, nested, is_undo)
 end
 
 local function make_changes(job)
-  local nested = take(job)
+  take(job)
   -- A supervisor that was starting meanwhile has the old spec, and is listed only once it runs.
-  if coordinator.call("await_supervisors", job.name) then nested = take(job) end
+  coordinator.call("await_starts", job.name)
+  local nested = take(job)
   apply(job, {})
   update_all_nested(job, nested)
 end

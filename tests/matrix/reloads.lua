@@ -158,6 +158,23 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.equal({ ask("x").release, seen.starts }, { "new", { old = 1, new = 1 } })
   end)
 
+  test(kind .. ": a reload that cannot be undone fails again until its child starts", function()
+    local function install_version_2(flaw)
+      local source = SOURCE:format("new", cluster.A, DURABLE .. ", version = 2, upgrade = function(old) return old end")
+      cluster.write("behaviors/entity.lua", (source:gsub('arg ~= "bad"', flaw)))
+    end
+    test.expect_crash "bad argument"
+    set_up()
+    S[kind] { name = "top", children = { { id = "x", behavior = "entity" } } }
+    ask "x"
+    install_version_2 "false"
+    assert(command("reload").text:find "cannot be undone; to finish it")
+    assert(command("reload").text:find "top/x failed to start.*cannot be undone; to finish it")
+    install_version_2 "true"
+    reload()
+    test.equal(ask("x").release, "new")
+  end)
+
   local INNER = [[function(prefix) return { children = {
     { id = "same", behavior = "slow" }, { id = "x", behavior = "slow", args = { prefix .. %q } } } } end]]
 

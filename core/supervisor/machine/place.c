@@ -543,6 +543,7 @@ struct start_result place_started(struct sup *s, uint64_t token, const struct su
     report_child_started(s, c, started);
     if (c->unit == NULL) /* a unit stays misplaced until its coordinator moves it */
         c->update.is_misplaced = false;
+    c->is_left_down = false;
     children_attach(s, c, started);
     children_set_status(s, c, CHILD_RUNNING);
     forget_failures(c);

@@ -252,7 +252,7 @@ static enum child_change own_change(const struct plan *p, const struct sup_child
         return CHANGE_NONE;
 
     bool has_changed = (takes_spec(p) && has_old_fields(p, c, next)) || must_move(p, c, next);
-    bool is_due = has_changed || (p->s->update.is_undo && c->update.has_failed);
+    bool is_due = has_changed || c->is_left_down || (p->s->update.is_undo && c->update.has_failed);
 
     /* A child that has lost its outdated process during the handover has yet to show that the new code starts. */
     bool is_untried =

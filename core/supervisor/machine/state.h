@@ -222,6 +222,8 @@ struct sup_child {
     struct sup_blob end;       /* the last exit reason */
     struct sup_blob failure;   /* why the last restart attempt failed */
     struct child_update update;
+    bool
+        is_left_down; /* a reload has failed to start the child, and was not undone; the next one tries again */
     struct list wave; /* linked into sup_update.wave, unless `turn` is TURN_NONE */
     enum child_turn turn;
     uint64_t turn_token; /* identifies the reply for TURN_HANDOVER and TURN_NESTED */

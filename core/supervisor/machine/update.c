@@ -252,6 +252,7 @@ static void settle_children(struct sup *s)
         }
         if (is_down && !is_blocked) {
             c->update.has_failed = true;
+            c->is_left_down = s->update.release != 0;
             restart_later(s, c, SUP_PROTECTED_RETRY_MS);
         }
         is_blocked |= restart_blocks_group(s, c);
@@ -529,6 +530,7 @@ static bool continue_turn(struct sup *s, struct sup_child *c)
         return false;
 
     c->update.is_watched = !u->is_undo;
+    c->is_left_down = false;
     c->backoff_step = 0;
     children_forget_limit(c);
     place_launch(s, c, PLACE_SAME_NODE);

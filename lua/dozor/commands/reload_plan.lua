@@ -69,6 +69,10 @@ function M.add_reading(plan, read, notes)
   for _, note in ipairs(notes) do
     add_once(plan.notes, ("%s: %s"):format(note.subject, note.text))
   end
+  if read.is_unfinished then
+    add_once(plan.notes, "the last reload has stopped, so this one cannot be undone either")
+    plan.is_reversible = false
+  end
   for _, version in ipairs(read.code.versions) do
     local is_raised = version.new > version.old
     add_once(plan.notes, (is_raised and RAISED or LOWERED):format(version.behavior, version.old, version.new))

@@ -478,6 +478,9 @@ local function hold_failed(share, owner)
     process.monitor(owner)
     process.receive()
     if share.failed ~= failed then return end
+    for _, unit in ipairs(failed) do -- there was no undo, so the next update must try them
+      if unit.mode == "always_on" then share.due[unit.id] = share.due[unit.id] or "start" end
+    end
     release_failed(share)
     release_removed(share)
   end)

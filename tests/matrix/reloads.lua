@@ -121,6 +121,21 @@ for _, kind in ipairs { "start", "start_shared" } do
   end
 end
 
+test("the only two children of a behaviour do not restart together among many others", function()
+  test.expect_crash "bad release"
+  set_up()
+  local children = listed(COUNT, FLAT)
+  for _, node in ipairs { cluster.B, cluster.C } do
+    table.insert(children, { id = node, behavior = "entity", node_selector = { node = node } })
+  end
+  S.start_shared { name = "top", children = children }
+  cluster.wait_until(function() return seen.running == #children end)
+  install "new"
+  cluster.write("behaviors/entity.lua", SOURCE:format("crashing", cluster.A, DURABLE))
+  assert(not command("reload").ok)
+  test.equal(seen.starts.crashing, 1)
+end)
+
 test("the nodes' own supervisors take turns", function()
   set_up()
   for _, node in ipairs { cluster.A, cluster.B, cluster.C } do

@@ -105,7 +105,7 @@ for _, kind in ipairs { "start", "start_shared" } do
       start()
       install "new"
       local began = dozor.now()
-      reload()
+      assert(reload():find "restarts 48 children")
       test.equal(seen.starts, { old = COUNT, new = COUNT })
       assert(seen.least >= COUNT * 3 / 4, seen.least)
       assert(dozor.now() - began < COUNT * STEP_MS + 2 * WATCH_MS, dozor.now() - began)
@@ -115,7 +115,8 @@ for _, kind in ipairs { "start", "start_shared" } do
       test.expect_crash "bad release"
       start()
       install "crashing"
-      assert(command("reload").text:find "the reload was undone")
+      local output = command("reload").text
+      assert(output:find "dozor: top/.*the reload was undone", output)
       test.equal({ seen.starts, seen.running }, { { old = COUNT + 1, crashing = 1 }, COUNT })
     end)
   end

@@ -165,12 +165,21 @@ local function is_plain_restart(change)
   return change.action == "restart" and #change.fields == 0 and not change.pending
 end
 
+--- Turns "rooms/r1/world" into "rooms/*/world".
+local function pattern_of(path) return (path:gsub("/[^/]+(/[^/]+)$", "/*%1")) end
+
 --- Groups the changes into lines. A sibling that is only taken along joins the line of its cause, and the
---- children of a supervisor that restart for the same reason share a line.
+--- children of a supervisor that restart for the same reason share a line, as do those of many subtrees.
 local function group(changes)
+  local subtrees = {}
+  for _, change in ipairs(changes) do
+    subtrees[pattern_of(change.path)] = (subtrees[pattern_of(change.path)] or 0) + 1
+  end
+
   local lines, by_path, by_reason, siblings = {}, {}, {}, {}
   local function add(change)
     local all = (change.path:match "^.*/" or "") .. "*"
+    if subtrees[pattern_of(change.path)] > MOST_SIBLINGS then all = pattern_of(change.path) end
     local reason = is_plain_restart(change) and all .. table.concat(causes_of(change))
     local line = by_reason[reason] or { change = change, count = 0, all = all, siblings = {} }
     if line.count == 0 then lines[#lines + 1] = line end

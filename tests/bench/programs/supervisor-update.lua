@@ -3,12 +3,10 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local peers = require "peers"
-local ports = require "support.ports"
-local uv = dozor.uv
+local reloads = require "reloads"
 
 local N = bench.scaled(tonumber((...)) or 1)(10000)
 local CHANGED = math.ceil(N / 2)
-local BEHAVIORS = assert(uv.fs_realpath(arg[0]:match "^(.*)/" .. "/behaviors"))
 
 local SPEC = [[(function()
   local children = {}
@@ -33,56 +31,18 @@ local function update_ms(start)
   return seconds * 1000
 end
 
-local function write(path, text)
-  local file = assert(io.open(path, "w"))
-  assert(file:write(text))
-  assert(file:close())
-end
-
--- The node's script reports that all children run, and ends the node when this program closes its standard input.
-local SCRIPT = [[
-local dozor = require "dozor"
-local input = dozor.uv.new_pipe(false)
-input:open(0)
-input:read_start(function(_, data) if not data then dozor.uv.kill(dozor.uv.os_getpid(), "sigkill") end end)
+local WAIT = [[
 local deadline = dozor.now() + 120000
 while dozor.supervisor.count_children("many").active < %d do
   assert(dozor.now() < deadline, "the children have not started")
   dozor.sleep(10)
 end
-print "ready"
-io.stdout:flush()
-dozor.receive "infinity"
 ]]
 
 local function reload_ms(list)
-  local directory, port = assert(uv.fs_mkdtemp(uv.os_tmpdir() .. "/dozor-bench-XXXXXX")), ports.free()
-  local function write_config(version)
-    local text = 'return { nodes = { { id = "a@127.0.0.1:%d", script = "main.lua" } }, %s = { %s } }'
-    write(directory .. "/cluster.lua", text:format(port, list, spec_text(version)))
-  end
-  write(directory .. "/main.lua", SCRIPT:format(N))
-  write_config(1)
-  uv.os_setenv("XDG_RUNTIME_DIR", directory)
-  local node = peers.run {
-    "up", "--node", "a", "--log-level", "error", "--store", directory .. "/store", "--behaviors", BEHAVIORS, directory .. "/cluster.lua",
-  }
-  node.read()
-
-  write_config(2)
-  local output
-  local seconds = bench.timed(function()
-    local pipe = assert(io.popen(("'%s' reload --json"):format(uv.exepath())))
-    output = pipe:read "*a"
-    pipe:close()
-  end)
-
-  node.input:close()
-  bench.wait_until(function() return node.ended end, "the node's exit")
-  os.execute(("rm -rf '%s'"):format(directory))
-  local result = dozor.json.decode(output)
-  assert(result.outcome == "applied" and #result.changes == 1, output)
-  return seconds * 1000
+  local ms, plan = reloads.measure(WAIT:format(N), function(version) return ("%s = { %s }"):format(list, spec_text(version)) end)
+  assert(#plan.changes == 1, "the reload has changed other children")
+  return ms
 end
 
 bench.result("update_ms", update_ms(dozor.supervisor.start))

@@ -41,6 +41,15 @@ describe("a cached plan", function()
   end)
 end)
 
+describe("the plan of read_messages", function()
+  it("does not sort the messages, which would read them all and could reorder a page", function()
+    local engine = postgres.open { url = url, prefix = "pages" }
+    engine.session:run { { "PREPARE pages AS " .. engine.keyed.read_messages.sql } }
+    local plan = engine.session:run { { engine.settings.keyed_read }, { "EXPLAIN (COSTS OFF) EXECUTE pages('{}', '{}', '{}', '{}')" } }
+    equal({ plan[1]["QUERY PLAN"], plan[2]["QUERY PLAN"] }, { "Limit", "  ->  Nested Loop" })
+  end)
+end)
+
 describe("the checks of the plans and the low watermarks", function()
   local engine = postgres.open { url = url, prefix = "checks" }
   local admin = postgres.open({ url = url, prefix = "checks" }).session

@@ -677,6 +677,36 @@ describe("messages", function()
     equal(ids(receiver.read(now_ms).retries), { "b", "c", "a" })
   end)
 
+  it("of many receivers are read a few MiB at a time, and none is skipped or reordered", function()
+    local sender, large, keys, expected = new_owner(), ("x"):rep(300000), {}, {}
+    for i = 1, 30 do
+      local sent = {}
+      keys[i], expected[i] = new_key(), {}
+      for n = 1, 70 do
+        expected[i][n] = i .. "." .. n
+        table.move({ keys[i], expected[i][n], n == 1 and large .. i or large:sub(1, 4096) }, 1, 3, #sent + 1, sent)
+      end
+      sender.save { sent = sent }
+    end
+
+    --- `run_until` does not repeat a deferred read, so it shows what one batch returns.
+    local function read_all(operation_of)
+      local served = 0
+      for _, result in ipairs(at_once(#keys, function(i) return store.run_until(operation_of(i), core.now() + 60000) end)) do
+        if not result.is_deferred then served = served + 1 end
+      end
+      truthy(served > 0 and served < #keys)
+      return at_once(#keys, function(i) return store.run(operation_of(i)) end)
+    end
+
+    local pages = read_all(function(i) return { "read_messages", keys[i], 0 } end)
+    local firsts = read_all(function(i) return { "find_message", keys[i], pages[i].ready[1].seq } end)
+    for i = 1, #keys do
+      equal(ids(pages[i].ready), expected[i])
+      truthy(firsts[i].body == large .. i)
+    end
+  end)
+
   it("are read in pages, and a large body is fetched separately", function()
     local sender, receiver, sent = new_owner(), new_owner(), {}
     for i = 1, 250 do table.move({ receiver.key, "m" .. i, ("x"):rep(i == 1 and 4097 or 4096) }, 1, 3, #sent + 1, sent) end

@@ -8,7 +8,7 @@
 ---   framing = "lines",                 how the input is split into messages; see below
 ---   max_connections = 10000,           further clients wait until a connection closes
 ---   max_message_bytes = 2^20,          a longer message closes its connection
----   max_input_total_bytes = 2^27,      the limit for the incomplete messages of all clients combined
+---   max_input_total_bytes = 2^27,      the limit for all clients' incomplete and unanswered messages
 ---   max_pending = 64,                  reading pauses while this many messages of a connection await replies
 ---   max_unsent_bytes = 16 * 2^20,      a connection is closed if it has more unsent output than this
 ---   max_unsent_total_bytes = 2^28,     the limit for all clients combined; largest backlogs are closed first

@@ -42,7 +42,7 @@ enum serve_topic {
 struct serve_options {
     _Atomic uint32_t refs;
     _Atomic uint64_t unsent;                /* output bytes buffered for all clients */
-    _Atomic uint64_t input;                 /* input bytes buffered for all clients */
+    _Atomic uint64_t input;                 /* bytes of incomplete and unanswered messages */
     _Atomic uint32_t logged_s[TOPIC_COUNT]; /* time of the last log line (monotonic); 0: never */
     char address[PEER_TEXT];                /* the listening address */
     struct metric *requests;                /* NULL: requests are not timed */
@@ -59,7 +59,7 @@ struct serve_options {
     uint32_t max_connections;
     uint32_t max_pending; /* per-connection limit on messages that are awaiting a reply */
     uint64_t max_message_bytes;
-    uint64_t max_input_total_bytes; /* limit on the incomplete messages of all connections combined */
+    uint64_t max_input_total_bytes; /* limit on `input`, for all connections combined */
     uint64_t max_unsent_bytes;
     uint64_t max_unsent_total_bytes; /* limit for all connections combined */
     uint64_t idle_timeout_ms;        /* time allowed without a message */

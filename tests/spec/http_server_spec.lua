@@ -422,6 +422,61 @@ describe("http_server", function()
     stop(server)
   end)
 
+  describe("with unanswered requests", function()
+    local held
+
+    dozor.behaviors.register("spec_holder", {
+      init = function() return {} end,
+      handle_call = function(_, _, from)
+        table.insert(held, from)
+        return dozor.NOREPLY
+      end,
+    })
+
+    local function start_holder()
+      held = {}
+      local server = dozor.spawn("http_server", {
+        { port = 0, behavior = "spec_holder", max_input_total_bytes = 1000000, message_timeout_ms = 500 } })
+      return server, http_server.port(server)
+    end
+
+    local function post(bytes) return ("POST / HTTP/1.1\r\nHost: spec\r\nContent-Length: %d\r\n\r\n"):format(bytes) .. ("x"):rep(bytes) end
+
+    local function wait_for_requests(count) wait_until(function() return #held >= count end) end
+
+    it("stops reading ahead at half of the total, and does not time the client out", function()
+      local server, port = start_holder()
+      local c = client.connect(port)
+      dozor.spawn(function() c:send(post(110000):rep(20)) end)
+      wait_for_requests(4)
+      client.connect(port):send("GET"):ended() -- message_timeout_ms has passed
+      for i = 1, 20 do
+        wait_for_requests(i)
+        truthy(#held - i < 5)
+        dozor.reply(held[i], "reply " .. i)
+        equal(select(3, receive(c)), "reply " .. i)
+      end
+      c:close()
+      stop(server)
+    end)
+
+    it("refuses a body that does not fit, and reads ahead again when another client has made room", function()
+      local server, port = start_holder()
+      local large = client.connect(port):send(post(450000))
+      wait_for_requests(1)
+      local paused = client.connect(port)
+      dozor.spawn(function() paused:send(post(100000):rep(3)) end)
+      wait_for_requests(2)
+      local refused = client.connect(port):send(post(400000))
+      equal({ receive(refused), #held }, { 503, 2 })
+      dozor.reply(held[1], "done")
+      wait_for_requests(4)
+      for i = 2, 4 do dozor.reply(held[i], "done") end
+      for _, c in ipairs { large, paused, refused } do c:close() end
+      stop(server)
+    end)
+  end)
+
   it("counts the fragments of a WebSocket message as unfinished input", function()
     local server, port = start { max_input_total_bytes = 100000 }
     local c = client.connect(port)

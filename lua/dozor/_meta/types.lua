@@ -832,7 +832,8 @@ function Flow.queue(supervisor, id) end
 ---@field trust_trace_context? boolean
 ---@field max_connections? integer default 10000; further clients wait until a connection closes
 ---@field max_message_bytes? integer default 1 MiB; a longer message closes its connection
----The limit on incomplete messages for all clients combined; default 128 MiB. A message of more than 16 KiB
+---The limit on incomplete and unanswered messages for all clients combined; default 128 MiB. Above half of
+---it, connections stop reading ahead of their replies. An incomplete message of more than 16 KiB
 ---is refused once it is larger than the part of the limit that is still free. Its connection is closed, after
 ---a 503 response in HTTP.
 ---@field max_input_total_bytes? integer

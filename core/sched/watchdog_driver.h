@@ -19,6 +19,9 @@ void watchdog_driver_exhausted(struct worker *w);
 /* Notifies the watchdog that a KILL was posted to a process of this worker. If the process is currently
  * running, it is interrupted. */
 void watchdog_driver_note_kill(struct worker *w, struct pid target);
+/* Call before killing a process. If it has its own worker and is blocked in C code, it then keeps that worker
+ * until the code returns, as a compute job does. */
+void watchdog_driver_spare(struct sched *s, struct pid pid);
 
 /* Reports the currently running process with its traceback, even if the process has only just begun to run.
  * Any thread; never blocks. */

@@ -114,6 +114,28 @@ LUA
   ! grep -qE " (warn|error) " "$work/node.log" || fail "the stop was not graceful"
 }
 
+blocked_threads_are_kept_until_the_node_stops() {
+  write blocking/library.lua <<<'return { block = require("dozor").uv.sleep }'
+  write blocking/behaviors/driver.lua <<'LUA'
+return { init = function() return {} end, handle_call = function(ms) require("library").block(ms) return true end }
+LUA
+  write blocking/main.lua <<'LUA'
+local dozor = require "dozor"
+local pool = dozor.spawn("pool", { { behavior = "driver", size = 1, own_worker = true } })
+dozor.compute("library", "block", { 0 })
+assert(not pcall(dozor.compute, "library", "block", { 1e9 }, { timeout_ms = 300 }))
+assert(not pcall(dozor.call, pool, 2000, 300))
+assert(dozor.call(pool, 0, 30000))
+assert(not pcall(dozor.call, pool, 1e9, 300))
+dozor.log.info "both are blocked"
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run "$work/blocking/main.lua"
+  expect err "both are blocked"
+  ! sed '/both are blocked/q' "$work/err.log" | grep "worker lost" || fail "a blocked thread was lost"
+  ! says err "shutdown_timeout_ms" || fail "the shutdown was late"
+}
+
 a_node_rejoins_while_a_job_is_running() {
   write_project
   write project/main.lua <<LUA
@@ -169,6 +191,7 @@ run_tests \
   an_undone_reload_restores_the_old_module \
   a_long_turn_is_reported_and_a_longer_job_is_not \
   a_node_stops_while_jobs_are_running \
+  blocked_threads_are_kept_until_the_node_stops \
   a_node_rejoins_while_a_job_is_running \
   the_first_jobs_of_a_node_start_in_order \
   a_simulation_repeats_its_jobs

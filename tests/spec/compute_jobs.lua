@@ -55,9 +55,10 @@ function M.spin(name)
   while true do pcall(loop) end
 end
 
+--- Blocks for longer than the watchdog's grace period.
 function M.block(name)
   dozor.register(name)
-  dozor.uv.sleep(2 ^ 31 - 1)
+  dozor.uv.sleep(2000)
 end
 
 --- Uses 1.5 s of CPU time in one C function, which nothing can interrupt.
@@ -82,6 +83,13 @@ end
 function M.hoard()
   local list = {}
   for i = 1, math.huge do list[i] = ("x"):rep(10000) .. i end
+end
+
+--- The timer must not outlive the Lua state.
+function M.leak()
+  dozor.uv.new_timer():start(1, 1, function() end)
+  M.cache = {}
+  for i = 1, math.huge do M.cache[i] = ("x"):rep(10000) .. i end
 end
 
 return M

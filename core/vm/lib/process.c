@@ -6,6 +6,7 @@
 #include "proc/links.h"
 #include "proc/work.h"
 #include "sched/sched.h"
+#include "sched/watchdog_driver.h"
 #include "serve/listener.h"
 #include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
@@ -429,6 +430,15 @@ static int awaits(lua_State *L)
     return 1;
 }
 
+/* spare_thread(pid): see watchdog_driver_spare */
+static int spare_thread(lua_State *L)
+{
+    struct pid pid;
+    if (vm_to_pid(L, 1, &pid))
+        watchdog_driver_spare(worker_of_thread(vm_thread(L))->sched, pid);
+    return 0;
+}
+
 /* begin_pool(): sets ROLE_POOL. A call also counts as abandoned if another process replies. */
 static int begin_pool(lua_State *L)
 {
@@ -527,6 +537,7 @@ const luaL_Reg lib_process[] = {
     {"awaits", awaits},
     {"exit_as", exit_as},
     {"begin_pool", begin_pool},
+    {"spare_thread", spare_thread},
     {"is_remote_call", is_remote_call},
     {"handles_notice", handles_notice},
     {"handled_from", handled_from},

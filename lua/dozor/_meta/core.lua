@@ -126,6 +126,10 @@ function core.awaits(from) end
 ---call. A timeout counts as failed work.
 function core.begin_pool() end
 
+---Call before killing a process. If it has its own worker, it may then stay blocked without losing it.
+---@param pid dozor.Pid
+function core.spare_thread(pid) end
+
 ---True if the caller is on another node.
 ---@param from dozor.From
 ---@return boolean

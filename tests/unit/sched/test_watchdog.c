@@ -72,7 +72,7 @@ static void long_turn_is_reported_then_ended_then_its_worker_abandoned(void **st
     expect(&d, "report 400;tell 500;end 800;lose 1810;");
 }
 
-static void killed_turn_keeps_its_worker_during_its_overtime_unless_it_blocks(void **state)
+static void killed_turn_keeps_its_worker_until_it_has_computed_for_its_overtime(void **state)
 {
     (void)state;
     struct dog d;
@@ -83,7 +83,7 @@ static void killed_turn_keeps_its_worker_during_its_overtime_unless_it_blocks(vo
         d.seen.is_runnable = is_computing;
         d.computes = is_computing ? 100 : 0;
         stay(&d, 7, 10000);
-        expect(&d, is_computing ? "end 250;lose 4260;" : "end 250;lose 1260;");
+        expect(&d, is_computing ? "end 250;lose 4260;" : "end 250;");
     }
 }
 
@@ -317,7 +317,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(long_turn_is_reported_then_ended_then_its_worker_abandoned),
-        cmocka_unit_test(killed_turn_keeps_its_worker_during_its_overtime_unless_it_blocks),
+        cmocka_unit_test(killed_turn_keeps_its_worker_until_it_has_computed_for_its_overtime),
         cmocka_unit_test(by_default_a_shared_worker_is_interrupted_after_3_s_but_abandoned_only_after_10),
         cmocka_unit_test(the_default_of_3_s_counts_only_cpu_time_and_only_on_a_shared_worker),
         cmocka_unit_test(an_explicit_limit_replaces_both_default_limits),

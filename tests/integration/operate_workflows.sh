@@ -272,6 +272,20 @@ a_run_that_never_returns_ends_the_check() {
   sees healthy status
 }
 
+# The new code needs 6 s for the saved steps, which exceeds both the limit of a turn and that of one resumption.
+a_long_replay_is_checked_and_resumed() {
+  start_shop
+  local pages='for _ = 1, 60 do flow.step("page", function() end)'
+  order behaviors/order.lua "$pages end"
+  run 0 "$dozor" reload
+  begin orders o 1
+  RESULT=new order behaviors/order.lua "$pages local stop = dozor.now() + 100 repeat until dozor.now() >= stop end"
+  run 0 "$dozor" reload
+  lua "local o = dozor.ref('orders', 'o1') o:signal 'payment' return 'result: ' .. o:result()"
+  expect out "result: new"
+  ! says shop "cannot continue" || fail "the replay was ended"
+}
+
 many_workflows_are_counted_checked_and_retried() {
   start_shop
   begin refunds f 1500 "attempts = 1"
@@ -294,4 +308,5 @@ run_tests \
   a_reload_tells_an_immediate_exit_from_a_crash \
   no_child_is_missed_while_others_leave \
   why_explains_a_workflow_and_status_finds_a_lost_child
-[ "${2:-}" != long ] || run_tests a_run_that_never_returns_ends_the_check many_workflows_are_counted_checked_and_retried
+[ "${2:-}" != long ] || run_tests a_run_that_never_returns_ends_the_check a_long_replay_is_checked_and_resumed \
+  many_workflows_are_counted_checked_and_retried

@@ -80,14 +80,21 @@ local function bug_of_lost_replay(err)
   return { code = "error", message = text.reason(type(err) == "table" and err.reason or err) }
 end
 
+local function replay(ask, index, version)
+  while true do
+    local bug = ask("replay", { index = index, version = version }, REPLAY_MS)
+    if bug ~= "unfinished" then return bug end
+  end
+end
+
 local function check_page(ask, job, result, supervisor, paths)
   for index, path in ipairs(paths) do
-    local ok, bug = pcall(ask, "replay", { index = index, version = "new" }, REPLAY_MS)
+    local ok, bug = pcall(replay, ask, index, "new")
     result.checked = result.checked + 1
     if not ok then bug = bug_of_lost_replay(bug) end
     if ok and bug and job.is_reload then
       local running_bug
-      ok, running_bug = pcall(ask, "replay", { index = index, version = "running" }, REPLAY_MS)
+      ok, running_bug = pcall(replay, ask, index, "running")
       if ok and is_known(bug, running_bug) then bug = nil end
     end
     if bug then add_finding(result, supervisor, path, bug) end

@@ -30,6 +30,7 @@ local LACKS_ROWS = { code = "history_mismatch", message = "the history lacks row
 ---@field reading? dozor.runtime.Reading for a reload, whose candidate code is the new code
 ---@field undone? dozor.runtime.Reading for an undo: the code that it takes back, which counts as running
 ---@field page table[] the workflows of the last `read`, each with its `rows`
+---@field unfinished? dozor.workflow.Replay the next `replay` request continues it
 ---@field loaded { new: table, running: table } the behaviours, by name
 ---@field files table<string, string> from which the new code has been loaded, by name
 local check ---@type dozor.inspect.Replayer
@@ -174,14 +175,17 @@ local function bug_in(record, behavior)
   if refusal then return refusal end
   if not record.rows then return LACKS_ROWS end
   local workflow = { id = paths.last(record.path), open_step = record.workflow.dozor_run.step }
-  local replay = replays.new(definition, journals.of(record.rows), workflow)
+  local replay = check.unfinished or replays.new(definition, journals.of(record.rows), workflow)
   local command = replay:resume()
+  check.unfinished = command == replays.UNFINISHED and replay or nil
+  if check.unfinished then return nil end
   return command.kind == "bug" and command.value or unusable_data(replay, command)
 end
 
 --- Replays one workflow of the last `read` as far as its history goes, and returns the bug that stops it.
+--- After "unfinished", the same request must be repeated.
 ---@param args { index: integer, version: "new"|"running" }
----@return { code: string, message: string, step: string? }?
+---@return { code: string, message: string, step: string? }|"unfinished"|nil
 function handle.replay(args)
   local record, known = check.page[args.index], check.loaded[args.version]
   if record.has_ended then return nil end
@@ -190,7 +194,7 @@ function handle.replay(args)
     or check.undone and code.evaluate(check.undone, behaviors.get, name)
     or behaviors.compile(name, running_source(name))
   local bug = bug_in(record, known[name])
-  if not bug then return nil end
+  if not bug then return check.unfinished and "unfinished" end
   local message = bug.where and ("%s: %s"):format(bug.where, bug.message) or bug.message
   return { code = bug.code, message = message, step = bug.step, where = bug.where }
 end

@@ -29,7 +29,7 @@ local STARTS_BYTES = 2 * 1024 * 1024 -- of the inputs that one turn enqueues
 ---@alias dozor.workflow.StepKind "step"|"call"|"enqueue"|"sleep"|"wait"|"map"|"child"|"children"
 
 ---@class dozor.workflow.Command
----@field kind dozor.workflow.StepKind|"end"|"continue"|"bug"
+---@field kind dozor.workflow.StepKind|"end"|"continue"|"bug"|"unfinished"
 ---@field name? string
 ---@field names? string[]
 ---@field hash? integer

@@ -291,6 +291,7 @@ local function resume_in_helper(runtime)
   runtime.helper = process.spawn(function()
     local call = process.receive()
     command = shadow and rehearsal.resume_both(replay, shadow) or replay:resume()
+    if command == replays.UNFINISHED then process.sleep(0) end -- the worker's other processes go first
     process.reply(call.from, true)
   end)
   local ok, err = pcall(process.call, runtime.helper, "resume", RESUME_MS)
@@ -336,7 +337,10 @@ local function next_command(turn)
     return { kind = "bug", value = { code = "history_mismatch", message = text } }
   end
   if not runtime.replay then begin_replay(turn) end
-  local command = request.without_flush(resume_in_helper, runtime)
+  local command
+  repeat
+    command = request.without_flush(resume_in_helper, runtime)
+  until command ~= replays.UNFINISHED
   turn.now = core.wall_ms()
   local err = command.kind ~= "bug" and M.set_state(turn, runtime.replay.state)
   runtime.command = err and { kind = "bug", value = err } or command

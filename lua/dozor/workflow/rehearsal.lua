@@ -3,6 +3,7 @@
 --- the check costs as much at any step.
 
 local core = require "dozor.core"
+local replays = require "dozor.workflow.replay"
 
 local M = {}
 
@@ -73,8 +74,11 @@ end
 ---@return dozor.workflow.Command
 function M.resume_both(replay, shadow)
   local command = replay:resume()
-  if command.kind == "bug" then return command end
-  local other = run_later(DAY_MS, shadow.resume, shadow)
+  if command.kind == "bug" or command == replays.UNFINISHED then return command end
+  local other
+  repeat
+    other = run_later(DAY_MS, shadow.resume, shadow)
+  until other ~= replays.UNFINISHED
   local what = difference(replay, command, shadow, other)
   if not what then return command end
   local text = "a replay of run differs from the first execution in %s. Read the clock and random numbers "

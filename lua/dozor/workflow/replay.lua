@@ -19,6 +19,12 @@ local M = {}
 
 local copy = values.copy
 
+local SLICE_MS = 10
+
+--- What `resume` returns between two saved steps when its time slice is over. The caller resumes the replay
+--- in a new turn, so that no time limit applies to a whole history.
+M.UNFINISHED = { kind = "unfinished" }
+
 ---@class dozor.workflow.Replay
 ---@field definition dozor.workflow.Definition
 ---@field journal dozor.workflow.Journal
@@ -29,6 +35,7 @@ local copy = values.copy
 ---@field is_used table<integer, true> the steps of the journal that `run` has reached
 ---@field cursors table<string, integer> for each name, how many of its steps are known to be used
 ---@field used_count integer
+---@field slice_end_ms number on the clock of `core.now`
 ---@field failures table<table, dozor.workflow.Row> the errors that steps have raised
 ---@field traceback? string of a bug that is passing through `flow.try`
 ---@field bug? table an effect outside a step, or a wrong use of `flow` from another coroutine
@@ -135,6 +142,7 @@ local function run_step(replay, command, options)
   local index = find_saved(replay, command)
   if index then
     check_match(replay.journal.steps[index], command)
+    if core.now() >= replay.slice_end_ms then coroutine.yield(M.UNFINISHED) end
   else
     check_is_next(replay, command)
     guard(commands.prepare, command, options, replay)
@@ -346,10 +354,11 @@ local function refuse_effect(name)
   error(err, 0)
 end
 
---- Runs `run` until its next command. The journal must have the outcome of the previous one.
+--- Runs `run` until its next command, or UNFINISHED. The journal must have the previous command's outcome.
 ---@return dozor.workflow.Command
 function Replay:resume()
   local me = core.self()
+  self.slice_end_ms = core.now() + SLICE_MS
   request.replays[me] = self
   core.set_effect_hook(refuse_effect)
   local ok, command = coroutine.resume(self.thread)

@@ -456,6 +456,22 @@ test("a run that waits outside a step is reported", function()
   test.equal(reported().cause, "run has waited for 5 s outside a step")
 end)
 
+test("a replay may take longer than 5 s, and nobody sees its intermediate state", function()
+  start(function(flow, state)
+    for page = 1, 8 do
+      state.page = flow.step("fetch", function() return page end)
+      if page <= 4 then dozor.sleep(1000) end -- stands for a computation, and the shadow repeats it
+    end
+    flow.wait "go"
+  end)
+  dozor.sleep(60000)
+  test.equal(dozor.whereis(order()), nil)
+  dozor.spawn(function() dozor.call(order(), { signal = "go" }, 60000) end)
+  dozor.sleep(1500)
+  test.equal(dozor.call(order(), "get", 60000).page, 8)
+  test.equal(await().workflow.status, "done")
+end)
+
 test("flow.version is the version that started the workflow", function()
   local function run(flow)
     flow.wait "go"

@@ -27,10 +27,13 @@ end
 
 local function post(connection, body) connection:send(request("POST /", body)) end
 
-local function send_frame(connection, body)
+local function open_socket(connection)
   connection:send("GET /socket HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
     .. "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
   contains(connection:receive "\r\n\r\n", " 101 ")
+end
+
+local function send_frame(connection, body)
   local length = string.char(bit.rshift(#body, 16), bit.band(bit.rshift(#body, 8), 255), bit.band(#body, 255))
   connection:send("\129\255\0\0\0\0\0" .. length .. "\0\0\0\0"):send(body)
 end
@@ -43,11 +46,12 @@ end
 
 local function send_line(connection, body) connection:send(body):send "\n" end
 
---- `full` and `dense` are parts of the responses to input that does not fit, and to JSON with too many tables.
+--- `full` and `dense` are parts of the responses to input that does not fit, and to JSON with too many tables. `closes` is the
+--- frame that a client gets instead of `full` if the worker is already full.
 local ENTRIES = {
   { name = "an HTTP request", send = post, full = " 503 ", dense = " 413 " },
   { name = "a route", behavior = "routed_holder", send = post, full = " 503 ", dense = " 413 " },
-  { name = "a WebSocket message", send = send_frame, full = "overloaded", dense = "too_large" },
+  { name = "a WebSocket message", open = open_socket, send = send_frame, full = "overloaded", closes = "^\136", dense = "too_large" },
   { name = "a response", send = serve_as_response, full = "too_large", dense = "too_large" },
   { name = "a line over TCP", server = "tcp_server", framing = "json", send = send_line, full = "worker_memory_mb", dense = "180,000" },
 }
@@ -58,8 +62,9 @@ local function send_at_once(entry, port, body, clients, refusal)
   local connections, waiting = {}, {}
   for i = 1, clients do
     connections[i] = client.connect(port)
-    entry.send(connections[i], body)
+    if entry.open then entry.open(connections[i]) end -- a full worker would refuse that too
   end
+  for _, connection in ipairs(connections) do entry.send(connection, body) end
 
   local function count(text)
     local found = 0
@@ -71,7 +76,7 @@ local function send_at_once(entry, port, body, clients, refusal)
     return #waiting + count "." == clients
   end, WAIT_MS)
   for _, from in ipairs(waiting) do dozor.reply(from, true) end
-  wait_until(function() return count(refusal) == clients - #waiting and count "." == clients end, WAIT_MS)
+  wait_until(function() return count(refusal) + (entry.closes and count(entry.closes) or 0) == clients - #waiting and count "." == clients end, WAIT_MS)
   wait_until(function() return count "held" == #waiting end, WAIT_MS)
   client.close_all()
   return #waiting

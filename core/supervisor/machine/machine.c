@@ -745,6 +745,8 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
     /* An exit that the supervisor is waiting for is handled at once. Any other exit waits in the queue. */
     bool is_expected = c->status == CHILD_STOPPING || s->phase == PHASE_STOPPING;
     children_detach(s, c, is_expected ? IS_IDLE : IS_ENDED, reason, len);
+    if (how & SUP_IDLE) /* the memory limit may have ended its turn, but its messages are not to blame */
+        sup_reason_text(&c->end, "idle");
     c->has_finished =
         c->spec->restart != PERMANENT && (how & SUP_VOLUNTARY) && strategy_reason_is_normal(reason, len);
     if (is_expected) {

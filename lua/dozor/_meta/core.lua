@@ -880,6 +880,19 @@ function core.unpack(bytes, is_record) end
 ---@return integer
 function core.stored_size(bytes) end
 
+---Whether this worker must leave durable messages and alarms in the store. May collect garbage.
+---@return boolean
+function core.is_worker_full() end
+
+---Whether any worker of this node is full in that sense, or was so at most `ago_ms` ago.
+---@param ago_ms integer
+---@return boolean
+function core.has_full_worker(ago_ms) end
+
+---Tells the memory limit how much the batches that are on their way to the store have grown or shrunk.
+---@param change integer bytes
+function core.add_unsaved_bytes(change) end
+
 ---A hash of a value, below 2^53 (core/term/digest.h).
 ---@param value any
 ---@return integer

@@ -5,11 +5,14 @@
 --- A start may depend on one that has not been admitted yet, for example when `init` calls a sleeping child.
 --- So a gate's limit doubles whenever no start has finished for STALL_MS, until no start is waiting.
 
+local core = require "dozor.core"
 local tasks = require "dozor.coordinator.tasks"
 
 local M = {}
 
 local STALL_MS = 200
+local LONGEST_WAIT_MS = 2000
+local CAUTION_MS, WAKE_EVERY_MS = 10000, 10 -- for so long after a worker was full, children wake at this pace
 
 ---@class dozor.coordinator.Gate
 ---@field usual_limit integer
@@ -58,6 +61,20 @@ function Gate:leave()
   self.running = self.running - 1
   self.finished = self.finished + 1
   if self.running < self.limit / 2 then tasks.wake(self.room) end
+end
+
+local next_wake_at = 0
+
+--- Waits until a child may be woken for its durable work. Returns false if that cannot be soon. Hundreds of
+--- children at once would fill a worker again before it could refuse any, or save what they have done.
+---@return boolean
+function M.await_memory()
+  if not core.has_full_worker(CAUTION_MS) then return true end
+  if core.has_full_worker(0) or next_wake_at > core.now() + LONGEST_WAIT_MS then return false end
+
+  next_wake_at = math.max(next_wake_at + WAKE_EVERY_MS, core.now())
+  tasks.wait({}, next_wake_at - core.now())
+  return not core.has_full_worker(0)
 end
 
 return M

@@ -853,12 +853,10 @@ local function start_new(key, request)
   return outcome
 end
 
---- Starts the unit on this node, unless this node already has it, and waits for the outcome. Raises the error
---- of a failed start.
 ---@param request dozor.coordinator.Request
 ---@param has_room? boolean whether another child has gone to sleep for this one; nil if that was not tried
 ---@return dozor.coordinator.Outcome
-function M.start(request, has_room)
+local function start_or_join(request, has_room)
   local key = M.key(request.name, request.id)
   local unit = get(key)
   if unit then return join(unit, request) end
@@ -868,7 +866,7 @@ function M.start(request, has_room)
   -- Making room waits, so all the checks are repeated after it.
   local refusal = M.refusal(request)
   local is_full = refusal and refusal.code == "overloaded"
-  if is_full and has_room == nil then return M.start(request, eviction.make_room(request.name)) end
+  if is_full and has_room == nil then return start_or_join(request, eviction.make_room(request.name)) end
 
   -- The child that is going to sleep may still be counted, so a node that has made room can look full.
   if refusal and not (is_full and has_room) then
@@ -877,6 +875,18 @@ function M.start(request, has_room)
   end
 
   return start_new(key, request)
+end
+
+--- Starts the unit on this node, unless this node already has it, and waits for the outcome. Raises the error
+--- of a failed start.
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Outcome
+function M.start(request)
+  if request.only_for_work and not M.find(request) and not admission.await_memory() then
+    local cause = refuse("overloaded", "has a worker that has reached worker_memory_mb")
+    return { kind = "declined", cause = cause } -- a later scan finds the child again
+  end
+  return start_or_join(request)
 end
 
 -- ----------------------------------------------------------------------------------------------- changing --

@@ -8,30 +8,6 @@
 
 #define MB ((size_t)1 << 20)
 
-static struct pid process(uint32_t slot)
-{
-    return (struct pid){0, slot, 1};
-}
-
-static bool lives(void *ctx, struct pid pid)
-{
-    const struct pid *dead = ctx;
-    return !dead || !pid_eq(*dead, pid);
-}
-
-/* A turn of the process that leaves `bytes` more in use. */
-static void turn(struct memory *m, uint32_t slot, size_t bytes)
-{
-    memory_note_turn(m, NULL);
-    m->used += bytes;
-    memory_note_turn(m, &(struct proc){.pid = process(slot), .slot = &(struct slot){.rank = RANK_USER}});
-}
-
-static void expect_blame(const struct memory *m, struct pid current, struct pid *dead, uint32_t slot)
-{
-    assert_int_equal(memory_choose_victim(m, current, lives, dead).slot, slot);
-}
-
 static void hard_limit_is_a_quarter_higher_but_at_least_64_megabytes(void **state)
 {
     (void)state;
@@ -47,71 +23,60 @@ static void hard_limit_is_a_quarter_higher_but_at_least_64_megabytes(void **stat
     assert_int_equal(m.hard, 1250 * MB);
 }
 
-static void turn_that_allocated_the_excess_is_blamed(void **state)
-{
-    (void)state;
-    struct memory m;
-    memory_init(&m, NULL);
-    memory_set_limit(&m, 100);
-    turn(&m, 1, 70 * MB);
-    memory_note_turn(&m, NULL);
-    m.used += 40 * MB; /* the present turn's, of 2 */
-    expect_blame(&m, process(2), NULL, 2);
-}
+static char cache, routes; /* stand for two behaviours */
 
-static void process_that_allocates_over_many_turns_is_found(void **state)
-{
-    (void)state;
-    struct memory m;
-    memory_init(&m, NULL);
-    memory_set_limit(&m, 100);
-    for (int i = 0; i < 100; i++) {
-        turn(&m, 1, MB);
-        turn(&m, 2, 1000);
+#define HOLDER(behavior, mb)                                                                                 \
+    {                                                                                                        \
+        .proc = &(struct proc){.kind_state = &(behavior)}, .bytes = (mb)*MB,                                 \
+        .serves_client = &(behavior) == handlers                                                             \
     }
-    turn(&m, 3, 5 * MB);
-    memory_note_turn(&m, NULL);
-    m.used += 2 * MB;
-    expect_blame(&m, process(2), NULL, 1);
-    struct pid dead = process(1);
-    expect_blame(&m, process(2), &dead, 3);
-    expect_blame(&m, PID_NONE, &dead, 3);
+
+/* Returns the megabytes of the first victim under a limit of 80 MB, or 0 if there is none. */
+static size_t first_victim_mb(struct holder *all, size_t count)
+{
+    struct memory m;
+    size_t total;
+    memory_init(&m, NULL);
+    memory_set_limit(&m, 80);
+    m.used = 90 * MB;
+    const struct holder *first = memory_choose_group(&m, all, count, &total);
+    return first ? first->bytes / MB : 0;
 }
 
-static void small_allocations_do_not_evict_the_largest_allocators(void **state)
+static void the_largest_behavior_is_chosen_and_not_the_largest_process(void **state)
 {
     (void)state;
-    struct memory m;
-    memory_init(&m, NULL);
-    memory_set_limit(&m, 10);
-    turn(&m, 99, 50 * MB);
-    for (uint32_t i = 1; i <= 3 * MEMORY_EATERS; i++)
-        turn(&m, i, MB);
-    turn(&m, 98, 1000);
-    expect_blame(&m, PID_NONE, NULL, 99);
-    for (uint32_t i = 0; i < MEMORY_EATERS; i++)
-        assert_int_not_equal(m.eaters[i].pid.slot, 98);
+    const char *handlers = NULL;
+    struct holder all[] = {HOLDER(cache, 15), HOLDER(routes, 30), HOLDER(cache, 20)};
+    assert_int_equal(first_victim_mb(all, 3), 20);
 }
 
-static void no_process_is_blamed_without_allocation_records(void **state)
+static void handlers_of_connections_go_first_if_they_keep_an_eighth(void **state)
 {
     (void)state;
-    struct memory m;
-    memory_init(&m, NULL);
-    memory_set_limit(&m, 10);
-    m.used = 20 * MB;
-    expect_blame(&m, PID_NONE, NULL, 0);
-    expect_blame(&m, process(4), NULL, 4);
+    const char *handlers = &routes;
+    struct holder many[] = {HOLDER(routes, 5), HOLDER(cache, 70), HOLDER(routes, 6)};
+    struct holder few[] = {HOLDER(routes, 9), HOLDER(cache, 70)};
+    assert_int_equal(first_victim_mb(many, 3), 6);
+    assert_int_equal(first_victim_mb(few, 2), 70);
+}
+
+static void no_small_behavior_is_blamed(void **state)
+{
+    (void)state;
+    const char *handlers = &routes;
+    struct holder all[] = {HOLDER(routes, 9), HOLDER(cache, 9)};
+    assert_int_equal(first_victim_mb(all, 2), 0);
+    assert_int_equal(first_victim_mb(NULL, 0), 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hard_limit_is_a_quarter_higher_but_at_least_64_megabytes),
-        cmocka_unit_test(turn_that_allocated_the_excess_is_blamed),
-        cmocka_unit_test(process_that_allocates_over_many_turns_is_found),
-        cmocka_unit_test(small_allocations_do_not_evict_the_largest_allocators),
-        cmocka_unit_test(no_process_is_blamed_without_allocation_records),
+        cmocka_unit_test(the_largest_behavior_is_chosen_and_not_the_largest_process),
+        cmocka_unit_test(handlers_of_connections_go_first_if_they_keep_an_eighth),
+        cmocka_unit_test(no_small_behavior_is_blamed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,55 @@
+--- node.lua - the node under load: `node.lua PORT`. main.lua controls it on PORT + 1, which the script's own worker serves.
+
+local dozor = require "dozor"
+local rows = require "rows"
+
+local port, server = tonumber(arg[1]), os.getenv "SERVER"
+local waiting, is_open, arrivals, receivers = {}, false, 0, nil
+
+-- The gate stands for a service that every handler calls. It holds them, so the load builds up however slow the machine is.
+dozor.behaviors.register("gate", {
+  init = function() return {} end,
+  handle_call = function(request, _, from)
+    arrivals = arrivals + 1
+    is_open = is_open or request == "open"
+    table.insert(waiting, from)
+    while is_open and #waiting > 0 do dozor.reply(table.remove(waiting), true) end
+    return dozor.NOREPLY
+  end,
+})
+
+local options = { port = port, behavior = "handler", max_input_total_bytes = rows.INPUT_TOTAL_MB * 2 ^ 20 }
+options.framing = server == "tcp_server" and "json" or nil
+
+dozor.supervisor.start_shared { name = "ledgers", child_template = { behavior = "ledger" } }
+dozor.supervisor.start {
+  children = {
+    { id = "gate", name = "gate", behavior = "gate" },
+    { id = "bystander", name = "bystander", behavior = "bystander" },
+    { id = "listener", name = "listener", behavior = server, args = { options } },
+  },
+}
+
+--- The receivers' supervisor starts after the first wave, which is therefore a backlog like that after an outage.
+local function enqueue(request)
+  local message = rows.message(request.json.load)
+  for _, id in ipairs(request.json.ids) do
+    message.id = id
+    dozor.enqueue(dozor.address("receivers", id), { upload = message })
+  end
+  receivers = receivers or dozor.supervisor.start_shared { name = "receivers", child_template = { behavior = "receiver" } }
+  return {}
+end
+
+dozor.behaviors.register("control", {
+  init = function() return {} end,
+  handle_call = dozor.http.routes {
+    ["POST /enqueue"] = enqueue,
+    ["POST /open"] = function() return { dozor.call("gate", "open") } end,
+    ["POST /counts"] = function() return dozor.ref("ledgers", "all"):get_counts() end,
+    ["POST /status"] = function()
+      return { arrivals = arrivals, listener = tostring(dozor.whereis "listener"), bystander = tostring(dozor.whereis "bystander") }
+    end,
+  },
+})
+dozor.spawn("http_server", { { port = port + 1, behavior = "control" } })

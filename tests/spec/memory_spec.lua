@@ -191,6 +191,32 @@ describe("the soft limit", function()
     end)
   end
 
+  --- Starts 30 children on this worker, gives each a cast that makes it or its helper keep 3 MB, and waits for restarts.
+  local function overload(max_restarts, handle_cast)
+    local behavior, children = server { handle_cast = handle_cast }, {}
+    for i = 1, 30 do children[i] = { id = "c" .. i, behavior = behavior, shutdown_timeout_ms = "brutal_kill" } end
+    local sup = dozor.supervisor.start { children = children, restart_intensity = { max_restarts = max_restarts } }
+    for _, child in ipairs(dozor.supervisor.children(sup)) do dozor.cast(child.pid, "work") end
+    wait_until(function()
+      local restarted = 0
+      for _, child in ipairs(dozor.supervisor.children(sup)) do restarted = restarted + child.restart_count end
+      return restarted >= 8
+    end)
+    dozor.supervisor.stop(sup)
+  end
+
+  local function hold_3_mb()
+    local kept = require "table.new"(3 * MB / 8, 0)
+    dozor.sleep "infinity"
+    return kept
+  end
+
+  it("counts no crash for the children whose turns fill it together", function() overload(0, hold_3_mb) end)
+
+  it("counts one crash for each round of helpers that take their children with them", function()
+    overload(3, function() dozor.link(dozor.spawn(hold_3_mb)) end)
+  end)
+
   it("does not blame a process for the memory of a module", function()
     wait_for_exit(dozor.spawn(function() package.loaded.catalogue = require "table.new"(36 * MB / 8, 0) end))
     local reader = dozor.spawn(server { init = function() return { catalogue = require "catalogue" } end })

@@ -43,8 +43,8 @@ local me = peers.me
 ---@field stale table<dozor.coordinator.Unit, dozor.coordinator.Stale> the units that must restart
 ---@field is_undoing? boolean `stale` comes from an undo
 ---@field failed dozor.coordinator.Unit[] their restart has failed, and their job keeps their callers waiting
----@field crashed any[] the ids of those that have crashed while the last update watched them
 ---@field removed dozor.coordinator.Unit[] likewise stopped, until it is known whether the update succeeds
+---@field crashed any[] the ids of the units that have crashed while the last update watched them
 ---@field before? { owner: dozor.Pid, fields: table, template_args: string?, nested: table } for an undo
 
 ---@class dozor.coordinator.Stale

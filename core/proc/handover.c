@@ -375,6 +375,8 @@ uint64_t handover_note_stop(struct thread *t, struct proc *p, uint64_t patience_
 
 void handover_note_interrupt(struct thread *t, struct proc *p)
 {
+    if (!has_callback(p)) /* it has no last turn, and the handover has reported that it is busy */
+        return;
     warn(t, p,
          "interrupted a busy child, which loses its last turn and the messages to its pid; raise its "
          "shutdown_timeout_ms");

@@ -214,7 +214,14 @@ describe("the soft limit", function()
   it("counts no crash for the children whose turns fill it together", function() overload(0, hold_3_mb) end)
 
   it("counts one crash for each round of helpers that take their children with them", function()
-    overload(3, function() dozor.link(dozor.spawn(hold_3_mb)) end)
+    overload(3, function()
+      local helper = dozor.spawn(function()
+        dozor.receive() -- it must not end before it is linked
+        hold_3_mb()
+      end)
+      dozor.link(helper)
+      dozor.send(helper, "work")
+    end)
   end)
 
   it("does not blame a process for the memory of a module", function()

@@ -158,7 +158,12 @@ local function require_as(copy, name, is_loading)
   if is_dozors(name) then return require_current(name) end
   if not copy.required[name] and not sources.module_of(copy.key) then
     sources.note_input(copy, is_loading and "module" or "lazy", name)
+    if is_loading then
+      copy.require_count = (copy.require_count or 0) + 1
+      sources.note_input(copy, "position", copy.require_count .. " " .. name)
+    end
   end
+  if copy.release and copy.release.copies then copy.release.copies[copy.key] = copy end
   copy.required[name] = true
   if copy.release then return require_from(copy.release, name) end
 

@@ -68,11 +68,11 @@ spec:
             httpGet: { path: /healthz, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 5
-          # The formula in dozor's docs/operate/deploying.md gives 510 MB: 214 for the node, 144 for the workers, 20 for the
-          # max_children of pages.lua, and 132 for the limits of web_server.lua. Raise the memory when you raise one of those.
+          # The formula in dozor's docs/operate/deploying.md gives 630 MB: 214 for the node, 144 for the workers, 40 for the
+          # max_children of pages.lua, and 232 for the limits of web_server.lua. Raise the memory when you raise one of those.
           resources:
-            requests: { cpu: 500m, memory: 512Mi }
-            limits: { memory: 512Mi }
+            requests: { cpu: 500m, memory: 640Mi }
+            limits: { memory: 640Mi }
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false

@@ -66,7 +66,8 @@ local function log_start(path, cause)
     log_window_began = core.now()
   end
   log_lines = log_lines + 1
-  local lacks_node = type(cause) == "table" and (cause.code == "no_available_node" or cause.code == "overloaded")
+  local lacks_node = type(cause) == "table"
+    and (cause.code == "no_available_node" or cause.code == "overloaded")
   if log_lines <= MAX_LOG_LINES and lacks_node then
     local text = errors.reason_text(cause.cause or cause)
     log.warn("child is waiting for a node to run on", { child = path, cause = text })

@@ -115,7 +115,7 @@ enum child_change {
     CHANGE_REMOVE,
 };
 
-/* What an update is waiting for, for a child in its current wave. */
+/* The state of a child in the current wave: the event for which the update is waiting. */
 enum child_turn {
     TURN_NONE, /* the child is not in the wave */
     TURN_HANDOVER,

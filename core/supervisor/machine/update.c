@@ -726,6 +726,8 @@ static bool choose_spec(struct sup *s)
     if (!find_value(&u->request, "spec", &given)) {
         u->has_spec = implied_spec(u) != NULL;
         u->to = u->has_spec ? implied_spec(u) : s->spec;
+
+        /* A staged spec is checked again, because children may have been added since it was staged. */
         if (u->to != u->staged || u->is_undo || !is_refused(s, &error))
             return true;
         report_spec_error(s, u->requester, &error);

@@ -21,7 +21,7 @@ local copy = values.copy
 
 local SLICE_MS = 10
 
---- What `resume` returns between two saved steps when its time slice is over. The caller resumes the replay
+--- `resume` returns this between two saved steps when its time slice is over. The caller resumes the replay
 --- in a new turn, so that no time limit applies to a whole history.
 M.UNFINISHED = { kind = "unfinished" }
 

@@ -96,6 +96,8 @@ if(NOT DOZOR_SANITIZE MATCHES "thread")
     OPTIONS --store memory --workers 2 --worker-memory-mb 64 --max-turn-ms 60000)
   dz_simulated_spec(compute ENVIRONMENT ASAN_OPTIONS=detect_leaks=0
     OPTIONS --store memory --workers 2 --worker-memory-mb 64 --max-turn-ms 300 --log-level off)
+  dz_spec(full_worker ENVIRONMENT no_proxy=*
+    OPTIONS --store memory --workers 1 --worker-memory-mb 64 --max-turn-ms 60000 --log-level error)
   dz_spec(costly_input ENVIRONMENT no_proxy=* OPTIONS --workers 1 --worker-memory-mb 64 --max-turn-ms 60000 --log-level error)
 endif()
 

@@ -32,7 +32,7 @@ void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size);
  * children to sleep. Above the limit, it ends the largest processes of one behaviour. */
 void memory_relieve(lua_State *L, struct vm *vm);
 
-/* True if the worker must not begin more work of this kind. May collect garbage. */
+/* True if the running process must not begin more work of this kind. May collect garbage. */
 bool memory_is_full(lua_State *L, struct vm *vm, enum intake intake);
 /* True if the call comes from a client's connection, and the worker is full. */
 bool memory_refuses_client(lua_State *L, struct vm *vm, const struct msg *m);

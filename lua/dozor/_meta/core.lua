@@ -880,7 +880,7 @@ function core.unpack(bytes, is_record) end
 ---@return integer
 function core.stored_size(bytes) end
 
----Whether this worker must leave durable messages and alarms in the store. May collect garbage.
+---Whether the running process must leave durable messages and alarms in the store. May collect garbage.
 ---@return boolean
 function core.is_worker_full() end
 

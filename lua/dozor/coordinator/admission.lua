@@ -12,6 +12,7 @@ local M = {}
 
 local STALL_MS = 200
 local LONGEST_WAIT_MS = 2000
+local PROBE_EVERY_MS = 500
 local CAUTION_MS, WAKE_EVERY_MS = 10000, 10 -- for so long after a worker was full, children wake at this pace
 
 ---@class dozor.coordinator.Gate
@@ -64,12 +65,20 @@ function Gate:leave()
 end
 
 local next_wake_at = 0
+local probed_at = {} -- by supervisor: when it last woke a child although a worker was full
 
 --- Waits until a child may be woken for its durable work. Returns false if that cannot be soon. Hundreds of
 --- children at once would fill a worker again before it could refuse any, or save what they have done.
+---@param supervisor string
 ---@return boolean
-function M.await_memory()
+function M.await_memory(supervisor)
   if not core.has_full_worker(CAUTION_MS) then return true end
+
+  -- Every supervisor makes some progress, because the turns that fill the worker may be waiting for it.
+  if core.now() >= (probed_at[supervisor] or -math.huge) + PROBE_EVERY_MS then
+    probed_at[supervisor] = core.now()
+    return true
+  end
   if core.has_full_worker(0) or next_wake_at > core.now() + LONGEST_WAIT_MS then return false end
 
   next_wake_at = math.max(next_wake_at + WAKE_EVERY_MS, core.now())

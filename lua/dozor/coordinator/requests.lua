@@ -21,6 +21,7 @@ local M = {}
 ---@field nested_ids? string[] find the process at this path below the child
 ---@field only_if_running? boolean find the unit, but do not start it
 ---@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
+---@field is_failover? boolean the scan has found an always-on unit without a node
 ---@field needs_process? boolean the request is for a message, so a process that has exited is of no use
 ---@field has_no_caller? boolean made by the scan, so it may wait for the store even after the lease is lost
 ---@field always_on? boolean mark the record, so that the unit runs without being called

@@ -115,6 +115,7 @@ local function new_request(source, name, id)
     name = name,
     id = id,
     only_for_work = true,
+    is_failover = source == ALWAYS_ON,
     has_no_caller = true,
     needs_process = source.delivers,
   }

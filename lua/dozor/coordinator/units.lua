@@ -882,7 +882,8 @@ end
 ---@param request dozor.coordinator.Request
 ---@return dozor.coordinator.Outcome
 function M.start(request)
-  if request.only_for_work and not M.find(request) and not admission.await_memory() then
+  local is_wake = request.only_for_work and not request.is_failover and not M.find(request)
+  if is_wake and not admission.await_memory(request.name) then
     local cause = refuse("overloaded", "has a worker that has reached worker_memory_mb")
     return { kind = "declined", cause = cause } -- a later scan finds the child again
   end

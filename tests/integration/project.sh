@@ -581,7 +581,17 @@ LUA
   [ "${bytes[0]}" != "${bytes[2]}" ] || fail "two seeds gave the same bytes"
 }
 
+the_units_leave_programs_to_their_supervisors() {
+  local unit
+  enter_project ordered
+  for unit in ordered.service "$packaged_unit"; do
+    grep -qx KillMode=mixed "$unit" || fail "$unit signals all programs at once"
+    grep -qx OOMPolicy=continue "$unit" || fail "$unit stops when one program runs out of memory"
+  done
+}
+
 run_tests \
+  the_units_leave_programs_to_their_supervisors \
   simulated_random_bytes_depend_only_on_the_seed \
   a_simulation_writes_each_line_at_once \
   an_unexpected_crash_fails_its_test_and_no_other \

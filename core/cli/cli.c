@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <netdb.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -475,4 +476,63 @@ int cli_run_lua(const char *module, const struct build *b)
         code = cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data);
     buf_fini(&message);
     return code;
+}
+
+/* --- addresses --- */
+
+const char *cli_host_of(const char *address, char out[static NODE_ID_MAX])
+{
+    const char *at = strchr(address, '@'), *host = at ? at + 1 : address;
+    int len = (int)(strrchr(host, ':') - host), brackets = *host == '[' && len >= 2;
+    snprintf(out, NODE_ID_MAX, "%.*s", len - 2 * brackets, host + brackets);
+    return out;
+}
+
+bool cli_is_on_this_machine(const char *address)
+{
+    char host[NODE_ID_MAX];
+    struct addrinfo *found, hints = {.ai_socktype = SOCK_STREAM};
+    bool is_local = false;
+    if (getaddrinfo(cli_host_of(address, host), NULL, &hints, &found))
+        return false;
+    for (const struct addrinfo *a = found; a && !is_local; a = a->ai_next) {
+        int fd = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+        is_local = fd >= 0 && (bind(fd, a->ai_addr, a->ai_addrlen) == 0 || errno != EADDRNOTAVAIL);
+        if (fd >= 0)
+            close(fd);
+    }
+    freeaddrinfo(found);
+    return is_local;
+}
+
+/* True if the first IP address of the host, which `ip` receives, is a loopback address. */
+static bool resolves_to_loopback(const char *host, char ip[static NI_MAXHOST])
+{
+    struct addrinfo *found, hints = {.ai_socktype = SOCK_STREAM};
+    if (getaddrinfo(host, NULL, &hints, &found))
+        return false;
+    int err = getnameinfo(found->ai_addr, found->ai_addrlen, ip, NI_MAXHOST, NULL, 0, NI_NUMERICHOST);
+    freeaddrinfo(found);
+    return !err && node_host_is_loopback(ip, strlen(ip));
+}
+
+int cli_check_peers(const char *id, const struct cluster_settings *cluster, const struct up_node *nodes,
+                    size_t node_count)
+{
+    char host[NODE_ID_MAX], ip[NI_MAXHOST];
+    size_t peer_count = node_count + cluster->seeds.count;
+    cli_host_of(id, host);
+    bool is_explicit = cluster->listen || node_host_is_loopback(host, strlen(host));
+    if (is_explicit || !peer_count || !resolves_to_loopback(host, ip))
+        return 0;
+
+    for (size_t i = 0; i < peer_count; i++) {
+        const char *peer = i < node_count ? nodes[i].id : cluster->seeds.items[i - node_count];
+        if (!cli_is_on_this_machine(peer))
+            return cli_fail(EXIT_FAILED,
+                            "%s: %s resolves to the loopback address %s, which %s cannot reach; "
+                            "correct /etc/hosts, or add --listen 0.0.0.0%s",
+                            id, host, ip, peer, strrchr(id, ':'));
+    }
+    return 0;
 }

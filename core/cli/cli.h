@@ -11,6 +11,7 @@
 #include "base/buf.h"
 #include "dozor.h"
 #include "host/config.h"
+#include "proc/pid.h"
 
 #define EXIT_FAILED 1
 #define EXIT_USAGE  2
@@ -103,5 +104,14 @@ int cli_run_lua(const char *module, const struct build *b);
 
 /* The line that `dozor --version` prints, with the commit and the version of LuaJIT (version.cmake). */
 extern const char cli_version[];
+
+/* Returns the host of a valid HOST:PORT or NAME@HOST:PORT, without the brackets of an IPv6 address. */
+const char *cli_host_of(const char *address, char out[static NODE_ID_MAX]);
+/* True if the host of the address resolves to an IP address that this machine can listen on. */
+bool cli_is_on_this_machine(const char *address);
+/* Refuses a node that would listen on a loopback address only because its host name resolves to one, as on
+ * Debian, although a seed or one of `nodes` is on another machine. */
+int cli_check_peers(const char *id, const struct cluster_settings *cluster, const struct up_node *nodes,
+                    size_t node_count);
 
 #endif

@@ -1,8 +1,6 @@
 #include "cli/node_config.h"
 
-#include <errno.h>
 #include <limits.h>
-#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,39 +18,12 @@
 
 /* --- machines --- */
 
-/* Returns the host of a valid HOST:PORT or NAME@HOST:PORT, without the brackets of an IPv6 address. */
-static const char *host_of(const char *address, char out[static NODE_ID_MAX])
-{
-    const char *at = strchr(address, '@'), *host = at ? at + 1 : address;
-    int len = (int)(strrchr(host, ':') - host), brackets = *host == '[' && len >= 2;
-    snprintf(out, NODE_ID_MAX, "%.*s", len - 2 * brackets, host + brackets);
-    return out;
-}
-
 /* Compares only what is written, so that every machine gets the same result without a DNS lookup. */
 static bool is_same_machine(const char *id, const char *other_id)
 {
     char a[NODE_ID_MAX], b[NODE_ID_MAX];
-    return strcmp(host_of(id, a), host_of(other_id, b)) == 0 ||
+    return strcmp(cli_host_of(id, a), cli_host_of(other_id, b)) == 0 ||
            (node_host_is_loopback(a, strlen(a)) && node_host_is_loopback(b, strlen(b)));
-}
-
-/* True if the host of the address resolves to an IP address that this machine can listen on. */
-static bool is_on_this_machine(const char *address)
-{
-    char host[NODE_ID_MAX];
-    struct addrinfo *found, hints = {.ai_socktype = SOCK_STREAM};
-    bool is_local = false;
-    if (getaddrinfo(host_of(address, host), NULL, &hints, &found))
-        return false;
-    for (const struct addrinfo *a = found; a && !is_local; a = a->ai_next) {
-        int fd = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-        is_local = fd >= 0 && (bind(fd, a->ai_addr, a->ai_addrlen) == 0 || errno != EADDRNOTAVAIL);
-        if (fd >= 0)
-            close(fd);
-    }
-    freeaddrinfo(found);
-    return is_local;
 }
 
 /* --- host options --- */
@@ -240,19 +211,19 @@ int node_config_check(const char *path, struct up_settings *up, const struct up_
 static int check_address(const struct start *s, const char *field, const char *address)
 {
     char host[NODE_ID_MAX];
-    if (!*address || is_on_this_machine(address))
+    if (!*address || cli_is_on_this_machine(address))
         return 0;
     if (!s->is_launched)
         return cli_fail(EXIT_FAILED,
                         "%s: %s: cannot listen on %s, which is not an address of this machine; run this node "
                         "on its own machine, or listen on a local address, such as 0.0.0.0%s",
-                        s->path, field, host_of(address, host),
+                        s->path, field, cli_host_of(address, host),
                         address == s->node->id ? " with --listen" : "");
     return cli_fail(
         EXIT_FAILED,
         "%s: %s: cannot listen on %s, which is not an address of this machine. `dozor up` runs all "
         "nodes here; to run this node on its own machine, use `dozor up --node %.*s %s` there",
-        s->path, field, host_of(address, host), (int)strcspn(s->node->id, "@"), s->node->id, s->path);
+        s->path, field, cli_host_of(address, host), (int)strcspn(s->node->id, "@"), s->node->id, s->path);
 }
 
 static int check_addresses(const struct start *s, const struct host_settings *host)
@@ -291,7 +262,7 @@ static int check_store_is_reachable(const struct start *s, const char *store)
 
     for (size_t i = 0; i < s->up->node_count; i++) {
         const char *id = s->up->nodes[i].id;
-        if (!is_same_machine(s->node->id, id) && !is_on_this_machine(id))
+        if (!is_same_machine(s->node->id, id) && !cli_is_on_this_machine(id))
             return cli_fail(EXIT_FAILED,
                             "%s: %s: shared_supervisors need a store that all nodes can reach, but only this "
                             "machine can see this one ('%s%.*s', %s), and %s is on another machine; set "

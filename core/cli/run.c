@@ -525,6 +525,8 @@ static int run_main(int argc, char **argv)
         code = cli_fail(EXIT_USAGE, "missing script; usage: dozor %s", cli_run.usage);
     if (!code && access(argv[first], R_OK) != 0)
         code = cli_fail(EXIT_FAILED, "%s: %s", argv[first], strerror(errno));
+    if (!code && s.node)
+        code = cli_check_peers(s.node, &s.cluster, NULL, 0);
 
     if (!code && s.watch && s.life_fd < 0)
         code = run_watcher("run", argv[first], argc, argv);

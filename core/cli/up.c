@@ -80,6 +80,7 @@ static int run_one(struct run_settings *s, const char *path, int argc, char **ar
     code = code ? code : cli_check_files(path, &up, node);
     if (!code && s->launcher_fd < 0) { /* otherwise the launcher has checked these */
         code = node_config_check_addresses(s, &up, node);
+        code = code ? code : cli_check_peers(node->id, &up.cluster, up.nodes, up.node_count);
         code = code ? code
                     : check_config_supervisors(&(struct config_check){path, &value, &up, .is_start = true,
                                                                       .only = node, .plugins = &s->plugins,

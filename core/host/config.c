@@ -15,6 +15,7 @@
 #include "term/build.h"
 
 #define HOUR_MS             3600000u
+#define DEFAULT_PORT        4369u
 #define DEFAULT_SHUTDOWN_MS 25000u /* Kubernetes sends SIGKILL after 30 s */
 #define DEFAULT_SPIN_US     20u
 
@@ -409,7 +410,10 @@ int cluster_settings_read(struct cluster_settings *s, const uint8_t *data, size_
     struct read r;
     fields_init(&x, error, ERR_CONFIG, path);
     read_init(&r, data, len);
+    s->port = UINT64_MAX; /* not given; 0 asks for a free port */
     int err = fields_read(&x, &r, cluster_fields, START_FIELDS, s, NULL);
+    if (!err && s->port == UINT64_MAX)
+        s->port = s->listen ? strtoul(strrchr(s->listen, ':') + 1, NULL, 10) : DEFAULT_PORT;
     return err ? err : cluster_settings_check(s, &x);
 }
 

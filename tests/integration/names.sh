@@ -14,7 +14,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 spec="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../spec")"
 
 ip link set lo up
-write hosts <<<$'127.0.0.1 localhost\n127.0.0.9 alpha\n::1 alpha'
+write hosts <<<$'127.0.0.1 localhost\n127.0.0.9 alpha\n::1 alpha\n127.0.1.1 debian'
 mount --bind "$work/hosts" /etc/hosts
 # What goes there is dropped, so nobody answers.
 ip route add 192.0.2.0/24 dev lo
@@ -54,7 +54,43 @@ clients_do_not_wait_for_dns() {
   no_proxy='*' env -u SSL_CERT_FILE timeout 60 "$dozor" run --log-level off "$spec/run.lua" "$spec/client_names_spec.lua" || fail "see above"
 }
 
+default_port_is_that_of_listen_or_else_4369() {
+  write ports.lua <<'LUA'
+local dozor = require "dozor"
+local function port_with(config)
+  config.node_name = "a"
+  local id = dozor.cluster.start(config)
+  dozor.cluster.stop()
+  return id:match "%d+$"
+end
+assert(port_with {} == "4369")
+assert(port_with { listen = "127.0.0.1:21121" } == "21121")
+assert(port_with { listen = "127.0.0.1:21121", port = 21122 } == "21122")
+assert(port_with { port = 0 } ~= "4369")
+LUA
+  run 0 "$dozor" run "$work/ports.lua"
+  write id.lua <<<'local dozor = require "dozor" print(dozor.node()) dozor.shutdown()'
+  run 0 "$dozor" run --node a@127.0.0.1:0 "$work/id.lua"
+  ! grep -q ':4369$' "$work/out.log" || fail "port 0 in an id does not pick a free port"
+}
+
+name_of_a_loopback_address_is_refused_if_a_peer_is_remote() {
+  write stops.lua <<<'require("dozor").shutdown()'
+  write two.lua <<<'return { nodes = { { id = "a@debian:21131", script = "stops.lua" }, { id = os.getenv "PEER" } } }'
+  printf '%032d' 7 | write secret
+  export DOZOR_SECRET_FILE="$work/secret" PEER=b@198.51.100.2:21132
+  run 1 "$dozor" up --node a "$work/two.lua"
+  expect err "debian resolves to the loopback address 127.0.1.1, which $PEER cannot reach"
+  run 1 "$dozor" run --node a@debian:21131 --seeds "$PEER" "$work/stops.lua"
+  expect err "--listen 0.0.0.0:21131"
+
+  run 0 "$dozor" up --node a --listen 0.0.0.0:21131 "$work/two.lua"
+  PEER=b@alpha:21132 run 0 "$dozor" up --node a "$work/two.lua"
+}
+
 run_tests \
+  name_of_a_loopback_address_is_refused_if_a_peer_is_remote \
+  default_port_is_that_of_listen_or_else_4369 \
   every_address_of_a_name_is_tried \
   node_shutdown_does_not_wait_for_dns \
   clients_do_not_wait_for_dns

@@ -287,7 +287,8 @@ static inline int hosted_supervise(struct hosted *f, const char *spec, dz_proces
 static inline int hosted_join(struct hosted *f, const char *name, const char *more, dz_reader *value)
 {
     char config[2048];
-    snprintf(config, sizeof config, "{ node_name = \"%s\", host = \"127.0.0.1\", %s }", name, more);
+    const char *port = strstr(more, "port =") ? "" : "port = 0,";
+    snprintf(config, sizeof config, "{ node_name = \"%s\", host = \"127.0.0.1\", %s %s }", name, port, more);
     return hosted_wait(f, dz_host_cluster_start(f->host, hosted_value(f, config), dz_future_done, f->future),
                        value);
 }

@@ -576,7 +576,7 @@ function Flow.queue(supervisor, id) end
 ---@class dozor.ClusterConfig
 ---@field node_name string a letter or digit, followed by letters, digits, `_` and `-`; at most 64 characters
 ---@field host? string the address at which other nodes reach this node; default 127.0.0.1
----@field port? integer default 4369; 0 picks a free port
+---@field port? integer by default the port of `listen`, or else 4369; 0 picks a free port
 ---@field listen? string the "host:port" to listen on, if different from the address that other nodes use
 ---@field seeds? string[] the ids of the nodes to contact first; they need not be up yet
 ---@field secret? string authenticates and encrypts connections; at least 32 bytes, except on loopback

@@ -235,7 +235,7 @@ static void interrupted_start_fails_and_every_stop_request_completes(void **stat
     struct seen left = SEEN_INIT;
     char seeds[64], config[256];
     int fd = silent_seed(seeds, sizeof seeds);
-    snprintf(config, sizeof config, "{ node_name = \"a\", host = \"127.0.0.1\", %s }", seeds);
+    snprintf(config, sizeof config, "{ node_name = \"a\", host = \"127.0.0.1\", port = 0, %s }", seeds);
     assert_int_equal(dz_host_cluster_start(f->host, hosted_value(f, config), dz_future_done, f->future), 0);
     hosted_until(f, is_starting);
     for (int i = 0; i < 3; i++)
@@ -251,7 +251,7 @@ static void silent_seed_delays_the_start_by_a_bounded_time(void **state)
     struct hosted *f = *state;
     char seeds[64], config[256];
     int fd = silent_seed(seeds, sizeof seeds);
-    snprintf(config, sizeof config, "{ node_name = \"a\", host = \"127.0.0.1\", %s }", seeds);
+    snprintf(config, sizeof config, "{ node_name = \"a\", host = \"127.0.0.1\", port = 0, %s }", seeds);
     assert_int_equal(dz_host_cluster_start(f->host, hosted_value(f, config), dz_future_done, f->future), 0);
     hosted_until(f, is_starting);
     hosted_skip(f, 2100);

@@ -68,7 +68,29 @@ LUA
   expect err "a luv thread is still running"
 }
 
+commands_find_a_node_with_and_without_a_login() {
+  unshare -m true 2>/dev/null || { echo "  skipped: no mount namespaces here" && return; }
+  copy_program "$work/anyone"
+  write anyone/idle.lua <<<'require("dozor").sleep "infinity"'
+  cd "$work/anyone" && chmod -R a+rX . || exit 1
+  start mounts unshare -m sh -ec 'mount -t tmpfs none /run; mount -t tmpfs none /tmp
+    install -d -o 65534 /run/user/65534; echo mounted; exec sleep infinity'
+  wait_until says mounts mounted || fail "cannot mount a private /run and /tmp"
+  local cron=(nsenter -m -w -t "$started" -S 65534 -G 65534 env -u XDG_RUNTIME_DIR LD_LIBRARY_PATH=lib)
+  local login=("${cron[@]}" XDG_RUNTIME_DIR=/run/user/65534)
+
+  start login "${login[@]}" bin/dozor run --workers 1 idle.lua
+  wait_until "${cron[@]}" bin/dozor ps --node "local-$started" &>/dev/null || fail "cron does not find the login's node"
+  start cron "${cron[@]}" bin/dozor run --workers 1 idle.lua
+  wait_until "${login[@]}" bin/dozor ps --node "local-$started" &>/dev/null || fail "the login does not find cron's node"
+
+  run 2 "${cron[@]}" XDG_RUNTIME_DIR=/run/private bin/dozor ps --node "local-$started"
+  run 0 "${cron[@]}" chmod 777 /tmp/dozor-65534
+  run 2 "${login[@]}" bin/dozor ps --node "local-$started"
+}
+
 run_tests \
+  commands_find_a_node_with_and_without_a_login \
   program_runs_with_closed_standard_descriptors \
   program_runs_in_a_deleted_directory \
   low_open_file_limit_is_reported \

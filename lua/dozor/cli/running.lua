@@ -1,6 +1,7 @@
 --- running.lua - finds the nodes on this machine through their control sockets, and exchanges frames with
 --- them. It runs in the client.
 
+local bit = require "bit"
 local ffi = require "ffi"
 local uv = require "luv"
 local frames = require "dozor.control.frames"
@@ -15,6 +16,7 @@ local M = {}
 M.REPLY_MS = 2000 -- a healthy node replies within this time
 local FRAME_BYTES = 8 * 1024 * 1024
 local SOL_SOCKET, SO_PEERCRED = 1, 17
+local OTHERS_MODE = tonumber("077", 8)
 local STATES = {
   R = "running",
   S = "sleeping",
@@ -196,14 +198,31 @@ function M.private_directory()
   if directory:find "^/" and not directory:find "^/run/user/%d+/?$" then return directory end
 end
 
---- Returns the nodes whose sockets are in `folder`. For root without a private directory, searches the
---- directories of all users if `folder` has no node, or none whose cluster includes `wanted`.
+--- Lists `folder`, and this user's directories with and without a login, as in core/api/control.c. Another
+--- user could pose as a node in a directory that is not private, so such a directory is skipped.
+local function own_folders(folder)
+  local uid, folders = ffi.C.geteuid(), { folder }
+  local fallback = uid == 0 and "/run/dozor" or "/tmp/dozor-" .. uid
+  for _, path in ipairs { "/run/user/" .. uid .. "/dozor", fallback } do
+    local stat = uv.fs_lstat(path)
+    local is_private = stat
+      and stat.type == "directory"
+      and stat.uid == uid
+      and bit.band(stat.mode, OTHERS_MODE) == 0
+    if is_private and path ~= folder:gsub("//", "/") then folders[#folders + 1] = path end
+  end
+  return folders
+end
+
+--- Returns this user's nodes, or with a private directory only those in `folder`. For root without one,
+--- searches the directories of all users if root has no node, or none whose cluster includes `wanted`.
 ---@param folder string
 ---@param wanted? string
 ---@return dozor.cli.Running[]
 function M.find(folder, wanted)
-  local own = find { folder }
-  if ffi.C.geteuid() ~= 0 or M.private_directory() then return own end
+  if M.private_directory() then return find { folder } end
+  local own = find(own_folders(folder))
+  if ffi.C.geteuid() ~= 0 then return own end
   for _, node in ipairs(own) do
     if not wanted or M.is_called(node.name, wanted) or M.knows(node, wanted) then return own end
   end

@@ -37,6 +37,8 @@
 --- stop_signal goes to the main process only, so that a server can let its workers finish. A subprocess gets
 --- the signal once its parent has exited. In a string with several commands, the main process is sh, which
 --- passes no signals on and does not exit on "sigint"; write "cd app && exec node app.js" to replace it.
+--- While that shell remains, the call "signal" fails with bad_argument; to signal a shell, run it as
+--- { "sh", "-c", script }. A single command, such as "PORT=80 nginx -g 'daemon off;'", needs no exec.
 ---
 --- The program runs in its own process group. The whole group is killed at once when the dozor process ends,
 --- for example at a time limit. If the host itself is killed, the group gets SIGTERM, and SIGKILL 4 s later.
@@ -222,13 +224,44 @@ local function is_program(name, options)
   return found
 end
 
+--- Replaces each quoted or escaped character of a shell command with "%", which has no meaning to sh.
+local function mask_quoted(command)
+  local quote, is_escaped
+  local function mask(char)
+    if is_escaped then
+      is_escaped = false
+    elseif char == "\\" and quote ~= "'" then
+      is_escaped = true
+    elseif char == quote then
+      quote = nil
+    elseif not quote then
+      quote = char:match "['\"`]"
+      if not quote then return char end
+    end
+    return "%"
+  end
+  return (command:gsub(".", mask))
+end
+
 --- Makes a simple command replace its shell, so that the program gets the signals. bash does this by itself,
---- but dash does not.
+--- but dash does not. Returns the script, and the program if the command is simple.
 local function script_of(command, options)
-  local name, rest = command:match "^([^%s;&|()]+)(.*)$"
-  if not name then return command end
-  local is_simple = not rest:find "[;&|()\n]"
-  if is_simple and is_program(name, options) then return "exec " .. command end
+  local bare = mask_quoted(command)
+    :gsub("[<>]&", ">>")
+    :gsub("%${[^${}]*}", function(text) return ("%"):rep(#text) end)
+  local may_hide_lines = bare:find "%s#" and command:find "\n" -- an apostrophe in a comment is not a quote
+  if may_hide_lines or bare:find "[;&|()]" or bare:find "\n[ \t]*%S" then return command end
+
+  local exec = "exec "
+  for from, word, after in bare:gmatch "()(%S+)()" do
+    if word == "exec" then
+      exec = ""
+    elseif not word:find "^[%a_][%w_]*=" then
+      local name = command:sub(from, after - 1):gsub("['\"]", "")
+      if word:find "[<>}]" or not (name:find "/" or is_program(name, options)) then break end
+      return command:sub(1, from - 1) .. exec .. command:sub(from), name
+    end
+  end
   return command
 end
 
@@ -248,9 +281,13 @@ local function env_prefix(changes)
   return #words > 2 and words or {}
 end
 
+--- Returns the words to run, and the program, which is nil if a shell may stay in front of it.
 local function command_of(options)
   local command = options.command
-  if type(command) == "string" then return { "/bin/sh", "-c", script_of(command, options) } end
+  if type(command) == "string" then
+    local script, name = script_of(command, options)
+    return { "/bin/sh", "-c", script }, name
+  end
   -- After the start, the only symptom of a missing program would be an exit code.
   if not is_program(command[1], options) then
     check.fail("command[1]", "an existing executable", command[1])
@@ -259,7 +296,7 @@ local function command_of(options)
   for i, word in ipairs(command) do
     list[i] = text_of(word)
   end
-  return list
+  return list, list[1]
 end
 
 local function is_private(name)
@@ -347,9 +384,10 @@ end
 
 local function start(options)
   local uv = dozor.uv
-  local command = command_of(options)
+  local command, name = command_of(options)
   local program =
-    { name = command[1]:gsub("^.*/", ""), started = dozor.now(), stop_signal = options.stop_signal }
+    { name = (name or "sh"):gsub("^.*/", ""), started = dozor.now(), stop_signal = options.stop_signal }
+  if not name then program.script = options.command end
   if options.log_level ~= false then program.log = dozor.log[options.log_level] end
   local out, child_out = output_pipe()
   local err, child_err = output_pipe()
@@ -667,10 +705,19 @@ function M.init(options)
   return program
 end
 
+--- True while the main process is the shell of a string command, which may still replace itself with `exec`.
+local function is_behind_shell(program)
+  return program.script and read_proc(program.pid, "cmdline"):find("-c\0" .. program.script .. "\0", 1, true)
+end
+
 function M.handle_call(msg, program)
   if msg == "status" then return { pid = program.pid, uptime_ms = dozor.now() - program.started } end
   if type(msg) == "table" and msg.op == "signal" and is_signal(msg.signal) then
     if IS_SIMULATED then return true end
+    if is_behind_shell(program) then
+      local text = 'the signal would only reach sh; use exec in command, as in "cd app && exec ./app"'
+      return dozor.reject { code = "bad_argument", message = text }
+    end
     local ok, err = dozor.uv.kill(program.pid, msg.signal)
     return ok == 0 or err
   end

@@ -279,8 +279,38 @@ describe("program", function()
     truthy(most < 300000, most .. " lines in a row")
   end)
 
+  local SERVER = [[perl -e '$SIG{HUP} = sub { exit 5 }; syswrite STDOUT, "ready $ENV{A}\n"; sleep 1 while 1']]
+
+  it("replaces the shell of a single command, and is named after the program", function()
+    for form, value in pairs {
+      ["%s"] = "", ["exec %s"] = "", [" %s a\\;b 2>&1\n"] = "", ["B=2 A=1 %s"] = "1", ["A=1 exec %s"] = "1",
+      ['A="a \\"; b" %s'] = 'a "; b', ["A=${A:-a ls b} %s"] = "a ls b", ["A=`echo ls b` %s"] = "ls b",
+    } do
+      local pid, ref = start { command = form:format(SERVER), env = { A = false }, ready = { line = "ready" } }
+      equal(program.signal(pid, "sighup"), true)
+      equal(down(ref).message, "perl exited with code 5: ready " .. value)
+    end
+  end)
+
+  it("runs every command of a string that has quotes", function()
+    for _, command in ipairs { [[true '\'; exit 3]], [[true "'"; exit 3 # ']], "true # it's\nexit 3 # it's", "true\n\n exit 3" } do
+      equal(down(select(2, start { command = command })).exit_code, 3)
+    end
+  end)
+
+  it("refuses a signal only while a shell is in front of the program", function()
+    local pid = start { command = SERVER .. "; true", ready = { line = "ready" } }
+    contains(raises("bad_argument", program.signal, pid, "sighup").message, "use exec")
+    truthy(is_running(program.status(pid).pid))
+    dozor.stop(pid)
+
+    local replaced, ref = start { command = "cd / && exec " .. SERVER, ready = { line = "ready" } }
+    equal(program.signal(replaced, "sighup"), true)
+    equal(down(ref).exit_code, 5)
+  end)
+
   it("forwards signals", function()
-    local pid, ref = start { command = "trap 'exit 5' USR1; echo ready; while :; do sleep 0.01; done", ready = { line = "ready" } }
+    local pid, ref = start { command = { "sh", "-c", "trap 'exit 5' USR1; echo ready; while :; do sleep 0.01; done" }, ready = { line = "ready" } }
     equal(raises("bad_argument", program.signal, pid, "usr1").argument, "signal")
     raises("unhandled_call", dozor.call, pid, { op = "signal" })
     equal(program.signal(pid, "sigusr1"), true)

@@ -1,5 +1,6 @@
 #include "cli/fatal.h"
 
+#include <fcntl.h>
 #include <link.h>
 #include <setjmp.h>
 #include <signal.h>
@@ -8,7 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 #include <unwind.h>
 
@@ -36,6 +39,8 @@ static struct {
     volatile sig_atomic_t alarms;
     sigjmp_buf after_part; /* where the report continues after another fault */
 } crash;
+
+static struct timespec started_at;
 
 /* Writes one line, with a question mark for each unprintable byte, because a client may choose a child's id.
  * For strings and integers, vsnprintf neither allocates nor locks. */
@@ -187,6 +192,36 @@ static void print_process(void)
         print("  behavior: %s", behavior);
 }
 
+static bool has_changed_since_start(const char *path)
+{
+    struct stat st;
+    if (stat(path, &st))
+        return false;
+    return st.st_ctim.tv_sec == started_at.tv_sec ? st.st_ctim.tv_nsec > started_at.tv_nsec
+                                                  : st.st_ctim.tv_sec > started_at.tv_sec;
+}
+
+/* Names the loaded libraries that were changed in place. A file that was replaced safely is listed as
+ * "PATH (deleted)", so stat does not find it. */
+static void print_changed_libraries(void)
+{
+    char line[1024];
+    size_t len = 0;
+    int fd = open("/proc/self/maps", O_RDONLY | O_CLOEXEC);
+    while (read(fd, &line[len], 1) == 1) {
+        if (line[len] != '\n') {
+            len += len < sizeof line - 1;
+            continue;
+        }
+        line[len] = 0;
+        len = 0;
+        const char *path = strchr(line, '/');
+        if (path && strstr(line, " r-xp ") && has_changed_since_start(path))
+            print("  changed since the start: %s (overwriting a loaded library, as cp does, causes a crash)",
+                  path);
+    }
+}
+
 /* Runs a part of the report, which may fault or block because memory is damaged. */
 static void try_part(void (*part)(void))
 {
@@ -268,6 +303,7 @@ static void on_fatal_signal(int number, siginfo_t *info, void *context)
     try_part(print_backtrace);
     if (!crash.is_unwound)
         try_part(print_possible_callers);
+    try_part(print_changed_libraries);
     die_of_signal();
 }
 
@@ -278,6 +314,7 @@ void fatal_install(void)
     if (sigaction(SIGSEGV, NULL, &old) || (old.sa_handler != SIG_DFL && old.sa_handler != SIG_IGN))
         return;
     (void)signal_stack_new(NULL); /* the main thread keeps it until the program ends */
+    clock_gettime(CLOCK_REALTIME, &started_at);
     atexit(wait_for_report);
     sigfillset(&action.sa_mask);
     for (int number = 1; number < NSIG; number++)

@@ -190,6 +190,20 @@ signal_from_outside_names_its_sender() {
   expect node "SIGABRT, sent by OS process $BASHPID"
 }
 
+overwritten_library_is_named_but_a_replaced_one_is_not() {
+  cp faults.so overwritten.so && cp faults.so replaced.so
+  write deploys.lua <<'LUA'
+local ffi = require "ffi"
+ffi.cdef "void bad_write(void);"
+local libraries = { ffi.load "./faults.so", ffi.load "./overwritten.so", ffi.load "./replaced.so" }
+os.execute "cp faults.so new.so && mv new.so replaced.so && cp faults.so overwritten.so"
+libraries[1].bad_write()
+LUA
+  run 139 "$dozor" run deploys.lua
+  expect err "changed since the start: $(realpath overwritten.so) "
+  [ "$(grep -c 'changed since' err.log)" -eq 1 ] || fail "an intact library is named"
+}
+
 sanitizer_keeps_its_own_report() {
   timeout 30 "$dozor" run crash.lua bad_write 2>err.log
   expect err "Sanitizer: SEGV"
@@ -203,6 +217,7 @@ fi
 run_tests \
   report_of_a_stripped_program_names_the_version_the_process_and_the_callers \
   each_fatal_signal_is_reported \
+  overwritten_library_is_named_but_a_replaced_one_is_not \
   crash_outside_any_module_is_reported \
   crash_inside_the_allocator_is_reported \
   blocked_stderr_does_not_keep_the_program_alive \

@@ -403,7 +403,19 @@ a_selector_that_raises_fails_a_simulation() {
   says out "by_site.lua:1: no map" || expect err "by_site.lua:1: no map"
 }
 
+a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning() {
+  local slow='supervisors = { one { behavior = "meter", shutdown_timeout_ms = 60000 } }'
+  project
+  config "$slow"
+  run 0 "$dozor" check app/cluster.lua
+  expect err "children[1].shutdown_timeout_ms: when node north stops, its children get at most 22500 ms"
+  config "$slow" 'host = { shutdown_timeout_ms = 80000 }'
+  run 0 "$dozor" check app/cluster.lua
+  ! says err warning || fail "the node's own limit is ignored"
+}
+
 run_tests \
+  a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning \
   a_similar_spelling_only_words_a_hint \
   the_text_of_a_file_or_of_its_error_decides_nothing \
   a_file_finds_the_behaviours_in_the_directories_of_its_node \

@@ -40,6 +40,9 @@ local M = {}
 ---| "child_error" # fails `dozor check`, but a cluster may start, because its other children can run
 ---| "warning" # depends on what the check cannot know
 
+local DEFAULT_SHUTDOWN_MS = 25000 -- as in core/host/config.c
+local CHILDREN_PERCENT = 90 -- of that limit; see the steps in core/host/shutdown.c
+
 local request ---@type dozor.cli.NamesRequest
 local nodes ---@type dozor.cli.Node[]
 local is_open -- nodes that the config does not list may join
@@ -332,6 +335,18 @@ local function check_child(child, field, scope, hosts, is_placed)
   if is_new and node_files.is_users(name) then node_files.has_unseen_code = true end
 end
 
+--- Warns if a node that is shutting down cannot give the child the time that its spec states.
+local function check_shutdown_timeout(wanted_ms, field, hosts)
+  if type(wanted_ms) ~= "number" then return end
+  for _, node in ipairs(hosts) do
+    local limit_ms = (node.shutdown_timeout_ms or DEFAULT_SHUTDOWN_MS) * CHILDREN_PERCENT / 100
+    if wanted_ms > limit_ms then
+      local text = "when node %s stops, its children get at most %d ms; raise host.shutdown_timeout_ms"
+      return report("warning", field .. ".shutdown_timeout_ms", text:format(node.name, limit_ms))
+    end
+  end
+end
+
 ---@param scope dozor.cli.SpecScope
 function walk(spec, scope)
   if spec.child_template then scope = util.merge(util.merge({}, scope), { is_template = true }) end
@@ -345,6 +360,8 @@ function walk(spec, scope)
     elseif child.node_selector then
       hosts = check_selector(selector, field .. ".node_selector", scope)
     end
+    local runners = selector == "local" and (scope.hosts or scope.readers) or hosts
+    check_shutdown_timeout(child.shutdown_timeout_ms, field, runners)
     check_child(child, field, scope, hosts, selector ~= "local" and selector ~= "local_first")
   end
 

@@ -18,6 +18,7 @@ local M = {}
 ---@field args string[]
 ---@field supervisors any
 ---@field max_turn_ms? number
+---@field shutdown_timeout_ms? number
 ---@field home string where `require` searches first
 ---@field directories string[] of behaviours, in search order
 ---@field is_starting boolean false for the other nodes under `dozor up --node`
@@ -92,6 +93,9 @@ local function node_of(given, index)
     args = list(given.args),
     supervisors = given.supervisors,
     max_turn_ms = tonumber(list(given.host).max_turn_ms or list(request.config.host).max_turn_ms),
+    shutdown_timeout_ms = tonumber(
+      list(given.host).shutdown_timeout_ms or list(request.config.host).shutdown_timeout_ms
+    ),
     home = directory_of(script or request.path),
     directories = directories,
     is_starting = is_starting,

@@ -6,9 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#if defined(__SANITIZE_ADDRESS__)
-#include <sanitizer/lsan_interface.h>
-#endif
 
 #include "api/behavior.h"
 #include "api/control.h"
@@ -260,6 +257,9 @@ void dz_host_free(dz_host *host)
     delete (host);
 }
 
+/* NULL without LeakSanitizer. The author of a plug-in may preload that into a release build. */
+__attribute__((weak, visibility("default"))) void __lsan_ignore_object(const void *object);
+
 void host_free_at_exit(dz_host *host)
 {
     if (!host || !atomic_load(&host->has_plugins)) {
@@ -268,9 +268,8 @@ void host_free_at_exit(dz_host *host)
     }
     stop_for_good(host);
     host_flush_log(&host->core);
-#if defined(__SANITIZE_ADDRESS__)
-    __lsan_ignore_object(host);
-#endif
+    if (__lsan_ignore_object)
+        __lsan_ignore_object(host);
 }
 
 /* --- running --- */

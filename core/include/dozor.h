@@ -30,7 +30,8 @@
  * time. The dz_event callbacks of a subscription also run one at a time. Other callbacks may run in parallel.
  * A callback must not block. A function that is documented as waiting fails with cannot_wait if called from a
  * callback. All other functions may be called from a callback. If an event handler does block, a warning is
- * logged, and only that handler's events are delayed.
+ * logged, and only that handler's events are delayed. A C++ exception must not leave a callback or a
+ * plug-in's entry point; catch it there.
  *
  * Values. A dz_reader reads values, and a dz_builder writes them. The types are the same as in Lua messages:
  * nil, booleans, numbers, byte strings, process ids, and arrays and maps of these.
@@ -251,7 +252,7 @@ DZ_API int dz_host_start(dz_host *host);
  * If the script raises an error, the host stops with exit code 1. The message and traceback are logged
  * regardless of the log level. After the script has returned, the host keeps running as long as it is in a
  * cluster or has any supervisors or processes. Otherwise, the host stops. dozor's internal processes are
- * not counted.
+ * not counted. A script that returns a cluster config fails with exit code 1; use `dozor up` for that.
  *
  * Errors: already_started (the host already has a script), closed (the host has stopped), bad_argument,
  * out_of_memory. */

@@ -75,7 +75,7 @@ LUA
 
 running_a_config_or_behavior_file_prints_a_hint() {
   write config.lua <<<'return { nodes = { { id = "a@127.0.0.1:4369" } } }'
-  run 0 "$dozor" run "$work/config.lua"
+  run 1 "$dozor" run "$work/config.lua"
   expect err 'the script returned a cluster config; run it with `dozor up`'
   write behavior.lua <<<'return { init = function() end }'
   run 0 "$dozor" run "$work/behavior.lua"

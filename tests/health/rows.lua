@@ -1252,6 +1252,18 @@ row "store_unavailable" {
   cure = sql "ALTER ROLE $ROLE LOGIN",
 }
 
+row "store_unavailable: the cause changes" {
+  with = { "lease_invalid", "no_node_ready" },
+  shows = { "^a$", "^cannot save state: .*too many connections", "^dozor logs store_unavailable$" },
+  cause = function(w)
+    M.by_code.store_unavailable.cause(w)
+    w.await(function() w.expect("not permitted to log in", "logs", "store_unavailable") end)
+    w.sql "ALTER ROLE $ROLE LOGIN CONNECTION LIMIT 0"
+    w.await(function() w.expect("too many connections", "logs", "store_unavailable") end)
+  end,
+  cure = sql "ALTER ROLE $ROLE CONNECTION LIMIT -1",
+}
+
 row "lease_invalid" {
   severity = "degraded", ready = false, needs = "postgres", with = { "store_unavailable", "no_node_ready" },
   shows = { "^a$", "lease", "^dozor logs lease$" },

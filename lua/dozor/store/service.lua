@@ -57,11 +57,18 @@ local function on_failure(state, failure)
     core.shutdown(1)
     core.exit { code = "store_unavailable", message = failure.message }
   end
-  if state.cause and not state.is_silent then return end
+  local is_new_outage = not state.cause or state.is_silent
   state.cause = failure.message
   state.is_silent = failure.silent_ms ~= nil
-  log.error("store_unavailable", log_fields(state, state.cause))
-  process.cast(state.me, state.cause)
+  if is_new_outage then
+    state.logged = {}
+    process.cast(state.me, state.cause)
+  end
+
+  -- The agent retries several times a second. Its errors may alternate, or differ only in a pid or a time.
+  local kind = state.cause:gsub("%d+", "")
+  if not state.logged[kind] then log.error("store_unavailable", log_fields(state, state.cause)) end
+  state.logged[kind] = true
 end
 
 --- Handles a frame from the agent: its timeline, a failure, or any other value if the store is available.

@@ -174,7 +174,9 @@ row "start_failing" {
   severity = "degraded", ready = true, lasts_ms = OVER_A_DAY_MS,
   shows = { "^devices/d$", "^its start has failed .*out of order", "^dozor why devices/d$" },
   cause = function()
-    start_devices()
+    S.start_shared { name = "devices", idle_timeout_ms = 1000, child_template = { behavior = "device" } }
+    dozor.call(DEVICE, { bytes = 1 }) -- the failure of a child without a record expires
+    dozor.sleep(10000)
     damage "init"
     for _ = 1, 2 do test.raises("out of order", dozor.call, DEVICE, {}) end
   end,
@@ -182,6 +184,17 @@ row "start_failing" {
     repair()
     w.await(function() dozor.call(DEVICE, {}) end)
   end,
+}
+
+row "start_failing: a wrong id expires on a node that runs no children" {
+  lasts_ms = 240000,
+  cause = function()
+    test.start_node { attributes = { role = "game" } }
+    S.start_shared { name = "devices", node_selector = { where = { role = "game" } }, child_template = { behavior = "device" } }
+    damage "init"
+    test.raises("out of order", dozor.call, DEVICE, {})
+  end,
+  cure = function() dozor.sleep(60000) end,
 }
 
 row "start_failing: a refusal for max_children clears by itself" {

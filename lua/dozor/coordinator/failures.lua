@@ -29,7 +29,6 @@ local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 
 local entries = {} ---@type table<string, dozor.coordinator.Failure>
 local entry_count = 0
-local started_at = {} -- a supervisor's path -> when one of its children last started during a failure
 
 local function remove(path)
   if not entries[path] then return end
@@ -89,10 +88,7 @@ end
 
 --- Records that a unit is running, or no longer has to be started.
 ---@param path string
-function M.clear_start(path)
-  remove(path)
-  if entry_count > 0 then started_at[root_of(path)] = core.now() end
-end
+function M.clear_start(path) remove(path) end
 
 --- Forgets the failures of a supervisor that this node has stopped.
 ---@param root string its path
@@ -100,7 +96,6 @@ function M.clear_supervisor(root)
   for path in pairs(entries) do
     if root_of(path) == root then remove(path) end
   end
-  started_at[root] = nil
 end
 
 --- Returns the last failed start of a unit, unless the unit has started since.
@@ -118,8 +113,8 @@ end
 
 --- Whether the failure is resolved, by a success or a stop. False while the store is unavailable. A child
 --- that has been claimed again has either started, or has a newer entry on some node. One without a record
---- may be a client's mistake, so the start of a sibling resolves it.
-local function is_over(entry, is_running)
+--- may be a client's mistake, so its failure expires unless the start will be tried again.
+local function is_over(entry, is_running, will_retry)
   local seen = client.try("look_up", entry.path)
   if not seen then return false end
   if seen.desired_state == "stopped" then return true end
@@ -127,8 +122,7 @@ local function is_over(entry, is_running)
   entry.token = entry.token or seen.token
   if core.now() - entry.last_at <= START_KEPT_MS then return false end
   local was_claimed_again, has_record = seen.token ~= entry.token, seen.token ~= 0
-  local has_sibling_started = (started_at[root_of(entry.path)] or 0) > entry.last_at
-  return was_claimed_again or (not has_record and has_sibling_started)
+  return was_claimed_again or not (has_record or will_retry)
 end
 
 --- Whether the start was refused for lack of room, and not recently. That is no fault of the child, so it
@@ -148,7 +142,9 @@ function M.report(is_running, retries)
   tasks.each(keys, function(key)
     local entry = entries[key]
     if not entry then return end
-    if is_past_overload(entry) and not retries[key] or is_over(entry, is_running) then remove(key) end
+    if is_past_overload(entry) and not retries[key] or is_over(entry, is_running, retries[key]) then
+      remove(key)
+    end
   end)
   for _, key in ipairs(keys) do
     failing[#failing + 1] = entries[key]

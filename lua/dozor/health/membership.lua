@@ -1,4 +1,4 @@
---- membership.lua - the checks for nodes that are lost, missing, not responding, dying repeatedly
+--- membership.lua - the checks for nodes that are lost, missing, not responding, lost repeatedly
 --- or cut off from each other, or whose code differs.
 
 local core = require "dozor.core"
@@ -52,16 +52,21 @@ local function check_left(add, replies)
   return left
 end
 
---- Reports the nodes that keep dying. Every node sees each death, so their counts are not added up.
+--- Reports the nodes that keep being lost. Every node sees each loss, so their counts are not added up. A
+--- node that freezes also loses all others, so it is not believed about a node that fewer nodes have lost.
 local function check_flapping(add, replies)
-  local longest = {}
+  local observer_of, witnesses, longest = {}, {}, {}
   for _, reply in ipairs(replies) do
     for _, series in ipairs(reply.value.membership.deaths) do
-      local is_longer = series.count > (longest[series.subject] or { count = 0 }).count
-      if is_longer and recurrence.is_ongoing(series, FLAPPING_MS, core.wall_ms()) then
-        longest[series.subject] = series
-      end
+      if recurrence.is_ongoing(series, FLAPPING_MS, core.wall_ms()) then observer_of[series] = reply.node end
+      witnesses[series.subject] = (witnesses[series.subject] or 0) + (observer_of[series] and 1 or 0)
     end
+  end
+
+  for series, observer in pairs(observer_of) do
+    local is_longer = series.count > (longest[series.subject] or { count = 0 }).count
+    local is_credible = (witnesses[observer] or 0) <= witnesses[series.subject]
+    if is_longer and is_credible then longest[series.subject] = series end
   end
   for _, series in ipairs(util.sorted_values(longest, "subject")) do
     local form = "has been lost %s since %s: %s"

@@ -47,3 +47,21 @@ test("a node that only some have seen leave or die is no partition", function()
   test.equal(problems_of { reply("a", "ab", { c = 3000 }), reply("b", "abc"), reply("c", "abc") }, {})
   test.equal(problems_of { reply("a", "ab", { c = 60000 }), reply("b", "abC") }, {})
 end)
+
+test("a node that keeps freezing is flapping, but the nodes that it loses meanwhile are not", function()
+  local common = require "dozor.inspect.queries.common"
+  local function having_lost(node, others)
+    local events, history, result = {}, common.history, reply(node, "abc")
+    for i = 10, 1, -1 do
+      for id in others:gmatch "%a" do
+        local event = i % 2 == 0 and { type = "node_down", reason = "timeout" } or { type = "node_up" }
+        table.insert(events, util.merge(event, { node_id = id, incarnation = 1, timestamp = dozor.wall_ms() - 5000 * i }))
+      end
+    end
+    common.history = function() return events end -- a simulated node cannot be frozen
+    result.value.membership.deaths = require("dozor.inspect.queries.node").membership().deaths
+    common.history = history
+    return result
+  end
+  test.equal(problems_of { having_lost("a", "c"), having_lost("b", "c"), having_lost("c", "ab") }, { "node_flapping c" })
+end)

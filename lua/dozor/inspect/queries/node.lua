@@ -84,7 +84,7 @@ end
 ---@field members table<string, string> the status of each member, by id
 ---@field changed_at table<string, number> when each node last joined, left or was lost
 ---@field left table<string, number> when nodes left gracefully, if that was within LEFT_MS
----@field deaths dozor.health.Series[] by node id
+---@field deaths dozor.health.Series[] the losses by node id, even if the node has only frozen or been cut off
 
 ---@return dozor.inspect.Membership
 function M.membership()
@@ -93,19 +93,16 @@ function M.membership()
     view.members[member.id] = member.status
   end
 
-  -- Only the last loss of an incarnation can be its death. A node that reconnects keeps its incarnation.
-  local events, last_event = common.history { "node_up", "node_down" }, {}
-  local function life_of(event) return ("%s %.0f"):format(event.node_id, event.incarnation) end
+  local events = common.history { "node_up", "node_down" }
   for _, event in ipairs(events) do
     local has_just_left = event.reason == "goodbye" and view.at - event.timestamp < LEFT_MS
     view.left[event.node_id] = has_just_left and event.timestamp or nil
     view.changed_at[event.node_id] = event.timestamp
-    last_event[life_of(event)] = event
   end
   view.deaths = recurrence.group(events, function(event)
     local is_loss = event.type == "node_down" and event.reason ~= "goodbye"
     local is_recent = view.at - event.timestamp < DEATHS_MS
-    return is_loss and is_recent and last_event[life_of(event)] == event and event.node_id
+    return is_loss and is_recent and event.node_id
   end)
   return view
 end

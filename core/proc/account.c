@@ -1,10 +1,11 @@
 #include "proc/account.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/alloc.h"
 
-#define MARK_MS 30000u /* the least time between two marks */
+#define STEP_MS (ACCOUNT_RECENT_MS / ACCOUNT_STEPS)
 
 uint64_t account_finished(const struct account *a)
 {
@@ -24,53 +25,50 @@ void account_free(void *account)
     mem_free(a);
 }
 
-/* Returns a mark from MARK_MS before `now`. Nothing was recorded then, so the work since the last mark is
- * assumed to have been spread evenly. */
-static struct account_mark mark_before(const struct account *a, struct account_mark now)
+/* Updates the marks, and returns the recent work. Finishing work reads no clock, so the work since the last
+ * update is assumed to have been spread evenly. */
+static struct account_mark advance(struct account *a, uint64_t now_ms)
 {
-    uint64_t span_ms = now.at_ms - a->marks[1].at_ms, finished = now.finished - a->marks[1].finished;
-    now.finished -= span_ms > MARK_MS ? (uint64_t)((double)finished * MARK_MS / (double)span_ms) : finished;
-    return now;
+    uint64_t finished = account_finished(a), last = now_ms / STEP_MS;
+    for (uint64_t step = last; step > a->seen_at_ms / STEP_MS && last - step < ACCOUNT_STEPS; step--) {
+        double share = (double)(step * STEP_MS - a->seen_at_ms) / (double)(now_ms - a->seen_at_ms);
+        uint64_t added = (uint64_t)(share * (double)(finished - a->seen_finished));
+        a->marks[step % ACCOUNT_STEPS] = (struct account_mark){a->seen_finished + added, a->failed};
+    }
+    a->seen_at_ms = now_ms;
+    a->seen_finished = finished;
+
+    struct account_mark oldest = a->marks[(last + 1) % ACCOUNT_STEPS];
+    return (struct account_mark){finished - oldest.finished, a->failed - oldest.failed};
 }
 
-/* Only failures move the marks, so the recent share of failures does not depend on when it is read. */
-void account_fail(struct account *a, uint64_t now_ms, bool is_attempt, const char *reason)
+void account_fail(struct account *a, uint64_t now_ms, uint64_t count, const char *child, const char *reason)
 {
-    struct account_mark now = {now_ms, account_finished(a), a->failed, a->failed_attempts};
-    if (!a->series_count ||
-        now.at_ms - a->failed_at_ms[(a->series_count - 1) % ACCOUNT_TIMES] >= ACCOUNT_KEPT_MS) {
-        a->marks[0] = mark_before(a, now);
-        a->marks[1] = now;
-        a->series_began_ms = now.at_ms;
-        a->series_count = 0;
-    } else if (now.at_ms - a->marks[1].at_ms >= MARK_MS) {
-        a->marks[0] = a->marks[1];
-        a->marks[1] = now;
-    }
+    if (advance(a, now_ms).failed == 0)
+        a->failing_since_ms = now_ms;
 
-    a->failed++;
-    a->failed_attempts += is_attempt;
-    a->failed_at_ms[a->series_count++ % ACCOUNT_TIMES] = now.at_ms;
-    a->kept_until_ms = now.at_ms + ACCOUNT_KEPT_MS;
+    a->failed += count;
+    a->child_failed = strcmp(a->child, child) == 0 ? a->child_failed + count : count;
+    a->kept_until_ms = now_ms + ACCOUNT_KEPT_MS;
+    snprintf(a->child, sizeof a->child, "%s", child);
     snprintf(a->reason, sizeof a->reason, "%s", reason);
 }
 
-void account_build_recent(struct build *b, const struct account *a, uint64_t now)
+void account_build_recent(struct build *b, struct account *a, uint64_t now_ms)
 {
-    uint64_t count = a->series_count < ACCOUNT_TIMES ? a->series_count : ACCOUNT_TIMES;
-    if (!count || now - a->failed_at_ms[(a->series_count - 1) % ACCOUNT_TIMES] >= ACCOUNT_KEPT_MS) {
+    struct account_mark recent = advance(a, now_ms);
+    if (!recent.finished && !recent.failed) {
         build_nil(b);
         return;
     }
 
-    build_map(b, 6);
-    build_kint(b, "finished", (int64_t)(account_finished(a) - a->marks[0].finished));
-    build_kint(b, "failed", (int64_t)(a->failed - a->marks[0].failed));
-    build_kint(b, "failed_attempts", (int64_t)(a->failed_attempts - a->marks[0].failed_attempts));
-    build_kint(b, "first_ms", (int64_t)(now - a->series_began_ms));
+    build_map(b, recent.failed ? 6 : 2);
+    build_kint(b, "finished", (int64_t)recent.finished);
+    build_kint(b, "failed", (int64_t)recent.failed);
+    if (!recent.failed)
+        return;
+    build_kint(b, "first_ms", (int64_t)(now_ms - a->failing_since_ms));
     build_kstring(b, "reason", a->reason);
-    build_key(b, "ages_ms");
-    build_array(b, (uint32_t)count);
-    for (uint64_t i = a->series_count - count; i < a->series_count; i++)
-        build_uint(b, now - a->failed_at_ms[i % ACCOUNT_TIMES]);
+    build_kstring(b, "child", a->child);
+    build_kbool(b, "is_one_child", a->child_failed >= recent.failed);
 }

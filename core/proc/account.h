@@ -9,8 +9,9 @@
 #include "proc/pid.h"
 #include "term/build.h"
 
-#define ACCOUNT_KEPT_MS      600000u /* how long a failure is remembered */
-#define ACCOUNT_TIMES        5u      /* COUNT of lua/dozor/inspect/recurrence.lua */
+#define ACCOUNT_KEPT_MS      600000u /* how long an unused account keeps its totals */
+#define ACCOUNT_RECENT_MS    120000u /* RECENT_MS of lua/dozor/health/supervision.lua */
+#define ACCOUNT_STEPS        12u     /* the window of recent work moves in steps of 10 s */
 #define ACCOUNT_REASON_BYTES 160u
 
 /* The work that one thread has finished for one account. Only that thread writes `finished`. */
@@ -21,9 +22,9 @@ struct work_tally {
     char padding[44]; /* keeps the counters of two threads in different cache lines */
 };
 
-/* An account's totals just before a failure. */
+/* An account's totals at the beginning of a step. */
 struct account_mark {
-    uint64_t at_ms, finished, failed, failed_attempts;
+    uint64_t finished, failed;
 };
 
 struct account {
@@ -32,13 +33,14 @@ struct account {
     uint64_t kept_until_ms;
     struct work_tally *tallies;
     uint64_t failed;
-    uint64_t failed_attempts;                /* the part of `failed` that were attempts of workflows */
-    uint64_t former_finished, former_failed; /* of a root: the totals of the freed accounts below it */
-    struct account_mark marks[2];            /* the recent work is that since marks[0] */
-    uint64_t series_began_ms, series_count;  /* the failures since the last pause of ACCOUNT_KEPT_MS */
-    uint64_t failed_at_ms[ACCOUNT_TIMES];    /* the last of those, as a ring */
-    char reason[ACCOUNT_REASON_BYTES];
-    struct { /* what the running work_report has found */
+    uint64_t harmless; /* dropped messages that are not in `failed`, because they are no problem */
+    uint64_t former_finished, former_failed;  /* of a root: the totals of the freed accounts below it */
+    struct account_mark marks[ACCOUNT_STEPS]; /* a ring */
+    uint64_t seen_at_ms, seen_finished;       /* when the marks were last updated, and the total then */
+    uint64_t failing_since_ms;
+    char reason[ACCOUNT_REASON_BYTES], child[ACCOUNT_REASON_BYTES]; /* of the last failure */
+    uint64_t child_failed; /* the consecutive failures of that child */
+    struct {               /* what the running work_report has found */
         uint64_t oldest_ms, stalled_ms;
         uint32_t stalled_count;
         struct pid stalled;
@@ -47,9 +49,9 @@ struct account {
 
 void account_free(void *account);
 uint64_t account_finished(const struct account *a);
-/* Counts a failure, and keeps the account for ACCOUNT_KEPT_MS. A long reason is cut. */
-void account_fail(struct account *a, uint64_t now_ms, bool is_attempt, const char *reason);
+/* Counts failures of the child with this path, which may be "". A long path or reason is cut. */
+void account_fail(struct account *a, uint64_t now_ms, uint64_t count, const char *child, const char *reason);
 /* Appends the field `recent` of dozor.inspect.Account (lua/dozor/inspect/work.lua), or nil. */
-void account_build_recent(struct build *b, const struct account *a, uint64_t now);
+void account_build_recent(struct build *b, struct account *a, uint64_t now_ms);
 
 #endif

@@ -21,9 +21,10 @@ enum request {
     REQ_RETRY_PENDING = 10, /* nil -> nil: tries to start the pending children immediately */
     REQ_SELECT_NODE = 11,   /* { id=, with=, nodes=, origin= } -> node id: see supervisor/choice.h */
     REQ_PIN_CHILD = 12, /* id -> nil: records that the child's saved state exists only on its current node */
-    REQ_STAYS_STOPPED = 13, /* id -> true if the child is not running and no start is scheduled */
-    REQ_PIN_OF = 14,        /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
-    REQ_UPDATE = 15,        /* { spec=, ... } -> nil or a list of changes: see sup_update_request */
+    /* id -> false if the child runs or will start; otherwise the kind of the spec, "template" or "list" */
+    REQ_STAYS_STOPPED = 13,
+    REQ_PIN_OF = 14, /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
+    REQ_UPDATE = 15, /* { spec=, ... } -> nil or a list of changes: see sup_update_request */
 
     /* A request to a supervisor: id -> { args =, is_exit_ignored = } (see sup_child), or nil. */
     REQ_CHILD_DETAILS = 29,

@@ -180,6 +180,7 @@ struct rt {
         pthread_mutex_t report_lock; /* admits one work_report at a time; taken before `lock` */
         struct smap accounts;        /* by the supervisor's path */
         uint32_t sweep_at;           /* the number of accounts at which the unused ones are freed */
+        uint64_t addressed;          /* how often work_drop_addressed has found no account */
     } work;
 };
 

@@ -8,8 +8,9 @@
 #include "term/read.h"
 #include "term/term.h"
 
-#define NS_PER_MS    UINT64_C(1000000)
-#define UNSUPERVISED "/" /* begins the key of an account without a supervisor; no path begins like this */
+#define NS_PER_MS     UINT64_C(1000000)
+#define UNSUPERVISED  "/" /* begins the key of an account without a supervisor; no path begins like this */
+#define MAX_ADDRESSED 100u
 
 /* A child, or one of its attempts or pools. Each slot that points to it holds a reference. */
 struct work_owner {
@@ -43,7 +44,7 @@ static void sweep(struct rt *rt)
         struct account *root = smap_get(accounts, path, strcspn(path, "/"));
         if (root && root != a) { /* the root's counters in /metrics must not decrease */
             root->former_finished += account_finished(a);
-            root->former_failed += a->failed;
+            root->former_failed += a->failed + a->harmless;
         }
         account_free(smap_remove(accounts, path, strlen(path)));
     }
@@ -63,7 +64,7 @@ static struct account *open_account(struct rt *rt, const char *key, size_t len)
         mem_free(a);
         return NULL;
     }
-    a->marks[1].at_ms = now_ms(rt);
+    a->seen_at_ms = now_ms(rt);
     return a;
 }
 
@@ -78,7 +79,7 @@ static struct account *account_of(struct rt *rt, const struct slot *slot, const 
     char key[NAME_BYTES_MAX + sizeof UNSUPERVISED];
     if (owner_of(slot))
         return owner_of(slot)->account;
-    snprintf(key, sizeof key, UNSUPERVISED "%s", name);
+    snprintf(key, sizeof key, UNSUPERVISED "%.*s", (int)NAME_BYTES_MAX, name);
     return open_account(rt, key, strlen(key));
 }
 
@@ -219,7 +220,7 @@ static void add_failure(struct rt *rt, const struct slot *slot, const char *name
 {
     struct account *a = account_of(rt, slot, name);
     if (a)
-        account_fail(a, now_ms(rt), owner_of(slot) && owner_of(slot)->is_attempt, reason);
+        account_fail(a, now_ms(rt), 1, owner_of(slot) ? owner_of(slot)->path : "", reason);
 }
 
 void work_fail(struct thread *t, struct proc *p, const char *reason)
@@ -250,6 +251,24 @@ void work_drop(struct rt *rt, struct pid pid)
                  o ? o->path : name);
         add_failure(rt, slot, name, reason);
     }
+    pthread_mutex_unlock(&rt->work.lock);
+}
+
+void work_drop_addressed(struct rt *rt, const char *supervisor, uint64_t count, const char *reason)
+{
+    pthread_mutex_lock(&rt->work.lock);
+    struct account *a = smap_get(&rt->work.accounts, supervisor, strlen(supervisor));
+    if (!a) { /* each name becomes a label in /metrics, and a sender can invent any number of them */
+        const char *key = rt->work.addressed++ < MAX_ADDRESSED ? supervisor : "other";
+        a = open_account(rt, key, strlen(key));
+        if (a && !a->owners)
+            a->owners = 1; /* never freed, so that a name counts towards the limit only once */
+    }
+
+    if (a && reason)
+        account_fail(a, now_ms(rt), count, "", reason);
+    else if (a)
+        a->harmless += count;
     pthread_mutex_unlock(&rt->work.lock);
 }
 
@@ -366,7 +385,7 @@ static void build_account(struct build *b, const struct rt *rt, const char *key,
     build_map(b, 8);
     build_kstring(b, is_supervised ? "path" : "name", is_supervised ? key : key + 1);
     build_kint(b, "finished", (int64_t)account_finished(a));
-    build_kint(b, "failed", (int64_t)a->failed);
+    build_kint(b, "failed", (int64_t)(a->failed + a->harmless));
     build_kint(b, "former_finished", (int64_t)a->former_finished);
     build_kint(b, "former_failed", (int64_t)a->former_failed);
     build_kint(b, "oldest_ms", (int64_t)a->found.oldest_ms);

@@ -2,7 +2,7 @@
  * Work is a message, a temporary child or a workflow's attempt. A process that a child spawns with a link is a
  * part of that child, and so are a server's connections and their handlers.
  * Owns:    an account for each supervisor, and an owner for each child.
- * Threads: work_drop and work_report run on any thread; the others on the thread of the process.
+ * Threads: the functions that take `rt` run on any thread; the others on the thread of the process.
  * Fails:   ERR_NOMEM. A failure outside a supervisor is not counted if there is no memory for its account. */
 #ifndef PROC_WORK_H
 #define PROC_WORK_H
@@ -55,6 +55,9 @@ void work_set_backlog(struct proc *p, bool has_backlog);
 void work_fail(struct thread *t, struct proc *p, const char *reason);
 /* Counts a message that the full mailbox of this process has dropped. */
 void work_drop(struct rt *rt, struct pid pid);
+/* Counts undeliverable messages for an address of this supervisor, which need not exist. If `reason` is NULL,
+ * they count only in the totals, and not as recent failures. */
+void work_drop_addressed(struct rt *rt, const char *supervisor, uint64_t count, const char *reason);
 
 /* Returns for how long the process has been running on this thread without a pause, or 0. */
 typedef uint64_t work_turn_ns(struct rt *rt, uint32_t thread, struct pid pid, uint64_t now_ns);

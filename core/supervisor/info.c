@@ -394,7 +394,10 @@ static bool put_reply(struct build *b, const struct supervisor *s, const struct 
         put_stats(b, s);
         return true;
     case REQ_STAYS_STOPPED:
-        build_bool(b, stays_stopped(s->sup, requested_child(s->sup, m)));
+        if (stays_stopped(s->sup, requested_child(s->sup, m)))
+            build_cstring(b, s->sup->spec->child_template ? "template" : "list");
+        else
+            build_bool(b, false);
         return true;
     case REQ_PIN_OF:
         build_cstring(b, pin_name(s->sup, requested_child(s->sup, m)));

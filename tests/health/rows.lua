@@ -215,7 +215,10 @@ row "work_failing" {
     damage "call"
     for i = 1, 5 do test.raises("out of order", dozor.call, dozor.address("devices", "d" .. i), {}) end
   end,
-  cure = repair,
+  cure = function()
+    repair()
+    dozor.sleep(120000)
+  end,
 }
 
 row "work_failing: slowly, but each one" {
@@ -228,7 +231,6 @@ row "work_failing: slowly, but each one" {
       test.raises("out of order", dozor.call, dozor.address("devices", "d" .. i), {})
     end
   end,
-  cure = function() dozor.sleep(3 * 16000) end,
 }
 
 row "work_failing: by exits" {
@@ -269,6 +271,20 @@ row "work_failing: dropped messages" {
     dozor.cast("pump", {})
     dozor.sleep(10)
     for _ = 1, 100 do dozor.cast("pump", {}) end
+  end,
+}
+
+row "work_failing: a misspelt address" {
+  shows = { "^plants$", "^5 failures recently .*plants/pump: no such supervisor", "^dozor logs dropped$" },
+  cause = function()
+    for _ = 1, 5 do dozor.cast(dozor.address("plants", "pump"), {}) end
+  end,
+}
+
+row "work_failing: invented names share a label" {
+  shows = { "^other$", "^200 failures recently ", "^dozor logs dropped$" },
+  cause = function()
+    for i = 1, 300 do dozor.cast(dozor.address("plant" .. i, "pump"), {}) end
   end,
 }
 
@@ -635,11 +651,12 @@ row "node_starting" {
 for _, strategy in ipairs { "one_for_one", "one_for_all" } do
   row("node_starting: its always-on children are not down under " .. strategy) {
     shows = { "^local", "still starting the service$", "^dozor logs$" },
-    cause = function()
+    cause = function(w)
       damage "slow init"
       local children = { { id = "d", behavior = "device", start_timeout_ms = 60000 } }
       dozor.spawn(function() S.start_shared { name = "devices", strategy = strategy, children = children } end)
       dozor.sleep(5000) -- the monitor's facts are up to 4 s old
+      test.equal((w.command("status", "--expect-nodes=1")), 1)
     end,
     cure = repair,
   }
@@ -1168,7 +1185,7 @@ row "workflows_stuck" {
   severity = "degraded", ready = true,
   shows = { "^jobs/j1$", "^the workflow is stuck .*out of order", "^dozor why jobs/j1$" }, with = { "work_failing" },
   cause = function() start_jobs(1, {}) end,
-  cure = repair,
+  cure = M.by_code.work_failing.cure,
 }
 
 row "workflows_stuck: not while a step has failed only a few times" {

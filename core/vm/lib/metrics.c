@@ -182,6 +182,14 @@ static int end_work(lua_State *L)
     return 0;
 }
 
+/* drop_work(supervisor, count[, reason]) */
+static int drop_work(lua_State *L)
+{
+    work_drop_addressed(vm_state(L)->thread->rt, luaL_checkstring(L, 1), (uint64_t)luaL_checkinteger(L, 2),
+                        luaL_optstring(L, 3, NULL));
+    return 0;
+}
+
 /* set_backlog(has_backlog) */
 static int set_backlog(lua_State *L)
 {
@@ -190,11 +198,9 @@ static int set_backlog(lua_State *L)
 }
 
 const luaL_Reg lib_metrics[] = {
-    {"work_accounts", work_accounts}, {"begin_attempt", begin_attempt},
-    {"end_work", end_work},           {"set_backlog", set_backlog},
-    {"metric_define", metric_define}, {"metric_series", metric_series},
-    {"series_add", series_add},       {"series_observe", series_observe},
-    {"series_set", series_set},       {"metrics_read", metrics_read},
-    {"name_route", name_route},       {"caller_of", caller_of},
-    {"lease_left_ms", lease_left_ms}, {NULL, NULL},
+    {"work_accounts", work_accounts}, {"begin_attempt", begin_attempt},   {"end_work", end_work},
+    {"set_backlog", set_backlog},     {"metric_define", metric_define},   {"metric_series", metric_series},
+    {"series_add", series_add},       {"series_observe", series_observe}, {"series_set", series_set},
+    {"metrics_read", metrics_read},   {"name_route", name_route},         {"caller_of", caller_of},
+    {"lease_left_ms", lease_left_ms}, {"drop_work", drop_work},           {NULL, NULL},
 };

@@ -1568,6 +1568,12 @@ function core.begin_attempt(limit_ms) end
 ---@param failure? string
 function core.end_work(failure) end
 
+---Counts undeliverable messages as failed work of a supervisor, which need not exist.
+---@param supervisor string
+---@param count integer
+---@param reason? string without it, they do not affect health
+function core.drop_work(supervisor, count, reason) end
+
 ---States whether calls are queued in this pool. If so, its members' waits count as unfinished work.
 ---@param has_backlog boolean
 function core.set_backlog(has_backlog) end

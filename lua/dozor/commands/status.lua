@@ -62,7 +62,7 @@ local function report_for(client)
     -- A script uses the option to wait for a node's return, so a node that has just left is missing.
     if expected then reply.value.membership.left = {} end
   end
-  return (reports.build(replies, silent, client.options.silent))
+  return (reports.build(replies, silent, client.options.silent, expected ~= nil))
 end
 
 ---@param client dozor.control.Client

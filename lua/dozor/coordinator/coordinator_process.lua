@@ -84,6 +84,7 @@ local requests = require "dozor.coordinator.requests"
 local restart_counts = require "dozor.coordinator.restart_counts"
 local routes = require "dozor.coordinator.routes"
 local scan = require "dozor.coordinator.scan"
+local start_order = require "dozor.routing.start_order"
 local tasks = require "dozor.coordinator.tasks"
 local units = require "dozor.coordinator.units"
 local updates = require "dozor.coordinator.updates"
@@ -154,6 +155,17 @@ end
 --- The start errors that a retry cannot fix. `noproc` means that the child is stopped.
 local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, noproc = true }
 
+local RETURN_MS = 60000 -- how long a stopping node may take to return, as in the check `node_left`
+local peer_stopped_at = -math.huge
+
+--- Whether a failed route needs no operator. A client can choose the ids of a template's children, and a
+--- supervisor that is not shared is away while its node restarts.
+local function is_harmless(request, err)
+  if core.is_stopping() or directory.has_failed_in_template(request) then return true end
+  local is_restart = core.now() - peer_stopped_at < RETURN_MS or start_order.first_unstarted() ~= nil
+  return is_restart and err.code == "supervisor_not_found"
+end
+
 --- Handles a router's request for a route, which is { address, router, is_only_wakeup }.
 --- See router.lua for the reply.
 function waiting.route(route)
@@ -167,6 +179,7 @@ function waiting.route(route)
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then
     outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
+    outcome.is_harmless = is_harmless(request, outcome.cause)
   end
 
   if outcome.kind == "running" then
@@ -184,6 +197,7 @@ end
 -- -------------------------------------------------------------------------------------------------- peers --
 
 function immediate.profile(profile)
+  if profile.is_stopping or profile.is_leaving then peer_stopped_at = core.now() end
   local before = peers.others[profile.node]
   peers.learn(profile)
   losses.note_profile(profile)

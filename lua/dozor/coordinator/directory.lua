@@ -466,10 +466,17 @@ end
 
 -- ---------------------------------------------------------------------------- children that are not units --
 
---- Whether the name belongs to a shared tree whose children start on demand.
-local function is_tree_with_template(name)
+--- Whether the name belongs to a shared supervisor whose children start on demand.
+local function has_template(name)
   local node = peers.nodes_with(name)[1]
   return node and peers.get(node).registrations[name].template
+end
+
+--- Whether the child at which `locate` has failed is, or would be, the child of a template.
+---@param request dozor.coordinator.Request
+function M.has_failed_in_template(request)
+  local spec_kind = request.progress.spec_kind
+  return spec_kind == "template" or not spec_kind and has_template(request.name)
 end
 
 --- Returns the outcome for a child that its supervisor reports as running.
@@ -519,11 +526,9 @@ local function query_supervisor(supervisor, request)
   local outcome = outcome_of(child, request, request.nested_ids ~= nil)
   if outcome then return outcome end
 
-  if not child and is_tree_with_template(request.name) then
-    return start_from_template(supervisor, request)
-  end
-  local is_start_scheduled = not core_request.call(supervisor, core_request.STAYS_STOPPED, request.id)
-  if is_start_scheduled then return { kind = "retry_later" } end
+  if not child and has_template(request.name) then return start_from_template(supervisor, request) end
+  request.progress.spec_kind = core_request.call(supervisor, core_request.STAYS_STOPPED, request.id)
+  if not request.progress.spec_kind then return { kind = "retry_later" } end
   if not child then fail_unknown(request) end
   units.fail(request, "noproc", "is stopped")
 end
@@ -592,8 +597,8 @@ local function query_nested(supervisor, request, depth)
   if outcome then return outcome end
 
   -- A stopping supervisor forgets its children one by one, but its successor may have them again.
-  local is_final = core_request.call(supervisor, core_request.STAYS_STOPPED, id, NESTED_QUERY_MS)
-  if not is_final then return { kind = "retry_later" } end
+  request.progress.spec_kind = core_request.call(supervisor, core_request.STAYS_STOPPED, id, NESTED_QUERY_MS)
+  if not request.progress.spec_kind then return { kind = "retry_later" } end
   if not child then fail_nested(request, depth, "child_not_found", "is not a child of its supervisor") end
   fail_nested(request, depth, "noproc", "is stopped")
 end
@@ -602,6 +607,7 @@ end
 local function outcome_after_error(request, depth, err)
   if err.code == "unhandled_call" then
     if request.only_if_running then return { kind = "absent" } end
+    request.progress.spec_kind = "list"
     fail_nested(request, depth, "child_not_found", "does not exist, because its parent is not a supervisor")
   end
   local is_unreachable = SUPERVISOR_GONE[err.code] or err.code == "timeout"

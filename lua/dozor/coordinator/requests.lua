@@ -53,6 +53,7 @@ local M = {}
 ---@field was_released? boolean the process that had `token` has ended gracefully, and not in a crash
 ---@field lost_node? string the record was found abandoned by this node, whose lease has ended
 ---@field is_dynamic? boolean the child was added at run time, so any node can start it from `with_of`
+---@field spec_kind? "template"|"list"|false of the supervisor that has replied that the child stays stopped
 ---@field saved_spec? any[]|dozor.ChildSpec read from the record of such a child, if the request has no `with`
 ---@field spec_updated_at? number the latest `updated_at` of the registrations whose selectors have run
 ---@field is_last_resort? boolean the selector has found no node, except among those that are shutting down
@@ -84,6 +85,7 @@ local M = {}
 ---@field was_elsewhere? boolean from the progress of a delegated request, for its next round
 ---@field retry_in_ms? number how long the caller should wait before it asks again
 ---@field cause? any why the unit is not running
+---@field is_harmless? boolean the messages that a router drops after this failure do not affect health
 ---@field expects_room? boolean the node is at `max_children`, but a child will probably be idle soon
 ---@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit
 

@@ -171,9 +171,10 @@ end
 ---@param replies { node: string, value: table }[]
 ---@param silent { node: string, why: string }[]
 ---@param unresponsive? string[] the nodes that have not responded to the command's client
+---@param awaits_nodes? boolean the caller waits for the end of a node's restart, so that excuses nothing
 ---@return dozor.health.Report
 ---@return table[] notable the supervisors with recent restarts or with children that are not running
-function M.build(replies, silent, unresponsive)
+function M.build(replies, silent, unresponsive, awaits_nodes)
   local problems = json.list {}
   local add = checks.adder(problems)
   local notable, all_shared = supervision.merge_notable(replies), shared_view.merge(replies)
@@ -181,14 +182,20 @@ function M.build(replies, silent, unresponsive)
   for _, reply in ipairs(replies) do
     node_checks.check(checks.adder(problems, reply.node), text.short(reply.node), reply.value)
   end
-  supervision.check(add, replies, notable, all_shared, has_restarting_node(replies, problems))
+  local is_restarting = not awaits_nodes and has_restarting_node(replies, problems)
+  local restarts = supervision.check(add, replies, notable, all_shared, is_restarting)
+  if awaits_nodes and has_starting_node(problems) then
+    add("nodes_missing", "cluster", "has a node that is still starting", "dozor logs")
+  end
   work.check(add, replies)
   local report = add_up(replies, absent, all_shared)
   local covers_cluster = replies[1] and #replies + #silent >= #cluster.nodes()
   if covers_cluster then
     local count = #problems
     check_any_ready(add, replies, problems)
-    if #problems == count and report.running == 0 then check_any_running(add, replies, problems) end
+    if #problems == count and report.running == 0 then
+      check_any_running(add, replies, util.append(util.append({}, problems), restarts))
+    end
   end
   apply_dismissals(problems, replies)
   checks.sort(problems)

@@ -1,6 +1,7 @@
 --- supervision.lua - the checks of supervisors and their children, across all nodes.
 
 local core = require "dozor.core"
+local adder = require("dozor.health.checks").adder
 local child_path = require("dozor.runtime.path").join
 local command = require("dozor.health.checks").command
 local errors = require "dozor.runtime.errors"
@@ -8,14 +9,15 @@ local nodes = require "dozor.control.nodes"
 local parent_of = require("dozor.runtime.path").parent_of
 local recurrence = require "dozor.inspect.recurrence"
 local shared_view = require "dozor.inspect.shared_view"
+local split_path = require("dozor.runtime.path").split
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
 local PROMPT_RESTART_MS = 1000
-local OFTEN_MS, REPEATEDLY_MS = 60000, 600000 -- the spans of a recurrence
-local RARE, FREQUENT = 0.01, 0.05 -- shares of a supervisor's work
+local FLAPPING_MS = 600000 -- the span of a recurrence
+local RECENT_MS, MIN_FAILURES, MIN_SHARE = 120000, 5, 0.05 -- the rule of `work_failing`
 local NAMED = 5 -- how many flapping children are named
 
 --- Returns the child's last start failure or exit reason as one line, or nil.
@@ -33,8 +35,18 @@ local function is_prompt(group)
   return true
 end
 
-local function check_group(add, sup, status)
-  local group = sup[status]
+--- Returns a group of restarting children without those that are reported as flapping.
+local function without_flapping(group, path, has_flapping)
+  local rest = { count = group.count, children = {} }
+  for _, child in ipairs(group.children) do
+    if not has_flapping[child_path(path, child.id)] then table.insert(rest.children, child) end
+  end
+  rest.count = rest.count - #group.children + #rest.children
+  return rest
+end
+
+--- Returns true if the children are reported as down.
+local function check_group(add, sup, status, group)
   if not group or #group.children == 0 then return end
   local child = group.children[1]
   local cause = cause_of(child)
@@ -42,6 +54,7 @@ local function check_group(add, sup, status)
   local is_brief = status == "restarting" and is_prompt(group)
   local code = is_brief and "child_restarted" or "children_down"
   add(code, sup.path, what, command("why", child_path(sup.path, child.id)), child.since)
+  return not is_brief
 end
 
 local function check_stopped(add, sup)
@@ -157,22 +170,29 @@ function M.merge_notable(replies)
   return list
 end
 
---- Returns the share of failures in the recent work of each supervisor that has had any, and the same shares
---- without the failed attempts of workflows.
-local function failure_rates(replies)
-  local totals, rates, crash_rates = {}, {}, {}
-  for _, series in ipairs(nodes.concat_replies(replies, "failures")) do
-    local counts = { all = series.count + series.finished, failed = series.count, attempts = series.attempts }
-    totals[series.path] = totals[series.path] or {}
-    util.add_counts(totals[series.path], counts)
+--- Adds up the nodes' recent work, by supervisor, or by name for processes without one.
+---@return table<string, dozor.inspect.RecentWork>
+local function merge_work(replies)
+  local totals = {}
+  for _, work in ipairs(nodes.concat_replies(replies, "recent_work")) do
+    local key = work.path or "/" .. work.name
+    local all = totals[key] or { path = work.path, name = work.name, finished = 0, failed = 0 }
+    totals[key] = all
+    if work.failed > 0 then
+      all.is_one_child = work.is_one_child
+        and (all.failed == 0 or all.is_one_child and all.child == work.child)
+      all.child, all.reason = work.child, work.reason
+      all.since = math.min(all.since or math.huge, work.since)
+    end
+    all.finished, all.failed = all.finished + work.finished, all.failed + work.failed
   end
-
-  for path, total in pairs(totals) do
-    rates[path] = total.failed / total.all
-    crash_rates[path] = (total.failed - total.attempts) / total.all
-  end
-  return rates, crash_rates
+  return totals
 end
+
+local function failed_share(work) return work and work.failed / (work.failed + work.finished) or 0 end
+
+--- Returns the value for a path, or else for its nearest ancestor that has one.
+local function nearest(by_path, path) return path and (by_path[path] or nearest(by_path, parent_of(path))) end
 
 ---@param series dozor.health.Series
 local function recurrence_text(verb, series)
@@ -182,16 +202,27 @@ end
 
 --- Reports the children that keep restarting. A busy entity hits even a rare bug repeatedly, so such restarts
 --- are left to the checks of work, messages and alarms.
-local function check_flapping(add, replies, rates)
-  local flapping = {}
-  for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "restarts"))) do
-    local path = parent_of(series.subject)
-    while path and not rates[path] do -- the work in a job's subtree counts for the supervisor of the job
-      path = parent_of(path)
+---@return table<string, true> has_flapping the paths of those children, and of the supervisors above them
+---@return table<string, true> has_flapped the children whose flapping explains their recent failures
+local function check_flapping(add, replies, work)
+  local flapping, has_flapping, has_flapped, now = {}, {}, {}, core.wall_ms()
+  local restarts = recurrence.merge(nodes.concat_replies(replies, "restarts"))
+  -- A child comes before the supervisors above it, which may only be restarting because they give up on it.
+  util.stable_sort(restarts, function(series) return -#split_path(series.subject) end)
+  for _, series in ipairs(restarts) do
+    local last_at = series.times[#series.times]
+    local share = failed_share(nearest(work, parent_of(series.subject))) -- a job's subtree has no account
+    local is_usual = series.worked_at >= series.times[1] and share < MIN_SHARE
+    if not is_usual and now - last_at < RECENT_MS then
+      has_flapped[series.subject] = recurrence.is_ongoing(series, FLAPPING_MS, last_at)
     end
-    local is_usual = series.worked_at >= series.times[1] and (rates[path] or 1) < FREQUENT
-    if not is_usual and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
+
+    if not (is_usual or has_flapping[series.subject]) and recurrence.is_ongoing(series, FLAPPING_MS, now) then
       table.insert(flapping, series)
+      local path = series.subject ---@type string?
+      while path do
+        has_flapping[path], path = true, parent_of(path)
+      end
     end
   end
 
@@ -203,26 +234,17 @@ local function check_flapping(add, replies, rates)
     local cause = text.plural(#flapping - NAMED, "more child keeps", "more children keep") .. " restarting"
     add("child_flapping", "children", cause, "dozor ps --by restarts")
   end
+  return has_flapping, has_flapped
 end
 
---- Reports work that keeps failing. The higher its share, the less often it needs to fail. The share is
---- unknown for processes without a supervisor.
-local function check_work_failing(add, replies, rates, crash_rates)
-  for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "failures"))) do
-    local is_supervised = series.path ~= ""
-    local rate = is_supervised and rates[series.path] or RARE
-    local span_ms = rate >= FREQUENT and REPEATEDLY_MS or OFTEN_MS
-
-    -- A workflow expects some attempts to fail, and retries them, so a small share of those is normal.
-    local is_notable = not is_supervised or rate >= FREQUENT or crash_rates[series.path] >= RARE
-    if is_notable and recurrence.is_ongoing(series, span_ms, core.wall_ms()) then
-      local share = is_supervised and (" (%d %% of its work)"):format(100 * rate + 0.5) or ""
-      local form = "%s recently%s; the last: %s"
-      local cause = form:format(text.plural(series.count, "failure"), share, text.line(series.reason, 120))
-      local next_command = is_supervised and command("why", series.path) or "dozor events"
-      add("work_failing", series.subject, cause, next_command, series.since)
-    end
-  end
+---@param work dozor.inspect.RecentWork without a supervisor, only its failures are counted
+local function check_work_failing(add, work)
+  if work.failed < MIN_FAILURES or failed_share(work) < MIN_SHARE then return end
+  local share = work.path and (" (%d %% of its work)"):format(100 * failed_share(work) + 0.5) or ""
+  local form = "%s recently%s; the last: %s"
+  local cause = form:format(text.plural(work.failed, "failure"), share, text.line(work.reason, 120))
+  local next_command = work.path and (work.child == "" and "dozor logs dropped" or command("why", work.path))
+  add("work_failing", work.path or work.name, cause, next_command or "dozor events", work.since)
 end
 
 --- Names the child with the oldest stalled work of each supervisor on each node.
@@ -248,11 +270,16 @@ end
 ---@param notable table[] the result of `merge_notable`
 ---@param all_shared dozor.inspect.Shared[]
 ---@param is_restarting? boolean a node is restarting, which explains a shared child that has no node yet
+---@return dozor.health.Problem[] restarts of all restarting children, even those reported only as flapping
 function M.check(add, replies, notable, all_shared, is_restarting)
+  local work, restarts = merge_work(replies), {}
+  local has_flapping, has_flapped = check_flapping(add, replies, work)
   for _, sup in ipairs(notable) do
-    check_group(add, sup, "pending")
-    check_group(add, sup, "restarting")
-    check_limit(add, sup)
+    check_group(add, sup, "pending", sup.pending)
+    check_group(adder(restarts), sup, "restarting", sup.restarting)
+    local others = sup.restarting and without_flapping(sup.restarting, sup.path, has_flapping)
+    local is_down = check_group(add, sup, "restarting", others)
+    if not (is_down or has_flapping[sup.path]) then check_limit(add, sup) end
     check_stopped(add, sup)
   end
   local is_reported, is_remembered = {}, {}
@@ -267,10 +294,12 @@ function M.check(add, replies, notable, all_shared, is_restarting)
   for _, failure in ipairs(shared_view.merge_failing(replies)) do
     if not is_reported[failure.path] then check_failing(add, failure) end
   end
-  local rates, crash_rates = failure_rates(replies)
-  check_flapping(add, replies, rates)
-  check_work_failing(add, replies, rates, crash_rates)
+  for _, key in ipairs(util.sorted_keys(work)) do
+    local is_explained = work[key].is_one_child and nearest(has_flapped, work[key].child)
+    if not is_explained then check_work_failing(add, work[key]) end
+  end
   check_work_stalled(add, replies)
+  return restarts
 end
 
 return M

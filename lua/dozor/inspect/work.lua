@@ -11,7 +11,6 @@ local M = {}
 
 local ACTIVITY_MS = 300
 local LISTED = 20 -- of a node's supervisors with stalled work
-local MAX_FAILING = 100
 
 --- The work on this node of one supervisor's children, or of unsupervised processes.
 ---@class dozor.inspect.Account
@@ -22,17 +21,20 @@ local MAX_FAILING = 100
 ---@field former_finished integer of a root: the totals of the supervisors below it that are gone
 ---@field former_failed integer
 ---@field oldest_ms integer the age of the oldest unfinished work, or 0
----@field recent? dozor.inspect.RecentWork if work has failed in the last 10 minutes
+---@field recent? dozor.inspect.RecentWork if there is any
 ---@field stalled? dozor.inspect.Stalled
 
---- The work since a failure some time before the last one.
+--- The work of the last two minutes. The fields about failures are set only if `failed` is not 0.
 ---@class dozor.inspect.RecentWork
 ---@field finished integer
 ---@field failed integer
----@field failed_attempts integer the part of `failed` that were attempts of workflows
----@field first_ms integer the age of the first failure
----@field ages_ms integer[] of the last five failures
+---@field first_ms integer the age of the first failure after two minutes without any
 ---@field reason string of the last failure
+---@field child string the path of the child that has failed last; empty for an undeliverable message
+---@field is_one_child boolean all failures are that child's
+---@field path? string the account's, added by `of_node`
+---@field name? string likewise
+---@field since number likewise: `first_ms` as Unix ms
 
 --- The oldest work of an account that has exceeded its limit.
 ---@class dozor.inspect.Stalled
@@ -51,23 +53,6 @@ local MAX_FAILING = 100
 ---@field failed integer
 ---@field oldest_ms? integer
 
----@class dozor.inspect.Failures: dozor.health.Series `subject` is the supervisor, if `path` is not empty
----@field finished integer in the same time as the `count` failures
----@field attempts integer the part of `count` that were attempts of workflows
-
----@param account dozor.inspect.Account
----@return dozor.inspect.Failures
-local function failures_of(account)
-  local recent, now = assert(account.recent), core.wall_ms()
-  local series =
-    { subject = account.path or account.name, path = account.path or "", times = {}, worked_at = 0 }
-  for i, age_ms in ipairs(recent.ages_ms) do
-    series.times[i] = now - age_ms
-  end
-  series.since, series.attempts = now - recent.first_ms, recent.failed_attempts
-  return util.merge(series, { count = recent.failed, finished = recent.finished, reason = recent.reason })
-end
-
 --- Asks each process what it is doing, and leaves out the waits for the store, which have their own checks.
 ---@return dozor.inspect.Stalled[]
 local function describe(stalled)
@@ -81,24 +66,29 @@ local function describe(stalled)
   return list
 end
 
---- Returns this node's figures by supervisor, its recent failures, and each supervisor's oldest stalled work.
----@return { work: table<string, dozor.inspect.Work>, failures: dozor.inspect.Failures[],
+--- Returns this node's figures by supervisor, its recent work, and each supervisor's oldest stalled work.
+---@return { work: table<string, dozor.inspect.Work>, recent_work: dozor.inspect.RecentWork[],
 ---   stalled: dozor.inspect.Stalled[] }
 function M.of_node()
-  local work, failures, stalled = {}, {}, {}
+  local work, recent, stalled = {}, {}, {}
   for _, account in ipairs(core.work_accounts()) do
     local oldest_ms = account.oldest_ms > 0 and account.oldest_ms or nil
     if account.path and (oldest_ms or account.finished + account.failed > 0) then
       work[account.path] = { finished = account.finished, failed = account.failed, oldest_ms = oldest_ms }
     end
-    if account.recent then table.insert(failures, failures_of(account)) end
+    if account.recent then
+      local since = account.recent.first_ms and core.wall_ms() - account.recent.first_ms
+      table.insert(
+        recent,
+        util.merge(account.recent, { path = account.path, name = account.name, since = since })
+      )
+    end
     if account.stalled then
       table.insert(stalled, util.merge(account.stalled, { supervisor = account.path }))
     end
   end
 
-  failures = util.top(failures, "count", MAX_FAILING)
-  return { work = work, failures = failures, stalled = describe(util.top(stalled, "age_ms", LISTED)) }
+  return { work = work, recent_work = recent, stalled = describe(util.top(stalled, "age_ms", LISTED)) }
 end
 
 --- Returns this node's figures by the root supervisor's label. Roots beyond `max_roots` count as "other".

@@ -7,8 +7,8 @@
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
-local log = require "dozor.log"
 local process = require "dozor.process"
+local router = require "dozor.routing.router"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}
@@ -73,9 +73,7 @@ function M.run(supervisor_api, query_api)
       if not ok then core.reply_error(message.from, errors.as_table(err)) end
     else
       local ok, err = pcall(ONE_WAY[message[1]], message[2], message[3])
-      if not ok then
-        log.warn("dropped a message sent to an address", { address = message[2], cause = tostring(err) })
-      end
+      if not ok then router.report_drop(message[2], 1, err) end
     end
   end
 end

@@ -51,14 +51,24 @@ local held_count, held_bytes, resolving = 0, 0, 0
 local swept, sweeps = {}, 0 -- the routes that the next sweep examines, and how many sweeps have run
 local reported_at, unreported = -math.huge, 0
 
-local function report_drop(address, count, cause)
+--- Logs messages that cannot be delivered, and counts them as failed work of the address's supervisor.
+---@param is_harmless? boolean they must not affect health
+local function report_drop(address, count, cause, is_harmless)
+  cause = errors.reason_text(cause)
+  if path.parse_any_address(address) then
+    local child = path.of_address(address)
+    local reason = not is_harmless and ("dropped a message to %s: %s"):format(child, cause) or nil
+    core.drop_work(path.root_of(child), count, reason)
+  end
+
   unreported = unreported + count
   if core.now() - reported_at < REPORT_EVERY_MS then return end
-  local fields = { address = address, dropped = unreported, cause = errors.reason_text(cause) }
+  local fields = { address = address, dropped = unreported, cause = cause }
   log.warn("dropped messages sent to an address", fields)
   reported_at = core.now()
   unreported = 0
 end
+M.report_drop = report_drop
 
 local function count(message, sign)
   held_count, held_bytes = held_count + sign, held_bytes + sign * #message.bytes
@@ -377,26 +387,26 @@ function handlers.call(call)
   advance(route)
 end
 
-local function drop_held(route, cause)
+local function drop_held(route, cause, is_harmless)
   local held = route.held
   if not held then return end
   route.held = nil
   for i = held.first, held.last do
     count(held[i], -1)
   end
-  report_drop(route.address, held.last - held.first + 1, cause)
+  report_drop(route.address, held.last - held.first + 1, cause, is_harmless)
 end
 
 --- Fails the waiting calls after a failed start. The senders of other messages would never learn of their
 --- loss, so the route keeps those messages and retries.
-local function on_failure(route, err, is_final)
-  err = errors.as_table(err)
+local function on_failure(route, outcome)
+  local err, is_final = errors.as_table(outcome.cause), outcome.kind == "no_child"
   for _, caller in ipairs(route.callers or {}) do
     core.reply_error(caller.from, err)
   end
   route.callers = nil
   local retry = route.retry or { pause_ms = FIRST_RETRY_MS / 2, until_ms = core.now() + RETRY_FOR_MS }
-  if is_final or core.now() >= retry.until_ms then drop_held(route, err) end
+  if is_final or core.now() >= retry.until_ms then drop_held(route, err, outcome.is_harmless) end
   if not route.held then return resolve(route) end
   route.retry = retry
   set_state(route, "retrying")
@@ -417,8 +427,7 @@ function handlers.route(outcome)
   local route = routes[outcome.address]
   local keeps_wakeup = outcome.kind == "running" or outcome.kind == "absent" and route.wakeup == "new"
   if route.wakeup and not keeps_wakeup then route.wakeup = nil end -- the scan takes over
-  if outcome.kind == "failed" then return on_failure(route, outcome.cause, false) end
-  if outcome.kind == "no_child" then return on_failure(route, outcome.cause, true) end
+  if outcome.kind == "failed" or outcome.kind == "no_child" then return on_failure(route, outcome) end
   if outcome.kind == "running" then return open(route, outcome.pid, outcome.worker, outcome.lease) end
   if not outcome.cause then return resolve(route) end
   local retry_in_ms = outcome.retry_in_ms or 0

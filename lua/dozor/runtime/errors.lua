@@ -136,4 +136,10 @@ meta.__tostring = M.text
 meta.__concat = function(a, b) return tostring(a) .. tostring(b) end
 meta.__name = "dozor.error"
 
+--- Whether an exit reason is no failure, like `strategy_reason_is_normal` in the core.
+---@return boolean
+function M.is_normal_exit(reason)
+  return reason == "normal" or reason == "shutdown" or type(reason) == "table" and reason.code == "shutdown"
+end
+
 return M

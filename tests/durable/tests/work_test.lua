@@ -138,7 +138,9 @@ for _, kind in ipairs { "start", "start_shared" } do
     for i = 1, 5 do dozor.cast(start_child(kind, name, "j" .. i), { crashes = true }) end
     dozor.sleep(100)
     test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 5 })
-    dozor.sleep(16000)
+    dozor.sleep(105000)
+    test.equal(problems_of(name), { "work_failing " .. name })
+    dozor.sleep(15000)
     test.equal({ problems_of(name), figures_of(name).failed }, { {}, 5 })
   end)
 
@@ -230,7 +232,6 @@ test("a small share of failed attempts is no problem", function()
   for i = 1, 100 do dozor.ref(name, "more" .. i):start { crashes = i % 10 == 1 } dozor.sleep(100) end
   local figures = figures_of(name)
   test.equal({ figures.failed, problems_of(name) }, { 10, {} })
-  assert(figures.failed > 0.01 * figures.finished, "the same share of crashes would be no problem either")
 end)
 
 test("max_work_ms applies to a workflow's attempts", function()

@@ -4,7 +4,7 @@
 #include "term/read.h"
 
 /* Returns a number of the account's `recent`, or -1 if it has none. */
-static int64_t recent(const struct account *a, uint64_t now_ms, const char *field)
+static int64_t recent(struct account *a, uint64_t now_ms, const char *field)
 {
     struct build b = BUILD_EMPTY;
     struct read r;
@@ -16,24 +16,21 @@ static int64_t recent(const struct account *a, uint64_t now_ms, const char *fiel
     return has_field ? (int64_t)value : -1;
 }
 
-static void a_busy_past_dilutes_only_the_first_failures(void **state)
+static void only_the_work_of_the_window_is_recent(void **state)
 {
     (void)state;
-    struct work_tally tally = {.finished = 1000000};
+    struct work_tally tally = {.finished = 300000};
     struct account a = {.tallies = &tally};
-    account_fail(&a, 3000000, false, "rare");
-    assert_int_equal(recent(&a, 3000000, "finished"), 10000); /* the average of 30 s */
+    account_fail(&a, 3000000, 1, "s/a", "rare");
+    assert_in_range(recent(&a, 3000000, "finished"), 11000, 12000); /* at the average rate */
 
     tally.finished += 5000;
-    account_fail(&a, 3100000, false, "frequent");
-    assert_int_equal(recent(&a, 3100000, "finished"), 5000);
-    assert_int_equal(recent(&a, 3100000, "failed"), 2);
-
-    account_fail(&a, 3120000, false, "frequent");
-    account_fail(&a, 3130000, false, "frequent");
-    assert_int_equal(recent(&a, 3130000, "finished"), 0);
-    assert_int_equal(recent(&a, 3130000, "failed"), 3);
-    assert_int_equal(a.failed, 4);
+    account_fail(&a, 3050000, 2, "s/a", "frequent");
+    assert_int_equal(recent(&a, 3119000, "finished"), 5000);
+    assert_int_equal(recent(&a, 3119000, "failed"), 3);
+    assert_int_equal(recent(&a, 3160000, "finished"), 0);
+    assert_int_equal(recent(&a, 3160000, "failed"), 2);
+    assert_int_equal(a.failed, 3);
 }
 
 static void failures_are_forgotten_after_a_long_pause(void **state)
@@ -41,19 +38,19 @@ static void failures_are_forgotten_after_a_long_pause(void **state)
     (void)state;
     struct account a = {.tallies = NULL};
     assert_int_equal(recent(&a, 0, "failed"), -1);
-    account_fail(&a, 0, false, "old");
-    assert_int_equal(recent(&a, ACCOUNT_KEPT_MS - 1, "failed"), 1);
-    assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "failed"), -1);
+    account_fail(&a, 0, 1, "s/a", "old");
+    assert_int_equal(recent(&a, ACCOUNT_RECENT_MS - 1, "failed"), 1);
+    assert_int_equal(recent(&a, ACCOUNT_RECENT_MS, "failed"), -1);
 
-    account_fail(&a, ACCOUNT_KEPT_MS, false, "new");
-    assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "failed"), 1);
-    assert_int_equal(recent(&a, ACCOUNT_KEPT_MS, "first_ms"), 0);
+    account_fail(&a, ACCOUNT_RECENT_MS, 1, "s/a", "new");
+    assert_int_equal(recent(&a, ACCOUNT_RECENT_MS, "failed"), 1);
+    assert_int_equal(recent(&a, ACCOUNT_RECENT_MS, "first_ms"), 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_busy_past_dilutes_only_the_first_failures),
+        cmocka_unit_test(only_the_work_of_the_window_is_recent),
         cmocka_unit_test(failures_are_forgotten_after_a_long_pause),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,122 @@
+--- health_supervision_test.lua - which restarts and undeliverable messages are problems, under each kind of supervisor.
+
+local dozor = require "dozor"
+local nodes = require "dozor.control.nodes"
+local reports = require "dozor.health.report"
+local test = require "dozor.test"
+local util = require "dozor.runtime.util"
+local work = require "dozor.inspect.work"
+
+local S = dozor.supervisor
+
+local RECENT_MS = 120000
+local BACKOFF = { first_ms = 5000, factor = 1 }
+
+dozor.behaviors.register("quitter", {
+  init = function() return {} end,
+  handle_cast = function(reason) dozor.exit(reason) end,
+})
+
+local function quitter(id, fields) return util.merge({ id = id, behavior = "quitter" }, fields or {}) end
+
+--- Returns the problems at or below a supervisor that degrade the cluster.
+local function problems_of(name)
+  local list = {}
+  for _, problem in ipairs(reports.build(nodes.query "summary").problems) do
+    local root, rest = problem.subject:match "^([^/]*)(.*)"
+    if problem.severity ~= "info" and root == name then table.insert(list, problem.code .. rest) end
+  end
+  return list
+end
+
+local function cast(times, address, message, pause_ms)
+  for _ = 1, times do
+    dozor.cast(address, message or "normal")
+    dozor.sleep(pause_ms or 100)
+  end
+end
+
+local count = 0 -- each test needs a new name, because a node remembers the failures of earlier tests
+
+for _, kind in ipairs { { "start", "one_for_one" }, { "start_shared", "one_for_one" }, { "start_shared", "one_for_all" } } do
+  local function case(title, spec, body)
+    if spec.child_template and kind[2] == "one_for_all" then return end
+    test(("under supervisor.%s with %s, %s"):format(kind[1], kind[2], title), function()
+      count = count + 1
+      test.expect_crash "jammed"
+      S[kind[1]](util.merge(spec, { name = "mill" .. count, strategy = spec.children and kind[2] }))
+      body(spec.name)
+    end)
+  end
+
+  local function line(fields) return { id = "line", supervisor = util.merge({ children = { quitter "a" } }, fields or {}) } end
+
+  case("casts to a misspelt child fail until they stop", { children = { line() } }, function(name)
+    for _, ids in ipairs { { "typo" }, { "line", "typo" }, { "line", "a", "typo" } } do
+      cast(5, dozor.address(name, unpack(ids)))
+      test.equal(problems_of(name), { "work_failing" })
+      dozor.sleep(RECENT_MS)
+      test.equal(problems_of(name), {})
+    end
+  end)
+
+  case("casts to an ended child of a template are only counted", { child_template = quitter() }, function(name)
+    if kind[1] == "start_shared" then
+      S.ensure_child(name, "a")
+      S.stop_child(name, "a")
+    end
+    cast(10, dozor.address(name, "a"))
+    test.equal({ problems_of(name), work.by_root(1000)[name].failed }, { {}, 10 })
+  end)
+
+  local rooms = { id = "rooms", supervisor = { child_template = quitter() } }
+  case("casts to an unknown child of a nested template are only counted", { children = { rooms } }, function(name)
+    cast(10, dozor.address(name, "rooms", "typo", "world"))
+    test.equal({ problems_of(name), work.by_root(1000)[name].failed }, { {}, 10 })
+  end)
+
+  local function pausing()
+    local children = {}
+    for id in ("abcde"):gmatch "." do table.insert(children, quitter(id, { backoff = BACKOFF })) end
+    return { children = children, restart_intensity = { max_restarts = 10, within_ms = 6000 } }
+  end
+
+  case("a backoff after a normal exit is no problem", pausing(), function(name)
+    for _, reason in ipairs { "normal", { code = "shutdown", cause = "done" }, { code = "shutdown", message = "done" } } do
+      for _ = 1, 6 do
+        dozor.sleep(5000)
+        cast(1, dozor.address(name, "a"), reason, 3000)
+        test.equal(problems_of(name), {})
+      end
+    end
+  end)
+
+  case("children that pause do not hide one that has crashed", pausing(), function(name)
+    for id in (kind[2] == "one_for_one" and "abcd" or ""):gmatch "." do cast(1, dozor.address(name, id)) end
+    cast(1, dozor.address(name, "e"), "jammed", 2000)
+    test.equal(problems_of(name), { "children_down" })
+  end)
+
+  local limit = { max_restarts = 9, within_ms = 40000 }
+  case("a crashing child is one problem", util.merge(pausing(), { restart_intensity = limit }), function(name)
+    cast(6, dozor.address(name, "a"), "jammed", 5500)
+    cast(1, dozor.address(name, "a"), "jammed", 2000)
+    test.equal(problems_of(name), { "child_flapping/a" })
+    dozor.sleep(40000)
+    test.equal(problems_of(name), {})
+  end)
+
+  for max_restarts, subject in pairs { [0] = "/line", "/line/a" } do
+    local spec = { children = { line { restart_intensity = { max_restarts = max_restarts } } }, restart_intensity = { max_restarts = 20 } }
+    case(("a crashing child is one problem if its supervisor allows %d restarts"):format(max_restarts), spec, function(name)
+      cast(12, dozor.address(name, "line", "a"), "jammed")
+      test.equal(problems_of(name), { "child_flapping" .. subject })
+    end)
+  end
+
+  case("a flapping child does not hide other failures", { children = { quitter "a" }, restart_intensity = limit }, function(name)
+    cast(5, dozor.address(name, "typo"))
+    cast(6, dozor.address(name, "a"), "jammed")
+    test.equal(problems_of(name), { "child_flapping/a", "work_failing" })
+  end)
+end

@@ -135,9 +135,17 @@ local function check_partitions(add, replies)
 end
 
 --- A node that has just left is not missing yet, because a rolling restart is about to bring it back.
-local function check_count(add, expected, left)
-  local count = #nodes.responding()
-  if count + #util.sorted_keys(left) >= expected then return end
+local function check_count(add, expected, left, replies)
+  local count, is_accounted_for = #nodes.responding(), util.merge(util.set_of(nodes.responding()), left)
+  for _, reply in ipairs(replies) do
+    -- A node that has left since this reply is not in `left` yet.
+    local view = reply.value.membership
+    for id in pairs(reply.node == core.node() and view.members or {}) do
+      if reaches(view, id) then is_accounted_for[id] = true end
+    end
+  end
+
+  if #util.sorted_keys(is_accounted_for) >= expected then return end
   add("nodes_missing", "cluster", ("has %d of the %d expected nodes"):format(count, expected), "dozor nodes")
 end
 
@@ -274,7 +282,7 @@ function M.check(add, replies, silent, unresponsive)
     if not absent[lost.node] and not is_apart[lost.node] then check_lost(add, lost, expected) end
     absent[lost.node] = true
   end
-  check_count(add, expected, left)
+  check_count(add, expected, left, replies)
   check_flapping(add, replies)
   check_code(add, replies)
   for _, reply in ipairs(replies) do

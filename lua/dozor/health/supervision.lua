@@ -104,11 +104,12 @@ local function check_tree(add, all, awaits_start)
   end
 end
 
+local function lacks_node(cause) return type(cause) == "table" and cause.code == "no_available_node" end
+
 ---@param all dozor.inspect.Shared
 local function check_shared(add, all, is_restarting)
   local first = all.first_missing or { path = all.path }
-  local lacks_node = type(first.cause) == "table" and first.cause.code == "no_available_node"
-  local awaits_start = is_restarting and (lacks_node or not first.cause)
+  local awaits_start = is_restarting and (lacks_node(first.cause) or not first.cause)
   if all.is_tree then return check_tree(add, all, awaits_start) end
   if all.missing > 0 and not awaits_start then
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
@@ -292,7 +293,8 @@ function M.check(add, replies, notable, all_shared, is_restarting)
     if all.first_missing and all.first_missing.cause then is_reported[all.first_missing.path] = true end
   end
   for _, failure in ipairs(shared_view.merge_failing(replies)) do
-    if not is_reported[failure.path] then check_failing(add, failure) end
+    local awaits_start = is_restarting and lacks_node(failure.cause)
+    if not (is_reported[failure.path] or awaits_start) then check_failing(add, failure) end
   end
   for _, key in ipairs(util.sorted_keys(work)) do
     local is_explained = work[key].is_one_child and nearest(has_flapped, work[key].child)

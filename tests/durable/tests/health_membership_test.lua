@@ -48,6 +48,14 @@ test("a node that only some have seen leave or die is no partition", function()
   test.equal(problems_of { reply("a", "ab", { c = 60000 }), reply("b", "abC") }, {})
 end)
 
+test("a node that leaves while the facts are collected is not missing", function()
+  local own = reply(dozor.node(), "b")
+  own.value.expect_nodes = 2
+  test.equal(problems_of { own }, {})
+  own.value.membership.members.b = "suspect"
+  test.equal(problems_of { own }, { "nodes_missing cluster" })
+end)
+
 test("a node that keeps freezing is flapping, but the nodes that it loses meanwhile are not", function()
   local common = require "dozor.inspect.queries.common"
   local function having_lost(node, others)

@@ -33,7 +33,7 @@ struct account {
     uint64_t kept_until_ms;
     struct work_tally *tallies;
     uint64_t failed;
-    uint64_t harmless; /* dropped messages that are not in `failed`, because they are no problem */
+    uint64_t harmless; /* failures that are not in `failed`, because they are no problem */
     uint64_t former_finished, former_failed;  /* of a root: the totals of the freed accounts below it */
     struct account_mark marks[ACCOUNT_STEPS]; /* a ring */
     uint64_t seen_at_ms, seen_finished;       /* when the marks were last updated, and the total then */

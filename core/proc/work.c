@@ -20,6 +20,8 @@ struct work_owner {
     atomic_bool has_backlog; /* calls are queued in the pool that this owner stands for */
     uint32_t refs;
     bool is_job, is_in_job, is_attempt;
+    bool
+        will_retry; /* of an attempt; only its process's thread writes this, before the attempt has any parts */
     char path[];
 };
 
@@ -185,16 +187,18 @@ static int split_owner(struct thread *t, struct proc *p, const struct work_owner
     return OK;
 }
 
-int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms)
+int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms, bool will_retry)
 {
     const struct work_owner *child = owner_of(p->slot);
     if (!child)
         return OK;
 
     int err = split_owner(t, p, child, limit_ms, true);
-    if (!err)
-        work_begin(t, p);
-    return err;
+    if (err)
+        return err;
+    owner_of(p->slot)->will_retry = will_retry;
+    work_begin(t, p);
+    return OK;
 }
 
 int work_begin_pool(struct thread *t, struct proc *p)
@@ -219,7 +223,9 @@ void work_set_backlog(struct proc *p, bool has_backlog)
 static void add_failure(struct rt *rt, const struct slot *slot, const char *name, const char *reason)
 {
     struct account *a = account_of(rt, slot, name);
-    if (a)
+    if (a && owner_of(slot) && owner_of(slot)->will_retry)
+        a->harmless++;
+    else if (a)
         account_fail(a, now_ms(rt), 1, owner_of(slot) ? owner_of(slot)->path : "", reason);
 }
 

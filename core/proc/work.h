@@ -45,8 +45,9 @@ static inline void work_receive(struct proc *p)
         work_count(p);
 }
 
-/* Begins a workflow's attempt in p, which is a part of that workflow. A `limit_ms` of 0 keeps the child's. */
-int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms);
+/* Begins a workflow's attempt in p, which is a part of that workflow. A `limit_ms` of 0 keeps the child's.
+ * With `will_retry`, a failure counts only in the totals. */
+int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms, bool will_retry);
 /* Makes p a pool, whose members are the processes that it spawns from now on. */
 int work_begin_pool(struct thread *t, struct proc *p);
 /* States whether calls are queued in the pool p. They count like messages in its members' mailboxes. */

@@ -797,7 +797,8 @@ end
 row "node_left: a shared child that is pinned to the node is missing only after a minute" {
   cause = function()
     local peer = test.start_node()
-    local spec = { name = "pagers", children = { { id = "p", behavior = "pump", node_selector = { node = peer } } } }
+    local spec = { name = "pagers", children = {} }
+    for i = 1, 2 do spec.children[i] = { id = "p" .. i, behavior = "pump", node_selector = { node = peer } } end
     S.start_shared(spec)
     leave(peer)
     dozor.sleep(30000)
@@ -1183,9 +1184,9 @@ end
 
 row "workflows_stuck" {
   severity = "degraded", ready = true,
-  shows = { "^jobs/j1$", "^the workflow is stuck .*out of order", "^dozor why jobs/j1$" }, with = { "work_failing" },
+  shows = { "^jobs/j1$", "^the workflow is stuck .*out of order", "^dozor why jobs/j1$" },
   cause = function() start_jobs(1, {}) end,
-  cure = M.by_code.work_failing.cure,
+  cure = repair,
 }
 
 row "workflows_stuck: not while a step has failed only a few times" {

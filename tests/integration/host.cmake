@@ -79,6 +79,7 @@ target_include_directories(factory_parser PRIVATE ${PROJECT_SOURCE_DIR}/core/inc
 dz_test(example/factory LABELS release_only COST 50 COMMAND bash ${here}/factory.sh ${dozor} $<TARGET_FILE:factory_parser>)
 dz_test(example/factory_reload COST 50 PROCESSORS 2
   COMMAND bash ${here}/factory_reload.sh ${dozor} $<TARGET_FILE:factory_parser>)
+dz_test(example/healthy LABELS release_only COST 60 PROCESSORS 2 COMMAND bash ${here}/healthy.sh ${dozor} $<TARGET_FILE:factory_parser>)
 
 foreach(plugin sensor server)
   add_library(gateway_${plugin} MODULE ${PROJECT_SOURCE_DIR}/examples/gateway/${plugin}.c)

@@ -160,12 +160,13 @@ static int work_accounts(lua_State *L)
     return 1;
 }
 
-/* begin_attempt([limit_ms]) */
+/* begin_attempt(limit_ms, will_retry) */
 static int begin_attempt(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     lua_Number ms = ceil(luaL_optnumber(L, 1, 0));
-    if (vm->current && work_begin_attempt(vm->thread, vm->current, ms < 1e15 ? (uint64_t)ms : TIME_FOREVER))
+    uint64_t limit_ms = ms < 1e15 ? (uint64_t)ms : TIME_FOREVER;
+    if (vm->current && work_begin_attempt(vm->thread, vm->current, limit_ms, lua_toboolean(L, 2)))
         return vm_raise(L, ERR_NOMEM, "out of memory");
     return 0;
 }

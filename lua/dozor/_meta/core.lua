@@ -1562,7 +1562,8 @@ function core.work_accounts() end
 
 ---Counts this process as an unfinished attempt of the workflow that has spawned it with a link.
 ---@param limit_ms? number when the attempt is stalled; by default after the child's `max_work_ms`
-function core.begin_attempt(limit_ms) end
+---@param will_retry boolean a failure does not count towards `work_failing`
+function core.begin_attempt(limit_ms, will_retry) end
 
 ---Counts this process's work, such as an attempt, as finished, or as failed for this reason.
 ---@param failure? string

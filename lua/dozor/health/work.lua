@@ -134,14 +134,13 @@ local function check_alarms(add, totals)
     unnamed = unnamed - (alarm.name and 1 or alarm.count)
   end
 
-  -- The remaining alarms are only counted, so the examples decide how they are reported. They probably
-  -- include workflows if one was named above, or if every example was an ordinary retry of a workflow's step.
+  -- The remaining alarms are only counted, so they are taken to be like the examples.
   local has_only_retries = #totals.examples > 0 and #examples == 0
   local bound = totals.failing >= MAX_COUNTED and "at least " or ""
-  if unnamed > 0 and (has_workflows or has_only_retries) then
+  if unnamed > 0 and has_workflows then
     local subject = text.plural(unnamed, "more alarm or workflow is", "more alarms or workflows are")
     add("workflows_stuck", "workflows", bound .. subject .. " failing", "dozor workflows")
-  elseif unnamed > 0 then
+  elseif unnamed > 0 and not has_only_retries then
     local more = #examples > 0 and "more " or ""
     local subject = text.plural(unnamed, more .. "alarm is", more .. "alarms are")
     add("alarms_failing", "alarms", bound .. subject .. " failing", "dozor logs alarm")

@@ -177,7 +177,7 @@ function M.start(command, task, key)
   local attempt = { name = command.name, command = command, workflow = core.own_path() }
   local function body()
     process.receive()
-    core.begin_attempt(command.timeout_ms)
+    core.begin_attempt(command.timeout_ms, task.attempts < (command.max_attempts or math.huge))
     if timings.begin("step", timings.INTERNAL, attempt.workflow, command.name) then
       core.describe_span(command.name, "dozor.attempt", task.attempts)
     end

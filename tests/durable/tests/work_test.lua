@@ -39,7 +39,7 @@ dozor.behaviors.register("errand", dozor.workflow {
       if input.is_final then error { code = "declined", final = true } end
       act(input)
     end
-    flow.try(flow.step, "work", work, { interruptible = true, max_attempts = 1, timeout_ms = input.timeout_ms })
+    flow.try(flow.step, "work", work, { interruptible = true, max_attempts = input.max_attempts or 1, timeout_ms = input.timeout_ms })
   end,
 })
 
@@ -225,6 +225,17 @@ test("a step with a timeout_ms is not stalled before that, and then has failed",
   test.equal(problems_of(name), {})
   dozor.sleep(2000)
   test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 5 })
+end)
+
+test("failed attempts are no problem while they are still being retried", function()
+  local name = start_errands(30, { crashes = true, max_attempts = 4 })
+  repeat dozor.sleep(10) until figures_of(name).failed >= 70
+  test.equal(problems_of(name), {})
+  for _, problem in ipairs(reports.build({ { node = core.node(), value = queries.summary() } }, {}).problems) do
+    assert(problem.code ~= "workflows_stuck" and problem.code ~= "alarms_failing", problem.cause)
+  end
+  dozor.sleep(30000)
+  test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 120 })
 end)
 
 test("a small share of failed attempts is no problem", function()

@@ -19,7 +19,7 @@ return {
   host = { log_level = "off", workers = 1, store = "memory", dashboard = "127.0.0.1:%d" },
   cluster = { seeds = { "box-1@127.0.0.1:%d" } },
   behaviors = { "%s/behaviors" },
-  nodes = { { id = "box-1@127.0.0.1:%d", script = "%s/shop.lua" }, { id = "box-2@127.0.0.1:%d" } },
+  nodes = { { id = "box-1@127.0.0.1:%d", script = "%s/shop.lua" }, { id = "box-2@127.0.0.1:%d", attributes = { role = "edge" } } },
 }
 ]]
 
@@ -43,8 +43,17 @@ local function step(text)
   print(("%5.1f s  %s"):format((dozor.now() - began) / 1000, text))
 end
 
+-- Adds a node to the page's data, once the test asks for it.
+local ADD_NODE = [[const real = fetch
+  window.fetch = async (url, options) => {
+    const response = await real(url, options)
+    if (!sessionStorage.hasJoined || !String(url).includes('query/now')) return response
+    const now = await response.json()
+    return Response.json({ ...now, nodes: [{ id: 'a@host:1', name: 'a', status: 'up' }, ...now.nodes] })
+  }]]
+
 local port, stop_cluster = start_cluster()
-local page = browser.open(("http://127.0.0.1:%d/?key=a+b"):format(port))
+local page = browser.open(("http://127.0.0.1:%d/?key=a+b"):format(port), ADD_NODE)
 
 local function call(name)
   os.execute(("%s call --node box-1@127.0.0.1:%d %s '{}' 2>/dev/null"):format(dozor.uv.exepath(), port + 2, name))
@@ -67,6 +76,7 @@ page:wait_until "document.querySelectorAll('.node').length === 2 && document.que
 page:wait_until "document.querySelector('.how').innerText.includes('live')"
 page:wait_until "[...document.querySelectorAll('.sup .child')].some(row => row.innerText.includes('till'))"
 page:wait_until [[document.querySelector('[aria-label^="fullest mailbox"] rect') && document.querySelector('[aria-label^="slowest probe"] rect')]]
+assert(page:run "return /box-2[^]*role=edge/.test(document.querySelector('.node:has(.c2)').innerText)")
 page:run "window.same = document.querySelector('.sups')"
 
 step "the page and `dozor tree` show a tree in its start order"
@@ -129,6 +139,13 @@ call "slow"
 page:run "location.hash = 'why=shop/slow'"
 page:wait_until "document.querySelector('.panel dl')?.innerText.includes('attempt to index') && document.querySelector('.actions').innerText.includes('Stop')"
 page:run "location.hash = 'overview'"
+
+step "the nodes keep their colours when one that sorts first has joined, also after a reload"
+local COLOURS = "[...document.querySelectorAll('.node .mark')].map(mark => mark.classList[1]).join()"
+page:run "sessionStorage.hasJoined = true"
+page:wait_until(COLOURS .. " === 'c3,c1,c2'")
+page:run "window.old = true; location.reload()"
+page:wait_until(COLOURS .. " === 'c3,c1,c2' && !window.old")
 
 step "the page fits the width of the window"
 for _, width in ipairs { 1280, 400 } do

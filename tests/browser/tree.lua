@@ -107,19 +107,45 @@ save_pictures "healthy"
 
 step "a child that has crashed once has no tick, and shows when and why, without credentials"
 crash("plant", "gate", "cannot reach smtp://gate:HIDDEN@mail")
-page:wait_until [[/last crash \d\d:\d\d:\d\d.*cannot reach smtp:..gate:<redacted>/.test(row('gate').innerText)]]
-assert(page:run "return !row('gate').querySelector('.sign.ok, .sign.warn') && !document.body.innerHTML.includes('HIDDEN')")
+page:wait_until [[/running, restarted 1 time[^]*last crash \d\d:\d\d:\d\d.*cannot reach smtp:..gate:<redacted>/.test(row('gate').innerText)]]
+assert(page:run "return !row('gate').querySelector('.sign.ok, .sign.warn')")
+assert(page:run "return !document.body.innerHTML.includes('HIDDEN')")
 
 step "so does a child in a long list, and its folded supervisor names it"
 crash("meters", "meter-2", "no signal")
-page:wait_until "/last crash .* in meter-2: .*no signal/.test(remarks('meters'))"
+page:wait_until "/restarted 1 time[^]*last crash .*no signal/.test(row('meter-2')?.innerText) && remarks('meters') === '1 restart · 1 failed' && !row('meter-1')"
 page:run "sup('meters').querySelector('.fold').click()"
-page:wait_until "/last crash .*no signal/.test(row('meter-2')?.innerText) && row('meter-1').querySelector('.sign.ok')"
+page:wait_until "/meter-2[^]*last crash .*no signal/.test(all('.long .child')[1]?.innerText) && row('meter-1').querySelector('.sign.ok')"
 
-step "a supervisor shows its three figures"
+step "a supervisor shows its finished work"
 local crane = S.child("dock", "crane").pid
 for _ = 1, 3 do dozor.call(crane, "work") end
-page:wait_until "remarks('dock').includes('3 finished, 0 failed, none unfinished')"
+page:wait_until "sup('dock').querySelector('.figures').innerText.startsWith('3 finished') && remarks('dock') === ''"
+
+step "shared supervisors are trees, directly below the problems, and only those of entities are in the table"
+S.start_shared { name = "pumps", children = { machine "pump" } }
+page:wait_until "sup('pumps')?.contains(row('pump')) && sup('orders') && all('.main > section')[1].contains(sup('pumps'))"
+assert(page:run "return all('.work td:first-child b').map(name => name.innerText).join()" == "orders")
+
+step "a child's page has no empty panels, and begins with its last crash"
+page:run "location.hash = 'entity=pumps/pump'"
+page:wait_until "all('main h2').map(title => title.textContent).join() === 'Details'"
+crash("pumps", "pump", "ran dry")
+page:wait_until "all('main h2').map(title => title.textContent).join() === 'Last crash,Details' && all('.card')[0].innerText.includes('ran dry')"
+page:run "location.hash = 'overview'"
+page:wait_until "row('pump')?.innerText.includes('restarted 1 time') && !row('pump').querySelector('.sign.ok')"
+
+step "a large supervisor has the rate of its subtrees, and shows those that are troubled or selected"
+local rooms = {}
+for i = 1, 30 do rooms[i] = { id = "room-" .. i, supervisor = { children = { machine "game" } } } end
+S.start_shared { name = "rooms", children = rooms }
+keep_doing(function() dozor.call(S.child(S.child("rooms", "room-1").pid, "game").pid, "work") end)
+page:wait_until "parseFloat(sup('rooms')?.querySelector('.figures b').innerText) > 0 && !sup('room-1')"
+crash(S.child("rooms", "room-7").pid, "game", "illegal move")
+page:wait_until "sup('room-7')?.innerText.includes('illegal move')"
+page:run "location.hash = 'why=rooms/room-9'"
+page:wait_until "sup('room-9') && sup('rooms').querySelectorAll('.sup').length === 2"
+page:run "location.hash = 'overview'"
 
 step "a stalled child has no tick, and hung orders are a backlog"
 page:wait_until "all('.work tbody td').at(-1).innerText === 'none'"
@@ -153,6 +179,7 @@ page:wait_until "!row('oven') && row('press').innerText.includes('child_flapping
 save_pictures "trouble"
 page:run "row('press').querySelector('a').click()"
 page:wait_until "all('.panel .facts')[0]?.innerText.includes('child_flapping') && !all('.panel .facts .sign.ok')[0]"
+assert(page:run "return /^Last crash[^]*the die is jammed/.test(all('.panel > header + *')[0].innerText)")
 
 step "on a phone, nothing scrolls sideways, the tabs fit one line, and text and targets are large enough"
 page:resize(390, 844)

@@ -99,14 +99,36 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
-  it("adds up the nodes' work, and takes the oldest", function()
+  it("adds up the work of all nodes and subtrees, and takes the oldest", function()
     local replies = {
       { value = { work = { pool = { finished = 5, failed = 1, oldest_ms = 70 } } } },
       { value = { work = {} } },
+      { value = { work = { ["pool/a/b"] = { finished = 10, failed = 0 }, pool = { finished = 0, failed = 0, former = { finished = 100, failed = 1 } } } } },
       { value = { work = { pool = { finished = 2, failed = 3, oldest_ms = 9 } } } },
     }
-    local figures = require("dozor.dashboard.work").figures
-    equal({ figures(replies, "pool"), figures(replies, "idle") }, { { finished = 7, failed = 4, oldest_ms = 70 }, { finished = 0, failed = 0 } })
+    local nested = { finished = 10, failed = 0 }
+    equal(require("dozor.dashboard.work").figures(replies),
+      { pool = { finished = 117, failed = 5, oldest_ms = 70 }, ["pool/a"] = nested, ["pool/a/b"] = nested })
+  end)
+
+  it("sends only a few subtrees of a large supervisor, even if all are troubled", function()
+    local server, port = start()
+    local rooms = {}
+    for i = 1, 30 do rooms[i] = { id = "r" .. i, supervisor = { children = { { id = "game", behavior = "counter" } } } } end
+    local sup = S.start { name = "rooms", children = rooms }
+    local function subtrees(params)
+      local ids = {}
+      for _, tree in ipairs(select(3, ask(port, "GET /query/now" .. params)).supervisors) do ids[#ids + 1] = tree.path:match "^rooms/(.*)" end
+      return ids
+    end
+    equal({ subtrees "", subtrees "?selected=rooms/r9/game" }, { {}, { "r9" } })
+    for _, room in ipairs(S.children(sup)) do
+      dozor.kill(S.child(room.pid, "game").pid)
+      wait_until(function() return S.child(room.pid, "game").restart_count == 1 end)
+    end
+    equal({ #subtrees "", subtrees("?selected=rooms/r9")[5] }, { 5, "r9" })
+    S.stop(sup)
+    dozor.stop(server)
   end)
 
   it("shows the text of an error that is a table", function()

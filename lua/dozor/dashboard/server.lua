@@ -7,11 +7,14 @@ local commands = require "dozor.dashboard.commands"
 local contains_any = require("dozor.inspect.queries.log").contains_any
 local crashes = require "dozor.inspect.crashes"
 local entities = require "dozor.dashboard.entities"
+local last_id = require("dozor.runtime.path").last
 local membership = require "dozor.health.membership"
 local messages = require "dozor.inspect.messages"
 local logs = require "dozor.commands.logs"
 local nodes = require "dozor.control.nodes"
+local parent_of = require("dozor.runtime.path").parent_of
 local process = require "dozor.process"
+local recurrence = require "dozor.inspect.recurrence"
 local redactor = require "dozor.dashboard.redactor"
 local reports = require "dozor.health.report"
 local shared_view = require "dozor.inspect.shared_view"
@@ -24,6 +27,7 @@ local work = require "dozor.dashboard.work"
 local M = {}
 
 local FOLD = 20 -- a supervisor with more children is sent without them; the page loads them on demand
+local TROUBLED = 5 -- how many of its restarted children, and of its troubled subtrees, are sent anyway
 local ROWS = 500 -- the maximum number of events or log lines in a reply
 local HOUR_MS, DAY_MS = 3600000, 86400000
 local IDLE_MS = 60000
@@ -54,6 +58,7 @@ local function describe_nodes(replies, silent)
     add(record.id, {
       status = why[record.id] and "silent" or record.status,
       why = why[record.id],
+      attributes = record.attributes,
       processes = value.processes,
       memory_bytes = value.memory_bytes,
       uptime_ms = value.uptime_ms,
@@ -106,13 +111,56 @@ local function describe_supervisors(replies, entries)
   return list
 end
 
+--- Sets `restarted` in each supervisor to the children that have recently restarted most often.
+local function add_restarted(trees, summaries)
+  local by_parent = {}
+  for _, series in ipairs(recurrence.merge(nodes.concat_replies(summaries, "restarts"))) do
+    local parent, child = parent_of(series.subject) or "", { id = last_id(series.subject) }
+    child.restarts = series.count
+    by_parent[parent] = util.append(by_parent[parent] or {}, { child })
+  end
+  for _, tree in ipairs(trees) do
+    tree.restarted = util.first(by_parent[tree.path] or {}, TROUBLED)
+  end
+end
+
+--- Leaves out the subtrees of large supervisors, except the selected one and a few that are in trouble.
+---@param trees table[] sorted by path, so that a parent precedes its subtrees
+---@param selected? string a path
+local function without_calm_subtrees(trees, problems, selected)
+  local is_wanted, wanted_below = {}, {}
+  local function want(path)
+    local parent = path and not is_wanted[path] and parent_of(path)
+    if not parent then return end
+    wanted_below[parent] = (wanted_below[parent] or 0) + 1
+    is_wanted[path] = wanted_below[parent] <= TROUBLED
+    want(parent)
+  end
+  want(selected)
+  for _, problem in ipairs(problems) do
+    want(problem.path)
+  end
+  for _, tree in ipairs(trees) do
+    if tree.restarted[1] or tree.by_status.restarting or tree.by_status.pending then want(tree.path) end
+  end
+
+  local kept, is_folded, is_left_out = {}, {}, {}
+  for _, tree in ipairs(trees) do
+    local parent = parent_of(tree.path)
+    is_folded[tree.path] = tree.count > FOLD
+    is_left_out[tree.path] = is_left_out[parent] or is_folded[parent] and not is_wanted[tree.path]
+    if not is_left_out[tree.path] then table.insert(kept, tree) end
+  end
+  return kept
+end
+
 --- Sets `last_crash` in each supervisor, for any of its children, and in each child that it lists.
 ---@param only? table<string, boolean> the nodes to ask
 local function add_crashes(trees, only)
   local paths, owners = {}, {}
   for _, tree in ipairs(trees) do
     paths[#paths + 1], owners[#owners + 1] = tree.path .. "/", tree
-    for _, child in ipairs(tree.children) do
+    for _, child in ipairs(tree.children[1] and tree.children or tree.restarted or {}) do
       paths[#paths + 1], owners[#owners + 1] = child_path(tree.path, child.id), child
     end
   end
@@ -127,7 +175,8 @@ end
 
 --- Returns the state of the whole cluster, as this node sees it.
 ---@param period? string "day" for the restarts and moves of a day, instead of an hour
-function M.now(period)
+---@param selected? string the path of a subtree to include, even if its supervisor is large
+function M.now(period, selected)
   local args = { fold = FOLD, reader = messages.reader(), is_polled = true }
   args.period_ms = period == "day" and DAY_MS or HOUR_MS
   local replies, silent = nodes.query("board", args, nil, true)
@@ -141,9 +190,12 @@ function M.now(period)
   sum.time = core.wall_ms()
   sum.nodes_known = sum.nodes
   sum.nodes = describe_nodes(summaries, silent)
-  sum.supervisors = describe_supervisors(replies, notable)
+
+  local trees, figures = describe_supervisors(replies, notable), work.figures(summaries)
+  add_restarted(trees, summaries)
+  sum.supervisors = without_calm_subtrees(trees, sum.problems, selected)
   for _, tree in ipairs(sum.supervisors) do
-    tree.work = work.figures(summaries, tree.path)
+    tree.work = figures[tree.path] or { finished = 0, failed = 0 }
   end
   add_crashes(sum.supervisors, has_replied)
   sum.counts = nodes.concat_replies(replies, "counts")
@@ -162,7 +214,7 @@ end
 local queries = {}
 
 function queries.now(params, session)
-  return util.merge(M.now(params.period), { is_read_only = session.is_read_only })
+  return util.merge(M.now(params.period, params.selected), { is_read_only = session.is_read_only })
 end
 
 --- Returns one page of children. `of` is a supervisor's pid, or the pids of several local supervisors.

@@ -4,7 +4,7 @@
 local health_work = require "dozor.health.work"
 local messages = require "dozor.inspect.messages"
 local nodes = require "dozor.control.nodes"
-local root_of = require("dozor.runtime.path").root_of
+local paths = require "dozor.runtime.path"
 local text = require "dozor.control.text"
 local timings = require "dozor.inspect.timings"
 local util = require "dozor.runtime.util"
@@ -32,11 +32,11 @@ end
 
 local function add_alarms(by_path, totals)
   for _, overdue in ipairs(totals.overdue) do
-    local entry = by_path[root_of(overdue.path)]
+    local entry = by_path[paths.root_of(overdue.path)]
     if entry then entry.overdue = { count = overdue.count, is_partial = totals.is_partial } end
   end
   for _, alarm in ipairs(totals.examples) do
-    local entry = by_path[root_of(alarm.path)]
+    local entry = by_path[paths.root_of(alarm.path)]
     if entry and alarm.is_workflow then
       util.add_counts(workflows_of(entry), { stuck = 1 })
     elseif entry then
@@ -67,29 +67,38 @@ local function totals_of(replies)
   return totals
 end
 
---- Adds up the nodes' figures for the work of one supervisor's children.
+--- Adds up the nodes' work by supervisor. The work of a subtree also counts for each supervisor above it.
 ---@param summaries { value: table }[]
----@return { finished: integer, failed: integer, oldest_ms: integer? }
-function M.figures(summaries, path)
-  local sum = { finished = 0, failed = 0 }
-  for _, reply in ipairs(summaries) do
-    local part = reply.value.work[path] or {}
-    util.add_counts(sum, { finished = part.finished, failed = part.failed })
+---@return table<string, dozor.inspect.Work>
+function M.figures(summaries)
+  local sums = {}
+  local function add(path, part)
+    local sum = sums[path] or { finished = 0, failed = 0 }
+    sums[path] = sum
+    sum.finished, sum.failed = sum.finished + part.finished, sum.failed + part.failed
     if part.oldest_ms then sum.oldest_ms = math.max(sum.oldest_ms or 0, part.oldest_ms) end
+    if paths.parent_of(path) then add(paths.parent_of(path), part) end
   end
-  return sum
+  for _, reply in ipairs(summaries) do
+    for path, part in pairs(reply.value.work) do
+      add(path, part)
+      if part.former then add(path, part.former) end
+    end
+  end
+  return sums
 end
 
---- Returns an entry for each shared supervisor of entities, and for any other root that has timings.
+--- Returns an entry for each shared supervisor of units, and for any other root that has timings.
 ---@param sum table the health report, with the `supervisors`
 ---@param replies { value: table }[] to the query `board`
 ---@param summaries { value: table }[] the facts of the report
 function M.describe(sum, replies, summaries)
   local list, by_path, totals = {}, {}, totals_of(replies)
+  local has_entities = util.set_of(nodes.concat_replies(replies, "with_entities"))
   for _, tree in ipairs(sum.supervisors) do
     local entry = { path = tree.path, timing = totals[tree.path], failing_alarms = 0 }
-    entry.is_shared = tree.local_supervisors ~= nil
-    if (entry.is_shared or entry.timing) and not by_path[tree.path] then
+    entry.has_entities = tree.shared and has_entities[tree.shared.name]
+    if (tree.local_supervisors or entry.timing) and not by_path[tree.path] then
       by_path[tree.path] = entry
       table.insert(list, entry)
     end

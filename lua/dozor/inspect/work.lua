@@ -52,6 +52,7 @@ local LISTED = 20 -- of a node's supervisors with stalled work
 ---@field finished integer
 ---@field failed integer
 ---@field oldest_ms? integer
+---@field former? dozor.inspect.Work of a root: the totals of the supervisors below it that are gone
 
 --- Asks each process what it is doing, and leaves out the waits for the store, which have their own checks.
 ---@return dozor.inspect.Stalled[]
@@ -73,8 +74,11 @@ function M.of_node()
   local work, recent, stalled = {}, {}, {}
   for _, account in ipairs(core.work_accounts()) do
     local oldest_ms = account.oldest_ms > 0 and account.oldest_ms or nil
-    if account.path and (oldest_ms or account.finished + account.failed > 0) then
+    local has_former = account.former_finished + account.former_failed > 0
+    if account.path and (oldest_ms or has_former or account.finished + account.failed > 0) then
+      local former = has_former and { finished = account.former_finished, failed = account.former_failed }
       work[account.path] = { finished = account.finished, failed = account.failed, oldest_ms = oldest_ms }
+      work[account.path].former = former or nil
     end
     if account.recent then
       local since = account.recent.first_ms and core.wall_ms() - account.recent.first_ms

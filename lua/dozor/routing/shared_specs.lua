@@ -12,10 +12,12 @@ local M = {}
 ---@class dozor.routing.SharedChild
 ---@field behavior? string nil for a function, a supervisor or a behaviour without a name
 ---@field is_durable? boolean nil if this node cannot load the behaviour
+---@field is_entity? boolean an entity or a workflow
 
 ---@class dozor.routing.SharedSpec
 ---@field kind string
 ---@field children table<string, dozor.routing.SharedChild> the listed children, by id
+---@field has_entities? boolean the template or a listed child is an entity or a workflow
 ---@field template? dozor.routing.SharedChild
 
 --- The saved arguments of a child that an update has removed, whose record is marked as stopped. The second
@@ -35,15 +37,19 @@ M.GAVE_UP = core.pack "gave up"
 ---@return boolean
 function M.is_mark(args) return args == M.GAVE_UP or M.is_removed(args) end
 
-local function summary_of(child) return { behavior = child.behavior, is_durable = child.is_durable } end
+local function summary_of(child)
+  return { behavior = child.behavior, is_durable = child.is_durable, is_entity = child.is_entity }
+end
 
 ---@param registration dozor.coordinator.Registration
 function M.publish(registration)
   local spec = { kind = registration.kind, children = {} }
   for id, child in pairs(registration.children) do
     spec.children[id] = summary_of(child)
+    spec.has_entities = spec.has_entities or spec.children[id].is_entity
   end
   spec.template = registration.template and summary_of(registration.template)
+  spec.has_entities = spec.has_entities or spec.template and spec.template.is_entity
   settings.set("shared:" .. registration.name, spec)
 end
 

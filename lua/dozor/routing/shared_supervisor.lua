@@ -44,6 +44,7 @@ local function child_info(spec, child, found)
   info.behavior = name
   if not found[name] then return info end
   info.is_durable = not not found[name].durable
+  info.is_entity = found[name][behaviors.ENTITY] and true
   info.indexes = found[name].indexes
   info.keep_ms = behaviors.keep_ms_of(found[name])
   return info

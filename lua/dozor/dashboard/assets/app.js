@@ -4,7 +4,7 @@ import { h, show } from './dom.js'
 import { clock, duration, number, plural, short } from './format.js'
 import { dropUnused, follow, onChange, refresh, state } from './data.js'
 import { forgetAction } from './actions.js'
-import { hashOf, sign } from './parts.js'
+import { assignColours, hashOf, sign } from './parts.js'
 import { entity } from './entity.js'
 import { overview, supervisors } from './overview.js'
 import { enter, events, logView, processes } from './lists.js'
@@ -66,6 +66,7 @@ function fault() {
 }
 
 function page() {
+  if (state.now) assignColours()
   if (state.now) document.title = state.fault ? 'dozor: not responding' : state.now.state === 'healthy' ? 'dozor' : `${WORDS[state.now.state]} – dozor`
   return [head(), tabs(), fault(),
     state.now && h('main', { key: 'main', class: state.fault ? 'old' : '' }, VIEWS[view](route, render)),
@@ -89,6 +90,10 @@ function go() {
   if (selected && !target) opener = document.activeElement
   const moved = selected !== target
   target = selected
+  if (target && moved) {
+    state.selected = target
+    refresh()
+  }
   render()
   if (moved) requestAnimationFrame(() => (target ? document.querySelector('.panel') : opener?.isConnected ? opener : null)?.focus({ preventScroll: true }))
 }

@@ -10,6 +10,7 @@ const CALM_MS = 15000    // the interval between reloads of children whose super
 const TIMEOUT_MS = 6000  // the timeout of a query
 const TOGETHER_MS = 5000 // supervisors that start within this time of each other share a row
 const SCAN_MS = 35000    // the timeout of a query that is not polled, and may have to read all records
+const RATE_MS = 20000    // the period of a supervisor's rate
 const MOST_EVENTS = 1000
 const PAGE = 100         // the number of children per query
 
@@ -20,6 +21,7 @@ export const state = {
   live: false,        // true while the WebSocket is connected
   events: null,       // the rows of the timeline, newest last
   period: 'hour',     // what the charts cover: 'hour' or 'day'
+  selected: '',       // the path that was last opened in the panel; its subtree is always loaded
   pulse: [],          // each node's worst probe results for each bar of a chart
   routine: { since: Date.now(), starts: 0, sleeps: 0, exits: 0 }, // the events that are counted instead of listed
   fresh: 0,           // how many rows of `events` arrived over the WebSocket
@@ -108,6 +110,20 @@ async function renewPulse() {
   } catch { /* retried after the next poll */ }
 }
 
+let samples = []
+
+/** Sets each supervisor's `work.rate` from the earlier polls. The counts are comparable only if the same nodes have replied. */
+function addRates(now) {
+  const trees = list(now.supervisors), nodes = list(now.nodes).filter(node => node.uptime_ms).map(node => node.id).join()
+  samples = samples.filter(sample => sample.nodes === nodes && now.time - sample.time <= RATE_MS)
+  for (const { path, work } of trees) {
+    const base = samples.find(sample => sample.finished.get(path) <= work.finished && now.time - sample.time >= SOON_MS)
+    work.rate = base && (work.finished - base.finished.get(path)) * 1000 / (now.time - base.time)
+  }
+  samples.push({ time: now.time, nodes, finished: new Map(trees.map(tree => [tree.path, tree.work.finished])) })
+  return now
+}
+
 export async function refresh() {
   if (refreshing) {
     again = true
@@ -116,7 +132,7 @@ export async function refresh() {
   refreshing = true
   clearTimeout(timer)
   try {
-    state.now = await query('now', { period: state.period })
+    state.now = addRates(await query('now', { period: state.period, selected: state.selected }))
     state.receivedAt = Date.now()
     state.fault = null
     renewChildren()

@@ -5,7 +5,7 @@ import { bytes, clock, duration, idOf, list, number, plural, rootOf, short, span
 import { changed, resource, state } from './data.js'
 import { actionBar, workflowOffer } from './actions.js'
 import { card, empty, loading, pager, pill, sign, traceLink, whyLink } from './parts.js'
-import { childOffers, facts, pastList, savedState } from './why.js'
+import { childOffers, facts, pastOf, savedState } from './why.js'
 
 const about = resource('why', 3000)
 const history = resource('history', 3000)
@@ -59,7 +59,7 @@ function timeline(workflow) {
     h('span', { class: 'took' }, entry.ms !== undefined && span(entry.ms)),
     h('div', { class: 'details' }, entry.details))
   const gap = { partial: 'The earlier steps are in the history below.', expired: 'The history has expired.' }[workflow.history]
-  return card('Timeline', gap && empty(gap), entries.length > 0 ? h('ol', { class: 'timeline' }, entries.map(row)) : !gap && empty('No step has begun.'))
+  return (gap || entries.length > 0) && card('Timeline', gap && empty(gap), h('ol', { class: 'timeline' }, entries.map(row)))
 }
 
 // ----------------------------------------------------------------------------------------------------- alarms and messages --
@@ -69,7 +69,7 @@ const moreOf = (count, command) => count > 0 && h('li', { class: 'dim' }, `${num
 function alarms(saved) {
   const all = list(saved?.alarms)
   const when = at => at > state.now.time ? `in ${duration(at - state.now.time)}` : `${duration(state.now.time - at)} overdue`
-  return card('Alarms', all.length === 0 ? empty('No alarm is set.') : h('ul', { class: 'rows' }, all.map(alarm => h('li', {},
+  return all.length > 0 && card('Alarms', h('ul', { class: 'rows' }, all.map(alarm => h('li', {},
     h('p', {}, h('b', {}, alarm.name), h('span', { class: 'dim' }, `${clock(alarm.at)}, ${when(alarm.at)}`)),
     alarm.cron && h('small', {}, `repeats at '${alarm.cron}' in ${alarm.zone}`),
     alarm.cause && h('p', { class: 'error' }, h('code', {}, alarm.cause)))), moreOf(saved.alarm_count - all.length, 'dozor state show')))
@@ -88,8 +88,7 @@ function messages(path, queue) {
     h('small', {}, 'id ', h('code', {}, message.id), message.sender && [' from ', whyLink(message.sender, message.sender)]),
     message.cause && h('p', { class: 'error' }, h('code', {}, message.cause)),
     opened === message.id ? bodyOf(message.id) : h('button', { class: 'plain', onclick: () => { opened = message.id; changed() } }, 'Show the body'))
-  return card('Waiting messages', all.length === 0 ? empty('No durable message is waiting.')
-    : h('ul', { class: 'rows' }, all.map(row), moreOf(queue.count - all.length, 'dozor queue ls')))
+  return all.length > 0 && card('Waiting messages', h('ul', { class: 'rows' }, all.map(row), moreOf(queue.count - all.length, 'dozor queue ls')))
 }
 
 // ----------------------------------------------------------------------------------------------------------------- history --
@@ -110,10 +109,9 @@ const pages = pager()
 
 function historyCard(path, node) {
   const { reply, fault } = history.get({ of: path, node, after: pages.cursor(path) })
-  const rows = list(reply?.rows)
-  const inside = !reply ? fault ? empty(fault) : loading()
-    : rows.length > 0 ? h('ol', { class: 'history' }, rows.map(historyRow)) : empty(reply.text ?? 'No history. An entity keeps one if it has the option history.')
-  return card('History', inside, pages.buttons(reply?.after, 'Newer', 'Older'))
+  const rows = list(reply?.rows), error = reply ? reply.text : fault, buttons = pages.buttons(reply?.after, 'Newer', 'Older')
+  const inside = error ? empty(error) : reply ? h('ol', { class: 'history' }, rows.map(historyRow)) : loading()
+  return (rows.length > 0 || error || buttons) && card('History', inside, buttons)
 }
 
 // -------------------------------------------------------------------------------------------------------------------- page --
@@ -138,18 +136,19 @@ export function entity(route) {
   const title = h('header', { class: 'page-title' }, h('h1', {}, whyLink(rootOf(path), idOf(rootOf(path))), h('span', { class: 'dim' }, ' / '), h('bdi', {}, idOf(path))), status && pill(status),
     found?.child && actionBar(path, offersFor(found)))
   if (!found?.child) return h('div', { key: 'entity' }, title, reply || fault ? empty(reply?.text || fault || 'This child no longer exists.') : loading())
-  const saved = reply.saved
+  const saved = reply.saved, { lastCrash, others } = pastOf(found)
   return h('div', { key: 'entity' }, title,
     workflow?.error && h('p', { class: `banner ${workflow.status}` }, sign(status), h('code', {}, workflow.error)),
     h('div', { key: 'columns', class: 'columns' },
       h('div', { class: 'main' },
+        lastCrash && card('Last crash', lastCrash),
         workflow && timeline(workflow),
-        card('State', savedState(saved) || empty(saved?.is_damaged ? 'The saved state is damaged.' : 'No saved state.')),
+        (saved?.state || saved?.is_damaged) && card('State', savedState(saved) || empty('The saved state is damaged.')),
         saved && historyCard(path, saved.node)),
       h('div', { class: 'main' },
         card('Details', facts(found, reply.info, [...workflow ? workflowFacts(workflow) : [],
           ...saved?.behavior ? [['behaviour', `${saved.behavior}, version ${saved.version}`], ['saved state', bytes(saved.bytes)]] : []])),
         !workflow && alarms(saved),
         messages(path, found.queue),
-        list(found.past).length > 0 && card('Crashes and moves', pastList(found)))))
+        others && card('Exits and moves', others))))
 }

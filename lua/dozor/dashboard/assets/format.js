@@ -3,6 +3,7 @@
 /** Formats an integer with commas. Intl.NumberFormat is avoided, because it takes 30 ms to initialize. */
 export const number = value => String(Math.round(value ?? 0)).replace(/\B(?=(\d{3})+$)/g, ',')
 export const plural = (count, one, many = one + 's') => `${number(count)} ${count === 1 ? one : many}`
+export const perSecond = rate => rate === 0 || rate >= 10 ? number(rate) : rate >= 0.1 ? rate.toFixed(1) : '< 0.1'
 /** An empty Lua table may arrive as an object. */
 export const list = value => Array.isArray(value) ? value : Object.values(value || {})
 export const short = node => String(node ?? '').replace(/@.*/, '')

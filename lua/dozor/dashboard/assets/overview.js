@@ -1,10 +1,10 @@
-// overview.js - the default view: problems, the work of the entities, nodes, supervision trees and recent events.
+// overview.js - the default view: problems, supervision trees, the work of the entities, nodes and recent events.
 
 import { h } from './dom.js'
-import { bytes, clock, duration, idOf, list, number, plural, rootOf, short, span } from './format.js'
+import { bytes, clock, duration, idOf, list, number, perSecond, plural, rootOf, short, span } from './format.js'
 import { childrenOf, forgetChildren, setPeriod, state } from './data.js'
-import { childSign, colourOf, empty, isSerious, link, loading, longList, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
-import { workTable } from './work.js'
+import { childSign, empty, isSerious, link, loading, longList, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
+import { BRIEF_MS, workTable } from './work.js'
 
 // --------------------------------------------------------------------------------------------------------------- problems --
 
@@ -35,32 +35,40 @@ const WORDS = { up: 'up', suspect: 'suspect', draining: 'draining', silent: 'not
 
 const LEASES = { valid: 'lease valid', lapsed: 'lease not renewed', waiting: 'waiting for a lease' }
 
-function nodeCard(node, all) {
+function nodeCard(node) {
   const gone = node.status === 'lost'
   const facts = gone
     ? [h('p', {}, `lost at ${clock(node.since)}, ${duration(Math.max(0, state.now.time - node.since))} ago`),
         h('p', {}, node.moved > 0 ? `${node.more ? 'at least ' : ''}${plural(node.moved, 'child', 'children')} moved in ${duration(node.moved_ms)}` : String(node.reason || ''))]
-    : [h('p', {}, node.processes === undefined ? node.why || ' ' : `${plural(node.processes, 'process', 'processes')}, ${bytes(node.memory_bytes)}`),
-        h('p', {}, node.uptime_ms === undefined ? ' ' : `up for ${duration(node.uptime_ms)}${node.workers_lost > 0 ? `, ${plural(node.workers_lost, 'worker')} lost` : ''}`),
-        node.lease && h('p', {}, LEASES[node.lease])]
+    : node.processes === undefined ? h('p', {}, node.why)
+      : [h('p', {}, h('b', {}, plural(node.children, 'child', 'children')), `, ${plural(node.processes, 'process', 'processes')}, ${bytes(node.memory_bytes)}`),
+          h('p', {}, [`up for ${duration(node.uptime_ms)}`, node.workers_lost > 0 && `${plural(node.workers_lost, 'worker')} lost`, LEASES[node.lease]].filter(Boolean).join(', '))]
+  const attributes = Object.entries(node.attributes ?? {}).sort()
+    .map(([name, value]) => h('span', { class: 'attribute' }, `${name}=${typeof value === 'object' ? JSON.stringify(value) : value}`))
   return h('li', { key: node.id, class: `node ${gone ? 'gone' : node.status === 'silent' ? 'silent' : ''}` },
-    h('h3', {}, nodeMark(node.id), h('span', { title: node.id }, node.name), h('span', { class: 'state' }, sign(node.status), WORDS[node.status] || node.status)),
-    h('p', { class: 'big' }, gone ? '–' : number(node.children), h('small', {}, node.children === 1 && !gone ? ' child' : ' children')),
-    h('span', { class: 'bar thin', 'aria-hidden': 'true' },
-      h('span', { class: `c${colourOf(node.id)}`, style: { 'flex-grow': all ? node.children / all : 0 } }), h('span', { style: { 'flex-grow': all ? 1 - node.children / all : 1 } })),
+    h('h3', {}, nodeMark(node.id), h('span', { title: node.id }, node.name), attributes, h('span', { class: 'state' }, sign(node.status), WORDS[node.status] || node.status)),
     facts)
 }
 
 // ------------------------------------------------------------------------------------------------------------ supervisors --
 
+const FOLD = 20           // as in server.lua, but sleeping children count too
 const open = new Map()    // path -> whether the supervisor is expanded, if the user has toggled it
 const filters = new Map() // path -> the status by which its children are filtered
 const escape = id => id.replace(/%/g, '%25').replace(/\//g, '%2F')
 
 const pathIn = (tree, child) => `${tree.path}/${escape(child.id)}`
 
-const figures = ({ finished, failed, oldest_ms }) => h('small', { class: 'note figures' }, h('b', {}, number(finished)), ' finished, ', h('b', {}, number(failed)), ' failed, ',
-  oldest_ms === undefined ? 'none unfinished' : ['oldest unfinished ', h('b', {}, span(oldest_ms))])
+const figures = ({ finished, rate }) => h('span', { class: 'figures', title: 'The messages, jobs and attempts that this subtree has finished, in total and per second' },
+  h('span', {}, `${number(finished)} finished`), h('b', {}, rate === undefined ? '–' : `${perSecond(rate)}/s`))
+
+/** The counts of a supervisor that are not zero, other than that of its running children. */
+function counts({ by_status, shared, restarts, work }) {
+  const parts = [...['restarting', 'pending', 'stopped'].map(status => by_status[status] > 0 && `${number(by_status[status])} ${status}`),
+    shared?.sleeping > 0 && `${shared.is_partial ? 'at least ' : ''}${number(shared.sleeping)} sleeping`, restarts > 0 && plural(restarts, 'restart'),
+    work.failed > 0 && `${number(work.failed)} failed`, work.oldest_ms >= BRIEF_MS && `oldest unfinished ${span(work.oldest_ms)}`].filter(Boolean)
+  return parts.length > 0 && h('small', { class: 'note' }, parts.join(' · '))
+}
 
 const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
   `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
@@ -70,7 +78,7 @@ function childRow(tree, child, key = child.id) {
   if (!child) return h('div', { key, class: 'child', role: 'listitem' }, h('span', { class: 'wait' }))
   const { is_stopped_manually, retry_in_ms, cause } = list(tree.unhealthy).find(one => one.id === child.id && one.status === child.status) ?? {}
   const path = pathIn(tree, child), crash = child.last_crash
-  const how = [is_stopped_manually ? 'stopped manually' : child.status, child.restarts > 0 && `restarted ${plural(child.restarts, 'time')}`,
+  const how = [is_stopped_manually ? 'stopped manually' : child.status, child.restarts > 0 && `restarted ${plural(child.restarts, 'time')}${child.status ? '' : ' recently'}`,
     retry_in_ms && `retrying in ${duration(retry_in_ms)}`].filter(Boolean).join(', ')
   return h('div', { key, class: 'child', role: 'listitem' }, whyLink(path,
     childSign(path, child), h('b', {}, child.id),
@@ -79,9 +87,11 @@ function childRow(tree, child, key = child.id) {
     h('span', { class: 'remarks' }, problemsOf(path).map(problemNote), crash && crashNote(crash))))
 }
 
-/** The children that are not running or have a problem, except those in `shown`, a set of paths. */
+/** The children that are not running, have restarted recently or have a problem, except those in `shown`, a set of paths. */
 function troubled(tree, shown) {
   const found = new Map(list(tree.unhealthy).map(child => [pathIn(tree, child), child]))
+  const mayExist = ({ id }) => tree.count > FOLD || list(tree.children).some(child => child.id === id)
+  for (const child of list(tree.restarted).filter(mayExist)) found.set(pathIn(tree, child), { ...child, ...found.get(pathIn(tree, child)) })
   for (const { path } of problemsBelow(tree.path)) {
     if (path === pathIn(tree, { id: idOf(path) }) && !found.has(path)) found.set(path, { id: idOf(path) })
   }
@@ -103,36 +113,32 @@ function allChildren(tree, render) {
   longList(tree.path, count, (first, last) => childrenOf(tree, status, first, last).map((child, i) => childRow(tree, child, first + i)), render)]
 }
 
-/** Rows for the children of a shared supervisor that have no process on any node. */
+/** Rows for the children of a shared supervisor that are missing or stopped. */
 function restingRows(tree) {
-  const { sleeping, stopped, stopped_ids, unlisted, first_missing, is_partial } = tree.shared
+  const { stopped, stopped_ids, unlisted, first_missing } = tree.shared
   const ids = list(stopped_ids)
   const row = (status, ...inside) => h('div', { key: `\0${status}`, class: 'child', role: 'listitem' }, inside)
   const text = (status, count, words) => [sign(status), h('b', {}, count), h('span', { class: 'text' }, words)]
   const rows = [
     unlisted > 0 && row('missing', whyLink(first_missing?.path ?? tree.path, text('missing', number(unlisted), 'missing'))),
     ...ids.map(id => childRow(tree, { id, status: 'stopped' })),
-    stopped > ids.length && row('stopped', whyLink(tree.path, text('stopped', number(stopped - ids.length), 'more stopped'))),
-    sleeping > 0 && row('sleeping', whyLink(tree.path, text('sleeping', `${is_partial ? 'at least ' : ''}${number(sleeping)}`, 'sleeping')))
+    stopped > ids.length && row('stopped', whyLink(tree.path, text('stopped', number(stopped - ids.length), 'more stopped')))
   ].filter(Boolean)
   return rows.length > 0 && h('div', { key: 'resting', class: 'children', role: 'list' }, rows)
 }
 
-function placeOf(tree) {
-  const shared = tree.shared ? `, shared by ${plural(list(tree.shared.nodes).length, 'node')}` : ''
-  return tree.node ? ` on ${short(tree.node)}${shared}` : shared
-}
+const placeOf = tree => `${tree.shared ? ', shared' : ''}${tree.node ? `, on ${short(tree.node)}` : ''}`
 
 /** `asChild` is the entry that a nested supervisor has in its parent. */
 function supervisor(tree, below, render, asChild) {
   const few = list(tree.children)
-  const isOpen = open.get(tree.path) ?? few.length > 0
+  const isOpen = open.get(tree.path) ?? (few.length > 0 && tree.count + (tree.shared?.sleeping ?? 0) <= FOLD)
   const unsure = list(state.now.nodes).reduce((sum, node) => sum + (node.status === 'silent' && tree.by_node[node.id] || 0), 0)
   const running = Math.max(0, (tree.by_status.running || 0) - unsure) // the header also excludes silent nodes
-  const problems = problemsOf(tree.path), worst = problems.find(isSerious), inner = problemsBelow(tree.path).filter(isSerious)
+  const problems = problemsOf(tree.path), inner = problemsBelow(tree.path).filter(isSerious), worst = problems.find(isSerious) ?? inner[0]
   const units = tree.local_supervisors && tree.shared
   const count = tree.count + (units ? units.unlisted + units.stopped : 0)
-  const isShort = running + (tree.by_status.stopped || 0) < count && (worst || inner.length > 0 || unsure > 0)
+  const isShort = running + (tree.by_status.stopped || 0) < count && (worst || unsure > 0)
   const toggle = () => {
     open.set(tree.path, !isOpen)
     render()
@@ -148,17 +154,18 @@ function supervisor(tree, below, render, asChild) {
     : tree.count > 0 && allChildren(tree, render)
   const rows = [...(isOpen ? few : []), ...list(units?.stopped_ids).map(id => ({ id }))].map(child => pathIn(tree, child))
   const others = troubled(tree, new Set([...rows, ...nested.keys()]))
-  const isCrashShown = (isOpen ? few : others).some(child => child.last_crash && pathIn(tree, child) === tree.last_crash?.path)
+  const isCrashShown = [...(isOpen ? few : []), ...others].some(child => child.last_crash && pathIn(tree, child) === tree.last_crash?.path)
   const crash = !isCrashShown && tree.last_crash // a job that has crashed has no row
   return h('div', { key: `/${tree.path}`, class: 'sup', role: 'listitem' },
     h('div', { class: 'head' },
       h('button', { class: 'fold', 'aria-expanded': String(isOpen), 'aria-label': `children of ${tree.path}`, disabled: tree.count === 0, onclick: toggle },
         h('svg', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M6 4l4 4-4 4' }))),
-      whyLink(tree.path, worst && sign(worst.severity), h('b', {}, idOf(tree.path))),
+      whyLink(tree.path, worst && sign(worst.severity), h('b', {}, idOf(tree.path).replace(/^(sup_\d+)@.*/, '$1'))),
       h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`, asChild?.restarts > 0 && `, restarted ${plural(asChild.restarts, 'time')}`),
-      h('span', { class: `count ${isShort ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
+      figures(tree.work),
+      h('span', { class: `count ${isShort ? 'less' : ''}` }, running === count ? `${number(count)} running` : `${number(running)} of ${number(count)} running`),
       shareBar(tree.by_node, tree.count)),
-    h('div', { class: 'remarks' }, figures(tree.work), problems.map(problemNote),
+    h('div', { class: 'remarks' }, counts(tree), problems.map(problemNote),
       inner.length > 0 && h('small', { class: `note ${inner[0].severity}` }, h('b', {}, `${plural(inner.length, 'problem')} below`)),
       asChild?.last_crash && crashNote(asChild.last_crash), crash && crashNote(crash, ` in ${idOf(crash.path)}`)),
     others.length > 0 && h('div', { key: 'troubled', class: 'children', role: 'list' }, others.map(child => childRow(tree, child))),
@@ -261,16 +268,15 @@ function happenings() {
 
 export function overview(_, render) {
   const now = state.now
-  const nodes = list(now.nodes), hasWork = list(now.work).length > 0
-  const all = nodes.reduce((sum, node) => sum + (node.children || 0), 0)
-  const others = list(now.supervisors).filter(tree => !list(now.work).some(entry => entry.is_shared && entry.path === rootOf(tree.path)))
+  const trees = list(now.supervisors), entities = list(now.work).filter(entry => entry.has_entities)
   return h('div', { key: 'overview', class: 'columns' },
     h('div', { class: 'main' },
       h('section', { 'aria-label': 'What needs attention' }, problemList(list(now.problems))),
-      hasWork && h('section', { key: 'work' }, h('h2', {}, 'Entities and workflows'), workTable(now)),
-      h('section', { key: 'nodes' }, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
-      others.length > 0 && h('section', { key: 'trees' }, h('h2', {}, 'Supervision trees'), supervisors(others, render)),
-      !hasWork && others.length === 0 && empty('No supervisor is running. Start one with dozor.supervisor.start_shared.'),
+      h('section', { key: 'trees' }, h('h2', {}, 'Supervision trees'),
+        trees.length > 0 ? supervisors(trees, render) : empty('No supervisor is running. Start one with dozor.supervisor.start.')),
+      entities.length > 0 && h('section', { key: 'work' }, h('h2', {}, 'Entities and workflows'), workTable(entities)),
       now.queue?.count > 0 && queueSection(now.queue)),
-    h('section', { class: 'side' }, h('h2', {}, 'Activity'), happenings()))
+    h('div', { class: 'main' },
+      h('section', {}, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes card' }, list(now.nodes).map(nodeCard))),
+      h('section', { class: 'side' }, h('h2', {}, 'Activity'), happenings())))
 }

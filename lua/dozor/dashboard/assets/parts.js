@@ -57,12 +57,22 @@ export function childSign(path, { status, restarts, last_crash }) {
   return sign(restarts > 0 || last_crash ? 'restarted' : worst ? 'note' : 'running')
 }
 
-/** The index of each node's colour, which stays the same while the page is open. */
-const colours = new Map()
-export function colourOf(node) {
-  if (!colours.has(node)) colours.set(node, colours.size % 8 + 1)
-  return colours.get(node)
+const COLOURS = [1, 2, 3, 4, 5, 6, 7, 8], REMEMBERED = 200
+
+let colours = new Map() // node id -> the index of its colour
+try { colours = new Map(JSON.parse(localStorage.colours)) } catch { /* none is saved, or storage is disabled */ }
+
+/** Gives each new node a free colour, in the order of their ids. The browser remembers the colours across reloads. */
+export function assignColours() {
+  const ids = list(state.now.nodes).map(node => node.id).sort()
+  const freeAmong = nodes => COLOURS.find(colour => nodes.every(id => colours.get(id) !== colour))
+  for (const id of ids.filter(id => !colours.has(id))) {
+    colours.set(id, freeAmong([...colours.keys()]) ?? freeAmong(ids) ?? COLOURS[colours.size % COLOURS.length])
+    try { localStorage.colours = JSON.stringify([...colours].slice(-REMEMBERED)) } catch { /* storage is disabled */ }
+  }
 }
+
+export const colourOf = node => colours.get(node) ?? COLOURS.at(-1)
 
 export const nodeMark = node => h('span', { class: `mark c${colourOf(node)}`, 'aria-hidden': 'true' })
 
@@ -81,7 +91,7 @@ export const link = (route, props, ...inside) => h('a', { ...props, href: hashOf
 
 /** A link to `target`. An entity and its supervisor have pages, and anything else opens in the panel. */
 export function whyLink(target, ...inside) {
-  const hasPage = list(state.now.work).some(entry => entry.is_shared && entry.path === rootOf(target))
+  const hasPage = list(state.now.work).some(entry => entry.has_entities && entry.path === rootOf(target))
   const view = hasPage && ['supervisor', 'entity'][target.split('/').length - 1] || 'why'
   return link({ [view]: target }, { class: 'why' }, inside)
 }

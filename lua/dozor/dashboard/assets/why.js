@@ -94,7 +94,14 @@ export function facts(found, info, others) {
 
 export const savedState = saved => saved?.state && h('pre', { class: 'saved' }, saved.state, saved.is_truncated && h('small', {}, '\nTruncated; dozor state show prints all of it.'))
 
-export const pastList = found => h('ol', { class: 'past' }, list(found.past).map(run))
+const ORDERLY = new Set(['normal', 'shutdown', 'idle']) // IS_ORDERLY in inspect/crashes.lua
+
+/** Renders a child's last crash, and its other exits and moves. Each is false if there is nothing to show. */
+export function pastOf(found) {
+  const all = list(found.past), render = runs => runs.length > 0 && h('ol', { class: 'past' }, runs.map(run))
+  const last = all.find(past => past.crash || ['child_restarted', 'child_stopped'].includes(past.type) && !ORDERLY.has(past.reason))
+  return { lastCrash: render(last ? [last] : []), others: render(all.filter(past => past !== last)) }
+}
 
 /** Renders the panel for a target that no longer exists. A supervisor that gave up gets a start button. */
 function departed(found, target) {
@@ -113,13 +120,15 @@ function contents({ reply, fault }, target) {
   const found = reply.found
   if (!found) return h('p', { class: 'empty' }, reply.text)
   if (found.events) return departed(found, target)
-  const restarted = list(found.restarted)
-  return [facts(found, reply.info, []), actionBar(target, childOffers(found, target)),
+  const restarted = list(found.restarted), { lastCrash, others } = pastOf(found)
+  return [lastCrash && h('section', { key: 'crash', 'aria-label': 'Last crash' }, h('h3', {}, 'Last crash'), lastCrash),
+    facts(found, reply.info, []), actionBar(target, childOffers(found, target)),
     reply.saved?.state && [h('h3', {}, 'Saved state'), savedState(reply.saved)],
     (reply.saved || found.queue) && h('p', { class: 'below' }, link({ entity: found.path }, { class: 'go' }, 'Alarms, waiting messages and saved history')),
+    list(state.now.work).some(entry => entry.path === found.path && (entry.timing || found.shared?.sleeping > 0)) &&
+      h('p', { class: 'below' }, link({ supervisor: found.path }, { class: 'go' }, 'Saved states and timings')),
     restarted.length > 0 && [h('h3', {}, 'Recent restarts'), h('ol', { class: 'past' }, restarted.map(restart))],
-    found.child && h('h3', {}, 'History'),
-    found.child && (list(found.past).length > 0 ? pastList(found) : h('p', { class: 'empty' }, 'No restarts or moves recorded.'))]
+    others && [h('h3', {}, 'Exits and moves'), others]]
 }
 
 /** `behind` is the URL fragment of the view behind the panel. */

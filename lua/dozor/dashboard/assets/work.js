@@ -1,7 +1,7 @@
 // work.js - the supervisors of entities: their table on the overview, the page of one, and the search.
 
 import { h } from './dom.js'
-import { clock, duration, idOf, list, number, plural, rootOf, span } from './format.js'
+import { clock, duration, idOf, list, number, perSecond, plural, span } from './format.js'
 import { resource, state } from './data.js'
 import { actionBar, bulkOffer } from './actions.js'
 import { card, empty, hashOf, isSerious, link, loading, pager, pill, problemsBelow, problemsOf, sign, tableRow, whyLink } from './parts.js'
@@ -18,20 +18,13 @@ const treeOf = path => list(state.now.supervisors).find(tree => tree.path === pa
 
 // ---------------------------------------------------------------------------------------------------------------- overview --
 
-const BRIEF_MS = 1000 // younger work is no backlog
-
-/** The figures of a root supervisor, including the supervisors below it. */
-function figuresOf(root) {
-  const all = list(state.now.supervisors).filter(tree => rootOf(tree.path) === root).map(tree => tree.work)
-  const sum = key => all.reduce((total, work) => total + work[key], 0)
-  return { finished: sum('finished'), failed: sum('failed'), oldest_ms: all.reduce((most, work) => Math.max(most, work.oldest_ms ?? 0), 0) }
-}
+export const BRIEF_MS = 1000 // younger work is no backlog
 
 const seriousOf = path => [...problemsOf(path), ...problemsBelow(path)].filter(isSerious)
 
 function backlog({ path, messages, overdue, failing_alarms, has_more_alarms, workflows }) {
   const chip = (kind, count, isPartial, words, status) => count > 0 && link({ supervisor: path, status }, { class: `pill ${kind}` }, `${atLeast(count, isPartial)} ${words}`)
-  const { oldest_ms } = figuresOf(path), isStalled = seriousOf(path).some(problem => problem.code === 'work_stalled')
+  const { oldest_ms = 0 } = treeOf(path).work, isStalled = seriousOf(path).some(problem => problem.code === 'work_stalled')
   const chips = [
     (isStalled || oldest_ms >= BRIEF_MS) && link({ supervisor: path, status: workflows && 'running' }, { class: `pill ${isStalled ? 'warn' : 'info'}` },
       `${isStalled ? 'stalled, ' : ''}oldest ${duration(oldest_ms)}`),
@@ -46,7 +39,6 @@ function backlog({ path, messages, overdue, failing_alarms, has_more_alarms, wor
 }
 
 const latency = ms => ms === undefined ? '–' : ms < 1 ? '< 1 ms' : span(ms)
-const perSecond = rate => rate === 0 || rate >= 10 ? number(rate) : rate >= 0.1 ? rate.toFixed(1) : '< 0.1'
 const errors = rate => rate > 0 ? h('b', { class: 'failing' }, perSecond(rate)) : h('span', { class: 'dim' }, '0')
 const timingCells = timing => [perSecond(timing?.rate ?? 0), latency(timing?.p50_ms), latency(timing?.p99_ms), errors(timing?.error_rate)]
 
@@ -56,16 +48,15 @@ function population({ count, shared }) {
   return parts.filter(Boolean).join(', ')
 }
 
-export function workTable(now) {
-  const heads = ['supervisor', 'per second', 'median', 'p99', 'errors/s', 'finished', 'failed', 'backlog']
+export function workTable(entries) {
+  const heads = ['supervisor', 'per second', 'median', 'p99', 'errors/s', 'backlog']
   const row = entry => tableRow(entry.path, heads, [
     [link({ supervisor: entry.path }, { class: 'why' }, seriousOf(entry.path).length > 0 && sign('degraded'), h('b', {}, idOf(entry.path))), h('small', {}, population(treeOf(entry.path)))],
-    ...timingCells(entry.timing), number(figuresOf(entry.path).finished), number(figuresOf(entry.path).failed), backlog(entry)])
+    ...timingCells(entry.timing), backlog(entry)])
   return [h('div', { class: 'scrolls' }, h('table', { class: 'work' },
     h('thead', {}, h('tr', {}, heads.map(head => h('th', {}, head)))),
-    h('tbody', {}, list(now.work).map(row)))),
-  h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts. '
-    + 'Finished and failed work is counted since the supervisor started.')]
+    h('tbody', {}, entries.map(row)))),
+  h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts.')]
 }
 
 // ---------------------------------------------------------------------------------------------------------- one supervisor --
@@ -137,9 +128,9 @@ export function supervisorPage(route, running) {
   const causes = list(counted?.causes)
   const recent = timings.get({ of: path }).reply
   const tile = (label, value) => h('li', {}, h('small', {}, label), h('p', {}, value))
-  const timing = timingCells(entry.timing)
+  const timing = timingCells(entry.timing ?? { rate: tree.work.rate })
   return h('div', { key: 'supervisor' },
-    h('header', { class: 'page-title' }, h('h1', {}, idOf(path)), h('span', { class: 'dim' }, `${entry.workflows ? 'workflows' : 'entities'}: ${population(tree)}`),
+    h('header', { class: 'page-title' }, h('h1', {}, idOf(path)), h('span', { class: 'dim' }, `${entry.workflows ? 'workflows' : entry.has_entities ? 'entities' : 'children'}: ${population(tree)}`),
       link({ why: path }, { class: 'go' }, 'Supervision')),
     h('ul', { class: 'tiles' }, ['per second', 'median', 'p99', 'errors/s'].map((label, i) => tile(label, timing[i])), tile('backlog', backlog(entry))),
     h('div', { class: 'columns' },

@@ -74,13 +74,18 @@ dz_write_lua_api(program "--export-dynamic-symbol=dz_*\n--export-dynamic-symbol=
 target_link_options(dozor-bin PRIVATE ${all_of_lua} -Wl,@${exports}/program)
 set_target_properties(dozor-bin PROPERTIES OUTPUT_NAME dozor RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+# dozor::plugin has only the headers: linking libdozor would load a second copy of dozor into the program.
+add_library(dozor-plugin INTERFACE)
+target_include_directories(dozor-plugin INTERFACE $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+set_target_properties(dozor-plugin PROPERTIES EXPORT_NAME plugin)
+
 # Building the program builds everything that `cmake --install` needs.
 add_dependencies(dozor-bin dozor dozor_core)
 
 include(CMakePackageConfigHelpers)
 set(package ${CMAKE_INSTALL_LIBDIR}/cmake/dozor)
 install(TARGETS dozor_core ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR})
-install(TARGETS dozor dozor-lua EXPORT dozor-targets LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
+install(TARGETS dozor dozor-lua dozor-plugin EXPORT dozor-targets LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
 install(TARGETS dozor-bin RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(FILES ${PROJECT_SOURCE_DIR}/core/include/dozor.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(FILES ${exports}/luaconf.h ${lua_headers}/lua.h ${lua_headers}/lauxlib.h ${lua_headers}/lualib.h ${lua_headers}/luajit.h

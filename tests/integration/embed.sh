@@ -426,6 +426,15 @@ the_cmake_package_is_found() {
   [ "$(cat "$work/out.log")" = "$expected" ] || fail "the output is another one"
 }
 
+the_cmake_package_builds_plugins_that_do_not_link_the_library() {
+  run 0 "$cmake" -S "$source/examples/plugin" -B "$work/plugins" -DCMAKE_PREFIX_PATH="$work/prefix"
+  run 0 "$cmake" --build "$work/plugins"
+  run 0 readelf --dynamic "$work/plugins/words.so"
+  ! grep -q libdozor "$work/out.log" || fail "the plug-in would load a second copy of dozor"
+  run 0 "$work/prefix/bin/dozor" run --plugin "$work/plugins/words.so" "$source/examples/plugin/main.lua"
+  expect out "words: 4"
+}
+
 pkg_config_finds_install_directories_at_any_depth() {
   run 0 "$cmake" -G Ninja -S "$source" -B "$work/deep" -DDOZOR_TESTS=OFF -DCMAKE_INSTALL_PREFIX=/usr -DCMAKE_INSTALL_LIBDIR=lib/some/where
   mkdir -p "$work/moved/lib/some/where/pkgconfig" "$work/moved/include"
@@ -461,6 +470,7 @@ run_tests \
   hanging_c_selector_has_its_thread_abandoned \
   the_plugin_example_is_built_with_the_header_alone \
   the_cmake_package_is_found \
+  the_cmake_package_builds_plugins_that_do_not_link_the_library \
   pkg_config_finds_install_directories_at_any_depth \
   building_only_the_program_is_enough_to_install \
   a_plugin_may_be_cplusplus_and_register_a_selector_while_the_host_runs \

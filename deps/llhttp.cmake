@@ -1,5 +1,5 @@
-# The target `llhttp`, linked statically: the system's library, or else the sources that deps/llhttp/fetch has unpacked.
-# LLHTTP_ARCHIVE is its file, LLHTTP_LICENSE its licence. Nothing is fetched here.
+# The target `llhttp`, linked statically: the system's library, or else the sources that deps/llhttp/fetch unpacks.
+# LLHTTP_ARCHIVE is its file, LLHTTP_LICENSE its licence.
 set(DOZOR_LLHTTP_SOURCE "" CACHE PATH "A release of llhttp, 8.1 or later, to build instead of using the system's library")
 
 # CMake would also search the PATH, where a build directory of dozor may have the library that this file builds.
@@ -24,12 +24,11 @@ if(DOZOR_LLHTTP_SOURCE)
   set(llhttp_sources ${DOZOR_LLHTTP_SOURCE}/src)
   set(llhttp_headers ${DOZOR_LLHTTP_SOURCE}/include)
 else()
-  execute_process(COMMAND ${CMAKE_CURRENT_LIST_DIR}/llhttp/fetch --where
-    OUTPUT_VARIABLE llhttp_sources OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
+  dz_fetch(llhttp_sources DOZOR_LLHTTP_SOURCE ${CMAKE_CURRENT_LIST_DIR}/llhttp/fetch)
   set(llhttp_headers ${llhttp_sources})
 endif()
 if(NOT EXISTS ${llhttp_headers}/llhttp.h)
-  message(FATAL_ERROR "llhttp is not ready: run ./scripts/setup, or give -DDOZOR_LLHTTP_SOURCE=DIR")
+  message(FATAL_ERROR "${llhttp_headers} has no llhttp.h: set DOZOR_LLHTTP_SOURCE to a release of llhttp")
 endif()
 find_file(LLHTTP_LICENSE NAMES LICENSE LICENSE-MIT PATHS ${DOZOR_LLHTTP_SOURCE} ${llhttp_sources} NO_DEFAULT_PATH)
 add_library(llhttp STATIC ${llhttp_sources}/llhttp.c ${llhttp_sources}/api.c ${llhttp_sources}/http.c)

@@ -1,18 +1,13 @@
-# The target `lua`: LuaJIT as deps/luajit/build has made it, with luv and lua-cjson, all linked statically. Nothing is fetched here.
-set(DOZOR_LUAJIT_SOURCE "" CACHE PATH "A checkout of LuaJIT to build, instead of the one that scripts/setup has made ready")
+# The target `lua`: LuaJIT as deps/luajit/build makes it, with luv and lua-cjson, all linked statically.
+set(DOZOR_LUAJIT_SOURCE "" CACHE PATH "A checkout of LuaJIT to build, instead of downloading the pinned one")
 set(DOZOR_LUV_SOURCE "" CACHE PATH "A release of luv to build, instead of using the system's static library")
-set(DOZOR_CJSON_SOURCE "" CACHE PATH "The source of lua-cjson 2.1.0, instead of the one that scripts/setup has fetched")
+set(DOZOR_CJSON_SOURCE "" CACHE PATH "The source of lua-cjson 2.1.0, instead of downloading it")
 
+set(build_luajit ${CMAKE_COMMAND} -E env CC=${CMAKE_C_COMPILER} ${CMAKE_CURRENT_LIST_DIR}/luajit/build)
 if(DOZOR_LUAJIT_SOURCE)
-  set(arguments --source ${DOZOR_LUAJIT_SOURCE})
-else()
-  set(arguments --where)
+  list(APPEND build_luajit --source ${DOZOR_LUAJIT_SOURCE})
 endif()
-execute_process(COMMAND ${CMAKE_COMMAND} -E env CC=${CMAKE_C_COMPILER} ${CMAKE_CURRENT_LIST_DIR}/luajit/build ${arguments}
-  OUTPUT_VARIABLE luajit OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
-if(NOT EXISTS ${luajit}/lib/libluajit.a)
-  message(FATAL_ERROR "LuaJIT is not ready: run ./scripts/setup, or give -DDOZOR_LUAJIT_SOURCE=DIR")
-endif()
+dz_fetch(luajit DOZOR_LUAJIT_SOURCE ${build_luajit})
 
 # Builds a module of Lua from its sources, which are not held to dozor's standard of C.
 function(dz_lua_module name)
@@ -34,11 +29,10 @@ endif()
 
 set(cjson_source ${DOZOR_CJSON_SOURCE})
 if(NOT cjson_source)
-  execute_process(COMMAND ${CMAKE_CURRENT_LIST_DIR}/fetch --where lua-cjson
-    OUTPUT_VARIABLE cjson_source OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
+  dz_fetch(cjson_source DOZOR_CJSON_SOURCE ${CMAKE_CURRENT_LIST_DIR}/fetch --or-any lua-cjson)
 endif()
 if(NOT EXISTS ${cjson_source}/lua_cjson.c)
-  message(FATAL_ERROR "lua-cjson is not ready: run ./scripts/setup, or give -DDOZOR_CJSON_SOURCE=DIR")
+  message(FATAL_ERROR "${cjson_source} has no lua_cjson.c: set DOZOR_CJSON_SOURCE to the source of lua-cjson")
 endif()
 file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/deps)
 set(cjson_patches ${CMAKE_CURRENT_LIST_DIR}/lua-cjson/setfuncs.patch ${CMAKE_CURRENT_LIST_DIR}/lua-cjson/buffer-limit.patch)

@@ -1,13 +1,12 @@
-# The target `yyjson`, built from the source that deps/fetch has unpacked, and linked statically. Nothing is fetched here.
-set(DOZOR_YYJSON_SOURCE "" CACHE PATH "The source of yyjson 0.10.0, instead of the one that scripts/setup has fetched")
+# The target `yyjson`, built from the source that deps/fetch unpacks, and linked statically.
+set(DOZOR_YYJSON_SOURCE "" CACHE PATH "The source of yyjson 0.10.0, instead of downloading it")
 
 set(yyjson_source ${DOZOR_YYJSON_SOURCE})
 if(NOT yyjson_source)
-  execute_process(COMMAND ${CMAKE_CURRENT_LIST_DIR}/fetch --where yyjson
-    OUTPUT_VARIABLE yyjson_source OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
+  dz_fetch(yyjson_source DOZOR_YYJSON_SOURCE ${CMAKE_CURRENT_LIST_DIR}/fetch --or-any yyjson)
 endif()
 if(NOT EXISTS ${yyjson_source}/src/yyjson.c)
-  message(FATAL_ERROR "yyjson is not ready: run ./scripts/setup, or give -DDOZOR_YYJSON_SOURCE=DIR")
+  message(FATAL_ERROR "${yyjson_source} has no src/yyjson.c: set DOZOR_YYJSON_SOURCE to the source of yyjson")
 endif()
 
 add_library(yyjson STATIC ${yyjson_source}/src/yyjson.c)

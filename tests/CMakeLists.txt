@@ -59,7 +59,12 @@ function(dz_test name)
   endif()
   math(EXPR TEST_TIMEOUT "${TEST_TIMEOUT} * ${time_scale}")
 
-  add_test(NAME ${name} COMMAND ${TEST_COMMAND})
+  if(first_tier IN_LIST TEST_LABELS OR DOZOR_TESTS STREQUAL "ALL")
+    add_test(NAME ${name} COMMAND ${TEST_COMMAND})
+  else()
+    # ctest ignores a test of another configuration. The test is still defined, so that callers can set its properties.
+    add_test(NAME ${name} CONFIGURATIONS unselected COMMAND ${TEST_COMMAND})
+  endif()
   set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77)
   string(FIND "${TEST_COMMAND}" "${dozor}" position)
   if(DOZOR_TEST_PROGRAM AND position EQUAL -1)

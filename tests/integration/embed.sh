@@ -435,6 +435,18 @@ the_cmake_package_builds_plugins_that_do_not_link_the_library() {
   expect out "words: 4"
 }
 
+list_tests() { "$(dirname "$cmake")/ctest" --show-only --test-dir "$@" | sed -nE 's/^ *Test +#[0-9]+: //p'; }
+
+cmake_without_options_optimises_and_selects_the_first_tier() {
+  run 0 env -u CMAKE_BUILD_TYPE "$cmake" -S "$source" -B "$work/plain"
+  grep -q -- '-O3 .*core/cli/main\.c' "$work/plain/compile_commands.json" || fail "the program is not optimised"
+  list_tests "$work/plain" >"$work/selected"
+
+  run 0 "$cmake" "$work/plain" -DDOZOR_TESTS=ALL
+  run 0 diff "$work/selected" <(list_tests "$work/plain" -L first_tier)
+  [ -n "$(list_tests "$work/plain" -L second_tier)" ] || fail "ALL lacks the second tier"
+}
+
 pkg_config_finds_install_directories_at_any_depth() {
   run 0 "$cmake" -G Ninja -S "$source" -B "$work/deep" -DDOZOR_TESTS=OFF -DCMAKE_INSTALL_PREFIX=/usr -DCMAKE_INSTALL_LIBDIR=lib/some/where
   mkdir -p "$work/moved/lib/some/where/pkgconfig" "$work/moved/include"
@@ -471,6 +483,7 @@ run_tests \
   the_plugin_example_is_built_with_the_header_alone \
   the_cmake_package_is_found \
   the_cmake_package_builds_plugins_that_do_not_link_the_library \
+  cmake_without_options_optimises_and_selects_the_first_tier \
   pkg_config_finds_install_directories_at_any_depth \
   building_only_the_program_is_enough_to_install \
   a_plugin_may_be_cplusplus_and_register_a_selector_while_the_host_runs \

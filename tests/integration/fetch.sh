@@ -41,7 +41,7 @@ offer() {
 
 builds() {
   run 0 "$work/deps/luajit/build"
-  [ "$(cat "$("$work/deps/luajit/build" --where)/lib/libluajit.a")" = "$1" ] || fail "the $1 source was not built"
+  [ "$(cat "$(cat "$work/out.log")/lib/libluajit.a")" = "$1" ] || fail "the $1 source was not built"
 }
 
 the_pinned_source_comes_from_the_mirror_or_else_from_upstream() {
@@ -101,7 +101,7 @@ trust_the_mirror() {
   export APT_CONFIG="$work/apt.conf"
 }
 
-source_is() { grep -q "echo $1 " "$("$work/deps/fetch" --where luajit)/src/Makefile" || fail "the $1 source is not in use"; }
+source_is() { grep -q "echo $1 " "$(cat "$work/out.log")/src/Makefile" || fail "the $1 source is not in use"; }
 
 the_mirrors_version_is_announced_and_lasts_only_while_the_pinned_source_is_missing() {
   offer_successor

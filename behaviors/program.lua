@@ -224,10 +224,12 @@ local function is_program(name, options)
   return found
 end
 
---- Replaces each quoted or escaped character of a shell command with "%", which has no meaning to sh.
+--- Replaces each quoted or escaped character of a shell command with "%", which has no meaning to sh. The
+--- second result is true if double quotes contain a substitution, inside which quoting begins again.
 local function mask_quoted(command)
-  local quote, is_escaped
-  local function mask(char)
+  local quote, is_escaped, is_nested
+  local function mask(at, char)
+    if quote == '"' and (char == "`" or command:find("^%$[({]", at)) then is_nested = true end
     if is_escaped then
       is_escaped = false
     elseif char == "\\" and quote ~= "'" then
@@ -240,15 +242,16 @@ local function mask_quoted(command)
     end
     return "%"
   end
-  return (command:gsub(".", mask))
+  local masked = command:gsub("()(.)", mask)
+  return masked, is_nested
 end
 
 --- Makes a simple command replace its shell, so that the program gets the signals. bash does this by itself,
 --- but dash does not. Returns the script, and the program if the command is simple.
 local function script_of(command, options)
-  local bare = mask_quoted(command)
-    :gsub("[<>]&", ">>")
-    :gsub("%${[^${}]*}", function(text) return ("%"):rep(#text) end)
+  local masked, is_nested = mask_quoted(command)
+  if is_nested and command:find "[;&|\n]" then return command end
+  local bare = masked:gsub("[<>]&", ">>"):gsub("%${[^${}]*}", function(text) return ("%"):rep(#text) end)
   local may_hide_lines = bare:find "%s#" and command:find "\n" -- an apostrophe in a comment is not a quote
   if may_hide_lines or bare:find "[;&|()]" or bare:find "\n[ \t]*%S" then return command end
 
@@ -712,7 +715,9 @@ end
 
 function M.handle_call(msg, program)
   if msg == "status" then return { pid = program.pid, uptime_ms = dozor.now() - program.started } end
-  if type(msg) == "table" and msg.op == "signal" and is_signal(msg.signal) then
+  if type(msg) == "table" and msg.op == "signal" then
+    local is_valid, problem = pcall(check_signal, "signal", msg.signal)
+    if not is_valid then return dozor.reject(problem) end
     if IS_SIMULATED then return true end
     if is_behind_shell(program) then
       local text = 'the signal would only reach sh; use exec in command, as in "cd app && exec ./app"'

@@ -293,7 +293,8 @@ describe("program", function()
   end)
 
   it("runs every command of a string that has quotes", function()
-    for _, command in ipairs { [[true '\'; exit 3]], [[true "'"; exit 3 # ']], "true # it's\nexit 3 # it's", "true\n\n exit 3" } do
+    for _, command in ipairs { [[true '\'; exit 3]], [[true "'"; exit 3 # ']], "true # it's\nexit 3 # it's", "true\n\n exit 3",
+      [[true "$(echo "it's")" && exit 3]], [[true "`echo "it's"`"; exit 3]], [[true "${A:-"it's"}"; exit 3]] } do
       equal(down(select(2, start { command = command })).exit_code, 3)
     end
   end)
@@ -312,7 +313,7 @@ describe("program", function()
   it("forwards signals", function()
     local pid, ref = start { command = { "sh", "-c", "trap 'exit 5' USR1; echo ready; while :; do sleep 0.01; done" }, ready = { line = "ready" } }
     equal(raises("bad_argument", program.signal, pid, "usr1").argument, "signal")
-    raises("unhandled_call", dozor.call, pid, { op = "signal" })
+    raises("bad_argument", dozor.call, pid, { op = "signal" })
     equal(program.signal(pid, "sigusr1"), true)
     equal(down(ref).exit_code, 5)
   end)

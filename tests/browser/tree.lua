@@ -127,6 +127,11 @@ S.start_shared { name = "pumps", children = { machine "pump" } }
 page:wait_until "sup('pumps')?.contains(row('pump')) && sup('orders') && all('.main > section')[1].contains(sup('pumps'))"
 assert(page:run "return all('.work td:first-child b').map(name => name.innerText).join()" == "orders")
 
+step "a shared tree that cannot run still has its row"
+S.start_shared { name = "kiln", strategy = "one_for_all", node_selector = { where = { role = "none" } }, children = { machine "burner" } }
+page:wait_until "/not running[^]*tree_down/.test(sup('kiln')?.innerText)"
+S.stop "kiln"
+
 step "a child's page has no empty panels, and begins with its last crash"
 page:run "location.hash = 'entity=pumps/pump'"
 page:wait_until "all('main h2').map(title => title.textContent).join() === 'Details'"

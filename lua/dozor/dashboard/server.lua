@@ -111,6 +111,21 @@ local function describe_supervisors(replies, entries)
   return list
 end
 
+--- Lists the root supervisors that have no tree to show, because they are stopped, pending or have given up.
+local function inactive_roots(trees, summaries)
+  local by_path = {}
+  for _, root in ipairs(nodes.concat_replies(summaries, "missed_roots")) do
+    if not parent_of(root.path) then by_path[root.path] = { path = root.path, status = "missing" } end
+  end
+  for _, all in ipairs(shared_view.merge(summaries)) do
+    by_path[all.path] = { path = all.path, status = all.is_stopped and "stopped" or "missing" }
+  end
+  for _, tree in ipairs(trees) do
+    by_path[tree.path] = nil
+  end
+  return util.sorted_values(by_path, "path")
+end
+
 --- Sets `restarted` in each supervisor to the children that have recently restarted most often.
 local function add_restarted(trees, summaries)
   local by_parent = {}
@@ -193,6 +208,7 @@ function M.now(period, selected)
 
   local trees, figures = describe_supervisors(replies, notable), work.figures(summaries)
   add_restarted(trees, summaries)
+  sum.inactive_roots = inactive_roots(trees, summaries)
   sum.supervisors = without_calm_subtrees(trees, sum.problems, selected)
   for _, tree in ipairs(sum.supervisors) do
     tree.work = figures[tree.path] or { finished = 0, failed = 0 }

@@ -174,14 +174,18 @@ function supervisor(tree, below, render, asChild) {
     units && restingRows(tree))
 }
 
-/** Renders these supervisors, and all others that have the same roots. */
-export function supervisors(some, render) {
+const inactiveRoot = ({ path, status }) => h('div', { key: `/${path}`, class: 'sup', role: 'listitem' },
+  h('div', { class: 'head' }, h('span', { class: 'fold' }), whyLink(path, sign(status), h('b', {}, idOf(path))), h('span', { class: 'what' }, 'not running')),
+  h('div', { class: 'remarks' }, problemsOf(path).map(problemNote)))
+
+/** Renders the `inactive` roots, then these supervisors, and all others that have the same roots. */
+export function supervisors(some, render, inactive = []) {
   const paths = new Set(some.map(tree => rootOf(tree.path)))
   const trees = list(state.now.supervisors).filter(tree => paths.has(rootOf(tree.path)))
   const below = new Map(trees.map(tree => [tree.path, new Map()])) // path -> the supervisors directly below it, by path
   const roots = new Map()
   for (const tree of trees) (below.get(tree.path.split('/').slice(0, -1).join('/')) ?? roots).set(tree.path, tree)
-  return h('div', { class: 'sups', role: 'list' }, [...roots.values()].map(tree => supervisor(tree, below, render)))
+  return h('div', { class: 'sups', role: 'list' }, inactive.map(inactiveRoot), [...roots.values()].map(tree => supervisor(tree, below, render)))
 }
 
 // ----------------------------------------------------------------------------------------------------------------- events --
@@ -273,7 +277,7 @@ export function overview(_, render) {
     h('div', { class: 'main' },
       h('section', { 'aria-label': 'What needs attention' }, problemList(list(now.problems))),
       h('section', { key: 'trees' }, h('h2', {}, 'Supervision trees'),
-        trees.length > 0 ? supervisors(trees, render) : empty('No supervisor is running. Start one with dozor.supervisor.start.')),
+        trees.length + list(now.inactive_roots).length > 0 ? supervisors(trees, render, list(now.inactive_roots)) : empty('No supervisor is running. Start one with dozor.supervisor.start.')),
       entities.length > 0 && h('section', { key: 'work' }, h('h2', {}, 'Entities and workflows'), workTable(entities)),
       now.queue?.count > 0 && queueSection(now.queue)),
     h('div', { class: 'main' },

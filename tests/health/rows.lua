@@ -810,6 +810,25 @@ row "node_left: a shared child that is pinned to the node is missing only after 
   end,
 }
 
+row "node_left: an ordinary supervisor's pinned child waits too, but an old wait is not excused" {
+  cause = function()
+    local peer = test.start_node()
+    S.start { name = "pagers", children = { { id = "p", behavior = "pump", node_selector = { node = peer } } } }
+    leave(peer)
+    dozor.sleep(30000)
+  end,
+  cure = function(w)
+    S.stop "pagers"
+    S.start_shared { name = "gpus", node_selector = { where = { role = "gpu" } }, children = { { id = "p", behavior = "pump" } } }
+    dozor.sleep(90000)
+    require("dozor.core").sim_power(1, false)
+    leave(test.start_node())
+    assert(select(2, w.command "status"):find "degraded +children_down +gpus")
+    S.stop "gpus"
+    dozor.sleep(60000)
+  end,
+}
+
 row "node_left: graceful restarts are not flapping, and an expected node is missing only after a minute" {
   cause = function(w)
     require("dozor.routing.expected_nodes").set_listed({}, 2)

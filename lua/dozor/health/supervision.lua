@@ -18,6 +18,7 @@ local M = {}
 local PROMPT_RESTART_MS = 1000
 local FLAPPING_MS = 600000 -- the span of a recurrence
 local RECENT_MS, MIN_FAILURES, MIN_SHARE = 120000, 5, 0.05 -- the rule of `work_failing`
+local AWAITS_NODE_MS = 90000 -- a node's shutdown, and the minute that it has to return
 local NAMED = 5 -- how many flapping children are named
 
 --- Returns the child's last start failure or exit reason as one line, or nil.
@@ -105,6 +106,9 @@ local function check_tree(add, all, awaits_start)
 end
 
 local function lacks_node(cause) return type(cause) == "table" and cause.code == "no_available_node" end
+
+--- Whether a wait for a node is short enough for a node's restart to explain it.
+local function is_recent(since) return not since or core.wall_ms() - since < AWAITS_NODE_MS end
 
 ---@param all dozor.inspect.Shared
 local function check_shared(add, all, is_restarting)
@@ -244,7 +248,8 @@ local function check_work_failing(add, work)
   local share = work.path and (" (%d %% of its work)"):format(100 * failed_share(work) + 0.5) or ""
   local form = "%s recently%s; the last: %s"
   local cause = form:format(text.plural(work.failed, "failure"), share, text.line(work.reason, 120))
-  local next_command = work.path and (work.child == "" and "dozor logs dropped" or command("why", work.path))
+  local next_command = work.path and command("why", work.path)
+  if next_command and work.child == "" then next_command.text = "dozor logs dropped" end
   add("work_failing", work.path or work.name, cause, next_command or "dozor events", work.since)
 end
 
@@ -270,13 +275,15 @@ end
 ---@param replies { value: table }[]
 ---@param notable table[] the result of `merge_notable`
 ---@param all_shared dozor.inspect.Shared[]
----@param is_restarting? boolean a node is restarting, which explains a shared child that has no node yet
+---@param is_restarting? boolean a node is restarting, which explains a child that has no node yet
 ---@return dozor.health.Problem[] restarts of all restarting children, even those reported only as flapping
 function M.check(add, replies, notable, all_shared, is_restarting)
   local work, restarts = merge_work(replies), {}
   local has_flapping, has_flapped = check_flapping(add, replies, work)
   for _, sup in ipairs(notable) do
-    check_group(add, sup, "pending", sup.pending)
+    local pending = sup.pending and sup.pending.children[1]
+    local awaits_node = is_restarting and pending and is_recent(pending.since)
+    if not awaits_node then check_group(add, sup, "pending", sup.pending) end
     check_group(adder(restarts), sup, "restarting", sup.restarting)
     local others = sup.restarting and without_flapping(sup.restarting, sup.path, has_flapping)
     local is_down = check_group(add, sup, "restarting", others)
@@ -287,14 +294,19 @@ function M.check(add, replies, notable, all_shared, is_restarting)
   for _, ended in ipairs(nodes.concat_replies(replies, "missed_roots")) do
     is_remembered[ended.path] = true
   end
-  for _, all in ipairs(all_shared) do
-    check_shared(add, all, is_restarting)
-    check_stopped_units(add, all, is_remembered)
-    if all.first_missing and all.first_missing.cause then is_reported[all.first_missing.path] = true end
+  local failures, failing_since = shared_view.merge_failing(replies), {}
+  for _, failure in ipairs(failures) do
+    failing_since[failure.path] = failure.since
   end
-  for _, failure in ipairs(shared_view.merge_failing(replies)) do
-    local awaits_start = is_restarting and lacks_node(failure.cause)
-    if not (is_reported[failure.path] or awaits_start) then check_failing(add, failure) end
+  for _, all in ipairs(all_shared) do
+    local first = all.first_missing or {}
+    check_shared(add, all, is_restarting and is_recent(failing_since[first.path]))
+    check_stopped_units(add, all, is_remembered)
+    if first.cause then is_reported[first.path] = true end
+  end
+  for _, failure in ipairs(failures) do
+    local awaits_node = is_restarting and lacks_node(failure.cause) and is_recent(failure.since)
+    if not (is_reported[failure.path] or awaits_node) then check_failing(add, failure) end
   end
   for _, key in ipairs(util.sorted_keys(work)) do
     local is_explained = work[key].is_one_child and nearest(has_flapped, work[key].child)

@@ -79,6 +79,9 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
     atomic_store_explicit(&s->load, owner_of(gen + 1), memory_order_relaxed);
     atomic_store_explicit(&s->load_local, 0, memory_order_relaxed);
     atomic_store_explicit(&s->dropped, 0, memory_order_relaxed);
+    atomic_store_explicit(&s->taken, 0, memory_order_relaxed);
+    atomic_store_explicit(&s->resumes_at, 0, memory_order_relaxed);
+    table_set_awaited(s, 0);
     atomic_store_explicit(&s->named, 0, memory_order_relaxed);
     atomic_store_explicit(&s->rank, rank, memory_order_relaxed);
     atomic_store_explicit(&s->killed, 0, memory_order_relaxed);
@@ -176,6 +179,8 @@ bool table_reserve_room(struct slot *s, uint32_t gen, uint32_t bytes)
 void table_give_back(struct slot *s, uint32_t bytes)
 {
     atomic_fetch_sub_explicit(&s->load, load_of(1, bytes), memory_order_relaxed);
+    uint32_t taken = atomic_load_explicit(&s->taken, memory_order_relaxed); /* relaxed: only a hint */
+    atomic_store_explicit(&s->taken, taken + 1, memory_order_relaxed);
 }
 
 bool table_next(const struct table *t, uint32_t *index, struct pid *pid)

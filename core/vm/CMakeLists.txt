@@ -18,7 +18,8 @@ dz_layer(vm
     hooks/activity.c hooks/coverage.c hooks/crashes.c hooks/frames.c hooks/interrupt.c hooks/memory.c hooks/profile.c
     hooks/report.c hooks/weigh.c
     process/coroutine.c process/exit.c process/handlers.c process/lib_address.c process/lib_timer.c process/lib_trace.c
-    process/lib_wait.c process/release.c process/start.c process/start_spawns.c process/turn.c process/unsent.c
+    process/lib_wait.c process/pressure.c
+    process/release.c process/start.c process/start_spawns.c process/turn.c process/unsent.c
     process/wait.c
     lib/behavior.c lib/cluster.c lib/crypto.c lib/encoding.c lib/durable.c lib/error.c lib/events.c lib/group.c lib/http.c lib/io.c
     lib/json.c lib/link.c lib/log.c lib/message.c lib/metrics.c lib/name.c lib/output.c lib/process.c lib/program.c

@@ -16,6 +16,7 @@
 #include "vm/process/lib_address.h"
 #include "vm/process/lib_trace.h"
 #include "vm/process/lib_wait.h"
+#include "vm/process/pressure.h"
 #include "vm/process/start.h"
 #include "vm/state/state.h"
 #include "vm/process/turn.h"
@@ -134,10 +135,14 @@ static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct 
     if (proc_send_to_slot(vm->thread, slot, &m))
         msg_free(m); /* the mailbox is full, and has counted the message as dropped */
     fetch_receiver(vm, slot);
-    struct co *co = vm->running;
-    if (!co || (++co->sent < VM_SENDS && table_messages(slot) <= VM_LONG_MAILBOX))
-        return 0;
-    return wait_hand_over(L, vm);
+    return pressure_after_send(L, vm, slot);
+}
+
+/* Gives way after a message for `receiver`, which was sent to `via`: the receiver itself, or the router. */
+static int after_addressed(lua_State *L, struct vm *vm, struct pid receiver, struct pid via)
+{
+    struct slot *slot = rt_slot(vm->shared->rt, receiver);
+    return slot && pressure_is_behind(slot) ? pressure_after_send(L, vm, slot) : wait_after_send(L, vm, via);
 }
 
 /* Sends or casts to an address. A message that is held back always goes through the router, because the route
@@ -154,7 +159,7 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
         /* A local error is a full mailbox, so the message is dropped. After a remote error, use the
          * router. */
         if (!err || nodes_is_self(&vm->shared->rt->nodes, to.node))
-            return wait_after_send(L, vm, to);
+            return after_addressed(L, vm, to, to);
     }
     struct msg *m = address_forward(L, vm, 1, kind);
     m->trace = trace_ref(trace_current(vm));
@@ -162,7 +167,7 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
         return held_add(L, vm->running, &m, NULL);
     (void)proc_send(vm->thread, &m);
     msg_free(m);
-    return wait_after_send(L, vm, vm->router);
+    return after_addressed(L, vm, address_known_pid(L, vm, 1), vm->router);
 }
 
 /* True if the destination is a name that looks like a child's path, such as "rooms/1". */

@@ -88,6 +88,7 @@ void co_clear(struct co *co)
     }
     co->seen = NULL;
     co->sent = 0;
+    co->pause.receiver = NULL;
     co->phase = PHASE_NONE;
     co->stage = 0;
     co->self_ending = co->refused = co->given = co->ended = false;

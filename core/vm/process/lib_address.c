@@ -28,6 +28,12 @@ static bool find_shared(lua_State *L, struct vm *vm, int idx, struct address_tar
     return addresses_find(&vm->shared->rt->addresses, address, len, target);
 }
 
+struct pid address_known_pid(lua_State *L, struct vm *vm, int idx)
+{
+    struct address_target target;
+    return find_shared(L, vm, idx, &target) ? target.pid : PID_NONE;
+}
+
 bool address_route(lua_State *L, struct vm *vm, int idx, enum msg_kind kind, struct pid *pid)
 {
     const struct slot *router = table_find(&vm->shared->rt->table, vm->router);

@@ -19,6 +19,8 @@ bool address_coerce(lua_State *L, int idx);
  * also returns false while the router has unread messages, because one of those messages may be an earlier
  * message from the running process. */
 bool address_route(lua_State *L, struct vm *vm, int idx, enum msg_kind kind, struct pid *pid);
+/* Returns the process that the host's table has for the address at idx, or PID_NONE. */
+struct pid address_known_pid(lua_State *L, struct vm *vm, int idx);
 /* Sends a SEND or CAST to `to`. The message is flagged so that it returns to the router if no process handles
  * it. Returns the same errors as proc_send. */
 int address_post(struct vm *vm, struct pid to, struct msg **take);

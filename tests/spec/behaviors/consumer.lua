@@ -1,0 +1,19 @@
+--- consumer.lua - counts casts, and takes 1 ms for every `per_ms` of them. It passes each on to `next`, until it has had `most`.
+
+local dozor = require "dozor"
+
+local M = {}
+
+function M.init(options) return { options = options or {}, count = 0 } end
+
+function M.handle_cast(message, state)
+  local options = state.options
+  state.count = state.count + 1
+  if options.gate and state.count == 1 then dozor.call(options.gate, "pass", "infinity") end
+  if options.per_ms and state.count % options.per_ms == 0 then dozor.sleep(1) end
+  if options.next and state.count <= (options.most or math.huge) then dozor.cast(options.next, message) end
+end
+
+function M.handle_call(_, state) return state.count end
+
+return M

@@ -1,0 +1,120 @@
+--- pressure_spec.lua - when a sender pauses for a receiver on another worker. Times are checked only on the simulated clock.
+--- Covers: core/vm/process/pressure.c
+
+local dozor = require "dozor"
+local is_simulated = require("dozor.core").simulated
+
+local LIMIT, CASTS, WAIT_MS = 8000, 30000, 60000
+
+local function consumer(options, name)
+  return dozor.spawn("consumer", { options }, { own_worker = true, mailbox_limit = LIMIT, name = name })
+end
+
+--- Returns how long the casts have taken.
+local function flood(dest, count, message)
+  local began = dozor.now()
+  for _ = 1, count or CASTS do dozor.cast(dest, message or "work") end
+  return dozor.now() - began
+end
+
+--- Returns how many casts a consumer has handled, once its mailbox has room for the call, and stops it.
+local function finish(pid)
+  local count = wait_until(function()
+    local ok, reply = pcall(dozor.call, pid, "count", WAIT_MS)
+    return ok and reply
+  end, WAIT_MS)
+  dozor.stop(pid)
+  return count
+end
+
+describe("a slow receiver loses nothing", function()
+  for _, start in ipairs { "start", "start_shared" } do
+    it("by pid, name or address, under supervisor." .. start, function()
+      local child = { id = "c", name = "slow", behavior = "consumer", args = { { per_ms = 100 } }, own_worker = true, mailbox_limit = LIMIT }
+      dozor.supervisor[start] { name = start, children = { child } }
+      local address = dozor.address(start, "c")
+      equal(dozor.call(address, "count"), 0)
+      for i, dest in ipairs { dozor.whereis "slow", "slow", address } do
+        flood(dest)
+        equal(dozor.call(dest, "count", WAIT_MS), i * CASTS)
+      end
+      dozor.supervisor.stop(start)
+    end, WAIT_MS)
+  end
+
+  it("from many senders", function()
+    local pid = consumer { per_ms = 100 }
+    for _ = 1, 300 do dozor.spawn(function() flood(pid, CASTS / 300) end, {}, { monitor = true }) end
+    for _ = 1, 300 do equal(dozor.receive(WAIT_MS).reason, "normal") end
+    equal(finish(pid), CASTS)
+  end, WAIT_MS)
+
+  it("of large messages", function()
+    local pid = consumer { per_ms = 1 }
+    flood(pid, 400, ("x"):rep(2 ^ 20))
+    equal(finish(pid), 400)
+  end, WAIT_MS)
+
+  it("at the end of a pipeline that begins on the sender's worker", function()
+    local last = consumer { per_ms = 100 }
+    local middle = consumer { next = last }
+    local first = dozor.spawn("consumer", { { next = middle } }, { mailbox_limit = LIMIT })
+    flood(first)
+    equal({ finish(first), finish(middle), finish(last) }, { CASTS, CASTS, CASTS })
+  end, WAIT_MS)
+end)
+
+it("a stuck receiver causes one pause, and is protected again when it works", function()
+  local me = dozor.self()
+  local gate = dozor.spawn(function()
+    local call = dozor.receive()
+    dozor.send(me, "stuck")
+    dozor.reply(call.from, dozor.receive())
+  end)
+  local pid = consumer { gate = gate, per_ms = 100 }
+  flood(pid, 1)
+  equal(dozor.receive(WAIT_MS), "stuck")
+  local took_ms = flood(pid, LIMIT - 1)
+  truthy(took_ms >= 490 and (took_ms < 700 or not is_simulated), took_ms .. " ms")
+
+  dozor.send(gate, "open")
+  equal(dozor.call(pid, "count", WAIT_MS), LIMIT)
+  flood(pid)
+  equal(finish(pid), LIMIT + CASTS)
+end, WAIT_MS)
+
+describe("a sender does not pause", function()
+  it("for a receiver that is calling it", function()
+    local pid = consumer { gate = dozor.self() }
+    flood(pid, 1)
+    local call = dozor.receive(WAIT_MS)
+    truthy(flood(pid) < 100 or not is_simulated)
+    dozor.reply(call.from, true)
+    equal(finish(pid), 1 + LIMIT)
+  end, WAIT_MS)
+
+  it("for a receiver that is pausing for it", function()
+    local function peer(name, other)
+      return dozor.spawn("consumer", { { gate = dozor.self(), next = other, most = CASTS } }, { own_worker = true, name = name })
+    end
+    local peers, calls = { peer("ping", "pong"), peer("pong", "ping") }, {}
+    for i, pid in ipairs(peers) do
+      flood(pid, 1)
+      calls[i] = dozor.receive(WAIT_MS)
+      flood(pid, CASTS - 1)
+    end
+
+    local began = dozor.now()
+    for _, call in ipairs(calls) do dozor.reply(call.from, true) end
+    wait_until(function() return dozor.call("ping", "count", WAIT_MS) + dozor.call("pong", "count", WAIT_MS) == 4 * CASTS end, WAIT_MS)
+    truthy(dozor.now() - began < 400 or not is_simulated, dozor.now() - began .. " ms")
+    for _, pid in ipairs(peers) do dozor.stop(pid) end
+  end, WAIT_MS)
+
+  it("where Lua cannot yield", function()
+    local pid = consumer { per_ms = 100 }
+    local took_ms = tonumber((("x"):gsub("x", function() return flood(pid, LIMIT) end)))
+    truthy(took_ms == 0 or not is_simulated)
+    equal(finish(pid), LIMIT)
+  end, WAIT_MS)
+end)

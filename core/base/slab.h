@@ -68,11 +68,9 @@ static inline struct slab_page *slab_page_of(void *block)
     return (struct slab_page *)(void *)((char *)block - ((uintptr_t)block & (SLAB_PAGE - 1)));
 }
 
-/* Returns an uninitialised block, or NULL when out of memory. */
-static inline void *slab_take(struct slab *s)
+/* Returns an uninitialised block. The slab must have an open page. */
+static inline void *slab_take_open(struct slab *s)
 {
-    if (list_empty(&s->open) && !slab_grow(s))
-        return NULL;
     struct slab_page *page = list_entry(s->open.next, struct slab_page, open);
     void *block = page->given_back;
     if (block) {
@@ -89,16 +87,25 @@ static inline void *slab_take(struct slab *s)
     return block;
 }
 
+/* Returns an uninitialised block, or NULL when out of memory. */
+static inline void *slab_take(struct slab *s)
+{
+    return list_empty(&s->open) && !slab_grow(s) ? NULL : slab_take_open(s);
+}
+
 static inline void slab_give(struct slab *s, void *block)
 {
     struct slab_page *page = slab_page_of(block);
+    uint32_t used = page->used--;
     *(void **)block = page->given_back;
     page->given_back = block;
     SLAB_HIDE(block, s->size);
     s->used--;
-    if (page->used-- == s->per_page)
-        list_push_front(&s->open, &page->open);
-    if (page->used == 0)
+
+    /* A page that was full is reused last, so that it can become empty while the collector sweeps it. */
+    if (used == s->per_page)
+        list_push_back(&s->open, &page->open);
+    if (used == 1)
         slab_release_page(s, page);
 }
 

@@ -121,29 +121,18 @@ void pack_close(struct pack *h)
         lj_alloc_destroy(h->ctx);
 }
 
-static inline struct slab *slab_for(struct pack *h, size_t size)
-{
-    return &h->slabs[(size - 1) / PACK_STEP];
-}
-
-/* The subtraction wraps around for a size of 0, so an empty block is never packed. */
-static inline bool is_packed(const struct pack *h, size_t size)
-{
-    return size - 1 < h->max;
-}
-
 /* Reallocates a block when at least one of its old and new sizes is packed. */
 static void *move(struct pack *h, void *p, size_t old_size, size_t new_size)
 {
-    bool packed = is_packed(h, old_size), packs = is_packed(h, new_size);
-    if (packed && packs && slab_for(h, old_size) == slab_for(h, new_size))
+    bool packed = pack_holds(h, old_size), packs = pack_holds(h, new_size);
+    if (packed && packs && pack_slab(h, old_size) == pack_slab(h, new_size))
         return p;
-    void *q = packs ? slab_take(slab_for(h, new_size)) : h->large(h->ctx, NULL, 0, new_size);
+    void *q = packs ? slab_take(pack_slab(h, new_size)) : h->large(h->ctx, NULL, 0, new_size);
     if (!q)
         return NULL;
     memcpy(q, p, old_size < new_size ? old_size : new_size);
     if (packed)
-        slab_give(slab_for(h, old_size), p);
+        slab_give(pack_slab(h, old_size), p);
     else
         h->large(h->ctx, p, old_size, 0);
     return q;
@@ -152,13 +141,13 @@ static void *move(struct pack *h, void *p, size_t old_size, size_t new_size)
 void *pack_alloc(struct pack *h, void *p, size_t old_size, size_t new_size)
 {
     if (!p)
-        return is_packed(h, new_size) ? slab_take(slab_for(h, new_size))
-                                      : h->large(h->ctx, NULL, 0, new_size);
-    if (new_size == 0 && is_packed(h, old_size)) {
-        slab_give(slab_for(h, old_size), p);
+        return pack_holds(h, new_size) ? slab_take(pack_slab(h, new_size))
+                                       : h->large(h->ctx, NULL, 0, new_size);
+    if (new_size == 0 && pack_holds(h, old_size)) {
+        slab_give(pack_slab(h, old_size), p);
         return NULL;
     }
-    if (is_packed(h, old_size) || is_packed(h, new_size))
+    if (pack_holds(h, old_size) || pack_holds(h, new_size))
         return move(h, p, old_size, new_size);
     return h->large(h->ctx, p, old_size, new_size);
 }

@@ -43,6 +43,18 @@ struct pack {
     struct arena arena;
 };
 
+/* Returns the slab for a size for which pack_holds is true. */
+static inline struct slab *pack_slab(struct pack *h, size_t size)
+{
+    return &h->slabs[(size - 1) / PACK_STEP];
+}
+
+/* True if blocks of this size are in a slab. The subtraction wraps around for a size of 0, so an empty block is never packed. */
+static inline bool pack_holds(const struct pack *h, size_t size)
+{
+    return size - 1 < h->max;
+}
+
 /* Returns an address near the top of the program's address space. The heap is below this address. */
 uintptr_t pack_top_address(void);
 /* Returns false when out of memory; pack_close must still be called. A Lua value stores 47 bits of an

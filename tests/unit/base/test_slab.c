@@ -144,6 +144,29 @@ static void freed_blocks_are_poisoned(void **state)
 }
 #endif
 
+static void page_that_is_being_freed_empties_despite_new_allocations(void **state)
+{
+    (void)state;
+    struct slab s;
+    struct slab_pool pool;
+    void *blocks[SLAB_PAGE / SLAB_MAX + 1];
+    slab_pool_init(&pool);
+    slab_init(&s, SLAB_MAX, &pool);
+    for (uint32_t i = 0; i <= s.per_page; i++)
+        blocks[i] = slab_take(&s);
+
+    slab_give(&s, blocks[0]);
+    void *newer = slab_take(&s);
+    for (uint32_t i = 1; i < s.per_page; i++)
+        slab_give(&s, blocks[i]);
+    assert_int_equal(pages_of(&s), 1);
+
+    slab_give(&s, newer);
+    slab_give(&s, blocks[s.per_page]);
+    slab_fini(&s);
+    slab_pool_fini(&pool);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -151,6 +174,7 @@ int main(void)
         cmocka_unit_test(pages_are_filled_to_the_last_block),
         cmocka_unit_test(empty_pages_are_shared_between_slabs_in_a_bounded_cache),
         cmocka_unit_test(unused_slab_holds_no_memory),
+        cmocka_unit_test(page_that_is_being_freed_empties_despite_new_allocations),
 #if defined(__SANITIZE_ADDRESS__)
         cmocka_unit_test(freed_blocks_are_poisoned),
 #endif

@@ -5,6 +5,8 @@
 #include <stdarg.h>
 #include <cmocka.h>
 #include <string.h>
+#include "base/hash.h"
+#include "vm/state/state.h"
 
 #define MB ((size_t)1 << 20)
 
@@ -70,6 +72,59 @@ static void no_small_behavior_is_blamed(void **state)
     assert_int_equal(first_victim_mb(NULL, 0), 0);
 }
 
+#define BLOCKS 5000
+
+static void ignore_alarm(struct vm *vm)
+{
+    (void)vm;
+}
+
+/* `general` gets the same requests through pack_alloc, which has no short path. */
+static void short_paths_of_the_allocator_agree_with_the_general_one(void **state)
+{
+    (void)state;
+    static struct vm vm;
+    static struct {
+        uint8_t *ours, *theirs;
+        size_t size;
+    } blocks[BLOCKS];
+    struct pack general = {0};
+    uint64_t seed = 1;
+    size_t used = 0;
+    slab_pool_init(&vm.blank);
+    memory_init(&vm.memory, ignore_alarm);
+    assert_true(pack_open(&vm.pack, &vm.blank, false, pack_top_address()));
+    assert_true(pack_open(&general, &vm.blank, false, pack_top_address()));
+
+    for (int steps_left = 40 * BLOCKS; steps_left-- > 0;) {
+        bool is_last_round = steps_left < BLOCKS;
+        size_t i = is_last_round ? (size_t)steps_left : hash_random(&seed) % BLOCKS;
+        size_t old_size = blocks[i].size;
+        size_t size = hash_random(&seed) % 4 ? 64 : 1 + hash_random(&seed) % (2 * SLAB_MAX);
+        if (is_last_round || hash_random(&seed) % 2)
+            size = 0;
+        if (!size && !old_size)
+            continue;
+
+        uint8_t *ours = blocks[i].ours = vm_alloc(&vm, blocks[i].ours, old_size, size);
+        uint8_t *theirs = blocks[i].theirs = pack_alloc(&general, blocks[i].theirs, old_size, size);
+        blocks[i].size = size;
+        used += size - old_size;
+        assert_int_equal(vm.memory.used, used);
+        if (pack_holds(&general, size))
+            assert_int_equal((uintptr_t)ours % SLAB_PAGE, (uintptr_t)theirs % SLAB_PAGE);
+        if (size) {
+            assert_memory_equal(ours, theirs, size < old_size ? size : old_size);
+            memset(ours, steps_left, size);
+            memset(theirs, steps_left, size);
+        }
+    }
+
+    pack_close(&general);
+    pack_close(&vm.pack);
+    slab_pool_fini(&vm.blank);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -77,6 +132,7 @@ int main(void)
         cmocka_unit_test(the_largest_behavior_is_chosen_and_not_the_largest_process),
         cmocka_unit_test(handlers_of_connections_go_first_if_they_keep_an_eighth),
         cmocka_unit_test(no_small_behavior_is_blamed),
+        cmocka_unit_test(short_paths_of_the_allocator_agree_with_the_general_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -77,6 +77,16 @@ static inline tvalue tvalue_of_table(const GCtab *t)
     return (tvalue)T_TABLE << 47 | (uint64_t)(uintptr_t)t;
 }
 
+/* True for the values that two processes can share without a copy: nil, a boolean, a number, or a string of
+ * at most `max_len` bytes. */
+static inline bool tvalue_is_shareable(tvalue v, uint32_t max_len)
+{
+    uint32_t type = tvalue_type(v);
+    if (type <= T_NUMBER_MAX || type == T_NIL || type == T_TRUE || type == T_FALSE)
+        return true;
+    return type == T_STRING && ((const GCstr *)tvalue_address(v))->len <= max_len;
+}
+
 /* Return a table's array part (elements 0..asize-1) and its hash part (nodes 0..hmask). */
 static inline const TValue *tab_array(const GCtab *t)
 {

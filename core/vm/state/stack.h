@@ -34,6 +34,14 @@ static inline void stack_push(lua_State *L, tvalue v)
     (L->top++)->u64 = v;
 }
 
+/* Like lua_xmove between two different stacks, but `to` must have room, as for stack_push. */
+static inline void stack_move(lua_State *from, lua_State *to, uint32_t count)
+{
+    from->top -= count;
+    for (uint32_t i = 0; i < count; i++)
+        stack_push(to, from->top[i].u64);
+}
+
 /* Returns the value of a registry reference, or nil if the value can be read only through the Lua API. */
 static inline tvalue stack_reference(const GCtab *registry, int reference)
 {

@@ -148,6 +148,7 @@ struct proc {
     /* Private to the implementation of the process kind: */
     void *kind_data;
     void *kind_state;
+    void *kind_text; /* a Lua process's pid as a Lua string, or NULL (vm/codec/pid_string.h) */
     uint32_t kind_index;
     uint8_t exit_how : 4;      /* enum exit_how */
     bool was_told_to_exit : 1; /* the exit is the response to a stop or an exit signal */

@@ -11,6 +11,7 @@
 
 #include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
+#include "vm/codec/pid_string.h"
 #include "vm/eval.h"
 #include "vm/state/stack.h"
 #include "vm/state/state.h"
@@ -100,6 +101,56 @@ static int is_listed(lua_State *L)
     return 2;
 }
 
+/* as_process(slot, function) -> the pid of an imaginary process, and the slot that its string suggests. Calls
+ * the function while that process is running, and then releases the string. */
+static int as_process(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct proc p = {.pid = {.slot = (uint32_t)lua_tointeger(L, 1), .gen = 1}};
+    pid_string_push(L, vm, &p);
+    lua_settop(L, 2);
+
+    vm_set_current(vm, &p);
+    int failed = lua_pcall(L, 0, 0, 0);
+    vm_set_current(vm, NULL);
+    if (failed)
+        return lua_error(L);
+
+    stack_push(L, tvalue_of_string(p.kind_text));
+    lua_pushnumber(L, pid_string_slot(p.kind_text));
+    pid_string_release(vm, &p);
+    return 2;
+}
+
+/* kept_string_is_freed_in_time() -> true if a pid's string survives while only its process has it, survives
+ * a release between the mark phase and the sweep, and is freed by the next cycle */
+static int kept_string_is_freed_in_time(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct proc p = {.pid = {.slot = 1, .gen = 3}};
+    lua_gc(L, LUA_GCCOLLECT, 0);
+    lua_gc(L, LUA_GCCOLLECT, 0); /* frees what the first cycle has finalised */
+    MSize others = G(L)->str.num;
+    pid_string_push(L, vm, &p);
+    lua_pop(L, 1);
+    lua_gc(L, LUA_GCCOLLECT, 0);
+    if (G(L)->str.num != others + 1)
+        return 0;
+
+    int pace = lua_gc(L, LUA_GCSETSTEPMUL, 1);
+    while (G(L)->gc.state != GCSsweepstring)
+        lj_gc_step(L);
+    pid_string_release(vm, &p);
+    while (G(L)->gc.state != GCSpause)
+        lj_gc_step(L);
+    lua_gc(L, LUA_GCSETSTEPMUL, pace);
+    bool has_survived = G(L)->str.num == others + 1;
+
+    lua_gc(L, LUA_GCCOLLECT, 0);
+    lua_pushboolean(L, has_survived && G(L)->str.num == others);
+    return 1;
+}
+
 struct audit {
     lua_Alloc alloc;
     void *ctx;
@@ -184,6 +235,8 @@ static int run_script(lua_State *L)
                                       {"constructors_collect", constructors_collect},
                                       {"live_bytes", live_bytes},
                                       {"is_listed", is_listed},
+                                      {"as_process", as_process},
+                                      {"kept_string_is_freed_in_time", kept_string_is_freed_in_time},
                                       {"run_seeded", run_seeded},
                                       {"call_interrupted", call_interrupted},
                                       {NULL, NULL}};

@@ -119,6 +119,39 @@ assume(
   function() assert(not probe.constructors_collect()) end
 )
 
+assume(
+  "pid_string.c",
+  "a string can be fixed, and released again during a collection",
+  function() assert(probe.kept_string_is_freed_in_time()) end
+)
+
+assume("pid_string.c", "a string with another `sid` and `reserved` is still a key and a literal", function()
+  local slots = {}
+  for slot = 1, 300 do
+    local pid, suggested = probe.as_process(slot, function() end)
+    assert(suggested == slot, "a new string was not recognized as new")
+    slots[pid] = slot
+  end
+  for pid, slot in pairs(slots) do
+    assert(slots[pid:reverse():reverse()] == slot)
+    assert(loadstring(("return (...)[%q]"):format(pid))(slots) == slot)
+  end
+end)
+
+assume("state.h, process.lua", "compiled code sees an array item that C has changed", function()
+  local seen = {}
+  local function read()
+    for i = 1, 200 do
+      seen[i] = core.own_pid[1]
+    end
+  end
+  for slot = 1, 5 do
+    assert(probe.as_process(slot, read) == seen[200])
+    assert(core.own_pid[1] == nil)
+    collectgarbage() -- must not shrink the empty table
+  end
+end)
+
 assume("release.c", "all userdata are listed after the main coroutine, newest first", function()
   local older = require("string.buffer").new()
   local newer = newproxy()

@@ -174,6 +174,8 @@ static void boot(lua_State *L, struct vm *vm)
     lua_pushvalue(L, -1);
     luaL_ref(L, LUA_REGISTRYINDEX);
     lua_setfield(L, -2, "json_list");
+    lua_getfield(L, LUA_REGISTRYINDEX, "dozor.own_pid");
+    lua_setfield(L, -2, "own_pid");
     lua_pushcfunction(L, turn_next);
     lua_setfield(L, -2, "next");
     co_push_resumer(L);
@@ -295,10 +297,19 @@ static void pin_infinity(lua_State *L, struct vm *vm)
     luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
+/* Nothing is ever added to this table, so its one item never moves. */
+static void make_own_pid(lua_State *L, struct vm *vm)
+{
+    lua_createtable(L, 1, 0);
+    vm->own_pid = arrayslot(tabV(L->top - 1), 1);
+    lua_setfield(L, LUA_REGISTRYINDEX, "dozor.own_pid");
+}
+
 static int setup(lua_State *L)
 {
     struct vm *vm = lua_touserdata(L, 1);
     lua_gc(L, LUA_GCSTOP, 0); /* setup creates almost no garbage */
+    make_own_pid(L, vm);      /* first, because running any finaliser writes to it */
     luaL_openlibs(L);
     /* The JIT compiler's decisions are not deterministic, and compiled code calls no line hook. */
     if (vm->shared->simulation || vm->shared->coverage)

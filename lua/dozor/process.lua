@@ -124,7 +124,11 @@ function M.spawn(what, args, opts)
   return started(5000, spawn_result(0))
 end
 
-M.self = core.self
+local own_pid, core_self = core.own_pid, core.self
+
+--- Returns the pid of the running process.
+---@return dozor.Pid
+function M.self() return own_pid[1] or core_self() end
 
 -- ----------------------------------------------------------------------------------------------- messages --
 

@@ -249,7 +249,7 @@ static void string(struct encoder *e, const GCstr *s, const struct level *at)
     uint32_t len = s->len;
     if ((e->flags & ENCODE_UTF8) && !utf8_is_valid((const uint8_t *)strdata(s), len))
         refuse_kind(e, at, "a string that is not valid UTF-8");
-    uint8_t type = len > 8 && strdata(s)[0] == '<' ? ident_ext(e->vm, strdata(s), len) : 0;
+    uint8_t type = ident_ext_of(e->vm, s);
     if (type) {
         ext(e, type, strdata(s), len, at);
         return;

@@ -94,7 +94,14 @@ static bool to_ident(lua_State *L, int idx, bool is_ref, struct ref *out)
     const char *s = lua_tolstring(L, idx, &len);
     if (len < 8 || s[0] != '<')
         return false;
+
     struct vm *vm = vm_state(L);
+    const struct proc *owner = is_ref ? NULL : pid_string_owner(vm, lua_topointer(L, idx));
+    if (owner) {
+        out->owner = owner->pid;
+        return true;
+    }
+
     struct nodes *nodes = &vm->shared->rt->nodes;
     if (len >= VM_TEXT_MAX)
         return (is_ref ? ref_parse(nodes, s, len, out) : pid_parse(nodes, s, len, &out->owner)) == 0;

@@ -4,6 +4,7 @@
 #ifndef VM_CODEC_IDENT_H
 #define VM_CODEC_IDENT_H
 
+#include "vm/codec/pid_string.h"
 #include "vm/state/state.h"
 
 /* Pushes the pid's string, or nil for PID_NONE. */
@@ -33,14 +34,21 @@ static inline struct dest *ident_dests(struct vm *vm, const void *string)
     uint64_t h = (uint64_t)(uintptr_t)string * 0x9e3779b97f4a7c15ull;
     return &vm->dests[(h >> 32) % (VM_DESTS / VM_DEST_WAYS) * VM_DEST_WAYS];
 }
-/* Looks up the string at idx (a positive index) in the cache of recent destinations. Returns false on a cache
- * miss, in which case the string may still be a valid pid. */
+/* Looks up the string at idx (a positive index) among the pids that this worker's processes keep, and in the
+ * cache of recent destinations. After false, the string may still be a valid pid. */
 static inline bool ident_known(struct vm *vm, lua_State *L, int idx, struct pid *pid)
 {
     const void *string = stack_string(L, idx);
-    const struct dest *d = ident_dests(vm, string);
     if (!string)
         return false;
+
+    const struct proc *owner = pid_string_owner(vm, string);
+    if (owner) {
+        *pid = owner->pid;
+        return true;
+    }
+
+    const struct dest *d = ident_dests(vm, string);
     for (uint32_t i = 0; i < VM_DEST_WAYS; i++, d++) {
         if (d->string != string)
             continue;
@@ -56,5 +64,12 @@ void ident_push_new(lua_State *L, const char *text, size_t len, struct pid pid);
 void ident_learn(struct vm *vm, lua_State *L, int idx, struct pid pid);
 /* Returns EXT_PID or EXT_REF if the string is a well-formed pid or ref, otherwise 0. */
 uint8_t ident_ext(struct vm *vm, const char *s, size_t len);
+/* Like ident_ext, but needs no call for most Lua strings. */
+static inline uint8_t ident_ext_of(struct vm *vm, const GCstr *s)
+{
+    if (s->len <= 8 || strdata(s)[0] != '<')
+        return 0;
+    return s->reserved == PID_STRING_MARK ? EXT_PID : ident_ext(vm, strdata(s), s->len);
+}
 
 #endif

@@ -154,20 +154,29 @@ static int push_ref(lua_State *L, const struct vm *vm, unsigned flags, uint64_t 
     return 1;
 }
 
+/* Pushes a pid of this host and returns true, if it is that of a live Lua process of this worker. */
+static bool push_if_here(lua_State *L, struct vm *vm, struct pid pid)
+{
+    struct proc *p = vm_process(vm, pid);
+    if (p)
+        pid_string_push(L, vm, p);
+    return p != NULL;
+}
+
 /* Runs the new process's `init` nested in this turn, and returns the pid and the optional monitor ref to Lua.
  * If `init` waits or fails, returns nothing, and the Lua wrapper calls spawn_result(). */
 static int start_inside(lua_State *L, struct vm *vm, struct proc *p, unsigned flags)
 {
     struct co *co = vm->running;
     struct pid pid = p->pid;
-    char text[PID_TEXT_MAX];
     if (!turn_start(vm, p))
         return wait_park(L);
     if (!co->given)
         return 0;
     co->given = false;
     process_unwait(vm->thread, vm->current);
-    ident_push_new(L, text, pid_format(&vm->shared->rt->nodes, pid, text), pid);
+    if (!push_if_here(L, vm, pid))
+        vm_push_pid(L, pid);
     return 1 + push_ref(L, vm, flags, co->token);
 }
 
@@ -285,7 +294,8 @@ static void push_started(lua_State *L, struct vm *vm, struct co *co, struct proc
     read_init(&r, m->data, m->len);
     int err = read_next(&r, &v);
     ASSERT(!err && v.type == TERM_PID);
-    ident_push_new(L, v.as.str.bytes, v.as.str.len, m->from);
+    if (!push_if_here(L, vm, m->from))
+        ident_push_new(L, v.as.str.bytes, v.as.str.len, m->from);
     co->held = NULL;
     msg_free(m);
 }
@@ -374,7 +384,7 @@ static int check_exiting(lua_State *L)
 
 static int self(lua_State *L)
 {
-    vm_push_pid(L, vm_self(L)->pid);
+    pid_string_push(L, vm_state(L), vm_self(L));
     return 1;
 }
 
@@ -386,8 +396,9 @@ static int thread(lua_State *L)
 
 static int current(lua_State *L)
 {
-    const struct proc *p = vm_current(L);
-    vm_push_pid(L, p ? p->pid : PID_NONE);
+    if (vm_current(L))
+        return self(L);
+    lua_pushnil(L);
     return 1;
 }
 

@@ -68,7 +68,7 @@ bool vm_enter(struct vm *vm, struct pid pid, struct vm_frame *frame)
     frame->proc = p;
     frame->previous = vm->current;
     frame->was_in_turn = vm->thread->in_turn;
-    vm->current = p;
+    vm_set_current(vm, p);
     if (!frame->was_in_turn)
         sched_turn_begin(worker_of_thread(vm->thread), p);
     return true;
@@ -78,7 +78,7 @@ void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed)
 {
     struct proc *p = frame->proc;
     ASSERT(vm->current == p);
-    vm->current = frame->previous;
+    vm_set_current(vm, frame->previous);
     if (!vm->current && vm->interrupt.hooked)
         interrupt_disarm(vm);
     if (failed) {

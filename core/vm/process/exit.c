@@ -6,6 +6,7 @@
 #include "vm/process/coroutine.h"
 #include "vm/codec/encode.h"
 #include "vm/codec/function.h"
+#include "vm/codec/pid_string.h"
 #include "vm/process/handlers.h"
 #include "vm/hooks/interrupt.h"
 #include "vm/process/lib_trace.h"
@@ -222,5 +223,6 @@ void vm_exit_dispose(struct thread *t, struct proc *p)
         co_drop(vm, p->kind_data);
     if (p->kind_index)
         pages_give(vm->L, &vm->states, p->kind_index);
+    pid_string_release(vm, p);
     slab_give(&vm->procs, p);
 }

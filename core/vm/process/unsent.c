@@ -157,13 +157,13 @@ bool unsent_retry(struct vm *vm, struct co *co)
         return true;
     }
     vm->running = co;
-    vm->current = co->proc;
+    vm_set_current(vm, co->proc);
     if (is_call)
         resend_request(vm, co);
     else
         unsent_wait(vm);
     vm->running = NULL;
-    vm->current = NULL;
+    vm_set_current(vm, NULL);
     process_end_turn(vm->thread, co->proc);
     return false;
 }

@@ -12,6 +12,7 @@
 
 ---@class dozor.core
 ---@field WAIT lightuserdata what a process's own coroutine yields to its resumer when it parks (open.c)
+---@field own_pid dozor.Pid[] read-only; its one item is the result of `self`, or nil if not yet known (vm.c)
 ---@field NOREPLY lightuserdata `dozor.NOREPLY` (open.c)
 ---@field json_null lightuserdata `dozor.json.null` (open.c)
 ---@field json_list table the metatable that marks a table as a JSON list (vm.c, like the remaining fields)

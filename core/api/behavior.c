@@ -164,6 +164,9 @@ static int add_behavior(struct dz_host *host, const char *name, const dz_native_
         b->indexes_digest = b->indexes_len ? digest_of(b->indexes, b->indexes_len) : 0;
         b->history_digest = b->history_len ? digest_of(b->history, b->history_len) : 0;
     }
+
+    /* relaxed: the flag publishes no data; start_find_bound reads it. */
+    atomic_store_explicit(&host->core.vm_shared.has_c_behaviors, true, memory_order_relaxed);
     return api_register(host, &host->behaviors, name, b, offsetof(struct c_behavior, indexes));
 }
 

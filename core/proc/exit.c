@@ -188,7 +188,7 @@ enum exit_how process_exit_how(const struct rt *rt, const struct proc *p)
 {
     const struct blob *reason = p->exit;
     bool is_classified = p->exit_how != EXIT_BY_ITSELF && p->exit_how != EXIT_BY_MESSAGE;
-    if (is_classified)
+    if (is_classified || reason == rt->reasons[REASON_NORMAL])
         return p->exit_how;
 
     if (reason == rt->reasons[REASON_SUPERSEDED])

@@ -46,6 +46,15 @@ void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind
  * if the pid fits, which saves an allocation. */
 static void reply_started(struct thread *t, struct pid pid, struct msg *m)
 {
+    if (m->flags & MSG_SMALL) { /* the SPAWN of a direct spawn has no room for a pid */
+        struct msg *larger = msg_new_must(MSG_SPAWN, NULL, PID_TEXT_MAX);
+        larger->flags = m->flags & MSG_HOST;
+        larger->from = m->from;
+        larger->ref = m->ref;
+        thread_free_message(t, m);
+        m = larger;
+    }
+
     struct buf room = {.data = m->bytes, .cap = m->len, .limit = m->len};
     struct build b;
     build_init(&b, &room);
@@ -77,7 +86,7 @@ void process_started(struct thread *t, struct proc *p)
     if (spawn->ref)
         reply_started(t, p->pid, spawn);
     else
-        msg_free(spawn);
+        thread_free_message(t, spawn);
 }
 
 /* --- turns --- */

@@ -110,10 +110,10 @@ struct spawn {
 struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s);
 /* Like spawn_pack, but for this host only, which avoids encoding and decoding a term. */
 struct msg *spawn_hold(const struct spawn *s);
-/* Returns the struct inside a message from spawn_hold, or NULL if the message contains a term. */
+/* Returns the struct of a local SPAWN, such as one from spawn_hold, or NULL if the message contains a term. */
 static inline const struct spawn *spawn_held(const struct msg *m)
 {
-    return m->flags & MSG_HOST ? (const struct spawn *)(const void *)m->bytes : NULL;
+    return m->flags & MSG_HOST ? (const struct spawn *)(const void *)m->data : NULL;
 }
 /* Decodes a SPAWN message in either form. */
 int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s);

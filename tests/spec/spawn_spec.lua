@@ -227,3 +227,86 @@ describe("info", function()
     equal({ seen.node_id, seen.behavior, seen.started_at }, { own.node_id, own.behavior, own.started_at })
   end)
 end)
+
+-- A spawn without options calls `init` directly, once its behaviour is bound. With an option, it sends a message.
+describe("a direct spawn", function()
+  local BY_MESSAGE = { mailbox_limit = 1000 }
+  local LEAVES = { 0, -1, 0.5, 2 ^ 53, true, false, "", "text", ("x"):rep(1024), ("x"):rep(1025), 5LL, print }
+  local KEYS = { 0, 1, 2, 4, 0.5, "a", true }
+
+  local seed = 1
+  local function random(n)
+    seed = seed * 16807 % 2147483647
+    return seed % n + 1
+  end
+
+  local function random_value(depth)
+    if depth == 0 or random(depth + 1) == 1 then return LEAVES[random(#LEAVES + 1)] end
+    local function item() return random_value(random(depth) - 1) end
+    local t = ({ {}, { item() }, { item(), item(), item() } })[random(3)]
+    if random(5) == 1 then t[KEYS[random(#KEYS)]] = item() end
+    if random(10) == 1 then setmetatable(t, { __index = LEAVES }) end
+    if random(50) == 1 then t[1] = t end
+    return t
+  end
+
+  local function assert_copy(copy, original)
+    if type(copy) ~= "table" then return end
+    truthy(not rawequal(copy, original) and getmetatable(copy) == nil)
+    for key, value in pairs(copy) do
+      assert_copy(value, original[key])
+    end
+  end
+
+  it("has the same outcome as a spawn by message, for random arguments and ways to start", function()
+    local action, received, own_pid
+    local actions = {
+      function() end,
+      function() collectgarbage "step" end,
+      function() dozor.sleep(0) end,
+      function() dozor.exit "normal" end,
+      function() error("refused", 0) end,
+    }
+    local behavior = with_init(function(a, b, c)
+      action()
+      received, own_pid = { a, b, c }, dozor.self()
+    end)
+    local function outcome(args, opts)
+      local ok, result = pcall(dozor.spawn, behavior, args, opts)
+      if not ok then return { code = result.code, message = result.message } end
+      equal(result, own_pid)
+      assert_copy(received, args)
+      dozor.stop(result)
+      return received
+    end
+
+    for _ = 1, 3000 do
+      local args = random_value(4)
+      action = actions[random(#actions)]
+      equal(outcome(args), outcome(args, BY_MESSAGE))
+    end
+  end)
+
+  it("times out if init waits, and ends the process", function()
+    local pid
+    local behavior = with_init(function(ms)
+      pid = dozor.self()
+      dozor.sleep(ms)
+    end)
+    dozor.stop(dozor.spawn(behavior, { 0 }))
+    raises("timeout", dozor.spawn, behavior, { "infinity" }, { timeout_ms = 5 })
+    equal(dozor.alive(pid), false)
+  end)
+
+  it("may nest to any depth", function()
+    local behavior, count = {}, 0
+    function behavior.init(depth)
+      local me = dozor.self()
+      if depth > 1 then dozor.stop(dozor.spawn(behavior, { depth - 1 })) end
+      equal(dozor.self(), me)
+      count = count + 1
+    end
+    dozor.stop(dozor.spawn(behavior, { 100 }))
+    equal(count, 100)
+  end)
+end)

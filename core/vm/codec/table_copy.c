@@ -72,6 +72,12 @@ static GCtab *copy(struct copying *c, const GCtab *t, int depth)
     return duplicate;
 }
 
+GCtab *table_copy_within(lua_State *L, const GCtab *t, uint32_t bytes)
+{
+    struct copying c = {L, MAX_WEIGHT - bytes};
+    return copy(&c, t, 1);
+}
+
 bool table_copy(lua_State *L, int idx)
 {
     struct copying c = {L, 0};

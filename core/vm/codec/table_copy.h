@@ -10,10 +10,13 @@
 
 #include <lua.h>
 #include <stdbool.h>
+#include "vm/state/layout.h"
 
 #define COPY_STRING 65536u /* maximum string length; longer strings go to the codec, which enforces limits */
 
 /* Pushes a copy of the table at idx (a positive index). */
 bool table_copy(lua_State *L, int idx);
+/* Returns a copy that nothing refers to yet, or NULL if it needs more than about `bytes`. */
+GCtab *table_copy_within(lua_State *L, const GCtab *t, uint32_t bytes);
 
 #endif

@@ -2,6 +2,7 @@
  * options and supplies the defaults. */
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/err.h"
 #include "proc/links.h"
 #include "proc/work.h"
@@ -23,6 +24,9 @@
 #include "vm/process/wait.h"
 
 /* --- spawn --- */
+
+#define START_TIMEOUT_NS 5000000000ull
+#define NOT_CHOSEN       UINT32_MAX /* in place of a worker's number */
 
 enum {
     ARG_WHAT = 1,
@@ -163,14 +167,12 @@ static bool push_if_here(lua_State *L, struct vm *vm, struct pid pid)
     return p != NULL;
 }
 
-/* Runs the new process's `init` nested in this turn, and returns the pid and the optional monitor ref to Lua.
- * If `init` waits or fails, returns nothing, and the Lua wrapper calls spawn_result(). */
-static int start_inside(lua_State *L, struct vm *vm, struct proc *p, unsigned flags)
+/* Returns the pid and the optional monitor ref to Lua, after turn_start has ended the wait. If `init` has
+ * failed, returns nothing, and the Lua wrapper calls spawn_result(). */
+static int finish_nested_start(lua_State *L, struct vm *vm, unsigned flags)
 {
     struct co *co = vm->running;
-    struct pid pid = p->pid;
-    if (!turn_start(vm, p))
-        return wait_park(L);
+    struct pid pid = co->wait.target;
     if (!co->given)
         return 0;
     co->given = false;
@@ -196,7 +198,7 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
     if (!err && s->function && !spawned)
         function_spawning(L, co->wait.target, ARG_WHAT);
     if (spawned && L == co->L && turn_may_start(vm))
-        return start_inside(L, vm, spawned, s->flags);
+        return turn_start(vm, spawned, false) ? finish_nested_start(L, vm, s->flags) : wait_park(L);
     if (!err)
         return wait_park(L);
     if (*take)
@@ -208,17 +210,11 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
     return vm_raise(L, err, "%s", err_text(err));
 }
 
-/* spawn(what, args, name, global, flags, timeout_ms, max_messages, max_bytes, node) -> pid [, ref], or
- * nothing if the caller must use spawn_result(flags) */
-static int spawn(lua_State *L)
+/* Encodes the arguments, and sends a SPAWN. `thread` may be NOT_CHOSEN. */
+static int spawn_by_message(lua_State *L, struct vm *vm, uint32_t thread, uint64_t timeout)
 {
-    struct vm *vm = vm_state(L);
     struct spawn s = {0};
     uint8_t term[VM_FUNCTION_TERM], hash[BEHAVIOR_HASH];
-    vm_check_effect(L, vm, "dozor.spawn");
-    if (wait_needs_commit(L, vm))
-        return wait_not_begun(L);
-    vm_check_wait(L, "spawn");
     lua_settop(L, ARG_COUNT);
     if (stack_string(L, ARG_WHAT)) {
         s.what = SPAWN_BEHAVIOR;
@@ -227,7 +223,6 @@ static int spawn(lua_State *L)
         function_fill_spawn(L, ARG_WHAT, &s, term);
     }
     s.flags = (uint32_t)optional_number(L, ARG_FLAGS);
-    uint64_t timeout = vm_check_time(L, ARG_TIMEOUT, "timeout_ms", 5000000000ull);
     s.timeout_ms = timeout == TIME_FOREVER ? TIME_FOREVER : timeout / 1000000u;
     s.local_name = check_string(L, ARG_NAME);
     s.global_name = check_string(L, ARG_GLOBAL);
@@ -252,7 +247,7 @@ static int spawn(lua_State *L)
     s.args_len = args->len;
     start_spawns_reserve(L, vm); /* this and `choose` may raise, so call them before allocating `m` */
     if (!remote)
-        lua_pushnumber(L, choose(L, vm, &s));
+        lua_pushnumber(L, thread == NOT_CHOSEN ? choose(L, vm, &s) : thread);
     struct msg *m = remote ? spawn_pack(&vm->shared->rt->nodes, &s) : spawn_hold(&s);
     if (!m) {
         if (!remote)
@@ -263,6 +258,66 @@ static int spawn(lua_State *L)
     if (!(s.flags & SPAWN_HIDDEN)) /* an internal process outlives the work that has first needed it */
         trace_attach(vm->running, m);
     return remote ? spawn_remote(L, vm, &m, timeout) : spawn_local(L, vm, &s, &m, timeout);
+}
+
+/* Runs `init` like a direct call, with the arguments that start_push_args has pushed. */
+static int spawn_direct(lua_State *L, struct vm *vm, struct handlers *h, uint64_t timeout)
+{
+    uint64_t ref = thread_next_ref(vm->thread);
+    struct proc *p;
+    int err = start_create(&p, vm, h, ref);
+    if (err)
+        return vm_raise(L, err, "%s", err_text(err));
+
+    struct co *co = wait_begin(vm, WAIT_REPLY, ref, p->pid, TIME_FOREVER);
+    co->token = 0; /* spawn_result reads the monitor from here */
+    if (turn_start(vm, p, true))
+        return finish_nested_start(L, vm, 0);
+
+    /* Only an `init` that waits needs the timer. */
+    if (vm->current->wait && !co->wait.woken)
+        process_time_wait(vm->thread, &co->wait, timeout);
+    return wait_park(L);
+}
+
+/* True if the spawn has an option other than its timeout. */
+static bool has_options(lua_State *L)
+{
+    for (int idx = ARG_NAME; idx <= L->top - L->base; idx++) {
+        bool is_set = idx == ARG_FLAGS ? optional_number(L, idx) != 0 : stack_get(L, idx) != TVALUE_NIL;
+        if (is_set && idx != ARG_TIMEOUT)
+            return true;
+    }
+    return false;
+}
+
+/* spawn(what, args, name, global, flags, timeout_ms, max_messages, max_bytes, node) -> pid [, ref], or
+ * nothing if the caller must use spawn_result(flags) */
+static int spawn(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    vm_check_effect(L, vm, "dozor.spawn");
+    if (wait_needs_commit(L, vm))
+        return wait_not_begun(L);
+    vm_check_wait(L, "spawn");
+    uint64_t timeout = START_TIMEOUT_NS;
+    if (stack_get(L, ARG_TIMEOUT) != TVALUE_NIL)
+        timeout = vm_check_time(L, ARG_TIMEOUT, "timeout_ms", timeout);
+
+    /* What a start function spawns is tracked, and inherits the function's lease and path. */
+    const struct co *co = vm->running;
+    bool may_be_direct = L == co->L && co->phase != PHASE_START && !has_options(L) && turn_may_start(vm);
+    struct handlers *h = may_be_direct ? start_find_bound(L, vm, ARG_WHAT) : NULL;
+    if (!h)
+        return spawn_by_message(L, vm, NOT_CHOSEN, timeout);
+
+    /* The worker is chosen only once, because each choice advances a rotation. */
+    uint32_t thread = vm->thread->index;
+    if (stack_string(L, ARG_WHAT))
+        thread = choose(L, vm, &(struct spawn){.what = SPAWN_BEHAVIOR, .name = check_string(L, ARG_WHAT)});
+    if (thread == vm->thread->index && start_push_args(L, ARG_ARGS))
+        return spawn_direct(L, vm, h, timeout);
+    return spawn_by_message(L, vm, thread, timeout);
 }
 
 /* Creates the link and the monitor after the start, when the new pid is not that of the reserved slot. This
@@ -355,7 +410,9 @@ static int exit_(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct proc *p = vm_self(L);
-    struct blob *given = stack_get(L, 1) == TVALUE_NIL ? NULL : encode_blob(L, 1, "reason", 0);
+    const GCstr *text = stack_string(L, 1);
+    bool is_normal = text ? ascii_equals(strdata(text), text->len, "normal") : stack_get(L, 1) == TVALUE_NIL;
+    struct blob *given = is_normal ? NULL : encode_blob(L, 1, "reason", 0);
     process_begin_exit(vm->thread, p, given ? given : vm->shared->rt->reasons[REASON_NORMAL], 0);
     blob_unref(given);
     return stop_running(L);

@@ -8,8 +8,11 @@
 #include <lua.h>
 #include "proc/rt.h"
 
+#define FIRST_ARGS 3u /* the number of arguments that the loop in boot.lua passes on */
+
 struct blob;
 struct co;
+struct handlers;
 struct proc;
 struct vm;
 
@@ -42,5 +45,17 @@ void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob 
  * must return the result to Lua immediately. A NULL `spawn` means out of memory. Call vm_check_wait first.
  * `body` is as in vm_request_spawn. */
 int start_on_this_worker(lua_State *L, struct msg *spawn, int body);
+
+/* The steps of a direct spawn, which neither encodes nor sends anything. None runs the garbage collector, so
+ * no finaliser can invalidate the result of an earlier step. turn_start must follow start_create at once. */
+
+/* Returns the behaviour whose name or table is at idx, or NULL if a Lua step must precede its `init`. */
+struct handlers *start_find_bound(lua_State *L, struct vm *vm, int idx);
+/* Pushes copies of the items of the optional list at idx, padded with nil to FIRST_ARGS values. Returns false
+ * and pushes nothing if the list must be encoded. Raises when out of memory. */
+bool start_push_args(lua_State *L, int idx);
+/* Creates a process without options. Its SPAWN only records that the running process awaits the reply `ref`.
+ * Errors: ERR_NOMEM, ERR_TOOLARGE. */
+int start_create(struct proc **out, struct vm *vm, struct handlers *h, uint64_t ref);
 
 #endif

@@ -29,7 +29,8 @@ bool turn_may_start(const struct vm *vm);
 /* Starts `p`, which is in the run queue, immediately. The start is nested in the spawner's turn, while the
  * spawner is waiting for the reply to its SPAWN. Returns true if the wait is over: either wait.reply is the
  * reply, or co->given indicates that init has returned. Returns false if the spawner's turn has ended and the
- * spawner must be suspended. */
-bool turn_start(struct vm *vm, struct proc *p);
+ * spawner must be suspended. With `is_direct`, `p` comes from start_create, and the arguments of `init` are
+ * popped from the spawner's stack. */
+bool turn_start(struct vm *vm, struct proc *p, bool is_direct);
 
 #endif

@@ -90,10 +90,10 @@ bool pressure_keeps_pausing(struct vm *vm, struct co *co)
     bool is_needed = peek(&receiver->gen) % 2 == 1 && needs_pause(vm, co->proc, receiver);
     if (is_needed && paused_ns < LONGEST_PAUSE_NS) {
         vm->running = co;
-        vm->current = co->proc;
+        vm_set_current(vm, co->proc);
         wait_for_check(vm, co, paused_ns);
         vm->running = NULL;
-        vm->current = NULL;
+        vm_set_current(vm, NULL);
         process_end_turn(vm->thread, co->proc);
         return true;
     }

@@ -1,8 +1,10 @@
 --- Compiled code gives the same results as the interpreter. Simulations run without the JIT compiler, so they cannot show that.
+--- This file also checks which code is compiled.
 
 local dozor = require "dozor"
 local buffer = require "string.buffer"
 local core = require "dozor.core"
+local jit_util = require "jit.util"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
@@ -63,6 +65,67 @@ describe("a fault of some versions of LuaJIT is absent", function()
       collectgarbage()
     end
   end)
+end)
+
+describe("the compiler", function()
+  --- Runs `work`, and counts the traces that begin in `fn` by how they end, such as "loop", "return" or "interpreter".
+  local function count_traces(fn, work)
+    local counts, begins_in_fn = {}, false
+    local function on_trace(event, number, where)
+      if event == "start" then begins_in_fn = where == fn end
+      if event == "stop" and begins_in_fn then
+        local ending = jit_util.traceinfo(number).linktype
+        counts[ending] = (counts[ending] or 0) + 1
+      end
+    end
+    jit.off(work) -- so that `fn` gets traces of its own
+    jit.flush()
+    jit.attach(on_trace, "trace")
+    work()
+    jit.attach(on_trace)
+    return counts
+  end
+
+  it("compiles every branch of a handler", function()
+    local function handle_call(kind, state)
+      local change
+      if kind == 0 then change = 1.5 elseif kind == 1 then change = -2.5 elseif kind == 2 then change = 4.5 else change = 0.5 end
+      state.sum, state.squares = state.sum + change, state.squares + change * change
+      return state.sum
+    end
+    local pid = dozor.spawn { init = function() return { sum = 0, squares = 0 } end, handle_call = handle_call }
+    local counts = count_traces(handle_call, function()
+      for i = 1, 40000 do dozor.call(pid, i % 4) end
+    end)
+    equal(dozor.call(pid, 0), 40001.5)
+    dozor.stop(pid)
+    equal(counts, { ["return"] = 4 })
+  end)
+
+  for _, loop in ipairs { "for _ = 1, #list", "for _ in ipairs(list)", "for _ in pairs(list)", "while list" } do
+    it(("compiles `%s` as a loop, although the first recorded iteration returns"):format(loop), function()
+      local search = loadstring(([[
+        local list, state = ...
+        %s do
+          state.left = state.left - 1
+          if state.left <= 0 then return end
+        end]]):format(loop))
+      local list, state, has_recorded = {}, {}, false
+      for i = 1, 10000 do list[i] = i end
+      local function end_first_recording(_, where)
+        if where == search and not has_recorded then state.left, has_recorded = 0, true end
+      end
+      jit.attach(end_first_recording, "record")
+      local counts = count_traces(search, function()
+        for _ = 1, 2 do
+          state.left = #list
+          search(list, state)
+        end
+      end)
+      jit.attach(end_first_recording)
+      equal(counts, { loop = 1 })
+    end)
+  end
 end)
 
 -- ------------------------------------------------------------------------------------------------------- a mixed workload --

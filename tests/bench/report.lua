@@ -36,6 +36,17 @@ local function evaluate(row, results, other_build)
   return ours, theirs, (row.unit == "/s" or row.unit == "x") and ratio or 1 / ratio
 end
 
+--- Returns the geometric mean of the ratios of all rows of a section. It is nil unless every row has a ratio.
+local function geometric_mean(section, results)
+  local product = 1
+  for _, row in ipairs(section) do
+    local _, _, ratio = evaluate(row, results)
+    if not ratio then return nil end
+    product = product * ratio
+  end
+  return product ^ (1 / #section)
+end
+
 --- Formats a number with three significant digits and thousands separators.
 local function number(value)
   value = tonumber(("%.3g"):format(value))
@@ -127,6 +138,7 @@ local function section_table(section, results)
       body[i][5] = ratio_cell(ratio)
     end
   end
+  if section.mean then body[#body + 1] = { "", "geometric mean", "", "", ratio_cell(geometric_mean(section, results)) } end
   return markdown({ "row", "measure", "dozor", is_mixed and "rival" or rival, rival and "ratio" }, body)
 end
 
@@ -134,12 +146,9 @@ end
 local function highlights(results)
   local list = {}
   for _, row in ipairs(rows.all) do
-    local ours, theirs, ratio = evaluate(row, results)
+    local _, _, ratio = evaluate(row, results)
     if row.short and ratio then
-      list[#list + 1] = {
-        id = row.id, name = row.short, rival = row.rival, ratio = ratio, label = times(ratio),
-        ours = amount(ours, row.unit), theirs = amount(theirs, row.unit),
-      }
+      list[#list + 1] = { name = row.short, rival = row.rival, ratio = ratio, label = times(ratio) }
     end
   end
   return list
@@ -189,20 +198,31 @@ local README_ROWS = {
   ["process-memory"] = true, ["restart-rate"] = true, ["remote-latency"] = true,
 }
 
+--- Builds the README's table from README_ROWS, and from each section that has a `mean`, which is the title of its line.
+local function readme_table(results)
+  local body = {}
+  for _, section in ipairs(rows.sections) do
+    local mean = section.mean and geometric_mean(section, results)
+    if mean then body[#body + 1] = { section.mean:format(#section), "", section[1].rival, times(mean) } end
+    for _, row in ipairs(section) do
+      local ours, theirs, ratio = evaluate(row, results)
+      if README_ROWS[row.id] and row.short and ratio then
+        body[#body + 1] = { row.short, amount(ours, row.unit), row.rival .. ": " .. amount(theirs, row.unit), times(ratio) }
+      end
+    end
+  end
+  return markdown({ "", "dozor", "rival", "ratio" }, body)
+end
+
 --- Regenerates the tables and the chart from results.json.
 function M.render()
   local results = dozor.json.decode((assert(shell.read(RESULTS), RESULTS .. " does not exist")))
   local blocks = { setting = setting(results, sorted_keys(results.versions)), capacity = capacity(results) }
   for _, section in ipairs(rows.sections) do blocks[section.name] = section_table(section, results) end
   fill("docs/look-up/performance.md", blocks)
-  local best, body = highlights(results), {}
-  for _, h in ipairs(best) do
-    if README_ROWS[h.id] then body[#body + 1] = { h.name, h.ours, h.rival .. ": " .. h.theirs, h.label } end
-  end
-  local short = markdown({ "", "dozor", "rival", "ratio" }, body)
   local versions = setting(results, { "Node.js + pg", "OTP", "PostgreSQL" })
-  fill("README.md", { summary = short .. "\n\n" .. versions })
-  shell.write(ROOT .. "docs/look-up/performance.svg", chart.draw(best))
+  fill("README.md", { summary = readme_table(results) .. "\n\n" .. versions })
+  shell.write(ROOT .. "docs/look-up/performance.svg", chart.draw(highlights(results)))
 end
 
 --- Encodes JSON with sorted keys and one list on each line, so that two results can be compared with diff.

@@ -192,7 +192,7 @@ M.sections = {
     row("node-start", "memory of an idle node", "rss_mib", "MiB", OTP),
     row("process-cores", "speed-up from a second core, with `own_worker`", "speedup", "x", OTP),
   },
-  { name = "actors",
+  { name = "actors", mean = "geometric mean of %d actor benchmarks (OTP: plain processes)",
     row("actors-create", "300,000 processes that each handle one message", "processes_per_s", "/s", OTP,
       { short = "short-lived processes (OTP: plain processes)" }),
     row("actors-fib", "fib(26) with a process for each call: processes", "processes_per_s", "/s", OTP),

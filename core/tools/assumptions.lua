@@ -44,7 +44,6 @@ local function sample()
     scalars,
     { items = { "tea" } },
     { [0] = { 0 }, [-1] = { -1 }, [0.5] = { 0.5 }, [1000] = { 1000 }, [true] = {}, [false] = false },
-    { 1, nil, { 3 } },
     { literal = 1, computed = scalars, absent = scalars.absent }, -- built from a template with placeholders
     long = long,
     wide = wide,
@@ -73,6 +72,12 @@ for name, files in pairs { copy = "table_copy.c", recode = "layout.h, encode.c, 
     assert(setmetatable({}, transfer { __index = { found = true } }).found, "__index is ignored")
   end)
 end
+
+assume("layout.h, table_copy.c", "a list with holes is recognized, and left to the codec", function()
+  local holes = { 1, nil, { 3 } }
+  assert(not probe.copy(holes))
+  assert_same(probe.recode(holes), holes, "table")
+end)
 
 assume("layout.h, decode.c", "64-bit integers are boxed as cdata", function()
   local integers = { ffi.new("int64_t", -5), ffi.new("uint64_t", -1) }

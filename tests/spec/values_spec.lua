@@ -35,6 +35,24 @@ describe("values", function()
     equal(echo {}, {})
   end)
 
+  it("a list with holes has the same length whether it is copied or decoded", function()
+    local pid = dozor.spawn { init = function() end, handle_call = function(list) return #list end }
+    for _, list in ipairs { { 1, nil, 3 }, { nil, 2 }, { 1, 2, nil, nil, 5 } } do
+      dozor.send_after(0, dozor.self(), list) -- a timer's message is always decoded
+      local length = #dozor.receive()
+      equal(dozor.call(pid, list), length)
+      dozor.send(dozor.self(), list)
+      equal(#dozor.receive(), length)
+    end
+    dozor.stop(pid)
+  end)
+
+  it("a key counts towards the size limit of a call to an idle process", function()
+    local pid = dozor.spawn { init = function() end, handle_call = function() return true end }
+    raises("bad_message", dozor.call, pid, { [("k"):rep(2 ^ 24)] = true })
+    dozor.stop(pid)
+  end)
+
   it("a table that is referenced twice is copied twice", function()
     local shared = { 1 }
     local reply = echo { a = shared, b = shared }

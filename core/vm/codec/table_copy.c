@@ -12,15 +12,15 @@
 
 struct copying {
     lua_State *L;
-    uint32_t weight;
+    int64_t bytes_left;
 };
 
 static GCtab *copy(struct copying *c, const GCtab *t, int depth);
 
-static bool weighs(struct copying *c, uint32_t more)
+static bool weighs(struct copying *c, size_t bytes)
 {
-    c->weight += more;
-    return more <= MAX_WEIGHT && c->weight <= MAX_WEIGHT;
+    c->bytes_left -= (int64_t)bytes;
+    return c->bytes_left >= 0;
 }
 
 /* If *v is a table, replaces it with a copy. Returns false if the value must be left to the codec. */
@@ -38,10 +38,15 @@ static inline bool copy_value(struct copying *c, TValue *v, int depth)
     return inner;
 }
 
-static inline bool is_key(tvalue key)
+/* True if the hash part may have this key, when the array part has `items` values from index 1 on. */
+static inline bool accepts_key(struct copying *c, tvalue key, uint32_t items)
 {
     uint32_t type = tvalue_type(key);
-    return type == T_STRING || type <= T_NUMBER_MAX || type == T_TRUE || type == T_FALSE;
+    if (type == T_STRING)
+        return weighs(c, ((const GCstr *)tvalue_address(key))->len);
+    if (type <= T_NUMBER_MAX)
+        return items == 0 && tvalue_number(key) != 1;
+    return type == T_TRUE || type == T_FALSE;
 }
 
 static bool is_sequence(const GCtab *t)
@@ -51,22 +56,33 @@ static bool is_sequence(const GCtab *t)
 }
 
 /* Nothing here runs the garbage collector, so the copies are safe even though they are not on the stack yet.
- * As in the codec, the only metatable that survives is the mark of a list. */
+ * As in the codec, the only metatable that survives is the mark of a list.
+ * A copy has the layout of its original, whereas a decoded table does not. The layout decides `#` of a list with
+ * holes, and the order of a list that extends into the hash part, so such tables are left to the codec. */
 static GCtab *copy(struct copying *c, const GCtab *t, int depth)
 {
     uint32_t nodes = t->hmask ? t->hmask + 1 : 0;
-    if (depth > MAX_DEPTH || !weighs(c, (t->asize + nodes) * 8))
+    if (depth > MAX_DEPTH || !weighs(c, sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node)))
         return NULL;
     GCtab *duplicate = lj_tab_dup(c->L, t);
     if (gcrefu(t->metatable) && vm_is_list(vm_state(c->L), t) && is_sequence(t))
         setgcrefr(duplicate->metatable, t->metatable);
-    for (uint32_t i = 0; i < duplicate->asize; i++)
-        if (!copy_value(c, &tvref(duplicate->array)[i], depth))
+
+    uint32_t items = 0;
+    TValue *array = tvref(duplicate->array);
+    for (uint32_t i = 0, size = duplicate->asize; i < size; i++) {
+        if (tvisnil(&array[i]))
+            continue;
+        bool follows_hole = i > items + 1;
+        if (follows_hole || !copy_value(c, &array[i], depth))
             return NULL;
+        items = i;
+    }
+
     for (uint32_t i = 0; i < nodes; i++) {
         Node *n = &noderef(duplicate->node)[i];
         n->val = tab_nodes(t)[i].val; /* since March 2025, lj_tab_dup replaces a table here with nil */
-        if (tvalue_type(n->val.u64) != T_NIL && (!is_key(n->key.u64) || !copy_value(c, &n->val, depth)))
+        if (!tvisnil(&n->val) && (!accepts_key(c, n->key.u64, items) || !copy_value(c, &n->val, depth)))
             return NULL;
     }
     return duplicate;
@@ -74,15 +90,14 @@ static GCtab *copy(struct copying *c, const GCtab *t, int depth)
 
 GCtab *table_copy_within(lua_State *L, const GCtab *t, uint32_t bytes)
 {
-    struct copying c = {L, MAX_WEIGHT - bytes};
+    struct copying c = {L, bytes};
     return copy(&c, t, 1);
 }
 
 bool table_copy(lua_State *L, int idx)
 {
-    struct copying c = {L, 0};
     lj_gc_check(L);
-    GCtab *duplicate = copy(&c, tvalue_address(stack_get(L, idx)), 1);
+    GCtab *duplicate = table_copy_within(L, tvalue_address(stack_get(L, idx)), MAX_WEIGHT);
     if (duplicate)
         stack_push(L, tvalue_of_table(duplicate));
     return duplicate;

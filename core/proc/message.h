@@ -118,7 +118,7 @@ enum activation_code {
 /* The `ref` of a SEND that a process has scheduled for its own pid. */
 #define SEND_BY_OWN_TIMER 1u
 
-#define MSG_SMALL_ROOM 48u
+#define MSG_SMALL_ROOM 112u
 #define REPLY_STARTED  1u /* the `reply_type` of a REPLY whose value is the sender's own pid */
 
 /* The `reply_type` of a REPLY that carries the pid of a new process. Such a reply comes from a start function
@@ -191,6 +191,10 @@ struct msg {
     uint32_t expires_ms; /* a CALL to an address: when its caller stops waiting; 0: never (deadline.h) */
     uint32_t sheds_ms;   /* with `expires_ms`: when the call has waited for half its timeout */
     uint32_t queued_ms;  /* a message to an address: see deadline_age_ms */
+    /* SEND, CAST: the worker that may have a copy of the value, or 0, and its place there (vm/codec/ready.h) */
+    uint16_t ready_thread;
+    uint16_t ready_place : 15;
+    bool is_flat : 1;    /* encode_flat has encoded the value, so a shallow copy of it is complete */
     const uint8_t *data; /* one term of `len` bytes, stored inline or in the blob */
     struct blob *blob;
     struct trace *trace; /* the context in which the message was sent, or NULL */

@@ -35,6 +35,18 @@ static int recode(lua_State *L)
     return 1;
 }
 
+/* flat(table) -> the table after encode_flat and decoding, and its shallow copy; or nothing */
+static int flat(lua_State *L)
+{
+    uint8_t bytes[MSG_SMALL_ROOM];
+    size_t len = encode_flat(vm_state(L), tabV(L->base), bytes);
+    if (!len)
+        return 0;
+    decode_value(L, bytes, len, 0);
+    stack_push(L, tvalue_of_table(lj_tab_dup(L, tabV(L->base))));
+    return 2;
+}
+
 /* through_registry(value) -> the value, as stack_reference reads it */
 static int through_registry(lua_State *L)
 {
@@ -228,6 +240,7 @@ static int run_script(lua_State *L)
 {
     static const luaL_Reg probes[] = {{"copy", copy},
                                       {"recode", recode},
+                                      {"flat", flat},
                                       {"through_registry", through_registry},
                                       {"is_at_pointer", is_at_pointer},
                                       {"has_globals", has_globals},

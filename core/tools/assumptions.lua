@@ -79,6 +79,17 @@ assume("layout.h, table_copy.c", "a list with holes is recognized, and left to t
   assert_same(probe.recode(holes), holes, "table")
 end)
 
+assume("encode.c, ready.h", "a record has only a hash part, and lj_tab_dup copies just its fields", function()
+  for _, value in ipairs(sample()[1]) do
+    local record = setmetatable({ literal = 1, computed = value, absent = probe.absent, removed = {} }, {})
+    record.removed = nil
+    local decoded, copied = probe.flat(record)
+    assert_same(decoded, record, "decoded")
+    assert_same(copied, record, "copied")
+  end
+  assert(not probe.flat {}, "a table without a hash part has a field")
+end)
+
 assume("layout.h, decode.c", "64-bit integers are boxed as cdata", function()
   local integers = { ffi.new("int64_t", -5), ffi.new("uint64_t", -1) }
   assert_same(probe.recode(integers), integers, "table")

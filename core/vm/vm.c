@@ -15,6 +15,7 @@
 #include "vm/state/embed.h"
 #include "vm/process/exit.h"
 #include "vm/codec/function.h"
+#include "vm/codec/ready.h"
 #include "vm/process/handlers.h"
 #include "vm/hooks/interrupt.h"
 #include "vm/lib/io.h"
@@ -326,6 +327,7 @@ static int setup(lua_State *L)
     vm->spawning = new_table(L);
     vm->named = new_table(L);
     vm->pinned = new_table(L);
+    ready_init(L, &vm->ready);
     make_error_meta(L, vm);
     pin_infinity(L, vm);
     vm->registry = lua_topointer(L, LUA_REGISTRYINDEX);
@@ -444,6 +446,7 @@ void vm_free(struct vm *vm)
     pack_close(&vm->pack);
     slab_fini(&vm->procs);
     slab_pool_fini(&vm->blank);
+    ready_fini(&vm->ready);
     buf_fini(&vm->scratch);
     mem_free(vm->spare_measurement);
     buf_fini(&vm->met);

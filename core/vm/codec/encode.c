@@ -570,6 +570,59 @@ size_t encode_scalar(lua_State *L, int idx, uint8_t out[ENCODE_SCALAR])
     return 1;
 }
 
+/* Returns the new position, or NULL if the string may not fit before `end`. */
+static inline __attribute__((always_inline)) uint8_t *put_short_string(struct vm *vm, uint8_t *p,
+                                                                       const uint8_t *end, const GCstr *s)
+{
+    static_assert(MSG_SMALL_ROOM <= UINT8_MAX, "a length is written as one byte");
+    size_t len = s->len;
+    if (len + MAX_HEAD > (size_t)(end - p))
+        return NULL;
+
+    uint8_t type = ident_ext_of(vm, s);
+    if (type)
+        p = put(p, 0xc7, len << 8 | type, 2);
+    else if (len <= 31)
+        *p++ = (uint8_t)(0xa0 | len);
+    else
+        p = put(p, 0xd9, len, 1);
+    return put_bytes(p, strdata(s), len);
+}
+
+size_t encode_flat(struct vm *vm, const GCtab *t, uint8_t out[MSG_SMALL_ROOM])
+{
+    const uint8_t *end = out + MSG_SMALL_ROOM;
+    uint8_t *p = out + 1, count = 0;
+    if (t->asize || t->hmask >= ENCODE_FLAT_FIELDS)
+        return 0;
+
+    for (const Node *n = tab_nodes(t), *last = n + t->hmask; n <= last; n++) {
+        tvalue v = n->val.u64;
+        uint32_t type = tvalue_type(v);
+        if (type == T_NIL)
+            continue;
+
+        p = tvisstr(&n->key) ? put_short_string(vm, p, end, strV(&n->key)) : NULL;
+        if (!p || p > end - MAX_NUMBER)
+            return 0;
+
+        if (type == T_STRING)
+            p = put_short_string(vm, p, end, tvalue_address(v));
+        else if (type <= T_NUMBER_MAX)
+            p = put_number(p, tvalue_number(v));
+        else if (type == T_TRUE || type == T_FALSE)
+            *p++ = type == T_TRUE ? 0xc3 : 0xc2;
+        else
+            return 0;
+        if (!p)
+            return 0;
+        count++;
+    }
+
+    *out = 0x80 | count;
+    return count ? (size_t)(p - out) : 0; /* an empty table is encoded as a list */
+}
+
 struct msg *encode_large_message(lua_State *L, struct thread *t, int idx, const char *what, unsigned flags,
                                  enum msg_kind kind)
 {

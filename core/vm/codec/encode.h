@@ -10,6 +10,7 @@
 #include <lua.h>
 #include "base/buf.h"
 #include "proc/rt.h"
+#include "vm/state/stack.h"
 
 struct vm;
 
@@ -45,6 +46,10 @@ void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct
  * written, or 0 for any other value. Never raises an error. */
 #define ENCODE_SCALAR 32
 size_t encode_scalar(lua_State *L, int idx, uint8_t out[ENCODE_SCALAR]);
+/* Like encode_scalar, for a small table with string keys whose values are booleans, numbers or strings. It writes
+ * the same bytes as encode_value, in one pass. */
+#define ENCODE_FLAT_FIELDS 8u
+size_t encode_flat(struct vm *vm, const GCtab *t, uint8_t out[MSG_SMALL_ROOM]);
 /* Returns a new message that contains the value. Raises an error instead of returning NULL. `t` is the thread
  * that the Lua state runs on. */
 struct msg *encode_large_message(lua_State *L, struct thread *t, int idx, const char *what, unsigned flags,
@@ -53,7 +58,14 @@ static inline struct msg *encode_message(lua_State *L, struct thread *t, int idx
                                          unsigned flags, enum msg_kind kind)
 {
     struct msg *m = thread_new_message(t, kind);
-    size_t len = m ? encode_scalar(L, idx, m->bytes) : 0;
+    tvalue v = idx > 0 ? stack_get(L, idx) : L->top[idx].u64;
+    size_t len = 0;
+    if (m && tvalue_type(v) != T_TABLE) {
+        len = encode_scalar(L, idx, m->bytes);
+    } else if (m && !flags) {
+        len = encode_flat(t->vm, tvalue_address(v), m->bytes);
+        m->is_flat = len > 0;
+    }
     if (len) {
         m->len = (uint32_t)len;
         return m;

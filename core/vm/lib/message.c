@@ -12,6 +12,7 @@
 #include "vm/state/error.h"
 #include "vm/codec/function.h"
 #include "vm/codec/ident.h"
+#include "vm/codec/ready.h"
 #include "vm/state/lib.h"
 #include "vm/process/lib_address.h"
 #include "vm/process/lib_trace.h"
@@ -116,25 +117,31 @@ static inline bool check_target(lua_State *L, struct vm *vm, int idx, struct pid
     return ident_known(vm, L, idx, pid) || find_target(L, vm, idx, pid, n, remote);
 }
 
-/* Prefetches the coroutine of a receiver on this worker, which is about to run. */
-static inline void fetch_receiver(const struct vm *vm, const struct slot *slot)
+/* Prepares the turn of a Lua process on this worker, which is about to receive `m`: prefetches its coroutine,
+ * and copies the value at index 2. */
+static inline void prepare_receiver(lua_State *L, struct vm *vm, const struct slot *slot, struct msg *m)
 {
-    /* relaxed: a process of this thread never moves to another thread. */
-    bool here = atomic_load_explicit(&slot->thread, memory_order_relaxed) == vm->thread->index;
+    /* acquire: as in proc_send_to_slot. A process of this thread never moves to another thread. */
+    bool here = atomic_load_explicit(&slot->thread, memory_order_acquire) == vm->thread->index;
     const struct proc *p = here ? slot->proc : NULL;
-    const struct co *co = p && p->kind == &vm_kind ? p->kind_data : NULL;
-    if (!co)
+    if (!p || p->kind != &vm_kind)
         return;
-    __builtin_prefetch(co->L);
-    __builtin_prefetch((const char *)co->L + 64);
+
+    const struct co *co = p->kind_data;
+    if (co) {
+        __builtin_prefetch(co->L);
+        __builtin_prefetch((const char *)co->L + 64);
+    }
+    ready_offer(L, vm, m, stack_get(L, 2));
 }
 
 /* The fast path of send and cast, for a live process on this node. */
 static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct msg *m)
 {
+    prepare_receiver(L, vm, slot, m);
     if (proc_send_to_slot(vm->thread, slot, &m))
         msg_free(m); /* the mailbox is full, and has counted the message as dropped */
-    fetch_receiver(vm, slot);
+    lj_gc_check(L);  /* the copy may be the only allocation of both processes */
     return pressure_after_send(L, vm, slot);
 }
 

@@ -37,6 +37,20 @@ static void seed_text(const char *target, const char *text)
     seed(target, text, strlen(text));
 }
 
+/* For a target that reads its input as a series of choices, so that any bytes are valid. */
+static void seed_choices(const char *target)
+{
+    uint8_t choices[16384];
+    uint64_t random = 1;
+    for (int file = 0; file < 64; file++) {
+        for (size_t i = 0; i < sizeof choices; i++) {
+            random = random * 6364136223846793005u + 1442695040888963407u;
+            choices[i] = (uint8_t)(random >> 56);
+        }
+        seed(target, choices, sizeof choices);
+    }
+}
+
 /* --- terms, for `term`, `codec` and `state_json` --- */
 
 static const char pid_text[] = "<a@127.0.0.1:4000/1000.1.1>";
@@ -379,6 +393,7 @@ int main(int argc, char **argv)
     FUZZ_CHECK(mkdir(root, 0777) == 0 || errno == EEXIST);
     seed_terms("term");
     seed_terms("codec");
+    seed_choices("short_paths");
     seed_terms("state_json");
     seed_text("state_json",
               "{\"a\":[1,-2.5,5e-324,\"\\u0000\\u00e4\",true,null,[],{}],\"$b\":{\"$nil\":true}}");

@@ -90,6 +90,16 @@ assume("encode.c, ready.h", "a record has only a hash part, and lj_tab_dup copie
   assert(not probe.flat {}, "a table without a hash part has a field")
 end)
 
+assume("decode.c", "lj_tab_dup leaves each key in its node, and so does the collector", function()
+  for i = 1, 200 do
+    local record = { id = i, __index = { found = true }, a = false, ["longer than " .. 8] = "x" }
+    local received = probe.recode(record)
+    assert_same(received, record, "record")
+    assert(setmetatable({}, received).found, "__index is ignored")
+    if i % 50 == 0 then collectgarbage() end
+  end
+end)
+
 assume("layout.h, decode.c", "64-bit integers are boxed as cdata", function()
   local integers = { ffi.new("int64_t", -5), ffi.new("uint64_t", -1) }
   assert_same(probe.recode(integers), integers, "table")

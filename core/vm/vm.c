@@ -327,6 +327,7 @@ static int setup(lua_State *L)
     vm->spawning = new_table(L);
     vm->named = new_table(L);
     vm->pinned = new_table(L);
+    vm->shapes.pinned = tab_inner(tabV(registry(L)), new_table(L));
     ready_init(L, &vm->ready);
     make_error_meta(L, vm);
     pin_infinity(L, vm);

@@ -1,5 +1,6 @@
 /* short_paths.c - compares the codec's short paths with encode_value and decode_value: the one-pass encoders, the
- * copy of a direct call, and the ready copy of a queued message. The input is a program. It builds values, and
+ * copy of a direct call, the ready copy of a queued message, and cached shapes.
+ * The input is a program. It builds values, and
  * offers, receives and frees their messages on two workers, between steps of the garbage collectors. */
 #include <math.h>
 #include "../unit/vm/machine.h"
@@ -137,7 +138,13 @@ static void check_same(lua_State *L, int got, int wanted)
 /* Compares the value on top of the stack with the decoded message, and pops it. */
 static void check_received(lua_State *L, const struct msg *m)
 {
+    struct shapes *shapes = &vm_state(L)->shapes, saved = *shapes;
+    lua_newtable(L); /* the expected value is decoded with an empty cache */
+    *shapes = (struct shapes){.pinned = tabV(L->top - 1)};
     decode_value(L, m->data, m->len, 0);
+    *shapes = saved;
+    lua_remove(L, -2);
+
     check_same(L, lua_gettop(L) - 1, lua_gettop(L));
     lua_pop(L, 2);
 }
@@ -179,6 +186,7 @@ static int step(lua_State *L)
     } else if (choice == 4) {
         vm->ready.next = fuzz_u8(in) % 4 * (READY_PLACES - 1) / 3; /* as if many messages had passed */
         vm->ready.collisions = READY_PATIENCE - 1;
+        vm->shapes.missed = SHAPE_PATIENCE - 1;
     } else if (*m) {
         if (!ready_take(L, vm, *m))
             decode_message(L, vm, (*m)->data, (*m)->len);
@@ -202,6 +210,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     for (uint32_t worker = 1; worker <= MACHINE_WORKERS; worker++) {
         struct ready *r = &machine_vm(machine, worker)->ready;
         *r = (struct ready){.values = r->values};
+        struct shapes *shapes = &machine_vm(machine, worker)->shapes;
+        *shapes = (struct shapes){.pinned = shapes->pinned};
     }
 
     while (in.left) {

@@ -47,6 +47,19 @@ describe("values", function()
     dozor.stop(pid)
   end)
 
+  it("a key that differs in one byte from that of a frequent map arrives unchanged", function()
+    local function check(map)
+      dozor.send(dozor.self(), { map, 1LL }) -- a message with cdata is always decoded
+      equal(dozor.receive()[1], map)
+    end
+    for length = 1, 33 do
+      for at = 1, length do
+        for i = 1, 40 do check { [("k"):rep(length)] = i, other = { i } } end
+        check { [("k"):rep(at - 1) .. "x" .. ("k"):rep(length - at)] = at, other = true }
+      end
+    end
+  end)
+
   it("a key counts towards the size limit of a call to an idle process", function()
     local pid = dozor.spawn { init = function() end, handle_call = function() return true end }
     raises("bad_message", dozor.call, pid, { [("k"):rep(2 ^ 24)] = true })

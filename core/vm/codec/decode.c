@@ -20,7 +20,7 @@
 
 struct decoder {
     lua_State *L;
-    const struct vm *vm;
+    struct vm *vm;
     struct read r;
     unsigned flags;
 };
@@ -55,10 +55,9 @@ static tvalue list(struct decoder *d, uint32_t count, bool marked, int depth)
     return tvalue_of_table(t);
 }
 
-static tvalue map(struct decoder *d, uint32_t count, int depth)
+/* Decodes `count` more entries into the table. */
+static tvalue entries(struct decoder *d, GCtab *t, uint32_t count, int depth)
 {
-    check_count(d, count, 2);
-    GCtab *t = lj_tab_new_ah(d->L, 0, (int32_t)count);
     for (uint32_t i = 0; i < count; i++) {
         TValue key = {.u64 = value(d, depth + 1)};
         if (tvisnil(&key) || (tvisnum(&key) && tvisnan(&key)))
@@ -70,6 +69,93 @@ static tvalue map(struct decoder *d, uint32_t count, int depth)
     t->nomm = 0; /* a new table is marked as having no metamethods, and lj_tab_setstr keeps that mark */
     return tvalue_of_table(t);
 }
+
+/* --- maps whose keys have been seen before --- */
+
+static inline uint32_t load32(const char *s)
+{
+    uint32_t v;
+    memcpy(&v, s, sizeof v);
+    return v;
+}
+
+/* Consumes the next value if it is the shape's key number `i`, which has 1 to 31 bytes. */
+static inline bool skip_key(struct decoder *d, const struct shape *shape, uint32_t i)
+{
+    const GCstr *key = strV(&tab_nodes(shape->table)[shape->nodes[i]].key);
+    uint32_t len = key->len;
+    if ((size_t)(d->r.end - d->r.at) <= len || *d->r.at != (0xa0 | len))
+        return false;
+
+    const char *p = (const char *)d->r.at + 1, *s = strdata(key);
+    bool same;
+    if (len > 8)
+        same = memcmp(p, s, len) == 0;
+    else if (len >= 4)
+        same = load32(p) == load32(s) && load32(p + len - 4) == load32(s + len - 4);
+    else
+        same = p[0] == s[0] && p[len / 2] == s[len / 2] && p[len - 1] == s[len - 1];
+    if (same)
+        d->r.at += 1 + len;
+    return same;
+}
+
+/* Caches the shape of `t`, which was decoded from the `count` entries at `r`, if all its keys are short strings. */
+static void learn_shape(struct decoder *d, struct read r, GCtab *t, uint32_t count, uint32_t place)
+{
+    struct shape shape = {.count = (uint8_t)count};
+    for (uint32_t i = 0; i < count; i++) {
+        struct value key;
+        const uint8_t *skipped;
+        size_t len;
+        if (*r.at <= 0xa0 || *r.at > 0xbf || read_next(&r, &key) || read_skip(&r, &skipped, &len))
+            return;
+        const TValue *v = lj_tab_getstr(t, lj_str_new(d->L, key.as.str.bytes, key.as.str.len));
+        if (!v || tvisnil(v))
+            return;
+        static_assert(offsetof(Node, val) == 0, "the address of a value is that of its node");
+        shape.nodes[i] = (uint8_t)((const Node *)v - tab_nodes(t));
+    }
+
+    shape.table = lj_tab_dup(d->L, t);
+    for (uint32_t i = 0; i < count; i++) /* the collector would free a key whose value is nil */
+        noderef(shape.table->node)[shape.nodes[i]].val.u64 = tvalue_of_boolean(true);
+    tab_store(d->L, d->vm->shapes.pinned, (int32_t)place, tvalue_of_table(shape.table));
+    d->vm->shapes.at[place] = shape;
+}
+
+/* A map with the keys of a cached shape starts as a copy of its table, so no key is interned or inserted. */
+static tvalue map(struct decoder *d, uint32_t count, int depth)
+{
+    check_count(d, count, 2);
+    if (count == 0 || count > SHAPE_FIELDS)
+        return entries(d, lj_tab_new_ah(d->L, 0, (int32_t)count), count, depth);
+
+    struct read start = d->r;
+    uint32_t place = (count * 31 + start.at[0] * 7u + start.at[1]) % SHAPES, matched = 0;
+    struct shape shape = d->vm->shapes.at[place]; /* a nested map may replace the cached one */
+    Node *nodes = NULL;
+    if (shape.count == count && skip_key(d, &shape, 0)) {
+        GCtab *copy = lj_tab_dup(d->L, shape.table);
+        nodes = noderef(copy->node);
+        do {
+            nodes[shape.nodes[matched]].val.u64 = value(d, depth + 1);
+            if (++matched == count)
+                return tvalue_of_table(copy);
+        } while (skip_key(d, &shape, matched));
+    }
+
+    /* The keys differ. The values that are already decoded move to a new table. */
+    GCtab *t = lj_tab_new_ah(d->L, 0, (int32_t)count);
+    for (uint32_t i = 0; i < matched; i++)
+        *lj_tab_setstr(d->L, t, strV(&nodes[shape.nodes[i]].key)) = nodes[shape.nodes[i]].val;
+    entries(d, t, count - matched, depth);
+    if (++d->vm->shapes.missed % SHAPE_PATIENCE == 0)
+        learn_shape(d, start, t, count, place);
+    return tvalue_of_table(t);
+}
+
+/* --- other values --- */
 
 static tvalue json_null(lua_State *L)
 {
@@ -188,13 +274,6 @@ static inline tvalue value(struct decoder *d, int depth)
 }
 
 /* --- the cache of frequent strings --- */
-
-static inline uint32_t load32(const char *s)
-{
-    uint32_t v;
-    memcpy(&v, s, sizeof v);
-    return v;
-}
 
 static inline uint64_t load64(const char *s)
 {

@@ -551,9 +551,8 @@ struct buf *encode_scratch(struct vm *vm)
     return emptied(&vm->scratch);
 }
 
-size_t encode_scalar(lua_State *L, int idx, uint8_t out[ENCODE_SCALAR])
+size_t encode_scalar(tvalue v, uint8_t out[ENCODE_SCALAR])
 {
-    tvalue v = idx > 0 ? stack_get(L, idx) : L->top[idx].u64;
     uint32_t type = tvalue_type(v);
     if (type <= T_NUMBER_MAX)
         return (size_t)(put_number(out, tvalue_number(v)) - out);

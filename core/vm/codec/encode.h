@@ -42,10 +42,10 @@ struct encode_losses encode_state(lua_State *L, int idx, struct buf *out);
 /* Appends the argument table at idx as an array, up to its largest integer key. A nil or absent value
  * gives an empty array. */
 void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
-/* Encodes the value at idx if it is nil, a boolean, a number or a short string. Returns the number of bytes
+/* Encodes the value if it is nil, a boolean, a number or a short string. Returns the number of bytes
  * written, or 0 for any other value. Never raises an error. */
 #define ENCODE_SCALAR 32
-size_t encode_scalar(lua_State *L, int idx, uint8_t out[ENCODE_SCALAR]);
+size_t encode_scalar(tvalue v, uint8_t out[ENCODE_SCALAR]);
 /* Like encode_scalar, for a small table with string keys whose values are booleans, numbers or strings. It writes
  * the same bytes as encode_value, in one pass. */
 #define ENCODE_FLAT_FIELDS 8u
@@ -61,7 +61,7 @@ static inline struct msg *encode_message(lua_State *L, struct thread *t, int idx
     tvalue v = idx > 0 ? stack_get(L, idx) : L->top[idx].u64;
     size_t len = 0;
     if (m && tvalue_type(v) != T_TABLE) {
-        len = encode_scalar(L, idx, m->bytes);
+        len = encode_scalar(v, m->bytes);
     } else if (m && !flags) {
         len = encode_flat(t->vm, tvalue_address(v), m->bytes);
         m->is_flat = len > 0;

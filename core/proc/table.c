@@ -179,8 +179,7 @@ bool table_reserve_room(struct slot *s, uint32_t gen, uint32_t bytes)
 void table_give_back(struct slot *s, uint32_t bytes)
 {
     atomic_fetch_sub_explicit(&s->load, load_of(1, bytes), memory_order_relaxed);
-    uint32_t taken = atomic_load_explicit(&s->taken, memory_order_relaxed); /* relaxed: only a hint */
-    atomic_store_explicit(&s->taken, taken + 1, memory_order_relaxed);
+    table_count_progress(s);
 }
 
 bool table_next(const struct table *t, uint32_t *index, struct pid *pid)

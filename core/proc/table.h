@@ -47,7 +47,7 @@ struct slot {
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
     /* Hints for back-pressure; see vm/process/pressure.h. */
-    _Atomic uint32_t taken;      /* counts the messages of other threads that the process has taken */
+    _Atomic uint32_t taken; /* counts the messages taken from other threads, and the process's own pauses */
     _Atomic uint32_t resumes_at; /* the value of `taken` from which senders pause again for a stuck process */
     _Atomic uint32_t awaited;    /* the slot that the process has called or is pausing for, or 0 */
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
@@ -156,6 +156,11 @@ struct pid table_branch(const struct table *t, struct pid pid, struct pid above)
 /* Returns true if `pid` or one of its ancestors has this parent, which is a table_key or PARENT_REMOTE. */
 bool table_is_below(const struct table *t, struct pid pid, uint64_t parent);
 
+static inline void table_count_progress(struct slot *s)
+{
+    uint32_t taken = atomic_load_explicit(&s->taken, memory_order_relaxed); /* relaxed: only a hint */
+    atomic_store_explicit(&s->taken, taken + 1, memory_order_relaxed);
+}
 static inline void table_set_awaited(struct slot *s, uint32_t index)
 {
     atomic_store_explicit(&s->awaited, index, memory_order_relaxed); /* relaxed: only a hint */

@@ -3,6 +3,7 @@
 
 local dozor = require "dozor"
 local is_simulated = require("dozor.core").simulated
+local request = require "dozor.runtime.request"
 
 local LIMIT, CASTS, WAIT_MS = 8000, 30000, 60000
 
@@ -55,6 +56,12 @@ describe("a slow receiver loses nothing", function()
     equal(finish(pid), 400)
   end, WAIT_MS)
 
+  it("with a limit in bytes", function()
+    local pid = dozor.spawn("consumer", { { per_ms = 100 } }, { own_worker = true, mailbox_limit = { bytes = 2 ^ 22 } })
+    flood(pid, CASTS, ("x"):rep(1000))
+    equal(finish(pid), CASTS)
+  end, WAIT_MS)
+
   it("at the end of a pipeline that begins on the sender's worker", function()
     local last = consumer { per_ms = 100 }
     local middle = consumer { next = last }
@@ -84,6 +91,17 @@ it("a stuck receiver causes one pause, and is protected again when it works", fu
 end, WAIT_MS)
 
 describe("a sender does not pause", function()
+  it("in init, before_move or terminate while there is much room, or for the backlog of others", function()
+    local pid, took_ms = dozor.spawn("consumer", { { per_ms = 100 } }, { own_worker = true }), 0
+    local function flush() took_ms = took_ms + flood(pid) end
+    local sup = dozor.supervisor.start { children = { { id = "f", behavior = { init = flush, before_move = flush, terminate = flush } } } }
+    request.call(sup, request.RESTART_CHILD, { id = "f", purpose = "restart" })
+    dozor.supervisor.stop(sup)
+    took_ms = took_ms + flood(pid, 10)
+    truthy(took_ms < 100 or not is_simulated, took_ms .. " ms")
+    equal(finish(pid), 5 * CASTS + 10)
+  end, WAIT_MS)
+
   it("for a receiver that is calling it", function()
     local pid = consumer { gate = dozor.self() }
     flood(pid, 1)

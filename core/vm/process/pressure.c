@@ -19,12 +19,27 @@ static bool is_here(const struct vm *vm, const struct slot *s)
     return atomic_load_explicit(&s->thread, memory_order_acquire) == vm->thread->index;
 }
 
-static bool is_far_behind(const struct slot *s)
+static bool is_half_full(const struct slot *s)
 {
-    uint64_t half_limit = atomic_load_explicit(&s->limit, memory_order_relaxed) / LOAD_MESSAGE / 2;
-    uint32_t count = table_messages(s);
-    return pressure_is_behind(s) &&
-           (count > FAR_BEHIND || count > half_limit || table_bytes(s) > PRESSURE_BYTES);
+    uint64_t limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
+    return table_messages(s) > limit / LOAD_MESSAGE / 2 || table_bytes(s) > (limit & LOAD_BYTES) / 2;
+}
+
+/* True if the process is starting, moving or stopping, and so is killed if it takes too long. */
+static bool has_deadline(const struct co *co)
+{
+    uint32_t flags = co->proc->flags;
+    const struct msg *call = co->phase == PHASE_CALL ? calls_find(&co->proc->calls, co->from, co->ref) : NULL;
+    bool is_moving = call && call->activation == ACTIVATION_BEFORE_MOVE;
+    return is_moving || !(flags & PROC_STARTED) || (flags & (PROC_EXITING | PROC_STOP_MAILED));
+}
+
+static bool is_far_behind(const struct slot *s, const struct co *sender)
+{
+    if (!pressure_is_behind(s))
+        return false;
+    bool has_backlog = table_messages(s) > FAR_BEHIND || table_bytes(s) > PRESSURE_BYTES;
+    return is_half_full(s) || (has_backlog && !has_deadline(sender));
 }
 
 /* True if `s` is the sender, or waits for it in a chain of calls and pauses. */
@@ -48,7 +63,8 @@ static bool is_on_probation(const struct slot *s)
 
 static bool needs_pause(const struct vm *vm, const struct proc *sender, const struct slot *receiver)
 {
-    if (!is_far_behind(receiver) || is_on_probation(receiver) || process_rank(sender) >= RANK_SERVICE)
+    if (!is_far_behind(receiver, sender->kind_data) || is_on_probation(receiver) ||
+        process_rank(sender) >= RANK_SERVICE)
         return false;
 
     /* On this worker a yield is enough, unless the receiver is itself pausing for the next stage of a pipeline. */
@@ -60,6 +76,7 @@ static bool needs_pause(const struct vm *vm, const struct proc *sender, const st
 /* The sender checks on a timer, because a wakeup would cost every receiver a test for each message. */
 static void wait_for_check(struct vm *vm, struct co *co, uint64_t paused_ns)
 {
+    table_count_progress(co->proc->slot); /* so that its own senders do not take it for stuck */
     table_set_awaited(co->proc->slot, co->pause.receiver->index);
     wait_pause(vm, FIRST_CHECK_NS + paused_ns / 8);
 }
@@ -69,7 +86,8 @@ int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
     struct co *co = vm->running;
     if (needs_pause(vm, co->proc, receiver) && lua_isyieldable(L)) {
         co->sent = 0;
-        co->pause = (struct pause){receiver, env_now_ns(vm->shared->rt->env), peek(&receiver->taken)};
+        co->pause = (struct pause){receiver, env_now_ns(vm->shared->rt->env), peek(&receiver->taken),
+                                   table_messages(receiver)};
         wait_for_check(vm, co, 0);
         return wait_park(L);
     }
@@ -87,7 +105,11 @@ bool pressure_keeps_pausing(struct vm *vm, struct co *co)
 {
     struct slot *receiver = co->pause.receiver;
     uint64_t paused_ns = env_now_ns(vm->shared->rt->env) - co->pause.began_ns;
-    bool is_needed = peek(&receiver->gen) % 2 == 1 && needs_pause(vm, co->proc, receiver);
+
+    /* A sender waits only until its own message is made up for, and not for the whole backlog. */
+    bool is_alive = peek(&receiver->gen) % 2 == 1;
+    bool is_needed =
+        is_alive && table_messages(receiver) >= co->pause.length && needs_pause(vm, co->proc, receiver);
     if (is_needed && paused_ns < LONGEST_PAUSE_NS) {
         vm->running = co;
         vm_set_current(vm, co->proc);

@@ -89,6 +89,7 @@ function dozor.resolve_path(path) end
 ---node is full. Where waiting is not possible, such as in a luv callback, `send` raises `overloaded` instead.
 ---After many messages, or if the receiver's mailbox is long, `send` also lets other processes run. It
 ---pauses for up to 0.5 s if a receiver on another worker is far behind, but is making progress.
+---A full mailbox drops the message.
 ---A message is one value, and there are no options: a further argument raises `bad_argument`, as it does in
 ---`cast`, `send_after`, `call`, `call_all`, `reply`, `reply_error` and `groups.send`.
 ---@param dest dozor.Dest|dozor.Address|dozor.EntityRef

@@ -3,7 +3,6 @@
 
 local dozor = require "dozor"
 local is_simulated = require("dozor.core").simulated
-local request = require "dozor.runtime.request"
 
 local LIMIT, CASTS, WAIT_MS = 8000, 30000, 60000
 
@@ -91,15 +90,13 @@ it("a stuck receiver causes one pause, and is protected again when it works", fu
 end, WAIT_MS)
 
 describe("a sender does not pause", function()
-  it("in init, before_move or terminate while there is much room, or for the backlog of others", function()
-    local pid, took_ms = dozor.spawn("consumer", { { per_ms = 100 } }, { own_worker = true }), 0
-    local function flush() took_ms = took_ms + flood(pid) end
-    local sup = dozor.supervisor.start { children = { { id = "f", behavior = { init = flush, before_move = flush, terminate = flush } } } }
-    request.call(sup, request.RESTART_CHILD, { id = "f", purpose = "restart" })
-    dozor.supervisor.stop(sup)
+  it("until the mailbox is half full, or for the backlog of others", function()
+    local pid = dozor.spawn("consumer", { { per_ms = 100 } }, { own_worker = true, mailbox_limit = 3 * CASTS })
+    local took_ms = flood(pid)
+    string.gsub("x", "x", function() flood(pid) end) -- cannot pause
     took_ms = took_ms + flood(pid, 10)
-    truthy(took_ms < 100 or not is_simulated, took_ms .. " ms")
-    equal(finish(pid), 5 * CASTS + 10)
+    truthy(took_ms < 50 or not is_simulated, took_ms .. " ms")
+    equal(finish(pid), 2 * CASTS + 10)
   end, WAIT_MS)
 
   it("for a receiver that is calling it", function()
@@ -113,7 +110,8 @@ describe("a sender does not pause", function()
 
   it("for a receiver that is pausing for it", function()
     local function peer(name, other)
-      return dozor.spawn("consumer", { { gate = dozor.self(), next = other, most = CASTS } }, { own_worker = true, name = name })
+      local options = { own_worker = true, name = name, mailbox_limit = 1.8 * CASTS }
+      return dozor.spawn("consumer", { { gate = dozor.self(), next = other, most = CASTS / 2 } }, options)
     end
     local peers, calls = { peer("ping", "pong"), peer("pong", "ping") }, {}
     for i, pid in ipairs(peers) do
@@ -124,7 +122,7 @@ describe("a sender does not pause", function()
 
     local began = dozor.now()
     for _, call in ipairs(calls) do dozor.reply(call.from, true) end
-    wait_until(function() return dozor.call("ping", "count", WAIT_MS) + dozor.call("pong", "count", WAIT_MS) == 4 * CASTS end, WAIT_MS)
+    wait_until(function() return dozor.call("ping", "count", WAIT_MS) + dozor.call("pong", "count", WAIT_MS) == 3 * CASTS end, WAIT_MS)
     truthy(dozor.now() - began < 400 or not is_simulated, dozor.now() - began .. " ms")
     for _, pid in ipairs(peers) do dozor.stop(pid) end
   end, WAIT_MS)

@@ -2,7 +2,6 @@
 
 #include "vm/process/wait.h"
 
-#define FAR_BEHIND       20000u /* messages */
 #define FIRST_CHECK_NS   1000000u
 #define LONGEST_PAUSE_NS 500000000u
 #define PROBATION        1000u /* messages that a stuck receiver must take before senders pause for it again */
@@ -19,27 +18,13 @@ static bool is_here(const struct vm *vm, const struct slot *s)
     return atomic_load_explicit(&s->thread, memory_order_acquire) == vm->thread->index;
 }
 
-static bool is_half_full(const struct slot *s)
+/* A pause can make a sender miss a deadline, so it is reserved for a mailbox that is in danger of overflowing. */
+static bool is_far_behind(const struct slot *s)
 {
     uint64_t limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
-    return table_messages(s) > limit / LOAD_MESSAGE / 2 || table_bytes(s) > (limit & LOAD_BYTES) / 2;
-}
-
-/* True if the process is starting, moving or stopping, and so is killed if it takes too long. */
-static bool has_deadline(const struct co *co)
-{
-    uint32_t flags = co->proc->flags;
-    const struct msg *call = co->phase == PHASE_CALL ? calls_find(&co->proc->calls, co->from, co->ref) : NULL;
-    bool is_moving = call && call->activation == ACTIVATION_BEFORE_MOVE;
-    return is_moving || !(flags & PROC_STARTED) || (flags & (PROC_EXITING | PROC_STOP_MAILED));
-}
-
-static bool is_far_behind(const struct slot *s, const struct co *sender)
-{
-    if (!pressure_is_behind(s))
-        return false;
-    bool has_backlog = table_messages(s) > FAR_BEHIND || table_bytes(s) > PRESSURE_BYTES;
-    return is_half_full(s) || (has_backlog && !has_deadline(sender));
+    bool is_half_full =
+        table_messages(s) > limit / LOAD_MESSAGE / 2 || table_bytes(s) > (limit & LOAD_BYTES) / 2;
+    return is_half_full && pressure_is_behind(s);
 }
 
 /* True if `s` is the sender, or waits for it in a chain of calls and pauses. */
@@ -63,8 +48,7 @@ static bool is_on_probation(const struct slot *s)
 
 static bool needs_pause(const struct vm *vm, const struct proc *sender, const struct slot *receiver)
 {
-    if (!is_far_behind(receiver, sender->kind_data) || is_on_probation(receiver) ||
-        process_rank(sender) >= RANK_SERVICE)
+    if (!is_far_behind(receiver) || is_on_probation(receiver) || process_rank(sender) >= RANK_SERVICE)
         return false;
 
     /* On this worker a yield is enough, unless the receiver is itself pausing for the next stage of a pipeline. */

@@ -8,7 +8,7 @@
 
 #include "vm/state/state.h"
 
-#define PRESSURE_BYTES (64u << 20) /* a receiver with more in its mailbox is far behind */
+#define PRESSURE_BYTES (64u << 20) /* like VM_LONG_MAILBOX, for a few large messages */
 
 /* The rest of pressure_after_send. */
 int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver);

@@ -90,7 +90,7 @@ bool pressure_keeps_pausing(struct vm *vm, struct co *co)
     struct slot *receiver = co->pause.receiver;
     uint64_t paused_ns = env_now_ns(vm->shared->rt->env) - co->pause.began_ns;
 
-    /* A sender waits only until its own message is made up for, and not for the whole backlog. */
+    /* A sender waits only until the mailbox is shorter, and not for the whole backlog. */
     bool is_alive = peek(&receiver->gen) % 2 == 1;
     bool is_needed =
         is_alive && table_messages(receiver) >= co->pause.length && needs_pause(vm, co->proc, receiver);

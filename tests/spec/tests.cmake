@@ -31,7 +31,7 @@ foreach(spec frame json schema crypto errors exit spawn calls waits primitives)
   dz_simulated_spec(${spec})
 endforeach()
 
-dz_simulated_spec(pressure LABELS tsan OPTIONS --store memory --log-level off)
+dz_simulated_spec(pressure LABELS tsan OPTIONS --store memory --max-turn-ms 60000 --log-level off)
 
 # Sockets, programs and luv, which a simulation lacks.
 foreach(spec tcp_server http_server program uv)

@@ -112,12 +112,13 @@ local function has_starting_node(problems)
   end
 end
 
---- Whether a node is starting, leaving or away after a graceful stop, or has only just joined.
-local function has_restarting_node(replies, problems)
+--- Returns the stage of a node's restart, which explains a child that has no node yet.
+---@return "away"|"back"|nil restart "away": starting, leaving or gone; "back": it has just joined
+local function node_restart(replies, problems)
   for _, problem in ipairs(problems) do
-    if IS_RESTART[problem.code] then return true end
+    if IS_RESTART[problem.code] then return "away" end
   end
-  return membership.has_new_member(replies)
+  if membership.has_new_member(replies) then return "back" end
 end
 
 --- Reports that the cluster is down if a problem explains why no child is running. It is not down while a
@@ -182,8 +183,8 @@ function M.build(replies, silent, unresponsive, awaits_nodes)
   for _, reply in ipairs(replies) do
     node_checks.check(checks.adder(problems, reply.node), text.short(reply.node), reply.value)
   end
-  local is_restarting = not awaits_nodes and has_restarting_node(replies, problems)
-  local restarts = supervision.check(add, replies, notable, all_shared, is_restarting)
+  local restart = not awaits_nodes and node_restart(replies, problems)
+  local restarts = supervision.check(add, replies, notable, all_shared, restart)
   if awaits_nodes and has_starting_node(problems) then
     add("nodes_missing", "cluster", "has a node that is still starting", "dozor logs")
   end

@@ -180,7 +180,7 @@ end
 local function merge_work(replies)
   local totals = {}
   for _, work in ipairs(nodes.concat_replies(replies, "recent_work")) do
-    local key = work.path or "/" .. work.name
+    local key = work.path or ("/" .. work.name)
     local all = totals[key] or { path = work.path, name = work.name, finished = 0, failed = 0 }
     totals[key] = all
     if work.failed > 0 then
@@ -275,14 +275,14 @@ end
 ---@param replies { value: table }[]
 ---@param notable table[] the result of `merge_notable`
 ---@param all_shared dozor.inspect.Shared[]
----@param is_restarting? boolean a node is restarting, which explains a child that has no node yet
+---@param restart? "away"|"back"|false of some node; only shared children need time once it is back
 ---@return dozor.health.Problem[] restarts of all restarting children, even those reported only as flapping
-function M.check(add, replies, notable, all_shared, is_restarting)
+function M.check(add, replies, notable, all_shared, restart)
   local work, restarts = merge_work(replies), {}
   local has_flapping, has_flapped = check_flapping(add, replies, work)
   for _, sup in ipairs(notable) do
     local pending = sup.pending and sup.pending.children[1]
-    local awaits_node = is_restarting and pending and is_recent(pending.since)
+    local awaits_node = restart == "away" and pending and is_recent(pending.since)
     if not awaits_node then check_group(add, sup, "pending", sup.pending) end
     check_group(adder(restarts), sup, "restarting", sup.restarting)
     local others = sup.restarting and without_flapping(sup.restarting, sup.path, has_flapping)
@@ -300,12 +300,12 @@ function M.check(add, replies, notable, all_shared, is_restarting)
   end
   for _, all in ipairs(all_shared) do
     local first = all.first_missing or {}
-    check_shared(add, all, is_restarting and is_recent(failing_since[first.path]))
+    check_shared(add, all, restart and is_recent(failing_since[first.path]))
     check_stopped_units(add, all, is_remembered)
     if first.cause then is_reported[first.path] = true end
   end
   for _, failure in ipairs(failures) do
-    local awaits_node = is_restarting and lacks_node(failure.cause) and is_recent(failure.since)
+    local awaits_node = restart and lacks_node(failure.cause) and is_recent(failure.since)
     if not (is_reported[failure.path] or awaits_node) then check_failing(add, failure) end
   end
   for _, key in ipairs(util.sorted_keys(work)) do

@@ -60,13 +60,16 @@ end
 local function at_once(count, fn)
   local results, left = {}, count
   dozor.await(function(done)
+    local pids = {}
     for i = 1, count do
-      dozor.spawn(function()
+      pids[i] = dozor.spawn(function()
+        dozor.receive() -- a spawn may yield, which would split the operations into batches
         results[i] = { pcall(fn, i) }
         left = left - 1
         if left == 0 then done() end
       end)
     end
+    for _, pid in ipairs(pids) do dozor.send(pid, "begin") end
   end)
   for i = 1, count do
     results[i] = select(2, assert(unpack(results[i])))

@@ -114,6 +114,7 @@ failing_messages_are_reported_and_managed_through_another_node() {
   rm "$work/broken-card"
   run 0 "$dozor" start boxes/cid
   gets cid "{ 3 }"
+  "$dozor" dismiss boxes work_failing &>/dev/null # if there were five failures, they count for two minutes
   sees healthy status
 }
 

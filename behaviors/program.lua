@@ -251,6 +251,8 @@ end
 local function script_of(command, options)
   local masked, is_nested = mask_quoted(command)
   if is_nested and command:find "[;&|\n]" then return command end
+
+  -- The & of 2>&1 separates no commands, and the spaces in ${...} separate no words.
   local bare = masked:gsub("[<>]&", ">>"):gsub("%${[^${}]*}", function(text) return ("%"):rep(#text) end)
   local may_hide_lines = bare:find "%s#" and command:find "\n" -- an apostrophe in a comment is not a quote
   if may_hide_lines or bare:find "[;&|()]" or bare:find "\n[ \t]*%S" then return command end

@@ -304,7 +304,7 @@ static int spawn(lua_State *L)
     if (stack_get(L, ARG_TIMEOUT) != TVALUE_NIL)
         timeout = vm_check_time(L, ARG_TIMEOUT, "timeout_ms", timeout);
 
-    /* What a start function spawns is tracked, and inherits the function's lease and path. */
+    /* A start function's spawns are never direct: they are tracked, and inherit its lease and path. */
     const struct co *co = vm->running;
     bool may_be_direct = L == co->L && co->phase != PHASE_START && !has_options(L) && turn_may_start(vm);
     struct handlers *h = may_be_direct ? start_find_bound(L, vm, ARG_WHAT) : NULL;

@@ -49,7 +49,8 @@ static inline struct slab *pack_slab(struct pack *h, size_t size)
     return &h->slabs[(size - 1) / PACK_STEP];
 }
 
-/* True if blocks of this size are in a slab. The subtraction wraps around for a size of 0, so an empty block is never packed. */
+/* True if blocks of this size are in a slab. The subtraction wraps around for a size of 0, so an empty
+ * block is never packed. */
 static inline bool pack_holds(const struct pack *h, size_t size)
 {
     return size - 1 < h->max;

@@ -249,6 +249,7 @@ local function check_work_failing(add, work)
   local form = "%s recently%s; the last: %s"
   local cause = form:format(text.plural(work.failed, "failure"), share, text.line(work.reason, 120))
   local next_command = work.path and command("why", work.path)
+  -- A dropped message has no child, so `why` would show nothing. The dashboard still needs the path.
   if next_command and work.child == "" then next_command.text = "dozor logs dropped" end
   add("work_failing", work.path or work.name, cause, next_command or "dozor events", work.since)
 end

@@ -117,8 +117,9 @@ end
 
 ---@param totals dozor.inspect.AlarmTotals
 local function check_alarms(add, totals)
-  local unnamed, examples = totals.failing, {}
+  local unnamed, examples, has_workflows = totals.failing, {}, false
   for _, alarm in ipairs(totals.examples) do
+    has_workflows = has_workflows or alarm.is_workflow
     if is_ordinary_retry(alarm) then
       unnamed = unnamed - 1
     elseif #examples < ALARMS then
@@ -126,22 +127,20 @@ local function check_alarms(add, totals)
     end
   end
 
-  local has_workflows = false
   for _, alarm in ipairs(examples) do
-    has_workflows = has_workflows or alarm.is_workflow
     local code = alarm.is_workflow and "workflows_stuck" or "alarms_failing"
     add(code, alarm.path, failing_text(alarm), command("why", alarm.path), alarm.since)
     unnamed = unnamed - (alarm.name and 1 or alarm.count)
   end
 
-  -- The remaining alarms are only counted, so they are taken to be like the examples.
-  local has_only_retries = #totals.examples > 0 and #examples == 0
+  -- The remaining alarms are only counted, so any of them may be stuck.
+  local more = #examples > 0 and "more " or ""
+  if unnamed > 0 and #examples == 0 then unnamed = totals.failing end
   local bound = totals.failing >= MAX_COUNTED and "at least " or ""
   if unnamed > 0 and has_workflows then
-    local subject = text.plural(unnamed, "more alarm or workflow is", "more alarms or workflows are")
+    local subject = text.plural(unnamed, more .. "alarm or workflow is", more .. "alarms or workflows are")
     add("workflows_stuck", "workflows", bound .. subject .. " failing", "dozor workflows")
-  elseif unnamed > 0 and not has_only_retries then
-    local more = #examples > 0 and "more " or ""
+  elseif unnamed > 0 then
     local subject = text.plural(unnamed, more .. "alarm is", more .. "alarms are")
     add("alarms_failing", "alarms", bound .. subject .. " failing", "dozor logs alarm")
   end

@@ -79,12 +79,11 @@ end
 
 --- Adds the fields of a workflow's alarm. The alarm's name is no proof, because an entity may use it too.
 ---@param example dozor.inspect.FailingAlarm
-local function with_workflow(example)
+local function add_workflow(example)
   local workflow = workflow_records.read(example.path)
   if workflow then
     example.is_workflow, example.is_step = true, not workflow.dozor_run.bug
   end
-  return example
 end
 
 local function add_examples(examples, row)
@@ -96,7 +95,7 @@ local function add_examples(examples, row)
     if alarm_failures.is_failing(alarm) and listed < operations.EXAMPLES then
       local count = alarm_failures.count(alarm)
       local example = { path = row.key, name = name, count = count, cause = alarm.cause, since = alarm.since }
-      table.insert(examples, name == WORKFLOW_ALARM and with_workflow(example) or example)
+      table.insert(examples, example)
       listed = listed + 1
     end
   end
@@ -127,6 +126,13 @@ function M.totals()
       add_examples(totals.examples, row)
     end
   end
+
+  local of_workflows = {}
+  for _, example in ipairs(totals.examples) do
+    if example.name == WORKFLOW_ALARM then table.insert(of_workflows, example) end
+  end
+  nodes.run_all(of_workflows, add_workflow)
+
   totals.overdue = group_overdue(overdue, states)
   totals.is_partial = #overdue == operations.PAGE
   totals.is_shared = client.shared()

@@ -158,7 +158,7 @@ test("stopped children with failing alarms do not hide the failing alarm of anot
   test.expect_crash "broken"
   start_shared(function() error("broken", 0) end)
   local children = {}
-  for i = 1, 20 do children[i] = { id = "c" .. i, behavior = "clock" } end
+  for i = 1, require("dozor.store.common.operations").FAILING_PAGE do children[i] = { id = "c" .. i, behavior = "clock" } end
   local plain = S.start { name = "a_plain", children = children }
   for _, child in ipairs(children) do dozor.call(dozor.address("a_plain", child.id), { alarms = { ring = 0 } }) end
   dozor.call(CLOCK, { alarms = { ring = 0 } })

@@ -227,16 +227,41 @@ test("a step with a timeout_ms is not stalled before that, and then has failed",
   test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 5 })
 end)
 
+local function await_failures(name, count)
+  local by_root = require("dozor.inspect.work").by_root -- much cheaper than a summary
+  test.eventually(function() return (by_root(1000)[name] or { failed = 0 }).failed >= count end, LONG_MS)
+end
+
+local function stuck_subjects()
+  local list = {}
+  for _, problem in ipairs(reports.build({ { node = core.node(), value = queries.summary() } }, {}).problems) do
+    if problem.code == "workflows_stuck" or problem.code == "alarms_failing" then table.insert(list, problem.subject) end
+  end
+  return list
+end
+
 test("failed attempts are no problem while they are still being retried", function()
   local name = start_errands(30, { crashes = true, max_attempts = 4 })
-  repeat dozor.sleep(10) until figures_of(name).failed >= 70
+  await_failures(name, 70)
   test.equal(problems_of(name), {})
-  for _, problem in ipairs(reports.build({ { node = core.node(), value = queries.summary() } }, {}).problems) do
-    assert(problem.code ~= "workflows_stuck" and problem.code ~= "alarms_failing", problem.cause)
-  end
-  dozor.sleep(30000)
+  test.equal(stuck_subjects(), {})
+  await_failures(name, 120)
   test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 120 })
 end)
+
+for _, case in ipairs { { retried = 30, subject = "/stuck$" }, { retried = 150, subject = "^workflows$" } } do
+  test(("%d workflows that are being retried do not hide a stuck one"):format(case.retried), function()
+    test.expect_crash "is still failing at the end"
+    local name = start_errands(0)
+    dozor.ref(name, "stuck"):start { crashes = true, max_attempts = 1000 } -- the store lists its key last
+    await_failures(name, 6)
+
+    for i = 1, case.retried do dozor.ref(name, "e" .. i):start { crashes = true, max_attempts = 4 } end
+    await_failures(name, 6 + 2.5 * case.retried)
+    local subjects = stuck_subjects()
+    assert(#subjects == 1 and subjects[1]:find(case.subject), "reported: " .. table.concat(subjects, ", "))
+  end)
+end
 
 test("a small share of failed attempts is no problem", function()
   local name = start_errands(1, {})

@@ -153,7 +153,7 @@ M.STATEMENTS = {
   list_failing = [[SELECT key, failing_alarms AS count,
       iif(length(alarms) <= $LISTED_ALARM_BYTES, alarms, NULL) AS alarms,
       (SELECT sum(failing_alarms) FROM (SELECT failing_alarms FROM $FAILING_RECORDS LIMIT $MAX_COUNTED))
-      AS total FROM $FAILING_RECORDS LIMIT $EXAMPLES]],
+      AS total FROM $FAILING_RECORDS LIMIT $FAILING_PAGE]],
   list_flagged = [[SELECT flag, key, size, updated_at * 1000 AS at
     FROM dozor_record INDEXED BY dozor_record_flagged
     WHERE flag IS NOT NULL AND (flag, key) > (CAST(?1 AS TEXT), ?2) ORDER BY flag, key LIMIT $FLAGGED_PAGE]],

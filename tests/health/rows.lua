@@ -176,7 +176,7 @@ row "start_failing" {
   cause = function()
     S.start_shared { name = "devices", idle_timeout_ms = 1000, child_template = { behavior = "device" } }
     dozor.call(DEVICE, { bytes = 1 }) -- the failure of a child without a record expires
-    dozor.sleep(10000)
+    test.eventually(function() return S.child("devices", "d").status == "sleeping" end, 10000)
     damage "init"
     for _ = 1, 2 do test.raises("out of order", dozor.call, DEVICE, {}) end
   end,
@@ -938,7 +938,10 @@ row "node_stopping" {
     w.start("a", "join(B)", "--shutdown-delay-ms", "200000")
     w.a.handle:kill "sigterm"
   end,
-  cure = function(w) w.start("a", "join(B)") end,
+  cure = function(w)
+    test.equal((w.command("status", "--expect-nodes=2")), 1)
+    w.start("a", "join(B)")
+  end,
 }
 
 local function start_with_tariff(w, name, cents)

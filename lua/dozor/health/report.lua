@@ -106,9 +106,9 @@ local function check_any_ready(add, replies, problems)
   add("no_node_ready", "cluster", "no node is ready", last.command, last.since)
 end
 
-local function has_starting_node(problems)
+local function has_problem(problems, code)
   for _, problem in ipairs(problems) do
-    if problem.code == "node_starting" then return true end
+    if problem.code == code then return true end
   end
 end
 
@@ -124,7 +124,7 @@ end
 --- Reports that the cluster is down if a problem explains why no child is running. It is not down while a
 --- node is starting, or if a supervisor can start children on demand.
 local function check_any_running(add, replies, problems)
-  if has_starting_node(problems) then return end
+  if has_problem(problems, "node_starting") then return end
   for _, reply in ipairs(replies) do
     for _, registration in pairs(reply.value.coordinator.registrations or {}) do
       if registration.has_template then return end
@@ -185,8 +185,10 @@ function M.build(replies, silent, unresponsive, awaits_nodes)
   end
   local restart = not awaits_nodes and node_restart(replies, problems)
   local restarts = supervision.check(add, replies, notable, all_shared, restart)
-  if awaits_nodes and has_starting_node(problems) then
+  if awaits_nodes and has_problem(problems, "node_starting") then
     add("nodes_missing", "cluster", "has a node that is still starting", "dozor logs")
+  elseif awaits_nodes and has_problem(problems, "node_stopping") then
+    add("nodes_missing", "cluster", "has a node that is stopping", "dozor nodes")
   end
   work.check(add, replies)
   local report = add_up(replies, absent, all_shared)

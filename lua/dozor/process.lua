@@ -452,7 +452,7 @@ end
 --- Ends this process, and runs its `terminate`. Never returns, and pcall cannot catch it.
 ---@param reason? any default "normal"
 function M.exit(reason)
-  local is_normal = reason == nil or reason == "normal" or reason == "shutdown"
+  local is_normal = reason == nil or errors.is_normal_exit(reason)
   if is_normal and core.is_holding() then ports.activation.warn_of_discarded_turn() end
   core.exit(reason)
 end

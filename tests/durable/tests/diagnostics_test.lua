@@ -246,6 +246,10 @@ test("a normal exit warns only if it discards a change or a message", function()
     nothing = function() end,
     change = function(state) state.score = 1 end,
     send = function() dozor.send(me, "lost") end,
+    shutdown = function(state)
+      state.score = 1
+      dozor.exit { code = "shutdown", cause = "over" }
+    end,
     enqueue = function() dozor.enqueue(dozor.address("matches", "other"), "nothing") end,
   }
   dozor.behaviors.register("match", {
@@ -263,7 +267,7 @@ test("a normal exit warns only if it discards a change or a message", function()
     end,
   })
   S.start_shared { name = "matches", child_template = { behavior = "match", restart = "transient" } }
-  for _, case in ipairs { { "nothing", 0 }, { "change", 1 }, { "send", 1 }, { "enqueue", 1 }, { "finish", 0 } } do
+  for _, case in ipairs { { "nothing", 0 }, { "change", 1 }, { "send", 1 }, { "shutdown", 1 }, { "enqueue", 1 }, { "finish", 0 } } do
     local action, match = case[1], dozor.address("matches", case[1])
     local warnings = warnings_of(function()
       dozor.call(match, {})

@@ -55,17 +55,20 @@ end
 --- Reports the nodes that keep being lost. Every node sees each loss, so their counts are not added up. A
 --- node that freezes also loses all others, so it is not believed about a node that fewer nodes have lost.
 local function check_flapping(add, replies)
-  local observer_of, witnesses, longest = {}, {}, {}
+  local ongoing, witnesses, longest = {}, {}, {}
   for _, reply in ipairs(replies) do
     for _, series in ipairs(reply.value.membership.deaths) do
-      if recurrence.is_ongoing(series, FLAPPING_MS, core.wall_ms()) then observer_of[series] = reply.node end
-      witnesses[series.subject] = (witnesses[series.subject] or 0) + (observer_of[series] and 1 or 0)
+      if recurrence.is_ongoing(series, FLAPPING_MS, core.wall_ms()) then
+        table.insert(ongoing, { series = series, observer = reply.node })
+        witnesses[series.subject] = (witnesses[series.subject] or 0) + 1
+      end
     end
   end
 
-  for series, observer in pairs(observer_of) do
+  for _, seen in ipairs(ongoing) do
+    local series = seen.series
     local is_longer = series.count > (longest[series.subject] or { count = 0 }).count
-    local is_credible = (witnesses[observer] or 0) <= witnesses[series.subject]
+    local is_credible = (witnesses[seen.observer] or 0) <= witnesses[series.subject]
     if is_longer and is_credible then longest[series.subject] = series end
   end
   for _, series in ipairs(util.sorted_values(longest, "subject")) do

@@ -89,6 +89,41 @@ it("a stuck receiver causes one pause, and is protected again when it works", fu
   equal(finish(pid), LIMIT + CASTS)
 end, WAIT_MS)
 
+describe("a pause ends", function()
+  if not is_simulated then return end
+
+  --- Returns a stuck receiver, and a monitored sender that has filled over half of its mailbox.
+  local function start_pause()
+    local receiver, sent = consumer { gate = dozor.spawn(function() dozor.sleep "infinity" end, {}, { name = "gate" }) }, 0
+    local sender = dozor.spawn(function()
+      while sent < LIMIT do
+        sent = sent + 1
+        dozor.cast(receiver, "work")
+      end
+    end, {}, { monitor = true })
+    dozor.sleep(100)
+    truthy(sent >= LIMIT / 2 and sent < LIMIT, "the sender has not paused")
+    return receiver, sender
+  end
+
+  local function expect_exit_after_kill(pid, reason)
+    dozor.kill(pid)
+    equal(dozor.receive(100).reason, reason)
+  end
+
+  it("when the receiver exits", function()
+    expect_exit_after_kill(start_pause(), "normal")
+    dozor.stop "gate"
+  end, WAIT_MS)
+
+  it("when the sender is killed", function()
+    local receiver, sender = start_pause()
+    expect_exit_after_kill(sender, "killed")
+    dozor.kill(receiver)
+    dozor.stop "gate"
+  end, WAIT_MS)
+end)
+
 describe("a sender does not pause", function()
   it("until the mailbox is half full, or for the backlog of others", function()
     local pid = dozor.spawn("consumer", { { per_ms = 100 } }, { own_worker = true, mailbox_limit = 3 * CASTS })

@@ -360,7 +360,8 @@ function walk(spec, scope)
     elseif child.node_selector then
       hosts = check_selector(selector, field .. ".node_selector", scope)
     end
-    local runners = selector == "local" and (scope.hosts or scope.readers) or hosts
+    local runners = hosts
+    if selector == "local" then runners = scope.hosts or scope.readers or hosts end
     check_shutdown_timeout(child.shutdown_timeout_ms, field, runners)
     check_child(child, field, scope, hosts, selector ~= "local" and selector ~= "local_first")
   end

@@ -175,7 +175,8 @@ local function add_crashes(trees, only)
   local paths, owners = {}, {}
   for _, tree in ipairs(trees) do
     paths[#paths + 1], owners[#owners + 1] = tree.path .. "/", tree
-    for _, child in ipairs(tree.children[1] and tree.children or tree.restarted or {}) do
+    local shown = tree.children[1] and tree.children or tree.restarted
+    for _, child in ipairs(shown or {}) do
       paths[#paths + 1], owners[#owners + 1] = child_path(tree.path, child.id), child
     end
   end

@@ -184,8 +184,8 @@ local function merge_work(replies)
     local all = totals[key] or { path = work.path, name = work.name, finished = 0, failed = 0 }
     totals[key] = all
     if work.failed > 0 then
-      all.is_one_child = work.is_one_child
-        and (all.failed == 0 or all.is_one_child and all.child == work.child)
+      local has_other_child = all.failed > 0 and not (all.is_one_child and all.child == work.child)
+      all.is_one_child = work.is_one_child and not has_other_child
       all.child, all.reason = work.child, work.reason
       all.since = math.min(all.since or math.huge, work.since)
     end

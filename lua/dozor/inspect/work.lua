@@ -76,9 +76,10 @@ function M.of_node()
     local oldest_ms = account.oldest_ms > 0 and account.oldest_ms or nil
     local has_former = account.former_finished + account.former_failed > 0
     if account.path and (oldest_ms or has_former or account.finished + account.failed > 0) then
-      local former = has_former and { finished = account.former_finished, failed = account.former_failed }
       work[account.path] = { finished = account.finished, failed = account.failed, oldest_ms = oldest_ms }
-      work[account.path].former = former or nil
+      if has_former then
+        work[account.path].former = { finished = account.former_finished, failed = account.former_failed }
+      end
     end
     if account.recent then
       local since = account.recent.first_ms and core.wall_ms() - account.recent.first_ms

@@ -30,7 +30,7 @@ yyjson    4763df98aa7919a120ac49d8d987ab512092c0a45b3d912bc5ef26e9d2fe289e https
 glibc=2.28
 
 # Packages of conda-forge, as GROUP SHA-256 PATH. The binaries go into the archive. A toolchain is gcc_impl, binutils_impl and
-# sysroot with all their dependencies. Nothing else is installed. CONTRIBUTING.md explains how to update these lines.
+# sysroot with all their dependencies. Nothing else is installed. packaging/README.md explains how to update these lines.
 conda_files="
 binaries-amd64 e3b7bb287d1685b15781a6d9e3408d6ddaff23f5a1d0d6c0140619dd3950fe72 linux-64/libgcc-15.2.0-he0feb66_20.conda
 binaries-amd64 67761d0206f84140047a367eaf9befe03a7e157a29ee25aee0047b40801cc6b6 linux-64/libuv-1.52.1-h280c20c_1.conda

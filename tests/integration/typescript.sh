@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # typescript.sh DOZOR - a client that openapi-typescript and openapi-fetch make from the OpenAPI document of examples/tickets buys a
-# ticket, and tsc finds a typo in it. The exit code is 77 unless those packages are installed as CONTRIBUTING.md describes.
+# ticket, and tsc finds a typo in it. The exit code is 77 unless those packages are installed as tests/README.md describes.
 dozor="$(realpath "$1")"
 shop="$(cd "$(dirname "${BASH_SOURCE[0]}")/../../examples/tickets" && pwd)"
 modules="${DOZOR_CACHE:-$HOME/.cache/dozor}/npm/node_modules"

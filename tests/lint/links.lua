@@ -74,7 +74,7 @@ assert(#broken_links(root .. "/planted.md", PLANTED) == 3, "the check must find 
 
 local pages, count = {}, 0
 add_pages(pages, root)
-for _, folder in ipairs { "core", "docs", "examples", "lua", "tests" } do
+for _, folder in ipairs { "core", "docs", "examples", "lua", "packaging", "tests" } do
   add_pages(pages, root .. "/" .. folder, true)
 end
 for _, path in ipairs(pages) do

@@ -120,7 +120,7 @@ if #mistakes > 0 then
     [[
 These numbers are sent to other nodes. Give a new member a number that its enum has never used, and keep all other numbers.
 Then run: build/release/dozor run tests/lint/wire.lua . --write
-Any other change needs a new protocol version (CONTRIBUTING.md, "Changing the wire protocol").
+Any other change needs a new protocol version (core/net/README.md, "Changing the wire protocol").
 ]]
   )
 end
@@ -193,7 +193,7 @@ The numbers and names that nodes exchange differ from %s.
 To add one, give it a number or a name that was never used, rebuild, and run:
     build/release/dozor run tests/lint/wire.lua . --write
 Renumbering, renaming or removing one breaks a cluster that has older nodes. If that is intended, raise the protocol version
-(CONTRIBUTING.md, "Changing the wire protocol"), and delete the old line from the list by hand. If no release has that
+(core/net/README.md, "Changing the wire protocol"), and delete the old line from the list by hand. If no release has that
 line, deleting it is enough.
 ]]):format(LIST)
   )

@@ -1,5 +1,5 @@
 --- checks.lua - the table of health checks. `dozor status`, the dashboard, /readyz and /metrics are views of
---- the problems that these checks find. CONTRIBUTING.md has the checklist for a new one.
+--- the problems that these checks find. README.md has the checklist for a new one.
 
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"

@@ -47,7 +47,7 @@ static struct bytes expect_recorded(const char *name, const uint8_t *data, size_
     for (size_t i = 0; i < len; i++)
         snprintf(hex + 2 * i, 3, "%02x", data[i]);
     fprintf(stderr, "This build encodes:\n%s %s\n", name, hex);
-    fail_msg("%s. See \"Changing the wire protocol\" in CONTRIBUTING.md",
+    fail_msg("%s. See \"Changing the wire protocol\" in core/net/README.md",
              frame.len ? "recorded_frames.txt has other bytes, which older nodes send and expect"
                        : "if the frame is new, add that line to recorded_frames.txt");
     return frame;

@@ -438,7 +438,47 @@ reload_all_loads_unchanged_code_and_names_what_stays() {
   expect_replies 200
 }
 
+# Each copy of the module adds itself to a weak table. An entity uses it in compiled code, and a spec in a behaviour table.
+old_modules_are_freed() {
+  write freed/rates.lua <<'LUA'
+local rates, registry = { rate = 1 }, debug.getregistry()
+registry.copies = registry.copies or setmetatable({}, { __mode = "k" })
+registry.copies[rates] = true
+return rates
+LUA
+  write freed/behaviors/meter.lua <<'LUA'
+local rates = require "rates"
+return require("dozor").entity { price = function(_, units) return units * rates.rate end }
+LUA
+  write freed/behaviors/office.lua <<'LUA'
+local dozor, rates = require "dozor", require "rates"
+local function count_copies()
+  for units = 1, 2000 do dozor.ref("meters", "m"):price(units) end
+  for _ = 1, 4 do collectgarbage() end
+  return require "table.nkeys"(debug.getregistry().copies)
+end
+return { name = "office", children = { { id = "clerk", behavior = { init = function() return rates end, handle_call = count_copies } } } }
+LUA
+  write freed/cluster.lua <<LUA
+return {
+  nodes = { { id = "a@127.0.0.1:$port" } },
+  shared_supervisors = { { name = "meters", child_template = { behavior = "meter" } } },
+  supervisors = { "office" },
+}
+LUA
+  local copies=() rate
+  start a "$dozor" up --workers 1 --store "$work/freed_store" --node a "$work/freed/cluster.lua"
+  wait_until "$dozor" call office/clerk 0 &>/dev/null || fail "the office does not start"
+  for rate in 2 3 4 5 6; do
+    sed -i "s/rate = ./rate = $rate/" "$work/freed/rates.lua"
+    run 0 "$dozor" reload
+    copies+=("$("$dozor" call office/clerk 0)")
+  done
+  [ "${copies[4]}" -le "${copies[1]}" ] || fail "the copies of the module after each reload: ${copies[*]}"
+}
+
 run_tests \
+  old_modules_are_freed \
   a_drain_after_an_undone_reload_runs_the_old_files \
   files_that_nothing_has_used_are_taken_without_a_restart \
   a_module_of_the_config_may_differ_only_if_it_already_did \

@@ -100,6 +100,9 @@ static int behavior_forget(lua_State *L)
     lua_concat(L, 2);
     name = lua_tolstring(L, -1, &len);
     handlers_forget(vm_state(L), name, len);
+
+    /* A file may define behaviour tables, whose cached callbacks would keep all its old modules alive. */
+    handlers_forget_unused(vm_state(L));
     return 0;
 }
 

@@ -79,6 +79,13 @@ void handlers_forget(struct vm *vm, const char *name, size_t len)
         list_push_back(&vm->forgotten, &h->idle);
 }
 
+void handlers_forget_unused(struct vm *vm)
+{
+    for (; vm->unused_count > 0; vm->unused_count--)
+        forget(vm, list_entry(vm->unused.next, struct handlers, idle));
+    ASSERT(list_empty(&vm->unused));
+}
+
 static struct handlers *create(const char *name, size_t len, uint32_t number)
 {
     struct handlers *h = mem_zalloc(1, sizeof *h);

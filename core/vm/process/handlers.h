@@ -22,6 +22,8 @@ void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p);
 void handlers_release(struct vm *vm, struct handlers *h);
 /* Unbinds the behaviour from the name, so that the next process binds the name again. */
 void handlers_forget(struct vm *vm, const char *name, size_t len);
+/* Unbinds the behaviour tables that no process is running. */
+void handlers_forget_unused(struct vm *vm);
 void handlers_free_all(struct vm *vm);
 
 #endif

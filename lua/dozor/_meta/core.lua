@@ -643,7 +643,7 @@ function core.behavior_bind(
 )
 end
 
----Undoes `behavior_bind` on this worker. Running processes keep their callbacks.
+---Undoes `behavior_bind` on this worker, also for all unused tables. Running processes keep their callbacks.
 ---@param name string
 function core.behavior_forget(name) end
 

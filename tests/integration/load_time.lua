@@ -1,4 +1,4 @@
---- load_time.lua - a behaviour for loading.sh. At load time, it calls every function that docs/supervise/behaviours.md
+--- load_time.lua - a behaviour for loading.sh. At load time, it calls every function that docs/look-up/processes.md
 --- allows there.
 
 local dozor = require "dozor"

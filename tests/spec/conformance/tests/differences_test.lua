@@ -1,4 +1,4 @@
---- differences_test.lua - one test for each row of "Where the two kinds differ" in docs/supervise/supervisors.md.
+--- differences_test.lua - one test for each row of "Where the two kinds differ" in docs/look-up/supervision.md.
 
 local dozor, test, H = require "dozor", require "dozor.test", require "harness"
 local supervisor, equal = dozor.supervisor, test.equal

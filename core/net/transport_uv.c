@@ -105,19 +105,28 @@ static bool is_loopback(const struct sockaddr_storage *a)
     return IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
 }
 
-/* Returns true if both ends are loopback addresses. `text` receives the remote address. */
-static bool ends_of(const uv_tcp_t *tcp, char *text, size_t cap)
+struct ends {
+    char remote[64];  /* the peer's address */
+    bool is_loopback; /* both ends are loopback addresses */
+};
+
+/* Returns 0 or a libuv error, for example if the peer has already reset the connection. */
+static int read_ends(const uv_tcp_t *tcp, struct ends *ends)
 {
     struct sockaddr_storage here = {0}, there = {0};
     int here_len = sizeof(here), there_len = sizeof(there);
     char host[INET6_ADDRSTRLEN] = "?";
-    snprintf(text, cap, "?");
-    if (uv_tcp_getsockname(tcp, (struct sockaddr *)&here, &here_len) ||
-        uv_tcp_getpeername(tcp, (struct sockaddr *)&there, &there_len))
-        return false;
+    int err = uv_tcp_getsockname(tcp, (struct sockaddr *)&here, &here_len);
+    if (!err)
+        err = uv_tcp_getpeername(tcp, (struct sockaddr *)&there, &there_len);
+    if (err)
+        return err;
+
     uv_ip_name((const struct sockaddr *)&there, host, sizeof(host));
-    snprintf(text, cap, "%s:%u", host, (unsigned)ntohs(((const struct sockaddr_in *)&there)->sin_port));
-    return is_loopback(&here) && is_loopback(&there);
+    snprintf(ends->remote, sizeof(ends->remote), "%s:%u", host,
+             (unsigned)ntohs(((const struct sockaddr_in *)&there)->sin_port));
+    ends->is_loopback = is_loopback(&here) && is_loopback(&there);
+    return 0;
 }
 
 /* --- closing handles --- */
@@ -249,11 +258,10 @@ static uint64_t port_acknowledged_ms(struct conn *base)
 /* Limits the kernel's buffers, which could otherwise delay an urgent frame behind megabytes of data. A real
  * network needs many bytes in flight, so there only the unsent bytes are limited. On loopback, the buffers
  * themselves are made small. */
-static void bound_buffers(struct uv_conn *c)
+static void bound_buffers(struct uv_conn *c, const struct ends *ends)
 {
     int bytes = LOOPBACK_BUFFER, unsent = UNSENT_BYTES;
-    char text[64];
-    if (!ends_of(&c->tcp, text, sizeof(text))) {
+    if (!ends->is_loopback) {
         (void)setsockopt(c->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
         return;
     }
@@ -262,15 +270,17 @@ static void bound_buffers(struct uv_conn *c)
 }
 
 /* Configures a connected socket and starts reading. Returns 0 or a libuv error. */
-static int begin(struct uv_conn *c)
+static int begin(struct uv_conn *c, struct ends *ends)
 {
     uv_os_fd_t fd;
     int err = uv_fileno((uv_handle_t *)&c->tcp, &fd);
+    if (!err)
+        err = read_ends(&c->tcp, ends);
     if (err)
         return err;
     c->fd = fd;
     uv_tcp_nodelay(&c->tcp, 1);
-    bound_buffers(c);
+    bound_buffers(c, ends);
     return uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read);
 }
 
@@ -397,7 +407,7 @@ static void on_connect(uv_connect_t *req, int status)
 {
     struct attempt *a = req->data;
     struct uv_conn *c = a->conn;
-    char text[64];
+    struct ends ends;
     if (!c)
         return;
     if (status == 0)
@@ -408,11 +418,11 @@ static void on_connect(uv_connect_t *req, int status)
         return;
     }
     end_attempts(c);
-    status = begin(c);
+    status = begin(c, &ends);
     if (status)
         conn_dial_failed(&c->base, REFUSAL_UNREACHABLE, uv_strerror(status));
     else
-        conn_connected(&c->base, ends_of(&c->tcp, text, sizeof(text)));
+        conn_connected(&c->base, ends.is_loopback);
 }
 
 static int try_address(struct uv_conn *c, const struct sockaddr *address)
@@ -549,7 +559,7 @@ static struct conn *port_dial(void *ctx, const char *host, uint16_t port)
 
 static void accepted(struct transport_uv *t, int fd)
 {
-    char text[64] = "?";
+    struct ends ends = {.remote = "?"};
     struct uv_conn *c = conn_new(t);
     int err = c ? uv_tcp_open(&c->tcp, fd) : UV_ENOMEM;
     if (err)
@@ -557,9 +567,10 @@ static void accepted(struct transport_uv *t, int fd)
     if (!c)
         return;
     if (!err)
-        err = begin(c);
-    bool loopback = !err && ends_of(&c->tcp, text, sizeof(text));
-    conn_accepted(&t->hub, &c->base, text, loopback);
+        err = begin(c, &ends);
+
+    /* A socket that has failed is closed before it is read, so it must not be reported as insecure. */
+    conn_accepted(&t->hub, &c->base, ends.remote, err || ends.is_loopback);
     if (err && !is_closed(c))
         conn_ended(&c->base, PEER_ERROR);
 }

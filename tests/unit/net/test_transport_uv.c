@@ -343,6 +343,29 @@ static void garbage_closes_its_connection_and_changes_nothing_else(void **state)
     garbage_to(SECRET);
 }
 
+static void a_connection_that_is_reset_at_once_is_not_reported_as_insecure(void **state)
+{
+    (void)state;
+    const struct linger reset = {.l_onoff = 1};
+    struct world w;
+    struct node a;
+    world_open(&w);
+    node_open(&w, &a, "a", NULL);
+    int fd = raw_connect(a.port);
+    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset), 0);
+    close(fd);
+
+    /* The node accepts connections in order, so this one's refusal shows that it has seen the first. */
+    fd = raw_connect(a.port);
+    assert_int_equal(send(fd, "GET / HTTP/1.1\r\n", 16, MSG_NOSIGNAL), 16);
+    run_until(&w, raw_ended(fd));
+    close(fd);
+    assert_int_equal(a.base->turned_away, 1);
+    assert_int_equal(a.failure, REFUSAL_GARBAGE);
+    node_close(&a);
+    world_close(&w);
+}
+
 static void half_open_connections_time_out_and_are_limited(void **state)
 {
     (void)state;
@@ -773,6 +796,7 @@ int main(void)
         cmocka_unit_test(the_redial_of_a_dead_node_is_refused_and_reported),
         cmocka_unit_test(seed_is_redialled_until_it_is_up),
         cmocka_unit_test(garbage_closes_its_connection_and_changes_nothing_else),
+        cmocka_unit_test(a_connection_that_is_reset_at_once_is_not_reported_as_insecure),
         cmocka_unit_test(half_open_connections_time_out_and_are_limited),
         cmocka_unit_test(allocation_failure_for_one_connection_does_not_block_the_next),
         cmocka_unit_test(descriptor_exhaustion_is_reported_and_accepting_resumes),

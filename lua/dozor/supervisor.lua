@@ -382,11 +382,7 @@ function M.forget_child(sup, id)
     local text = "name: a child can save state only if its root supervisor has a name"
     errors.raise("invalid_spec", text, { field = "name", supervisor_id = stats.id })
   end
-  if child and child.pid == core.self() then
-    local text = "forget_child waits for the child to exit, so the child cannot call it; "
-      .. "an entity can use dozor.forget()"
-    errors.raise("cannot_wait", text, { supervisor_id = stats.id, child_id = id })
-  end
+  require("dozor.runtime.update").check_forgetter(path.join(stats.path, id), stats.id, id)
   local ok, err = pcall(call_supervisor, sup, request.TERMINATE_CHILD, id)
   if not ok and err.code ~= "child_not_found" then error(err, 0) end
   local node = child and child.node_id

@@ -733,8 +733,8 @@ function supervisor.start_child(sup, child) end
 function supervisor.ensure_child(sup, id, child) end
 
 ---Stops the child if it is running, and deletes the saved state of the child and its descendants. Durable
----messages are not deleted, and start the child again. Raises `cannot_wait` in the child itself, which
----deletes its own state with `dozor.forget`. Waits.
+---messages are not deleted, and start the child again. Raises `cannot_wait` in the child itself and below it;
+---a child deletes its own state with `dozor.forget`. Waits.
 ---@param sup dozor.Dest
 ---@param id string
 ---@return integer? messages how many durable messages are waiting for a child of a shared supervisor

@@ -492,7 +492,8 @@ function Flow.queue(supervisor, id) end
 ---@field auto_shutdown? "never"|"any_significant"|"all_significant"
 ---@field name? string the supervisor's cluster-wide name
 ---A child goes to sleep after this long without a message. Valid only for `supervisor.start_shared` with a
----`child_template`. The default is 60000 for entities and workflows, and otherwise "infinity".
+---`child_template`. The default is 60000 for entities and workflows, and otherwise "infinity". A child that
+---is a supervisor never sleeps, so with such a template this field only causes a warning.
 ---@field idle_timeout_ms? dozor.Time
 ---The maximum number of children that one node may run. At the limit, the child that has been idle longest
 ---goes to sleep to make room, if it is durable or `idle_timeout_ms` is set. Valid only for

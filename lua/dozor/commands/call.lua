@@ -45,15 +45,28 @@ end
 
 --- Calls the process. A child with a history gets a request id, so that its history can name the caller.
 local function send(client, unit, dest, message)
-  if not paths.is_address(dest) or not keeps_history(unit) then return process.call(dest, message) end
+  if not (unit and paths.is_address(dest) and keeps_history(unit)) then return process.call(dest, message) end
   return address.call_once(dest, message, nil, nil, (client.options.user or "somebody") .. ", by dozor call")
+end
+
+--- Returns the address for a path into a subtree that is not running, if a message would start that subtree.
+local function address_on_demand(path)
+  local dest = "<@" .. path .. ">"
+  local name, id, nested_ids = paths.parse_any_address(dest) ---@type any, any, any
+  local known = nested_ids and shared_specs.get(name)
+  if not (known and known.template and known.template.is_supervisor) then return nil end
+
+  local subtree = find.maybe(paths.join(paths.escape(name), id))
+  if subtree and not subtree.pid and subtree.child.status ~= "stopped" then return dest end
 end
 
 ---@param client dozor.control.Client
 function M.call(client)
-  local target = find.one(client.words[1], client.options.node)
+  local word = client.words[1]
+  local on_demand = address_on_demand(word)
+  local target = on_demand and { path = word } or find.one(word, client.options.node)
   local message = message_of(client.words[2])
-  local unit, dest = target.unit, target.pid
+  local unit, dest = target.unit, on_demand or target.pid
   if target.local_supervisors then
     serve.refuse("%s is a shared supervisor; call one of its children", target.path)
   end

@@ -12,6 +12,7 @@ local M = {}
 ---@class dozor.routing.SharedChild
 ---@field behavior? string nil for a function, a supervisor or a behaviour without a name
 ---@field is_durable? boolean nil if this node cannot load the behaviour
+---@field is_supervisor? boolean
 ---@field is_entity? boolean an entity or a workflow
 
 ---@class dozor.routing.SharedSpec
@@ -38,7 +39,12 @@ M.GAVE_UP = core.pack "gave up"
 function M.is_mark(args) return args == M.GAVE_UP or M.is_removed(args) end
 
 local function summary_of(child)
-  return { behavior = child.behavior, is_durable = child.is_durable, is_entity = child.is_entity }
+  return {
+    behavior = child.behavior,
+    is_durable = child.is_durable,
+    is_entity = child.is_entity,
+    is_supervisor = child.is_supervisor,
+  }
 end
 
 ---@param registration dozor.coordinator.Registration

@@ -10,22 +10,26 @@ local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
 local expected_nodes = require "dozor.routing.expected_nodes"
+local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local shared_specs = require "dozor.routing.shared_specs"
 local specs = require "dozor.runtime.spec"
+local update = require "dozor.runtime.update"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
 -- ------------------------------------------------------------------------------------------- start_shared --
 
---- Returns the named behaviour's table, or nil if this worker cannot load it. The start of a child reports
---- that failure, if the child starts on this node.
+local A_SPEC = {}
+
+--- Returns the named behaviour's table, A_SPEC, or nil if this worker cannot load it. The start of a child
+--- reports that failure, if the child starts on this node.
 local function find_behavior(name)
   if core.c_behavior(name) then return core.describe_native(name) end
   local ok, behavior = pcall(behaviors.get, name)
-  if ok and behaviors.is_spec(behavior) then return {} end
+  if ok and (behaviors.is_spec(behavior) or type(behavior) == "function") then return A_SPEC end
   if ok and pcall(behaviors.assert_behavior, name, behavior) then return behavior end
 end
 
@@ -36,6 +40,7 @@ local function child_info(spec, child, found)
   info.needs_nodes = expected_nodes.needed_by(selector)
   local name = child.behavior
   if type(name) ~= "string" then
+    info.is_supervisor = child.supervisor ~= nil or nil
     info.has_inline_spec = type(child.supervisor) == "table" or nil
     info.is_durable = false -- a function, a supervisor or a behaviour without a name
     return info
@@ -44,6 +49,7 @@ local function child_info(spec, child, found)
   info.behavior = name
   if not found[name] then return info end
   info.is_durable = not not found[name].durable
+  info.is_supervisor = found[name] == A_SPEC or nil
   info.is_entity = found[name][behaviors.ENTITY] and true
   info.indexes = found[name].indexes
   info.keep_ms = behaviors.keep_ms_of(found[name])
@@ -106,6 +112,11 @@ function M.registration_of(spec)
   local idle_ms = spec.idle_timeout_ms or template and template[behaviors.IDLE_TIMEOUT] or nil
   local never_sleeps = idle_ms == "infinity" or idle_ms == math.huge
   if not never_sleeps then registration.idle_timeout_ms = idle_ms end
+  if registration.idle_timeout_ms and (registration.template or {}).is_supervisor then
+    local text = "idle_timeout_ms has no effect, because a subtree never sleeps; end it with auto_shutdown"
+    log.warn(text, { supervisor = spec.name })
+  end
+
   registration.max_children = spec.max_children
   registration.keep_ids_ms = spec.keep_ids_ms
   registration.strategy = spec.strategy
@@ -435,29 +446,15 @@ function M.start_child(shared, child)
   errors.raise("duplicate_child", ("%s already has a child %s"):format(shared.name, id), fields)
 end
 
-local function is_caller(shared, id)
-  for _, supervisor in ipairs(shared.supervisors) do
-    if core.node_of(supervisor) == core.node() then
-      local child = call_each({ supervisors = { supervisor } }, core_request.CHILD, id)[1]
-      return child ~= nil and child.pid == core.self()
-    end
-  end
-  return false
-end
-
 ---@param change "terminate"|"stop"|"forget"
 ---@return integer? messages how many durable messages will start the child again, unless it is only stopped
 function M.change_child(shared, id, change)
-  if change == "forget" and is_caller(shared, id) then
-    local text = "forget_child waits for the child to exit, so the child cannot call it; use dozor.forget()"
-    errors.raise("cannot_wait", text, { supervisor_id = shared.name, child_id = id })
-  end
+  local child_path = path.join(path.escape(shared.name), id)
+  if change == "forget" then update.check_forgetter(child_path, shared.name, id) end
   on_unit("change", shared, id, { change = change })
-  if change == "forget" then
-    coordinator.call("erase", { path = path.join(path.escape(shared.name), id), is_unit = true })
-  end
+  if change == "forget" then coordinator.call("erase", { path = child_path, is_unit = true }) end
   if change == "stop" then return nil end
-  return core_request.without_flush(client.call, "count_messages", path.join(path.escape(shared.name), id))
+  return core_request.without_flush(client.call, "count_messages", child_path)
 end
 
 ---@param id string|false the child's id, or false for the whole tree

@@ -69,6 +69,12 @@ function M.root_of(path) return path:match "^[^/]*" end
 ---@return string?
 function M.parent_of(path) return path:match "^(.*)/[^/]*$" end
 
+--- Whether a path is `top`, or is below it.
+---@param path? string
+---@param top string
+---@return boolean
+function M.is_within(path, top) return path ~= nil and (path .. "/"):sub(1, #top + 1) == top .. "/" end
+
 --- Returns a path's root as a metric's label: "billing" for "billing/in". A generated id loses its "@node".
 ---@param path string
 ---@return string

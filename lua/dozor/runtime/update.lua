@@ -72,11 +72,22 @@ end
 function M.check_caller(changes, own_path)
   for _, change in ipairs(own_path and changes or {}) do
     local stops = change.node and (change.action == "restart" or change.action == "stop")
-    if stops and (own_path .. "/"):sub(1, #change.path + 1) == change.path .. "/" then
+    if stops and path.is_within(own_path, change.path) then
       local text = "the update would stop the child that calls it; call it from another process"
       errors.raise("cannot_wait", text, { supervisor_id = change.supervisor, child_id = change.id })
     end
   end
+end
+
+--- Raises `cannot_wait` if `forget_child` would stop its caller, which could then not delete the state.
+---@param child_path string
+---@param supervisor_id string
+---@param id string
+function M.check_forgetter(child_path, supervisor_id, id)
+  if not path.is_within(core.own_path(), child_path) then return end
+  local text = "forget_child waits for the child to exit, so call it from outside the child and its subtree; "
+    .. "an entity can use dozor.forget()"
+  errors.raise("cannot_wait", text, { supervisor_id = supervisor_id, child_id = id })
 end
 
 --- Keeps the supervisors of this node from giving up, until the calling process exits or passes false.

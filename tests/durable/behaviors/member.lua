@@ -9,6 +9,7 @@ function M.init()
 end
 
 function M.handle_call(message)
+  if message.forget then return select(2, pcall(dozor.supervisor.forget_child, "rooms", message.forget)) end
   if not message.ask then return dozor.self() end
   dozor.send(message.notify, "handling")
   dozor.sleep(message.after_ms)

@@ -278,3 +278,13 @@ test("a normal exit warns only if it discards a change or a message", function()
     test.equal(dozor.call(match, {}), action == "finish" and 7 or 0)
   end
 end)
+
+test("idle_timeout_ms warns if the template is a supervisor", function()
+  dozor.behaviors.register("empty_tree", function() return { children = {} } end)
+  local templates = { { supervisor = { children = {} } }, { supervisor = "empty_tree" }, { behavior = "empty_tree" }, { behavior = "cache" } }
+  local counts = {}
+  for i, template in ipairs(templates) do
+    counts[i] = #warnings_of(function() S.start_shared { name = "idle" .. i, child_template = template, idle_timeout_ms = 100 } end)
+  end
+  test.equal(counts, { 1, 1, 1, 0 })
+end)

@@ -42,6 +42,14 @@ local function under_traffic(dest, operation)
 end
 
 local function test_kind(kind, start)
+  test(kind .. ": forget_child raises below the child, which keeps running", function()
+    start()
+    wait_for_world()
+    local world = dozor.whereis(WORLD)
+    test.equal(dozor.call(WORLD, { forget = "r" }).code, "cannot_wait")
+    test.equal(dozor.call(WORLD, {}), world)
+  end)
+
   test(kind .. ": messages wait in order while the child or any ancestor restarts or moves", function()
     local nodes = { test.start_node(), test.start_node() }
     start()
@@ -80,6 +88,24 @@ test("only the first id starts a child on demand", function()
   test.equal(dozor.whereis(address()), nil)
   test.raises("child_not_found", dozor.call, address "ann", {})
   test.equal(S.count_children(dozor.whereis(address())).active, 0)
+end)
+
+local function call_by_command(path)
+  local function ignore() end
+  local client = { command = "call", words = { path, "{}" }, options = {}, audit = ignore, out = ignore, err = ignore }
+  return pcall(require("dozor.commands.call").call, client)
+end
+
+test("dozor call starts a subtree on demand, but not a stopped one", function()
+  S.start_shared { name = "rooms", child_template = { supervisor = ROOM } }
+  test.equal({ call_by_command "rooms/r/zone/world" }, { true, 0 })
+  S.stop_child("rooms", "r")
+  test.equal({ call_by_command "rooms/r/chat", dozor.whereis(address()) }, { false })
+end)
+
+test("dozor call does not start a process for a path below it", function()
+  S.start_shared { name = "rooms", child_template = { behavior = "member" } }
+  test.equal({ call_by_command "rooms/r/chat", dozor.whereis(address()) }, { false })
 end)
 
 test("a member can call another one while a move waits for it", function()

@@ -132,7 +132,7 @@ void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)
         m->given_up = given_up;
         s->rt->ports.post(s->rt->ports.ctx, s->system, i, m);
 
-        /* A job has no link or call to another node, and must not delay the next session. */
+        /* A computation has no link or call to another node, and must not delay the next session. */
         if (rt_thread_computes(s->rt, i))
             continue;
         b->left++;

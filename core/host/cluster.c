@@ -419,7 +419,7 @@ static void drain_children(struct drain *d, struct thread *t, uint64_t limit_ms)
         }
     }
     for (uint32_t i = 0; i < threads; i++) {
-        if (rt_thread_computes(t->rt, i)) { /* it has no children, and a job would delay it */
+        if (rt_thread_computes(t->rt, i)) { /* it has no children, and a computation would delay it */
             one_less(d, t);
             drain_unref(d);
         } else {

@@ -169,7 +169,7 @@ static void build_reply(struct ranking *r, struct thread *t, struct build *b)
 
 /* The request, followed by `marks_len` bytes. It is copied into the task, so that nothing leaks if the thread
  * stops before it runs the task. */
-struct job {
+struct ranking_args {
     struct pid caller, service;
     uint64_t ref;
     enum key by;
@@ -206,9 +206,9 @@ static void add_if_outdated(void *ctx, struct thread *t, struct proc *p)
         o->next_slot = p->pid.slot + 1;
 }
 
-static void list_outdated(struct thread *t, const struct job *job, const uint8_t *revisions)
+static void list_outdated(struct thread *t, const struct ranking_args *args, const uint8_t *revisions)
 {
-    struct outdated o = {revisions, job->marks_len, job->first_slot, .entries = BUILD_EMPTY};
+    struct outdated o = {revisions, args->marks_len, args->first_slot, .entries = BUILD_EMPTY};
     sched_each_process(worker_of_thread(t), add_if_outdated, &o);
 
     struct build b = BUILD_EMPTY;
@@ -220,19 +220,19 @@ static void list_outdated(struct thread *t, const struct job *job, const uint8_t
     if (o.count > 0 && !b.err)
         build_raw(&b, o.entries.buf->data, o.entries.buf->len);
     build_fini(&o.entries);
-    proc_send_built_reply(t, job->service, job->caller, job->ref, &b);
+    proc_send_built_reply(t, args->service, args->caller, args->ref, &b);
 }
 
-static struct ranking *ranking_new(const struct job *job, const uint8_t *marks)
+static struct ranking *ranking_new(const struct ranking_args *args, const uint8_t *marks)
 {
     struct ranking *r = mem_zalloc(1, sizeof *r);
     if (!r)
         return NULL;
     smap_init(&r->sums);
-    r->by = job->by;
-    r->limit = job->limit;
+    r->by = args->by;
+    r->limit = args->limit;
     r->list = mem_zalloc(RANKING_MAX, sizeof *r->list);
-    if (r->list && buf_append(&r->before, marks, job->marks_len) == OK)
+    if (r->list && buf_append(&r->before, marks, args->marks_len) == OK)
         return r;
     ranking_delete(r);
     return NULL;
@@ -241,15 +241,15 @@ static struct ranking *ranking_new(const struct job *job, const uint8_t *marks)
 /* Runs on the thread whose processes are being ranked, between two turns. */
 static void rank(struct thread *t, void *arg)
 {
-    struct job job;
-    memcpy(&job, arg, sizeof job);
-    if (job.by == BY_OUTDATED) {
-        list_outdated(t, &job, (const uint8_t *)arg + sizeof job);
+    struct ranking_args args;
+    memcpy(&args, arg, sizeof args);
+    if (args.by == BY_OUTDATED) {
+        list_outdated(t, &args, (const uint8_t *)arg + sizeof args);
         return;
     }
-    struct ranking *r = ranking_new(&job, (const uint8_t *)arg + sizeof job);
+    struct ranking *r = ranking_new(&args, (const uint8_t *)arg + sizeof args);
     if (!r) {
-        proc_send_error(t, job.service, job.caller, job.ref, ERR_NOMEM, NULL);
+        proc_send_error(t, args.service, args.caller, args.ref, ERR_NOMEM, NULL);
         return;
     }
     struct build b = BUILD_EMPTY;
@@ -258,7 +258,7 @@ static void rank(struct thread *t, void *arg)
         build_sums(r, &b);
     else
         build_reply(r, t, &b);
-    proc_send_built_reply(t, job.service, job.caller, job.ref, &b);
+    proc_send_built_reply(t, args.service, args.caller, args.ref, &b);
     ranking_delete(r);
 }
 
@@ -285,10 +285,11 @@ void ranking_request(struct sched *s, struct thread *t, const struct msg *m)
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT, NULL);
         return;
     }
-    struct job job = {m->from, m->to, m->ref, key_named(m), (uint32_t)limit, (uint32_t)first_slot, len};
+    struct ranking_args args = {m->from, m->to, m->ref, key_named(m), (uint32_t)limit, (uint32_t)first_slot,
+                                len};
     struct buf task;
     buf_init(&task);
-    if (buf_append(&task, &job, sizeof job) || buf_append(&task, before, len) ||
+    if (buf_append(&task, &args, sizeof args) || buf_append(&task, before, len) ||
         thread_post_copy(t, (uint32_t)thread, rank, task.data, task.len))
         proc_send_error(t, m->to, m->from, m->ref, ERR_NOMEM, NULL);
     buf_fini(&task);

@@ -36,7 +36,7 @@ int sched_add_home(struct sched *s);
  * worker. choose_thread never picks this worker. `rank` is the owner's. Only a user's workers are limited
  * to THREADS_USER, and a service gets a protected worker. */
 int sched_add_worker(struct sched *s, enum rank rank);
-/* Like sched_add_worker, but reserves a compute thread: a worker for the jobs of dozor.compute. Its turns have
+/* Like sched_add_worker, but reserves a compute thread: a worker for dozor.compute. Its turns have
  * no time limit and are never reported as long. A kill ends them, and so does the scheduler's stop. */
 int sched_add_compute_worker(struct sched *s);
 void sched_own(struct sched *s, uint32_t thread, struct pid owner);

@@ -20,7 +20,7 @@ void watchdog_driver_exhausted(struct worker *w);
  * running, it is interrupted. */
 void watchdog_driver_note_kill(struct worker *w, struct pid target);
 /* Call before killing a process. If it has its own worker and is blocked in C code, it then keeps that worker
- * until the code returns, as a compute job does. */
+ * until the code returns, as a computation does. */
 void watchdog_driver_spare(struct sched *s, struct pid pid);
 
 /* Reports the currently running process with its traceback, even if the process has only just begun to run.

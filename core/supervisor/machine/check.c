@@ -45,7 +45,7 @@ static const char *check_progress(const struct sup *s, const struct sup_child *c
         return NULL;
     }
     INVARIANT(is_busy || c->phase == IS_RUNNING || c->phase == IS_DELAYED);
-    INVARIANT(is_busy || (c->unit->job == JOB_NONE && list_empty(&c->unit->waiting)));
+    INVARIANT(is_busy || (c->unit->request == SERVING_NONE && list_empty(&c->unit->waiting)));
     return NULL;
 }
 

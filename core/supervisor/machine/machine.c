@@ -378,7 +378,8 @@ static void stopped_by_update(struct sup *s, struct sup_child *c)
 
 static void stopped_by_restart_child(struct sup *s, struct sup_child *c)
 {
-    bool is_move = c->unit ? c->unit->job == JOB_RESTART_UNLESS_FINISHED : s->op.purpose == RESTART_TO_MOVE;
+    bool is_move =
+        c->unit ? c->unit->request == SERVING_RESTART_UNLESS_FINISHED : s->op.purpose == RESTART_TO_MOVE;
     if (!is_move || !c->has_finished) {
         requests_start_again(s, c);
     } else if (c->unit != NULL) {

@@ -202,9 +202,9 @@ static void set_start_error(struct sup *s, const uint8_t *reason, size_t len)
 static void fail_unit_requests(struct sup *s)
 {
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
-        if (c->unit->job != JOB_NONE)
+        if (c->unit->request != SERVING_NONE)
             report_start_failed(s, c->unit->requester, c, report_aborted());
-        c->unit->job = JOB_NONE;
+        c->unit->request = SERVING_NONE;
         children_requeue(s, c); /* so that refuse_queue replies to the requests that wait for the child */
     }
 }

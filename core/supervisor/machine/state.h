@@ -75,11 +75,11 @@ struct declines {
 };
 
 /* The request that a local supervisor is currently serving for a child. */
-enum child_job {
-    JOB_NONE,
-    JOB_START_CHILD,
-    JOB_RESTART_CHILD,
-    JOB_RESTART_UNLESS_FINISHED,
+enum unit_request {
+    SERVING_NONE,
+    SERVING_START_CHILD,
+    SERVING_RESTART_CHILD,
+    SERVING_RESTART_UNLESS_FINISHED,
 };
 
 /* A child's own restart limit (see per_child). Time that the child spends paused does not count towards the
@@ -93,7 +93,7 @@ struct child_limit {
 
 /* The additional state that a local supervisor stores for each child (see units.h). */
 struct child_unit {
-    enum child_job job;
+    enum unit_request request;
     uint64_t requester;  /* the sender of the current request */
     struct list waiting; /* requests (sup_entry) that arrived while this child was busy */
     bool is_always_on; /* the store remembers the child, so it is started again after the loss of its node */

@@ -125,7 +125,7 @@ void units_handle_start(struct sup *s, const struct sup_entry *e)
         return;
     }
     c->functions = functions;
-    c->unit->job = JOB_START_CHILD;
+    c->unit->request = SERVING_START_CHILD;
     c->unit->requester = e->requester;
     requests_start_again(s, c);
 }
@@ -173,7 +173,8 @@ void units_handle_restart(struct sup *s, const struct sup_entry *e)
         report_ok(s, e->requester);
         return;
     }
-    c->unit->job = e->purpose == RESTART_TO_MOVE ? JOB_RESTART_UNLESS_FINISHED : JOB_RESTART_CHILD;
+    c->unit->request =
+        e->purpose == RESTART_TO_MOVE ? SERVING_RESTART_UNLESS_FINISHED : SERVING_RESTART_CHILD;
     c->unit->requester = e->requester;
     if (child_has_process(c))
         children_stop(s, c);
@@ -199,7 +200,7 @@ void units_handle_give_up(struct sup *s, const struct sup_entry *e)
 
 void units_finish(struct sup *s, struct sup_child *c)
 {
-    c->unit->job = JOB_NONE;
+    c->unit->request = SERVING_NONE;
     report_child_stopped(s, c);
     children_remove(s, c);
     report_ok(s, c->unit->requester);
@@ -209,18 +210,18 @@ void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                    const struct sup_failure *failure)
 {
     struct child_unit *unit = c->unit;
-    enum child_job job = unit->job;
+    enum unit_request request = unit->request;
     ASSERT(outcome != OUTCOME_NO_NODE);
-    unit->job = JOB_NONE;
+    unit->request = SERVING_NONE;
     children_requeue(s, c);
     if (outcome == OUTCOME_UP) {
-        if (job != JOB_START_CHILD)
+        if (request != SERVING_START_CHILD)
             report_unit(s, c, UNIT_RUNNING, NULL);
-        if (job != JOB_NONE)
+        if (request != SERVING_NONE)
             report_pid(s, unit->requester, c);
         return;
     }
-    if (job == JOB_NONE) {
+    if (request == SERVING_NONE) {
         restart_child_outcome(s, c, outcome, failure);
         return;
     }

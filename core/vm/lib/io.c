@@ -48,12 +48,13 @@ struct vm_io {
     size_t waiter_count;
     uv_async_t async;
     pthread_mutex_t lock;
-    struct list finished;     /* finished jobs whose process must be woken; guarded by `lock` */
+    struct list finished;     /* finished requests whose process must be woken; guarded by `lock` */
     struct http_client *http; /* NULL before the first request */
 };
 
-/* A name lookup or an HTTP request. Lua holds it as a light userdata, and calls job_delete exactly once. */
-struct job {
+/* A name lookup or an HTTP request. Lua holds it as a light userdata, and calls io_request_delete exactly
+ * once. */
+struct io_request {
     struct vm_io *io;
     struct list node;
     struct waiter waiter;
@@ -119,7 +120,7 @@ static void on_finished(uv_async_t *async)
     struct vm_io *io = async->data;
     pthread_mutex_lock(&io->lock);
     for (struct list *node; (node = list_pop_front(&io->finished));) {
-        const struct waiter *w = &list_entry(node, struct job, node)->waiter;
+        const struct waiter *w = &list_entry(node, struct io_request, node)->waiter;
         vm_wake(io->vm, w->pid, w->token);
     }
     pthread_mutex_unlock(&io->lock);
@@ -291,65 +292,67 @@ void lib_io_unwatch_all(struct vm *vm, struct list *watches)
         unwatch(vm->io, list_entry(watches->next, struct watch, node)->fd);
 }
 
-/* --- jobs --- */
+/* --- requests --- */
 
-/* Called on the job's own thread when the job has finished. Wakes the worker's loop. */
+/* Called on the request's own thread when the request has finished. Wakes the worker's loop. */
 static void post(void *ctx)
 {
-    struct job *job = ctx;
-    pthread_mutex_lock(&job->io->lock);
-    list_push_back(&job->io->finished, &job->node);
-    pthread_mutex_unlock(&job->io->lock);
-    uv_async_send(&job->io->async);
+    struct io_request *request = ctx;
+    pthread_mutex_lock(&request->io->lock);
+    list_push_back(&request->io->finished, &request->node);
+    pthread_mutex_unlock(&request->io->lock);
+    uv_async_send(&request->io->async);
 }
 
-static struct job *new_job(lua_State *L)
+static struct io_request *new_request(lua_State *L)
 {
-    struct job job = {.io = io_of(L), .waiter = waiter_of(L)};
-    struct job *copy = memcpy(alloc_must(sizeof job), &job, sizeof job);
+    struct io_request request = {.io = io_of(L), .waiter = waiter_of(L)};
+    struct io_request *copy = memcpy(alloc_must(sizeof request), &request, sizeof request);
     list_init(&copy->node);
     return copy;
 }
 
-static int push_job(lua_State *L, struct job *job, int err)
+static int push_request(lua_State *L, struct io_request *request, int err)
 {
     if (err) {
-        mem_free(job);
+        mem_free(request);
         return vm_raise(L, err, "cannot start a network request: out of memory, threads or file descriptors");
     }
-    lua_pushlightuserdata(L, job);
+    lua_pushlightuserdata(L, request);
     return 1;
 }
 
-/* job_delete(job): frees the job, and cancels it if it is still running. */
-static int job_delete(lua_State *L)
+/* io_request_delete(request): frees the request, and cancels it if it is still running. */
+static int io_request_delete(lua_State *L)
 {
-    struct job *job = lua_touserdata(L, 1);
-    if (job->transfer)
-        http_transfer_delete(job->transfer);
-    lookup_delete(job->lookup);
-    pthread_mutex_lock(&job->io->lock);
-    list_remove(&job->node);
-    pthread_mutex_unlock(&job->io->lock);
-    mem_free(job);
+    struct io_request *request = lua_touserdata(L, 1);
+    if (request->transfer)
+        http_transfer_delete(request->transfer);
+    lookup_delete(request->lookup);
+    pthread_mutex_lock(&request->io->lock);
+    list_remove(&request->node);
+    pthread_mutex_unlock(&request->io->lock);
+    mem_free(request);
     return 0;
 }
 
-/* lookup_start(token, host, with_name) -> job */
+/* lookup_start(token, host, with_name) -> request */
 static int lookup_start(lua_State *L)
 {
     const char *host = luaL_checkstring(L, 2);
-    struct job *job = new_job(L);
-    return push_job(L, job,
-                    (lua_toboolean(L, 3) ? lookup_new_named : lookup_new)(&job->lookup, host, post, job));
+    struct io_request *request = new_request(L);
+    return push_request(
+        L, request,
+        (lua_toboolean(L, 3) ? lookup_new_named : lookup_new)(&request->lookup, host, post, request));
 }
 
-/* lookup_result(job) -> the list of addresses and the host name, or nil and the resolver's error message */
+/* lookup_result(request) -> the list of addresses and the host name, or nil and the resolver's error
+ * message */
 static int lookup_result(lua_State *L)
 {
-    const struct job *job = lua_touserdata(L, 1);
+    const struct io_request *request = lua_touserdata(L, 1);
     const char *why;
-    const struct addrinfo *a = lookup_addresses(job->lookup, &why);
+    const struct addrinfo *a = lookup_addresses(request->lookup, &why);
     if (!a) {
         lua_pushnil(L);
         lua_pushstring(L, why);
@@ -363,15 +366,15 @@ static int lookup_result(lua_State *L)
         lua_pushstring(L, address);
         lua_rawseti(L, -2, ++count);
     }
-    lua_pushstring(L, lookup_name(job->lookup));
+    lua_pushstring(L, lookup_name(request->lookup));
     return 2;
 }
 
 /* http_start(token, url, method, headers, body, ca_file, cert_file, key_file, max_body_bytes, public_only) ->
- * job */
+ * request */
 static int http_start(lua_State *L)
 {
-    struct http_outbound request = {
+    struct http_outbound outbound = {
         .url = luaL_checkstring(L, 2),
         .method = luaL_checkstring(L, 3),
         .headers = luaL_checkstring(L, 4),
@@ -381,11 +384,12 @@ static int http_start(lua_State *L)
         .max_body_bytes = (size_t)luaL_checknumber(L, 9),
         .public_only = lua_toboolean(L, 10),
     };
-    request.body = lua_tolstring(L, 5, &request.body_len);
-    struct job *job = new_job(L);
-    int err = job->io->http ? 0 : http_client_new(&job->io->http);
-    return push_job(L, job,
-                    err ? err : http_transfer_new(&job->transfer, job->io->http, &request, post, job));
+    outbound.body = lua_tolstring(L, 5, &outbound.body_len);
+    struct io_request *request = new_request(L);
+    int err = request->io->http ? 0 : http_client_new(&request->io->http);
+    return push_request(
+        L, request,
+        err ? err : http_transfer_new(&request->transfer, request->io->http, &outbound, post, request));
 }
 
 static void push_bytes(lua_State *L, const struct buf *b)
@@ -393,11 +397,11 @@ static void push_bytes(lua_State *L, const struct buf *b)
     lua_pushlstring(L, b->len ? (const char *)b->data : "", b->len);
 }
 
-/* http_result(job) -> status, head, body, location; or nil, code, message */
+/* http_result(request) -> status, head, body, location; or nil, code, message */
 static int http_result(lua_State *L)
 {
-    const struct job *job = lua_touserdata(L, 1);
-    const struct http_result *result = http_transfer_result(job->transfer);
+    const struct io_request *request = lua_touserdata(L, 1);
+    const struct http_result *result = http_transfer_result(request->transfer);
     ASSERT(result);
     if (result->error) {
         lua_pushnil(L);
@@ -458,7 +462,7 @@ static int at_end(lua_State *L)
 
 const luaL_Reg lib_io[] = {
     {"io_watch", io_watch},
-    {"job_delete", job_delete},
+    {"io_request_delete", io_request_delete},
     {"lookup_start", lookup_start},
     {"lookup_result", lookup_result},
     {"http_start", http_start},

@@ -33,7 +33,7 @@ static int link_(lua_State *L)
     struct pid pid = vm_check_pid(L, 1);
     const struct vm *vm = vm_state(L);
     if (vm->running &&
-        vm->running->computes) /* the link would outlive the job, and a later one's end would fire it */
+        vm->running->computes) /* the link would outlive this computation, and fire in a later one */
         vm_check_effect(L, vm, "dozor.link");
 
     if (pid.node == NODE_UNKNOWN && (p->flags & PROC_TRAPS)) {

@@ -253,11 +253,11 @@ function core.set_effect_hook(hook) end
 ---@param name string
 function core.check_effect(name) end
 
----Calls the function of a job of `dozor.compute`, and returns its results. Any wait inside it raises
+---Calls the function that was passed to `dozor.compute`, and returns its results. Any wait inside it raises
 ---`cannot_wait`.
 ---@param fn function
 ---@return ...
-function core.run_job(fn, ...) end
+function core.run_computation(fn, ...) end
 
 ---While this setting is on, a wait releases none of the messages that `hold_outgoing` holds back.
 ---@param is_on boolean?
@@ -1258,14 +1258,14 @@ function core.io_watch(token, fd, events) end
 ---@param token number from `await_token`
 ---@param host string
 ---@param with_name? boolean also find the canonical name
----@return lightuserdata job
+---@return lightuserdata request
 function core.lookup_start(token, host, with_name) end
 
 ---The result of a finished lookup.
----@param job lightuserdata
+---@param request lightuserdata
 ---@return string[]? addresses
 ---@return string? name_or_reason the canonical name; without addresses, the system's error message
-function core.lookup_result(job) end
+function core.lookup_result(request) end
 
 ---Performs one HTTP request on another thread, and then calls `await_wake` for this process. Redirects are
 ---not followed.
@@ -1279,20 +1279,20 @@ function core.lookup_result(job) end
 ---@param key string? the file of its private key
 ---@param max_bytes integer the limit on the body of the response
 ---@param public_only boolean? refuse to connect to an IP address that is not public
----@return lightuserdata job
+---@return lightuserdata request
 function core.http_start(token, url, method, headers, body, ca_file, cert, key, max_bytes, public_only) end
 
 ---The result of a finished HTTP request. After a failure, the results are nil, an error code and a message.
----@param job lightuserdata
+---@param request lightuserdata
 ---@return integer? status
 ---@return string head
 ---@return string body
 ---@return string? location the absolute URL of a redirect
-function core.http_result(job) end
+function core.http_result(request) end
 
----Frees a job, and cancels it if it is still running. It must be called exactly once for each job.
----@param job lightuserdata
-function core.job_delete(job) end
+---Frees a request, and cancels it if it is still running. It must be called exactly once for each request.
+---@param request lightuserdata
+function core.io_request_delete(request) end
 
 ---Calls `fn(pid)` when this process ends, even if it is killed. `fn` cannot wait, and its errors are ignored.
 ---@param fn fun(pid: dozor.Pid)

@@ -407,8 +407,8 @@ function dozor.await(fn, timeout_ms) end
 ---**Experimental.**
 ---Runs `require(module)[function_name](unpack(args))` on a compute thread, and returns its results. Only the
 ---caller waits, so a long computation does not delay the other processes of its worker, and `max_turn_ms`
----does not apply. A node has at most as many compute threads as workers. Jobs start in the order of their
----arrival.
+---does not apply. A node has at most as many compute threads as workers. Computations start in the order of
+---their arrival.
 ---
 ---Each compute thread has a Lua state of its own. The arguments, the results and an error are copied like
 ---messages. The function cannot send, spawn or wait: that raises `cannot_wait`. It is ended, at any point,
@@ -416,8 +416,8 @@ function dozor.await(fn, timeout_ms) end
 ---
 ---If the function raises a table, `compute` raises a `dozor.Error` with the same fields. Any other value
 ---becomes the `message` of one. The `code` is "error" by default, and `traceback` begins in the function.
----Also raises `bad_argument`, `bad_message`, `timeout`, `overloaded` if 1,000 jobs are already queued, and
----`call_failed` with a `reason` such as "out_of_memory". Waits.
+---Also raises `bad_argument`, `bad_message`, `timeout`, `overloaded` if 1,000 computations are already
+---queued, and `call_failed` with a `reason` such as "out_of_memory". Waits.
 ---@param module string the name that `require` takes
 ---@param function_name string a field of the module's table
 ---@param args? any[] the function's arguments, up to the largest integer key

@@ -109,8 +109,8 @@ function test.http(handler) end
 ---Arguments are copied like messages, so they cannot be functions. Results may contain functions, such as the
 ---methods of a connection. Waits.
 ---
----`dozor.compute` calls a stubbed function instead of starting a job, with the same timeout and errors. A job
----cannot call the stub of another module, because it cannot wait.
+---`dozor.compute` calls a stubbed function instead of starting a computation, with the same timeout and
+---errors. A computation cannot call the stub of another module, because it cannot wait.
 ---@param module string
 ---@param value table|function
 function test.stub(module, value) end

@@ -99,21 +99,21 @@ local function workflow_supervisors(name, steps)
 end
 
 --- Returns a check for each workflow with new code, and for each store.
----@return dozor.commands.CheckJob[]
-local function check_jobs(readings, steps, is_undo)
-  local jobs = {}
+---@return dozor.commands.WorkflowCheck[]
+local function workflow_checks(readings, steps, is_undo)
+  local checks = {}
   for _, reply in ipairs(readings) do
     for _, name in ipairs(reply.value.code.workflows) do
       local key = store.shared() and name or name .. " " .. reply.node
-      if not jobs[key] then
+      if not checks[key] then
         local supervisors = workflow_supervisors(name, steps)
-        jobs[key] =
+        checks[key] =
           { key = key, node = reply.node, behavior = name, supervisors = supervisors, is_reload = true }
-        jobs[key].undo = is_undo and reply.value.undo or nil
+        checks[key].undo = is_undo and reply.value.undo or nil
       end
     end
   end
-  return util.sorted_values(jobs, "key")
+  return util.sorted_values(checks, "key")
 end
 
 --- Returns true if the new code would stop a workflow that the running code does not stop. The check comes
@@ -125,9 +125,9 @@ function M.strands_workflows(client, readings, steps, outage)
   if name then M.refuse("the workflows of %s cannot be checked while %s", name, outage) end
 
   local result = workflows_check.new_result()
-  for _, job in ipairs(check_jobs(readings, steps)) do
-    local ok, err = pcall(workflows_check.run, client, job, result)
-    if not ok then M.refuse_on(job.node, err) end
+  for _, check in ipairs(workflow_checks(readings, steps)) do
+    local ok, err = pcall(workflows_check.run, client, check, result)
+    if not ok then M.refuse_on(check.node, err) end
     if result.failed > 0 then break end
   end
   local checked = text.plural(result.checked, "unfinished workflow")
@@ -153,8 +153,8 @@ function M.undo_strands_workflows(client, readings, steps, outage)
   local result = workflows_check.new_result()
   local ok, err = pcall(function()
     if outage then error(outage, 0) end
-    for _, job in ipairs(check_jobs(readings, steps, true)) do
-      workflows_check.run(client, job, result)
+    for _, check in ipairs(workflow_checks(readings, steps, true)) do
+      workflows_check.run(client, check, result)
     end
   end)
 

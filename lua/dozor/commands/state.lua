@@ -200,8 +200,8 @@ end
 local REFUSALS = { not_found = true, exists = true, owned_elsewhere = true }
 
 --- Runs an operation in the coordinator of the node whose store contains the record.
-local function change(record, operation, job)
-  local ok, result = pcall(process.call, coordinator.pid(record.node), { operation, job }, "infinity")
+local function change(record, operation, args)
+  local ok, result = pcall(process.call, coordinator.pid(record.node), { operation, args }, "infinity")
   if ok then return result end
   if REFUSALS[result.code] then serve.refuse("%s", result.message) end
   error(result, 0)

@@ -17,7 +17,7 @@ local READ_MS = 11 * 60 * 1000 -- longer than the replayer's query
 local PROGRESS_MS = 2000
 local KINDS = 20
 
----@class dozor.commands.CheckJob
+---@class dozor.commands.WorkflowCheck
 ---@field node string runs the code, and reads its own store
 ---@field supervisors string[] paths
 ---@field directory? string has the new code; by default, the node's files are read again
@@ -87,12 +87,12 @@ local function replay(ask, index, version)
   end
 end
 
-local function check_page(ask, job, result, supervisor, paths)
+local function check_page(ask, check, result, supervisor, paths)
   for index, path in ipairs(paths) do
     local ok, bug = pcall(replay, ask, index, "new")
     result.checked = result.checked + 1
     if not ok then bug = bug_of_lost_replay(bug) end
-    if ok and bug and job.is_reload then
+    if ok and bug and check.is_reload then
       local running_bug
       ok, running_bug = pcall(replay, ask, index, "running")
       if ok and is_known(bug, running_bug) then bug = nil end
@@ -103,16 +103,16 @@ local function check_page(ask, job, result, supervisor, paths)
   end
 end
 
-local function check_all(client, ask, job, result)
+local function check_all(client, ask, check, result)
   local print_progress = serve.progress_printer(client, PROGRESS_MS)
-  ask("begin", { directory = job.directory, is_reload = job.is_reload, undo = job.undo }, REPLAY_MS)
-  for _, supervisor in ipairs(job.supervisors) do
-    local args = { supervisor = supervisor, behavior = job.behavior }
+  ask("begin", { directory = check.directory, is_reload = check.is_reload, undo = check.undo }, REPLAY_MS)
+  for _, supervisor in ipairs(check.supervisors) do
+    local args = { supervisor = supervisor, behavior = check.behavior }
     repeat
       if result.is_partial then return end
       local page = ask("read", args, READ_MS)
       util.merge(result.files, page.files)
-      check_page(ask, job, result, supervisor, page.paths)
+      check_page(ask, check, result, supervisor, page.paths)
       args.after = page.after
       if not client.options.json then
         print_progress("  %s checked so far\n", text.plural(result.checked, "workflow"))
@@ -122,16 +122,16 @@ local function check_all(client, ask, job, result)
   if not result.is_partial then ask("finish", nil, REPLAY_MS) end
 end
 
---- Adds the outcome of a job to `result`. Raises if the new code cannot be loaded, or the store be read.
+--- Adds the outcome of a check to `result`. Raises if the new code cannot be loaded, or the store be read.
 ---@param client dozor.control.Client
----@param job dozor.commands.CheckJob
+---@param check dozor.commands.WorkflowCheck
 ---@param result dozor.commands.CheckResult
-function M.run(client, job, result)
-  local runner = nodes.new_runner(job.node)
+function M.run(client, check, result)
+  local runner = nodes.new_runner(check.node)
   local function ask(name, args, timeout_ms)
     return runner.query("replay_workflows", { name, args }, timeout_ms)
   end
-  local ok, err = pcall(check_all, client, ask, job, result)
+  local ok, err = pcall(check_all, client, ask, check, result)
   runner.close()
   if not ok then error(err, 0) end
 end

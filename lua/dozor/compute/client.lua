@@ -1,5 +1,5 @@
---- client.lua - `dozor.compute`: sends a job to the node's queue (queue.lua), and waits for its outcome. The
---- arguments and the outcome travel packed, so that the queue never decodes them.
+--- client.lua - `dozor.compute`: sends a computation to the node's queue (queue.lua), and waits for its
+--- outcome. The arguments and the outcome travel packed, so that the queue never decodes them.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -64,31 +64,32 @@ local function await_queue()
   if not waiter.outcome.ok then error(waiter.outcome.err, 0) end
 end
 
-local function submit(job, timeout_ms)
+local function submit(computation, timeout_ms)
   if waiters[1] or not core.alive_local(NAME) then await_queue() end
-  return process.call(NAME, job, timeout_ms)
+  return process.call(NAME, computation, timeout_ms)
 end
 
---- Raises the error of a job that has neither returned nor raised, in terms of the job and not of the queue.
-local function fail(job, err, timeout_ms)
-  local subject = ("the job %s.%s"):format(job.module, job.name)
+--- Raises the error of a computation that has neither returned nor raised, in terms of the computation and
+--- not of the queue.
+local function fail(computation, err, timeout_ms)
+  local subject = ("the computation %s.%s"):format(computation.module, computation.name)
   if err.code == "timeout" then
     local text = "%s did not finish within %s ms (options.timeout_ms)"
     errors.raise("timeout", text:format(subject, timeout_ms), { timeout_ms = timeout_ms })
-  elseif job.budget_ms and err.reason == "runaway" then
+  elseif computation.budget_ms and err.reason == "runaway" then
     local text = "%s has run more instructions than a simulation allows for %s ms (options.timeout_ms); "
       .. "use a smaller input, test.stub, or `dozor test --real-time`"
-    errors.raise("timeout", text:format(subject, job.budget_ms), { timeout_ms = timeout_ms })
+    errors.raise("timeout", text:format(subject, computation.budget_ms), { timeout_ms = timeout_ms })
   elseif err.code == "call_failed" then
     errors.raise("call_failed", subject .. " was ended", { reason = err.reason })
   end
   errors.raise(err.code, err.message)
 end
 
---- Returns a stub's results, or raises what a job would. `has_replied` is the outcome of the call to the
---- test, and `ok` that of the stub's function.
-local function stub_results(job, timeout_ms, has_replied, ok, ...)
-  if not has_replied then fail(job, ok, timeout_ms) end
+--- Returns a stub's results, or raises what a computation would. `has_replied` is the outcome of the call to
+--- the test, and `ok` that of the stub's function.
+local function stub_results(computation, timeout_ms, has_replied, ok, ...)
+  if not has_replied then fail(computation, ok, timeout_ms) end
   if ok then return ... end
   error(setmetatable(errors.reason(..., debug.traceback(), false), errors.META), 0)
 end
@@ -112,27 +113,27 @@ function M.compute(module, function_name, args, options, extra)
   core.check_effect "dozor.compute"
 
   args = args or {}
-  local job, stub = { module = module, name = function_name }, M.stubs[module]
+  local computation, stub = { module = module, name = function_name }, M.stubs[module]
 
-  -- A stub's function runs in the test's Lua state, for which a job could not wait.
+  -- A stub's function runs in the test's Lua state, for which a computation could not wait.
   if stub and type(stub.value) == "table" and type(stub.value[function_name]) == "function" then
     return stub_results(
-      job,
+      computation,
       timeout_ms,
       pcall(stub.pcall, function_name, timeout_ms, unpack(args, 1, table.maxn(args)))
     )
   end
 
-  job.args = core.pack(args, "args")
+  computation.args = core.pack(args, "args")
   if core.simulated then
-    job.budget_ms = (timeout_ms == "infinity" or timeout_ms == math.huge) and TIMEOUT_MS or timeout_ms
+    computation.budget_ms = (timeout_ms == "infinity" or timeout_ms == math.huge) and TIMEOUT_MS or timeout_ms
   end
-  local ok, outcome = pcall(submit, job, timeout_ms)
-  if not ok then fail(job, outcome, timeout_ms) end
+  local ok, outcome = pcall(submit, computation, timeout_ms)
+  if not ok then fail(computation, outcome, timeout_ms) end
 
   if outcome.results then return unpack(core.unpack(outcome.results), 1, outcome.count) end
   local err = core.unpack(outcome.error)
-  err.traceback = debug.traceback(("%s\nthe job was started by:"):format(err.traceback))
+  err.traceback = debug.traceback(("%s\nthe computation was started by:"):format(err.traceback))
   error(setmetatable(err, errors.META), 0)
 end
 

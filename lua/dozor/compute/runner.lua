@@ -1,4 +1,4 @@
---- runner.lua - the process "@compute", which owns a compute thread and runs one job after another.
+--- runner.lua - the process "@compute", which owns a compute thread and runs one computation after another.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -16,25 +16,29 @@ local EFFECT = "%s cannot be used in a function of dozor.compute, which may be e
 
 local function refuse_effect(name) errors.raise("cannot_wait", EFFECT:format(name), { call = name }) end
 
---- Returns the job's function, from the node's current revision of its module.
-local function find_function(job)
-  local module = require(job.module)
-  sources.publish("computed", sources.module_key(job.module), true)
+--- Returns the computation's function, from the node's current revision of its module.
+local function find_function(computation)
+  local module = require(computation.module)
+  sources.publish("computed", sources.module_key(computation.module), true)
 
-  local fn = type(module) == "table" and module[job.name]
+  local fn = type(module) == "table" and module[computation.name]
   if type(fn) == "function" then return fn end
 
   local names = {}
   for name, value in pairs(type(module) == "table" and module or {}) do
     if type(name) == "string" and type(value) == "function" then names[#names + 1] = name end
   end
-  local near = spelling.meant(job.name, names)
-  local expected = ("the name of a function in the module '%s'"):format(job.module)
-  check.fail("function_name", near and ("%s, such as '%s'"):format(expected, near) or expected, job.name)
+  local near = spelling.meant(computation.name, names)
+  local expected = ("the name of a function in the module '%s'"):format(computation.module)
+  check.fail(
+    "function_name",
+    near and ("%s, such as '%s'"):format(expected, near) or expected,
+    computation.name
+  )
 end
 
---- The simulated clock stands still during a job, so its instructions are counted against its timeout. This
---- hook replaces the one that enforces the simulator's turn limit.
+--- The simulated clock stands still during a computation, so its instructions are counted against its
+--- timeout. This hook replaces the one that enforces the simulator's turn limit.
 local function limit_instructions(budget_ms)
   debug.sethook(function()
     budget_ms = budget_ms - 1
@@ -58,28 +62,29 @@ local function outcome_of(ok, ...)
   return is_packed and { results = packed, count = select("#", ...) } or failure(packed, "")
 end
 
-local function call_function(job)
-  local args = core.unpack(job.args)
-  return find_function(job)(unpack(args, 1, table.maxn(args)))
+local function call_function(computation)
+  local args = core.unpack(computation.args)
+  return find_function(computation)(unpack(args, 1, table.maxn(args)))
 end
 
---- Loading the module is a part of the job, so that it leaves no process on the compute thread either.
-local function run_job(job)
+--- Loading the module is a part of the computation, so that it leaves no process on the compute thread
+--- either.
+local function run_computation(computation)
   local is_set_up, raised = xpcall(settings.catch_up, with_traceback)
   if not is_set_up then return outcome_of(false, raised) end
 
   core.set_effect_hook(refuse_effect)
-  if job.budget_ms then limit_instructions(job.budget_ms) end
-  local outcome = outcome_of(core.run_job(xpcall, call_function, with_traceback, job))
-  if job.budget_ms then debug.sethook() end
+  if computation.budget_ms then limit_instructions(computation.budget_ms) end
+  local outcome = outcome_of(core.run_computation(xpcall, call_function, with_traceback, computation))
+  if computation.budget_ms then debug.sethook() end
   core.set_effect_hook(nil)
   return outcome
 end
 
---- Handles one message. Any but a call is left over from an earlier job, such as a monitor's notice.
+--- Handles one message. Any but a call is left over from an earlier computation, such as a monitor's notice.
 local function serve(msg)
   if type(msg) ~= "table" or msg.type ~= "call" then return end
-  local ok, err = pcall(core.reply, msg.from, run_job(msg.message)) ---@type boolean, any
+  local ok, err = pcall(core.reply, msg.from, run_computation(msg.message)) ---@type boolean, any
   if not ok then core.reply_error(msg.from, err) end -- the outcome is too large for a message
 end
 

@@ -228,8 +228,8 @@ function M.erase(claim)
   return is_erased
 end
 
---- Ends the job of an entry without a process: releases the record if this node owns it, and removes the
---- entry.
+--- Ends the operation of an entry without a process: releases the record if this node owns it, and removes
+--- the entry.
 ---@param claim dozor.coordinator.Claim
 function M.release(claim)
   assert(not lifecycle.has_process(claim), "a record must not be released while it has a process")

@@ -34,7 +34,7 @@
 ---   router            a worker's process that queues the messages for an address until it has a *route*,
 ---                     which is the pid of the unit's process (routing/router.lua).
 ---   profile           what a node announces to its *peers*, the other coordinators (peers.lua).
----   job               one task's exclusive use of a unit, such as its start or its move (lifecycle.lua).
+---   unit operation    one task's exclusive use of a unit, such as its start or its move (lifecycle.lua).
 ---
 --- How a unit is started:
 ---   1. A request (requests.lua) comes from a router that has a message for the unit (`waiting.route`), from

@@ -56,15 +56,15 @@ local function edit_claimed(claim, edit)
     return nil
   end
   -- The child saves nothing, or is waiting for its restart. A new token keeps its next process out.
-  local record = not claim.job and claims.owns(claim) and claims.acquire(claim, claim.token)
+  local record = not claim.operation and claims.owns(claim) and claims.acquire(claim, claim.token)
   if record then return edit_record(claim.key, record, edit) end
 end
 
 --- Applies an edit on this node, which holds the record's claim unless no node does.
----@param job { key: string, edit: dozor.durable.Edit }
+---@param args { key: string, edit: dozor.durable.Edit }
 ---@return boolean has_changed
-function M.edit_here(job)
-  local key, edit, deadline = job.key, job.edit, core.now() + ACTIVATION_MS
+function M.edit_here(args)
+  local key, edit, deadline = args.key, args.edit, core.now() + ACTIVATION_MS
   while claims.get(key) do
     local claim = assert(claims.get(key))
     local pid = claim.pid
@@ -79,14 +79,14 @@ function M.edit_here(job)
 end
 
 --- Applies an edit on the node that owns the receiver's record. Raises `owned_elsewhere` and `timeout`.
----@param job { key: string, edit: dozor.durable.Edit }
+---@param args { key: string, edit: dozor.durable.Edit }
 ---@return boolean has_changed
-function M.edit(job)
-  local lease = client.call("look_up", job.key).lease
-  if not lease or lease == peers.me.lease then return M.edit_here(job) end
+function M.edit(args)
+  local lease = client.call("look_up", args.key).lease
+  if not lease or lease == peers.me.lease then return M.edit_here(args) end
   local holder = peers.holder_of(lease)
-  local has_changed = holder and peers.call(holder, "edit_messages_here", job)
-  if has_changed == nil then fail_busy(job.key, "is owned by a node that is not connected") end
+  local has_changed = holder and peers.call(holder, "edit_messages_here", args)
+  if has_changed == nil then fail_busy(args.key, "is owned by a node that is not connected") end
   return has_changed --[[@as boolean]]
 end
 

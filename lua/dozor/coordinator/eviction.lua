@@ -84,7 +84,7 @@ end
 --- Returns the reply of `alarms.sleep_if_unused`, or "busy".
 local function request_sleep(unit, unused_since)
   local pid = unit.pid
-  if unit.state ~= "running" or unit.job then return "busy" end
+  if unit.state ~= "running" or unit.operation then return "busy" end
   local has_replied, info = pcall(process.info, pid) -- its worker may be blocked
   if not has_replied or not info or info.status ~= "idle" then return "busy" end
   if info.handled == 0 and core.wall_ms() - info.started_at < FIRST_MESSAGE_MS then return "busy" end

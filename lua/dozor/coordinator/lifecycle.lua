@@ -19,9 +19,9 @@
 --- becomes `fenced`, and is gone when that process has exited. Any other child is gone at once. The record
 --- is not released. It names the lost lease, so any node can claim it once that lease has ended.
 ---
---- A *job* is one task's exclusive use of a child, such as its start or a move. Other jobs and requests for
---- the child's pid wait until it is over. A job does not hold up the events that report what the process has
---- done, or `fence`, so a job must check the state again after each wait.
+--- An *operation* is one task's exclusive use of a child, such as its start or a move. Other operations and
+--- requests for the child's pid wait until it is over. An operation does not hold up the events that report
+--- what the process has done, or `fence`, so an operation must check the state again after each wait.
 
 local table_new = require "table.new"
 
@@ -52,7 +52,7 @@ local M = {}
 ---| "released"
 ---| "fence"
 
----@alias dozor.coordinator.Job "start"|"set_desired_state"|"change"|"move"|"restart"|"edit"|"clean_up"
+---@alias dozor.coordinator.Operation "start"|"set_desired_state"|"change"|"move"|"restart"|"edit"|"clean_up"
 
 --- An event that is not listed for a state has been overtaken by another event, and is ignored.
 ---@type table<dozor.coordinator.State, table<dozor.coordinator.Event, dozor.coordinator.State>>
@@ -87,7 +87,8 @@ local TRANSITIONS = {
   gone = {},
 }
 
---- The states in which a child can remain without a job. A job drives the child out of any other state.
+--- The states in which a child can remain without an operation. An operation drives the child out of any
+--- other state.
 local IS_STEADY = { running = true, restarting = true, fenced = true, gone = true }
 local MAY_HAVE_PID = { running = true, stopping = true, fenced = true }
 local HAS_NO_TOKEN = { claiming = true, releasing = true, fenced = true, gone = true }
@@ -96,7 +97,7 @@ local HAS_NO_TOKEN = { claiming = true, releasing = true, fenced = true, gone = 
 ---@field key string the record's key, which is the child's path
 ---@field kind "unit"|"process" a unit of a shared supervisor, or any other durable process
 ---@field state dozor.coordinator.State
----@field job? dozor.coordinator.Job
+---@field operation? dozor.coordinator.Operation
 ---@field lease integer the lease under which the record is claimed
 ---@field token? integer nil unless this node owns the record, as far as it knows
 ---@field pid? dozor.Pid
@@ -109,14 +110,14 @@ local HAS_NO_TOKEN = { claiming = true, releasing = true, fenced = true, gone = 
 ---@param key string
 ---@param kind "unit"|"process"
 ---@param lease integer
----@param job dozor.coordinator.Job
+---@param operation dozor.coordinator.Operation
 ---@return dozor.coordinator.Claim
-function M.new(key, kind, lease, job)
+function M.new(key, kind, lease, operation)
   local claim = table_new(0, 16) -- a 17th field would double the size of an awake child's entry
   claim.key = key
   claim.kind = kind
   claim.state = "claiming"
-  claim.job = job
+  claim.operation = operation
   claim.lease = lease
   return claim
 end
@@ -130,18 +131,18 @@ function M.has_process(claim) return TRANSITIONS[claim.state].exit ~= nil end
 ---@param claim dozor.coordinator.Claim
 function M.check(claim)
   local state = claim.state
-  assert(claim.job or IS_STEADY[state], "a child that is not in a steady state must have a job")
-  assert(not claim.job or state ~= "gone", "a child that is gone must have no job")
+  assert(claim.operation or IS_STEADY[state], "a child that is not in a steady state must have an operation")
+  assert(not claim.operation or state ~= "gone", "a child that is gone must have no operation")
   assert(claim.pid or state ~= "running", "a running child must have a pid")
   assert(not claim.pid or MAY_HAVE_PID[state], "a child without a process must have no pid")
   assert((claim.retry_at ~= nil) == (state == "restarting"), "only a restarting child has a time to retry")
   assert(not (claim.token and HAS_NO_TOKEN[state]), "only a child that owns its record has a token")
 end
 
---- Gives a stopped child the job `clean_up`, unless it has a job. Returns true if it did.
+--- Gives a stopped child the operation `clean_up`, unless it has an operation. Returns true if it did.
 local function begin_clean_up(claim)
-  if claim.state ~= "stopped" or claim.job then return false end
-  claim.job = "clean_up"
+  if claim.state ~= "stopped" or claim.operation then return false end
+  claim.operation = "clean_up"
   return true
 end
 
@@ -150,7 +151,7 @@ end
 ---@param event dozor.coordinator.Event
 ---@param value? any
 ---@return boolean is_applied false if the event was ignored
----@return boolean? must_clean_up the child now has the job `clean_up`, which the caller must run
+---@return boolean? must_clean_up the child now has the operation `clean_up`, which the caller must run
 function M.step(claim, event, value)
   local state = TRANSITIONS[claim.state][event]
   if not state then return false end
@@ -171,27 +172,28 @@ function M.step(claim, event, value)
   elseif event == "release" or event == "fence" then
     claim.token = nil
   end
-  if state == "gone" then claim.job = nil end
+  if state == "gone" then claim.operation = nil end
   local must_clean_up = begin_clean_up(claim)
   M.check(claim)
   return true, must_clean_up
 end
 
---- Begins a job, if the child is running or restarting and has no other job. Returns true if it did.
+--- Begins an operation, if the child is running or restarting and has no other operation. Returns true if it
+--- did.
 ---@param claim dozor.coordinator.Claim
----@param job dozor.coordinator.Job
+---@param operation dozor.coordinator.Operation
 ---@return boolean
-function M.begin_job(claim, job)
-  if claim.job or not TRANSITIONS[claim.state].stop then return false end
-  claim.job = job
+function M.begin_operation(claim, operation)
+  if claim.operation or not TRANSITIONS[claim.state].stop then return false end
+  claim.operation = operation
   return true
 end
 
---- Ends a job that has not released the record.
+--- Ends an operation that has not released the record.
 ---@param claim dozor.coordinator.Claim
----@return boolean must_clean_up the process has exited meanwhile, so the caller must run the job `clean_up`
-function M.end_job(claim)
-  claim.job = nil
+---@return boolean must_clean_up the process has exited meanwhile, so the caller must run `clean_up`
+function M.end_operation(claim)
+  claim.operation = nil
   local must_clean_up = begin_clean_up(claim)
   M.check(claim)
   return must_clean_up

@@ -3,13 +3,13 @@
 ---
 --- A move runs on the unit's old node. No process migrates: the old one stops, and a new one starts from the
 --- record. `move_unit`, or `restart` for `restart_child` and `dozor move`, takes these steps:
----   1. It begins the job "move" or "restart" (lifecycle.lua), so a unit that is still starting moves only
----      after its start is over.
+---   1. It begins the operation "move" or "restart" (lifecycle.lua), so a unit that is still starting moves
+---      only after its start is over.
 ---   2. `destination` runs the selector, and asks the chosen node whether it would accept the unit. The unit
 ---      is not disturbed until a node has agreed, although that node reserves nothing.
 ---   3. `await_ready` runs the *handover* (handover.lua): each process of the unit runs `before_move`,
----      finishes its current work, and sets the other messages aside. The job is suspended meanwhile. If
----      anything has changed, the move begins again.
+---      finishes its current work, and sets the other messages aside. The operation is suspended meanwhile.
+---      If anything has changed, the move begins again.
 ---   4. `transfer` stops the process, keeps the claim, and sends the record's token to the new node. A unit
 ---      that has finished by then is released instead.
 ---   5. The new node claims the record with that token, and starts the unit (`directory.start_for_peer`). If
@@ -112,25 +112,25 @@ local function destination(unit, request, excluded)
   return no_node "no other node can accept the child"
 end
 
---- Ends the job and returns true if the process has exited while the job was choosing a node. The clean-up
---- then decides whether the unit has finished.
-local function end_job_if_exited(unit)
+--- Ends the operation and returns true if the process has exited while the operation was choosing a node. The
+--- clean-up then decides whether the unit has finished.
+local function end_operation_if_exited(unit)
   if lifecycle.has_process(unit) then return false end
-  units.end_job(unit)
+  units.end_operation(unit)
   return true
 end
 
---- Waits until the unit is ready to stop. The job is suspended meanwhile, so that calls can still find the
---- unit, and continues only if the result is "ready". "changed" means that the unit has exited, or that the
---- node no longer accepts it.
+--- Waits until the unit is ready to stop. The operation is suspended meanwhile, so that calls can still find
+--- the unit, and continues only if the result is "ready". "changed" means that the unit has exited, or that
+--- the node no longer accepts it.
 ---@param request? dozor.coordinator.Request
 ---@param node string the unit's next node
 ---@param interrupt_at? number see `deadline` in dozor.coordinator.MoveOptions
 ---@return "ready"|"busy"|"changed"
 ---@return dozor.coordinator.Losses?
 local function hand_over(unit, request, node, interrupt_at)
-  local job, began = unit.job, core.now()
-  units.end_job(unit)
+  local operation, began = unit.operation, core.now()
+  units.end_operation(unit)
 
   local plan = units.handover_of(unit, interrupt_at or began + REBALANCE_WAIT_MS)
   plan.is_brief = request and request.purpose == "restart"
@@ -145,13 +145,13 @@ local function hand_over(unit, request, node, interrupt_at)
   local needs_check = node ~= core.node() and core.now() - began >= RECHECK_AFTER_MS
   local is_accepted = not needs_check or accepts(peers.get(node), request)
   if not is_accepted then handover.cancel(plan) end
-  if not is_accepted or not units.begin_job(unit, job) then return "changed" end
+  if not is_accepted or not units.begin_operation(unit, operation) then return "changed" end
 
   handover.report(tree)
   return "ready", handover.losses_of(tree)
 end
 
---- Lets a unit that no node takes over run `before_move` and finish its calls, during a job.
+--- Lets a unit that no node takes over run `before_move` and finish its calls, during an operation.
 ---@param unit dozor.coordinator.Unit
 ---@param deadline number
 function M.prepare_stop(unit, deadline)
@@ -164,7 +164,7 @@ end
 
 local handovers = {} -- unit -> a condition that is signalled when the unit's handover has ended
 
---- Like `hand_over`, but for one move of a unit at a time. The job does not ensure that, because it is
+--- Like `hand_over`, but for one move of a unit at a time. The operation does not ensure that, because it is
 --- suspended. A move that gives up lets the child take its next message, which another move would interrupt.
 ---@return "ready"|"busy"|"changed"
 ---@return dozor.coordinator.Losses?
@@ -179,7 +179,7 @@ local function await_ready(unit, request, node, interrupt_at)
     local is_restart = request and request.purpose == "restart"
     if patience_ms <= 0 or is_restart then return hand_over(unit, request, node, interrupt_at) end
 
-    units.end_job(unit)
+    units.end_operation(unit)
     local has_ended = tasks.wait(handovers[unit], patience_ms)
     if has_ended or interrupt_at then return "changed" end
     return "busy"
@@ -198,8 +198,8 @@ end
 --- Stops the unit's process. Returns the record's token, or nil if this node has lost the record.
 local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED or nil) end
 
---- Stops the unit, and starts it on the other node. Ends the job. Raises if the unit does not run afterwards,
---- unless it has just finished or forgotten its state.
+--- Stops the unit, and starts it on the other node. Ends the operation. Raises if the unit does not run
+--- afterwards, unless it has just finished or forgotten its state.
 ---@return dozor.coordinator.Outcome
 local function transfer(unit, request, node)
   local progress = request.progress
@@ -261,12 +261,12 @@ end
 ---@param options dozor.coordinator.MoveOptions
 ---@return dozor.coordinator.MoveKind?, string?, dozor.Error?, dozor.coordinator.Losses?
 local function move_unit(unit, options)
-  if not units.begin_job(unit, "move") then return end
+  if not units.begin_operation(unit, "move") then return end
 
   local request = request_for(unit, options.cause)
   local excluded = { [core.node()] = options.leaves }
   local node, cause = destination(unit, request, excluded)
-  if end_job_if_exited(unit) then return move_unit(unit, options) end -- waits for the clean-up
+  if end_operation_if_exited(unit) then return move_unit(unit, options) end -- waits for the clean-up
 
   -- The unit must stop, although no node accepts it. Its record keeps its desired state for a later start.
   if not node and options.must_stop then
@@ -278,14 +278,14 @@ local function move_unit(unit, options)
 
   local stays_here = not node or node == core.node()
   if stays_here then
-    units.end_job(unit)
+    units.end_operation(unit)
     if not options.leaves then return end
     if units.is_pinned(unit) then return "pinned", nil, cause end
     return "no_node", nil, cause
   end
 
   if options.dry_run then
-    units.end_job(unit)
+    units.end_operation(unit)
     return "moved", node
   end
 
@@ -303,21 +303,21 @@ local function move_unit(unit, options)
   return "moved", to, nil, losses
 end
 
---- Restarts the unit on this node, and ends the job "restart". Raises the error of a failed start.
+--- Restarts the unit on this node, and ends the operation "restart". Raises the error of a failed start.
 ---@return dozor.coordinator.Outcome
 local function restart_here(unit, request)
   local deadline = core.now() + core.shutdown_timeout_ms
   if request.purpose then
     if await_ready(unit, request, core.node(), deadline) == "changed" then return { kind = "retry_now" } end
   else -- `supervisor.restart_child` does not wait for open calls
-    units.end_job(unit)
+    units.end_operation(unit)
     handover.announce(units.handover_of(unit, deadline))
-    if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
+    if not units.begin_operation(unit, "restart") then return { kind = "retry_now" } end
   end
 
   local ok, result = pcall(units.restart, unit) ---@type boolean, any
   if not ok then unit.restart_error = result end
-  units.end_job(unit)
+  units.end_operation(unit)
   if not ok then error(result, 0) end
   return { kind = "running", pid = result }
 end
@@ -341,10 +341,10 @@ function M.restart(request)
     return { kind = request.purpose == "move" and unit.has_finished and "done" or "retry_now" }
   end
 
-  if not units.begin_job(unit, "restart") then return outcome_of_change() end
+  if not units.begin_operation(unit, "restart") then return outcome_of_change() end
   local moving = request_for(unit, "restart_child", request.to, request.purpose)
   local node, cause = destination(unit, moving, {})
-  if end_job_if_exited(unit) then return outcome_of_change() end
+  if end_operation_if_exited(unit) then return outcome_of_change() end
 
   if node and node ~= core.node() then
     local readiness = await_ready(unit, moving, node, core.now() + core.shutdown_timeout_ms)
@@ -356,7 +356,7 @@ function M.restart(request)
   -- selector itself is invalid.
   local must_leave = request.to or me.is_draining
   if not node and (must_leave or cause.code == "invalid_spec") then
-    units.end_job(unit)
+    units.end_operation(unit)
     error(cause, 0)
   end
   return restart_here(unit, request)
@@ -364,15 +364,15 @@ end
 
 directory.at_holder.restart = M.restart
 
---- Begins the job "restart", and waits until the unit can restart on this node without failing a call.
---- Returns false, without the job, if the unit is gone or `is_due` returns false.
+--- Begins the operation "restart", and waits until the unit can restart on this node without failing a call.
+--- Returns false, without the operation, if the unit is gone or `is_due` returns false.
 ---@param unit dozor.coordinator.Unit
 ---@param is_due fun(): boolean
 ---@return boolean
 function M.prepare_restart(unit, is_due)
-  while units.begin_job(unit, "restart") do
+  while units.begin_operation(unit, "restart") do
     if not is_due() then
-      units.end_job(unit)
+      units.end_operation(unit)
       return false
     end
     if await_ready(unit, nil, core.node(), core.now() + core.shutdown_timeout_ms) == "ready" then

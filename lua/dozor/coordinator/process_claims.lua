@@ -101,10 +101,10 @@ end
 --- Adds an entry to the table of claims, and returns it with its record. Leaves no entry if it raises.
 ---@return dozor.coordinator.ProcessClaim claim
 ---@return any record
-local function open_claim(key, requester, job)
+local function open_claim(key, requester, operation)
   local lease = M.await_lease()
   if not M.await_release(key) then fail_owned(key, "another process on this node") end
-  local claim = lifecycle.new(key, "process", lease, job) --[[@as dozor.coordinator.ProcessClaim]]
+  local claim = lifecycle.new(key, "process", lease, operation) --[[@as dozor.coordinator.ProcessClaim]]
   claim.requester = requester
   claims.add(claim)
   local ok, result = pcall(acquire, claim)
@@ -130,7 +130,7 @@ function M.grant(request)
   local claim, record = open_claim(request.key, request.pid, "start")
   claims.step(claim, "grant", request.pid)
   claim.has_activation = true
-  lifecycle.end_job(claim)
+  lifecycle.end_operation(claim)
   process.cast(me.pid, { "watch_activation", request.key })
   record.generation = core.lease_generation()
   record.pause_ms = pauses.before_work(request.key, record.follows_crash)

@@ -55,13 +55,13 @@ end
 --- Moves a record's state, alarms and history to a key that has none. Desired states and request ids stay
 --- where they are. The copy is committed first, so a failure in between loses nothing. Raises `not_found` and
 --- `exists`.
----@param job { from: string, to: string }
-function M.move(job)
-  edit(job.from, function(source, save_source)
-    if not source.value and not source.alarms then fail("not_found", "%s has no saved state", job.from) end
-    edit(job.to, function(target, save_target)
-      if target.value or target.alarms then fail("exists", "%s already has saved state", job.to) end
-      save_target(source, takeover_of(job.from, source))
+---@param args { from: string, to: string }
+function M.move(args)
+  edit(args.from, function(source, save_source)
+    if not source.value and not source.alarms then fail("not_found", "%s has no saved state", args.from) end
+    edit(args.to, function(target, save_target)
+      if target.value or target.alarms then fail("exists", "%s already has saved state", args.to) end
+      save_target(source, takeover_of(args.from, source))
     end)
     save_source {}
   end)
@@ -69,24 +69,24 @@ function M.move(job)
 end
 
 --- Saves a value, alarms and a history under a key that has none. Raises `exists`.
----@param job { key: string, record: table, history: dozor.store.HistoryChange? }
-function M.create(job)
-  edit(job.key, function(record, save)
-    if record.value or record.alarms then fail("exists", "%s already has saved state", job.key) end
-    save(job.record, job.history)
+---@param args { key: string, record: table, history: dozor.store.HistoryChange? }
+function M.create(args)
+  edit(args.key, function(record, save)
+    if record.value or record.alarms then fail("exists", "%s already has saved state", args.key) end
+    save(args.record, args.history)
   end)
   retry_everywhere()
 end
 
 --- Assigns a record to another behaviour, and returns the previous behaviour's name. Raises `not_found`.
----@param job { key: string, behavior: string }
+---@param args { key: string, behavior: string }
 ---@return string
-function M.adopt(job)
-  local former = edit(job.key, function(record, save)
-    if not record.value then fail("not_found", "%s has no saved state", job.key) end
+function M.adopt(args)
+  local former = edit(args.key, function(record, save)
+    if not record.value then fail("not_found", "%s has no saved state", args.key) end
     local saved = saved_state.decode(record.value)
     local name = saved.behavior
-    saved.behavior = job.behavior
+    saved.behavior = args.behavior
     record.value = saved_state.encode(saved)
     save(record)
     return name

@@ -11,12 +11,12 @@ local counts = {}
 
 --- Adds the growth since the last readings to the sums, and returns the sums. A source is a node's local
 --- supervisor or its tree. When that process is replaced, its counters begin at zero again.
----@param job { name: string, by_source: table<string, dozor.SupervisorStats> }
+---@param args { name: string, by_source: table<string, dozor.SupervisorStats> }
 ---@return { total_restarts: integer, node_failure_restarts: integer }
-function M.update(job)
-  local known = counts[job.name] or { sums = { total_restarts = 0, node_failure_restarts = 0 }, last = {} }
-  counts[job.name] = known
-  for source, stats in pairs(job.by_source) do
+function M.update(args)
+  local known = counts[args.name] or { sums = { total_restarts = 0, node_failure_restarts = 0 }, last = {} }
+  counts[args.name] = known
+  for source, stats in pairs(args.by_source) do
     local last = known.last[source]
     if not last or last.started_at ~= stats.started_at then last = { started_at = stats.started_at } end
     known.last[source] = last

@@ -210,7 +210,7 @@ local function count_start(share, change)
   share.category.under_way = share.category.under_way + change
 end
 
-local function run_job(key, request, share)
+local function run_start(key, request, share)
   local source, load, began = share.source, share.category.load, core.now()
   local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
   starting[key] = nil
@@ -237,7 +237,7 @@ local function begin_start(share, key, request)
   if not needs_start(share.source, key) then return end
   starting[key] = true
   count_start(share, 1)
-  tasks.start(run_job, key, request, share)
+  tasks.start(run_start, key, request, share)
 end
 
 local BEFORE_FIRST = { at = -1, key = "" }

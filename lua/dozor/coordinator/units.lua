@@ -1,10 +1,10 @@
 --- units.lua - runs the units of shared supervisors on this node. A *unit* is what fails over as one piece: a
 --- single child of a shared supervisor, or the supervisor's whole tree. lifecycle.lua defines a unit's states
---- and jobs, and coordinator_process.lua the other terms.
+--- and operations, and coordinator_process.lua the other terms.
 ---
 --- The life of a unit on the node that directory.lua or mover.lua has chosen:
----   1. `start` checks that this node can take the unit (`refusal`), and adds it with the job "start". Later
----      requests for the unit find it, and wait for the same outcome (`await_outcome`).
+---   1. `start` checks that this node can take the unit (`refusal`), and adds it with the operation "start".
+---      Later requests for the unit find it, and wait for the same outcome (`await_outcome`).
 ---   2. `claim_and_start` claims the record in the store. From then on, no other node can start the unit.
 ---   3. `submit` asks the local supervisor for a process.
 ---   4. A behaviour's process gets its *grant*: the claimed record, with the token that a save needs. It
@@ -123,10 +123,10 @@ local function child_id(unit) return unit.id or unit.registration.name end
 
 -- --------------------------------------------------------------------------------------------- the record --
 
---- Adds a unit in the state "claiming". The caller must run the job.
+--- Adds a unit in the state "claiming". The caller must run the operation.
 ---@return dozor.coordinator.Unit
-local function add(key, request, job)
-  local unit = lifecycle.new(key, "unit", me.lease, job) --[[@as dozor.coordinator.Unit]]
+local function add(key, request, operation)
+  local unit = lifecycle.new(key, "unit", me.lease, operation) --[[@as dozor.coordinator.Unit]]
   unit.id = request.id
   unit.registration = me.registrations[request.name]
   claims.add(unit)
@@ -297,8 +297,8 @@ function M.note_exit(report)
   if report.is_forgetting and unit.mode == "on_demand" then unit.is_forgotten = true end
 end
 
---- The job that follows an exit which no other job has asked for, for example when the child goes to sleep.
---- It writes what the exit means for later starts, and releases the record.
+--- The operation that follows an exit which no other operation has asked for, for example when the child goes
+--- to sleep. It writes what the exit means for later starts, and releases the record.
 local function clean_up(unit)
   local has_desired_state = is_listed(unit) or unit.desired_state
   if has_desired_state and has_finished(unit) then
@@ -317,28 +317,30 @@ local function clean_up(unit)
   end
 end
 
---- Notes that the process has exited for good. If the unit has a job, that job deals with the record.
+--- Notes that the process has exited for good. If the unit has an operation, that operation deals with the
+--- record.
 local function on_exit(unit, reason)
   local _, must_clean_up = claims.step(unit, "exit", reason)
   if must_clean_up then tasks.start(clean_up, unit) end
 end
 
---- Waits until the unit has no job, and then begins this one. Returns false if the unit is gone by then.
+--- Waits until the unit has no operation, and then begins this one. Returns false if the unit is gone by
+--- then.
 ---@param unit dozor.coordinator.Unit
----@param job dozor.coordinator.Job
+---@param operation dozor.coordinator.Operation
 ---@return boolean
-function M.begin_job(unit, job)
-  while not lifecycle.begin_job(unit, job) do
+function M.begin_operation(unit, operation)
+  while not lifecycle.begin_operation(unit, operation) do
     if unit.state == "gone" then return false end
     tasks.wait(claims.changed(unit))
   end
   return true
 end
 
---- Ends a job that leaves the unit on this node. Any other job ends with `claims.release`.
+--- Ends an operation that leaves the unit on this node. Any other operation ends with `claims.release`.
 ---@param unit dozor.coordinator.Unit
-function M.end_job(unit)
-  if lifecycle.end_job(unit) then tasks.start(clean_up, unit) end
+function M.end_operation(unit)
+  if lifecycle.end_operation(unit) then tasks.start(clean_up, unit) end
   claims.notify(unit)
 end
 
@@ -366,7 +368,7 @@ function M.on_supervisor_down(registration)
   end
 end
 
---- Stops the unit's process during a job, and waits until it has exited. The record stays claimed.
+--- Stops the unit's process during an operation, and waits until it has exited. The record stays claimed.
 ---@param unit dozor.coordinator.Unit
 ---@param reason? any default "shutdown"
 ---@return integer? token nil if this node has lost the record
@@ -378,7 +380,8 @@ function M.stop(unit, reason)
   if claims.owns(unit) then return unit.token end
 end
 
---- Ends a job that has stopped the unit, if the unit turns out to have finished. Returns true if it has.
+--- Ends an operation that has stopped the unit, if the unit turns out to have finished. Returns true if it
+--- has.
 ---@param unit dozor.coordinator.Unit
 ---@return boolean
 function M.release_if_finished(unit)
@@ -687,8 +690,8 @@ local function claim_and_start(unit, request)
   return start_dynamic(unit, request, record)
 end
 
---- The job `start`. If it succeeds, `started` gets the `pid` of the first process. Otherwise it releases the
---- record, and leaves the failure in `unit.outcome`.
+--- The operation `start`. If it succeeds, `started` gets the `pid` of the first process. Otherwise it
+--- releases the record, and leaves the failure in `unit.outcome`.
 ---@param started? { pid: dozor.Pid? }
 local function run_start(unit, request, started)
   local ok, failure, pid = pcall(claim_and_start, unit, request) ---@type boolean, any, dozor.Pid?
@@ -701,7 +704,7 @@ local function run_start(unit, request, started)
 
   if not failure and unit.mode == "on_demand" then eviction.add(unit) end
   -- A record is never released while it has a process. The clean-up releases it after the exit.
-  if not failure or lifecycle.has_process(unit) then return M.end_job(unit) end
+  if not failure or lifecycle.has_process(unit) then return M.end_operation(unit) end
 
   unit.outcome = failure
   if is_listed_temporary(unit) then set_desired_state(unit, false, false) end -- it has not had its one run
@@ -711,11 +714,11 @@ end
 --- The errors of a request to the local supervisor whose child, or which itself, has exited.
 local IS_GONE = { child_not_found = true, supervisor_not_found = true, noproc = true, call_failed = true }
 
---- The job `set_desired_state`, which makes a child always on, and saves the arguments or the spec for its
---- next start. Raises if the local supervisor finds them invalid. Returns false if the child or its record is
---- gone.
+--- The operation `set_desired_state`, which makes a child always on, and saves the arguments or the spec for
+--- its next start. Raises if the local supervisor finds them invalid. Returns false if the child or its
+--- record is gone.
 local function make_always_on(unit, request)
-  if not M.begin_job(unit, "set_desired_state") then return false end
+  if not M.begin_operation(unit, "set_desired_state") then return false end
 
   local with = requests.with_of(request) or { unit.id }
   local ok, err =
@@ -729,7 +732,7 @@ local function make_always_on(unit, request)
 
   -- The running process was granted an idle timeout, and must no longer go to sleep.
   if is_saved and unit.has_activation and unit.pid then core.notify_activation(unit.pid, ACTIVATION_STAY) end
-  M.end_job(unit)
+  M.end_operation(unit)
 
   if not ok and not IS_GONE[err.code] then error(err, 0) end
   return is_saved
@@ -741,18 +744,19 @@ end
 function M.refresh_mode(unit)
   local no_request = {}
   local function is_current() return not is_listed(unit) or unit.mode == mode_of(unit, no_request) end
-  if is_current() or not M.begin_job(unit, "set_desired_state") then return end
+  if is_current() or not M.begin_operation(unit, "set_desired_state") then return end
 
-  if not is_current() then -- `begin_job` may have waited
+  if not is_current() then -- `begin_operation` may have waited
     unit.mode = mode_of(unit, no_request)
     save_mode(unit, no_request)
   end
-  M.end_job(unit)
+  M.end_operation(unit)
 end
 
---- Returns the outcome for a unit that is running and has no job, or nil. A job may be about to stop it.
-local function route_to(unit, ignores_job)
-  if unit.state ~= "running" or unit.job and not ignores_job then return nil end
+--- Returns the outcome for a unit that is running and has no operation, or nil. An operation may be about to
+--- stop it.
+local function route_to(unit, ignores_operation)
+  if unit.state ~= "running" or unit.operation and not ignores_operation then return nil end
   local worker = core.worker_of(unit.pid) -- nil if the report of an exit is still on its way
   if not worker then return nil end
 
@@ -767,7 +771,7 @@ end
 
 --- Whether the request makes an on-demand child always on, or is an `ensure_child` with new arguments.
 local function needs_desired_state(unit, request)
-  if not request.always_on or unit.job or is_listed(unit) then return false end
+  if not request.always_on or unit.operation or is_listed(unit) then return false end
   if unit.mode == "on_demand" then return unit.registration.template ~= nil end
 
   local with = requests.with_of(request)
@@ -782,7 +786,7 @@ local function await_outcome(unit, request)
   local is_marked = false
   while unit.state ~= "gone" do
     -- A move waits for the busy members of a subtree, so their calls to each other must not wait for it.
-    local route = route_to(unit, request.nested_ids ~= nil and unit.job ~= "start")
+    local route = route_to(unit, request.nested_ids ~= nil and unit.operation ~= "start")
     local has_started = route or unit.state == "restarting"
     if has_started and not is_marked and needs_desired_state(unit, request) then
       is_marked = make_always_on(unit, request)
@@ -808,7 +812,7 @@ end
 --- succeeded, even if that process has exited already. The record then shows that exit before this returns.
 ---@return dozor.coordinator.Outcome
 local function await_start(unit, request, started)
-  while unit.job == "start" or unit.job == "clean_up" do
+  while unit.operation == "start" or unit.operation == "clean_up" do
     tasks.wait(claims.changed(unit))
   end
 
@@ -831,7 +835,7 @@ local function join(unit, request)
   return outcome
 end
 
---- Adds the unit, runs its job "start", and waits for the outcome.
+--- Adds the unit, runs its operation "start", and waits for the outcome.
 ---@return dozor.coordinator.Outcome
 local function start_new(key, request)
   eviction.note_start(request.name)
@@ -841,7 +845,7 @@ local function start_new(key, request)
   local started
   if not request.needs_process then started = {} end
 
-  -- The store may hang, and a fence must still end a caller's wait, so the job gets a task of its own.
+  -- The store may hang, and a fence must still end a caller's wait, so the operation gets a task of its own.
   if request.has_no_caller then
     run_start(unit, request, started)
   else
@@ -934,7 +938,7 @@ function M.change(request)
   local key = M.key(request.name, request.id)
   local unit = get(key)
   if unit then
-    if not M.begin_job(unit, "change") then return { kind = "retry_now" } end
+    if not M.begin_operation(unit, "change") then return { kind = "retry_now" } end
   elseif me.registrations[request.name] and me.is_ready and not claims.get(key) then
     unit = add(key, request, "change")
   else
@@ -946,7 +950,8 @@ function M.change(request)
   return { kind = is_done and "done" or "retry_now" }
 end
 
---- Restarts the unit on this node, during a job. If the restart fails, the record keeps its desired state.
+--- Restarts the unit on this node, during an operation. If the restart fails, the record keeps its desired
+--- state.
 ---@param unit dozor.coordinator.Unit
 ---@param unless_finished? boolean return nil for a unit that finishes before it has stopped
 ---@return dozor.Pid

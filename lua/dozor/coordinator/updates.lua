@@ -42,7 +42,7 @@ local me = peers.me
 ---@field due table<string|false, "start"|"restore"|"remove"> by id; "restore" is the start of an undo
 ---@field stale table<dozor.coordinator.Unit, dozor.coordinator.Stale> the units that must restart
 ---@field is_undoing? boolean `stale` comes from an undo
----@field failed dozor.coordinator.Unit[] their restart has failed, and their job keeps their callers waiting
+---@field failed dozor.coordinator.Unit[] their restart failed, and their operation keeps callers waiting
 ---@field removed dozor.coordinator.Unit[] likewise stopped, until it is known whether the update succeeds
 ---@field crashed any[] the ids of the units that have crashed while the last update watched them
 ---@field before? { owner: dozor.Pid, fields: table, template_args: string?, nested: table } for an undo
@@ -82,29 +82,29 @@ end
 
 local function code_of(reason) return type(reason) == "table" and reason.code or reason end
 
---- Waits for the starts that are in progress, and for the jobs of the trees and the nested supervisors. An
---- update sees the code or the nested spec only of a running unit.
+--- Waits for the starts that are in progress, and for the operations of the trees and the nested supervisors.
+--- An update sees the code or the nested spec only of a running unit.
 ---@param name string
 function M.await_starts(name)
   local registration = share_of(name).registration
   for _, unit in ipairs(units.list(name)) do
     local is_supervisor = not unit.id or (registration.children[unit.id] or {}).has_inline_spec
     if unit.state == "restarting" and unit.retry_at <= core.now() then tasks.wait(claims.changed(unit)) end
-    while unit.state == "starting" or is_supervisor and unit.job and unit.state ~= "stopped" do
+    while unit.state == "starting" or is_supervisor and unit.operation and unit.state ~= "stopped" do
       tasks.wait(claims.changed(unit))
     end
   end
 end
 
 --- Waits until no other update of the supervisor is running on this node, and then like `await_starts`.
----@param job { name: string, updater: dozor.Pid }
-function M.begin(job)
-  local share = share_of(job.name)
+---@param args { name: string, updater: dozor.Pid }
+function M.begin(args)
+  local share = share_of(args.name)
   while share.updater and core.alive_local(share.updater) do
     tasks.wait(share.turn, directory.ROUND_MS) -- the timeout is for an updater whose worker has died
   end
-  share.updater = job.updater
-  M.await_starts(job.name)
+  share.updater = args.updater
+  M.await_starts(args.name)
 end
 
 --- Lets the next update begin. Raises `supervisor_not_found` if the supervisor has stopped meanwhile, or the
@@ -121,17 +121,17 @@ end
 
 --- Checks the ids that an update adds. `taken` is one that belongs to a child that was added at run time, on
 --- any node. `unstarted` lists the ids that an earlier update has added, but has not got to start.
----@param job { name: string, ids: string[] }
+---@param args { name: string, ids: string[] }
 ---@return { taken: string?, unstarted: string[] }
-function M.check_added(job)
+function M.check_added(args)
   local result = { unstarted = {} }
-  for id, due in pairs(share_of(job.name).due) do
+  for id, due in pairs(share_of(args.name).due) do
     if id and due ~= "remove" then table.insert(result.unstarted, id) end
   end
   table.sort(result.unstarted)
 
-  tasks.each(job.ids, function(id)
-    local record = client.try("read", units.key(job.name, id))
+  tasks.each(args.ids, function(id)
+    local record = client.try("read", units.key(args.name, id))
     if record and record.args and not shared_specs.is_mark(record.args) then result.taken = id end
   end, AT_ONCE)
   return result
@@ -177,10 +177,10 @@ local function replace_fields(share, fields, start)
   registrations.start_services(registration, before)
 end
 
---- Ends the jobs of the units whose restart has failed, so that any node may start them again.
+--- Ends the operations of the units whose restart has failed, so that any node may start them again.
 local function release_failed(share)
   for _, unit in ipairs(share.failed) do
-    units.end_job(unit)
+    units.end_operation(unit)
   end
   share.failed = {}
 end
@@ -197,35 +197,36 @@ end
 
 --- Takes the reply of the local supervisor. Does not wait. `owner` is the process that may undo the update.
 --- Returns the running units that are supervisors and need an update of their own.
----@param job { name: string, owner: dozor.Pid, fields: table?, is_undo: boolean?, changes: table[] }
+---@param args { name: string, owner: dozor.Pid, fields: table?, is_undo: boolean?, changes: table[] }
 ---@return { id: string|false, pid: dozor.Pid }[]
-function M.take(job)
-  local share = share_of(job.name)
+function M.take(args)
+  local share = share_of(args.name)
   local registration = share.registration
-  local before = share.before and share.before.owner == job.owner and share.before ---@type any
-  local is_first, is_return = job.fields and not before, job.is_undo and before
+  local before = share.before and share.before.owner == args.owner and share.before ---@type any
+  local is_first, is_return = args.fields and not before, args.is_undo and before
   if is_first then
-    before = { owner = job.owner, fields = copy_spec_fields({}, registration), nested = {} }
-    before.template_args = shared_specs.template_args(job.name)
+    before = { owner = args.owner, fields = copy_spec_fields({}, registration), nested = {} }
+    before.template_args = shared_specs.template_args(args.name)
     share.before = before
   end
 
-  if job.fields then replace_fields(share, job.fields, "start") end
+  if args.fields then replace_fields(share, args.fields, "start") end
   if is_return then
     replace_fields(share, before.fields, "restore")
-    shared_specs.set_template_args(job.name, before.template_args and core.unpack(before.template_args))
+    shared_specs.set_template_args(args.name, before.template_args and core.unpack(before.template_args))
     share.before = nil
     tasks.start(release_removed, share) -- the undo of any node may start them
   end
 
   -- With a spec, the local supervisor lists every process that differs from it. The second round of an undo
   -- has no spec, and only adds the outdated ones.
-  if job.fields or job.is_undo ~= share.is_undoing then share.stale = {} end
-  share.is_undoing = job.is_undo
+  if args.fields or args.is_undo ~= share.is_undoing then share.stale = {} end
+  share.is_undoing = args.is_undo
 
   local nested = {}
-  for _, change in ipairs(job.changes) do
-    local unit = change.id and units.find { name = job.name, id = registration.kind == "units" and change.id }
+  for _, change in ipairs(args.changes) do
+    local unit = change.id
+      and units.find { name = args.name, id = registration.kind == "units" and change.id }
     if unit and change.action == "restart" then
       local moves = change.moves or (share.stale[unit] or {}).moves
       share.stale[unit] = { pid = unit.pid, behavior = change.behavior, moves = moves }
@@ -243,7 +244,7 @@ end
 
 -- ----------------------------------------------------------------------------------------------- applying --
 
----@class dozor.coordinator.UpdateJob
+---@class dozor.coordinator.ApplyArgs
 ---@field name string
 ---@field owner dozor.Pid the process that may undo the update
 ---@field watch_ms number
@@ -383,7 +384,7 @@ local function restart(run, unit, stale_pid)
 
   local ok, result = pcall(units.restart, unit, true) ---@type boolean, any
   if ok or IS_GONE[result.code] or not claims.has_lease(unit) then
-    units.end_job(unit)
+    units.end_operation(unit)
     return ok and result and watch(run, unit.id, result)
   end
   table.insert(run.share.failed, unit)
@@ -409,11 +410,12 @@ local function work_off(run, is_removal, fn)
   end, AT_ONCE)
 end
 
---- Stops the removed children that run here. Their jobs go on, so that their messages wait for the outcome.
+--- Stops the removed children that run here. Their operations go on, so that their messages wait for the
+--- outcome.
 local function stop_removed(share)
   local is_stopped = util.set_of(share.removed)
   tasks.each(units.list(share.registration.name), function(unit)
-    if share.due[unit.id] ~= "remove" or is_stopped[unit] or not units.begin_job(unit, "change") then
+    if share.due[unit.id] ~= "remove" or is_stopped[unit] or not units.begin_operation(unit, "change") then
       return
     end
     mover.prepare_stop(unit, core.now() + core.shutdown_timeout_ms)
@@ -487,50 +489,51 @@ local function hold_failed(share, owner)
 end
 
 --- Stops the removed children before `apply`, because another node's `apply` may start the added ones first.
----@param job { name: string, owner: dozor.Pid }
-function M.stop_removed(job)
-  local share = share_of(job.name)
+---@param args { name: string, owner: dozor.Pid }
+function M.stop_removed(args)
+  local share = share_of(args.name)
   stop_removed(share)
-  if share.removed[1] then hold_failed(share, job.owner) end
+  if share.removed[1] then hold_failed(share, args.owner) end
 end
 
 --- Does what is due, and raises `child_start_failed` if a child fails to start, or crashes before `watch_ms`
 --- have passed since the last start.
----@param job dozor.coordinator.UpdateJob
-function M.apply(job)
-  local share = share_of(job.name)
+---@param args dozor.coordinator.ApplyArgs
+function M.apply(args)
+  local share = share_of(args.name)
   local registration, failed = share.registration, share.failed
-  if job.starts_all then
+  if args.starts_all then
     for _, id in ipairs(listed_ids(registration)) do
       share.due[id] = "start"
     end
   end
 
   -- An undo does not leave a crashed child to wait for its next attempt.
-  for _, id in ipairs(job.is_undo and share.crashed or {}) do
-    local unit = share.due[id] ~= "remove" and units.find { name = job.name, id = id }
+  for _, id in ipairs(args.is_undo and share.crashed or {}) do
+    local unit = share.due[id] ~= "remove" and units.find { name = args.name, id = id }
     if unit and not unit.pid then share.stale[unit] = share.stale[unit] or {} end
   end
   share.crashed = {}
 
-  local run = { share = share, is_undo = job.is_undo, watch_ms = job.watch_ms, started = {}, has_failed = {} }
+  local run =
+    { share = share, is_undo = args.is_undo, watch_ms = args.watch_ms, started = {}, has_failed = {} }
   run.watcher = spawn.hidden(function() watch_children(run) end)
   release_failed(share)
-  if job.is_undo then release_removed(share) end
+  if args.is_undo then release_removed(share) end
   stop_removed(share)
   tasks.each(registration.kind == "units" and registration.order or {}, function(id)
-    local unit = units.find { name = job.name, id = id }
+    local unit = units.find { name = args.name, id = id }
     if unit then units.refresh_mode(unit) end
   end, AT_ONCE)
   restart_stale(run)
   start_due(run)
-  if job.is_undo or not run.failure then retry_down(registration, failed) end
+  if args.is_undo or not run.failure then retry_down(registration, failed) end
 
   await_watch(run)
   process.send(run.watcher, "stop")
-  if job.is_undo then release_failed(share) end
-  if job.is_undo or not run.failure then remove_due(run) end
-  if share.failed[1] or share.removed[1] then hold_failed(share, job.owner) end
+  if args.is_undo then release_failed(share) end
+  if args.is_undo or not run.failure then remove_due(run) end
+  if share.failed[1] or share.removed[1] then hold_failed(share, args.owner) end
   if run.failure then error(run.failure, 0) end
 end
 

@@ -12,7 +12,7 @@
 --- saves the real receipt. Until then, a repeat *joins* the call, and gets the same reply.
 ---
 --- A successful reply to a deferred call counts as a change, both for that call and for the call whose turn
---- sends it. Such a turn can pass a job from one caller to the other, and leave the state as it was.
+--- sends it. Such a turn can pass a value from one caller to the other, and leave the state as it was.
 
 local core = require "dozor.core"
 local automatic_id = require("dozor.runtime.request").automatic_id

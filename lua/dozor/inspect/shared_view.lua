@@ -104,12 +104,12 @@ end
 --- Adds data from the store to the registrations, and returns false if a read failed. Only the first of the
 --- nodes that share a supervisor counts its records.
 local function read_store(registrations)
-  local jobs = { function() read_missing(registrations) end }
+  local reads = { function() read_missing(registrations) end }
   for name, registration in pairs(registrations) do
-    if registration.is_first then jobs[#jobs + 1] = function() read_records(name, registration) end end
+    if registration.is_first then reads[#reads + 1] = function() read_records(name, registration) end end
   end
-  local results = nodes.at_once(jobs, function(job) return job() end, STORE_MS)
-  for i = 1, #jobs do
+  local results = nodes.at_once(reads, function(read) return read() end, STORE_MS)
+  for i = 1, #reads do
     if not results[i] or not results[i].ok then return false end
   end
   return true

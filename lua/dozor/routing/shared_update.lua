@@ -55,75 +55,75 @@ local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .
 
 ---@param options dozor.routing.SharedUpdateOptions
 ---@return dozor.routing.SharedUpdate
-local function new_job(name, options)
+local function new_context(name, options)
   local own = coordinator.runs() and coordinator.call("status").registrations[name]
   if not own then
     local text = "this node has not called supervisor.start_shared for %s, so it has no share to update"
     errors.raise("supervisor_not_found", text:format(name), { supervisor = name })
   end
-  local job = { name = name, kind = own.kind, supervisor = own.supervisor, owner = core.self() }
-  job.outdated, job.release, job.watch_ms = options.outdated, options.release, options.watch_ms
-  if not options.spec then return job end
+  local context = { name = name, kind = own.kind, supervisor = own.supervisor, owner = core.self() }
+  context.outdated, context.release, context.watch_ms = options.outdated, options.release, options.watch_ms
+  if not options.spec then return context end
 
-  job.spec = shared_supervisor.prepare(options.spec, options.spec_name)
-  local strategy = job.spec.strategy or "one_for_one" -- the local supervisor reports an unknown one
-  if IS_STRATEGY[strategy] and shared_supervisor.kind_of(job.spec) ~= own.kind then
-    local field = strategy == "one_for_one" and job.spec.auto_shutdown and "auto_shutdown" or "strategy"
+  context.spec = shared_supervisor.prepare(options.spec, options.spec_name)
+  local strategy = context.spec.strategy or "one_for_one" -- the local supervisor reports an unknown one
+  if IS_STRATEGY[strategy] and shared_supervisor.kind_of(context.spec) ~= own.kind then
+    local field = strategy == "one_for_one" and context.spec.auto_shutdown and "auto_shutdown" or "strategy"
     local kinds = own.kind == "tree" and { KINDS.tree, KINDS.units } or { KINDS.units, KINDS.tree }
     local text = "the shared supervisor %s cannot change from %s to %s while it runs; remove it from the "
       .. "config, reload, add it back, and reload again (in a script, stop it and call start_shared)"
     invalid(field, text:format(name, unpack(kinds)))
   end
   shared_supervisor.check_spec(options.spec)
-  return job
+  return context
 end
 
---- Sends a request to a supervisor, which keeps its old spec for an undo by the job's owner.
-local function send(job, sup, options)
-  options.reload, options.is_public = job.owner, job.is_public
-  options.outdated, options.release = job.outdated, job.release
+--- Sends a request to a supervisor, which keeps its old spec for an undo by the update's owner.
+local function send(context, sup, options)
+  options.reload, options.is_public = context.owner, context.is_public
+  options.outdated, options.release = context.outdated, context.release
   return update.request(sup, options)
 end
 
 --- Sends the request to a unit that is a supervisor, with its part of the spec. Returns its changes. If it
 --- has exited meanwhile, it starts again with the local supervisor's spec.
-local function update_nested(job, id, pid, options)
-  if job.kind == "tree" then
-    options.spec = job.spec
-  elseif job.spec then
-    for _, child in ipairs(job.spec.children or { job.spec.child_template }) do
+local function update_nested(context, id, pid, options)
+  if context.kind == "tree" then
+    options.spec = context.spec
+  elseif context.spec then
+    for _, child in ipairs(context.spec.children or { context.spec.child_template }) do
       if (child.id or id) == id and type(child.supervisor) == "table" then options.spec = child.supervisor end
     end
   end
-  local ok, changes = pcall(send, job, pid, options) ---@type boolean, any
+  local ok, changes = pcall(send, context, pid, options) ---@type boolean, any
   if not ok and (changes.child_id or not IS_GONE[changes.code]) then error(changes, 0) end
   return ok and changes or {}
 end
 
 --- Returns the changes without making them, and raises every refusal.
-local function plan(job)
+local function plan(context)
   local changes, added, removed = {}, {}, {}
-  for _, change in ipairs(send(job, job.supervisor, { spec = job.spec, dry_run = true })) do
+  for _, change in ipairs(send(context, context.supervisor, { spec = context.spec, dry_run = true })) do
     if change.action == "start" then table.insert(added, change.id) end
     if change.action == "stop" then removed[change.id] = true end
     if change.action == "nested" then
-      local child = request.call(job.supervisor, request.CHILD, change.id)
+      local child = request.call(context.supervisor, request.CHILD, change.id)
       util.append(
         changes,
-        child and child.pid and update_nested(job, change.id, child.pid, { dry_run = true }) or {}
+        child and child.pid and update_nested(context, change.id, child.pid, { dry_run = true }) or {}
       )
     else
       table.insert(changes, change)
     end
   end
 
-  local checked = coordinator.call("check_added", { name = job.name, ids = added })
+  local checked = coordinator.call("check_added", { name = context.name, ids = added })
   if checked.taken then
     local text = "a child with the id %s was added at run time; terminate it first, or use another id"
     invalid("children", text:format(checked.taken))
   end
   for _, id in ipairs(checked.unstarted) do
-    local start = { action = "start", supervisor = path.escape(job.name), id = id, fields = {} }
+    local start = { action = "start", supervisor = path.escape(context.name), id = id, fields = {} }
     start.path = path.join(start.supervisor, id)
     if not removed[id] then table.insert(changes, start) end
   end
@@ -142,34 +142,37 @@ local function fields_of(spec)
   return fields
 end
 
---- Gives the local supervisor and the registration the job's spec, or the one before it. Returns the running
---- units that are supervisors.
-local function take(job, is_undo)
-  local spec = job.spec
+--- Gives the local supervisor and the registration the update's spec, or the one before it. Returns the
+--- running units that are supervisors.
+local function take(context, is_undo)
+  local spec = context.spec
   local fields = spec and fields_of(spec)
-  local changes = send(job, job.supervisor, { spec = spec, undo = is_undo })
-  local taken = { name = job.name, owner = job.owner, fields = fields, is_undo = is_undo, changes = changes }
+  local changes = send(context, context.supervisor, { spec = spec, undo = is_undo })
+  local taken =
+    { name = context.name, owner = context.owner, fields = fields, is_undo = is_undo, changes = changes }
   local nested = coordinator.call("take_update", taken)
-  if spec and spec.child_template then shared_specs.set_template_args(job.name, spec.child_template.args) end
+  if spec and spec.child_template then
+    shared_specs.set_template_args(context.name, spec.child_template.args)
+  end
   return nested
 end
 
-local function apply(job, options)
-  options.name, options.owner = job.name, job.owner
-  options.watch_ms = options.is_undo and 0 or job.watch_ms or WATCH_MS
+local function apply(context, options)
+  options.name, options.owner = context.name, context.owner
+  options.watch_ms = options.is_undo and 0 or context.watch_ms or WATCH_MS
   coordinator.call("apply_update", options)
 end
 
 --- Runs `fn` after the earlier updates of this share, in a process of its own, so that it is finished even if
 --- the caller exits. Returns its result.
-local function in_turn(job, fn)
+local function in_turn(context, fn)
   local ok, result
   local updater = spawn.hidden(function()
     local call = process.receive()
-    ok, result = pcall(coordinator.call, "begin_update", { name = job.name, updater = core.self() })
+    ok, result = pcall(coordinator.call, "begin_update", { name = context.name, updater = core.self() })
     if ok then
       ok, result = pcall(fn)
-      local is_running, err = pcall(coordinator.call, "end_update", job.name)
+      local is_running, err = pcall(coordinator.call, "end_update", context.name)
       if not is_running then
         ok, result = false, err
       end
@@ -194,10 +197,10 @@ local function kind_of(changes)
 end
 
 --- Updates the units that are supervisors, in waves, and raises the first error. An undo goes on after one.
-local function update_all_nested(job, nested, is_undo)
-  local watch_ms = is_undo and 0 or job.watch_ms or WATCH_MS
-  if job.kind == "tree" then -- like any root, it watches itself, and its removed children's messages wait
-    return nested[1] and update_nested(job, false, nested[1].pid, { undo = is_undo, watch_ms = watch_ms })
+local function update_all_nested(context, nested, is_undo)
+  local watch_ms = is_undo and 0 or context.watch_ms or WATCH_MS
+  if context.kind == "tree" then -- like any root, it watches itself, and its removed children's messages wait
+    return nested[1] and update_nested(context, false, nested[1].pid, { undo = is_undo, watch_ms = watch_ms })
   end
 
   local inner_watch_ms = watch_ms -- only the first subtree of a kind has to try its own first children
@@ -206,7 +209,7 @@ local function update_all_nested(job, nested, is_undo)
   local function update_one(unit)
     if failure and not is_undo then return end
     local options = { undo = is_undo, leaves_watch = true, watch_ms = inner_watch_ms }
-    local ok, result = pcall(update_nested, job, unit.id, unit.pid, options)
+    local ok, result = pcall(update_nested, context, unit.id, unit.pid, options)
     if not ok then failure = failure or result end
     table.insert(watched, unit)
     if not (ok and kind_of(result)) then return false end
@@ -225,7 +228,7 @@ local function update_all_nested(job, nested, is_undo)
 
   local restarting = {}
   for _, unit in ipairs(nested) do
-    local ok, changes = pcall(update_nested, job, unit.id, unit.pid, { undo = is_undo, dry_run = true })
+    local ok, changes = pcall(update_nested, context, unit.id, unit.pid, { undo = is_undo, dry_run = true })
     unit.kind = ok and kind_of(changes)
     if unit.kind then
       table.insert(restarting, unit)
@@ -238,21 +241,21 @@ local function update_all_nested(job, nested, is_undo)
   if failure then error(failure, 0) end
 end
 
-local function make_changes(job)
-  take(job)
+local function make_changes(context)
+  take(context)
   -- A supervisor that was starting meanwhile has the old spec, and is listed only once it runs.
-  coordinator.call("await_starts", job.name)
-  local nested = take(job)
-  apply(job, {})
-  update_all_nested(job, nested)
+  coordinator.call("await_starts", context.name)
+  local nested = take(context)
+  apply(context, {})
+  update_all_nested(context, nested)
 end
 
 --- Returns to the old spec. Goes on after a failure, and then raises the first error.
-local function undo_changes(job)
-  job.spec = nil
-  local nested = take(job, true)
-  local is_applied, apply_error = pcall(apply, job, { is_undo = true })
-  local is_updated, nested_error = pcall(update_all_nested, job, nested, true)
+local function undo_changes(context)
+  context.spec = nil
+  local nested = take(context, true)
+  local is_applied, apply_error = pcall(apply, context, { is_undo = true })
+  local is_updated, nested_error = pcall(update_all_nested, context, nested, true)
   if not (is_applied and is_updated) then error(apply_error or nested_error, 0) end
 end
 
@@ -261,15 +264,15 @@ end
 ---@param spec table
 ---@param spec_name? string the name under which the spec is registered
 function M.run(name, spec, spec_name)
-  local job, own_path = new_job(name, { spec = spec, spec_name = spec_name }), core.own_path()
-  job.is_public = true
-  in_turn(job, function()
-    job.owner = core.self()
-    update.check_caller(plan(job), own_path)
+  local context, own_path = new_context(name, { spec = spec, spec_name = spec_name }), core.own_path()
+  context.is_public = true
+  in_turn(context, function()
+    context.owner = core.self()
+    update.check_caller(plan(context), own_path)
 
-    local ok, err = pcall(make_changes, job)
+    local ok, err = pcall(make_changes, context)
     if ok then return end
-    pcall(undo_changes, job) -- a child that fails with the old spec too is retried as after any crash
+    pcall(undo_changes, context) -- a child that fails with the old spec too is retried as after any crash
     error(err, 0)
   end)
 end
@@ -281,10 +284,10 @@ end
 ---@param spec table
 ---@param spec_name? string
 function M.prepare(name, spec, spec_name)
-  local job = new_job(name, { spec = spec, spec_name = spec_name })
-  in_turn(job, function()
-    take(job)
-    coordinator.call("stop_removed", { name = name, owner = job.owner })
+  local context = new_context(name, { spec = spec, spec_name = spec_name })
+  in_turn(context, function()
+    take(context)
+    coordinator.call("stop_removed", { name = name, owner = context.owner })
   end)
 end
 
@@ -294,11 +297,11 @@ end
 ---@param options dozor.routing.SharedUpdateOptions
 ---@return table[] changes
 function M.update(name, options)
-  local job = new_job(name, options)
-  if options.dry_run then return plan(job) end
-  return in_turn(job, function()
-    local changes = plan(job)
-    make_changes(job)
+  local context = new_context(name, options)
+  if options.dry_run then return plan(context) end
+  return in_turn(context, function()
+    local changes = plan(context)
+    make_changes(context)
     return changes
   end)
 end
@@ -306,8 +309,8 @@ end
 --- Like `prepare`, for the spec from before the calling process changed it.
 ---@param name string
 function M.prepare_undo(name)
-  local job = new_job(name, {})
-  in_turn(job, function() take(job, true) end)
+  local context = new_context(name, {})
+  in_turn(context, function() take(context, true) end)
 end
 
 --- Returns to the spec from before the calling process changed it, and restarts the children that have the
@@ -315,8 +318,8 @@ end
 ---@param name string
 ---@param options? { outdated: dozor.Pid[]? }
 function M.undo(name, options)
-  local job = new_job(name, { outdated = options and options.outdated })
-  in_turn(job, function() undo_changes(job) end)
+  local context = new_context(name, { outdated = options and options.outdated })
+  in_turn(context, function() undo_changes(context) end)
 end
 
 --- Like `supervisor.start_shared`, but raises if a listed child fails to start. The share then remains.
@@ -326,8 +329,8 @@ end
 ---@return string name
 function M.add(spec, spec_name, watch_ms)
   local name = shared_supervisor.start_shared(spec, spec_name, nil, core.now() + PEERS_MS)
-  local job = new_job(name, { watch_ms = watch_ms })
-  in_turn(job, function() apply(job, { starts_all = true }) end)
+  local context = new_context(name, { watch_ms = watch_ms })
+  in_turn(context, function() apply(context, { starts_all = true }) end)
   return name
 end
 

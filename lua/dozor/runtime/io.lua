@@ -211,16 +211,16 @@ function M.sleep(ms)
   return (pcall(result))
 end
 
--- --------------------------------------------------------------------------------------------------- jobs --
+-- ----------------------------------------------------------------------------------------------- requests --
 
-local function finish(resources, job, ...)
-  resources[job] = nil
-  core.job_delete(job)
+local function finish(resources, request, ...)
+  resources[request] = nil
+  core.io_request_delete(request)
   return ...
 end
 
---- Runs a job of core/vm/lib/io.c and waits for it. Returns "done" followed by the job's results, or
---- "timeout", or "cannot_wait". The job is cancelled if the process ends.
+--- Runs a request of core/vm/lib/io.c and waits for it. Returns "done" followed by the request's results, or
+--- "timeout", or "cannot_wait". The request is cancelled if the process ends.
 ---@param start function core.lookup_start or core.http_start, which gets the remaining arguments
 ---@param read function core.lookup_result or core.http_result
 ---@param timeout_ms number
@@ -229,11 +229,11 @@ function M.run(start, read, timeout_ms, ...)
   local token = try_token()
   if not token then return "cannot_wait" end
   local resources = M.resources()
-  local job = start(token, ...)
-  resources[job] = core.job_delete
+  local request = start(token, ...)
+  resources[request] = core.io_request_delete
   local woken = park(token, timeout_ms, "network")
-  if woken then return finish(resources, job, "done", read(job)) end
-  return finish(resources, job, woken == false and "timeout" or "cannot_wait")
+  if woken then return finish(resources, request, "done", read(request)) end
+  return finish(resources, request, woken == false and "timeout" or "cannot_wait")
 end
 
 local address_bytes = ffi.new "uint8_t[16]"

@@ -105,16 +105,16 @@ function M.restore(address, saved)
   if saved.wall_ms ~= nil and not util.is_integer(saved.wall_ms, 1, 2 ^ 50) then
     check.fail("saved.wall_ms", "milliseconds since 1970", saved.wall_ms)
   end
-  local job = { key = paths.of_address(address), record = {} }
-  if saved.state ~= nil then job.record.value = value_of(saved, behavior, version) end
-  add_alarms(job.record, saved.alarms or {})
+  local args = { key = paths.of_address(address), record = {} }
+  if saved.state ~= nil then args.record.value = value_of(saved, behavior, version) end
+  add_alarms(args.record, saved.alarms or {})
   if saved.history and saved.history[1] then
     if saved.state == nil then check.fail("saved.state", "given together with saved.history", nil) end
-    job.history = history_of(saved.history)
+    args.history = history_of(saved.history)
   end
   if saved.wall_ms then core.sim_set_wall_ms(saved.wall_ms) end
-  coordinator.call("create_record", job)
-  table.insert(restored, job.key)
+  coordinator.call("create_record", args)
+  table.insert(restored, args.key)
 end
 
 local function failure_of(key)

@@ -23,7 +23,7 @@ local M = {}
 local SERVER = "dozor.stubs" -- the registered name of the process that runs the functions
 local HTTP = "" -- the stub that holds the handler of test.http; no module has this name
 local CANNOT_WAIT = "a call of a stub waits for the test, which is not possible inside table.sort, "
-  .. "string.gsub, a callback or a job of dozor.compute; for a job, stub the job's own module"
+  .. "string.gsub, a callback or dozor.compute; for a computation, stub its own module"
 
 local function pack(...) return { n = select("#", ...), ... } end
 

@@ -5,7 +5,7 @@
  * Fails:   a record is dropped if memory runs out.
  * When a limit is exceeded the oldest records are dropped. Those of normal exits go first, and within each
  * kind those of unnamed supervisors. The temporary child supervisors that have given up are remembered too, and
- * go between the two kinds, so that thousands of them cannot evict a root that is missed. */
+ * go between the two kinds, so that thousands of them cannot evict a root that has failed. */
 #ifndef HOST_ENDED_ROOTS_H
 #define HOST_ENDED_ROOTS_H
 

@@ -688,7 +688,7 @@ DZ_API int dz_host_start_child(dz_host *host, dz_process supervisor, const dz_bu
                                void *ctx);
 /* Experimental: a minor release may change or remove this function.
  * Gives a running root supervisor a new spec, as dozor.supervisor.update does. Only the children whose spec has
- * changed restart, with the siblings that the strategy takes along. `spec` is a map; with a handle from
+ * changed restart, as do their siblings if the strategy requires it. `spec` is a map; with a handle from
  * dz_host_supervisor, it may also be the name of a spec file. For a shared supervisor, this changes only this
  * node's share. The reply is nil. It is sent 500 ms after the update's last start, or at once if nothing has
  * started. If a child fails to start or crashes before then, the supervisor returns to its old spec, and the

@@ -32,7 +32,7 @@ void timing_begin(struct timings **all, struct thread *t, uint64_t oldest, const
 void timing_set_route(struct timings *all, uint64_t number, struct series *series, const char *route);
 /* `status` is 0 for the reply to a WebSocket message, which is not counted. */
 void timing_end(struct timings *all, struct thread *t, uint64_t number, int status);
-/* Ends the spans of the requests that have got no response. Accepts NULL. */
+/* Ends the spans of the requests that received no response. Accepts NULL. */
 void timings_delete(struct timings *all, struct thread *t);
 
 #endif

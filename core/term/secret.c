@@ -99,7 +99,7 @@ bool secret_is_header(const char *name, size_t len)
     return !is_listed(name, len, harmless_headers);
 }
 
-/* --- credentials in a text --- */
+/* --- credentials in a string --- */
 
 static const char *skip_until(const char *at, const char *end, const char *stops)
 {

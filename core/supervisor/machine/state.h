@@ -127,11 +127,11 @@ enum child_turn {
 /* A child's state in updates. A start resets all fields but `change`, `is_watched` and `is_misplaced`. */
 struct child_update {
     enum child_change change; /* valid during an update */
-    bool has_nested_spec; /* likewise: the child compares its own spec, even if a sibling takes it along */
-    bool is_watched;      /* a crash of this child fails the update that started it or its supervisor */
-    bool is_misplaced;    /* the child's spec no longer allows its last node */
-    bool has_failed;      /* an update has left the child down, so an undo starts it */
-    uint64_t started_as;  /* plan_digest of the spec that the process was started with; 0 if still `spec` */
+    bool has_nested_spec;     /* likewise: the child compares its own spec, even if its group restarts */
+    bool is_watched;          /* a crash of this child fails the update that started it or its supervisor */
+    bool is_misplaced;        /* the child's spec no longer allows its last node */
+    bool has_failed;          /* an update has left the child down, so an undo starts it */
+    uint64_t started_as; /* plan_digest of the spec that the process was started with; 0 if still `spec` */
     const struct sup_spec *uses_functions_of; /* for a supervisor that still runs an older nested spec */
 };
 

@@ -111,7 +111,7 @@ for i = 1, 4 do
   if old.node_id == victim then
     check(new.pid ~= old.pid and new.node_id ~= victim, ("%s moved to %s"):format(id, name_of(new.node_id)))
     dozor.cast(new.pid, "work")
-    check(dozor.call(new.pid, "status") == 1, id .. " began anew and works")
+    check(dozor.call(new.pid, "status") == 1, id .. " restarted and works")
   else
     check(new.pid == old.pid and dozor.call(new.pid, "status") == i, id .. " kept its process and its count")
   end

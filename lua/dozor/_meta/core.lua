@@ -187,7 +187,7 @@ function core.send(dest, msg) end
 ---@param msg any
 function core.cast(dest, msg) end
 
----Sends a call, and may park. The second result tells what has happened:
+---Sends a call, and may park. The second result is the outcome:
 ---  - true: the first result is the reply;
 ---  - nil: the call was sent, and `result` must follow;
 ---  - false: nothing was sent, because `timeout_ms` is a table or the address has no usable route.
@@ -913,7 +913,7 @@ function core.own_path() end
 ---@return boolean is_dynamic the spawn has the flag SPAWN_DYNAMIC (core/proc/spawn.h)
 function core.start_path() end
 
----Returns the record that the coordinator has sent along with the start of this unit, if it has sent one.
+---Returns the record that the coordinator sent with the start of this unit, if any.
 ---@return dozor.coordinator.Grant?
 function core.start_grant() end
 

@@ -208,10 +208,10 @@ function dozor.queue(supervisor, id, options) end
 ---`backoff`. A saved alarm takes precedence over an alarm with the same name that is set in `init` or
 ---`restored`.
 ---
----An alarm with a `cron` schedule repeats until it is cancelled or replaced, and fires once for all the times
----that it has missed. A schedule that is set in `init` or `restored` replaces a different saved schedule. A
----retry is never later than the schedule's next time. The message, which is also an operation's last
----parameter, has the field `scheduled_at`: the schedule's last time that has passed, in ms since 1970.
+---An alarm with a `cron` schedule repeats until it is cancelled or replaced, and fires once for any number
+---of missed occurrences. A schedule that is set in `init` or `restored` replaces a different saved schedule.
+---A retry is never later than the schedule's next time. The message, which is also an operation's last
+---parameter, has the field `scheduled_at`: the most recent scheduled time, in ms since 1970.
 ---
 ---The process must have `handle_info`, and must either be durable or be a shared child (see
 ---`supervisor.start_shared`). A child that is not shared must be listed in its supervisor's spec,
@@ -274,16 +274,16 @@ function dozor.cast(dest, msg) end
 ---receiver is an entity, which the message wakes. Any other durable shared child (see
 ---`supervisor.start_shared`) can do what an entity can, and gets the message in `handle_cast(msg, state,
 ---delivery)`. If the receiver's turn fails, the message is tried again after the receiver's `backoff`,
----without end.
+---indefinitely.
 ---
 ---In a handler of a durable process, `enqueue` does not wait. The message is saved by the commit of that
 ---turn, and is discarded if the handler raises. The messages from one durable child to another are handled in
 ---order. In any other process, `enqueue` waits until the message is committed, and there is no order.
 ---
----Raises `bad_argument` for a receiver that this node knows to be unfit, and in `init`, `upgrade`, `restored`
----and `terminate` of a durable process. Raises `bad_message` for a value that cannot be sent, and `too_large`
----for a message over 1 MiB or for more than 16 MiB in one turn. After a `timeout` the message may still be
----delivered. A message with an `id` can raise `id_conflict`.
+---Raises `bad_argument` for a receiver that this node knows to be ineligible, and in `init`, `upgrade`,
+---`restored` and `terminate` of a durable process. Raises `bad_message` for a value that cannot be sent, and
+---`too_large` for a message over 1 MiB or for more than 16 MiB in one turn. After a `timeout` the message may
+---still be delivered. A message with an `id` can raise `id_conflict`.
 ---@param address dozor.Address|dozor.EntityRef
 ---@param msg any
 ---@param options? dozor.EnqueueOptions not allowed in a durable handler, which needs none
@@ -300,7 +300,7 @@ function dozor.enqueue(address, msg, options) end
 function dozor.forget() end
 
 ---Returns a page of the saved states of a supervisor's children, including those that sleep. A query sees
----every change that was acknowledged before it began, and wakes nobody. Conditions see each state as it was
+---every change that was acknowledged before it began, and wakes no child. Conditions see each state as it was
 ---saved, before any `upgrade`. A child that has saved no state is not listed.
 ---
 ---The order of values is: absent, false, true, numbers, strings. Strings compare by bytes, and ties are
@@ -325,8 +325,8 @@ function dozor.query(supervisor, options) end
 function dozor.count(supervisor, where, options) end
 
 ---Returns a page of the history of a workflow, or of a child with the option `history`, oldest first. It
----reads the store and wakes nobody. The list is empty if the child does not exist, has been forgotten, or has
----no history. A page ends after `limit` rows or about 2 MiB, and earlier if many processes read at once.
+---reads the store and wakes no child. The list is empty if the child does not exist, has been forgotten, or
+---has no history. A page ends after `limit` rows or about 2 MiB, and earlier if many processes read at once.
 ---
 ---An entity's rows were redacted when they were written. A workflow's rows are complete, so they may contain
 ---credentials. Raises `bad_argument`, `timeout`, `store_unavailable` and `supervisor_not_found`, like
@@ -377,8 +377,8 @@ function dozor.reply_error(from, err) end
 ---In an entity or any other durable behaviour, a refusal changes nothing, and a string is the error's code. A
 ---handler that refuses although it has changed its state or alarms, enqueued a message or called `forget`
 ---crashes, which discards those changes; to keep them, use `reply_error`. A refused durable message or alarm
----is retried like one that has failed; to give it up, return normally. A refused cast is logged. An entity's
----operation that does not catch the refusal of a call that it has made refuses with the same error.
+---is retried like one that has failed; to discard it, return normally. A refused cast is logged. An entity's
+---operation that does not catch the refusal of one of its own calls refuses with the same error.
 ---
 ---In a behaviour that is not durable, `reject` *keeps* the handler's changes. In `handle_cast` and
 ---`handle_info` it logs the error as a warning. If `err` is not a table, `reject` raises it, so an ordinary
@@ -571,7 +571,7 @@ function dozor.shutdown(code) end
 ---Runs a function, or loads a module, once on every worker, including workers that start later. Use
 ---`every_worker` to set up globals and settings that the whole program needs. The code runs on this worker
 ---immediately. Each of the other workers runs the code before starting its next process or loading its next
----module. Workers that run only dozor's own processes leave it out.
+---module. Workers that run only dozor's own processes skip it.
 ---
 ---The function is copied to the other workers, so its upvalues must be modules or plain values. Any other
 ---upvalue raises `bad_argument`. The script's changes to `package.path`, `package.cpath` and
@@ -675,18 +675,19 @@ function supervisor.stop(sup, reason) end
 ---  changed restarts.
 ---  So does one whose node is excluded by a new `where` or `node`. An added child starts at its position, and
 ---  a removed child stops and keeps its saved state.
----- Such a child takes its siblings along as the new strategy says, and so does a change of the order.
+---- Each of these changes, and a change of the order, also restarts siblings if the new strategy requires it.
 ---  A group stops in reverse order and starts in order. Independent children restart a quarter at a time,
 ---  after one of each behaviour has run for 500 ms. None of this counts towards the restart intensity.
 ---- All other fields apply from now on, and restart nothing. A changed `child_template` applies to the
 ---  children that start or restart from now on. A nested spec follows the same rules inside its supervisor.
----- A child that has finished or was stopped stays so. A running temporary child keeps its code and
----  arguments. If it is removed or taken along, it stops for good. Children that were added at run time stay.
+---- A child that has finished or was stopped stays down. A running temporary child keeps its code and
+---  arguments. If it is removed or its group restarts, it stops permanently. Children that were added at
+---  run time stay.
 ---- Messages to a child's address wait, as during any restart. A child without a suitable node is pending.
 ---
 ---Waits until 500 ms after the last start, but never for a node. The supervisor handles other requests and
----other crashes afterwards, or during a handover. If a child fails to start, or one that the update has
----started has a crash that a restart limit would count, the supervisor returns to its old spec and starts
+---other crashes afterwards, or during a handover. If a child fails to start, or one that the update started
+---crashes in a way that counts towards a restart limit, the supervisor returns to its old spec and starts
 ---the old children again. The function then raises `child_start_failed` (with `child_id` and `cause`) or
 ---another error of `supervisor.start`.
 ---

@@ -209,7 +209,7 @@
 ---Runs a workflow of this supervisor, whose id is the step's key. Returns its result, or raises its error.
 ---@field child fun(name: string, supervisor: string, input: table?, options: dozor.WaitOptions?): any
 ---Calls a durable child exactly once, and returns the reply or raises the refusal. It retries any other
----failure, and waits for a deferred reply without a limit. If nobody can know whether the call has had its
+---failure, and waits for a deferred reply without a limit. If it is unknown whether the call has had its
 ---effect, the workflow stays, with the error `outcome_unknown`, until `retry` repeats the call.
 ---@field call fun(name: string, address: dozor.Address|dozor.EntityRef, msg: any): any
 ---`dozor.enqueue`, exactly once.

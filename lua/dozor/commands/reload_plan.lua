@@ -168,8 +168,9 @@ end
 --- Turns "rooms/r1/world" into "rooms/*/world".
 local function pattern_of(path) return (path:gsub("/[^/]+(/[^/]+)$", "/*%1")) end
 
---- Groups the changes into lines. A sibling that is only taken along joins the line of its cause, and the
---- children of a supervisor that restart for the same reason share a line, as do those of many subtrees.
+--- Groups the changes into lines. A sibling that restarts only with its group joins the line of its cause,
+--- and the children of a supervisor that restart for the same reason share a line, as do those of many
+--- subtrees.
 local function group(changes)
   local subtrees = {}
   for _, change in ipairs(changes) do

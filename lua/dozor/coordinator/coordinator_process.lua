@@ -145,7 +145,7 @@ function waiting.flush(lease)
   call_routers { flush = lease or true }
 end
 
---- Waits until this node's routers have stopped sending to `node`, and have got back the messages that its
+--- Waits until this node's routers have stopped sending to `node`, and have recovered the messages that its
 --- exited processes have not handled.
 function waiting.leaving(node)
   core.drop_routes_to(node)

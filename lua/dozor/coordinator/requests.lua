@@ -1,7 +1,7 @@
 --- requests.lua - a request to find, start, restart or change a unit, and its outcome.
 ---
 --- A request has two parts. Its own fields say what was asked, and never change after `new`. Its `progress`
---- says how far it has got, and is written by directory.lua and mover.lua. Another node gets a copy of both,
+--- records its progress, and is written by directory.lua and mover.lua. Another node gets a copy of both,
 --- so what that node adds to the progress does not come back, unless the outcome carries it.
 
 local util = require "dozor.runtime.util"
@@ -44,7 +44,7 @@ local M = {}
 ---| "delegated" that node has passed the request to a directory node, which must not pass it on again
 ---| "transferring" the unit's old node has stopped it, and keeps its claim until the new node has replied
 
----@class dozor.coordinator.Progress how far a request has got
+---@class dozor.coordinator.Progress the progress of a request
 ---@field stage dozor.coordinator.Stage
 ---@field scanned? table the scan's row for the free record, which takes the place of the first `look_up`
 ---The token with which to claim the record: the one that it had when it was seen to be free, or the old

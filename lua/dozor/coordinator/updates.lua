@@ -120,7 +120,7 @@ function M.finish(name)
 end
 
 --- Checks the ids that an update adds. `taken` is one that belongs to a child that was added at run time, on
---- any node. `unstarted` lists the ids that an earlier update has added, but has not got to start.
+--- any node. `unstarted` lists the ids that an earlier update added but never started.
 ---@param args { name: string, ids: string[] }
 ---@return { taken: string?, unstarted: string[] }
 function M.check_added(args)
@@ -146,7 +146,7 @@ local function copy_spec_fields(target, source)
   return target
 end
 
---- Gives the registration the fields of another spec, and tells the peers.
+--- Gives the registration the fields of another spec, and notifies the peers.
 local function replace_fields(share, fields, start)
   local registration = share.registration
   local before = copy_spec_fields({}, registration)

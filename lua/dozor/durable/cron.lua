@@ -214,7 +214,7 @@ function M.next(schedule, after_ms)
 end
 
 --- Returns the schedule's last time after `after` and up to `until_ms`, or nil. It bisects the interval,
---- because an outage may have missed a great many times.
+--- because an outage may span a great many occurrences.
 ---@param schedule dozor.cron.Schedule
 ---@param after number in ms since 1970
 ---@param until_ms number

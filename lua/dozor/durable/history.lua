@@ -140,7 +140,7 @@ function M.forget(activation) activation.history.unsaved = operations.retirement
 ---@return table
 function M.decode(body) return core.unpack(body, true)[4] end
 
---- Returns the next page of a record's history, oldest first. Waits for the store, and wakes nobody.
+--- Returns the next page of a record's history, oldest first. Waits for the store, and wakes no child.
 ---@param key string
 ---@param after_seq integer 0 for the first page
 ---@return { seq: integer, at: integer, row: table }[] rows

@@ -39,7 +39,7 @@ function M.load(activation, grant)
   if grant.failing_alarms then activation.failing_alarms = grant.failing_alarms end
 end
 
---- Notes the state that a new durable process has restored, or has got from `init`.
+--- Notes the state that a new durable process restored, or that its `init` returned.
 ---@param activation dozor.durable.Activation
 ---@param value? string the encoded state; nil if the record lacks a part of it
 function M.note_restored(activation, value)

@@ -98,7 +98,7 @@ end
 ---@field operation string
 ---@field behavior table
 
---- Returns what clients can reach of a supervisor, and a text for each operation that no child can expose.
+--- Returns what clients can reach of a supervisor, and a message for each operation that no child can expose.
 ---@param supervisor string
 ---@param spec dozor.routing.SharedSpec
 ---@param names table<string, true> the exposed operations

@@ -1,5 +1,5 @@
 --- workflow_records.lua - finds the supervisors of workflows, and reads their records for operators. It never
---- writes, and wakes nobody.
+--- writes, and wakes no workflow.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"

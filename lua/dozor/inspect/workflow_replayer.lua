@@ -37,7 +37,7 @@ local check ---@type dozor.inspect.Replayer
 
 -- --------------------------------------------------------------------------------------------------- code --
 
---- Returns a `require` that loads a project's own modules anew, and keeps them to itself.
+--- Returns a `require` that loads private, fresh copies of a project's own modules.
 local function private_require(root)
   local modules, environment = {}, setmetatable({}, { __index = _G })
   function environment.require(name)

@@ -8,7 +8,8 @@ local MAX_REMEMBERED = 1000
 
 local is_logged, logged_count = {}, 0
 
---- Logs a warning. Each worker logs a text once, so the text must name the code, and not a child or a value.
+--- Logs a warning. Each worker logs a message once, so the message must name the code, and not a child or a
+--- value.
 ---@param text string
 function M.warn_once(text)
   if is_logged[text] then return end

@@ -36,7 +36,7 @@ local M = {}
 ---@field node? string where the child is running
 ---@field behavior? string
 ---@field outdated? dozor.Pid the child's pid, if the request lists it
----@field because? string the id of the sibling whose change takes this child along
+---@field because? string the id of the sibling whose change also restarts or stops this child
 ---@field moves? boolean the new spec excludes the child's node
 ---@field is_supervisor? boolean a running supervisor restarts
 ---@field reordered? boolean

@@ -153,7 +153,7 @@ function M.group_by(list, key_of)
   return groups
 end
 
---- Returns the words of a text as a list.
+--- Returns the words of a string as a list.
 ---@param pattern? string matches one word; by default, white space separates the words
 ---@return string[]
 function M.words(text, pattern)

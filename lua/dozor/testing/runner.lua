@@ -331,7 +331,7 @@ end
 
 -- ---------------------------------------------------------------------------------------------- reporting --
 
---- Indents a text and escapes its control characters, because an error may quote production data.
+--- Indents a string and escapes its control characters, because an error may quote production data.
 local function indented(text)
   return "       " .. core.printable(text:match "^.*%S" or ""):gsub("\n", "\n       ")
 end

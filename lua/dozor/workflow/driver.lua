@@ -218,7 +218,7 @@ local function is_awaited(state, field)
   return state[field] or machine.HAS_ENDED[state.workflow.status]
 end
 
---- Replies to `await` or `result`, if the workflow has got that far. Returns false otherwise.
+--- Replies to `await` or `result`, if the workflow has reached that point. Returns false otherwise.
 ---@param state table
 ---@param caller dozor.workflow.Caller
 ---@return boolean

@@ -172,7 +172,7 @@ local function step_failed(step, task, cause)
   return { code = "step_failed", message = text, step = step.name, cause = cause }
 end
 
---- Records an attempt whose outcome nobody knows. The time of the next one was saved before it began, in case
+--- Records an attempt whose outcome is unknown. The time of the next one was saved before it began, in case
 --- it is the attempt that kills the host.
 ---@param decision dozor.workflow.Decision
 ---@param task dozor.workflow.Task

@@ -427,7 +427,9 @@ function Flow.queue(supervisor, id) end
 ---@class dozor.ChildSpec
 ---@field id? string unique within its supervisor; not allowed in a `child_template`
 ---@field behavior? string|dozor.Behavior a behaviour's name or table; a table can run on this host only
----@field supervisor? string|dozor.SupervisorSpec a nested supervisor, given as a spec or a spec's name
+---A nested supervisor, given as a spec or a spec's name. A tree has at most 60 levels of supervisors. One
+---spec can contain 21 levels inline, or fewer if the deepest `args` contain tables.
+---@field supervisor? string|dozor.SupervisorSpec
 ---A function that is called with `args`, on this host only. The function must return a process on this node
 ---that has no supervisor yet. The returned process may itself be a supervisor. When the returned process
 ---stops, any other supervisors that the function started are stopped too, including named supervisors.

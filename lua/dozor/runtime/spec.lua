@@ -55,7 +55,8 @@ local flatten = M.flatten
 --- Converts a behaviour table to a value that can be sent: its name if it is a module, or else a reference.
 local function behavior_value(table_) return behaviors.name_of(table_) or core.behavior_reference(table_) end
 
-local MAX_LEVELS = 64
+--- A spec is sent as one message, which may have 64 levels of tables. An inline supervisor takes three.
+local MAX_INLINE_LEVELS = 21
 
 -- -------------------------------------------------------------------------------------------------- names --
 
@@ -231,9 +232,9 @@ end
 ---@return table
 function M.prepare(spec, name, level)
   level = (level or 0) + 1
-  if level > MAX_LEVELS then
-    local text = ("supervisors are nested more than %d levels deep"):format(MAX_LEVELS)
-    errors.raise("invalid_spec", text, { field = "supervisor" })
+  if level > MAX_INLINE_LEVELS then
+    local text = "inline supervisors are nested more than %d levels deep; refer to a deeper spec by its name"
+    errors.raise("invalid_spec", text:format(MAX_INLINE_LEVELS), { field = "supervisor" })
   end
   spec = flatten(spec)
   local copy = util.merge({}, spec)

@@ -72,7 +72,7 @@ local function not_found(request)
 end
 
 local function fail_unknown(request)
-  local text = "is not a child of its supervisor"
+  local text = "does not exist"
   if not peers.nodes_with(request.name)[1] then
     text = text .. "; only supervisor.start_shared with a child_template starts children on demand"
   end
@@ -599,7 +599,7 @@ local function query_nested(supervisor, request, depth)
   -- A stopping supervisor forgets its children one by one, but its successor may have them again.
   request.progress.spec_kind = core_request.call(supervisor, core_request.STAYS_STOPPED, id, NESTED_QUERY_MS)
   if not request.progress.spec_kind then return { kind = "retry_later" } end
-  if not child then fail_nested(request, depth, "child_not_found", "is not a child of its supervisor") end
+  if not child then fail_nested(request, depth, "child_not_found", "does not exist") end
   fail_nested(request, depth, "noproc", "is stopped")
 end
 

@@ -611,7 +611,7 @@ local function dynamic_start_value(unit, request)
   if unit.args and not replaces_saved then return core.unpack(unit.args) end
   if with then return with end
   if unit.registration.template then return { unit.id } end
-  M.fail(request, "child_not_found", "is not a child of its supervisor")
+  M.fail(request, "child_not_found", "does not exist")
 end
 
 --- True if the request is only for work, and the record has none. A wakeup or a scan may be older than the

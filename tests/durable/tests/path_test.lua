@@ -69,7 +69,7 @@ local function test_kind(kind, start)
       test.raises(text, dozor.call, dest, {}, 50)
       test.equal(dozor.whereis(dest), nil)
     end
-    fails(address("nobody", "world"), "child_not_found", "rooms/r/nobody is not a child")
+    fails(address("nobody", "world"), "child_not_found", "rooms/r/nobody does not exist")
     fails(address("chat", "world"), "child_not_found", "its parent is not a supervisor")
     S.stop_child(dozor.whereis(address "zone"), "world")
     fails(WORLD, "noproc", "rooms/r/zone/world is stopped")

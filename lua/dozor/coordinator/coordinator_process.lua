@@ -296,24 +296,11 @@ function waiting.peek(key)
   return record and record.value
 end
 
---- Deletes the records below a path, and the record at the path unless it belongs to a unit. The processes of
---- these records must have exited.
+--- Deletes the records at and below the path of a child that is not a unit. Their processes must have exited.
 function waiting.erase(args)
   await_greeting()
-  local keys, after = { not args.is_unit and args.path or nil }, args.path .. "/"
-  repeat
-    local rows = client.scan("list", after, args.path .. "0") -- "0" is the character after "/"
-    for _, row in ipairs(rows) do
-      table.insert(keys, row.key)
-      after = row.key
-    end
-  until #rows == 0
-  local failure
-  tasks.each(keys, function(key)
-    local ok, err = pcall(process_claims.edit, key, claims.erase)
-    if not ok then failure = failure or err end
-  end, 1000)
-  if failure then error(failure, 0) end
+  process_claims.erase_below(args.path)
+  process_claims.edit(args.path, claims.erase)
 end
 
 -- -------------------------------------------------------------------------------------------- supervisors --

@@ -149,6 +149,31 @@ function M.edit(key, fn)
   return result
 end
 
+--- Deletes the records below a path, whose processes must have exited. Raises the same errors as `grant`.
+---@param path string
+---@param lease? integer delete nothing once this lease is lost, because the path may then be in use again
+function M.erase_below(path, lease)
+  local function erase(claim)
+    if not lease or claim.lease == lease then claims.erase(claim) end
+  end
+
+  local keys, after = {}, path .. "/"
+  repeat
+    local rows = client.scan("list", after, path .. "0") -- "0" is the character after "/"
+    for _, row in ipairs(rows) do
+      table.insert(keys, row.key)
+      after = row.key
+    end
+  until #rows == 0
+
+  local failure
+  tasks.each(keys, function(key)
+    local ok, err = pcall(M.edit, key, erase)
+    if not ok then failure = failure or err end
+  end, 1000)
+  if failure then error(failure, 0) end
+end
+
 --- Monitors the process that was granted a record. It must run in the coordinator's own process.
 ---@param key string
 function M.watch(key)

@@ -31,6 +31,7 @@ local path = require "dozor.runtime.path"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
+local process_claims = require "dozor.coordinator.process_claims"
 local requests = require "dozor.coordinator.requests"
 local shared_specs = require "dozor.routing.shared_specs"
 local tasks = require "dozor.coordinator.tasks"
@@ -585,6 +586,7 @@ local function is_temporary(unit)
   local child = unit.id and (unit.registration.children[unit.id] or unit.registration.template)
   return child and child.is_temporary
 end
+M.is_temporary = is_temporary
 
 --- Returns the unit's `mode`. A dynamic child has saved arguments only if a request has made it always on.
 local function mode_of(unit, request)
@@ -915,6 +917,8 @@ M.mark_removed = changes.remove
 
 --- A listed child stays stopped until it is started by hand, and then begins with `init`.
 function changes.forget(unit)
+  -- The unit's own record goes last, because its claim keeps messages from starting the subtree again.
+  process_claims.erase_below(unit.key, unit.lease)
   if not claims.erase(unit) then return false end
   if not is_listed(unit) then return true end
 
@@ -922,13 +926,13 @@ function changes.forget(unit)
   return mark_finished(unit)
 end
 
-local function apply_change(unit, change)
+--- Returns false if the record is lost.
+local function stop_for_change(unit)
   if unit.state == "claiming" and not acquire(unit) then return false end
   if unit.was_handed_over and unit.pid then
     pcall(core_request.call, unit.pid, core_request.HAND_OVER, { mode = "final" }, 0)
   end
-  if not M.stop(unit) then return false end -- the record was lost while the child stopped
-  return changes[change](unit)
+  return M.stop(unit) ~= nil
 end
 
 --- Stops a unit and changes its record. If no node has the record, this node claims it for the change.
@@ -945,9 +949,15 @@ function M.change(request)
     return { kind = "retry_later" }
   end
 
-  local is_done = apply_change(unit, request.change)
+  local is_stopped, ok, is_done = stop_for_change(unit), true, false
+  if is_stopped then
+    ok, is_done = pcall(changes[request.change], unit)
+  end
   claims.release(unit)
-  return { kind = is_done and "done" or "retry_now" }
+
+  -- After the loss of the lease, any error is only a symptom, and the change is repeated.
+  if not ok and claims.has_lease(unit) then error(is_done, 0) end
+  return { kind = ok and is_done and "done" or "retry_now" }
 end
 
 --- Restarts the unit on this node, during an operation. If the restart fails, the record keeps its desired

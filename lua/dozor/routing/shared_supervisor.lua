@@ -446,13 +446,15 @@ function M.start_child(shared, child)
   errors.raise("duplicate_child", ("%s already has a child %s"):format(shared.name, id), fields)
 end
 
+---@param id any the child's id, or false for the whole tree
 ---@param change "terminate"|"stop"|"forget"
 ---@return integer? messages how many durable messages will start the child again, unless it is only stopped
 function M.change_child(shared, id, change)
-  local child_path = path.join(path.escape(shared.name), id)
+  local child_path = path.escape(shared.name)
+  if id then child_path = path.join(child_path, id) end
+
   if change == "forget" then update.check_forgetter(child_path, shared.name, id) end
   on_unit("change", shared, id, { change = change })
-  if change == "forget" then coordinator.call("erase", { path = child_path, is_unit = true }) end
   if change == "stop" then return nil end
   return core_request.without_flush(client.call, "count_messages", child_path)
 end

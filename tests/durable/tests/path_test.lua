@@ -160,3 +160,32 @@ for _, kind in ipairs { "direct", "nested" } do
     end)
   end)
 end
+
+
+test("forget_child deletes all of a subtree's state, although calls keep starting it", function()
+  dozor.behaviors.register("note", {
+    durable = true,
+    init = function() return { is_set = false } end,
+    handle_call = function(sets, state)
+      state.is_set = state.is_set or sets
+      return state.is_set
+    end,
+    terminate = function() dozor.sleep(100) end, -- so that a call is waiting when the subtree has stopped
+  })
+  local notes = { children = { { id = "a", behavior = "note" }, { id = "b", behavior = "note" } } }
+  S.start_shared { name = "rooms", child_template = { supervisor = notes } }
+  local function call_both(sets) return { dozor.call(address "a", sets), dozor.call(address "b", sets) } end
+  dozor.spawn(function()
+    while true do
+      pcall(dozor.call, address "a", false)
+      dozor.sleep(1)
+    end
+  end)
+
+  local lobby = dozor.spawn("member", {}, { node = test.start_node() })
+  for _ = 1, 20 do
+    call_both(true)
+    test.equal(dozor.call(lobby, { forget = "r" }), 0)
+    test.equal(call_both(false), { false, false })
+  end
+end)

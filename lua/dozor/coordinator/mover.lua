@@ -89,7 +89,9 @@ local function no_node(message) return nil, { code = "no_available_node", messag
 ---@return string? node
 ---@return any cause
 local function destination(unit, request, excluded)
-  if unit.mode == "temporary" then return no_node "a temporary child is never restarted" end
+  -- A temporary child that is on demand can start again, but only for a request that names it.
+  local is_spared = unit.mode == "on_demand" and request.cause ~= "restart_child" and units.is_temporary(unit)
+  if unit.mode == "temporary" or is_spared then return no_node "a temporary child is never restarted" end
 
   local cause
   while units.is_registered(unit) do

@@ -161,6 +161,26 @@ for _, kind in ipairs { "direct", "nested" } do
   end)
 end
 
+for _, operation in ipairs { "drain", "rebalance" } do
+  test(("a %s leaves a temporary subtree that a message has started"):format(operation), function()
+    S.start_shared { name = "rooms", child_template = { supervisor = ROOM, restart = "temporary" } }
+    local function chats()
+      local pids = {}
+      for i = 1, 8 do pids[i] = dozor.call(dozor.address("rooms", "r" .. i, "chat"), {}) end
+      return pids
+    end
+    local before, node = chats(), test.start_node()
+    S.restart_child("rooms", "r1", node) -- a request that names the child still moves it
+    before[1] = chats()[1]
+    test.equal(dozor.node_of(before[1]), node)
+
+    local coordinator = require "dozor.routing.coordinator"
+    coordinator.call(operation, {})
+    local after = chats()
+    coordinator.call("drain", false)
+    test.equal(after, before)
+  end)
+end
 
 test("forget_child deletes all of a subtree's state, although calls keep starting it", function()
   dozor.behaviors.register("note", {

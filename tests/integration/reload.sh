@@ -477,7 +477,50 @@ LUA
   [ "${copies[4]}" -le "${copies[1]}" ] || fail "the copies of the module after each reload: ${copies[*]}"
 }
 
+# Each child saves only in before_move.
+a_removed_supervisor_hands_its_children_over() {
+  write removed/behaviors/world.lua <<'LUA'
+return {
+  durable = { "saved" },
+  init = function() return { x = 0 } end,
+  before_move = function(state) state.saved = state.x end,
+  restored = function(state) state.x = state.saved or 0 end,
+  handle_call = function(steps, state)
+    state.x = state.x + steps
+    return state.x
+  end,
+}
+LUA
+  write removed/all.lua <<LUA
+local world = { id = "w", behavior = "world" }
+return {
+  nodes = { { id = "a@127.0.0.1:$port" }, { id = "b@127.0.0.1:$((port + 1))" } },
+  supervisors = {
+    { name = "stays", children = {} },
+    { name = "own", node_selector = { node = "b" }, children = { world } }, -- removed
+  },
+  shared_supervisors = {
+    { name = "listed", children = { world } }, -- removed
+    { name = "tree", strategy = "one_for_all", children = { world } }, -- removed
+    { name = "rooms", child_template = { supervisor = { children = { world } } } }, -- removed
+  },
+}
+LUA
+  local child config="$work/removed/cluster.lua" CHILDREN=(own/w listed/w tree/w rooms/{1,2,3,4}/w)
+  cp "$work/removed/all.lua" "$config"
+  for node in a b; do start "$node" "$dozor" up --store "$work/removed_store" --node "$node" "$config"; done
+  await_replies "0 0 0 0 0 0 0"
+  for child in "${CHILDREN[@]}"; do run 0 "$dozor" call "$child" 7; done
+
+  sed -i '/-- removed/d' "$config"
+  run 0 "$dozor" reload
+  cp "$work/removed/all.lua" "$config"
+  run 0 "$dozor" reload
+  expect_replies "7 7 7 7 7 7 7"
+}
+
 run_tests \
+  a_removed_supervisor_hands_its_children_over \
   old_modules_are_freed \
   a_drain_after_an_undone_reload_runs_the_old_files \
   files_that_nothing_has_used_are_taken_without_a_restart \

@@ -313,6 +313,7 @@ waiting.await_starts = updates.await_starts
 waiting.stop_removed = updates.stop_removed
 waiting.apply_update = updates.apply
 immediate.end_update = updates.finish
+waiting.prepare_removal = updates.prepare_removal
 waiting.remove_listed = updates.remove_listed
 waiting.check_added = updates.check_added
 

@@ -218,6 +218,15 @@ function M.prepare(handover)
   return current
 end
 
+--- Runs the handover of all children of a supervisor that gets no successor. The caller must then stop it.
+---@param supervisor dozor.Pid
+function M.prepare_removal(supervisor)
+  local deadline = core.now() + core.shutdown_timeout_ms
+  local tree = M.prepare { supervisor = supervisor, deadline = deadline, is_final = true }
+  tree.forgotten, tree.repeated = {}, {} -- these concern only a supervisor that starts again
+  M.report(tree)
+end
+
 --- Only runs `before_move`, and waits for its replies until the deadline. The children take all messages.
 ---@param handover dozor.coordinator.Handover
 function M.announce(handover)

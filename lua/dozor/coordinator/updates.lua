@@ -11,6 +11,7 @@ local core_request = require "dozor.runtime.request"
 local directory = require "dozor.coordinator.directory"
 local errors = require "dozor.runtime.errors"
 local failures = require "dozor.coordinator.failures"
+local handover = require "dozor.coordinator.handover"
 local mover = require "dozor.coordinator.mover"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
@@ -44,6 +45,7 @@ local me = peers.me
 ---@field is_undoing? boolean `stale` comes from an undo
 ---@field failed dozor.coordinator.Unit[] their restart failed, and their operation keeps callers waiting
 ---@field removed dozor.coordinator.Unit[] likewise stopped, until it is known whether the update succeeds
+---@field removal? table a condition that is signalled when `prepare_removal` ends
 ---@field crashed any[] the ids of the units that have crashed while the last update watched them
 ---@field before? { owner: dozor.Pid, fields: table, template_args: string?, nested: table } for an undo
 
@@ -537,9 +539,32 @@ function M.apply(args)
   if run.failure then error(run.failure, 0) end
 end
 
---- Stops the listed children on all connected nodes, and marks them as removed.
+--- Runs the handover of all this node's children of a supervisor that is about to be removed. Every node asks
+--- for it, so a later request only waits for the first.
+---@param name string
+---@return true
+function M.prepare_removal(name)
+  local share = me.registrations[name] and share_of(name)
+  if share and share.removal then
+    tasks.wait(share.removal)
+  elseif share then
+    share.removal = {}
+    handover.prepare_removal(share.registration.supervisor)
+    tasks.wake(share.removal)
+    share.removal = nil
+  end
+  return true
+end
+
+--- Prepares all children on all connected nodes for their supervisor's removal. Then stops the listed ones,
+--- and marks them as removed.
 ---@param name string
 function M.remove_listed(name)
+  tasks.each(peers.list_with_me(), function(profile)
+    if profile == me then return M.prepare_removal(name) end
+    if profile.registrations[name] then peers.call(profile, "prepare_removal", name) end
+  end)
+
   local registration = me.registrations[name]
   tasks.each(registration and registration.kind == "units" and registration.order or {}, function(id)
     -- This fails if a peer has stopped the supervisor, which has then marked the record itself.

@@ -553,7 +553,7 @@ describe("restart_child", function()
 end)
 
 it("a release stays alive while its code runs, and one collection frees it afterwards", function()
-  local sources, alive = require "dozor.runtime.sources", setmetatable({}, { __mode = "v" })
+  local alive = setmetatable({}, { __mode = "v" })
   local function note_release()
     collectgarbage()
     collectgarbage()

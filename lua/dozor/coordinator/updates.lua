@@ -561,8 +561,11 @@ end
 ---@param name string
 function M.remove_listed(name)
   tasks.each(peers.list_with_me(), function(profile)
-    if profile == me then return M.prepare_removal(name) end
-    if profile.registrations[name] then peers.call(profile, "prepare_removal", name) end
+    if profile == me then
+      M.prepare_removal(name)
+    elseif profile.registrations[name] then
+      peers.call(profile, "prepare_removal", name)
+    end
   end)
 
   local registration = me.registrations[name]

@@ -119,7 +119,7 @@ end
 local function check_alarms(add, totals)
   local unnamed, examples, has_workflows = totals.failing, {}, false
   for _, alarm in ipairs(totals.examples) do
-    has_workflows = has_workflows or alarm.is_workflow
+    if alarm.is_workflow then has_workflows = true end
     if is_ordinary_retry(alarm) then
       unnamed = unnamed - 1
     elseif #examples < ALARMS then

@@ -81,6 +81,18 @@ local function till(p)
 end
 
 describe("a module", function()
+  in_project("still affects a file that an undone reload had removed", function(p)
+    till(p)
+    equal(p.ask_new "till", 100)
+    assert(os.rename(p.file "till", p.file "away"))
+    p.write("prices", "return { price = 250 }")
+    code.undo(take())
+    code.settle()
+
+    assert(os.rename(p.file "away", p.file "till"))
+    equal(code.read().report.behaviors[p.name "$till"], sources.file_of(p.file "prices"))
+  end)
+
   in_project("has one source on all workers, even if its file changes or is deleted", function(p)
     till(p)
     p.write("prices", "return { price = 250 }")

@@ -179,12 +179,17 @@ function waiting.route(route)
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then
     outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
-    outcome.is_harmless = is_harmless(request, outcome.cause)
+    local has_just_ended = outcome.kind == "no_child" and routes.note_ended(address)
+    outcome.is_harmless = has_just_ended or is_harmless(request, outcome.cause)
   end
 
   if outcome.kind == "running" then
     failures.clear_start(units.key(name, id))
     routes.add(address, outcome)
+
+    -- A template's children are many, and a message for one that has ended is always harmless.
+    local registration = me.registrations[name]
+    if nested_ids or not (registration and registration.template) then routes.note_reached(address) end
   elseif outcome.kind == "unplaced" or outcome.kind == "failed" then
     failures.note_start(units.key(name, id), outcome.cause)
   end

@@ -13,6 +13,32 @@ local me = peers.me
 
 local watched = {} ---@type table<dozor.Monitor, dozor.Address>
 
+local GRACE_MS = 2000 -- the time that senders have to learn that a child has ended
+local MAX_REACHED = 10000
+
+--- The addresses that have had a route, and when their grace ends. That is infinite while the child runs.
+local grace_ends, reached_count = {}, 0
+
+--- Notes that an address leads to a running child.
+---@param address dozor.Address
+function M.note_reached(address)
+  if not grace_ends[address] then reached_count = reached_count + 1 end
+  if reached_count > MAX_REACHED then
+    grace_ends, reached_count = {}, 1
+  end
+  grace_ends[address] = math.huge
+end
+
+--- Notes that an address leads to no child. Returns true if it did before, and this node has only just found
+--- that out.
+---@param address dozor.Address
+---@return boolean
+function M.note_ended(address)
+  if not grace_ends[address] then return false end
+  grace_ends[address] = math.min(grace_ends[address], core.now() + GRACE_MS)
+  return core.now() < grace_ends[address]
+end
+
 --- Adds the route that the directory has found. The lease of a node that is not connected may have ended.
 ---@param address dozor.Address
 ---@param outcome dozor.coordinator.Outcome

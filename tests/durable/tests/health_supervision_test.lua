@@ -69,6 +69,16 @@ for _, kind in ipairs { { "start", "one_for_one" }, { "start_shared", "one_for_o
     test.equal({ problems_of(name), work.by_root(1000)[name].failed }, { {}, 10 })
   end)
 
+  case("casts that race with a child's end are only counted, but later ones fail", { children = { line() } }, function(name)
+    local child = dozor.address(name, "line", "a")
+    cast(1, child) -- reaches the child, which restarts
+    S.stop_child(dozor.whereis(dozor.address(name, "line")), "a")
+    cast(10, child)
+    test.equal({ problems_of(name), work.by_root(1000)[name].failed }, { {}, 10 })
+    cast(20, child)
+    test.equal(problems_of(name), { "work_failing" })
+  end)
+
   local rooms = { id = "rooms", supervisor = { child_template = quitter() } }
   case("casts to an unknown child of a nested template are only counted", { children = { rooms } }, function(name)
     cast(10, dozor.address(name, "rooms", "typo", "world"))

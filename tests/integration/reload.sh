@@ -519,7 +519,20 @@ LUA
   expect_replies "7 7 7 7 7 7 7"
 }
 
+a_behaviour_that_returns_gets_the_current_modules() {
+  DOZOR_WORKERS=1 start_cluster # another worker would load the file for the first time
+  edit cluster.lua '/"office"/d'
+  edit rates.lua 's/1/2/'
+  rm "$work"/{a,b,c}/behaviors/audit.lua
+  run 0 "$dozor" reload
+
+  for node in a b c; do cp -r "$work"/project/{cluster.lua,behaviors} "$work/$node"; done
+  run 0 "$dozor" reload
+  expect_replies "n2 s2 f2 x2 t2 audit2"
+}
+
 run_tests \
+  a_behaviour_that_returns_gets_the_current_modules \
   a_removed_supervisor_hands_its_children_over \
   old_modules_are_freed \
   a_drain_after_an_undone_reload_runs_the_old_files \

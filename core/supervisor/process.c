@@ -224,8 +224,17 @@ static void qualify_stop(struct thread *t, struct supervisor *s, struct pid chil
 {
     const struct sup *sup = s->sup;
     const struct sup_child *c = children_by_pid(sup, child);
-    if (c == NULL || sup_is_local_supervisor(sup)) /* only the coordinator knows why a unit stops */
+    if (c == NULL)
         return;
+
+    /* Only the coordinator knows why a unit stops, unless the whole supervisor is being removed. */
+    if (sup_is_local_supervisor(sup)) {
+        if (s->is_final) {
+            send_mode(t, s, child, "last");
+            send_mode(t, s, child, "final");
+        }
+        return;
+    }
 
     /* A start that fails may be part of any planned operation, and its children may have answered calls. */
     bool leaves_with_tree = (s->is_leaving || !s->ready) && sup->phase == PHASE_STOPPING;

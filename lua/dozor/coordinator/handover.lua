@@ -221,6 +221,9 @@ end
 --- Runs the handover of all children of a supervisor that gets no successor. The caller must then stop it.
 ---@param supervisor dozor.Pid
 function M.prepare_removal(supervisor)
+  -- The supervisor itself gives a last turn to the children that start too late for the handover.
+  pcall(request.call, supervisor, request.HAND_OVER, { mode = "final" }, SERVE_MS)
+
   local deadline = core.now() + core.shutdown_timeout_ms
   local tree = M.prepare { supervisor = supervisor, deadline = deadline, is_final = true }
   tree.forgotten, tree.repeated = {}, {} -- these concern only a supervisor that starts again

@@ -540,7 +540,7 @@ function M.apply(args)
 end
 
 --- Runs the handover of all this node's children of a supervisor that is about to be removed. Every node asks
---- for it, so a later request only waits for the first.
+--- for it, so a request joins the one that is in progress.
 ---@param name string
 ---@return true
 function M.prepare_removal(name)

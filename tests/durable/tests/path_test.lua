@@ -209,3 +209,28 @@ test("forget_child deletes all of a subtree's state, although calls keep startin
     test.equal(call_both(false), { false, false })
   end
 end)
+
+local PLAYER = { id = "player", behavior = "player" }
+for kind, template in pairs { child = { behavior = "player" }, subtree = { supervisor = { children = { PLAYER } } } } do
+  test(("a %s that starts while its supervisor is being removed gets its last turn"):format(kind), function()
+    local function player(id) return kind == "child" and dozor.address("rooms", id) or dozor.address("rooms", id, "player") end
+    local function play_all()
+      local counts = {}
+      for i = 1, 6 do counts[i] = dozor.call(player("late" .. i), 0) end
+      return counts
+    end
+    test.start_node()
+    S.start_shared { name = "rooms", child_template = template }
+
+    -- A slow call holds up the handover on one node, while the other has finished its own.
+    dozor.spawn(function() dozor.call(player "slow", 4000) end)
+    dozor.sleep(500)
+    dozor.spawn(function() require("dozor.routing.shared_update").remove "rooms" end, {}, { monitor = true })
+    dozor.sleep(500)
+    test.equal(play_all(), { 1, 1, 1, 1, 1, 1 })
+    test.equal(dozor.receive(10000).reason, "normal")
+
+    S.start_shared { name = "rooms", child_template = template }
+    test.equal({ play_all(), dozor.call(player "slow", 0) }, { { 2, 2, 2, 2, 2, 2 }, 2 })
+  end)
+end

@@ -176,7 +176,7 @@ row "start_failing" {
   cause = function()
     S.start_shared { name = "devices", idle_timeout_ms = 1000, child_template = { behavior = "device" } }
     dozor.call(DEVICE, { bytes = 1 }) -- the failure of a child without a record expires
-    test.eventually(function() return S.child("devices", "d").status == "sleeping" end, 10000)
+    test.eventually(function() return not dozor.whereis(DEVICE) end, 10000)
     damage "init"
     for _ = 1, 2 do test.raises("out of order", dozor.call, DEVICE, {}) end
   end,

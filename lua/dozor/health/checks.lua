@@ -46,7 +46,7 @@ M.ALL = {
   { code = "child_flapping", severity = "degraded" },
   { code = "work_failing", severity = "degraded" },
   { code = "restart_limit_near", severity = "degraded" },
-  { code = "workflows_stuck", severity = "degraded" },
+  { code = "workflows_stuck", severity = "degraded", begins_as_info = true },
   { code = "workflow_steps_failing", severity = "degraded" },
   { code = "workflow_child_lost", severity = "degraded" },
   { code = "alarms_failing", severity = "degraded" },

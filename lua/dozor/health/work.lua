@@ -139,7 +139,15 @@ local function check_alarms(add, totals)
   local bound = totals.failing >= MAX_COUNTED and "at least " or ""
   if unnamed > 0 and has_workflows then
     local subject = text.plural(unnamed, more .. "alarm or workflow is", more .. "alarms or workflows are")
-    add("workflows_stuck", "workflows", bound .. subject .. " failing", "dozor workflows")
+    local has_only_retries = #examples == 0 -- as in a short outage of a service that the steps call
+    add(
+      "workflows_stuck",
+      "workflows",
+      bound .. subject .. " failing",
+      "dozor workflows",
+      nil,
+      has_only_retries
+    )
   elseif unnamed > 0 then
     local subject = text.plural(unnamed, more .. "alarm is", more .. "alarms are")
     add("alarms_failing", "alarms", bound .. subject .. " failing", "dozor logs alarm")

@@ -235,7 +235,7 @@ end
 local function stuck_subjects()
   local list = {}
   for _, problem in ipairs(reports.build({ { node = core.node(), value = queries.summary() } }, {}).problems) do
-    if problem.code == "workflows_stuck" or problem.code == "alarms_failing" then table.insert(list, problem.subject) end
+    if problem.code == "workflows_stuck" or problem.code == "alarms_failing" then table.insert(list, problem.severity .. " " .. problem.subject) end
   end
   return list
 end
@@ -249,8 +249,8 @@ test("failed attempts are no problem while they are still being retried", functi
   test.equal({ problems_of(name), figures_of(name).failed }, { { "work_failing " .. name }, 120 })
 end)
 
-for _, case in ipairs { { retried = 30, subject = "/stuck$" }, { retried = 150, subject = "^workflows$" } } do
-  test(("%d workflows that are being retried do not hide a stuck one"):format(case.retried), function()
+for _, case in ipairs { { retried = 30, subject = "^degraded .*/stuck$" }, { retried = 150, subject = "^info workflows$" } } do
+  test(("a stuck workflow among %d that are being retried is named or counted"):format(case.retried), function()
     test.expect_crash "is still failing at the end"
     local name = start_errands(0)
     dozor.ref(name, "stuck"):start { crashes = true, max_attempts = 1000 } -- the store lists its key last

@@ -115,6 +115,23 @@ local function is_ordinary_retry(alarm)
   return alarm.is_step and alarm.count < FAILED_ATTEMPTS and is_recent
 end
 
+--- Reports the failing alarms that were only counted, any of which may be stuck.
+local function check_unnamed(add, totals, unnamed, has_named, has_workflows)
+  local count = has_named and unnamed or totals.failing
+  local more = has_named and "more " or ""
+  local bound = totals.failing >= MAX_COUNTED and "at least " or ""
+
+  if has_workflows then
+    local subject = text.plural(count, more .. "alarm or workflow is", more .. "alarms or workflows are")
+    local has_only_retries = not has_named -- as in a short outage of a service that the steps call
+    local message = bound .. subject .. " failing"
+    add("workflows_stuck", "workflows", message, "dozor workflows", nil, has_only_retries)
+  else
+    local subject = text.plural(count, more .. "alarm is", more .. "alarms are")
+    add("alarms_failing", "alarms", bound .. subject .. " failing", "dozor logs alarm")
+  end
+end
+
 ---@param totals dozor.inspect.AlarmTotals
 local function check_alarms(add, totals)
   local unnamed, examples, has_workflows = totals.failing, {}, false
@@ -133,25 +150,7 @@ local function check_alarms(add, totals)
     unnamed = unnamed - (alarm.name and 1 or alarm.count)
   end
 
-  -- The remaining alarms are only counted, so any of them may be stuck.
-  local more = #examples > 0 and "more " or ""
-  if unnamed > 0 and #examples == 0 then unnamed = totals.failing end
-  local bound = totals.failing >= MAX_COUNTED and "at least " or ""
-  if unnamed > 0 and has_workflows then
-    local subject = text.plural(unnamed, more .. "alarm or workflow is", more .. "alarms or workflows are")
-    local has_only_retries = #examples == 0 -- as in a short outage of a service that the steps call
-    add(
-      "workflows_stuck",
-      "workflows",
-      bound .. subject .. " failing",
-      "dozor workflows",
-      nil,
-      has_only_retries
-    )
-  elseif unnamed > 0 then
-    local subject = text.plural(unnamed, more .. "alarm is", more .. "alarms are")
-    add("alarms_failing", "alarms", bound .. subject .. " failing", "dozor logs alarm")
-  end
+  if unnamed > 0 then check_unnamed(add, totals, unnamed, #examples > 0, has_workflows) end
 
   for _, overdue in ipairs(totals.overdue) do
     check_overdue(add, overdue, totals.is_partial)

@@ -549,9 +549,10 @@ function M.prepare_removal(name)
     tasks.wait(share.removal)
   elseif share then
     share.removal = {}
-    handover.prepare_removal(share.registration.supervisor)
+    local ok, err = pcall(handover.prepare_removal, share.registration.supervisor)
     tasks.wake(share.removal)
     share.removal = nil
+    if not ok then error(err, 0) end
   end
   return true
 end

@@ -414,7 +414,22 @@ a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning() {
   ! says err warning || fail "the node's own limit is ignored"
 }
 
+an_idle_timeout_for_subtrees_gets_a_warning() {
+  local template
+  project
+  echo 'return { children = {} }' | write app/behaviors/room.lua
+  for template in 'supervisor = { children = {} }' 'behavior = "room"'; do
+    config "shared_supervisors = { { name = 'rooms', idle_timeout_ms = 1000, child_template = { $template } } }"
+    run 0 "$dozor" check app/cluster.lua
+    expect err "idle_timeout_ms has no effect"
+  done
+  config "shared_supervisors = { { name = 'meters', idle_timeout_ms = 1000, child_template = { behavior = 'meter' } } }"
+  run 0 "$dozor" check app/cluster.lua
+  ! says err warning || fail "a child that can sleep gets the warning"
+}
+
 run_tests \
+  an_idle_timeout_for_subtrees_gets_a_warning \
   a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning \
   a_similar_spelling_only_words_a_hint \
   the_text_of_a_file_or_of_its_error_decides_nothing \

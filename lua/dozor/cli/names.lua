@@ -394,6 +394,8 @@ function check_spec(given, field, outer, path)
     role = shared_supervisor.kind_of(spec)
     local is_valid, err = pcall(shared_supervisor.check_spec, spec, node_files.loaded) ---@type boolean, any
     if not is_valid then report("error", field, "invalid_spec: " .. tostring(err.message or err)) end
+    local warning = shared_supervisor.check_idle_timeout(spec, node_files.loaded)
+    if warning then report("warning", field, warning) end
   end
   table.insert(result.specs, { field = field, role = role, spec = spec })
 end

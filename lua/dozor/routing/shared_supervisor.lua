@@ -24,12 +24,14 @@ local M = {}
 
 local A_SPEC = {}
 
+local function stands_for_spec(value) return behaviors.is_spec(value) or type(value) == "function" end
+
 --- Returns the named behaviour's table, A_SPEC, or nil if this worker cannot load it. The start of a child
 --- reports that failure, if the child starts on this node.
 local function find_behavior(name)
   if core.c_behavior(name) then return core.describe_native(name) end
   local ok, behavior = pcall(behaviors.get, name)
-  if ok and (behaviors.is_spec(behavior) or type(behavior) == "function") then return A_SPEC end
+  if ok and stands_for_spec(behavior) then return A_SPEC end
   if ok and pcall(behaviors.assert_behavior, name, behavior) then return behavior end
 end
 
@@ -112,10 +114,6 @@ function M.registration_of(spec)
   local idle_ms = spec.idle_timeout_ms or template and template[behaviors.IDLE_TIMEOUT] or nil
   local never_sleeps = idle_ms == "infinity" or idle_ms == math.huge
   if not never_sleeps then registration.idle_timeout_ms = idle_ms end
-  if registration.idle_timeout_ms and (registration.template or {}).is_supervisor then
-    local text = "idle_timeout_ms has no effect, because a subtree never sleeps; end it with auto_shutdown"
-    log.warn(text, { supervisor = spec.name })
-  end
 
   registration.max_children = spec.max_children
   registration.keep_ids_ms = spec.keep_ids_ms
@@ -195,6 +193,27 @@ end
 ---@param get? fun(name: string): any returns a behaviour or a spec
 function M.check_spec(spec, get) specs.each_child(spec, check_child, get) end
 
+--- Returns a warning if the spec has an idle timeout that can never apply. Needs no host.
+---@param get fun(name: string): any returns a behaviour or a spec, or raises
+---@return string?
+function M.check_idle_timeout(spec, get)
+  local template, idle_ms = spec.child_template, spec.idle_timeout_ms
+  if type(template) ~= "table" or type(idle_ms) ~= "number" or idle_ms == math.huge then return nil end
+
+  if not template.supervisor then
+    if type(template.behavior) ~= "string" then return nil end
+    local is_found, value = pcall(get, template.behavior)
+    if not (is_found and stands_for_spec(value)) then return nil end
+  end
+  return "idle_timeout_ms has no effect, because a subtree never sleeps; end it with auto_shutdown"
+end
+
+--- Logs the result of `check_idle_timeout`.
+function M.log_warning(spec)
+  local warning = M.check_idle_timeout(spec, behaviors.get)
+  if warning then log.warn(warning, { supervisor = spec.name }) end
+end
+
 --- Prepares a spec for a local supervisor.
 ---@param given table
 ---@param spec_name? string the name under which the spec is registered
@@ -229,6 +248,7 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   local coordinator_pid = coordinator.pid()
   core.spawn_local_supervisor(spec, coordinator_pid, kind_of(spec))
   local supervisor = core.result()
+  M.log_warning(spec)
   local registration = M.registration_of(spec)
   registration.supervisor = supervisor
   registration.has_shared_store = client.shared()

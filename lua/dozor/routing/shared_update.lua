@@ -243,6 +243,8 @@ end
 
 local function make_changes(context)
   take(context)
+  if context.spec then shared_supervisor.log_warning(context.spec) end
+
   -- A supervisor that was starting meanwhile has the old spec, and is listed only once it runs.
   coordinator.call("await_starts", context.name)
   local nested = take(context)

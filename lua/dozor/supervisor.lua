@@ -10,6 +10,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
+local spawn = require "dozor.runtime.spawn"
 local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
 
@@ -368,6 +369,44 @@ function M.ensure_child(sup, id, child)
   return reply.pid or pid_of(sup, id), false
 end
 
+--- Raises `cannot_wait` if the caller is the child or one of its descendants.
+local function check_caller_is_outside(supervisor_path, supervisor_id, id)
+  if not path.is_within(core.own_path(), path.join(supervisor_path, id)) then return end
+  local text = "forget_child waits for the child to exit, so call it from outside the child and its subtree; "
+    .. "an entity can use dozor.forget()"
+  errors.raise("cannot_wait", text, { supervisor_id = supervisor_id, child_id = id })
+end
+
+--- Stops a child, and deletes its records. A second process deletes them, because the stop may end the
+--- caller, for example through a link. The caller itself requests the stop, so that a deadlock is detected.
+local function terminate_and_erase(sup, id, child_path, node)
+  local erase = require("dozor.routing.shared_supervisor").erase
+  local function terminate()
+    local ok, err = pcall(call_supervisor, sup, request.TERMINATE_CHILD, id)
+    if not ok and err.code ~= "child_not_found" then error(err, 0) end
+  end
+
+  local caller = core.self()
+  local ok, err
+  local eraser = spawn.hidden(function()
+    process.monitor(caller)
+    local message = process.receive()
+    if message.type == "down" then
+      terminate() -- waits for the stop that the caller has begun
+      return erase(child_path, node)
+    end
+
+    if ok then
+      ok, err = pcall(erase, child_path, node)
+    end
+    process.reply(message.from, true)
+  end)
+
+  ok, err = pcall(terminate)
+  process.call(assert(eraser), true, "infinity")
+  if not ok then error(err, 0) end
+end
+
 --- Stops the child if it is running. Then deletes the saved state, alarms and request ids of the child and
 --- its descendants. Waits for the store.
 ---@param sup dozor.Dest
@@ -376,22 +415,20 @@ end
 function M.forget_child(sup, id)
   check_id(id)
   local shared, found = as_shared(sup)
-  if shared then return shared.change_child(found, id, "forget") end
+  if shared then
+    local name = assert(found).name
+    check_caller_is_outside(path.escape(name), name, id)
+    return shared.change_child(found, id, "forget")
+  end
+
   local stats, child = M.stats(sup), M.child(sup, id)
   if not path.is_named(stats.path) then
     local text = "name: a child can save state only if its root supervisor has a name"
     errors.raise("invalid_spec", text, { field = "name", supervisor_id = stats.id })
   end
-  require("dozor.runtime.update").check_forgetter(path.join(stats.path, id), stats.id, id)
-  local ok, err = pcall(call_supervisor, sup, request.TERMINATE_CHILD, id)
-  if not ok and err.code ~= "child_not_found" then error(err, 0) end
-  local node = child and child.node_id
-  if not node then
-    local info = process.info(sup)
-    if not info then return not_found(sup) end
-    node = info.node_id
-  end
-  require("dozor.routing.shared_supervisor").erase(path.join(stats.path, id), node)
+  check_caller_is_outside(stats.path, stats.id, id)
+  local node = child and child.node_id or (process.info(sup) or not_found(sup)).node_id
+  terminate_and_erase(sup, id, path.join(stats.path, id), node)
 end
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }

@@ -305,7 +305,7 @@ end
 function waiting.erase(args)
   await_greeting()
   process_claims.erase_below(args.path)
-  process_claims.edit(args.path, claims.erase)
+  process_claims.erase(args.path)
 end
 
 -- -------------------------------------------------------------------------------------------- supervisors --

@@ -149,14 +149,23 @@ function M.edit(key, fn)
   return result
 end
 
---- Deletes the records below a path, whose processes must have exited. Raises the same errors as `grant`.
----@param path string
----@param lease? integer delete nothing once this lease is lost, because the path may then be in use again
-function M.erase_below(path, lease)
-  local function erase(claim)
-    if not lease or claim.lease == lease then claims.erase(claim) end
-  end
+--- Deletes a record, whose process must have exited. Raises the same errors as `grant`.
+---@param key string
+---@param lease? integer delete nothing once this lease is lost, because the key may then be in use again
+function M.erase(key, lease)
+  -- The store refuses the deletion if the lease has ended since the claim.
+  repeat
+    local is_done = M.edit(key, function(claim)
+      local is_too_late = lease and claim.lease ~= lease
+      return is_too_late or claims.erase(claim)
+    end)
+  until is_done
+end
 
+--- Like `erase`, for all records below a path.
+---@param path string
+---@param lease? integer
+function M.erase_below(path, lease)
   local keys, after = {}, path .. "/"
   repeat
     local rows = client.scan("list", after, path .. "0") -- "0" is the character after "/"
@@ -168,7 +177,7 @@ function M.erase_below(path, lease)
 
   local failure
   tasks.each(keys, function(key)
-    local ok, err = pcall(M.edit, key, erase)
+    local ok, err = pcall(M.erase, key, lease)
     if not ok then failure = failure or err end
   end, 1000)
   if failure then error(failure, 0) end

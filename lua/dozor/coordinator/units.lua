@@ -949,15 +949,17 @@ function M.change(request)
     return { kind = "retry_later" }
   end
 
-  local is_stopped, ok, is_done = stop_for_change(unit), true, false
-  if is_stopped then
-    ok, is_done = pcall(changes[request.change], unit)
+  if not stop_for_change(unit) then
+    claims.release(unit)
+    return { kind = "retry_now" }
   end
+
+  local ok, result = pcall(changes[request.change], unit)
   claims.release(unit)
 
   -- After the loss of the lease, any error is only a symptom, and the change is repeated.
-  if not ok and claims.has_lease(unit) then error(is_done, 0) end
-  return { kind = ok and is_done and "done" or "retry_now" }
+  if not ok and claims.has_lease(unit) then error(result, 0) end
+  return { kind = ok and result and "done" or "retry_now" }
 end
 
 --- Restarts the unit on this node, during an operation. If the restart fails, the record keeps its desired

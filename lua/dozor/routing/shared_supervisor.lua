@@ -15,7 +15,6 @@ local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local shared_specs = require "dozor.routing.shared_specs"
 local specs = require "dozor.runtime.spec"
-local update = require "dozor.runtime.update"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -473,7 +472,6 @@ function M.change_child(shared, id, change)
   local child_path = path.escape(shared.name)
   if id then child_path = path.join(child_path, id) end
 
-  if change == "forget" then update.check_forgetter(child_path, shared.name, id) end
   on_unit("change", shared, id, { change = change })
   if change == "stop" then return nil end
   return core_request.without_flush(client.call, "count_messages", child_path)

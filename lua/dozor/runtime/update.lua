@@ -79,17 +79,6 @@ function M.check_caller(changes, own_path)
   end
 end
 
---- Raises `cannot_wait` if `forget_child` would stop its caller, which could then not delete the state.
----@param child_path string
----@param supervisor_id string
----@param id string
-function M.check_forgetter(child_path, supervisor_id, id)
-  if not path.is_within(core.own_path(), child_path) then return end
-  local text = "forget_child waits for the child to exit, so call it from outside the child and its subtree; "
-    .. "an entity can use dozor.forget()"
-  errors.raise("cannot_wait", text, { supervisor_id = supervisor_id, child_id = id })
-end
-
 --- Keeps the supervisors of this node from giving up, until the calling process exits or passes false.
 --- Meanwhile no restart is counted, and a child that keeps failing is retried every second.
 ---@param is_on boolean

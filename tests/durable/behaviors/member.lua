@@ -10,6 +10,9 @@ end
 
 function M.handle_call(message)
   if message.forget then return select(2, pcall(dozor.supervisor.forget_child, "rooms", message.forget)) end
+  if message.helper_forgets then
+    return dozor.spawn(dozor.supervisor.forget_child, { "rooms", message.helper_forgets }, { link = true })
+  end
   if not message.ask then return dozor.self() end
   dozor.send(message.notify, "handling")
   dozor.sleep(message.after_ms)

@@ -210,6 +210,58 @@ test("forget_child deletes all of a subtree's state, although calls keep startin
   end
 end)
 
+dozor.behaviors.register("tally", {
+  durable = true,
+  init = function() return { count = 0 } end,
+  handle_call = function(_, state)
+    state.count = state.count + 1
+    return state.count
+  end,
+})
+
+for _, kind in ipairs { "ordinary", "shared", "shared tree" } do
+  local function is_saved() return require("dozor.routing.coordinator").call("peek", "rooms/r/tally") end
+  local function start_with_state()
+    local room = { children = { { id = "tally", behavior = "tally" }, member "chat", member "world" } }
+    local start = kind == "ordinary" and S.start or S.start_shared
+    start { name = "rooms", strategy = kind == "shared tree" and "one_for_all" or nil, children = { { id = "r", supervisor = room } } }
+    test.equal(dozor.call(address "tally", {}), 1)
+    assert(is_saved())
+  end
+
+  test(kind .. ": forget_child deletes the state, although the stop ends its caller", function()
+    start_with_state()
+    dozor.monitor(dozor.call(address "world", { helper_forgets = "r" }))
+    test.equal(dozor.receive(5000).reason, "shutdown")
+    test.eventually(function() return not is_saved() end)
+  end)
+
+  test(kind .. ": forget_child repeats a deletion that the store has refused", function()
+    start_with_state()
+    local claims = require "dozor.coordinator.claims"
+    local erase = claims.erase
+    function claims.erase(claim)
+      claims.erase, claim.token = erase, claim.token - 1
+      return erase(claim)
+    end
+
+    S.forget_child("rooms", "r")
+    assert(claims.erase == erase, "no deletion had an outdated token")
+    assert(not is_saved(), "the state is still saved")
+  end)
+end
+
+test("forget_child raises in the init of a sibling, for which the supervisor is waiting", function()
+  local forgetter = {
+    init = function() return { failure = select(2, pcall(dozor.supervisor.forget_child, "rooms", "r")) } end,
+    handle_call = function(_, state) return state.failure end,
+  }
+  S.start { name = "rooms", children = { { id = "r", behavior = "tally" } } }
+  test.equal(dozor.call(address(), {}), 1)
+  test.equal(dozor.call(S.start_child("rooms", { id = "f", behavior = forgetter }), {}).code, "cannot_wait")
+  test.equal(dozor.call(address(), {}), 2)
+end)
+
 local PLAYER = { id = "player", behavior = "player" }
 for kind, template in pairs { child = { behavior = "player" }, subtree = { supervisor = { children = { PLAYER } } } } do
   test(("a %s that starts while its supervisor is being removed gets its last turn"):format(kind), function()

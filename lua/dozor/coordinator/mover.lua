@@ -25,6 +25,7 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
+local core_request = require "dozor.runtime.request"
 local directory = require "dozor.coordinator.directory"
 local handover = require "dozor.coordinator.handover"
 local lifecycle = require "dozor.coordinator.lifecycle"
@@ -42,6 +43,7 @@ local SLOT_MS = 250 -- a move that takes longer no longer counts towards UNITS_A
 local STABLE_MS = 10000 -- see `keep_balanced`
 local REBALANCE_WAIT_MS = 3000 -- how long a move without a deadline waits for a busy unit
 local RECHECK_AFTER_MS = 100 -- the chosen node is consulted again if the unit took this long to get ready
+local RESERVED_MS = 0.1 -- of a shutdown's time for each unit: about the cost of a stop on a small machine
 local me = peers.me
 
 --- The exit reason of a tree that is moving. It shows the other nodes that the tree has not finished.
@@ -258,24 +260,47 @@ local function request_for(unit, cause, to, purpose)
   return request
 end
 
+--- Stops a unit that no node takes over, and ends the operation. The record keeps its desired state.
+local function stop_and_release(unit)
+  stop_for_move(unit)
+  if not units.release_if_finished(unit) then claims.release(unit) end
+end
+
+--- Whether the time until a shutdown's deadline is needed for stopping this node's remaining units.
+local function is_late(deadline) return core.now() + claims.count_units() * RESERVED_MS >= deadline end
+
+local has_reported_deadline = false
+
+--- Stops a unit of a node whose shutdown has no time left for a move, which takes several times as long.
+--- `before_move` still runs, as the last turn.
+local function stop_late(unit)
+  if not has_reported_deadline then
+    local text = "shutdown: there is no time to move all children, so some are only stopped; "
+      .. "next time, drain the node first, or raise shutdown_timeout_ms"
+    log.warn(text, { children = claims.count_units() })
+    has_reported_deadline = true
+  end
+
+  if unit.pid then pcall(core_request.call, unit.pid, core_request.HAND_OVER, { mode = "last" }, 0) end
+  stop_and_release(unit)
+end
+
 --- Moves a unit if its selector picks another node. Returns the `kind`, `to`, `cause` and `losses` of the
 --- move. Returns nothing if the unit is gone, or stays on a node that it does not have to leave.
 ---@param options dozor.coordinator.MoveOptions
 ---@return dozor.coordinator.MoveKind?, string?, dozor.Error?, dozor.coordinator.Losses?
 local function move_unit(unit, options)
   if not units.begin_operation(unit, "move") then return end
+  if options.cause == "shutdown" and is_late(options.deadline) then return stop_late(unit) end
 
   local request = request_for(unit, options.cause)
   local excluded = { [core.node()] = options.leaves }
   local node, cause = destination(unit, request, excluded)
   if end_operation_if_exited(unit) then return move_unit(unit, options) end -- waits for the clean-up
 
-  -- The unit must stop, although no node accepts it. Its record keeps its desired state for a later start.
   if not node and options.must_stop then
     M.prepare_stop(unit, options.deadline)
-    stop_for_move(unit)
-    if not units.release_if_finished(unit) then claims.release(unit) end
-    return
+    return stop_and_release(unit)
   end
 
   local stays_here = not node or node == core.node()
@@ -436,7 +461,7 @@ function M.drain()
   return move_units(units.list(), { cause = "drain", deadline = deadline, leaves = true })
 end
 
---- Stops every unit of this node, and starts it on another node where possible.
+--- Stops every unit of this node, and starts it on another node where possible before the deadline.
 ---@param deadline number when the units that are still busy are interrupted, on the clock of `core.now`
 ---@return dozor.coordinator.Move[]
 function M.evacuate(deadline)

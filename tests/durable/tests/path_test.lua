@@ -286,3 +286,33 @@ for kind, template in pairs { child = { behavior = "player" }, subtree = { super
     test.equal({ play_all(), dozor.call(player "slow", 0) }, { { 2, 2, 2, 2, 2, 2 }, 2 })
   end)
 end
+
+for _, kind in ipairs { "child", "subtree" } do
+  for _, restart in ipairs { "permanent", "transient" } do
+    test(("a %s %s that a stopping node has no time to move saves its state, and starts again"):format(restart, kind), function()
+      local child = kind == "child" and { behavior = "player" } or { supervisor = { children = { PLAYER } } }
+      local player = kind == "child" and address() or address "player"
+      child.id, child.restart = "r", restart
+      local node = test.start_node()
+      S.start_shared { name = "rooms", children = { child } }
+      S.restart_child("rooms", "r", node)
+      test.equal(dozor.call(player, 0), 1)
+
+      local reasons = {}
+      dozor.on_event(function(event) reasons[event.reason] = true end, { types = { "child_migrated" }, cluster = true })
+      local worker = dozor.info(require("dozor.routing.coordinator").pid(node)).worker
+      local neighbour
+      test.eventually(function() -- each worker has its own copy of the module that the member changes
+        neighbour = dozor.spawn("member", {}, { node = node })
+        return dozor.info(neighbour).worker == worker
+      end)
+      dozor.cast(neighbour, { stops_node = true, has_no_time = true })
+      test.eventually(function()
+        local _, pid = pcall(dozor.whereis, player)
+        return type(pid) == "string" and dozor.node_of(pid) ~= node
+      end)
+      test.equal(dozor.call(player, 0), 2)
+      assert(not reasons.shutdown, "a move has begun after the deadline")
+    end)
+  end
+end

@@ -427,7 +427,13 @@ function M.forget_child(sup, id)
     errors.raise("invalid_spec", text, { field = "name", supervisor_id = stats.id })
   end
   check_caller_is_outside(stats.path, stats.id, id)
-  local node = child and child.node_id or (process.info(sup) or not_found(sup)).node_id
+
+  local node = child and child.node_id
+  if not node then
+    local info = process.info(sup)
+    if not info then return not_found(sup) end
+    node = info.node_id
+  end
   terminate_and_erase(sup, id, path.join(stats.path, id), node)
 end
 

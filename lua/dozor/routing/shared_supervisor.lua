@@ -208,7 +208,7 @@ function M.check_idle_timeout(spec, get)
 end
 
 --- Logs the result of `check_idle_timeout`.
-function M.log_warning(spec)
+function M.warn_of_idle_timeout(spec)
   local warning = M.check_idle_timeout(spec, behaviors.get)
   if warning then log.warn(warning, { supervisor = spec.name }) end
 end
@@ -247,7 +247,7 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   local coordinator_pid = coordinator.pid()
   core.spawn_local_supervisor(spec, coordinator_pid, kind_of(spec))
   local supervisor = core.result()
-  M.log_warning(spec)
+  M.warn_of_idle_timeout(spec)
   local registration = M.registration_of(spec)
   registration.supervisor = supervisor
   registration.has_shared_store = client.shared()

@@ -243,7 +243,7 @@ end
 
 local function make_changes(context)
   take(context)
-  if context.spec then shared_supervisor.log_warning(context.spec) end
+  if context.spec then shared_supervisor.warn_of_idle_timeout(context.spec) end
 
   -- A supervisor that was starting meanwhile has the old spec, and is listed only once it runs.
   coordinator.call("await_starts", context.name)

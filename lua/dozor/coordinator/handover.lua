@@ -46,6 +46,7 @@ local MAX_NAMED = 20 -- of the paths in one line of a report
 ---@class dozor.coordinator.Tree: dozor.coordinator.Losses what a handover covers
 ---@field handover dozor.coordinator.Handover
 ---@field members dozor.coordinator.Member[]
+---@field size integer the number of processes, including supervisors
 ---@field group dozor.Pid[] see core/proc/handover.h
 ---@field began number
 ---@field busy string[] the paths of the members that were not ready in time
@@ -83,6 +84,7 @@ local function add_children(tree, nested, parent, ids)
       child.is_final = parent.is_final or final_ids[id]
       if ids and #tree.group < MAX_GROUP then table.insert(tree.group, pid) end
 
+      tree.size = tree.size + 1
       if is_supervisor then
         table.insert(nested, child)
       elseif child.limit_ms > 0 or not handover.is_brief then
@@ -110,7 +112,7 @@ end
 ---@param handover dozor.coordinator.Handover
 ---@return dozor.coordinator.Tree
 function M.walk(handover)
-  local tree = { handover = handover, members = {}, forgotten = {}, repeated = {} }
+  local tree = { handover = handover, members = {}, size = 0, forgotten = {}, repeated = {} }
   tree.group = handover.ids and {} or { handover.supervisor }
 
   local top = { pid = handover.supervisor, limit_ms = math.huge, is_final = handover.is_final == true }

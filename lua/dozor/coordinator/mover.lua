@@ -11,7 +11,7 @@
 ---      finishes its current work, and sets the other messages aside. The operation is suspended meanwhile.
 ---      If anything has changed, the move begins again.
 ---   4. `transfer` stops the process, keeps the claim, and sends the record's token to the new node. A unit
----      that has finished by then is released instead.
+---      that has finished by then is released instead, and so is any unit if a shutdown is short of time.
 ---   5. The new node claims the record with that token, and starts the unit (`directory.start_for_peer`). If
 ---      it does not, the old node releases the record and has the unit started on any node.
 ---
@@ -25,7 +25,6 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
-local core_request = require "dozor.runtime.request"
 local directory = require "dozor.coordinator.directory"
 local handover = require "dozor.coordinator.handover"
 local lifecycle = require "dozor.coordinator.lifecycle"
@@ -43,7 +42,8 @@ local SLOT_MS = 250 -- a move that takes longer no longer counts towards UNITS_A
 local STABLE_MS = 10000 -- see `keep_balanced`
 local REBALANCE_WAIT_MS = 3000 -- how long a move without a deadline waits for a busy unit
 local RECHECK_AFTER_MS = 100 -- the chosen node is consulted again if the unit took this long to get ready
-local RESERVED_MS = 0.1 -- of a shutdown's time for each unit: about the cost of a stop on a small machine
+local RESERVED_MS = 0.2 -- of a shutdown's time for each process: a handover and a stop on a small machine
+local COUNT_FRACTION = 0.1 -- of a shutdown's time: how long its moves wait for the processes to be counted
 local me = peers.me
 
 --- The exit reason of a tree that is moving. It shows the other nodes that the tree has not finished.
@@ -73,6 +73,12 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---@field leaves? boolean do not choose this node
 ---@field must_stop? boolean stop a unit that no other node accepts
 ---@field dry_run? boolean
+---@field reserve? dozor.coordinator.Reserve only in a shutdown
+
+---@class dozor.coordinator.Reserve the processes for whose stops a shutdown must keep time
+---@field by_unit table<dozor.coordinator.Unit, integer> only the units that have not been stopped yet
+---@field total integer
+---@field is_reported? boolean the log says that time is short
 
 -- ----------------------------------------------------------------------------------------------- one unit --
 
@@ -266,23 +272,29 @@ local function stop_and_release(unit)
   if not units.release_if_finished(unit) then claims.release(unit) end
 end
 
---- Whether the time until a shutdown's deadline is needed for stopping this node's remaining units.
-local function is_late(deadline) return core.now() + claims.count_units() * RESERVED_MS >= deadline end
+--- Sets how many of a unit's processes still have to stop. Does nothing once that has been set to nil.
+---@param reserve dozor.coordinator.Reserve
+---@param count? integer
+local function set_reserved(reserve, unit, count)
+  if not reserve.by_unit[unit] then return end
+  reserve.total = reserve.total - reserve.by_unit[unit] + (count or 0)
+  reserve.by_unit[unit] = count
+end
 
-local has_reported_deadline = false
+--- Whether the time until a shutdown's deadline is needed for stopping the remaining processes.
+---@param options dozor.coordinator.MoveOptions
+local function is_late(options)
+  return options.reserve and core.now() + options.reserve.total * RESERVED_MS >= options.deadline
+end
 
---- Stops a unit of a node whose shutdown has no time left for a move, which takes several times as long.
---- `before_move` still runs, as the last turn.
-local function stop_late(unit)
-  if not has_reported_deadline then
-    local text = "shutdown: there is no time to move all children, so some are only stopped; "
-      .. "next time, drain the node first, or raise shutdown_timeout_ms"
-    log.warn(text, { children = claims.count_units() })
-    has_reported_deadline = true
-  end
+--- Logs, once in a shutdown, that units are released instead of transferred.
+local function report_late(reserve)
+  if reserve.is_reported then return end
+  reserve.is_reported = true
 
-  if unit.pid then pcall(core_request.call, unit.pid, core_request.HAND_OVER, { mode = "last" }, 0) end
-  stop_and_release(unit)
+  local text = "shutdown: time is short, so some children are stopped now and start elsewhere later; "
+    .. "next time, drain the node first, or raise shutdown_timeout_ms"
+  log.warn(text, { processes_left = reserve.total })
 end
 
 --- Moves a unit if its selector picks another node. Returns the `kind`, `to`, `cause` and `losses` of the
@@ -291,7 +303,6 @@ end
 ---@return dozor.coordinator.MoveKind?, string?, dozor.Error?, dozor.coordinator.Losses?
 local function move_unit(unit, options)
   if not units.begin_operation(unit, "move") then return end
-  if options.cause == "shutdown" and is_late(options.deadline) then return stop_late(unit) end
 
   local request = request_for(unit, options.cause)
   local excluded = { [core.node()] = options.leaves }
@@ -319,6 +330,12 @@ local function move_unit(unit, options)
   local readiness, losses = await_ready(unit, request, node, options.deadline)
   if readiness == "changed" then return move_unit(unit, options) end
   if readiness == "busy" then return "busy" end
+
+  -- A transfer waits for the start on the other node. The scan or the next message starts a released unit.
+  if is_late(options) then
+    report_late(options.reserve)
+    return stop_and_release(unit)
+  end
 
   local ok, outcome = pcall(transfer, unit, request, node) ---@type boolean, table
   if not ok then return "failed", nil, outcome end
@@ -436,6 +453,7 @@ local function move_units(list, options)
       table.insert(moves, move)
     end
 
+    if options.reserve then set_reserved(options.reserve, unit, nil) end
     left = left - 1
     tasks.wake(done)
     if left == 0 then tasks.wake(all_done) end
@@ -461,12 +479,30 @@ function M.drain()
   return move_units(units.list(), { cause = "drain", deadline = deadline, leaves = true })
 end
 
+--- Counts the processes of the units. After the timeout, the count continues in the background.
+---@return dozor.coordinator.Reserve
+local function reserve_for(list, timeout_ms)
+  local reserve = { by_unit = {}, total = #list }
+  for _, unit in ipairs(list) do
+    reserve.by_unit[unit] = 1
+  end
+
+  local function count(unit)
+    local tree = handover.walk(units.handover_of(unit))
+    set_reserved(reserve, unit, math.max(tree.size, 1)) -- a unit that is still starting is not listed
+  end
+  tasks.each(list, count, UNITS_AT_ONCE, timeout_ms)
+  return reserve
+end
+
 --- Stops every unit of this node, and starts it on another node where possible before the deadline.
 ---@param deadline number when the units that are still busy are interrupted, on the clock of `core.now`
 ---@return dozor.coordinator.Move[]
 function M.evacuate(deadline)
+  local list = units.list()
   local options = { cause = "shutdown", deadline = deadline, leaves = true, must_stop = true }
-  return move_units(units.list(), options)
+  options.reserve = reserve_for(list, COUNT_FRACTION * (deadline - core.now()))
+  return move_units(list, options)
 end
 
 --- Runs the selector of each unit again, and moves the units for which it picks another node. `except` is the

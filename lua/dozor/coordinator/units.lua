@@ -392,7 +392,7 @@ end
 
 --- Describes a handover of the unit, with all that is below it.
 ---@param unit dozor.coordinator.Unit
----@param deadline number
+---@param deadline? number
 ---@return dozor.coordinator.Handover
 function M.handover_of(unit, deadline)
   return { supervisor = unit.registration.supervisor, ids = { child_id(unit) }, deadline = deadline }
@@ -959,7 +959,8 @@ function M.change(request)
 
   -- After the loss of the lease, any error is only a symptom, and the change is repeated.
   if not ok and claims.has_lease(unit) then error(result, 0) end
-  return { kind = ok and result and "done" or "retry_now" }
+  if ok and result then return { kind = "done" } end
+  return { kind = "retry_now" }
 end
 
 --- Restarts the unit on this node, during an operation. If the restart fails, the record keeps its desired

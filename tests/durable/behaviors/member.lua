@@ -20,7 +20,7 @@ function M.handle_call(message)
 end
 
 function M.handle_cast(message)
-  if message.has_no_time then require("dozor.routing.coordinator").WAIT_FRACTION = 0 end
+  if message.wait_fraction then require("dozor.routing.coordinator").WAIT_FRACTION = message.wait_fraction end
   if message.stops_node then return dozor.shutdown() end
   dozor.send(message.to, message.n)
 end

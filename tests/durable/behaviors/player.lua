@@ -1,11 +1,23 @@
---- Counts its calls, each of which says how long it takes. It saves the count only in `before_move`.
+--- Counts its calls, each of which says how long it takes. It saves the count only for `before_move`, which
+--- the argument "defers" makes reply later.
 local dozor = require "dozor"
 
 local M = { durable = { "saved" } }
 
-function M.init() return { count = 0 } end
+function M.init(option) return { count = 0, defers = option == "defers" } end
 
-function M.before_move(state) state.saved = state.count end
+function M.before_move(state, from)
+  if state.defers then
+    dozor.send_after(10, dozor.self(), from)
+    return dozor.NOREPLY
+  end
+  state.saved = state.count
+end
+
+function M.handle_info(from, state)
+  state.saved = state.count
+  dozor.reply(from, true)
+end
 
 function M.restored(state) state.count = state.saved or 0 end
 

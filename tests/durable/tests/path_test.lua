@@ -1,5 +1,6 @@
 --- path_test.lua - the addresses of nested children.
 
+local core = require "dozor.core"
 local dozor = require "dozor"
 local test = require "dozor.test"
 
@@ -287,32 +288,114 @@ for kind, template in pairs { child = { behavior = "player" }, subtree = { super
   end)
 end
 
+--- Stops the node of `player` with only a fraction of the usual time for moves. Waits until the player runs on
+--- another node, and returns the log.
+local function stop_in_haste(player, fraction)
+  local node = dozor.node_of(dozor.whereis(player))
+  local worker = dozor.info(require("dozor.routing.coordinator").pid(node)).worker
+  local neighbour
+  test.eventually(function() -- each worker has its own copy of the module that the member changes
+    neighbour = dozor.spawn("member", {}, { node = node })
+    return dozor.info(neighbour).worker == worker
+  end)
+
+  core.sim_logged()
+  dozor.cast(neighbour, { stops_node = true, wait_fraction = fraction })
+  test.eventually(function()
+    local _, pid = pcall(dozor.whereis, player)
+    return type(pid) == "string" and dozor.node_of(pid) ~= node
+  end, 30000)
+  return core.sim_logged() or ""
+end
+
+--- Starts the shared supervisor "rooms", and moves its only child "r" to a new node.
+local function start_elsewhere(child)
+  local node = test.start_node()
+  child.id = "r"
+  S.start_shared { name = "rooms", children = { child } }
+  S.restart_child("rooms", "r", node)
+end
+
 for _, kind in ipairs { "child", "subtree" } do
   for _, restart in ipairs { "permanent", "transient" } do
     test(("a %s %s that a stopping node has no time to move saves its state, and starts again"):format(restart, kind), function()
       local child = kind == "child" and { behavior = "player" } or { supervisor = { children = { PLAYER } } }
       local player = kind == "child" and address() or address "player"
-      child.id, child.restart = "r", restart
-      local node = test.start_node()
-      S.start_shared { name = "rooms", children = { child } }
-      S.restart_child("rooms", "r", node)
+      child.restart = restart
+      start_elsewhere(child)
       test.equal(dozor.call(player, 0), 1)
 
-      local reasons = {}
+      local me, reasons = dozor.self(), {}
       dozor.on_event(function(event) reasons[event.reason] = true end, { types = { "child_migrated" }, cluster = true })
-      local worker = dozor.info(require("dozor.routing.coordinator").pid(node)).worker
-      local neighbour
-      test.eventually(function() -- each worker has its own copy of the module that the member changes
-        neighbour = dozor.spawn("member", {}, { node = node })
-        return dozor.info(neighbour).worker == worker
-      end)
-      dozor.cast(neighbour, { stops_node = true, has_no_time = true })
-      test.eventually(function()
-        local _, pid = pcall(dozor.whereis, player)
-        return type(pid) == "string" and dozor.node_of(pid) ~= node
-      end)
-      test.equal(dozor.call(player, 0), 2)
+      dozor.spawn(function() dozor.send(me, dozor.call(player, 2000)) end) -- is still being handled at the stop
+      assert(stop_in_haste(player, 0):find "time is short.*drain the node first")
+      test.equal({ dozor.receive(1000), dozor.call(player, 0) }, { 2, 3 })
       assert(not reasons.shutdown, "a move has begun after the deadline")
     end)
   end
 end
+
+for _, kind in ipairs { "subtree", "shared tree" } do
+  test(("the log names what a %s forgets and repeats if its node has no time to move it"):format(kind), function()
+    local room = { children = { PLAYER, { id = "job", behavior = "member", restart = "temporary" } } }
+    if kind == "subtree" then
+      start_elsewhere { supervisor = room }
+    else
+      local spec = { name = "rooms", strategy = "one_for_all", children = { { id = "r", supervisor = room } } }
+      spec.node_selector = { where = { role = "game" } }
+      for _ = 1, 2 do test.start_node { attributes = { role = "game" } } end
+      S.start_shared(spec)
+    end
+    test.equal(dozor.call(address "player", 0), 1)
+    S.start_child(dozor.whereis(address()), member "guest")
+
+    local log = stop_in_haste(address "player", 0)
+    assert(log:find "time is short", log)
+    assert(log:find "added at run time children=rooms/r/guest", log)
+    assert(log:find "temporary children again children=rooms/r/job", log)
+    test.equal(dozor.call(address "player", 0), 2)
+  end)
+end
+
+local SHORT_FRACTION = 0.002 -- gives the moves 40 ms, which is the reserve of 200 processes
+
+local function crowd(size)
+  local children = {}
+  for i = 1, size do children[i] = { id = "p" .. i, behavior = "player" } end
+  return { children = children }
+end
+
+for _, size in ipairs { 5, 500 } do
+  test(("a stopping node reserves time for each of a subtree's %d children"):format(size), function()
+    start_elsewhere { supervisor = crowd(size) }
+    for i = 1, size do test.equal(dozor.call(address("p" .. i), 0), 1) end
+
+    local log = stop_in_haste(address "p1", SHORT_FRACTION)
+    test.equal(log:match "processes_left=(%d+)", size == 500 and "501" or nil)
+    for i = 1, size do test.equal(dozor.call(address("p" .. i), 0), 2) end
+  end)
+end
+
+for _, case in ipairs {
+  { "whose before_move defers", { behavior = "player", args = { "defers" } } },
+  { "with brutal_kill", { behavior = "player", shutdown_timeout_ms = "brutal_kill" } },
+} do
+  test(("a child %s saves its state, although its node has no time to move it"):format(case[1]), function()
+    start_elsewhere(case[2])
+    test.equal(dozor.call(address(), 0), 1)
+    assert(stop_in_haste(address(), 0):find "time is short")
+    test.equal(dozor.call(address(), 0), 2)
+  end)
+end
+
+test("messages wait in order for a subtree that its node has no time to move", function()
+  start_elsewhere { supervisor = ROOM }
+  under_traffic(WORLD, function() assert(stop_in_haste(WORLD, 0):find "time is short") end)
+end)
+
+test("an idle timeout for subtrees gets one warning", function()
+  core.sim_logged()
+  S.start_shared { name = "rooms", idle_timeout_ms = 1000, child_template = { supervisor = ROOM } }
+  local _, count = core.sim_logged():gsub("idle_timeout_ms has no effect", "")
+  test.equal(count, 1)
+end)

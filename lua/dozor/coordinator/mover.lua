@@ -6,7 +6,8 @@
 ---   1. It begins the operation "move" or "restart" (lifecycle.lua), so a unit that is still starting moves
 ---      only after its start is over.
 ---   2. `destination` runs the selector, and asks the chosen node whether it would accept the unit. The unit
----      is not disturbed until a node has agreed, although that node reserves nothing.
+---      is not disturbed until a node has agreed, although that node reserves nothing. A shutdown that is
+---      short of time does not ask.
 ---   3. `await_ready` runs the *handover* (handover.lua): each process of the unit runs `before_move`,
 ---      finishes its current work, and sets the other messages aside. The operation is suspended meanwhile.
 ---      If anything has changed, the move begins again.
@@ -43,8 +44,12 @@ local STABLE_MS = 10000 -- see `keep_balanced`
 local REBALANCE_WAIT_MS = 3000 -- how long a move without a deadline waits for a busy unit
 local RECHECK_AFTER_MS = 100 -- the chosen node is consulted again if the unit took this long to get ready
 local RESERVED_MS = 0.2 -- of a shutdown's time for each process: a handover and a stop on a small machine
-local COUNT_FRACTION = 0.1 -- of a shutdown's time: how long its moves wait for the processes to be counted
 local me = peers.me
+
+-- These are fractions of the time until a shutdown's deadline.
+local COUNT_FRACTION = 0.1 -- how long the moves wait for the processes to be counted
+local MIN_WAIT_FRACTION = 0.5 -- busy units get at least this long, however large the reserve is
+local OVERTIME_FRACTION = 0.1 -- transfers may end this late, so that a few interrupted units still move
 
 --- The exit reason of a tree that is moving. It shows the other nodes that the tree has not finished.
 local MOVED = { code = "shutdown", cause = "moved" }
@@ -73,11 +78,13 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---@field leaves? boolean do not choose this node
 ---@field must_stop? boolean stop a unit that no other node accepts
 ---@field dry_run? boolean
+---@field slot_ms? number default SLOT_MS
 ---@field reserve? dozor.coordinator.Reserve only in a shutdown
 
 ---@class dozor.coordinator.Reserve the processes for whose stops a shutdown must keep time
 ---@field by_unit table<dozor.coordinator.Unit, integer> only the units that have not been stopped yet
 ---@field total integer
+---@field ends_at number when all of them should have stopped
 ---@field is_reported? boolean the log says that time is short
 
 -- ----------------------------------------------------------------------------------------------- one unit --
@@ -94,9 +101,10 @@ local function no_node(message) return nil, { code = "no_available_node", messag
 --- Returns the node that the unit's selector picks among those that would start the unit, or nil and the
 --- cause. That may be this node.
 ---@param excluded table<string, any> by node id; the nodes that refuse are added
+---@param is_hurried? boolean do not wait for the node to agree
 ---@return string? node
 ---@return any cause
-local function destination(unit, request, excluded)
+local function destination(unit, request, excluded, is_hurried)
   -- A temporary child that is on demand can start again, but only for a request that names it.
   local is_spared = unit.mode == "on_demand" and request.cause ~= "restart_child" and units.is_temporary(unit)
   if unit.mode == "temporary" or is_spared then return no_node "a temporary child is never restarted" end
@@ -111,7 +119,7 @@ local function destination(unit, request, excluded)
       break
     end
 
-    if peer == me then return node end
+    if peer == me or is_hurried then return node end
     local is_accepted, refusal = accepts(peer, request)
     if is_accepted then return node end
     excluded[peer.node] = true
@@ -134,7 +142,7 @@ end
 --- the unit, and continues only if the result is "ready". "changed" means that the unit has exited, or that
 --- the node no longer accepts it.
 ---@param request? dozor.coordinator.Request
----@param node string the unit's next node
+---@param node? string the unit's next node, if one has agreed
 ---@param interrupt_at? number see `deadline` in dozor.coordinator.MoveOptions
 ---@return "ready"|"busy"|"changed"
 ---@return dozor.coordinator.Losses?
@@ -152,8 +160,10 @@ local function hand_over(unit, request, node, interrupt_at)
   end
 
   -- During the wait, the node may have begun to refuse units.
-  local needs_check = node ~= core.node() and core.now() - began >= RECHECK_AFTER_MS
-  local is_accepted = not needs_check or accepts(peers.get(node), request)
+  local is_accepted = true
+  if node and node ~= core.node() and core.now() - began >= RECHECK_AFTER_MS then
+    is_accepted = accepts(peers.get(node), request)
+  end
   if not is_accepted then handover.cancel(plan) end
   if not is_accepted or not units.begin_operation(unit, operation) then return "changed" end
 
@@ -281,10 +291,11 @@ local function set_reserved(reserve, unit, count)
   reserve.by_unit[unit] = count
 end
 
---- Whether the time until a shutdown's deadline is needed for stopping the remaining processes.
----@param options dozor.coordinator.MoveOptions
-local function is_late(options)
-  return options.reserve and core.now() + options.reserve.total * RESERVED_MS >= options.deadline
+--- Whether the rest of a shutdown's time is needed for stopping the remaining processes.
+---@param reserve? dozor.coordinator.Reserve
+local function is_late(reserve)
+  if not reserve then return false end
+  return core.now() + reserve.total * RESERVED_MS >= reserve.ends_at
 end
 
 --- Logs, once in a shutdown, that units are released instead of transferred.
@@ -306,7 +317,8 @@ local function move_unit(unit, options)
 
   local request = request_for(unit, options.cause)
   local excluded = { [core.node()] = options.leaves }
-  local node, cause = destination(unit, request, excluded)
+  local is_hurried = is_late(options.reserve) -- the unit will be released, so no node has to agree
+  local node, cause = destination(unit, request, excluded, is_hurried)
   if end_operation_if_exited(unit) then return move_unit(unit, options) end -- waits for the clean-up
 
   if not node and options.must_stop then
@@ -327,12 +339,13 @@ local function move_unit(unit, options)
     return "moved", node
   end
 
-  local readiness, losses = await_ready(unit, request, node, options.deadline)
+  local agreed_node = not is_hurried and node or nil
+  local readiness, losses = await_ready(unit, request, agreed_node, options.deadline)
   if readiness == "changed" then return move_unit(unit, options) end
   if readiness == "busy" then return "busy" end
 
   -- A transfer waits for the start on the other node. The scan or the next message starts a released unit.
-  if is_late(options) then
+  if is_hurried or is_late(options.reserve) then
     report_late(options.reserve)
     return stop_and_release(unit)
   end
@@ -464,7 +477,7 @@ local function move_units(list, options)
   tasks.each(list, function(unit)
     local done = {}
     tasks.start(run, unit, done)
-    tasks.wait(done, SLOT_MS)
+    tasks.wait(done, options.slot_ms or SLOT_MS)
   end, UNITS_AT_ONCE)
   if left > 0 then tasks.wait(all_done) end
 
@@ -479,10 +492,11 @@ function M.drain()
   return move_units(units.list(), { cause = "drain", deadline = deadline, leaves = true })
 end
 
---- Counts the processes of the units. After the timeout, the count continues in the background.
+--- Counts the processes of the units. A count that takes long continues in the background.
+---@param time_ms number the time until the shutdown's deadline
 ---@return dozor.coordinator.Reserve
-local function reserve_for(list, timeout_ms)
-  local reserve = { by_unit = {}, total = #list }
+local function reserve_for(list, time_ms)
+  local reserve = { by_unit = {}, total = #list, ends_at = core.now() + (1 + OVERTIME_FRACTION) * time_ms }
   for _, unit in ipairs(list) do
     reserve.by_unit[unit] = 1
   end
@@ -491,17 +505,26 @@ local function reserve_for(list, timeout_ms)
     local tree = handover.walk(units.handover_of(unit))
     set_reserved(reserve, unit, math.max(tree.size, 1)) -- a unit that is still starting is not listed
   end
-  tasks.each(list, count, UNITS_AT_ONCE, timeout_ms)
+  tasks.each(list, count, UNITS_AT_ONCE, COUNT_FRACTION * time_ms)
   return reserve
 end
 
 --- Stops every unit of this node, and starts it on another node where possible before the deadline.
----@param deadline number when the units that are still busy are interrupted, on the clock of `core.now`
+---@param deadline number the latest time at which busy units are interrupted, on the clock of `core.now`
 ---@return dozor.coordinator.Move[]
 function M.evacuate(deadline)
   local list = units.list()
-  local options = { cause = "shutdown", deadline = deadline, leaves = true, must_stop = true }
-  options.reserve = reserve_for(list, COUNT_FRACTION * (deadline - core.now()))
+  local reserve = reserve_for(list, deadline - core.now())
+  local options = { cause = "shutdown", leaves = true, must_stop = true, reserve = reserve }
+
+  -- Busy units must not use up the reserve.
+  local left_ms = deadline - core.now()
+  local wait_ms = math.max(left_ms - reserve.total * RESERVED_MS, MIN_WAIT_FRACTION * left_ms)
+  options.deadline = core.now() + wait_ms
+
+  -- Every handover begins before that deadline, even if each unit keeps its slot for as long as it may.
+  local rounds = math.floor(#list / UNITS_AT_ONCE) + 1
+  options.slot_ms = math.min(SLOT_MS, wait_ms / rounds)
   return move_units(list, options)
 end
 

@@ -1,5 +1,5 @@
---- Counts its calls, each of which says how long it takes. It saves the count only for `before_move`, which
---- the argument "defers" makes reply later.
+--- Counts its calls, each of which says how long it takes. It saves the count only before a move.
+--- With the argument "defers", `before_move` saves and replies 10 ms later.
 local dozor = require "dozor"
 
 local M = { durable = { "saved" } }
@@ -22,6 +22,7 @@ end
 function M.restored(state) state.count = state.saved or 0 end
 
 function M.handle_call(ms, state)
+  if ms == "never" then return dozor.NOREPLY end
   dozor.sleep(ms)
   state.count = state.count + 1
   return state.count

@@ -289,7 +289,7 @@ for kind, template in pairs { child = { behavior = "player" }, subtree = { super
 end
 
 --- Stops the node of `player` with only a fraction of the usual time for moves. Waits until the player runs on
---- another node, and returns the log.
+--- another node, and returns the log, and when the stop began.
 local function stop_in_haste(player, fraction)
   local node = dozor.node_of(dozor.whereis(player))
   local worker = dozor.info(require("dozor.routing.coordinator").pid(node)).worker
@@ -299,13 +299,14 @@ local function stop_in_haste(player, fraction)
     return dozor.info(neighbour).worker == worker
   end)
 
-  core.sim_logged()
+  local began = dozor.now()
+  core.sim_logged() -- discards the earlier lines
   dozor.cast(neighbour, { stops_node = true, wait_fraction = fraction })
   test.eventually(function()
     local _, pid = pcall(dozor.whereis, player)
     return type(pid) == "string" and dozor.node_of(pid) ~= node
   end, 30000)
-  return core.sim_logged() or ""
+  return core.sim_logged() or "", began
 end
 
 --- Starts the shared supervisor "rooms", and moves its only child "r" to a new node.
@@ -387,6 +388,38 @@ for _, case in ipairs {
     test.equal(dozor.call(address(), 0), 2)
   end)
 end
+
+test("a child that is busy until the deadline still moves, if its node has few others", function()
+  start_elsewhere { behavior = "player" }
+  dozor.spawn(function() pcall(dozor.call, address(), "never", "infinity") end)
+
+  local log = stop_in_haste(address(), 0.1)
+  assert(log:find "still busy" and not log:find "time is short", log)
+end)
+
+test("busy children do not use up the time that a stopping node has reserved", function()
+  local game = { role = "game" }
+  local spec = crowd(2100)
+  spec.name, spec.node_selector = "rooms", { where = game }
+  test.start_node { attributes = game }
+  S.start_shared(spec)
+  local stopped_at
+  for i = 1, #spec.children do
+    local player = dozor.address("rooms", "p" .. i)
+    dozor.call(player, 0)
+    dozor.spawn(function()
+      pcall(dozor.call, player, "never", "infinity")
+      stopped_at = dozor.now()
+    end)
+  end
+  test.start_node { attributes = game }
+
+  -- The moves get 400 ms. The child p999 is the last one in the order of their paths.
+  local _, began = stop_in_haste(dozor.address("rooms", "p999"), 0.02)
+  local took_ms = stopped_at - began
+  assert(took_ms < 400, ("the children have stopped after %d ms"):format(took_ms))
+  for i = 1, #spec.children do test.equal(dozor.call(dozor.address("rooms", "p" .. i), 0), 2) end
+end)
 
 test("messages wait in order for a subtree that its node has no time to move", function()
   start_elsewhere { supervisor = ROOM }

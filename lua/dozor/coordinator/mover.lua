@@ -48,7 +48,7 @@ local me = peers.me
 
 -- These are fractions of the time until a shutdown's deadline.
 local COUNT_FRACTION = 0.1 -- how long the moves wait for the processes to be counted
-local MIN_WAIT_FRACTION = 0.5 -- busy units get at least this long, however large the reserve is
+local MIN_WAIT_FRACTION = 0.5 -- no unit is interrupted earlier, however large the reserve is
 local OVERTIME_FRACTION = 0.1 -- transfers may end this late, so that a few interrupted units still move
 
 --- The exit reason of a tree that is moving. It shows the other nodes that the tree has not finished.
@@ -282,11 +282,11 @@ local function stop_and_release(unit)
   if not units.release_if_finished(unit) then claims.release(unit) end
 end
 
---- Sets how many of a unit's processes still have to stop. Does nothing once that has been set to nil.
+--- Sets how many of a unit's processes still have to stop. Nil means that the unit has stopped.
 ---@param reserve dozor.coordinator.Reserve
 ---@param count? integer
 local function set_reserved(reserve, unit, count)
-  if not reserve.by_unit[unit] then return end
+  if not reserve.by_unit[unit] then return end -- a slow count has ended after the unit's stop
   reserve.total = reserve.total - reserve.by_unit[unit] + (count or 0)
   reserve.by_unit[unit] = count
 end
@@ -317,7 +317,10 @@ local function move_unit(unit, options)
 
   local request = request_for(unit, options.cause)
   local excluded = { [core.node()] = options.leaves }
-  local is_hurried = is_late(options.reserve) -- the unit will be released, so no node has to agree
+
+  -- A hurried unit will be released, so no node has to agree. The selector still runs, because a unit that
+  -- gets no successor must handle all its messages.
+  local is_hurried = is_late(options.reserve)
   local node, cause = destination(unit, request, excluded, is_hurried)
   if end_operation_if_exited(unit) then return move_unit(unit, options) end -- waits for the clean-up
 

@@ -414,7 +414,7 @@ test("busy children do not use up the time that a stopping node has reserved", f
   end
   test.start_node { attributes = game }
 
-  -- The moves get 400 ms. The child p999 is the last one in the order of their paths.
+  -- The moves get 400 simulated ms. The child p999 is the last one in the order of their paths.
   local _, began = stop_in_haste(dozor.address("rooms", "p999"), 0.02)
   local took_ms = stopped_at - began
   assert(took_ms < 400, ("the children have stopped after %d ms"):format(took_ms))

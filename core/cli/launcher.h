@@ -19,7 +19,7 @@ int launcher_read(int fd, const char *path, const char *id, struct up_settings *
                   struct string_list *options);
 /* For the process that the launcher starts before a restart, and a node for a reload: evaluates the config
  * again, and appends its value to the file `fd` if it is valid. For a reload, the file contains a request (see
- * lua/dozor/commands/reload_config.lua). Returns 0 or EXIT_FAILED. */
+ * lua/dozor/reload/config.lua). Returns 0 or EXIT_FAILED. */
 int launcher_evaluate(int fd, const char *path);
 
 #endif

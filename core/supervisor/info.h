@@ -6,7 +6,7 @@
 
 /* Replies to a query. Returns false if the request is not a query.
  * REQ_HAND_OVER is a query too: { ids = } -> { path =, children = } for those ids. Without `ids`, the reply is for
- * all children, and also has `forgotten` and `repeated`; see lua/dozor/coordinator/handover.lua. With `is_leaving`,
+ * all children, and also has `forgotten` and `repeated`; see lua/dozor/planned/handover.lua. With `is_leaving`,
  * the supervisor's next stop counts as planned. The modes "last" and "final" are as in proc/handover.h. */
 bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);

@@ -7,7 +7,7 @@ local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}

@@ -11,7 +11,7 @@ local path = require "dozor.runtime.path"
 local diagnostics = require "dozor.runtime.diagnostics"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
 

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 
 local M = {}
 

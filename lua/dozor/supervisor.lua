@@ -225,7 +225,7 @@ function M.update(root, spec, args)
   local here = root ~= nil and is_here(root)
   spec = specs.prepare(spec, name)
   if root ~= nil and core.own_path() then
-    local update = require "dozor.runtime.update"
+    local update = require "dozor.planned.update"
     local is_valid, changes = pcall(update.request, root, { spec = spec, dry_run = true })
     if is_valid then update.check_caller(changes, core.own_path()) end -- else the update raises the error
   end

@@ -999,7 +999,7 @@ row "children_outdated" {
       local file = assert(io.open("a/tariff.lua", "a"))
       file:write "\n"
       file:close()
-      local code = require "dozor.runtime.code" code.take(code.read())]], "--behaviors", "a")
+      local code = require "dozor.runtime.release.code" code.take(code.read())]], "--behaviors", "a")
   end,
   cure = "command",
 }

@@ -446,7 +446,7 @@ reload_reaches_all_children_even_if_the_file_is_loaded_and_a_child_exits() {
   start_cluster
   local leave='if id == 1 and io.open "'"$work"'/leave" then local d = require "dozor" d.spawn(d.supervisor.terminate_child, { "meters", "c-12" }) end'
   sed -i.old "s|return { id = id }|$leave return { id = 'new' }|" "$work/behaviors/meter.lua"
-  for node in a b c; do run 0 "$dozor" shell --node "$node" <<<'local code = require "dozor.runtime.code" code.take(code.read())'; done
+  for node in a b c; do run 0 "$dozor" shell --node "$node" <<<'local code = require "dozor.runtime.release.code" code.take(code.read())'; done
   touch "$work/leave"
   run 0 "$dozor" reload
   mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"

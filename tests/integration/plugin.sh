@@ -16,7 +16,7 @@ balance: 40' ] || fail "the output differs"
 a_changed_plugin_needs_a_restart() {
   cp "$plugin" "$work/copy.so"
   write changed.lua <<'LUA'
-local code, path = require "dozor.runtime.code", ...
+local code, path = require "dozor.runtime.release.code", ...
 assert(#code.read().report.obstacles == 0)
 local bytes = assert(io.open(path, "rb")):read "*a"
 os.remove(path) -- the loaded library must stay as it is

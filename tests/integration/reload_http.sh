@@ -92,7 +92,7 @@ start_reload() {
 }
 # The nodes free the old code as the last step before they wait for requests.
 is_settled() {
-  "$dozor" shell --node a <<<'local r = require("dozor.runtime.sources").facts().reloads.current.web return r and not r.previous' | grep -q true
+  "$dozor" shell --node a <<<'local r = require("dozor.runtime.release.sources").facts().reloads.current.web return r and not r.previous' | grep -q true
 }
 await_settled() { wait_until is_settled || fail "the reload is not applied"; }
 expect_exit() {

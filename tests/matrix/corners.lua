@@ -249,7 +249,7 @@ for _, strategy in ipairs { "one_for_one", "one_for_all" } do
       assert(not command("restart", "top/x").ok)
       dozor.sleep "infinity"
     end)
-    local ok, err = pcall(require("dozor.runtime.update").request, top, { outdated = { pid() }, reload = true })
+    local ok, err = pcall(require("dozor.planned.update").request, top, { outdated = { pid() }, reload = true })
     assert(not ok and tostring(err):find "bad code", tostring(err))
   end)
 end

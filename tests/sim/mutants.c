@@ -156,10 +156,10 @@ static const struct replacement {
     {"drain_moves_temporary", "dozor.commands.drain", "is_temporary or child.spec.restart == \"temporary\"",
      "false"},
     {"drain_enters_spared", "dozor.commands.drain", "not lineage.nodes[node.id]", "true"},
-    {"handover_stays_at_top", "dozor.coordinator.handover", "table.insert(nested, child)", ""},
+    {"handover_stays_at_top", "dozor.planned.handover", "table.insert(nested, child)", ""},
     {"path_does_not_wait", "dozor.coordinator.directory", "\"running\" then return result end",
      "'running' then fail_nested(request, depth, 'noproc', 'is restarting') end"},
-    {"repeats_silently", "dozor.coordinator.handover", "add_paths(tree.repeated, reply.path, reply.repeated)",
+    {"repeats_silently", "dozor.planned.handover", "add_paths(tree.repeated, reply.path, reply.repeated)",
      ""},
     /* A lease's validity is measured from the reply to its renewal, however late that reply is. */
     {"valid_from_reply", "dozor.coordinator.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},

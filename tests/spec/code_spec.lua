@@ -1,11 +1,11 @@
---- code_spec.lua - a node's sources of Lua files, and how runtime/code.lua replaces them.
+--- code_spec.lua - a node's sources of Lua files, and how runtime/release/code.lua replaces them.
 --- Covers: core/vm/state/snapshot.c core/vm/lib/snapshot.c
 
-local code = require "dozor.runtime.code"
+local code = require "dozor.runtime.release.code"
 local dozor = require "dozor"
 local outdated = require "dozor.inspect.outdated"
 local snapshots = require "dozor.runtime.release.snapshot"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 local uv = require "luv"
 
 local S = dozor.supervisor

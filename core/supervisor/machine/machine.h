@@ -87,7 +87,7 @@ void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len);
 
 struct sup_update_request {
-    /* A map that has passed term_check. lua/dozor/runtime/update.lua describes the fields. With `is_internal`,
+    /* A map that has passed term_check. lua/dozor/planned/update.lua describes the fields. With `is_internal`,
      * the reply is the list of changes instead of nil. A parent also sets `is_nested` (see update.h). */
     const uint8_t *term;
     size_t len;

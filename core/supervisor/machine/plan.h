@@ -1,5 +1,5 @@
 /* plan.h - compares the running spec with the spec of an update, and decides what happens to each child.
- * Owns:    sup_child.update.change, and the list of changes in the reply (lua/dozor/runtime/update.lua).
+ * Owns:    sup_child.update.change, and the list of changes in the reply (lua/dozor/planned/update.lua).
  *
  * Encoded values are compared by their digests, so the order of a table's keys does not matter. A function is
  * encoded as a reference, so it is compared by identity. */

@@ -92,7 +92,7 @@ bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t o
 bool behaviors_is_loaded_file(struct behaviors *b, const char *name, size_t len);
 /* Stores a setting for all Lua states, replacing an earlier value of that name. */
 int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob *value);
-/* Stores the digest of a plug-in's file as a setting, for lua/dozor/runtime/sources.lua. */
+/* Stores the digest of a plug-in's file as a setting, for lua/dozor/runtime/release/sources.lua. */
 int behaviors_note_plugin(struct behaviors *b, const char *path);
 /* Returns the oldest setting numbered above *number and updates *number to that setting's number. Returns
  * NULL if there is no such setting. The caller owns a reference to the value. *name is valid until

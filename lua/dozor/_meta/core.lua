@@ -629,7 +629,7 @@ function core.behavior_register_table(name) end
 ---@param counts_args boolean `init` can tell a nil argument from a missing one
 ---@param is_unit boolean these callbacks are for units of a shared supervisor, which have a separate binding
 ---@param routes? boolean `handle_call` was created by `dozor.http.routes`
----@param revision? integer see runtime/sources.lua
+---@param revision? integer see runtime/release/sources.lua
 function core.behavior_bind(
   name,
   number,

@@ -5,9 +5,9 @@
 
 local core = require "dozor.core"
 local coordinator = require "dozor.routing.coordinator"
-local handover = require "dozor.coordinator.handover"
+local handover = require "dozor.planned.handover"
 local process = require "dozor.process"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 
 local M = {}
 
@@ -31,7 +31,7 @@ local function serve_shutdown(request)
   roots_left_ms = math.max(deadline - core.now(), 0)
 end
 
----@param request dozor.coordinator.Handover|{ is_cancelled: boolean }
+---@param request dozor.planned.Handover|{ is_cancelled: boolean }
 local function serve_supervisor(request)
   if request.is_cancelled then return handover.cancel(request) end
 

@@ -25,7 +25,7 @@ function os.exit(code)
   if type(code) ~= "number" then
     core.raise(("bad argument #1 to 'exit' (number expected, got %s)"):format(type(code)))
   end
-  if require("dozor.runtime.sources").readings[core.current()] then
+  if require("dozor.runtime.release.sources").readings[core.current()] then
     core.raise(("calls os.exit(%d) while a reload checks it"):format(code))
   end
   core.shutdown(code % 256)

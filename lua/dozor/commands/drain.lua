@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local find = require "dozor.inspect.find"
-local handover = require "dozor.coordinator.handover"
+local handover = require "dozor.planned.handover"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
@@ -13,7 +13,7 @@ local serve = require "dozor.control.serve"
 local shared_view = require "dozor.inspect.shared_view"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
-local update = require "dozor.runtime.update"
+local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local find = require "dozor.inspect.find"
-local handover = require "dozor.coordinator.handover"
+local handover = require "dozor.planned.handover"
 local messages = require "dozor.inspect.messages"
 local paths = require "dozor.runtime.path"
 local nodes = require "dozor.control.nodes"
@@ -101,7 +101,7 @@ local function report_failure(client, target, node, err)
 end
 
 --- Names the children that restarted supervisors have forgotten, or run again.
----@param losses? dozor.coordinator.Losses
+---@param losses? dozor.planned.Losses
 function M.print_losses(client, losses)
   for _, line in ipairs(losses and handover.describe_losses(losses) or {}) do
     client.out("  note: %s: %s\n", line.text, line.children)

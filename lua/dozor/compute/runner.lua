@@ -5,7 +5,7 @@ local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
 local settings = require "dozor.runtime.settings"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 local spelling = require "dozor.runtime.spelling"
 
 local M = {}

@@ -6,7 +6,7 @@
 --- So a gate's limit doubles whenever no start has finished for STALL_MS, until no start is waiting.
 
 local core = require "dozor.core"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 
 local M = {}
 

@@ -8,7 +8,7 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local lifecycle = require "dozor.coordinator.lifecycle"
 local peers = require "dozor.coordinator.peers"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -85,7 +85,7 @@ local restart_counts = require "dozor.coordinator.restart_counts"
 local routes = require "dozor.coordinator.routes"
 local scan = require "dozor.coordinator.scan"
 local start_order = require "dozor.routing.start_order"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local units = require "dozor.coordinator.units"
 local updates = require "dozor.coordinator.updates"
 

@@ -32,7 +32,7 @@ local process = require "dozor.process"
 local requests = require "dozor.coordinator.requests"
 local shared_specs = require "dozor.routing.shared_specs"
 local spelling = require "dozor.runtime.spelling"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local units = require "dozor.coordinator.units"
 local util = require "dozor.runtime.util"
 

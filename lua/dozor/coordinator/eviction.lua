@@ -10,7 +10,7 @@ local claims = require "dozor.coordinator.claims"
 local coordinator = require "dozor.routing.coordinator"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 
 local M = {}
 

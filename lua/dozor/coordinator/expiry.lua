@@ -16,7 +16,7 @@ local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local process_claims = require "dozor.coordinator.process_claims"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

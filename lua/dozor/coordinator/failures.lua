@@ -8,7 +8,7 @@ local client = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local root_of = require("dozor.runtime.path").root_of
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -5,7 +5,7 @@
 local core = require "dozor.core"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local peers = require "dozor.coordinator.peers"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 
 local M = {}
 

@@ -30,7 +30,7 @@ local log = require "dozor.log"
 local operations = require "dozor.store.common.operations"
 local peers = require "dozor.coordinator.peers"
 local request = require "dozor.runtime.request"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -11,7 +11,7 @@ local core_request = require "dozor.runtime.request"
 local operations = require "dozor.store.common.operations"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -27,13 +27,13 @@
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
 local directory = require "dozor.coordinator.directory"
-local handover = require "dozor.coordinator.handover"
+local handover = require "dozor.planned.handover"
 local lifecycle = require "dozor.coordinator.lifecycle"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local requests = require "dozor.coordinator.requests"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local units = require "dozor.coordinator.units"
 
 local M = {}
@@ -68,7 +68,7 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---@field from string
 ---@field to? string
 ---@field cause? dozor.Error
----@field losses? dozor.coordinator.Losses
+---@field losses? dozor.planned.Losses
 
 ---@class dozor.coordinator.MoveOptions
 ---@field cause dozor.coordinator.MoveCause the cause that is reported in the event `child_migrated`
@@ -145,7 +145,7 @@ end
 ---@param node? string the unit's next node, if one has agreed
 ---@param interrupt_at? number see `deadline` in dozor.coordinator.MoveOptions
 ---@return "ready"|"busy"|"changed"
----@return dozor.coordinator.Losses?
+---@return dozor.planned.Losses?
 local function hand_over(unit, request, node, interrupt_at)
   local operation, began = unit.operation, core.now()
   units.end_operation(unit)
@@ -187,7 +187,7 @@ local handovers = {} -- unit -> a condition that is signalled when the unit's ha
 --- Like `hand_over`, but for one move of a unit at a time. The operation does not ensure that, because it is
 --- suspended. A move that gives up lets the child take its next message, which another move would interrupt.
 ---@return "ready"|"busy"|"changed"
----@return dozor.coordinator.Losses?
+---@return dozor.planned.Losses?
 local function await_ready(unit, request, node, interrupt_at)
   if not unit.pid then return "ready" end -- it is waiting for its restart, so it has no work to finish
   if request and request.purpose == "kill" then return "ready" end
@@ -311,7 +311,7 @@ end
 --- Moves a unit if its selector picks another node. Returns the `kind`, `to`, `cause` and `losses` of the
 --- move. Returns nothing if the unit is gone, or stays on a node that it does not have to leave.
 ---@param options dozor.coordinator.MoveOptions
----@return dozor.coordinator.MoveKind?, string?, dozor.Error?, dozor.coordinator.Losses?
+---@return dozor.coordinator.MoveKind?, string?, dozor.Error?, dozor.planned.Losses?
 local function move_unit(unit, options)
   if not units.begin_operation(unit, "move") then return end
 

@@ -7,7 +7,7 @@
 --- arrived, and the pause has a fixed length. The coordinator remembers what outlives the child's processes.
 
 local core = require "dozor.core"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 
 local M = {}
 

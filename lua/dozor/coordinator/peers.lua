@@ -7,7 +7,7 @@ local cluster = require "dozor.cluster"
 local coordinator = require "dozor.routing.coordinator"
 local lease_rules = require "dozor.coordinator.lease"
 local process = require "dozor.process"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -11,7 +11,7 @@ local lifecycle = require "dozor.coordinator.lifecycle"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 
 local M = {}
 

@@ -9,7 +9,7 @@ local peers = require "dozor.coordinator.peers"
 local process_claims = require "dozor.coordinator.process_claims"
 local receipts = require "dozor.durable.receipts"
 local scan = require "dozor.coordinator.scan"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 
 local M = {}
 

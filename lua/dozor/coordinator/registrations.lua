@@ -21,7 +21,7 @@ local requests = require "dozor.coordinator.requests"
 local scan = require "dozor.coordinator.scan"
 local shared_specs = require "dozor.routing.shared_specs"
 local stops = require "dozor.coordinator.stops"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local units = require "dozor.coordinator.units"
 local util = require "dozor.runtime.util"
 

@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -23,7 +23,7 @@ local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local requests = require "dozor.coordinator.requests"
 local scan_outage = require "dozor.coordinator.scan_outage"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

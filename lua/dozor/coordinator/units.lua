@@ -34,7 +34,7 @@ local process = require "dozor.process"
 local process_claims = require "dozor.coordinator.process_claims"
 local requests = require "dozor.coordinator.requests"
 local shared_specs = require "dozor.routing.shared_specs"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 
 local table_new = require "table.new"
 
@@ -393,7 +393,7 @@ end
 --- Describes a handover of the unit, with all that is below it.
 ---@param unit dozor.coordinator.Unit
 ---@param deadline? number
----@return dozor.coordinator.Handover
+---@return dozor.planned.Handover
 function M.handover_of(unit, deadline)
   return { supervisor = unit.registration.supervisor, ids = { child_id(unit) }, deadline = deadline }
 end

@@ -9,7 +9,7 @@ local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 local util = require "dozor.runtime.util"
 
 local M = {}

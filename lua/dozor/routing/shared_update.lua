@@ -17,9 +17,9 @@ local request = require "dozor.runtime.request"
 local shared_specs = require "dozor.routing.shared_specs"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local spawn = require "dozor.runtime.spawn"
-local update = require "dozor.runtime.update"
+local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
-local waves = require "dozor.routing.waves"
+local waves = require "dozor.planned.waves"
 
 local M = {}
 
@@ -36,7 +36,7 @@ local IS_GONE = util.set_of { "supervisor_not_found", "noproc", "call_failed" }
 ---@field spec? table as the user has written it; by default the share keeps its own
 ---@field spec_name? string the name under which the spec is registered
 ---@field outdated? dozor.Pid[] the processes to restart, on any node
----@field release? any see runtime/update.lua
+---@field release? any see planned/update.lua
 ---@field dry_run? boolean
 ---@field watch_ms? number
 
@@ -293,7 +293,7 @@ function M.prepare(name, spec, spec_name)
   end)
 end
 
---- Like `request` in runtime/update.lua, with the calling process as the reload. After a failure the new spec
+--- Like `request` in planned/update.lua, with the calling process as the reload. After a failure the new spec
 --- stays until `undo`. The result lacks what `prepare` has taken already.
 ---@param name string
 ---@param options dozor.routing.SharedUpdateOptions

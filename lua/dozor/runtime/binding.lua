@@ -6,7 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
 local http_json = require "dozor.runtime.http_json"
 local ports = require "dozor.runtime.ports"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 
 local M = {}
 

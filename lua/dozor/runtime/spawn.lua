@@ -2,7 +2,7 @@
 --- optional arguments. It does not validate the options; `dozor.spawn` validates those that come from users.
 
 local core = require "dozor.core"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 
 local M = {}
 

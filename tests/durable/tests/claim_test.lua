@@ -132,5 +132,5 @@ end)
 
 test("the coordinator's tasks finish although their list grows", function()
   local list = { 1 }
-  test.equal(require("dozor.coordinator.tasks").each(list, function() list[2] = 2 end, nil, 500), true)
+  test.equal(require("dozor.runtime.tasks").each(list, function() list[2] = 2 end, nil, 500), true)
 end)

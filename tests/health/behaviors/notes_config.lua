@@ -1,2 +1,2 @@
 --- notes_config.lua - makes its node report a version of a config's file.
-return { init = function(digest) require("dozor.runtime.sources").note_file("cluster.lua", digest) return {} end }
+return { init = function(digest) require("dozor.runtime.release.sources").note_file("cluster.lua", digest) return {} end }

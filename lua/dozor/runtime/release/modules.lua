@@ -6,7 +6,7 @@ local core = require "dozor.core"
 local loading = require "dozor.runtime.loading"
 local module_globals = require "dozor.runtime.release.module_globals"
 local snapshots = require "dozor.runtime.release.snapshot"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 
 local M = {}
 

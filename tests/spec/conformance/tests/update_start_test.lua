@@ -1,7 +1,7 @@
 --- update_start_test.lua - supervisor.update under supervisor.start, with nested supervisors and other nodes.
 
 local dozor, test, H = require "dozor", require "dozor.test", require "harness"
-local update = require "dozor.runtime.update"
+local update = require "dozor.planned.update"
 local supervisor, equal = dozor.supervisor, test.equal
 
 test.expect_crash "setting"

@@ -1,4 +1,4 @@
---- reload_config.lua - evaluates this node's cluster config again for `dozor reload`, and finds the changes
+--- config.lua - evaluates this node's cluster config again for `dozor reload`, and finds the changes
 --- that need a rolling restart.
 
 local core = require "dozor.core"
@@ -9,7 +9,7 @@ local process = require "dozor.process"
 local redaction = require "dozor.runtime.redaction"
 local settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 local start_order = require "dozor.routing.start_order"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
@@ -28,7 +28,7 @@ local M = {}
 ---@field attributes table
 ---@field overrides table<string, boolean> true for each field of `cluster` that an option has replaced
 
----@class dozor.commands.NewConfig
+---@class dozor.reload.NewConfig
 ---@field value table
 ---@field index? integer this node's position, unless the config no longer lists it
 ---@field file string
@@ -37,10 +37,10 @@ local M = {}
 ---@field nodes string[] the listed ids
 ---@field expect_nodes? integer if that option follows the list
 ---@field entries dozor.routing.ConfiguredSupervisor[] this node's, with provisional keys
----@field obstacles dozor.commands.Remark[]
+---@field obstacles dozor.reload.Remark[]
 ---@field node_changes { action: "add"|"remove", node: string, is_renamed: true? }[]
 
----@alias dozor.commands.Remark { subject: string, text: string }
+---@alias dozor.reload.Remark { subject: string, text: string }
 
 -- With this variable, the evaluator prints such a line for each module of the config; see cli/config.lua.
 local LIST_MODULES, MODULE_LINE = "_DOZOR_LIST_MODULES=1", "dozor%-module: ([^\n]*)"
@@ -237,7 +237,7 @@ end
 --- string that has one line for each error.
 ---@param unchanged string[] the names of the specs and behaviours that the check must not run again
 ---@param removed string[] the loaded names whose files are gone
----@return dozor.commands.NewConfig?
+---@return dozor.reload.NewConfig?
 function M.read(unchanged, removed)
   if not start.origin then return nil end
   local origin = core.unpack(start.origin) ---@type dozor.commands.Origin
@@ -288,7 +288,7 @@ function M.read(unchanged, removed)
 end
 
 --- Makes the config the running one, apart from its supervisors.
----@param new dozor.commands.NewConfig
+---@param new dozor.reload.NewConfig
 function M.commit(new)
   settings.set("reloaded_config", { value = new.value, index = new.index })
   expected_nodes.set_listed(new.nodes, new.expect_nodes)

@@ -1,10 +1,9 @@
---- tasks.lua - concurrency inside the coordinator. A *task* is a hidden process on the coordinator's worker,
---- so all tasks share the coordinator's tables, and another task can run only during a wait. A *condition* is
+--- tasks.lua - concurrency inside one worker. A *task* is a hidden process on the caller's worker,
+--- so all tasks share the caller's tables, and another task can run only during a wait. A *condition* is
 --- a plain table that lists the tasks waiting for it.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
-local log = require "dozor.log"
 
 local M = {}
 
@@ -36,7 +35,9 @@ end
 --- Like `start`, for a loop without which the node cannot work. An error stops the node.
 function M.start_essential(fn) M.start(run_essential, fn) end
 
-local function log_failure(err) log.error("a failover task failed", { cause = errors.reason_text(err) }) end
+local function log_failure(err)
+  core.log("error", "a failover task failed", { "cause" }, { errors.reason_text(err) })
+end
 
 local function run_next()
   local fn, a, b, c = queue[first], queue[first + 1], queue[first + 2], queue[first + 3]

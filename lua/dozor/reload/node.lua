@@ -1,21 +1,21 @@
---- reload_node.lua - the process "@reload", of which `dozor reload` runs one on each node. It holds the
+--- node.lua - the process "@reload", of which `dozor reload` runs one on each node. It holds the
 --- node's new code and specs, and its name is the lock that keeps other reloads out. It is linked to the
---- reload's own process (reload.lua), and handles that process's requests in order.
+--- reload's own process (command.lua), and handles that process's requests in order.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local code = require "dozor.runtime.code"
+local code = require "dozor.runtime.release.code"
 local common = require "dozor.inspect.queries.common"
 local outdated = require "dozor.inspect.outdated"
 local process = require "dozor.process"
-local project = require "dozor.commands.reload_project"
+local project = require "dozor.reload.project"
 local redaction = require "dozor.runtime.redaction"
 local show = require("dozor.runtime.printer").show
-local sockets = require "dozor.commands.reload_sockets"
-local sources = require "dozor.runtime.sources"
+local sockets = require "dozor.reload.sockets"
+local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
-local update = require "dozor.runtime.update"
+local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -24,14 +24,14 @@ local PROTECTOR = "$unfinished_reload"
 local STORE_MS = 5000 -- for the store to answer a read
 local VALUE_BYTES = 400 -- of an old or a new value in the plan
 
----@class dozor.commands.NodeReload
+---@class dozor.reload.NodeReload
 ---@field owner dozor.Pid
----@field reading table see runtime/code.lua
+---@field reading table see runtime/release/code.lua
 ---@field taken_at number when the node took the new code, on the wall clock
----@field project table see reload_project.lua
+---@field project table see project.lua
 ---@field steps table[] the plan
 
----@class dozor.commands.Round the steps that the nodes run at the same time
+---@class dozor.reload.Round the steps that the nodes run at the same time
 ---@field steps table<string, integer[]> their indexes, by node
 ---@field pids dozor.Pid[] the outdated processes of all nodes
 
@@ -67,7 +67,7 @@ end
 
 -- ----------------------------------------------------------------------------------------------- requests --
 
----@type table<string, fun(reload: dozor.commands.NodeReload, args: any): any>
+---@type table<string, fun(reload: dozor.reload.NodeReload, args: any): any>
 local handle = {}
 
 function handle.read(reload, is_all)
@@ -137,7 +137,7 @@ function handle.take(reload)
   project.find_unstaged(reload.project)
 end
 
----@param round dozor.commands.Round
+---@param round dozor.reload.Round
 function handle.apply(reload, round)
   for _, index in ipairs(round.steps[core.node()] or {}) do
     project.apply(reload.project, index, round.pids)
@@ -177,7 +177,7 @@ function handle.undo_code(reload)
 end
 
 --- Reverts the steps of a round that have begun, and then raises the first error.
----@param round dozor.commands.Round
+---@param round dozor.reload.Round
 function handle.undo(reload, round)
   local indexes, failure = round.steps[core.node()] or {}, nil
   for i = #indexes, 1, -1 do

@@ -1,5 +1,5 @@
---- reload_checks.lua - the checks of a reload's plan against the store, the nodes without a config, and the
---- unfinished workflows. They run in the reload's own process (reload.lua). `readings` are the nodes' replies
+--- checks.lua - the checks of a reload's plan against the store, the nodes without a config, and the
+--- unfinished workflows. They run in the reload's process (command.lua). `readings` are the nodes' replies
 --- to the request "read".
 
 local serve = require "dozor.control.serve"
@@ -11,7 +11,7 @@ local workflows_check = require "dozor.commands.workflows_check"
 
 local M = {}
 
----@alias dozor.commands.Ask fun(name: string, args: any): table[] sends a request to all nodes
+---@alias dozor.reload.Ask fun(name: string, args: any): table[] sends a request to all nodes
 
 local function first_true(replies)
   for _, reply in ipairs(replies) do
@@ -42,7 +42,7 @@ end
 --- During an outage, refuses the changes that may need the store. A durable child would only wait for its
 --- state, so the reload would not see it fail.
 ---@param outage string
----@param ask dozor.commands.Ask
+---@param ask dozor.reload.Ask
 function M.refuse_store_users(outage, steps, ask)
   local is_storeless = {}
   local function may_be_durable(name)
@@ -65,7 +65,7 @@ end
 
 --- Refuses to change the spec of a shared supervisor that some node has not started from the config.
 ---@param steps table[] of all nodes, including those that have nothing to do
----@param ask dozor.commands.Ask
+---@param ask dozor.reload.Ask
 function M.refuse_unconfigured_shares(steps, ask)
   for _, step in ipairs(steps) do
     local is_unconfigured = step.is_shared and step.action == "update" and not step.field

@@ -11,7 +11,7 @@ local core = require "dozor.core"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
 local request = require "dozor.runtime.request"
-local tasks = require "dozor.coordinator.tasks"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -25,27 +25,27 @@ local REQUESTS_AT_ONCE = 1000
 local MAX_GROUP = 100 -- every request lists the group; a call from a further member waits for the next round
 local MAX_NAMED = 20 -- of the paths in one line of a report
 
----@class dozor.coordinator.Handover
+---@class dozor.planned.Handover
 ---@field supervisor dozor.Pid
 ---@field ids? string[] the children that will stop; by default the supervisor itself does
 ---@field deadline? number on the clock of `core.now`; `prepare` and `announce` need it
 ---@field is_brief? boolean a child has at most its `shutdown_timeout_ms`, and none with `brutal_kill`
 ---@field is_final? true|table<string, boolean> all or some of the children get no successor
 
----@class dozor.coordinator.Member a process that is not a supervisor
+---@class dozor.planned.Member a process that is not a supervisor
 ---@field pid dozor.Pid
 ---@field path string
 ---@field limit_ms number the shortest shutdown timeout from the top down to this process
 ---@field is_final boolean
 ---@field is_ready? boolean the reply to its latest request
 
----@class dozor.coordinator.Losses the paths of the children that a restarted supervisor will not remember
+---@class dozor.planned.Losses the paths of the children that a restarted supervisor will not remember
 ---@field forgotten string[] those that were added at run time
 ---@field repeated string[] the listed ones that have finished, were stopped or are temporary
 
----@class dozor.coordinator.Tree: dozor.coordinator.Losses what a handover covers
----@field handover dozor.coordinator.Handover
----@field members dozor.coordinator.Member[]
+---@class dozor.planned.Tree: dozor.planned.Losses what a handover covers
+---@field handover dozor.planned.Handover
+---@field members dozor.planned.Member[]
 ---@field size integer the number of processes, including supervisors
 ---@field group dozor.Pid[] see core/proc/handover.h
 ---@field began number
@@ -109,8 +109,8 @@ local function complete_group(tree)
 end
 
 --- Finds the processes that a handover covers, on all nodes. Waits, but disturbs none of them.
----@param handover dozor.coordinator.Handover
----@return dozor.coordinator.Tree
+---@param handover dozor.planned.Handover
+---@return dozor.planned.Tree
 function M.walk(handover)
   local tree = { handover = handover, members = {}, size = 0, forgotten = {}, repeated = {} }
   tree.group = handover.ids and {} or { handover.supervisor }
@@ -197,8 +197,8 @@ end
 -- ---------------------------------------------------------------------------------------------- handovers --
 
 --- Waits until the children are ready, or until the deadline. The caller must then stop them, or `cancel`.
----@param handover dozor.coordinator.Handover
----@return dozor.coordinator.Tree
+---@param handover dozor.planned.Handover
+---@return dozor.planned.Tree
 function M.prepare(handover)
   local tree = M.walk(handover)
   await_ready(tree)
@@ -233,14 +233,14 @@ function M.prepare_removal(supervisor)
 end
 
 --- Only runs `before_move`, and waits for its replies until the deadline. The children take all messages.
----@param handover dozor.coordinator.Handover
+---@param handover dozor.planned.Handover
 function M.announce(handover)
   local tree = M.walk(handover)
   ask(tree, tree.members, "open", math.huge)
 end
 
 --- Lets the children handle all messages again. Call this if they are not going to be stopped.
----@param handover dozor.coordinator.Handover
+---@param handover dozor.planned.Handover
 function M.cancel(handover)
   local tree = M.walk(handover)
   ask(tree, tree.members, "cancel", SERVE_MS)
@@ -260,23 +260,23 @@ local function list_of(all)
 end
 
 --- Returns a tree's losses, or nil if it has none.
----@param tree dozor.coordinator.Tree
----@return dozor.coordinator.Losses?
+---@param tree dozor.planned.Tree
+---@return dozor.planned.Losses?
 function M.losses_of(tree)
   if tree.forgotten[1] or tree.repeated[1] then
     return { forgotten = tree.forgotten, repeated = tree.repeated }
   end
 end
 
----@param losses dozor.coordinator.Losses
----@param more? dozor.coordinator.Losses
+---@param losses dozor.planned.Losses
+---@param more? dozor.planned.Losses
 function M.add_losses(losses, more)
   util.append(losses.forgotten, more and more.forgotten or {})
   util.append(losses.repeated, more and more.repeated or {})
 end
 
 --- Returns a sentence and a list of children for each kind of loss that there is.
----@param losses dozor.coordinator.Losses
+---@param losses dozor.planned.Losses
 ---@return { text: string, children: string }[]
 function M.describe_losses(losses)
   local lines = {}
@@ -288,7 +288,7 @@ function M.describe_losses(losses)
 end
 
 --- Logs what the stop of a prepared tree will interrupt or lose.
----@param tree dozor.coordinator.Tree
+---@param tree dozor.planned.Tree
 ---@param level? "info" for the losses; by default they are warnings
 function M.report(tree, level)
   if tree.busy[1] then

@@ -1,8 +1,8 @@
---- reload_rounds.lua - divides the steps of a reload into *rounds*, whose steps the nodes run at the same
---- time. The nodes take turns by the rule for children (routing/waves.lua). Nothing here waits.
+--- rounds.lua - divides the steps of a reload into *rounds*, whose steps the nodes run at the same
+--- time. The nodes take turns by the rule for children (planned/waves.lua). Nothing here waits.
 
 local util = require "dozor.runtime.util"
-local waves = require "dozor.routing.waves"
+local waves = require "dozor.planned.waves"
 
 local M = {}
 
@@ -56,9 +56,9 @@ local function add_turns(rounds, steps)
 end
 
 --- Returns the rounds in their order. An undo takes the supervisors in reverse order.
----@param steps dozor.commands.Step[]
+---@param steps dozor.reload.Step[]
 ---@param is_undo? boolean
----@return dozor.commands.Step[][]
+---@return dozor.reload.Step[][]
 function M.of(steps, is_undo)
   local function order_of(step)
     -- Any message may start a template's child, so the template must change directly after the code.

@@ -10,7 +10,7 @@ local modules = require "dozor.runtime.release.modules"
 local ports = require "dozor.runtime.ports"
 local settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
-local sources = require "dozor.runtime.sources"
+local sources = require "dozor.runtime.release.sources"
 local util = require "dozor.runtime.util"
 
 local M = {}

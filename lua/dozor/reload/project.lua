@@ -1,4 +1,4 @@
---- reload_project.lua - one node's side of `dozor reload` for its supervisors. It matches the config's
+--- project.lua - one node's side of `dozor reload` for its supervisors. It matches the config's
 --- entries with those that run, evaluates the specs that have changed, and turns the difference into steps. A
 --- single process calls these functions, apart from `review`.
 ---
@@ -7,14 +7,14 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local cluster = require "dozor.cluster"
-local code = require "dozor.runtime.code"
+local code = require "dozor.runtime.release.code"
 local core_request = require "dozor.runtime.request"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local find = require "dozor.inspect.find"
-local handover = require "dozor.coordinator.handover"
+local handover = require "dozor.planned.handover"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
-local reload_config = require "dozor.commands.reload_config"
+local reload_config = require "dozor.reload.config"
 local settings = require "dozor.runtime.settings"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local shared_update = require "dozor.routing.shared_update"
@@ -24,12 +24,12 @@ local start_order = require "dozor.routing.start_order"
 local supervisor = require "dozor.supervisor"
 local supervisor_queries = require "dozor.inspect.queries.supervisors"
 local text = require "dozor.control.text"
-local update = require "dozor.runtime.update"
+local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
----@class dozor.commands.Target a supervisor that a reload may change
+---@class dozor.reload.Target a supervisor that a reload may change
 ---@field entry? dozor.routing.ConfiguredSupervisor in the new config
 ---@field old? dozor.routing.ConfiguredSupervisor in the running config
 ---@field started? dozor.routing.StartedSupervisor that of `old`, before the reload
@@ -44,12 +44,12 @@ local M = {}
 ---@field is_begun? boolean a step has been applied to it
 ---@field state? "waiting"|"ended" why it does not run, unless the reload starts it
 
----@class dozor.commands.Nested: dozor.commands.Target a nested supervisor whose named spec has changed
+---@class dozor.reload.Nested: dozor.reload.Target a nested supervisor whose named spec has changed
 ---@field given table the name of its spec, and the arguments
 ---@field keeps? "temporary" see inspect/outdated.lua
 ---@field failure? string why it cannot take the new spec
 
----@class dozor.commands.Step
+---@class dozor.reload.Step
 ---@field index integer
 ---@field action "add"|"prepare"|"update"|"remove" "prepare" gives a share its spec before any node updates it
 ---@field order integer the steps of all nodes that have the same order are for one entry of the config
@@ -58,27 +58,27 @@ local M = {}
 ---@field label? string for the text of the plan: the path that an unnamed supervisor had when it was added
 ---@field is_shared? boolean
 ---@field state? "waiting"|"ended" the supervisor does not run, and only its entry changes
----@field changes table[] see runtime/update.lua
+---@field changes table[] see planned/update.lua
 ---@field is_modified? boolean all shares need the step, even if it has no changes
 ---@field has_template? boolean for "prepare"
 ---@field failure? string only until `review`
 
----@class dozor.commands.Project
+---@class dozor.reload.Project
 ---@field errors string[]
----@field obstacles dozor.commands.Remark[]
----@field notes dozor.commands.Remark[]
+---@field obstacles dozor.reload.Remark[]
+---@field notes dozor.reload.Remark[]
 ---@field digests table<string, string>
 ---@field nodes string[] those that the new config lists
----@field release any see runtime/update.lua
----@field nested dozor.commands.Nested[]
+---@field release any see planned/update.lua
+---@field nested dozor.reload.Nested[]
 ---@field known table<dozor.Pid, true> those, and the ones that `find_unstaged` has found
 ---@field outdated table[] supervisors that have no staged spec, in the form of inspect/outdated.lua
 ---@field shared string[] the shared supervisors of the config that this node runs, or will start
 ---@field changed_specs table<string, string> by name, the file that is the reason
----@field removed? table<string, string> see runtime/code.lua
----@field config? dozor.commands.NewConfig
----@field targets dozor.commands.Target[] those of the new config, in its order, and then the others
----@field steps { step: dozor.commands.Step, target: dozor.commands.Target }[]
+---@field removed? table<string, string> see runtime/release/code.lua
+---@field config? dozor.reload.NewConfig
+---@field targets dozor.reload.Target[] those of the new config, in its order, and then the others
+---@field steps { step: dozor.reload.Step, target: dozor.reload.Target }[]
 ---@field entries table<string, dozor.routing.ConfiguredSupervisor> by key: what runs at the moment
 ---@field old_entries dozor.routing.ConfiguredSupervisor[]
 
@@ -182,7 +182,7 @@ local function unnamed_positions(items, positions)
 end
 
 --- Makes a target of each new entry, and of each running one that is removed.
----@param p dozor.commands.Project
+---@param p dozor.reload.Project
 local function match_entries(p, reading, entries)
   local free = {}
   for i, entry in ipairs(p.old_entries) do
@@ -223,7 +223,7 @@ local function match_entries(p, reading, entries)
 end
 
 --- Returns a target for each of this node's root supervisors, and a list of the nested ones.
----@return dozor.commands.Target[], dozor.commands.Target[]
+---@return dozor.reload.Target[], dozor.reload.Target[]
 local function running_supervisors()
   local roots, nested, registrations = {}, {}, shared_view.registrations()
   for _, name in ipairs(util.sorted_keys(registrations)) do
@@ -300,7 +300,7 @@ local function note_absent(p, target)
 end
 
 --- Finds the nested supervisors whose parents have named a spec that has changed, unless they are known.
----@return dozor.commands.Nested[]
+---@return dozor.reload.Nested[]
 local function find_nested(p)
   local found, lineage_of = {}, find.lineage_finder(START_MS)
   for _, target in ipairs(next(p.changed_specs) and select(2, running_supervisors()) or {}) do
@@ -361,9 +361,9 @@ end
 
 --- Plans to start the shares that have ended here, although other nodes have theirs. An operator's stop would
 --- have ended them all. Returns the notes, which are complete only now.
----@param p dozor.commands.Project
+---@param p dozor.reload.Project
 ---@param names string[] `shared` of all nodes
----@return dozor.commands.Remark[]
+---@return dozor.reload.Remark[]
 function M.join_peers(p, names)
   for _, target in ipairs(p.targets) do
     if target.is_shared and target.state == "ended" and util.contains(names, target.name) then
@@ -379,7 +379,7 @@ end
 
 --- True if the config removes the supervisor, or may give it another spec. A dry run cannot tell that for a
 --- tree that runs on another node.
----@param p dozor.commands.Project
+---@param p dozor.reload.Project
 ---@param path string
 function M.has_new_spec(p, path)
   for _, target in ipairs(p.targets) do
@@ -396,7 +396,7 @@ end
 --- Reads the config and the changed specs. Changes nothing.
 ---@param reading table the result of `code.read`
 ---@param release any the same value on all nodes
----@return dozor.commands.Project
+---@return dozor.reload.Project
 function M.read(reading, release)
   local p = { errors = {}, obstacles = {}, notes = {}, digests = {}, nodes = expected_nodes.listed() }
   p.outdated, p.targets, p.steps, p.entries, p.old_entries = {}, {}, {}, {}, start_order.entries()
@@ -508,9 +508,9 @@ local function plan_target(p, target, step, outdated)
 end
 
 --- Returns this node's steps, from dry runs. `review` must see them together with those of the other nodes.
----@param p dozor.commands.Project
+---@param p dozor.reload.Project
 ---@param outdated dozor.Pid[] of all nodes
----@return dozor.commands.Step[]
+---@return dozor.reload.Step[]
 function M.plan(p, outdated)
   local steps, counts = {}, {}
   local function add(step, target)
@@ -549,8 +549,8 @@ end
 
 --- Returns the steps of all nodes that have something to do, in order, and the errors of the dry runs. The
 --- error of a nested supervisor does not count if that is replaced anyway. Does not wait.
----@param steps dozor.commands.Step[]
----@return dozor.commands.Step[] steps
+---@param steps dozor.reload.Step[]
+---@return dozor.reload.Step[] steps
 ---@return string[] errors
 function M.review(steps)
   local is_replaced, is_needed = {}, {}
@@ -627,7 +627,7 @@ local function stop(target)
 end
 
 --- Applies one step, after `code.take`. Raises the supervisor's error; the step must then be undone too.
----@param p dozor.commands.Project
+---@param p dozor.reload.Project
 ---@param index integer
 ---@param outdated dozor.Pid[]
 ---@param watch_ms? integer
@@ -661,7 +661,7 @@ function M.apply(p, index, outdated, watch_ms)
 end
 
 --- Undoes a step if its supervisor has changed, after `code.undo`. Raises if a child fails to start again.
----@param p dozor.commands.Project
+---@param p dozor.reload.Project
 ---@param index integer
 ---@param outdated dozor.Pid[]
 function M.undo(p, index, outdated)
@@ -688,7 +688,7 @@ end
 --- Adds to `p.outdated` the supervisors that have started from a changed spec since the last search. Call it
 --- directly after `code.take` or `code.undo`: they have the other version, and no update can change that.
 --- An undo keeps the earlier entries, because one that started during that search has the new spec.
----@param p dozor.commands.Project
+---@param p dozor.reload.Project
 function M.find_unstaged(p)
   for _, nested in ipairs(find_nested(p)) do
     note_outdated(p, nested)
@@ -707,7 +707,7 @@ function M.refresh(_, outdated)
 end
 
 --- Makes the new config the running one. Nothing can be undone afterwards.
----@param p dozor.commands.Project
+---@param p dozor.reload.Project
 function M.commit(p)
   for _, target in ipairs(p.targets) do
     if target.entry then p.entries[target.entry.key] = target.entry end

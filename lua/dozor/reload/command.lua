@@ -1,20 +1,20 @@
---- reload.lua - `dozor reload`: makes a running cluster match its files. All nodes read their files, the
+--- command.lua - `dozor reload`: makes a running cluster match its files. All nodes read their files, the
 --- command prints the plan, all nodes take the new code, and the supervisors change in order. The first
 --- failure undoes everything.
 ---
 --- The reload has a process of its own, because the command's process ends when its client does. It directs
---- one process on each node (reload_node.lua).
+--- one process on each node (node.lua).
 
 local core = require "dozor.core"
-local checks = require "dozor.commands.reload_checks"
+local checks = require "dozor.reload.checks"
 local find = require "dozor.inspect.find"
-local handover = require "dozor.coordinator.handover"
+local handover = require "dozor.planned.handover"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
-local plans = require "dozor.commands.reload_plan"
+local plans = require "dozor.reload.plan"
 local process = require "dozor.process"
-local project = require "dozor.commands.reload_project"
-local rounds_of = require("dozor.commands.reload_rounds").of
+local project = require "dozor.reload.project"
+local rounds_of = require("dozor.reload.rounds").of
 local serve = require "dozor.control.serve"
 local spawn = require "dozor.runtime.spawn"
 local text = require "dozor.control.text"
@@ -30,18 +30,18 @@ local CHECK_MS = 200 -- how often a wait checks for suspect nodes, for which the
 local PROGRESS_MS = 2000
 local INTERRUPTED = { message = "the reload was interrupted" }
 
----@class dozor.commands.Member
+---@class dozor.reload.Member
 ---@field node string
 ---@field pid dozor.Pid its "@reload" process
 ---@field lost? string why the reload no longer waits for it
 
----@class dozor.commands.Reload
+---@class dozor.reload.Reload
 ---@field client dozor.control.Client prints through the command's process
 ---@field node string the id of this node, which `core.node` no longer returns once it has left the cluster
 ---@field phase "reading"|"applying"|"interrupted"|"ending" until "applying", nothing has changed
----@field plan dozor.commands.Plan|{ outcome: string }
+---@field plan dozor.reload.Plan|{ outcome: string }
 ---@field labels table<string, string> the names of unnamed supervisors in the text, by path
----@field members dozor.commands.Member[]
+---@field members dozor.reload.Member[]
 ---@field readings table[] the members' replies to the request "read", in the same order
 ---@field number integer of the last request
 ---@field activity? string what a terminal is told during a long wait
@@ -305,7 +305,7 @@ end
 
 local function outdated_now(reload) return (outdated_of(change_all(reload, "outdated", "apply"))) end
 
----@return dozor.commands.Round
+---@return dozor.reload.Round
 local function request_for(round, pids)
   local by_node = {}
   for _, step in ipairs(round) do
@@ -487,7 +487,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------ command --
 
----@param reload dozor.commands.Reload
+---@param reload dozor.reload.Reload
 ---@return integer exit_code
 local function run(reload)
   local client, plan = reload.client, reload.plan

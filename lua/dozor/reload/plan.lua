@@ -1,4 +1,4 @@
---- reload_plan.lua - merges what the nodes would change in a reload into one plan, and formats that plan as
+--- plan.lua - merges what the nodes would change in a reload into one plan, and formats that plan as
 --- text and for --json. docs/look-up/command-output.md describes both forms.
 
 local json = require "dozor.json"
@@ -16,7 +16,7 @@ local LOWERED = "the version of %s is lowered from %d to %d, so children with ne
 local KEEP_THEIR_CODE = "scripts, temporary children and unsupervised processes "
   .. "keep their old code until they end"
 
----@class dozor.commands.Plan the fields that --json adds
+---@class dozor.reload.Plan the fields that --json adds
 ---@field changes table[]
 ---@field files string[]
 ---@field modules string[]
@@ -26,7 +26,7 @@ local KEEP_THEIR_CODE = "scripts, temporary children and unsupervised processes 
 ---@field down string[]
 ---@field is_reversible boolean
 
----@return dozor.commands.Plan
+---@return dozor.reload.Plan
 function M.new()
   local plan = { is_reversible = true } ---@type table<string, any>
   for _, name in ipairs { "changes", "files", "modules", "nodes", "obstacles", "notes", "down" } do
@@ -47,8 +47,8 @@ local function add_obstacle(plan, subject, message)
 end
 
 --- Adds a node's reply to the request "read".
----@param plan dozor.commands.Plan
----@param notes dozor.commands.Remark[] those of the same node
+---@param plan dozor.reload.Plan
+---@param notes dozor.reload.Remark[] those of the same node
 function M.add_reading(plan, read, notes)
   for _, file in ipairs(read.code.changed) do
     add_once(plan.files, file)
@@ -119,7 +119,7 @@ local function merge(steps, outdated)
 end
 
 --- Adds the steps of all nodes, in the order in which they are applied.
----@param plan dozor.commands.Plan
+---@param plan dozor.reload.Plan
 ---@param steps table[]
 ---@param outdated table<dozor.Pid, { file: string, keeps: string? }>
 function M.add_steps(plan, steps, outdated)
@@ -221,7 +221,7 @@ local function row_of(line, labels)
 end
 
 --- Returns the plan as lines of text, which are none if nothing has changed.
----@param plan dozor.commands.Plan
+---@param plan dozor.reload.Plan
 ---@param labels table<string, string> replace the paths of root supervisors
 ---@return string
 function M.text(plan, labels)
@@ -255,7 +255,7 @@ function M.text(plan, labels)
 end
 
 --- Counts the changes of each action, in a string such as "1 child started".
----@param plan dozor.commands.Plan
+---@param plan dozor.reload.Plan
 ---@return string
 function M.totals(plan)
   local counts, parts = { start = 0, restart = 0, stop = 0, apply = 0, pending = 0 }, {}

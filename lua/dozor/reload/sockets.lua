@@ -1,4 +1,4 @@
---- reload_sockets.lua - keeps the ports of this node's servers open while a reload restarts them. A proxy
+--- sockets.lua - keeps the ports of this node's servers open while a reload restarts them. A proxy
 --- that is refused once may avoid the node for many seconds.
 
 local core = require "dozor.core"

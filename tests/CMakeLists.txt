@@ -31,6 +31,25 @@ function(dz_build_for tier)
   endforeach()
 endfunction()
 
+# Makes the mutant that dz_test is defining depend on its control: the same check, which must pass on the unchanged code.
+# Mutants with the same check share one control, which is named after the first of them.
+function(dz_require_control name)
+  list(TRANSFORM TEST_COMMAND REPLACE "dozor-sim-mutant-[0-9]+" dozor-sim)
+  list(TRANSFORM TEST_COMMAND REPLACE "dozor-mutant-[0-9]+" dozor-bin)
+  list(TRANSFORM TEST_COMMAND REPLACE "^--caught$" --stop)
+  list(FILTER TEST_ENVIRONMENT EXCLUDE REGEX "^MISTAKE=")
+  string(MD5 check "${TEST_COMMAND} ${TEST_ENVIRONMENT} ${TEST_WORKING_DIRECTORY}")
+  set(TEST_FIXTURES_REQUIRED ${TEST_FIXTURES_REQUIRED} ${check} PARENT_SCOPE)
+
+  get_property(controls GLOBAL PROPERTY dz_controls)
+  if(NOT check IN_LIST controls)
+    set_property(GLOBAL APPEND PROPERTY dz_controls ${check})
+    # A control runs all of its seeds, whereas a mutant stops at the first that fails.
+    dz_test(${name}_control FIXTURES_SETUP ${check} TIMEOUT 3600 ENVIRONMENT ${TEST_ENVIRONMENT}
+      WORKING_DIRECTORY ${TEST_WORKING_DIRECTORY} COMMAND ${TEST_COMMAND})
+  endif()
+endfunction()
+
 # dz_test(KIND/NAME [PROPERTY VALUE...]... COMMAND WORD...) defines a test with the label KIND and these CTest properties.
 # The exit code 77 means that the test was skipped. README.md explains the tiers, the labels, COST and PROCESSORS.
 function(dz_test name)
@@ -50,6 +69,9 @@ function(dz_test name)
   elseif(name MATCHES "mutant")
     list(APPEND TEST_LABELS mutants)
     dz_build_for(mutants ${TEST_COMMAND})
+    if(NOT name MATCHES "_control$")
+      dz_require_control(${name})
+    endif()
   elseif(NOT kind STREQUAL browser)
     list(APPEND TEST_LABELS second_tier)
   endif()

@@ -16,7 +16,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [sim, swarm, workflows, matrix, reload, mutants, inject, sanitizers, bench, tsan, fuzz, tidy, cluster, upgrade, soak]
+        job: [sim, swarm, workflows, scenarios, update, oracle, random, matrix, reload, mutants, inject,
+          sanitizers, bench, tsan, fuzz, tidy, cluster, upgrade, soak]
         include:
           - job: fuzz
             packages: clang libclang-rt-dev

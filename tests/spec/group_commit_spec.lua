@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local dozor = require "dozor"
 local store = require "held_store"
+local test_seed = require "support.seed"
 
 local S = dozor.supervisor
 
@@ -504,7 +505,7 @@ test("random histories agree with a model in which every turn commits alone", fu
   local child, receipts, grouped = start(), {}, 0
   child.n = 0
   for seed = 1, 400 do
-    math.randomseed(seed)
+    math.randomseed(test_seed(seed))
     local history = {}
     for i = 1, math.random(12) do
       local kind = DECK[math.random(#DECK)]

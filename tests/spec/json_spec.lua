@@ -2,6 +2,7 @@
 --- Covers: core/vm/lib/json.c
 
 local dozor = require "dozor"
+local test_seed = require "support.seed"
 local json = dozor.json
 
 describe("the number of lists and objects", function()
@@ -59,6 +60,7 @@ describe("a number", function()
   end)
 
   it("of any magnitude survives a round trip", function()
+    math.randomseed(test_seed(1))
     for i = 1, 20000 do
       local value = (math.random() - 0.5) * 10 ^ math.random(-30, 30)
       if i % 2 == 0 then value = math.floor(value * 1000) / 1000 end

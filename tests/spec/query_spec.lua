@@ -3,6 +3,7 @@
 
 local dozor = require "dozor"
 local location = require "dozor.store.location"
+local test_seed = require "support.seed"
 
 local S = dozor.supervisor
 
@@ -163,7 +164,7 @@ end
 
 for _, name in ipairs { "unindexed", "indexed" } do
   it("generated queries agree with the model: " .. name, function()
-    math.randomseed(1)
+    math.randomseed(test_seed(1))
     local records = random_records()
     with(name, name, function(put)
       for i, record in ipairs(records) do

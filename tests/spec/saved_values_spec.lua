@@ -3,9 +3,10 @@
 
 local dozor = require "dozor"
 local ffi = require "ffi"
+local test_seed = require "support.seed"
 
 local S, json = dozor.supervisor, dozor.json
-local SEED = tonumber(os.getenv "SEED") or 1
+local SEED = test_seed(1)
 local MAX_DEPTH = 63 -- of a whole state; the record's value adds one level
 local random = math.random
 
@@ -114,7 +115,7 @@ local function check_round_trip(behavior, values, count)
   for i = 1, count or #values do call(sup, i, { values[i] }) end
   S.stop(sup)
   sup = start()
-  for i = 1, count or #values do equal({ SEED, call(sup, i, "spell") }, { SEED, spell(values[i]) }) end
+  for i = 1, count or #values do equal(call(sup, i, "spell"), spell(values[i])) end
   S.stop(sup)
 end
 

@@ -1,6 +1,7 @@
 --- spawn_spec.lua - the start of a process: its arguments, failed starts, and how long its code is retained.
 
 local dozor = require "dozor"
+local test_seed = require "support.seed"
 
 expect_crashes { "later" }
 
@@ -234,7 +235,7 @@ describe("a direct spawn", function()
   local LEAVES = { 0, -1, 0.5, 2 ^ 53, true, false, "", "text", ("x"):rep(1024), ("x"):rep(1025), 5LL, print }
   local KEYS = { 0, 1, 2, 4, 0.5, "a", true }
 
-  local seed = 1
+  local seed = test_seed(0) % 2147483646 + 1
   local function random(n)
     seed = seed * 16807 % 2147483647
     return seed % n + 1

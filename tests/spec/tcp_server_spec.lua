@@ -2,6 +2,7 @@
 
 local dozor = require "dozor"
 local client = require "client"
+local test_seed = require "support.seed"
 
 local tcp_server = dozor.behaviors.get "tcp_server"
 
@@ -234,7 +235,7 @@ describe("tcp_server", function()
   end)
 
   it("garbage on many connections does not affect other clients", function()
-    math.randomseed(7)
+    math.randomseed(test_seed(7))
     for _, framing in ipairs { "lines", "json", "length", "raw", "http" } do
       local name = framing == "http" and "http_server" or "tcp_server"
       local options = { port = 0, behavior = "spec_link", framing = framing ~= "http" and framing or nil }

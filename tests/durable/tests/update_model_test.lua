@@ -26,7 +26,7 @@ test.expect_crash "planted"
 
 --- Returns a function like math.random(low, high), with a state of its own.
 local function generator(seed)
-  local state = seed * 7919 % 2147483646 + 1
+  local state = seed % 2147483646 * 7919 % 2147483646 + 1
   return function(low, high)
     state = state * 48271 % 2147483647
     return low + math.floor(state / 16) % (high - low + 1)

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "check.h"
+#include "seed.h"
 
 #define NODES 500
 #define STEPS 20000
@@ -74,7 +75,7 @@ static void heap_matches_the_reference_model(void **state)
 {
     (void)state;
     struct model m = {.now = 0};
-    uint64_t seed = 21;
+    uint64_t seed = test_seed(21);
     model_init(&m);
     for (int step = 0; step < STEPS; step++) {
         random_step(&m, hash_random(&seed), (step / 2000) % 2 == 0);

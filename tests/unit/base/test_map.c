@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "check.h"
+#include "seed.h"
 
 #define KEYS  300
 #define STEPS 40000
@@ -100,7 +101,7 @@ static bool is_put(uint64_t random, int step)
 static void map_matches_the_reference_model(void **state)
 {
     (void)state;
-    uint64_t seed = 11;
+    uint64_t seed = test_seed(11);
     struct model m = {.now = 0};
     struct map map;
     map_init(&map);
@@ -125,7 +126,7 @@ static void map_matches_the_reference_model(void **state)
 static void smap_matches_the_reference_model(void **state)
 {
     (void)state;
-    uint64_t seed = 12;
+    uint64_t seed = test_seed(12);
     struct model m = {.now = 0};
     struct smap map;
     smap_init(&map);

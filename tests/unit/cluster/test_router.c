@@ -1,5 +1,6 @@
 #include "world.h"
 #include "base/hash.h"
+#include "seed.h"
 
 static void a_call_to_another_node_is_answered(void **state)
 {
@@ -344,7 +345,7 @@ static void hostile_frames_only_end_the_session(void **state)
 static void random_bytes_change_nothing(void **state)
 {
     struct world w;
-    uint64_t seed = 42;
+    uint64_t seed = test_seed(42);
     (void)state;
     world_init(&w, 2);
     world_mesh(&w);

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "net/frame.h"
+#include "seed.h"
 
 static void encode(struct buf *b, const struct frame *f)
 {
@@ -131,7 +132,7 @@ static void fragment_is_non_empty_and_no_longer_than_its_message(void **state)
 static void random_input_never_yields_more_bytes_than_it_contains(void **state)
 {
     (void)state;
-    uint64_t seed = 88172645463325252u;
+    uint64_t seed = test_seed(88172645463325252u);
     for (int round = 0; round < 20000; round++) {
         uint8_t data[48];
         for (size_t i = 0; i < sizeof(data); i++) {

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "stepped_runtime.h"
+#include "seed.h"
 
 static void same_thread_send_delivers_before_returning(void **state)
 {
@@ -112,7 +113,7 @@ static void sending_to_random_pids_is_harmless(void **state)
     struct stepped_runtime runtime;
     stepped_init(&runtime);
     struct actor *a = stepped_actor(&runtime, 1, 'a');
-    uint64_t seed = 7;
+    uint64_t seed = test_seed(7);
     for (int i = 0; i < 2000; i++) {
         struct pid pid = {0, 1 + (uint32_t)hash_random(&seed) % 3000, (uint32_t)hash_random(&seed) % 4};
         if (!pid_eq(pid, a->proc.pid))

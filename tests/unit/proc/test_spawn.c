@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "stepped_runtime.h"
+#include "seed.h"
 
 static struct str str(const char *s)
 {
@@ -162,7 +163,7 @@ static void random_bytes_are_refused(void **state)
     (void)state;
     struct stepped_runtime runtime;
     struct spawn out;
-    uint64_t seed = 3;
+    uint64_t seed = test_seed(3);
     stepped_init(&runtime);
     for (int i = 0; i < 20000; i++) {
         struct msg *m = msg_new(MSG_SPAWN, hash_random(&seed) % 64);

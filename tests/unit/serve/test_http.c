@@ -7,6 +7,7 @@
 #include "proc/send.h"
 #include "serve/http.h"
 #include "serve/websocket.h"
+#include "seed.h"
 
 static const char request[] =
     "POST /a%20b?x=1&y HTTP/1.1\r\nHost: here\r\nX: 1\r\nx: 2\r\nTransfer-Encoding: chunked\r\n"
@@ -56,7 +57,7 @@ static void mutated_requests_are_parsed_safely(void **state)
 {
     (void)state;
     struct serve_options *o = options_new();
-    uint64_t seed = 11;
+    uint64_t seed = test_seed(11);
     for (int i = 0; i < 20000; i++) {
         struct http *h = NULL;
         struct websocket *upgrade = NULL;

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "base/hash.h"
+#include "seed.h"
 
 /* --- many children --- */
 
@@ -268,7 +269,7 @@ static void random_operations_are_all_answered_without_leaks(void **state)
 {
     uint64_t *seed = *state;
     for (*seed = 1; *seed <= SEEDS; (*seed)++)
-        live_and_die(*seed);
+        live_and_die(test_seed(*seed));
 }
 
 int main(void)

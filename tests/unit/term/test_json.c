@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "term/json.h"
 #include "term/read.h"
+#include "seed.h"
 
 static int convert(const char *text, size_t len, struct buf *out, size_t *at)
 {
@@ -114,7 +115,7 @@ static void mutated_and_truncated_input_is_parsed_safely(void **state)
 {
     (void)state;
     static const char text[] = "{\"list\":[1,-2.5e3,null,true],\"s\":\"a\\u00e4\\n\",\"o\":{\"x\":[]}}";
-    uint64_t seed = 7;
+    uint64_t seed = test_seed(7);
     for (int i = 0; i < 20000; i++) {
         size_t len = hash_random(&seed) % sizeof text, at;
         char *copy = test_malloc(len + !len);

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "sample.h"
+#include "seed.h"
 
 /* Reads back the single value in the buffer, and empties the buffer. */
 static void read_back(struct buf *buf, struct value *v)
@@ -45,7 +46,7 @@ static void random_numbers_round_trip_exactly(void **state)
     (void)state;
     struct buf buf;
     struct build b;
-    uint64_t seed = 31;
+    uint64_t seed = test_seed(31);
     buf_init(&buf);
     build_init(&b, &buf);
     for (int i = 0; i < 20000; i++) {
@@ -175,7 +176,7 @@ static void truncated_input_is_malformed_and_does_not_advance_the_reader(void **
 static void garbage_is_never_read_beyond_its_end(void **state)
 {
     (void)state;
-    uint64_t seed = 32;
+    uint64_t seed = test_seed(32);
     for (int i = 0; i < 20000; i++) {
         uint8_t bytes[48];
         size_t len = hash_random(&seed) % sizeof bytes;

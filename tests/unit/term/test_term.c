@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "sample.h"
 #include "term/read.h"
+#include "seed.h"
 
 static int check_bytes(const char *bytes, size_t len)
 {
@@ -134,7 +135,7 @@ static void corrupted_values_are_never_read_out_of_bounds(void **state)
 {
     (void)state;
     struct buf buf;
-    uint64_t seed = 41;
+    uint64_t seed = test_seed(41);
     char out[128];
     int passed = 0;
     buf_init(&buf);

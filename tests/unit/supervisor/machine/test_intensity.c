@@ -2,6 +2,7 @@
 #include "literal.h"
 
 #include "supervisor/machine/intensity.h"
+#include "seed.h"
 
 static void window_includes_its_boundary(void **state)
 {
@@ -53,7 +54,7 @@ static void intensity_matches_the_reference_model(void **state)
 {
     (void)state;
     struct intensity in;
-    uint64_t times[400], now = 0, seed = 1;
+    uint64_t times[400], now = 0, seed = test_seed(1);
     int count = 0;
     intensity_init(&in, 7, 50);
     for (int i = 0; i < 400; i++) {

@@ -1,4 +1,4 @@
-/* Feeds random events to a state machine, with fixed seeds. These invariants must always hold:
+/* Feeds random events to a state machine. These invariants must always hold:
  *   - a child never has two processes, or a start and a process at once (world.h asserts this at every START);
  *   - a STOP goes only to a live process, and only once; an idle supervisor stops its children in reverse start order;
  *   - every request gets exactly one reply, and every START has one result;
@@ -11,6 +11,7 @@
 #include "world.h"
 #include "base/hash.h"
 #include "supervisor/machine/restart.h"
+#include "seed.h"
 
 #define STEPS        400
 #define REQUESTS_MAX (STEPS + 8)
@@ -347,7 +348,7 @@ static void play_with(const char *spec, uint64_t seed, bool simple, bool has_upd
 {
     struct model *m = calloc(1, sizeof *m);
     assert_non_null(m);
-    m->random = seed;
+    m->random = test_seed(seed);
     m->has_updates = has_updates;
     m->w = world_new(spec);
     m->w->node_count = 3;
@@ -474,7 +475,7 @@ static void the_supervisor_ends_exactly_when_the_window_is_exceeded(void **state
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 100; seed++) {
-        struct model m = {.random = seed};
+        struct model m = {.random = test_seed(seed)};
         uint64_t times[200];
         int count = 0;
         bool over = false;

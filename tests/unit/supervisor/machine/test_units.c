@@ -1,5 +1,6 @@
 /* The state machine of a local supervisor, whose children are started, restarted and stopped independently. */
 #include "world.h"
+#include "seed.h"
 
 #define ROOMS(more) "{ name = \"rooms\", child_template = { behavior = \"w\" }" more " }"
 
@@ -193,7 +194,7 @@ static void every_request_is_answered_once_in_random_histories(void **state)
     for (unsigned seed = 0; seed < 400; seed++) {
         struct world *w = part(ROLE_UNITS, specs[seed % 2]);
         uint32_t requests = 1;
-        unsigned random = seed;
+        unsigned random = (unsigned)test_seed(seed);
         for (int step = 0; step < 200; step++) {
             const char id[] = {(char)('a' + rand_r(&random) % 3), 0};
             int what = rand_r(&random) % 9;

@@ -7,6 +7,7 @@
 #include <string.h>
 #include "base/hash.h"
 #include "vm/state/state.h"
+#include "seed.h"
 
 #define MB ((size_t)1 << 20)
 
@@ -89,7 +90,7 @@ static void short_paths_of_the_allocator_agree_with_the_general_one(void **state
         size_t size;
     } blocks[BLOCKS];
     struct pack general = {0};
-    uint64_t seed = 1;
+    uint64_t seed = test_seed(1);
     size_t used = 0;
     slab_pool_init(&vm.blank);
     memory_init(&vm.memory, ignore_alarm);

@@ -6,6 +6,7 @@
 #include "../../base/check.h"
 #include "base/hash.h"
 #include "vm/state/pack.h"
+#include "seed.h"
 
 #define BLOCKS       400
 #define STEPS        30000
@@ -67,7 +68,7 @@ static void blocks_keep_their_bytes_when_they_grow_and_shrink(void **state)
     struct fixture r;
     uint8_t *blocks[BLOCKS] = {NULL};
     size_t sizes[BLOCKS] = {0};
-    uint64_t seed = 11;
+    uint64_t seed = test_seed(11);
     set_up_packed(&r);
     size_t before = packed(&r);
     for (int step = 0; step < STEPS; step++) {

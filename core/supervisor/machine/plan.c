@@ -94,18 +94,22 @@ static struct sup_child *record_of(const struct sup *s, const struct child_spec 
     return children_find(s, spec->id, strlen(spec->id));
 }
 
+/* True during an undo if the child had ended before the update. */
+static bool had_ended(const struct sup *s, const char *id)
+{
+    return s->update.is_undo && smap_get(&s->update.ended, id, strlen(id)) != NULL;
+}
+
 bool plan_adds(const struct sup *s, const struct child_spec *spec)
 {
-    if (record_of(s, spec))
+    if (record_of(s, spec) || had_ended(s, spec->id))
         return false;
 
     /* A child of the running spec that has no record has finished, or was terminated. A unit may run elsewhere. */
     const struct child_spec *old = plan_listed(s->spec, spec->id);
     if (old != NULL)
         return old->restart != PERMANENT && spec->restart == PERMANENT && !sup_is_local_supervisor(s);
-    if (!s->update.is_undo)
-        return true;
-    return spec->restart != TEMPORARY && !smap_get(&s->update.ended, spec->id, strlen(spec->id));
+    return !s->update.is_undo || spec->restart != TEMPORARY;
 }
 
 /* --- refusals --- */
@@ -248,6 +252,8 @@ static enum child_change own_change(const struct plan *p, const struct sup_child
     const struct child_spec *next = plan_spec_of(p->to, c);
     if (next == NULL)
         return CHANGE_REMOVE;
+    if (c->spec->restart == PERMANENT && next->restart != PERMANENT && had_ended(p->s, c->id))
+        return CHANGE_REMOVE; /* the update has added it by making it permanent */
     if (!plan_is_active(c))
         return CHANGE_NONE;
 
@@ -550,7 +556,7 @@ void plan_make(struct sup *s, bool describes)
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
         c->update.change = own_change(&p, c);
         c->update.has_nested_spec = c->update.change == CHANGE_NESTED_SPEC;
-        if (c->update.change == CHANGE_RESTART)
+        if (c->update.change >= CHANGE_RESTART && plan_spec_of(p.to, c) != NULL)
             note_change(&p, position_of(&p, c), c->id);
     }
 

@@ -345,7 +345,7 @@ struct sup_update {
     uint64_t previous_reload;
     struct sup_spec *staged; /* the spec that an update of the release `staged_release` takes, or NULL */
     uint64_t staged_release; /* 0 if no spec was ever staged */
-    struct smap ended;       /* the ids that the last update has removed, and that an undo must not start */
+    struct smap ended;       /* the children that had ended before the last update; see remember_ended */
     struct sup_blob crash;   /* the error for the first crash of a watched child */
     bool awaits_confirm; /* the parent's update is still watching the children that this one has started */
 

@@ -131,7 +131,8 @@ static void give_spec(struct sup *s, struct sup_child *c, const struct child_spe
     children_set_spec(s, c, next);
 }
 
-/* Remembers the removed children that an undo must not start. */
+/* Remembers the children that must not run after an undo: those without a record, and the removed ones
+ * that had ended. */
 static void remember_ended(struct sup *s)
 {
     struct sup_update *u = &s->update;
@@ -140,7 +141,7 @@ static void remember_ended(struct sup *s)
     for (size_t i = 0; i < s->spec->child_count; i++) {
         const char *id = s->spec->children[i].id;
         const struct sup_child *c = children_find(s, id, strlen(id));
-        if (plan_listed(u->to, id) || (c != NULL && plan_is_active(c)))
+        if (c != NULL && (plan_listed(u->to, id) || plan_is_active(c)))
             continue;
         enum ending ending = !c ? HAD_NO_RECORD : c->phase == IS_HELD ? WAS_HELD : HAD_FINISHED;
         /* If memory runs out, an undo starts the child. */

@@ -179,6 +179,32 @@ static void a_child_without_a_record_starts_when_it_becomes_permanent(void **sta
     world_delete(w);
 }
 
+static void an_undo_removes_a_child_that_started_by_becoming_permanent(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(JOB("a") "," B));
+    world_crash(w, "a");
+    world_forget(w);
+    world_fail(w, "c", 1);
+    WORLD_UPDATE(w, ONE(A "," B "," C), "");
+    world_expect_steps(w, "start a@0, start c@0, stop a 5000, reply 1 child_start_failed no luck");
+    world_expect_children(w, "b:running");
+    world_delete(w);
+}
+
+static void an_undo_does_not_start_a_terminated_child_that_becomes_permanent_again(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(A "," B));
+    world_terminate_child(w, 2, "a");
+    world_forget(w);
+    world_fail(w, "c", 1);
+    WORLD_UPDATE(w, ONE(JOB("a") "," B "," C), "");
+    world_expect_steps(w, "start c@0, reply 1 child_start_failed no luck");
+    world_expect_children(w, "b:running");
+    world_delete(w);
+}
+
 static void requests_wait_for_the_update_unless_they_end_a_starting_child(void **state)
 {
     (void)state;
@@ -439,6 +465,8 @@ int main(void)
         cmocka_unit_test(a_child_that_finishes_while_it_is_stopped_stays_finished),
         cmocka_unit_test(a_waiting_child_that_becomes_temporary_is_not_restarted),
         cmocka_unit_test(a_child_without_a_record_starts_when_it_becomes_permanent),
+        cmocka_unit_test(an_undo_removes_a_child_that_started_by_becoming_permanent),
+        cmocka_unit_test(an_undo_does_not_start_a_terminated_child_that_becomes_permanent_again),
         cmocka_unit_test(requests_wait_for_the_update_unless_they_end_a_starting_child),
         cmocka_unit_test(a_stop_ends_the_update_at_every_step),
         cmocka_unit_test(a_lost_node_is_no_failure),

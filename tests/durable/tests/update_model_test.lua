@@ -5,7 +5,7 @@
 ---     SEEDS=1-1000 dozor test tests/durable/tests/update_model_test.lua    a search
 ---
 --- A seed determines the tree, the edits and the faults. The network's delays also depend on the seeds that ran
---- before it, so a failure prints the range that repeats it exactly.
+--- before it, so a failure prints the seeds that repeat it exactly.
 
 local dozor = require "dozor"
 local ledgers = require "update_model.ledger"
@@ -15,9 +15,7 @@ local test = require "dozor.test"
 
 local S = dozor.supervisor
 
-local FIRST, LAST = (os.getenv "SEEDS" or "1-15"):match "^(%d+)%-?(%d*)$"
-FIRST, LAST = assert(tonumber(FIRST), "SEEDS must be a number, or a range such as 1-100"), tonumber(LAST)
-
+local SEEDS = os.getenv "SEEDS" or "1-16,43,66,78" -- 16 and the later ones make an ended child permanent
 local KINDS = { "ordinary", "shared_children", "shared_tree" }
 local ROUNDS = 8
 local SETTLE_MS = 60000
@@ -259,7 +257,7 @@ local function play_round(world, note)
   oracle.check_update(round, world.name, before, after, old, is_refused and old or new)
 end
 
-local function play(seed, kind)
+local function play(seed, kind, seeds_so_far)
   local world = { name = "top" .. seed, kind = kind, strays = {}, random = generator(seed) }
   local second, third = start_node(2), start_node(3)
   world.nodes = { dozor.node(), second, third }
@@ -277,13 +275,18 @@ local function play(seed, kind)
     local notes = {}
     local ok, err = pcall(play_round, world, function(text) notes[#notes + 1] = text end)
     if not ok then
-      local text = "%s\nin update %d; replay with SEEDS=%d, or exactly with SEEDS=%d-%d\n%s\n%s"
-      error(text:format(tostring(err), number, seed, FIRST, seed, table.concat(notes, "\n"), table.concat(world.ledger.log, "\n")), 0)
+      local text = "%s\nin update %d; replay with SEEDS=%d, or exactly with SEEDS=%s\n%s\n%s"
+      error(text:format(tostring(err), number, seed, seeds_so_far, table.concat(notes, "\n"), table.concat(world.ledger.log, "\n")), 0)
     end
   end
 end
 
-for seed = FIRST, LAST or FIRST do
-  local kind = KINDS[(seed - 1) % #KINDS + 1]
-  test(("seed %d, %s"):format(seed, kind), function() play(seed, kind) end)
+for position, range in SEEDS:gmatch "()([^,]+)" do
+  local first, last = range:match "^(%d+)%-?(%d*)$"
+  first = assert(tonumber(first), "SEEDS must list numbers or ranges, such as 1-100,250")
+  for seed = first, tonumber(last) or first do
+    local kind = KINDS[(seed - 1) % #KINDS + 1]
+    local seeds_so_far = ("%s%d-%d"):format(SEEDS:sub(1, position - 1), first, seed)
+    test(("seed %d, %s"):format(seed, kind), function() play(seed, kind, seeds_so_far) end)
+  end
 end

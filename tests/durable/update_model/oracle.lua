@@ -68,6 +68,12 @@ local function needs_restart(old, new)
   return version(old) ~= version(new) or old.name ~= new.name or old.mailbox_limit ~= new.mailbox_limit
 end
 
+--- A listed child that has no record starts when it becomes permanent. A shared child keeps its record in the store.
+local function is_revived(tree, id, old, new)
+  local becomes_permanent = old and new and old.restart ~= "permanent" and new.restart == "permanent"
+  return becomes_permanent and tree.pid and not tree.children[id]
+end
+
 --- Returns the listed ids, followed by those that were added at run time.
 local function order_under(spec, tree)
   local ids = {}
@@ -117,7 +123,7 @@ local function find_causes(before, old, new)
     if not is_added(id) and not new_specs[id] then certain[id], possible[id] = pid_of(before, id) and true, true end
   end
   for _, id in ipairs(new_order) do
-    if not is_added(id) and not old_specs[id] then
+    if not (is_added(id) or old_specs[id]) or is_revived(before, id, old_specs[id], new_specs[id]) then
       certain[id], possible[id] = true, true
     elseif pid_of(before, id) then
       local was, is = spec_of(old, before, id), spec_of(new, before, id)
@@ -272,6 +278,10 @@ local function check_fate(round, path, child)
   elseif round.was_reverted and not child.is then
     -- A second update has listed the child again, which starts it, whatever it did before.
     expect(pid or was_job or not old_pid, SPEC, "%s does not run", path)
+  elseif child.is_revived then
+    -- An undo stops the child again, but a second update does not.
+    expect(pid or round.has_failed, SPEC, "%s has not started", path)
+    expect(not (pid and round.has_failed) or round.was_reverted, STAYS_DOWN, "%s, after an undo", path)
   elseif not old_pid then
     local is_restartable = child.by_crash and not child.is_stopped and child.before
     expect(is_restartable or not has_started, STAYS_DOWN, "%s", path)
@@ -302,6 +312,7 @@ function M.check_update(round, path, before, after, old, new)
     child.must = must[id] or (certain[id] and next(by_crash) and not round.has_failed and child.was and child.is
       and needs_restart(child.was, child.is) and not is_added(id))
     child.is_stopped = child.before and child.before.is_stopped_manually
+    child.is_revived = is_revived(before, id, child.was, child.is)
     check_fate(round, path .. "/" .. id, child)
 
     local tree, inner = child.after and child.after.tree, spec_of(final, before, id).supervisor

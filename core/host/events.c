@@ -57,7 +57,7 @@ static bool matches(const void *subscriber, const char *type, size_t len)
 {
     const struct subscriber *s = subscriber;
     if (s->type_count == 0)
-        return !ascii_equals(type, len, EVENT_CRASHED_TURN);
+        return true;
     for (uint32_t i = 0; i < s->type_count; i++)
         if (ascii_equals(type, len, s->types[i]))
             return true;

@@ -3,7 +3,6 @@
 #include <string.h>
 #include "base/alloc.h"
 #include "base/ascii.h"
-#include "proc/request.h"
 #include "term/read.h"
 
 #define FIRST_CAP 64u
@@ -40,7 +39,6 @@ void history_init(struct history *h)
     h->children.most = HISTORY_CHILDREN;
     h->others.most = HISTORY_OTHERS;
     h->nodes.most = HISTORY_NODES;
-    h->turns.most = HISTORY_TURNS;
 }
 
 static struct history_event *nth(const struct history_ring *r, uint32_t n)
@@ -71,7 +69,6 @@ void history_fini(struct history *h)
     ring_fini(&h->children);
     ring_fini(&h->others);
     ring_fini(&h->nodes);
-    ring_fini(&h->turns);
 }
 
 static bool grow(struct history_ring *r)
@@ -153,8 +150,6 @@ static struct history_slot *slot_at(struct history *h, uint64_t ms)
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event)
 {
     struct history_ring *r = is_of_a_child(type, type_len) ? &h->children : &h->others;
-    if (ascii_equals(type, type_len, EVENT_CRASHED_TURN))
-        r = &h->turns;
     if (event_is_view_of_a_node(type, type_len))
         r = &h->nodes;
     if (ascii_equals(type, type_len, "child_restarted"))
@@ -192,13 +187,13 @@ static bool is_wanted(const struct history_event *e, uint64_t since_ms,
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*matches)(const void *ctx, const char *type, size_t len), const void *ctx)
 {
-    const struct history_ring *rings[] = {&h->nodes, &h->others, &h->children, &h->turns};
+    const struct history_ring *rings[] = {&h->nodes, &h->others, &h->children};
     uint32_t count = 0;
-    for (unsigned k = 0; k < 4; k++)
+    for (unsigned k = 0; k < 3; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++)
             count += is_wanted(nth(rings[k], i), since_ms, matches, ctx);
     build_array(b, count);
-    for (unsigned k = 0; k < 4; k++)
+    for (unsigned k = 0; k < 3; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++) {
             const struct history_event *e = nth(rings[k], i);
             if (is_wanted(e, since_ms, matches, ctx))

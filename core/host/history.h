@@ -1,6 +1,6 @@
 /* history.h - the recent events of a node, stored for later queries.
- * Owns:    copies of the events: at most HISTORY_CHILDREN child events, HISTORY_TURNS crashed turns,
- *          HISTORY_NODES events about nodes and HISTORY_OTHERS other events.
+ * Owns:    copies of the events: at most HISTORY_CHILDREN child events, HISTORY_NODES events about nodes
+ *          and HISTORY_OTHERS other events.
  * Threads: one at a time.
  * Fails:   an event is not stored if memory runs out. */
 #ifndef HOST_HISTORY_H
@@ -13,8 +13,7 @@
 #define HISTORY_CHILDREN 8000u
 #define HISTORY_OTHERS   2000u
 #define HISTORY_NODES    1000u
-#define HISTORY_TURNS    1000u
-/* The byte limit for each of these four kinds. */
+/* The byte limit for each of these three kinds. */
 #define HISTORY_BYTES (4u << 20)
 
 /* Restarts and moves are also counted in one-minute slots, which are kept for one day. The counts are needed
@@ -54,7 +53,6 @@ struct history {
     struct history_ring children;
     struct history_ring others;
     struct history_ring nodes; /* node_up and node_down, from which the lost nodes are derived */
-    struct history_ring turns; /* EVENT_CRASHED_TURN */
     struct history_slot slots[HISTORY_SLOTS];
 };
 

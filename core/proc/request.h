@@ -123,10 +123,6 @@ enum event_use {
     EVENT_KEEP = 2,    /* stored in the history, but not published */
 };
 
-/* The type of an event that contains user data with its credentials. The history returns such events only to
- * a request that lists this type. */
-#define EVENT_CRASHED_TURN "crashed_turn"
-
 /* The types of events that can be subscribed to. */
 #define EVENT_TYPES                                                                                          \
     "supervisor_started", "supervisor_stopped", "child_started", "child_stopped", "child_restarted",         \

@@ -18,8 +18,6 @@
 #include "vm/state/state.h"
 #include "vm/state/traceback.h"
 
-#define KEPT_MESSAGE_BYTES (1u << 20)
-
 static const char *name_of(const struct handlers *h)
 {
     return h->name ? h->name : "(function)";
@@ -170,68 +168,6 @@ static size_t drop_empty(struct log_field *fields, size_t count)
     return n;
 }
 
-/* Writes the field `saved_value` of a durable process's activation (durable/activation.lua): the record's value
- * before the running turn. Writes false if the record has no value, and nil if that is not known. */
-static void build_saved_value(struct build *b, struct vm *vm, const struct proc *p)
-{
-    tvalue activation = (p->flags & PROC_DURABLE) && p->kind_index
-                            ? pages_get(vm->registry, &vm->states, p->kind_index)
-                            : TVALUE_NIL;
-    const GCtab *t = tvalue_type(activation) == T_TABLE ? tvalue_address(activation) : NULL;
-    for (uint32_t i = 0; t && i <= t->hmask; i++) {
-        const Node *n = &tab_nodes(t)[i];
-        if (tvisnil(&n->val) || !tvisstr(&n->key) || strcmp(strVdata(&n->key), "saved_value") != 0)
-            continue;
-        if (tvisstr(&n->val))
-            build_string(b, strVdata(&n->val), strV(&n->val)->len);
-        else
-            build_bool(b, false);
-        return;
-    }
-    build_nil(b);
-}
-
-static const char *kind_of(const struct co *co, const struct msg *m)
-{
-    bool is_loading = co && co->msg && co->msg->kind == MSG_CAST && co->msg->activation == ACTIVATION_LOAD;
-    if (is_loading || (co && (co->phase == PHASE_PREPARE || co->phase == PHASE_INIT)))
-        return "start";
-    if (!m || m->activation == ACTIVATION_BEFORE_MOVE)
-        return NULL;
-    if (co->phase == PHASE_CALL)
-        return m->activation ? "request" : "call";
-    if (co->phase == PHASE_CAST && m->activation)
-        return m->activation == ACTIVATION_DELIVER ? "enqueue" : "alarm";
-    if (co->phase == PHASE_CAST)
-        return "cast";
-    return co->phase == PHASE_INFO ? "send" : NULL;
-}
-
-/* Stores the whole message of a child's crashed turn, and the state before it, for `dozor why --test`. */
-static void store_turn(struct vm *vm, const struct proc *p, const struct co *co, const char *reason)
-{
-    const struct msg *m = report_message_of(co);
-    const struct handlers *h = p->kind_state;
-    struct build b = BUILD_EMPTY;
-    if (!p->path || pid_is_none(vm->shared->rt->events) || (co && co->phase == PHASE_TERMINATE))
-        return;
-    build_map(&b, 8);
-    build_kstring(&b, "type", EVENT_CRASHED_TURN);
-    build_kstring(&b, "path", p->path);
-    build_kstring(&b, "behavior", h ? h->name : NULL);
-    build_kstring(&b, "reason", reason);
-    build_kstring(&b, "kind", kind_of(co, m));
-    build_kint(&b, "bytes", m ? m->len : 0);
-    build_key(&b, "message");
-    if (m && m->len <= KEPT_MESSAGE_BYTES)
-        build_string(&b, (const char *)m->data, m->len);
-    else
-        build_nil(&b);
-    build_key(&b, "value");
-    build_saved_value(&b, vm, p);
-    proc_send_event(vm->thread, &b, EVENT_KEEP);
-}
-
 /* Stores the crash report in the event history, where `dozor why` finds it. */
 static void store_event(struct vm *vm, const struct proc *p, const struct log_field *fields, size_t count)
 {
@@ -298,10 +234,8 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
         {"trace_id", trace_id, false},
         {"traceback", traceback, false},
     };
-    if (f->title) {
+    if (f->title)
         store_event(vm, p, fields, sizeof fields / sizeof fields[0]);
-        store_turn(vm, p, f->co, text);
-    }
     size_t count = drop_empty(fields, sizeof fields / sizeof fields[0]);
     if (f->title)
         log_write(rt->log, LOG_ERROR, f->title, fields, count);

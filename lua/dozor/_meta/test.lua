@@ -43,8 +43,8 @@ function test.expect_crash(text) end
 ---@param saved dozor.TestSaved
 function test.restore(address, saved) end
 
----Returns the value in a JSON file, such as one that `dozor why --test` has written. Values that JSON lacks
----are written as in the store, for example `{"$bytes": "00ff"}`. Raises `bad_argument`.
+---Returns the value in a JSON file. Values that JSON lacks are written as in the store, for example
+---`{"$bytes": "00ff"}`. Raises `bad_argument`.
 ---@param name string relative to the directory of the test's file
 ---@return any
 function test.read_json(name) end

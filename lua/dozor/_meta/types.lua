@@ -660,7 +660,7 @@ function Flow.queue(supervisor, id) end
 ---@field nil_fields? string[] the fields that were saved as nil, and therefore do not get their initial value
 ---@field version? number of the behaviour that saved the state; default: the current one
 ---@field alarms? table<string, dozor.Alarm> by name
----@field history? table[] the rows of a workflow, as `dozor why --test` writes them
+---@field history? table[] the rows of a workflow's current run
 ---Sets the simulated wall clock to this time, in ms since 1970, from where it runs on until the test ends.
 ---Ignored with `--real-time`.
 ---@field wall_ms? integer

@@ -144,22 +144,6 @@ local function put(stream, bytes)
   return FAILED
 end
 
---- Appends to a file, which is created at the first call. Only its owner may read it. Returns nil on success,
---- and otherwise the exit code.
-local function append_to(file, bytes)
-  local why, count
-  if not file.fd then
-    file.fd, why = uv.fs_open(file.path, "wx", tonumber("600", 8))
-  end
-  while not why and bytes ~= "" do
-    count, why = uv.fs_write(file.fd, bytes)
-    bytes = bytes:sub((count or 0) + 1)
-  end
-  if not why then return end
-  M.print_error("cannot write %s: %s", file.path, why)
-  return FAILED
-end
-
 --- Passes the first Ctrl-C on to the command. Closing the handle lets a second one end the client.
 local function forward_interrupt(node)
   local signal = assert(uv.new_signal())
@@ -174,9 +158,8 @@ end
 --- that changes something or keeps running.
 local function send(request, node)
   local streams = { o = io.stdout, e = io.stderr }
-  local may_take_long = request.command.acts or request.options.follow or request.options.file
+  local may_take_long = request.command.acts or request.options.follow
   local limit_ms = not may_take_long and 2 * running.REPLY_MS or nil
-  local file = { path = request.options.file }
   local read_line
   if request.command.handles_interrupt then forward_interrupt(node) end
   node:write("q", pack(request))
@@ -187,7 +170,6 @@ local function send(request, node)
     if not kind then return DOWN end
     if kind == "x" then return tonumber(bytes) end
     local failed = streams[kind] and put(streams[kind], bytes)
-    if kind == "f" then failed = append_to(file, bytes) end
     if failed then return failed end
     if kind == "p" then
       read_line = read_line or require "dozor.cli.line"(completer(node))

@@ -385,7 +385,6 @@ end
 
 ---@param client dozor.control.Client
 function M.why(client)
-  if client.options.test then return require("dozor.commands.why_test").write_test(client) end
   local found = find.maybe(client.words[1], client.options.node) or pending_tree_of(client.words[1])
   if not found and print_departed(client, client.words[1]) then return 0 end
   if not found then refuse_unknown_receiver(client.words[1]) end

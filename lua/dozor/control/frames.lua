@@ -5,7 +5,6 @@
 ---   n     sent on connect: the ids of the cluster's nodes, its own first, each followed by a space
 ---   b     sent instead of `n` if the node is stopping and accepts no more commands
 ---   o, e  text for standard output and for standard error
----   f     the next part of the file that the request has named with --file
 ---   x     the exit code in decimal; always the last frame
 ---   p     a prompt, which requests a line of input
 ---   c     the reply to a `c`: the text to insert, a newline, and the candidates

@@ -83,7 +83,6 @@ end
 ---@field out fun(template: string, ...: any) prints to standard output; see text.format
 ---@field err fun(template: string, ...: any) prints to standard error
 ---@field screen fun(text: string) replaces the contents of the terminal
----@field file fun(bytes: string) writes the file that the client has named in the option `file`
 ---@field json fun(value: any) prints a value as one line of JSON
 ---@field json_fields? table what a command with `steps` adds to its object for --json
 ---@field audit fun(command: string, target: string?, input: string?) see M.audit
@@ -228,7 +227,6 @@ function M.serve(fd)
   function client.out(...) connection.write("o", printable(format(...))) end
   function client.err(...) connection.write("e", printable(format(...))) end
   function client.screen(text) connection.write("o", CLEAR .. printable(text)) end
-  function client.file(contents) connection.write("f", contents) end
   function client.prompt(text) connection.write("p", text) end
   function client.complete(text) connection.write("c", printable(text)) end
   function client.json(value) client.out(json_line(value)) end

@@ -47,7 +47,7 @@ local me = peers.me
 ---@field removed dozor.coordinator.Unit[] likewise stopped, until it is known whether the update succeeds
 ---@field removal? table a condition that is signalled when `prepare_removal` ends
 ---@field crashed any[] the ids of the units that have crashed while the last update watched them
----@field before? { owner: dozor.Pid, fields: table, template_args: string?, nested: table } for an undo
+---@field before? { owner: dozor.Pid, fields: table, nested: table } for an undo
 
 ---@class dozor.coordinator.Stale
 ---@field pid? dozor.Pid the process that has the wrong spec or code; a later one needs no restart
@@ -208,14 +208,12 @@ function M.take(args)
   local is_first, is_return = args.fields and not before, args.is_undo and before
   if is_first then
     before = { owner = args.owner, fields = copy_spec_fields({}, registration), nested = {} }
-    before.template_args = shared_specs.template_args(args.name)
     share.before = before
   end
 
   if args.fields then replace_fields(share, args.fields, "start") end
   if is_return then
     replace_fields(share, before.fields, "restore")
-    shared_specs.set_template_args(args.name, before.template_args and core.unpack(before.template_args))
     share.before = nil
     tasks.start(release_removed, share) -- the undo of any node may start them
   end

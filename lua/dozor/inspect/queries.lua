@@ -2,7 +2,6 @@
 --- functions of the files in queries/. All results are plain data.
 
 local core = require "dozor.core"
-local incident = require "dozor.inspect.incident"
 local records = require "dozor.inspect.records"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.inspect.workflow_records"
@@ -20,9 +19,7 @@ local M = {
   record = records.read,
   records = records.page,
   redacted_names = require("dozor.runtime.redaction").published_names,
-  remembered_work = incident.remembered,
   slow_pools = require("dozor.inspect.sql").slow_pools,
-  stored_work = incident.stored,
   supervisors = require("dozor.supervisor").list,
   timings = require("dozor.inspect.timings").of_node,
   work = require("dozor.inspect.work").of_node,

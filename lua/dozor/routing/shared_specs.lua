@@ -71,20 +71,6 @@ function M.is_withdrawn(name) return settings.get("shared:" .. name) == false en
 ---@return dozor.routing.SharedSpec?
 function M.get(name) return settings.get("shared:" .. name) or nil end
 
---- Notes the arguments of a supervisor's template for `dozor why --test`, unless they contain functions.
----@param name string
----@param args? any[]
-function M.set_template_args(name, args)
-  local is_plain, packed = pcall(core.pack, args)
-  if args or M.template_args(name) then
-    settings.set("template_args:" .. name, args and is_plain and packed or false)
-  end
-end
-
----@param name string
----@return string? packed
-function M.template_args(name) return settings.get("template_args:" .. name) or nil end
-
 --- Returns the end of an error about an unknown supervisor; see `spelling.hint`.
 ---@param name string
 ---@return string

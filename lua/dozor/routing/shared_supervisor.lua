@@ -13,7 +13,6 @@ local expected_nodes = require "dozor.routing.expected_nodes"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local shared_specs = require "dozor.routing.shared_specs"
 local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
 
@@ -258,7 +257,6 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   local ok, is_new = pcall(coordinator.call, "start_shared", registration)
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
   if not ok then error(is_new, 0) end
-  if is_new and spec.child_template then shared_specs.set_template_args(name, spec.child_template.args) end
   return name
 end
 

@@ -14,7 +14,6 @@ local expected_nodes = require "dozor.routing.expected_nodes"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
-local shared_specs = require "dozor.routing.shared_specs"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local spawn = require "dozor.runtime.spawn"
 local update = require "dozor.planned.update"
@@ -150,11 +149,7 @@ local function take(context, is_undo)
   local changes = send(context, context.supervisor, { spec = spec, undo = is_undo })
   local taken =
     { name = context.name, owner = context.owner, fields = fields, is_undo = is_undo, changes = changes }
-  local nested = coordinator.call("take_update", taken)
-  if spec and spec.child_template then
-    shared_specs.set_template_args(context.name, spec.child_template.args)
-  end
-  return nested
+  return coordinator.call("take_update", taken)
 end
 
 local function apply(context, options)

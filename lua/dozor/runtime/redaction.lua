@@ -22,8 +22,6 @@ M.SECRET = SECRET
 ---@class dozor.runtime.Redaction
 ---@field room number the bytes that are left
 ---@field is_left_out table<string, true>
----@field is_masked? table<string, true> see `masked`, like `found`
----@field found? table<string, true>
 ---@field is_truncated boolean
 
 local function copy_text(redaction, text)
@@ -47,13 +45,6 @@ local function is_opaque_body(message)
   return not (kind:find("x-www-form-urlencoded", 1, true) and message.body:find "=")
 end
 
-local function stand_in_for(value)
-  if type(value) == "table" then return {} end
-  if type(value) == "number" or type(value) == "cdata" then return 0 end
-  if type(value) == "boolean" or value == "" then return value end
-  return SECRET
-end
-
 local copy_field
 
 local function copy_table(redaction, value, within, depth)
@@ -74,12 +65,7 @@ end
 ---@param within? "headers"|"query" the innermost such field that contains this one
 function copy_field(redaction, name, value, within, depth)
   if value == nil or redaction.is_left_out[name] then return nil end
-  local is_credential = type(name) == "string" and is_secret(name, within)
-  if redaction.is_masked and (is_credential or redaction.is_masked[name]) then
-    redaction.found[name] = true
-    return stand_in_for(value)
-  end
-  if is_credential then return SECRET end
+  if type(name) == "string" and is_secret(name, within) then return SECRET end
   if type(value) == "string" then return copy_text(redaction, value) end
   if type(value) ~= "table" then return value end
   if name == "headers" or name == "query" then within = name end
@@ -95,21 +81,6 @@ end
 ---@return boolean is_truncated
 function M.copy(name, value, max_bytes, is_left_out)
   local redaction = { room = max_bytes, is_left_out = is_left_out or NOTHING, is_truncated = false }
-  local copy = copy_field(redaction, name, value, nil, 0)
-  return copy, redaction.is_truncated
-end
-
---- Like `copy`, without a size limit, for a value that code will run on. A credential therefore keeps its
---- type: a number becomes 0, and a table becomes empty.
----@param name any
----@param value any
----@param is_masked table<string, true> the names of further fields that count as credentials
----@param found table<string, true> receives the names of the credentials
----@return any copy
----@return boolean is_truncated
-function M.masked(name, value, is_masked, found)
-  local redaction =
-    { room = math.huge, is_left_out = NOTHING, is_masked = is_masked, found = found, is_truncated = false }
   local copy = copy_field(redaction, name, value, nil, 0)
   return copy, redaction.is_truncated
 end

@@ -1,4 +1,4 @@
---- saved.lua - `test.restore` and `test.read_json`, and the JSON that `dozor why --test` writes for them.
+--- saved.lua - `test.restore` and `test.read_json`.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -23,14 +23,7 @@ local restored = {} -- the keys of the records that the running test has restore
 
 -- --------------------------------------------------------------------------------------------------- JSON --
 
---- Returns the JSON in which the SQL stores would save the value. It loses nothing; see term/state_json.h.
----@param value any
----@return string
-function M.encode(value)
-  return (select(2, core.record_to_json(core.pack(value, "value", operations.ROW_HEAD))))
-end
-
---- The inverse of `encode`, for the contents of a file.
+--- Reads a file with the JSON in which the SQL stores save a value; see term/state_json.h.
 ---@param path string
 ---@return any
 function M.read_json(path)

@@ -20,8 +20,7 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field kind dozor.workflow.StepKind
 ---@field name string
 ---@field names? string[] of a wait for several signals
----Of the step's arguments. A redacted copy for a test has false, which is not compared.
----@field hash? integer|false
+---@field hash? integer|false of the step's arguments; false, from `test.restore`, is not compared
 ---@field to? string the path of the child that gets a message
 ---@field supervisor? string of the child workflows
 ---@field began_at number Unix ms, like the other times

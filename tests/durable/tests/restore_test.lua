@@ -6,6 +6,7 @@ local test = require "dozor.test"
 local Account = { cents = 0, limit = 5, note = "none" }
 function Account:get() return { cents = self.cents, limit = self.limit, note = self.note } end
 function Account:add(cents) self.cents = self.cents + cents end
+function Account.refuse() dozor.reject "unlucky" end
 local function upgrade(saved) saved.cents = saved.euros * 100 end
 dozor.behaviors.register("restored_account", dozor.entity(Account, { version = 2, upgrade = upgrade }))
 dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "restored_account" } }
@@ -47,4 +48,23 @@ test("restore refuses what it cannot do", function()
   test.raises("owned_elsewhere", test.restore, address, { state = {} })
   test.raises("cannot read", test.read_json, "absent.json")
   test.raises("does not contain valid JSON", test.read_json, "restore_test.lua")
+end)
+
+test("read_json reads the values that JSON lacks", function()
+  local path = os.tmpname()
+  local file = assert(io.open(path, "w"))
+  file:write '{"note": {"$bytes": "00ff"}}'
+  file:close()
+  local value = test.read_json(path)
+  os.remove(path)
+  test.equal(value, { note = "\0\255" })
+end)
+
+test("a restored entity whose message is refused counts as a failure", function()
+  local saved = require "dozor.testing.saved"
+  test.restore(address, { state = {} })
+  test.equal(saved.find_failure(), nil)
+  dozor.enqueue(address, "refuse")
+  assert(test.eventually(saved.find_failure).text:find "a message for accounts/ann is still failing")
+  saved.reset() -- otherwise this test would fail
 end)

@@ -2,9 +2,6 @@
 
 local core = require "dozor.core"
 local dozor = require "dozor"
-local journals = require "dozor.workflow.journal"
-local records = require "dozor.inspect.workflow_records"
-local rewind = require "dozor.workflow.rewind"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
 local W = require "workflows"
@@ -99,15 +96,6 @@ test("a failure that cannot be retried keeps nothing", function()
   deliver { signal = "payment" }
   test.raises("already_finished", dozor.call, order(), "cancel")
   test.equal(W.summary(), "start, end failed")
-end)
-
-test("the copy for a test lacks the messages that came after the failure", function()
-  fail_order()
-  deliver { signal = "payment" }
-  W.ref():cancel()
-  local workflow = assert(records.read "orders/1")
-  local rows = rewind(workflow, W.rows(), dozor.wall_ms())
-  test.equal({ #rows, journals.of(rows).waiting, workflow.dozor_run.signals, workflow.cancellation }, { 3, {}, 0 })
 end)
 
 local function order_with_keep_ms(keep_ms, is_up)

@@ -584,6 +584,8 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   run 1 "$dozor" status --expect-nodes 2
   expect out "has 1 of the 2 expected nodes"
   run 3 "$dozor" status --expect-nodes many
+  run 3 "$dozor" status --expect-nodes 1 --node a
+  expect err "cannot be combined with --node"
   fails b
   sees "b  exited with an error" status
   run 1 "$dozor" status

@@ -49,6 +49,9 @@ end
 local function expected_by(client)
   local value = client.options["expect-nodes"]
   if not value then return nil end
+  if client.options.node then
+    refuse "--expect-nodes asks every node, so it cannot be combined with --node"
+  end
   local count = tonumber(value)
   if util.is_integer(count, 1, 4096) then return count end
   return refuse("--expect-nodes must be an integer from 1 to 4096, not '%s'", value)
@@ -62,7 +65,7 @@ local function report_for(client)
     -- A script uses the option to wait for a node's return, so a node that has just left is missing.
     if expected then reply.value.membership.left = {} end
   end
-  return (reports.build(replies, silent, client.options.silent, expected ~= nil))
+  return (reports.build(replies, silent, client.options.silent, expected))
 end
 
 ---@param client dozor.control.Client

@@ -112,6 +112,30 @@ local function has_problem(problems, code)
   end
 end
 
+--- Counts replies and not members, because a node that has joined since the query has not been asked.
+local function count_ready(replies, problems)
+  local is_unready, count = {}, 0
+  for _, problem in ipairs(problems) do
+    if problem.node and checks.BY_CODE[problem.code].is_unready then is_unready[problem.node] = true end
+  end
+  for _, reply in ipairs(replies) do
+    if not is_unready[reply.node] then count = count + 1 end
+  end
+  return count
+end
+
+local function check_awaited(add, replies, problems, awaited)
+  local ready = count_ready(replies, problems)
+  if has_problem(problems, "node_starting") then
+    add("nodes_missing", "cluster", "has a node that is still starting", "dozor logs")
+  elseif has_problem(problems, "node_stopping") then
+    add("nodes_missing", "cluster", "has a node that is stopping", "dozor nodes")
+  elseif ready < awaited and not has_problem(problems, "nodes_missing") then
+    local cause = ("has %d of the %d expected nodes ready"):format(ready, awaited)
+    add("nodes_missing", "cluster", cause, "dozor nodes")
+  end
+end
+
 --- Returns the stage of a node's restart, which explains a child that has no node yet.
 ---@return "away"|"back"|nil restart "away": starting, leaving or gone; "back": it has just joined
 local function node_restart(replies, problems)
@@ -172,10 +196,10 @@ end
 ---@param replies { node: string, value: table }[]
 ---@param silent { node: string, why: string }[]
 ---@param unresponsive? string[] the nodes that have not responded to the command's client
----@param awaits_nodes? boolean the caller waits for the end of a node's restart, so that excuses nothing
+---@param awaited_nodes? integer the caller waits for this many ready nodes, so a restart excuses nothing
 ---@return dozor.health.Report
 ---@return table[] notable the supervisors with recent restarts or with children that are not running
-function M.build(replies, silent, unresponsive, awaits_nodes)
+function M.build(replies, silent, unresponsive, awaited_nodes)
   local problems = json.list {}
   local add = checks.adder(problems)
   local notable, all_shared = supervision.merge_notable(replies), shared_view.merge(replies)
@@ -183,13 +207,9 @@ function M.build(replies, silent, unresponsive, awaits_nodes)
   for _, reply in ipairs(replies) do
     node_checks.check(checks.adder(problems, reply.node), text.short(reply.node), reply.value)
   end
-  local restart = not awaits_nodes and node_restart(replies, problems)
+  local restart = not awaited_nodes and node_restart(replies, problems)
   local restarts = supervision.check(add, replies, notable, all_shared, restart)
-  if awaits_nodes and has_problem(problems, "node_starting") then
-    add("nodes_missing", "cluster", "has a node that is still starting", "dozor logs")
-  elseif awaits_nodes and has_problem(problems, "node_stopping") then
-    add("nodes_missing", "cluster", "has a node that is stopping", "dozor nodes")
-  end
+  if awaited_nodes then check_awaited(add, replies, problems, awaited_nodes) end
   work.check(add, replies)
   local report = add_up(replies, absent, all_shared)
   local covers_cluster = replies[1] and #replies + #silent >= #cluster.nodes()

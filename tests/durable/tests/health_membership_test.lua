@@ -3,6 +3,8 @@
 local checks = require "dozor.health.checks"
 local dozor = require "dozor"
 local membership = require "dozor.health.membership"
+local nodes = require "dozor.control.nodes"
+local reports = require "dozor.health.report"
 local test = require "dozor.test"
 local util = require "dozor.runtime.util"
 
@@ -72,4 +74,24 @@ test("a node that keeps freezing is flapping, but the nodes that it loses meanwh
     return result
   end
   test.equal(problems_of { having_lost("a", "c"), having_lost("b", "c"), having_lost("c", "ab") }, { "node_flapping c" })
+end)
+
+--- Returns the cause of `nodes_missing` under `status --expect-nodes 2`, or nil.
+local function missing_of(replies)
+  replies[1].value.expect_nodes = 2
+  for _, problem in ipairs(reports.build(replies, {}, nil, 2).problems) do
+    if problem.code == "nodes_missing" then return problem.cause end
+  end
+end
+
+test("an awaited node counts only once it has replied that it is ready", function()
+  test.eventually(function() return not reports.build(nodes.query("summary", {})).problems[1] end)
+  local before_join = nodes.query("summary", {})
+  test.start_node()
+  test.eventually(function() return not missing_of(nodes.query("summary", {})) end)
+  test.equal(missing_of(before_join), "has 1 of the 2 expected nodes ready")
+
+  local replies = nodes.query("summary", {})
+  replies[2].value.stated_readiness = { is_ready = false, has_been_ready = true, since = dozor.wall_ms() }
+  test.equal(missing_of(replies), "has 1 of the 2 expected nodes ready")
 end)

@@ -33,7 +33,7 @@ end
 -- cannot wait for the supervisor: start_child, terminate_child and restart_child raise `cannot_wait` in the
 -- child, and stop returns immediately.
 
-local GONE = { noproc = true, unhandled_call = true }
+local NOT_A_SUPERVISOR = { noproc = true, unhandled_call = true }
 
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or sup
@@ -63,7 +63,7 @@ local function call_supervisor(sup, code, value, functions)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
   local ok, reply = pcall(request.call, sup, code, value, "infinity", functions)
   if ok then return reply end
-  if type(reply) == "table" and GONE[reply.code] then not_found(sup) end
+  if type(reply) == "table" and NOT_A_SUPERVISOR[reply.code] then not_found(sup) end
   raise(reply)
 end
 

@@ -547,11 +547,6 @@ local function start_tree(name)
   return { kind = "paused", retry_in_ms = M.ROUND_MS, cause = outcome }
 end
 
---- The errors which mean that a supervisor cannot be asked at the moment. One that has registered its name
---- and is still starting replies `supervisor_not_found`.
-local SUPERVISOR_GONE =
-  { noproc = true, noconnection = true, call_failed = true, supervisor_not_found = true }
-
 --- Locates a child of a shared tree, or of a supervisor that `supervisor.start` has started.
 ---@return dozor.coordinator.Outcome
 local function locate_child(request)
@@ -574,8 +569,8 @@ local function locate_child(request)
   if err.code == "unhandled_call" then
     error({ code = "supervisor_not_found", message = name .. " is not a supervisor" }, 0)
   end
-  local is_about_child = err.child_id -- such as the `noproc` of a child that is stopped
-  if SUPERVISOR_GONE[err.code] and not is_about_child then return not_found(request) end
+  -- A supervisor that has registered its name and is still starting replies like one that has gone.
+  if errors.is_gone(err) then return not_found(request) end
   error(err, 0)
 end
 
@@ -610,8 +605,7 @@ local function outcome_after_error(request, depth, err)
     request.progress.spec_kind = "list"
     fail_nested(request, depth, "child_not_found", "does not exist, because its parent is not a supervisor")
   end
-  local is_unreachable = SUPERVISOR_GONE[err.code] or err.code == "timeout"
-  if is_unreachable and not err.child_id then return not_found(request) end
+  if errors.is_gone(err) or (err.code == "timeout" and not err.child_id) then return not_found(request) end
   error(err, 0)
 end
 

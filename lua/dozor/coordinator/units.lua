@@ -24,6 +24,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
+local errors = require "dozor.runtime.errors"
 local eviction = require "dozor.coordinator.eviction"
 local lease_driver = require "dozor.coordinator.lease_driver"
 local lifecycle = require "dozor.coordinator.lifecycle"
@@ -713,9 +714,6 @@ local function run_start(unit, request, started)
   claims.release(unit)
 end
 
---- The errors of a request to the local supervisor whose child, or which itself, has exited.
-local IS_GONE = { child_not_found = true, supervisor_not_found = true, noproc = true, call_failed = true }
-
 --- The operation `set_desired_state`, which makes a child always on, and saves the arguments or the spec for
 --- its next start. Raises if the local supervisor finds them invalid. Returns false if the child or its
 --- record is gone.
@@ -736,7 +734,7 @@ local function make_always_on(unit, request)
   if is_saved and unit.has_activation and unit.pid then core.notify_activation(unit.pid, ACTIVATION_STAY) end
   M.end_operation(unit)
 
-  if not ok and not IS_GONE[err.code] then error(err, 0) end
+  if not ok and not errors.is_gone(err) and err.code ~= "child_not_found" then error(err, 0) end
   return is_saved
 end
 

@@ -12,6 +12,7 @@
 
 local core = require "dozor.core"
 local commit = require "dozor.durable.commit"
+local errors = require "dozor.runtime.errors"
 local operations = require "dozor.store.common.operations"
 local parking = require "dozor.durable.parking"
 local process = require "dozor.process"
@@ -94,7 +95,7 @@ local function call_server(request)
     or spawn.unless_running(server, nil, { name = NAME, rank = "service", timeout_ms = "infinity" })
   local ok, reply = pcall(process.call, pid, request, "infinity") ---@type boolean, any
   if ok then return reply end
-  if reply.code ~= "noproc" and reply.code ~= "call_failed" then error(reply, 0) end
+  if not errors.is_gone(reply) then error(reply, 0) end
   return call_server(request)
 end
 

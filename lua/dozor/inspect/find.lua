@@ -17,9 +17,6 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
---- The error codes of a request to a supervisor that has exited.
-M.GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
-
 ---@class dozor.inspect.Target
 ---@field path string the target's path, or its name if it has no supervisor
 ---@field sup? dozor.Pid the target's supervisor; for a unit, a local supervisor that must only be read

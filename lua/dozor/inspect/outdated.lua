@@ -5,6 +5,7 @@
 --- child. It therefore counts as a part of the child, which is listed in its place.
 
 local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
 local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
@@ -86,7 +87,7 @@ local function temporary_children(sup)
   local ok, result = pcall(find.select_children, sup, function(child) ---@type boolean, any
     return child.spec.restart == "temporary" and child.pid
   end)
-  if not ok and not find.GONE[result.code] and result.code ~= "noconnection" then error(result, 0) end
+  if not ok and not errors.is_gone(result) then error(result, 0) end
   return util.set_of(ok and result or {})
 end
 

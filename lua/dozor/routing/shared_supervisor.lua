@@ -279,15 +279,13 @@ function M.find(name)
   return coordinator.call("describe", name)
 end
 
-local GONE = { noproc = true, noconnection = true, call_failed = true }
-
 --- Runs `query` for each local supervisor, and returns the replies. Skips supervisors that have exited or are
 --- unreachable.
 local function call_supervisors(shared, query)
   local replies = {}
   for _, supervisor in ipairs(shared.supervisors) do
     local ok, reply = pcall(query, supervisor)
-    if not ok and not GONE[reply.code] and reply.code ~= "supervisor_not_found" then error(reply, 0) end
+    if not ok and not errors.is_gone(reply) then error(reply, 0) end
     if ok then replies[#replies + 1] = reply end
   end
   return replies

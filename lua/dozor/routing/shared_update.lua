@@ -29,7 +29,6 @@ local KINDS = {
   units = "children that fail over one by one (one_for_one)",
   tree = "a tree that fails over as a whole (rest_for_one, one_for_all or auto_shutdown)",
 }
-local IS_GONE = util.set_of { "supervisor_not_found", "noproc", "call_failed" }
 
 ---@class dozor.routing.SharedUpdateOptions
 ---@field spec? table as the user has written it; by default the share keeps its own
@@ -95,7 +94,7 @@ local function update_nested(context, id, pid, options)
     end
   end
   local ok, changes = pcall(send, context, pid, options) ---@type boolean, any
-  if not ok and (changes.child_id or not IS_GONE[changes.code]) then error(changes, 0) end
+  if not ok and not errors.is_gone(changes) then error(changes, 0) end
   return ok and changes or {}
 end
 

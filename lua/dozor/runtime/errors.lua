@@ -40,6 +40,15 @@ end
 ---@return boolean
 function M.is_unmatched(cause) return type(cause) == "table" and cause.unmatched == true end
 
+local GONE = util.set_of { "noproc", "call_failed", "noconnection", "supervisor_not_found" }
+
+--- Whether a request has failed because its process has gone: it has exited before or during the request, its
+--- node is not connected, or it is a supervisor that is stopping. A supervisor's error about one of its
+--- children does not count, even if it has the same code.
+---@param err any
+---@return boolean
+function M.is_gone(err) return type(err) == "table" and GONE[err.code] == true and not err.child_id end
+
 --- Formats an exit reason, followed by its chain of causes. For example, the cause of a supervisor's exit is
 --- the failure of its child.
 local function reason_text(reason)

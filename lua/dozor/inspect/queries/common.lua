@@ -1,7 +1,7 @@
 --- common.lua - what several files of queries need. Its functions are not queries.
 
 local core = require "dozor.core"
-local find = require "dozor.inspect.find"
+local errors = require "dozor.runtime.errors"
 local request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
 
@@ -41,7 +41,7 @@ function M.each_supervisor(visit)
   for _, pid in ipairs(supervisor.list()) do
     if core.now() > deadline then return false end
     local ok, err = pcall(function() visit(supervisor.stats(pid), pid) end) ---@type boolean, any
-    if not ok and not find.GONE[err.code] then error(err, 0) end
+    if not ok and not errors.is_gone(err) then error(err, 0) end
   end
   return true
 end

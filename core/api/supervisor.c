@@ -98,15 +98,15 @@ int dz_host_update_supervisor(dz_host *host, dz_process root, const dz_builder *
     if (gateway_supervisor_name(host, root))
         return request_supervisor(host, root, REQ_UPDATE, spec, done, ctx);
 
-    struct dz_builder request;
-    builder_init(&request);
-    dz_builder_map(&request, 1);
-    dz_builder_string(&request, "spec");
-    dz_reader value = dz_builder_read(spec);
-    dz_builder_copy(&request, &value);
-    err = request_supervisor(host, root, REQ_UPDATE, &request, done, ctx);
-    builder_fini(&request);
-    return err;
+    struct pid pid;
+    err = process_resolve(host, root, &pid);
+    if (err)
+        return api_request_refuse(done, ctx, err == ERR_NOPROC ? ERR_NOSUPERVISOR : err);
+
+    char text[PID_TEXT_MAX];
+    pid_format(&host->core.rt.nodes, pid, text);
+    struct gateway_request request = {GATEWAY_UPDATE, text, spec, TIME_FOREVER, NULL};
+    return api_request_gateway(host, &request, API_REPLY_SUPERVISOR, done, ctx);
 }
 
 int dz_host_terminate_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)

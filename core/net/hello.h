@@ -31,10 +31,10 @@
  * messages that lua/dozor exchanges between nodes. Send a new form only if peer_info.version allows it,
  * because a control frame with an unknown kind or field ends the session. Tests override both with -D. */
 #ifndef NET_VERSION_OLDEST
-#define NET_VERSION_OLDEST 9u
+#define NET_VERSION_OLDEST 10u
 #endif
 #ifndef NET_VERSION_NEWEST
-#define NET_VERSION_NEWEST 9u
+#define NET_VERSION_NEWEST 10u
 #endif
 #define NET_VERSIONS ((struct version_range){NET_VERSION_OLDEST, NET_VERSION_NEWEST})
 

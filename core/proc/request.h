@@ -24,7 +24,7 @@ enum request {
     /* id -> false if the child runs or will start; otherwise the kind of the spec, "template" or "list" */
     REQ_STAYS_STOPPED = 13,
     REQ_PIN_OF = 14, /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
-    REQ_UPDATE = 15, /* { spec=, ... } -> nil or a list of changes: see sup_update_request */
+    REQ_UPDATE = 15, /* { spec=, ... } or { step=, ... }: see supervisor/machine/update.h */
 
     /* A request to a supervisor: id -> { args =, is_exit_ignored = } (see sup_child), or nil. */
     REQ_CHILD_DETAILS = 29,

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "proc/delay.h"
 #include "proc/lease.h"
+#include "proc/links.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "supervisor/machine/check.h"
@@ -62,7 +63,7 @@ static void send_reply(struct thread *t, struct rt *rt, struct pid by, const str
     buf_reserve_must(b.buf, REPLY_ROOM);
     if (!r->has_pid) {
         build_nil(&b);
-    } else if (q->code == REQ_RESTART_CHILD) {
+    } else if (q->code != REQ_START_CHILD) {
         build_pid_of(&b, &rt->nodes, r->pid);
     } else {
         build_array(&b, 2);
@@ -259,22 +260,6 @@ static bool note_handover(struct supervisor *s, const struct msg *m)
 
 /* --- updates --- */
 
-static void update_nested(struct thread *t, struct supervisor *s, const struct sup_nested_update *a)
-{
-    struct msg *m = a->term ? msg_new_copy(MSG_REQUEST, a->term, a->len) : NULL;
-    int err = ERR_NOMEM;
-    if (m) {
-        m->operation = REQ_UPDATE;
-        m->from = supervisor_pid(s);
-        m->to = a->pid;
-        m->ref = a->token;
-        err = proc_send(t, &m);
-    }
-    if (err)
-        proc_send_error(t, PID_NONE, supervisor_pid(s), a->token, err, NULL);
-    msg_free(m);
-}
-
 /* Appends the pids in the request's `outdated` to `out`. */
 static int read_outdated(const struct supervisor *s, const struct msg *m, struct buf *out)
 {
@@ -298,7 +283,7 @@ static int read_outdated(const struct supervisor *s, const struct msg *m, struct
 static void on_update(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
     bool is_root = !supervisor_is_nested(s) && !sup_is_local_supervisor(s->sup);
-    if (!is_root && !read_field_is_true(m->data, m->len, "is_internal")) {
+    if (!is_root && read_field_is_true(m->data, m->len, "needs_root")) {
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
                         "only a root supervisor can be updated; change this supervisor's part of its root's "
                         "spec, and pass the root's pid or name");
@@ -311,8 +296,12 @@ static void on_update(struct thread *t, struct supervisor *s, const struct msg *
     int err = read_outdated(s, m, &pids);
     err = err ? err : starts_append_path(&path, &s->path, NULL);
     err = err ? err : buf_append_u8(&path, 0);
-    struct sup_update_request request = {m->data, m->len, (const struct pid *)(const void *)pids.data,
-                                         pids.len / sizeof(struct pid), (const char *)path.data};
+    struct sup_update_request request = {.term = m->data,
+                                         .len = m->len,
+                                         .outdated = (const struct pid *)(const void *)pids.data,
+                                         .outdated_count = pids.len / sizeof(struct pid),
+                                         .path = (const char *)path.data,
+                                         .sender = m->from};
     if (err)
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, err, NULL);
     else
@@ -406,8 +395,9 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
     case SUP_PREPARE:
         prepare(t, s, &a->as.prepare);
         break;
-    case SUP_UPDATE_NESTED:
-        update_nested(t, s, &a->as.nested);
+    case SUP_MONITOR:
+        if (process_monitor(t, &s->process->proc, a->as.monitored, &(uint64_t){0}) != OK)
+            sup_monitored_exited(s->sup, supervisor_now(s), a->as.monitored);
         break;
     case SUP_STOP:
         if (!sup_is_local_supervisor(s->sup))
@@ -754,6 +744,7 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
         on_child_exit(s, m, now);
         break;
     case MSG_DOWN:
+        sup_monitored_exited(s->sup, now, m->from);
         on_child_down(s, m);
         break;
     case MSG_STOP:

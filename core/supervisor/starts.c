@@ -681,9 +681,6 @@ void starts_on_reply(struct thread *t, struct supervisor *s, const struct msg *m
     case WAITS_FOR_HANDOVER:
         sup_prepared(s->sup, supervisor_now(s), m->ref);
         break;
-    case WAITS_FOR_NESTED:
-        sup_nested_replied(s->sup, supervisor_now(s), m->ref, failed, m->data, m->len);
-        break;
     case WAITS_FOR_PROBE:
         sup_probed(s->sup, supervisor_now(s), m->ref,
                    failed ? &(struct sup_failure){.code = read_error_code(m->data, m->len, ERR_INITFAILED),

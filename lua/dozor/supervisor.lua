@@ -222,18 +222,13 @@ function M.update(root, spec, args)
     return require("dozor.routing.shared_update").run(root, spec, name)
   end
 
-  local here = root ~= nil and is_here(root)
-  spec = specs.prepare(spec, name)
-  if root ~= nil and core.own_path() then
-    local update = require "dozor.planned.update"
-    local is_valid, changes = pcall(update.request, root, { spec = spec, dry_run = true })
-    if is_valid then update.check_caller(changes, core.own_path()) end -- else the update raises the error
-  end
-
-  local ok, err = pcall(call_supervisor, root, request.UPDATE, { spec = spec }, here)
+  local options = { spec = specs.prepare(spec, name), needs_root = true }
+  call_supervisor(root, request.IS_SUPERVISOR) -- raises for anything else
+  local here = is_here(root)
+  local ok, err = pcall(require("dozor.planned.update").request, root, options) ---@type boolean, any
   if ok then return end
-  if not here and type(err) == "table" and err.code == "bad_message" then fail_not_sendable(err) end
-  error(err, 0)
+  if not here and err.code == "bad_message" then fail_not_sendable(err) end
+  raise(err)
 end
 
 local function check_child(sup, child)

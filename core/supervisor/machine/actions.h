@@ -78,9 +78,9 @@ enum sup_action_type {
     SUP_SELECT, /* run the selector function, then call sup_selected */
     SUP_PROBE,  /* ask a node whether it can start the child (as.start), then call sup_probed */
     SUP_START,
-    SUP_CANCEL,        /* a SELECT or START is no longer needed: abort the selector function or the init */
-    SUP_PREPARE,       /* hand children over (prepare.h), then call sup_prepared */
-    SUP_UPDATE_NESTED, /* send an update to a child that is a supervisor, then call sup_nested_replied */
+    SUP_CANCEL,  /* a SELECT or START is no longer needed: abort the selector function or the init */
+    SUP_PREPARE, /* hand children over (prepare.h), then call sup_prepared */
+    SUP_MONITOR, /* call sup_monitored_exited when a process exits */
     SUP_STOP,
     SUP_KILL,  /* the process has not exited within its shutdown_timeout_ms */
     SUP_TIMER, /* call sup_tick at the given time; replaces the previous timer */
@@ -167,13 +167,6 @@ struct sup_prepare {
     bool is_cancelled;  /* end the children's handover instead; this needs no result */
 };
 
-struct sup_nested_update {
-    uint64_t token;
-    struct pid pid;
-    const uint8_t *term; /* the request, as for sup_update; NULL if memory has run out */
-    size_t len;
-};
-
 struct sup_stop_action {
     struct pid pid;
     const char *child_id;
@@ -257,7 +250,7 @@ struct sup_action {
         struct sup_start start;
         struct sup_cancel cancel;
         struct sup_prepare prepare;
-        struct sup_nested_update nested;
+        struct pid monitored;
         struct sup_stop_action stop; /* for STOP and KILL */
         uint64_t deadline_ms;        /* for TIMER; TIME_INFINITY if no timer is needed */
         struct sup_reply reply;

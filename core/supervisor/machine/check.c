@@ -64,7 +64,7 @@ static const char *check_totals(const struct sup *s, const struct tally *t)
     INVARIANT(t->active == s->active && on_nodes == s->active);
     INVARIANT(t->supervisors == s->supervisors);
     INVARIANT(t->tokens == s->by_token.count && t->starts == starts);
-    INVARIANT(t->timers + heap_holds(&s->target_timer) + heap_holds(&s->update.timer) == s->timers.count);
+    INVARIANT(t->timers + heap_holds(&s->target_timer) == s->timers.count);
     return NULL;
 }
 
@@ -95,12 +95,11 @@ const char *sup_check(struct sup *s)
     INVARIANT(!is_free || list_empty(&s->queue));
     INVARIANT(is_free || s->phase != PHASE_READY || !sup_is_local_supervisor(s));
     INVARIANT((s->op.target.token != 0) == heap_holds(&s->target_timer));
-    INVARIANT(s->op.kind == OP_UPDATE || !heap_holds(&s->update.timer));
     INVARIANT(s->op.kind == OP_UPDATE || s->update.is_suspended || list_empty(&s->update.wave));
     INVARIANT(!is_free || !s->update.is_suspended || !list_empty(&s->update.wave) ||
-              s->preparations.count > 0);
+              s->preparations.count > 0 || !pid_is_none(s->update.director));
     INVARIANT(s->op.kind != OP_UPDATE || s->op.waiting != NULL || s->preparations.count > 0 ||
-              !list_empty(&s->update.wave) || heap_holds(&s->update.timer) || s->by_token.count > 0 ||
+              !list_empty(&s->update.wave) || !pid_is_none(s->update.director) || s->by_token.count > 0 ||
               s->by_status[CHILD_STOPPING] > 0);
     INVARIANT(s->phase != PHASE_ENDED || s->child_count == 0);
     s->check_credit += CHECK_CHILDREN_PER_STEP;

@@ -16,7 +16,6 @@
 #include "supervisor/machine/target.h"
 #include "supervisor/machine/units.h"
 #include "supervisor/machine/update.h"
-#include "supervisor/machine/wave.h"
 
 /* An event takes these steps:
  *  1. begin_event advances the clock.
@@ -53,7 +52,6 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
     list_init(&s->op.todo);
     list_init(&s->update.deferred);
     list_init(&s->update.wave);
-    map_init(&s->update.kinds);
     map_init(&s->preparations);
     smap_init(&s->by_id);
     map_init(&s->by_token);
@@ -63,7 +61,6 @@ void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options 
 
     heap_init(&s->timers);
     heap_node_init(&s->target_timer);
-    heap_node_init(&s->update.timer);
     s->announced_deadline = TIME_INFINITY;
     *out = s;
 }
@@ -85,7 +82,6 @@ void sup_delete(struct sup *s)
 
     /* The heap must be finalized first, because its nodes are embedded in the children. */
     heap_fini(&s->timers);
-    wave_clear(s);
     free_children(&s->children);
     free_children(&s->removed);
 
@@ -452,8 +448,6 @@ void sup_tick(struct sup *s, uint64_t now_ms)
         heap_pop(&s->timers);
         if (due == &s->target_timer)
             requests_target_found(s, target_overdue(s));
-        else if (due == &s->update.timer)
-            update_watch_over(s);
         else
             on_child_timer(s, container_of(due, struct sup_child, timer));
     }
@@ -602,6 +596,12 @@ void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct
     if (!begin_request(s, now_ms, requester))
         return;
 
+    if (read_find(update->term, update->len, "step", &(struct read){0})) {
+        update_step(s, requester, update->term, update->len);
+        run_queue(s);
+        return;
+    }
+
     struct sup_blob term = {NULL, 0}, pids = {NULL, 0};
     size_t pids_size = update->outdated_count * sizeof *update->outdated;
     bool is_copied = sup_blob_set(&term, update->term, update->len);
@@ -616,16 +616,16 @@ void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct
     struct sup_entry *e = enqueue_request(s, ENTRY_UPDATE, requester);
     e->term = term;
     e->pids = pids;
+    e->sender = update->sender;
     e->id = strndup_must(update->path, strlen(update->path));
     run_queue(s);
 }
 
-void sup_nested_replied(struct sup *s, uint64_t now_ms, uint64_t token, bool is_error, const uint8_t *term,
-                        size_t len)
+void sup_monitored_exited(struct sup *s, uint64_t now_ms, struct pid pid)
 {
-    if (!begin_event(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_NESTED)
+    if (!begin_event(s, now_ms) || !pid_eq(pid, s->update.director))
         return;
-    update_replied(s, token, is_error, term, len);
+    update_director_exited(s);
     run_queue(s);
 }
 
@@ -652,8 +652,6 @@ enum sup_wait sup_waits_for(const struct sup *s, uint64_t token)
 {
     if (is_target_token(s, token))
         return s->op.target.probing ? WAITS_FOR_PROBE : WAITS_FOR_SELECTOR;
-    if (wave_find(s, TURN_NESTED, token) != NULL)
-        return WAITS_FOR_NESTED;
 
     const struct sup_child *c = map_get(&s->by_token, token);
     if (c == NULL)

@@ -87,19 +87,17 @@ void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len);
 
 struct sup_update_request {
-    /* A map that has passed term_check. lua/dozor/planned/update.lua describes the fields. With `is_internal`,
-     * the reply is the list of changes instead of nil. A parent also sets `is_nested` (see update.h). */
+    /* A map that has passed term_check. lua/dozor/planned/update.lua describes the fields. */
     const uint8_t *term;
     size_t len;
     const struct pid *outdated; /* one for each element of the term's `outdated` */
     size_t outdated_count;
-    const char *path; /* the supervisor's path, for the list of changes */
+    const char *path;  /* the supervisor's path, for the list of changes */
+    struct pid sender; /* becomes the director, if the request opens an update (see update.h) */
 };
 void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct sup_update_request *request);
-/* Reports the reply to an UPDATE_NESTED action. `term` is an error table if `is_error`. No reply is needed from a
- * supervisor whose exit or loss is reported. */
-void sup_nested_replied(struct sup *s, uint64_t now_ms, uint64_t token, bool is_error, const uint8_t *term,
-                        size_t len);
+/* Reports the exit or the loss of the process of a MONITOR action. */
+void sup_monitored_exited(struct sup *s, uint64_t now_ms, struct pid pid);
 /* While a supervisor is protected, it counts no restarts and so never gives up. A child that keeps failing is
  * retried every SUP_PROTECTED_RETRY_MS. */
 void sup_protect(struct sup *s, bool is_protected);
@@ -152,14 +150,7 @@ void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, siz
 /* Returns the next action to perform, or NULL if there is none. */
 const struct sup_action *sup_next_action(struct sup *s);
 
-enum sup_wait {
-    WAITS_FOR_NOTHING,
-    WAITS_FOR_SELECTOR,
-    WAITS_FOR_PROBE,
-    WAITS_FOR_START,
-    WAITS_FOR_NESTED,
-    WAITS_FOR_HANDOVER
-};
+enum sup_wait { WAITS_FOR_NOTHING, WAITS_FOR_SELECTOR, WAITS_FOR_PROBE, WAITS_FOR_START, WAITS_FOR_HANDOVER };
 enum sup_wait sup_waits_for(const struct sup *s, uint64_t token);
 /* Fills `query` with the candidate nodes to pass to the selector function of a SELECT action. Returns false
  * if the SELECT was cancelled. */

@@ -452,21 +452,21 @@ static void describe_supervisor(const struct plan *p)
     end_entry(p, &e, e.field_count > 0 ? "apply" : NULL);
 }
 
-static const char *action_of(const struct plan *p, const struct sup_child *c, const struct child_spec *next)
+static const char *action_of(const struct sup_child *c, const struct child_spec *next)
 {
     enum child_change change = c->update.change;
     if (change == CHANGE_REMOVE || (change >= CHANGE_RETRY && plan_is_job(c, next)))
         return "stop";
     if (change >= CHANGE_RETRY)
         return child_has_process(c) || change != CHANGE_RETRY ? "restart" : "start";
-    return change != CHANGE_NONE && sup_is_local_supervisor(p->s) ? "nested" : NULL;
+    return NULL;
 }
 
 static void describe_child(const struct plan *p, const struct sup_child *c, const char *because)
 {
     const struct child_spec *next = plan_spec_of(p->to, c), *spec = next ? next : c->spec;
     const struct read *pid = map_get(&p->outdated, (uintptr_t)c);
-    const char *action = action_of(p, c, next);
+    const char *action = action_of(c, next);
     bool is_reordered = is_same_text(p->reordered, c->id), is_templated = p->to->child_template != NULL;
     bool has_new_source = next != NULL && !is_templated && !plan_is_same_source(c->spec, next);
     if (action == NULL && pid == NULL && !is_reordered && !has_new_source)
@@ -492,12 +492,29 @@ static void describe_child(const struct plan *p, const struct sup_child *c, cons
                  ? pending_cause(p, c->id, next, cause)
                  : NULL);
     put_flag(&e, "is_supervisor", restarts && c->is_supervisor && child_has_process(c));
-    put_flag(&e, "gets_spec", c->update.change == CHANGE_NESTED_SPEC);
     put_flag(&e, "moves", moves);
     put_flag(&e, "reordered", is_reordered);
     put_flag(&e, "old_template", restarts && is_templated && takes_spec(p) && has_old_fields(p, c, next));
     put_flag(&e, "is_job", plan_is_job(c, spec) && child_has_process(c));
     end_entry(p, &e, action ? action : e.field_count > 0 || pid || is_reordered ? "apply" : NULL);
+}
+
+void plan_put_source(struct build *b, const struct sup_spec *spec)
+{
+    build_key(b, "source");
+    build_string(b, (const char *)spec->source, spec->source_len);
+}
+
+/* Names a running supervisor that needs a request of its own. */
+static void describe_nested(const struct plan *p, const struct sup_child *c)
+{
+    struct entry e;
+    begin_entry(p, &e, c->id);
+    if (c->update.change == CHANGE_NESTED_SPEC) {
+        plan_put_source(&e.b, plan_spec_of(p->to, c)->supervisor);
+        e.key_count++;
+    }
+    end_entry(p, &e, "nested");
 }
 
 /* Describes the listed children that have no record here. */
@@ -555,7 +572,6 @@ void plan_make(struct sup *s, bool describes)
             note_change(&p, i, p.to->children[i].id);
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
         c->update.change = own_change(&p, c);
-        c->update.has_nested_spec = c->update.change == CHANGE_NESTED_SPEC;
         if (c->update.change >= CHANGE_RESTART && plan_spec_of(p.to, c) != NULL)
             note_change(&p, position_of(&p, c), c->id);
     }
@@ -564,6 +580,9 @@ void plan_make(struct sup *s, bool describes)
         describe_supervisor(&p);
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
         bool is_along = is_taken_along(&p, c);
+        bool has_nested_code = c->update.change == CHANGE_NESTED_CODE && !is_along;
+        if (describes && (c->update.change == CHANGE_NESTED_SPEC || has_nested_code))
+            describe_nested(&p, c);
         if (is_along)
             c->update.change = CHANGE_RESTART;
         if (describes)

@@ -12,6 +12,8 @@
 bool plan_refuses(const struct sup *s, const struct sup_spec *to, struct field_error *error);
 /* Sets the change of every child for the spec update.to. With `describes`, also appends to update.changes. */
 void plan_make(struct sup *s, bool describes);
+/* Writes the key "source", with a nested spec as a string, in which its functions can pass any worker. */
+void plan_put_source(struct build *b, const struct sup_spec *spec);
 
 const struct child_spec *plan_listed(const struct sup_spec *spec, const char *id);
 /* Returns the child's spec under `to`, or NULL if `to` removes the child. */

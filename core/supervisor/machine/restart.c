@@ -153,7 +153,7 @@ static uint64_t count_against_own_limit(struct sup *s, struct sup_child *c, cons
 /* True during a reload, and for a child whose crash an update is about to undo. */
 static bool is_protected(const struct sup *s, const struct sup_child *c)
 {
-    bool is_updating = s->update.awaits_confirm || s->update.is_suspended;
+    bool is_updating = !pid_is_none(s->update.director);
     return s->is_protected || (is_updating && c->update.is_watched);
 }
 

@@ -9,7 +9,6 @@
 #include "supervisor/machine/place.h"
 #include "supervisor/machine/prepare.h"
 #include "supervisor/machine/report.h"
-#include "supervisor/machine/wave.h"
 #include "supervisor/machine/target.h"
 
 static bool stops_all_at_once(const struct sup *s)
@@ -213,16 +212,15 @@ static void fail_unit_requests(struct sup *s)
 static void abort_update(struct sup *s)
 {
     struct sup_update *u = &s->update;
-    heap_remove(&s->timers, &u->timer);
-    wave_clear(s);
     u->is_suspended = false;
     list_splice_back(&s->queue, &u->deferred);
+    report_error(s, u->requester, ERR_NOSUPERVISOR, NULL);
 
-    /* A supervisor that gives up during a rollback reports the update's own error. */
-    if (u->error.data != NULL)
-        report_failure(s, u->requester, u->code, &u->error);
-    else
-        report_error(s, u->requester, ERR_NOSUPERVISOR, NULL);
+    struct list *node;
+    while ((node = list_pop_front(&u->wave)) != NULL) {
+        wave_member(node)->turn = TURN_NONE;
+        report_error(s, wave_member(node)->turn_requester, ERR_NOSUPERVISOR, NULL);
+    }
 }
 
 /* Fails the boot and the requests in progress. A terminate_child or stop_child in progress still succeeds,

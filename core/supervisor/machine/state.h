@@ -1,5 +1,5 @@
 /* state.h - the data of a supervisor's state machine, shared by its modules: machine, update, plan,
- * units, requests, target, loss, restart, shutdown, wave, prepare, place, children, report. Each module
+ * units, requests, target, loss, restart, shutdown, prepare, place, children, report. Each module
  * depends only on later modules in this list.
  * Owns:    see each struct.
  * Threads: one at a time.
@@ -18,8 +18,6 @@
 #include "supervisor/machine/intensity.h"
 #include "term/build.h"
 
-/* An update has failed if a child that it has started crashes within this time after its last start. */
-#define SUP_WATCH_MS 500u
 /* How often a failing child is retried while its supervisor must not give up. */
 #define SUP_PROTECTED_RETRY_MS 1000u
 
@@ -110,7 +108,7 @@ enum child_change {
     CHANGE_NESTED_CODE, /* a supervisor, which may have outdated children or a staged spec */
     CHANGE_NESTED_SPEC, /* a supervisor, which also gets its new spec */
     CHANGE_RETRY, /* the child has no process; its next attempt is brought forward, without its siblings */
-    CHANGE_RESTART_IN_TURN, /* an independent child, which runs until its wave (see wave.h) */
+    CHANGE_RESTART_IN_TURN, /* an independent child, which runs until its turn */
     CHANGE_RESTART,
     CHANGE_REMOVE,
 };
@@ -119,15 +117,13 @@ enum child_change {
 enum child_turn {
     TURN_NONE, /* the child is not in the wave */
     TURN_HANDOVER,
-    TURN_READY,  /* nothing: the update can stop or start the child */
-    TURN_BUSY,   /* its stop or its start */
-    TURN_NESTED, /* the reply of a child that is a supervisor */
+    TURN_READY, /* nothing: the update can stop or start the child */
+    TURN_BUSY,  /* its stop or its start */
 };
 
 /* A child's state in updates. A start resets all fields but `change`, `is_watched` and `is_misplaced`. */
 struct child_update {
     enum child_change change; /* valid during an update */
-    bool has_nested_spec;     /* likewise: the child compares its own spec, even if its group restarts */
     bool is_watched;          /* a crash of this child fails the update that started it or its supervisor */
     bool is_misplaced;        /* the child's spec no longer allows its last node */
     bool has_failed;          /* an update has left the child down, so an undo starts it */
@@ -226,8 +222,14 @@ struct sup_child {
         is_left_down; /* a reload has failed to start the child, and was not undone; the next one tries again */
     struct list wave; /* linked into sup_update.wave, unless `turn` is TURN_NONE */
     enum child_turn turn;
-    uint64_t turn_token; /* identifies the reply for TURN_HANDOVER and TURN_NESTED */
+    uint64_t turn_token; /* identifies the reply for TURN_HANDOVER */
+    uint64_t turn_requester;
 };
+
+static inline struct sup_child *wave_member(struct list *node)
+{
+    return list_entry(node, struct sup_child, wave);
+}
 
 /* The supervisor's children and starts on one node. */
 struct sup_node {
@@ -265,6 +267,7 @@ struct sup_entry {
      * handled. For TERMINATE_CHILD and GIVE_UP, this is the exit reason. */
     struct sup_blob term;
     struct sup_blob pids;         /* UPDATE: see sup_update_request */
+    struct pid sender;            /* likewise */
     struct sup_child *child;      /* EXIT: the child; WORKER_LOSS: the child that was executing, or NULL */
     unsigned how;                 /* EXIT: enum sup_how */
     struct list lost;             /* a loss or EVICTED: the affected children, linked through `group` */
@@ -320,13 +323,10 @@ struct sup_op {
 };
 
 enum update_step {
-    UPDATE_PLAN,    /* collects the changes and refusals of the nested supervisors */
     UPDATE_PREPARE, /* hands over the children that UPDATE_STOP stops */
     UPDATE_STOP,    /* stops children in reverse order, and then takes the new spec */
-    UPDATE_START,   /* starts children and updates nested supervisors, in order, apart from the followers */
-    UPDATE_CHECK,   /* like UPDATE_CONFIRM, before the followers are disturbed */
-    UPDATE_FOLLOW,  /* like UPDATE_START, for the followers (see wave.h) */
-    UPDATE_CONFIRM, /* waits for crashes, and then asks the nested supervisors for theirs */
+    UPDATE_TURNS,   /* starts or restarts the children that the director names */
+    UPDATE_REVERT,  /* begins again, towards the old spec */
     UPDATE_END,
 };
 
@@ -346,8 +346,8 @@ struct sup_update {
     struct sup_spec *staged; /* the spec that an update of the release `staged_release` takes, or NULL */
     uint64_t staged_release; /* 0 if no spec was ever staged */
     struct smap ended;       /* the children that had ended before the last update; see remember_ended */
-    struct sup_blob crash;   /* the error for the first crash of a watched child */
-    bool awaits_confirm; /* the parent's update is still watching the children that this one has started */
+    struct pid director;     /* of the latest update, until it exits */
+    bool is_inline;          /* the specs are parts of those of the parent */
 
     /* The request; see sup_update. */
     struct sup_blob request;
@@ -356,30 +356,23 @@ struct sup_update {
     size_t outdated_count;
     uint64_t reload;  /* a digest of the reload's id, or 0 */
     uint64_t release; /* likewise */
-    uint64_t watch_ms;
-    bool has_spec, is_internal, is_nested, is_dry_run, is_undo, is_public, moves;
-    bool leaves_watch; /* the requester waits for crashes, and then sends `confirm` */
+    bool has_spec, is_dry_run, is_undo, is_public, moves;
     uint64_t requester;
 
     /* The operation. */
     enum update_step step;
-    struct sup_spec *from, *to;    /* `to` is NULL for a `confirm` */
-    struct sup_child *cursor;      /* the next child of the step */
+    struct sup_spec *from, *to;
+    struct sup_child *cursor;      /* the next child of UPDATE_STOP */
     enum update_handover handover; /* that of UPDATE_PREPARE */
     uint64_t handover_token;
-    bool is_suspended;      /* other operations may run; see update.h */
-    bool was_suspended;     /* the children may have changed since the plan */
-    struct list deferred;   /* the requests (sup_entry) that must wait even so */
-    struct heap_node timer; /* in sup.timers while the update waits for crashes */
-    uint32_t start_count;
+    bool is_suspended;    /* other operations may run; see update.h */
+    bool was_suspended;   /* the children may have changed since the plan */
+    struct list deferred; /* the requests (sup_entry) that must wait even so */
     struct list wave;
-    struct map kinds;
-    uint32_t turn_count, wave_number, wave_size;
-    bool has_followers;
-    bool is_blocked; /* the strategy keeps the remaining children from starting */
-    int code;        /* of `error` */
-    struct sup_blob error;
-    struct build changes; /* writes the entries of the reply to `change_bytes` */
+    bool is_blocked;       /* the strategy keeps the remaining children from starting */
+    int code;              /* of `error` */
+    struct sup_blob error; /* the first failed start, or crash of a watched child */
+    struct build changes;  /* writes the entries of the reply to `change_bytes` */
     struct buf change_bytes;
     uint32_t change_count;
 };

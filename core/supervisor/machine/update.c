@@ -13,8 +13,8 @@
 #include "supervisor/machine/report.h"
 #include "supervisor/machine/requests.h"
 #include "supervisor/machine/restart.h"
-#include "supervisor/machine/wave.h"
 #include "term/digest.h"
+#include "term/term.h"
 
 /* The values of sup_update.ended. The map stores them as pointers, so none is 0. */
 enum ending { WAS_HELD = 1, HAD_FINISHED, HAD_NO_RECORD };
@@ -31,15 +31,10 @@ static bool is_needed(const struct sup *s, const struct sup_spec *spec)
     return false;
 }
 
-static bool gets_spec_from_parent(const struct sup_update *u)
-{
-    return u->is_nested && u->staged_release == 0;
-}
-
 /* The functions in a spec from the parent are retained for the root, which releases them. */
 static void release_functions(struct sup *s, const uint8_t *term, size_t len)
 {
-    if (gets_spec_from_parent(&s->update))
+    if (s->update.is_inline)
         return;
     struct sup_blob functions = requests_functions_in(term, len);
     report_release(s, &functions);
@@ -80,7 +75,6 @@ void update_free_dropped(struct sup *s)
 static void forget_request(struct sup_update *u)
 {
     sup_blob_clear(&u->request);
-    sup_blob_clear(&u->error);
     buf_fini(&u->change_bytes);
     mem_free(u->outdated);
     mem_free(u->path);
@@ -91,7 +85,7 @@ static void forget_request(struct sup_update *u)
 void update_fini(struct sup *s)
 {
     forget_request(&s->update);
-    sup_blob_clear(&s->update.crash);
+    sup_blob_clear(&s->update.error);
     smap_fini(&s->update.ended);
     delete_specs(&s->update.dropped);
     delete_specs(&s->update.specs);
@@ -215,7 +209,7 @@ static void take_spec(struct sup *s)
         arrange_children(s);
     }
     /* A second update within one reload leaves the spec from before that reload. */
-    if (u->is_undo || gets_spec_from_parent(u) || u->reload == 0)
+    if (u->is_inline || u->reload == 0)
         u->previous = NULL;
     else if (u->previous == NULL || u->previous_reload != u->reload)
         u->previous = s->spec;
@@ -260,39 +254,28 @@ static void settle_children(struct sup *s)
     }
 }
 
-static void reply(struct sup *s)
-{
-    struct sup_update *u = &s->update;
-    struct build b = BUILD_EMPTY;
-    if (u->error.data != NULL) {
-        report_failure(s, s->update.requester, u->code, &u->error);
-        return;
-    }
-    if (u->is_nested && !u->is_dry_run) {
-        build_bool(&b, u->start_count > 0);
-    } else if (u->is_internal) {
-        build_array(&b, u->change_count);
-        if (u->change_count > 0)
-            build_raw(&b, u->change_bytes.data, u->change_bytes.len);
-    } else {
-        build_nil(&b);
-    }
-    report_value(s, s->update.requester, &b);
-}
-
 static void end_operation(struct sup *s)
 {
     s->update.was_suspended = false;
-    wave_clear(s);
     prepare_release_all(s, PREPARE_UPDATE);
     forget_request(&s->update);
     drop_unused_specs(s);
     sup_op_end(s);
 }
 
-static void finish(struct sup *s)
+/* Ends a request that only reports the changes. A local supervisor also takes the spec. */
+static void report_changes(struct sup *s)
 {
-    reply(s);
+    struct sup_update *u = &s->update;
+    struct build b = BUILD_EMPTY;
+    build_array(&b, u->change_count);
+    if (u->change_count > 0)
+        build_raw(&b, u->change_bytes.data, u->change_bytes.len);
+    b.err = b.err ? b.err : build_done(&u->changes);
+
+    if (!u->is_dry_run && b.err == OK)
+        take_spec(s);
+    report_value(s, u->requester, &b);
     end_operation(s);
 }
 
@@ -300,8 +283,6 @@ static void stop_watching(struct sup *s)
 {
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
         c->update.is_watched = false;
-    sup_blob_clear(&s->update.crash);
-    s->update.awaits_confirm = false;
 }
 
 /* --- the steps; each returns true if it has to wait --- */
@@ -311,105 +292,7 @@ static void enter_step(struct sup *s, enum update_step step)
     s->update.step = step;
     s->update.handover = HANDOVER_DUE;
     s->update.was_suspended = false;
-    s->update.cursor = step == UPDATE_STOP ? children_last(s) : children_first(s);
-}
-
-/* Makes the first crash of a watched child the update's error. Returns true if the update has failed. */
-static bool has_failed(struct sup *s)
-{
-    struct sup_update *u = &s->update;
-    if (u->error.data == NULL && u->crash.data != NULL) {
-        u->code = ERR_CHILDSTART;
-        u->error = u->crash;
-        u->crash = (struct sup_blob){NULL, 0};
-    }
-    return u->error.data != NULL;
-}
-
-static void copy_field(struct build *b, const struct sup_blob *request, const char *key, bool is_wanted)
-{
-    struct read value;
-    build_key(b, key);
-    if (is_wanted && read_find(request->data, request->len, key, &value))
-        build_raw(b, value.at, (size_t)(value.end - value.at));
-    else
-        build_nil(b);
-}
-
-/* Sends the current step's request to a nested supervisor. Returns false if the child needs none. */
-static bool ask_nested(struct sup *s, struct sup_child *c)
-{
-    struct sup_update *u = &s->update;
-    bool confirms = u->step == UPDATE_CHECK || u->step == UPDATE_CONFIRM;
-    bool has_spec = u->step == UPDATE_PLAN ? c->update.has_nested_spec
-                                           : !confirms && c->update.change == CHANGE_NESTED_SPEC;
-    bool is_due = confirms ? c->update.is_watched && c->is_supervisor
-                           : has_spec || c->update.change == CHANGE_NESTED_CODE;
-    if (!is_due || c->phase != IS_RUNNING)
-        return false;
-
-    struct build b = BUILD_EMPTY;
-    build_map(&b, 10u + has_spec);
-    build_kbool(&b, "is_internal", true);
-    build_kbool(&b, "is_nested", true);
-    build_kbool(&b, "dry_run", u->step == UPDATE_PLAN);
-    build_kbool(&b, "confirm", confirms);
-    build_kbool(&b, "undo", u->is_undo);
-    build_kbool(&b, "is_public", u->is_public);
-    build_kint(&b, "watch_ms", u->step == UPDATE_START ? (int64_t)u->watch_ms : 0);
-    copy_field(&b, &u->request, "reload", true);
-    copy_field(&b, &u->request, "release", true);
-    copy_field(&b, &u->request, "outdated", !confirms && u->outdated_count > 0);
-    if (has_spec) {
-        const struct sup_spec *spec = plan_spec_of(u->to, c)->supervisor;
-        build_kraw(&b, "spec", spec->source, spec->source_len);
-    }
-
-    /* If memory has run out, the driver reports the missing term as a failure. */
-    struct sup_nested_update request = {.pid = c->pid};
-    if (build_done(&b) == OK)
-        request.term = report_own(s, buf_detach(b.buf, &request.len));
-    build_fini(&b);
-    request.token = c->turn_token = atomic_fetch_add_explicit(s->tokens, 1, memory_order_relaxed);
-    report_action(s, SUP_UPDATE_NESTED)->as.nested = request;
-    wave_set_turn(s, c, TURN_NESTED);
-    return true;
-}
-
-/* Asks the nested supervisors one at a time. Returns false when all have replied. */
-static bool ask_next_nested(struct sup *s)
-{
-    ASSERT(list_empty(&s->update.wave));
-    struct sup_child *c;
-    while ((c = s->update.cursor) != NULL) {
-        s->update.cursor = children_next(s, c);
-        if (ask_nested(s, c))
-            return true;
-    }
-    return false;
-}
-
-static bool plan_step(struct sup *s)
-{
-    struct sup_update *u = &s->update;
-    /* The parent's dry run has already reached all levels, and an undo is never refused. */
-    bool asks = (u->is_dry_run || !(u->is_nested || u->is_undo)) && !sup_is_local_supervisor(s);
-    if (asks && u->error.data == NULL && ask_next_nested(s))
-        return true;
-    if (u->error.data == NULL && build_done(&u->changes) != OK)
-        u->code =
-            report_start_error(s, NULL, &(struct sup_failure){.code = ERR_NOMEM, .own = true}, &u->error);
-
-    if (u->is_dry_run || u->error.data != NULL) {
-        finish(s);
-    } else if (sup_is_local_supervisor(s)) {
-        take_spec(s);
-        finish(s);
-    } else {
-        stop_watching(s);
-        enter_step(s, UPDATE_PREPARE);
-    }
-    return false;
+    s->update.cursor = children_last(s);
 }
 
 /* Begins a handover, and takes ownership of `p`. Returns false if none of its children is running. */
@@ -418,7 +301,6 @@ static bool await_handover(struct sup *s, struct preparation *p, uint64_t *token
     struct sup_prepare *action = prepare_begin(s, p);
     if (action == NULL)
         return false;
-    action->requester = s->update.requester;
     *token = action->token;
     return true;
 }
@@ -457,6 +339,49 @@ static bool prepare_step(struct sup *s)
     return false;
 }
 
+static bool is_nested(const struct sup_child *c)
+{
+    return c->update.change == CHANGE_NESTED_CODE || c->update.change == CHANGE_NESTED_SPEC;
+}
+
+static bool needs_turn(const struct sup *s, const struct sup_child *c)
+{
+    return c->update.change == CHANGE_RESTART_IN_TURN || is_nested(c) || c->phase == IS_IN_GROUP ||
+           restart_blocks_group(s, c);
+}
+
+static bool is_watched_supervisor(const struct sup *s, const struct sup_child *c)
+{
+    (void)s;
+    return c->update.is_watched && c->is_supervisor;
+}
+
+/* Replies with a dozor.planned.Turn for each of the chosen children. */
+static void report_turns(struct sup *s, uint64_t requester,
+                         bool (*is_chosen)(const struct sup *, const struct sup_child *))
+{
+    uint32_t count = 0;
+    for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+        count += is_chosen(s, c);
+
+    struct build b = BUILD_EMPTY;
+    build_array(&b, count);
+    for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        if (!is_chosen(s, c))
+            continue;
+        bool has_spec = c->update.change == CHANGE_NESTED_SPEC && c->spec->supervisor != NULL;
+        build_map(&b, 5u + has_spec);
+        build_kstring(&b, "supervisor", s->update.path);
+        build_kstring(&b, "id", c->id);
+        build_kstring(&b, "kind", c->spec->what ? c->spec->what : "");
+        build_kbool(&b, "may_wait", child_has_process(c) && sup_has_independent_children(s));
+        build_kbool(&b, "is_nested", is_nested(c));
+        if (has_spec)
+            plan_put_source(&b, c->spec->supervisor);
+    }
+    report_value(s, requester, &b);
+}
+
 static bool stop_step(struct sup *s)
 {
     struct sup_child *c;
@@ -467,46 +392,60 @@ static bool stop_step(struct sup *s)
         if (children_stop_for_op(s, c))
             return true;
         park(s, c);
+        if (c->update.change == CHANGE_REMOVE) /* a queued exit must not start it again */
+            children_forget_plans(s, c);
     }
 
     take_spec(s);
-    wave_plan(s);
-    s->update.has_followers = false;
     s->update.is_blocked = is_group_waiting(s);
-    enter_step(s, UPDATE_START);
+    report_turns(s, s->update.requester, needs_turn);
+    s->update.requester = 0;
+    enter_step(s, UPDATE_TURNS);
     return false;
 }
 
-static bool begin_watch(struct sup *s)
-{
-    struct sup_update *u = &s->update;
-    if (u->watch_ms == 0 || u->start_count == 0 || u->is_undo)
-        return false;
-    heap_push_must(&s->timers, &u->timer, s->now_ms + u->watch_ms);
-    return true;
-}
-
 /* An undo goes on after a failure. */
-static bool must_stop(struct sup *s)
+static bool must_stop(const struct sup *s)
 {
-    return !s->update.is_undo && has_failed(s);
+    return !s->update.is_undo && s->update.error.data != NULL;
 }
 
-static void begin_turn(struct sup *s, struct sup_child *c)
+static void report_update_error(struct sup *s, uint64_t requester)
 {
-    if (ask_nested(s, c)) {
-        c->update.change = CHANGE_NONE;
-        c->update.is_watched = !s->update.is_undo;
-        return;
-    }
+    struct sup_blob copy = {NULL, 0};
+    if (sup_blob_set(&copy, s->update.error.data, s->update.error.len))
+        report_failure(s, requester, s->update.code, &copy);
+    else
+        report_error(s, requester, ERR_NOMEM, NULL);
+}
 
-    wave_set_turn(s, c, TURN_READY);
-    if (c->update.change != CHANGE_RESTART_IN_TURN)
-        return;
-    struct preparation *p = prepare_new(PREPARE_UPDATE, SUP_NO_NODE);
-    prepare_add(p, c, false);
-    if (await_handover(s, p, &c->turn_token))
-        wave_set_turn(s, c, TURN_HANDOVER);
+static void end_turn(struct sup *s, struct sup_child *c, bool gives_pid)
+{
+    list_remove(&c->wave);
+    c->turn = TURN_NONE;
+    if (must_stop(s))
+        report_update_error(s, c->turn_requester);
+    else if (gives_pid)
+        report_pid(s, c->turn_requester, c);
+    else
+        report_ok(s, c->turn_requester);
+}
+
+static void begin_turn(struct sup *s, struct sup_child *c, uint64_t requester)
+{
+    list_push_back(&s->update.wave, &c->wave);
+    c->turn = TURN_READY;
+    c->turn_requester = requester;
+
+    if (is_nested(c)) {
+        c->update.is_watched = !s->update.is_undo;
+        end_turn(s, c, c->phase == IS_RUNNING);
+    } else if (c->update.change == CHANGE_RESTART_IN_TURN && !must_stop(s)) {
+        struct preparation *p = prepare_new(PREPARE_UPDATE, SUP_NO_NODE);
+        prepare_add(p, c, false);
+        if (await_handover(s, p, &c->turn_token))
+            c->turn = TURN_HANDOVER;
+    }
 }
 
 /* Stops or starts a child that is ready for that. Returns false if its turn is over instead. */
@@ -538,110 +477,56 @@ static bool continue_turn(struct sup *s, struct sup_child *c)
     return true;
 }
 
-/* Returns false once the turns of all members are over. */
-static bool continue_wave(struct sup *s)
-{
-    list_each_safe(&s->update.wave, it)
-    {
-        struct sup_child *c = wave_member(it);
-        if (c->turn == TURN_READY)
-            wave_set_turn(s, c, continue_turn(s, c) ? TURN_BUSY : TURN_NONE);
-    }
-    return !list_empty(&s->update.wave);
-}
-
-static bool start_step(struct sup *s)
+static bool turns_step(struct sup *s)
 {
     struct sup_update *u = &s->update;
-    if (continue_wave(s))
-        return true;
-
-    struct sup_child *c = u->cursor;
-    if (c != NULL && !must_stop(s)) {
-        u->cursor = children_next(s, c);
-        if (child_has_process(c) && wave_is_follower(s, c)) /* a child that is down has nothing to lose */
-            u->has_followers = true;
-        else
-            begin_turn(s, c);
-        return false;
+    list_each_safe(&u->wave, it)
+    {
+        struct sup_child *c = wave_member(it);
+        if (c->turn == TURN_READY && continue_turn(s, c))
+            c->turn = TURN_BUSY;
+        else if (c->turn == TURN_READY)
+            end_turn(s, c, false);
     }
 
-    /* Code that crashes soon after its start must not reach the followers. */
-    bool is_watching = u->has_followers && !must_stop(s) && begin_watch(s);
-    enter_step(s, is_watching ? UPDATE_CHECK : UPDATE_FOLLOW);
-    return is_watching;
-}
-
-static bool check_step(struct sup *s)
-{
-    if (ask_next_nested(s))
+    if (!list_empty(&u->wave) || !pid_is_none(u->director))
         return true;
-    enter_step(s, UPDATE_FOLLOW);
+    enter_step(s, UPDATE_END);
     return false;
 }
 
-static bool follow_step(struct sup *s)
+static bool revert_step(struct sup *s)
 {
     struct sup_update *u = &s->update;
-    if (continue_wave(s))
-        return true;
-
-    for (; u->cursor != NULL && !must_stop(s); u->cursor = children_next(s, u->cursor)) {
-        if (!wave_is_follower(s, u->cursor))
-            continue;
-        if (!wave_reserve(s, u->cursor))
-            break;
-        begin_turn(s, u->cursor);
-    }
-    if (!list_empty(&u->wave))
-        return false;
-
-    if (u->is_undo || (u->leaves_watch && !has_failed(s))) {
-        u->awaits_confirm = !u->is_undo;
-        enter_step(s, UPDATE_END);
-        return false;
-    }
-    enter_step(s, UPDATE_CONFIRM);
-    return !has_failed(s) && begin_watch(s);
-}
-
-static bool confirm_step(struct sup *s)
-{
-    struct sup_update *u = &s->update;
-    if (ask_next_nested(s))
-        return true;
-
-    /* A reload undoes its failure itself, after every node has returned to the old code. */
-    bool rolls_back = has_failed(s) && (u->reload == 0 || u->is_public);
     stop_watching(s);
-    if (u->to == NULL) {
-        finish(s);
-    } else if (rolls_back) {
-        u->is_undo = true;
-        u->to = u->from;
-        u->outdated_count = 0;
-        plan_make(s, false);
-        enter_step(s, UPDATE_PREPARE);
-    } else {
-        enter_step(s, UPDATE_END);
-    }
+    u->is_undo = true;
+    u->to = u->from;
+    u->outdated_count = 0;
+    plan_make(s, false);
+    enter_step(s, UPDATE_PREPARE);
     return false;
 }
 
 static bool end_step(struct sup *s)
 {
+    struct sup_update *u = &s->update;
     settle_children(s);
-    finish(s);
+    if (u->is_undo && u->error.data != NULL)
+        report_failure(s, u->requester, u->code, &u->error);
+    else
+        report_ok(s, u->requester);
+    end_operation(s);
     loss_resume_evictions(s);
     return false;
 }
 
 static void advance(struct sup *s)
 {
-    static bool (*const steps[])(struct sup *) = {
-        [UPDATE_PLAN] = plan_step,       [UPDATE_PREPARE] = prepare_step, [UPDATE_STOP] = stop_step,
-        [UPDATE_START] = start_step,     [UPDATE_CHECK] = check_step,     [UPDATE_FOLLOW] = follow_step,
-        [UPDATE_CONFIRM] = confirm_step, [UPDATE_END] = end_step};
+    static bool (*const steps[])(struct sup *) = {[UPDATE_PREPARE] = prepare_step,
+                                                  [UPDATE_STOP] = stop_step,
+                                                  [UPDATE_TURNS] = turns_step,
+                                                  [UPDATE_REVERT] = revert_step,
+                                                  [UPDATE_END] = end_step};
     while (s->op.kind == OP_UPDATE && !steps[s->update.step](s)) {
     }
 }
@@ -682,7 +567,6 @@ static void read_outdated(struct sup_update *u, const struct sup_blob *pids)
 static void read_request(struct sup *s, struct sup_entry *e)
 {
     struct sup_update *u = &s->update;
-    int64_t watch_ms = SUP_WATCH_MS;
     u->request = e->term;
     u->path = e->id;
     e->term = (struct sup_blob){NULL, 0};
@@ -690,22 +574,17 @@ static void read_request(struct sup *s, struct sup_entry *e)
 
     const uint8_t *term = u->request.data;
     size_t len = u->request.len;
-    u->is_internal = read_field_is_true(term, len, "is_internal");
-    u->is_nested = read_field_is_true(term, len, "is_nested");
-    u->leaves_watch = u->is_nested || read_field_is_true(term, len, "leaves_watch");
     u->is_dry_run = read_field_is_true(term, len, "dry_run");
     u->is_undo = read_field_is_true(term, len, "undo");
     u->moves = read_field_is_true(term, len, "moves");
     u->is_public = read_field_is_true(term, len, "is_public");
     u->reload = digest_of_field(&u->request, "reload");
     u->release = digest_of_field(&u->request, "release");
-    read_find_int(term, len, "watch_ms", &watch_ms);
-    u->watch_ms = watch_ms > 0 ? (uint64_t)watch_ms : 0;
     read_outdated(u, &e->pids);
 
     u->from = s->spec;
     u->to = NULL;
-    u->start_count = u->change_count = 0;
+    u->change_count = 0;
     buf_init(&u->change_bytes);
     build_init(&u->changes, &u->change_bytes);
 }
@@ -718,13 +597,26 @@ static struct sup_spec *implied_spec(const struct sup_update *u)
     return u->staged_release == u->release ? u->staged : NULL;
 }
 
+/* Finds the request's `spec`, or else the `source` that the parent has reported for this supervisor. */
+static bool find_spec(struct sup_update *u, struct read *spec)
+{
+    const char *source;
+    size_t len;
+    if (!read_find_string(u->request.data, u->request.len, "source", &source, &len))
+        return find_value(&u->request, "spec", spec);
+
+    u->is_inline = true;
+    read_init(spec, (const uint8_t *)source, len);
+    return term_check(spec->at, len, TERM_ALLOW_FUNCTIONS) == OK;
+}
+
 /* Sets update.to. On failure, replies with the error and returns false. */
 static bool choose_spec(struct sup *s)
 {
     struct sup_update *u = &s->update;
     struct field_error error;
     struct read given;
-    if (!find_value(&u->request, "spec", &given)) {
+    if (!find_spec(u, &given)) {
         u->has_spec = implied_spec(u) != NULL;
         u->to = u->has_spec ? implied_spec(u) : s->spec;
 
@@ -756,20 +648,74 @@ void update_begin(struct sup *s, struct sup_entry *e)
     s->update.requester = e->requester;
     read_request(s, e);
 
-    if (read_field_is_true(u->request.data, u->request.len, "confirm")) {
-        enter_step(s, UPDATE_CONFIRM);
-    } else if (!choose_spec(s)) {
+    if (!choose_spec(s)) {
         forget_request(u);
         sup_op_end(s);
     } else if (read_field_is_true(u->request.data, u->request.len, "stage")) {
         u->staged = u->to;
         u->staged_release = u->release;
-        finish(s);
+        report_ok(s, u->requester);
+        end_operation(s);
+    } else if (u->is_dry_run || sup_is_local_supervisor(s)) {
+        plan_make(s, true);
+        report_changes(s);
     } else {
-        plan_make(s, u->is_dry_run || (u->is_internal && !u->is_nested));
-        enter_step(s, UPDATE_PLAN);
+        u->director = report_action(s, SUP_MONITOR)->as.monitored = e->sender;
+        sup_blob_clear(&u->error);
+        stop_watching(s);
+        plan_make(s, false);
+        enter_step(s, UPDATE_PREPARE);
+        advance(s);
     }
-    advance(s);
+}
+
+static bool is_taking_turns(const struct sup *s)
+{
+    return (s->op.kind == OP_UPDATE || s->update.is_suspended) && s->update.step == UPDATE_TURNS;
+}
+
+/* Replies to the step "watch", if that is waiting. */
+static void end_watch(struct sup *s)
+{
+    if (!is_taking_turns(s) || s->update.requester == 0)
+        return;
+    report_ok(s, s->update.requester);
+    s->update.requester = 0;
+}
+
+void update_step(struct sup *s, uint64_t requester, const uint8_t *term, size_t len)
+{
+    struct sup_update *u = &s->update;
+    bool is_open = is_taking_turns(s);
+    const char *id;
+    size_t id_len;
+
+    end_watch(s);
+    if (read_field_is(term, len, "step", "watch")) {
+        if (is_open && u->error.data == NULL)
+            u->requester = requester;
+        else
+            report_ok(s, requester);
+    } else if (read_field_is(term, len, "step", "check")) {
+        if (u->error.data != NULL)
+            report_update_error(s, requester);
+        else
+            report_turns(s, requester, is_watched_supervisor);
+    } else if (is_open && read_find_string(term, len, "id", &id, &id_len)) {
+        struct sup_child *c = children_find(s, id, id_len);
+        if (c != NULL && c->turn == TURN_NONE)
+            begin_turn(s, c, requester);
+        else
+            report_ok(s, requester);
+    } else if (is_open && list_empty(&u->wave)) {
+        u->requester = requester;
+        enter_step(s, read_field_is(term, len, "step", "revert") ? UPDATE_REVERT : UPDATE_END);
+    } else {
+        report_error(s, requester, ERR_NOSUPERVISOR, NULL);
+    }
+
+    if (is_open)
+        advance(s);
 }
 
 /* --- events --- */
@@ -778,7 +724,7 @@ void update_stopped(struct sup *s, struct sup_child *c)
 {
     park(s, c);
     if (c->turn == TURN_BUSY)
-        wave_set_turn(s, c, TURN_READY);
+        c->turn = TURN_READY;
     advance(s);
 }
 
@@ -787,14 +733,13 @@ void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome
 {
     struct sup_update *u = &s->update;
     bool is_failure = failure != NULL && outcome != OUTCOME_ABORTED && !sup_lacks_only_node(outcome, failure);
-    if (is_failure && !has_failed(s))
+    if (is_failure && u->error.data == NULL)
         u->code = report_start_error(s, c, failure, &u->error);
 
-    wave_set_turn(s, c, TURN_NONE);
-    if (outcome == OUTCOME_UP) {
-        wave_note_started(s, c);
-        u->start_count++;
-    } else if (outcome == OUTCOME_ABORTED) {
+    if (c->turn != TURN_NONE)
+        end_turn(s, c, outcome == OUTCOME_UP);
+
+    if (outcome == OUTCOME_ABORTED) {
         children_end_terminate(s, c);
     } else if (is_failure && !u->is_undo) {
         sup_reason_failure(&c->failure, failure);
@@ -802,46 +747,10 @@ void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome
         park(s, c);
     } else if (outcome == OUTCOME_NO_NODE) {
         restart_wait_for_node(s, c, failure);
-    } else {
+    } else if (outcome != OUTCOME_UP) {
         restart_failed_attempt(s, c, failure);
     }
     u->is_blocked |= restart_blocks_group(s, c);
-    advance(s);
-}
-
-/* True if the nested supervisor has exited or is about to. Its next start has the new spec. */
-static bool is_gone(int code)
-{
-    return code == ERR_NOPROC || code == ERR_NOCONNECTION || code == ERR_CALLFAILED ||
-           code == ERR_NOSUPERVISOR;
-}
-
-void update_replied(struct sup *s, uint64_t token, bool is_error, const uint8_t *term, size_t len)
-{
-    struct sup_update *u = &s->update;
-    struct sup_child *c = wave_find(s, TURN_NESTED, token);
-    struct read r;
-    uint32_t count;
-    bool has_started;
-    wave_set_turn(s, c, TURN_NONE);
-    read_init(&r, term, len);
-
-    if (is_error) {
-        int code = read_error_code(term, len, ERR_CHILDSTART);
-        if (!is_gone(code) && u->error.data == NULL) {
-            u->code = code;
-            sup_reason_set(&u->error, term, len);
-        }
-    } else if (u->step == UPDATE_PLAN && read_array(&r, &count) == OK) {
-        if (count > 0)
-            build_raw(&u->changes, r.at, (size_t)(r.end - r.at));
-        else if (c->update.change != CHANGE_RESTART)
-            c->update.change = CHANGE_NONE;
-        u->change_count += count;
-    } else if (read_bool(&r, &has_started) == OK && has_started) {
-        wave_note_started(s, c);
-        u->start_count++;
-    }
     advance(s);
 }
 
@@ -852,20 +761,31 @@ void update_note_crash(struct sup *s, struct sup_child *c)
     if (!c->update.is_watched)
         return;
     c->update.has_failed = true;
-    if (s->update.crash.data == NULL)
-        report_start_error(s, c, &crash, &s->update.crash);
+    if (s->update.error.data == NULL)
+        s->update.code = report_start_error(s, c, &crash, &s->update.error);
+    end_watch(s);
 }
 
 void update_prepared(struct sup *s, uint64_t token)
 {
-    struct sup_child *c = wave_find(s, TURN_HANDOVER, token);
-    if (c != NULL)
-        wave_set_turn(s, c, TURN_READY);
-    else if (token == s->update.handover_token)
-        s->update.handover = HANDOVER_DONE;
-    else
-        return; /* the child was terminated during its handover */
-    advance(s);
+    struct sup_update *u = &s->update;
+    list_each(&u->wave, it)
+    {
+        if (wave_member(it)->turn == TURN_HANDOVER && wave_member(it)->turn_token == token)
+            wave_member(it)->turn = TURN_READY;
+    }
+
+    if (token == u->handover_token)
+        u->handover = HANDOVER_DONE;
+    if (token == u->handover_token || u->step == UPDATE_TURNS)
+        advance(s);
+}
+
+void update_director_exited(struct sup *s)
+{
+    s->update.director = PID_NONE;
+    if (s->update.step == UPDATE_TURNS)
+        advance(s);
 }
 
 bool update_defers(const struct sup *s, const struct sup_entry *e)
@@ -875,10 +795,10 @@ bool update_defers(const struct sup *s, const struct sup_entry *e)
     return e->type == ENTRY_UPDATE || (c != NULL && c->update.change == CHANGE_REMOVE);
 }
 
-/* True while the update waits only for handovers, or for nested supervisors that may be waiting for one. */
+/* True while the update waits only for handovers, or for its director. */
 static bool waits_for_children(const struct sup_update *u)
 {
-    if (u->step != UPDATE_START && u->step != UPDATE_FOLLOW)
+    if (u->step != UPDATE_TURNS)
         return u->handover == HANDOVER_AWAITED;
 
     list_each(&u->wave, it)
@@ -886,13 +806,13 @@ static bool waits_for_children(const struct sup_update *u)
         if (wave_member(it)->turn == TURN_READY || wave_member(it)->turn == TURN_BUSY)
             return false;
     }
-    return !list_empty(&u->wave);
+    return !list_empty(&u->wave) || !pid_is_none(u->director);
 }
 
 /* True if other operations can run, because they cannot concern the children that the update has stopped. */
 static bool can_suspend(struct sup *s)
 {
-    if (!waits_for_children(&s->update) || has_failed(s))
+    if (!waits_for_children(&s->update) || s->update.error.data != NULL)
         return false;
     bool are_unrelated = sup_has_independent_children(s) && s->spec->auto_shutdown == AUTO_NEVER;
     if (s->update.step == UPDATE_PREPARE || are_unrelated)
@@ -917,40 +837,15 @@ static void resume(struct sup *s)
     advance(s);
 }
 
-/* Ends the waits for the nested supervisors that have exited. Returns true if there was one. */
-static bool forget_exited(struct sup *s)
-{
-    bool has_any = false;
-    list_each_safe(&s->update.wave, it)
-    {
-        struct sup_child *c = wave_member(it);
-        if (c->turn == TURN_NESTED && !child_has_process(c)) {
-            wave_set_turn(s, c, TURN_NONE);
-            has_any = true;
-        }
-    }
-    return has_any;
-}
-
 void update_review(struct sup *s)
 {
     struct sup_update *u = &s->update;
-    if (forget_exited(s)) {
-        advance(s);
-    } else if (heap_holds(&u->timer) && has_failed(s)) {
-        heap_remove(&s->timers, &u->timer);
-        advance(s);
-    }
-
-    if (u->is_suspended && s->op.kind == OP_NONE && !waits_for_children(u))
+    bool holds_exit =
+        u->step == UPDATE_TURNS && must_stop(s); /* a watched child's crash is left to the undo */
+    if (u->is_suspended && s->op.kind == OP_NONE && (holds_exit || !waits_for_children(u)))
         resume(s);
     if (s->op.kind == OP_UPDATE && !list_empty(&s->queue) && can_suspend(s)) {
         u->is_suspended = u->was_suspended = true;
         sup_op_end(s);
     }
-}
-
-void update_watch_over(struct sup *s)
-{
-    advance(s);
 }

@@ -1,17 +1,20 @@
 /* update.h - gives a running supervisor a new spec, or restarts the children whose code is outdated.
  * Owns:    the operation UPDATE, and the specs that the supervisor has had.
  *
- * The steps are those of enum update_step. A rollback repeats them from UPDATE_PREPARE, towards the old spec.
- * A removed child keeps its record until the end, so that messages to its address wait for the outcome.
- *
- * A nested supervisor gets up to three requests from its parent: a dry run, the update, and `confirm`. It does
- * not wait for crashes itself. It serves requests again at once, because a later sibling may need it in order to
- * start, and it remembers the first crash until `confirm`.
+ * A process, the *director* (lua/dozor/planned/update.lua), sends these requests:
+ *  1. One without a `step` *opens* the update. It hands over and stops the removed and the dependent children,
+ *     and takes the spec. The reply lists the children that need a turn. A dry run only lists the changes.
+ *  2. "turn" starts the child `id`, after its handover and its stop if it still runs. The reply is its pid.
+ *  3. "check" fails if a child that the update has started has crashed since. It also works after "close".
+ *     "watch" only waits for such a crash, or for the next request.
+ *  4. "close" ends the update, as the director's exit does. "revert" opens it again, towards the old spec.
+ * The supervisor knows neither waves nor the levels below it. A removed child keeps its record until the update
+ * ends, so that messages to its address wait.
  *
  * The parent does not know a nested spec that it has only named. A reload therefore *stages* the new one in the
  * nested supervisor, which then treats it as if it had come with the parent's requests.
  *
- * While the update waits only for handovers, it is *suspended* for the supervisor's other work, unless it has
+ * While the update waits for handovers or requests, it is *suspended* for the supervisor's other work, unless it has
  * stopped a part of a group. Later updates go on waiting.
  *
  * A local supervisor (units.h) only takes the spec and reports the changes. Its coordinator acts on them. */
@@ -28,14 +31,13 @@ bool update_defers(const struct sup *s, const struct sup_entry *e);
 void update_stopped(struct sup *s, struct sup_child *c);
 void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                     const struct sup_failure *failure);
-/* Handles the reply of the nested supervisor. `term` is an error table if `has_failed`. */
-void update_replied(struct sup *s, uint64_t token, bool has_failed, const uint8_t *term, size_t len);
+/* Handles a request of the director that has a `step`: "turn", "check", "revert" or "close". */
+void update_step(struct sup *s, uint64_t requester, const uint8_t *term, size_t len);
+void update_director_exited(struct sup *s);
 /* Call when a child has exited abnormally by itself. */
 void update_note_crash(struct sup *s, struct sup_child *c);
-/* Call before each queue entry. Notices the exits that end the update's wait, because their entries may be
- * waiting for the update, and suspends or resumes it. */
+/* Call before each queue entry. Suspends or resumes the update. */
 void update_review(struct sup *s);
-void update_watch_over(struct sup *s);
 /* Frees the specs that were dropped. Call it when no action is left that could point into them. */
 void update_free_dropped(struct sup *s);
 /* Frees the request and every spec. */

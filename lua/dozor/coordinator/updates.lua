@@ -1,7 +1,7 @@
 --- updates.lua - the coordinator's part of an update of this node's share (routing/shared_update.lua).
 ---
 --- The local supervisor has compared the specs, and has taken the new one. `take` gives it to the
---- registration too, and notes what is due. `apply` then stops, restarts, moves and starts the units. What is
+--- registration too, and notes what is due. The steps then stop, restart, move and start the units. What is
 --- due outlives the process that updates, so the next update finishes one that was cut short.
 
 local core = require "dozor.core"
@@ -22,9 +22,7 @@ local shared_specs = require "dozor.routing.shared_specs"
 local spawn = require "dozor.runtime.spawn"
 local tasks = require "dozor.runtime.tasks"
 local units = require "dozor.coordinator.units"
-local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
-local waves = require "dozor.planned.waves"
 
 local M = {}
 
@@ -47,7 +45,8 @@ local me = peers.me
 ---@field removed dozor.coordinator.Unit[] likewise stopped, until it is known whether the update succeeds
 ---@field removal? table a condition that is signalled when `prepare_removal` ends
 ---@field crashed any[] the ids of the units that have crashed while the last update watched them
----@field before? { owner: dozor.Pid, fields: table, nested: table } for an undo
+---@field before? { owner: dozor.Pid, fields: table } for an undo
+---@field run? dozor.coordinator.UpdateRun
 
 ---@class dozor.coordinator.Stale
 ---@field pid? dozor.Pid the process that has the wrong spec or code; a later one needs no restart
@@ -109,6 +108,10 @@ function M.begin(args)
   M.await_starts(args.name)
 end
 
+local function fail_as_stopped(name)
+  units.fail({ name = name, id = false }, "supervisor_not_found", "has stopped during the update")
+end
+
 --- Lets the next update begin. Raises `supervisor_not_found` if the supervisor has stopped meanwhile, or the
 --- node has begun to hand its children over, because they then start with the spec of another node.
 ---@param name string
@@ -116,9 +119,7 @@ function M.finish(name)
   local share = share_of(name)
   share.updater = nil
   tasks.wake(share.turn)
-  if share.registration.is_stopping or me.is_closed then
-    units.fail({ name = name, id = false }, "supervisor_not_found", "has stopped during the update")
-  end
+  if share.registration.is_stopping or me.is_closed then fail_as_stopped(name) end
 end
 
 --- Checks the ids that an update adds. `taken` is one that belongs to a child that was added at run time, on
@@ -200,14 +201,14 @@ end
 --- Takes the reply of the local supervisor. Does not wait. `owner` is the process that may undo the update.
 --- Returns the running units that are supervisors and need an update of their own.
 ---@param args { name: string, owner: dozor.Pid, fields: table?, is_undo: boolean?, changes: table[] }
----@return { id: string|false, pid: dozor.Pid }[]
+---@return dozor.planned.Turn[]
 function M.take(args)
   local share = share_of(args.name)
   local registration = share.registration
   local before = share.before and share.before.owner == args.owner and share.before ---@type any
   local is_first, is_return = args.fields and not before, args.is_undo and before
   if is_first then
-    before = { owner = args.owner, fields = copy_spec_fields({}, registration), nested = {} }
+    before = { owner = args.owner, fields = copy_spec_fields({}, registration) }
     share.before = before
   end
 
@@ -231,12 +232,8 @@ function M.take(args)
       local moves = change.moves or (share.stale[unit] or {}).moves
       share.stale[unit] = { pid = unit.pid, behavior = change.behavior, moves = moves }
     elseif unit and change.action == "nested" and unit.pid then
-      table.insert(nested, { id = unit.id, pid = unit.pid })
-      if is_first then before.nested[unit.pid] = true end
-      -- A supervisor that has started with the new spec has no old one to return to.
-      if is_return and change.gets_spec and not before.nested[unit.pid] then
-        share.stale[unit] = { pid = unit.pid }
-      end
+      local turn = { pid = unit.pid, is_nested = true, is_root = not unit.id, may_wait = true }
+      table.insert(nested, util.merge(turn, change))
     end
   end
   return nested
@@ -247,17 +244,17 @@ end
 ---@class dozor.coordinator.ApplyArgs
 ---@field name string
 ---@field owner dozor.Pid the process that may undo the update
----@field watch_ms number
 ---@field is_undo? boolean
 ---@field starts_all? boolean start every listed unit
 
----@class dozor.coordinator.UpdateRun one call of `apply`
+---@class dozor.coordinator.UpdateRun from `open` until the step "close"
 ---@field share dozor.coordinator.Share
 ---@field is_undo? boolean go on after a failure
 ---@field watcher dozor.Pid
----@field watch_ms number
+---@field owner dozor.Pid
+---@field stale dozor.coordinator.Unit[]
+---@field failed_before dozor.coordinator.Unit[]
 ---@field started { id: string|false, pid: dozor.Pid }[]
----@field started_at? number the time of the last start
 ---@field failure? dozor.Error the first one
 ---@field has_failed table a condition
 
@@ -314,27 +311,9 @@ local function watch_children(run)
 end
 
 local function watch(run, id, pid)
-  run.started_at = core.now()
   table.insert(run.started, { id = id, pid = pid })
   process.send(run.watcher, run.started[#run.started])
   return true
-end
-
---- Asks the started children that are supervisors whether a child of theirs has crashed.
-local function confirm_started(run)
-  tasks.each(run.started, function(child)
-    local is_known, info = pcall(process.info, child.pid)
-    if run.failure or not (is_known and info and info.supervisor) then return end
-    local ok, err = pcall(update.request, child.pid, { confirm = true })
-    if not ok and code_of(err) == "child_start_failed" then note_failure(run, child.id, err) end
-  end, AT_ONCE)
-end
-
---- Waits until a child has failed, or the last start is `watch_ms` old.
-local function await_watch(run)
-  if run.failure or not run.started_at then return end
-  tasks.wait(run.has_failed, run.started_at + run.watch_ms - core.now())
-  confirm_started(run)
 end
 
 --- Stops a removed child if it runs here, and marks its record unless another node owns that.
@@ -429,31 +408,6 @@ local function remove_due(run)
   work_off(run, true, function(id) remove(run, id) end)
 end
 
-local function start_due(run)
-  local function start_one(id, due) start(run, id, due == "restore" and "undo" or true) end
-  work_off(run, false, start_one)
-end
-
---- Restarts or moves the stale units, in waves.
-local function restart_stale(run)
-  local entries, list = run.share.stale, {}
-  for unit in pairs(entries) do
-    table.insert(list, unit)
-  end
-  table.sort(list, function(a, b) return a.key < b.key end)
-
-  local function kind_of(unit) return entries[unit].behavior or "" end
-  local function restart_one(unit)
-    if run.failure and not run.is_undo then return end
-    local stale = entries[unit]
-    entries[unit] = nil
-    if stale.moves then return move(run, unit) end
-    return restart(run, unit, stale.pid)
-  end
-  local ok, err = pcall(waves.run, list, kind_of, restart_one, function() await_watch(run) end)
-  if not ok then run.failure = run.failure or err end
-end
-
 --- Tries the listed units that this node knows to be down, which the new spec may allow to start. They were
 --- down before, so another failure is not that of the update.
 local function retry_down(registration, failed)
@@ -488,7 +442,7 @@ local function hold_failed(share, owner)
   end)
 end
 
---- Stops the removed children before `apply`, because another node's `apply` may start the added ones first.
+--- Stops the removed children before `open`, because another node's update may start the added ones first.
 ---@param args { name: string, owner: dozor.Pid }
 function M.stop_removed(args)
   local share = share_of(args.name)
@@ -496,12 +450,13 @@ function M.stop_removed(args)
   if share.removed[1] then hold_failed(share, args.owner) end
 end
 
---- Does what is due, and raises `child_start_failed` if a child fails to start, or crashes before `watch_ms`
---- have passed since the last start.
+--- Stops the removed units, and returns the turns of the stale ones.
 ---@param args dozor.coordinator.ApplyArgs
-function M.apply(args)
+---@return dozor.planned.Turn[]
+function M.open(args)
   local share = share_of(args.name)
-  local registration, failed = share.registration, share.failed
+  local registration = share.registration
+  if share.run then process.send(share.run.watcher, "stop") end
   if args.starts_all then
     for _, id in ipairs(listed_ids(registration)) do
       share.due[id] = "start"
@@ -515,8 +470,8 @@ function M.apply(args)
   end
   share.crashed = {}
 
-  local run =
-    { share = share, is_undo = args.is_undo, watch_ms = args.watch_ms, started = {}, has_failed = {} }
+  local run = { share = share, is_undo = args.is_undo, owner = args.owner, started = {}, has_failed = {} }
+  share.run, run.failed_before, run.stale = run, share.failed, {}
   run.watcher = spawn.hidden(function() watch_children(run) end)
   release_failed(share)
   if args.is_undo then release_removed(share) end
@@ -525,16 +480,69 @@ function M.apply(args)
     local unit = units.find { name = args.name, id = id }
     if unit then units.refresh_mode(unit) end
   end, AT_ONCE)
-  restart_stale(run)
-  start_due(run)
-  if args.is_undo or not run.failure then retry_down(registration, failed) end
 
-  await_watch(run)
+  for unit in pairs(share.stale) do
+    table.insert(run.stale, unit)
+  end
+  table.sort(run.stale, function(a, b) return a.key < b.key end)
+
+  local turns = {}
+  for i, unit in ipairs(run.stale) do
+    turns[i] = { index = i, kind = share.stale[unit].behavior or "", may_wait = true }
+  end
+  return turns
+end
+
+local steps = {} -- see dozor.planned.Target
+
+function steps.turn(run, index)
+  if run.failure and not run.is_undo then return end
+  local unit = run.stale[index]
+  local stale = run.share.stale[unit]
+  run.share.stale[unit] = nil
+  if stale.moves then return move(run, unit) end
+  return restart(run, unit, stale.pid)
+end
+
+function steps.start_added(run)
+  local count = #run.started
+  work_off(run, false, function(id, due) start(run, id, due == "restore" and "undo" or true) end)
+  if run.is_undo or not run.failure then retry_down(run.share.registration, run.failed_before) end
+  return #run.started > count
+end
+
+function steps.check(run, wait_ms)
+  if not run.failure then tasks.wait(run.has_failed, wait_ms) end
+  local supervisors = {}
+  tasks.each(run.started, function(child)
+    if pcall(core_request.call, child.pid, core_request.IS_SUPERVISOR) then
+      table.insert(supervisors, child.pid)
+    end
+  end, AT_ONCE)
+  return supervisors
+end
+
+function steps.close(run, has_failed)
+  local share = run.share
+  share.run = nil
   process.send(run.watcher, "stop")
-  if args.is_undo then release_failed(share) end
-  if args.is_undo or not run.failure then remove_due(run) end
-  if share.failed[1] or share.removed[1] then hold_failed(share, args.owner) end
-  if run.failure then error(run.failure, 0) end
+  if run.is_undo then release_failed(share) end
+  if run.is_undo or not has_failed then remove_due(run) end
+  if share.failed[1] or share.removed[1] then hold_failed(share, run.owner) end
+end
+
+--- Takes a step of the open update. Raises `child_start_failed` once a child has failed to start, or has
+--- crashed; an undo does so only when it closes.
+---@param args { [1]: string, [2]: string, [3]: any } the supervisor, the step and its argument
+function M.step(args)
+  local name, step, value = unpack(args, 1, 3)
+  local run = share_of(name).run or fail_as_stopped(name)
+  local result = steps[step](run, value)
+
+  local reports_failure = step ~= "close"
+  if run.is_undo then reports_failure = step == "close" end
+  if run.failure and reports_failure then error(run.failure, 0) end
+  return result
 end
 
 --- Runs the handover of all this node's children of a supervisor that is about to be removed. Every node asks

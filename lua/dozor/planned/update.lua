@@ -1,37 +1,42 @@
---- update.lua - the supervisor's update operation (core/supervisor/machine/update.h) with all that a reload
---- needs: dry runs, outdated code, and an undo. `supervisor.update` sends the same request with only a spec.
+--- update.lua - directs every update: walks the tree, orders the waves, watches for crashes, and rolls back.
+--- Each level is a *target*: a supervisor process (core/supervisor/machine/update.h), or this node's share of
+--- a shared supervisor (routing/shared_update.lua).
+---
+--- The *director* is a process of its own on the root's node, so an update outlives its caller and that
+--- caller's node.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
+local process = require "dozor.process"
 local request = require "dozor.runtime.request"
+local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
+local waves = require "dozor.planned.waves"
 
 local M = {}
 
----@class dozor.runtime.UpdateRequest
+---@class dozor.planned.Update
 ---@field spec? table prepared by runtime/spec.lua; without it, the supervisor keeps its own
 ---@field outdated? dozor.Pid[] the children, at any depth, that restart as if their spec had changed
 ---@field moves? boolean the selector chooses a node again for each outdated child
 ---@field dry_run? boolean only report the changes
 ---@field watch_ms? integer how long after the last start a crash fails the update; default 500
----@field leaves_watch? boolean the caller waits for crashes after the last start, and then sends `confirm`
+---@field needs_root? boolean a nested supervisor refuses the request
+---@field source? string instead of `spec`; see dozor.planned.Turn
 ---@field reload? any identifies a reload; true stands for the calling process. The children of a changed
 ---   template then restart too, and a failure is not rolled back, but left to `undo`.
 ---@field release? any identifies a reload on all nodes. Nested supervisors take the specs staged for it.
 ---@field stage? boolean only keep `spec` for `release`
 ---@field is_public? boolean with `reload`: acts as without it, but keeps the old spec for `undo`
----@field confirm? boolean only raises the first crash of a child since the supervisor has started
 ---@field undo? boolean returns to the spec from before that reload, if the reload has changed it
 
----@class dozor.runtime.Change
----@field action "start"|"stop"|"restart"|"apply"|"nested" a local supervisor reports "nested" for a unit that
----   is a supervisor, and needs a request of its own
+---@class dozor.planned.Change
+---@field action "start"|"stop"|"restart"|"apply"
 ---@field supervisor string the supervisor's path
 ---@field id? string absent for the supervisor's own fields, and "*" for its template
 ---@field path string
 ---@field fields { field: string, old: any, new: any }[]
----@field gets_spec? boolean for "nested": the unit's spec is a part of this one
 ---@field is_template? boolean
 ---@field node? string where the child is running
 ---@field behavior? string
@@ -44,30 +49,246 @@ local M = {}
 ---@field is_job? boolean a running temporary child, which either stops for good or keeps its code
 ---@field pending? string why no node can run the child
 
-local GONE = { noproc = true, unhandled_call = true }
+---@class dozor.planned.Turn a child that an open update has yet to start, restart or enter
+---@field supervisor string the path of its supervisor
+---@field id string
+---@field kind string the behaviours that it runs
+---@field may_wait? boolean it runs, and no sibling depends on it
+---@field is_nested? boolean it is a supervisor that changes in place
+---@field source? string its part of the new spec, encoded
+---@field is_root? boolean it is a shared tree, whose removed children's messages wait for the outcome
 
---- Updates any supervisor process, and waits for the outcome. Raises the errors of `supervisor.update`.
---- A local supervisor only takes the spec, and leaves the changes to the caller.
----@param sup dozor.Dest
----@param options dozor.runtime.UpdateRequest
----@return dozor.runtime.Change[]
-function M.request(sup, options)
-  local value = util.merge({ is_internal = true }, options)
-  value.reload = options.reload == true and core.self() or options.reload or nil
-  local ok, reply = pcall(request.call, sup, request.UPDATE, value, "infinity", true)
-  if not ok and type(reply) == "table" and GONE[reply.code] then
-    errors.raise("supervisor_not_found", "no such supervisor: " .. tostring(sup), { supervisor = sup })
+---@class dozor.planned.Target
+---@field supervisor dozor.Dest
+---@field open fun(options: table): dozor.planned.Turn[] takes the spec; a second call reverts the first
+---@field turn fun(turn: dozor.planned.Turn): dozor.Pid? returns the new process, or the nested supervisor
+---@field check fun(wait_ms: number): dozor.Pid[] raises the first crash; returns the supervisors to check too
+---@field close fun(has_failed: boolean)
+---@field start_added? fun(): boolean only for a share, whose added children have no turns
+
+local WATCH_MS = 500
+local START_MS = 10000 -- for a director on another node to start, and to get its request
+
+--- Sends one request to one supervisor.
+function M.send(sup, value)
+  local ok, reply = pcall(request.call, sup, request.UPDATE, value, "infinity", true) ---@type boolean, any
+  if ok then return reply end
+  if reply.code ~= "noproc" and reply.code ~= "unhandled_call" then error(reply, 0) end
+  errors.raise("supervisor_not_found", "no such supervisor: " .. tostring(sup), { supervisor = sup })
+end
+
+local function pid_of(sup, id) return (request.call(sup, request.CHILD, id) or {}).pid end
+
+--- Like `fn(...)`, but returns nil if the supervisor has exited. It starts again with its parent's spec.
+local function unless_gone(fn, ...)
+  local ok, result = pcall(fn, ...) ---@type boolean, any
+  if ok then return result end
+  if not errors.is_gone(result) then error(result, 0) end
+end
+M.unless_gone = unless_gone
+
+local function options_below(options, source)
+  local below = util.merge({}, options)
+  below.source, below.spec, below.needs_root = source, nil, nil
+  return below
+end
+
+---@return dozor.planned.Target
+local function target_of(sup)
+  local target, is_open = { supervisor = sup }, false
+  function target.open(options)
+    local turns = M.send(sup, is_open and { step = "revert" } or options)
+    is_open = true
+    return turns
   end
-  if not ok then error(reply, 0) end
+  function target.turn(turn) return M.send(sup, { step = "turn", id = turn.id }) end
+  function target.close() M.send(sup, { step = "close" }) end
+  function target.check(wait_ms)
+    if wait_ms > 0 then pcall(request.call, sup, request.UPDATE, { step = "watch" }, wait_ms) end
+    local pids = {}
+    for _, child in ipairs(M.send(sup, { step = "check" })) do
+      pids[#pids + 1] = pid_of(sup, child.id)
+    end
+    return pids
+  end
+  return target
+end
 
-  for _, change in ipairs(reply) do
+-- ----------------------------------------------------------------------------------------------- the plan --
+
+--- Returns the behaviours that the changes start, as one string.
+local function kind_of(changes)
+  local names = {}
+  for _, change in ipairs(changes) do
+    if change.action == "start" or change.action == "restart" then names[change.behavior or "?"] = true end
+  end
+  return "/" .. table.concat(util.sorted_keys(names), " ")
+end
+
+--- Returns the changes of a whole tree without making them, and raises every refusal.
+---@param kinds table<string, string> gets the kind of each subtree, by its path
+---@return dozor.planned.Change[]
+function M.plan(sup, options, kinds)
+  local changes, nested = {}, {}
+  for _, change in ipairs(M.send(sup, util.merge({ dry_run = true }, options))) do
     change.path = change.id and path.join(change.supervisor, change.id) or change.supervisor
+    table.insert(change.action == "nested" and nested or changes, change)
   end
-  return reply
+
+  for _, child in ipairs(nested) do
+    local pid = pid_of(sup, child.id)
+    local inner = pid and unless_gone(M.plan, pid, options_below(options, child.source), kinds) or {}
+    kinds[child.path] = kind_of(inner)
+    util.append(changes, inner)
+  end
+  return changes
+end
+
+-- --------------------------------------------------------------------------------------------- the update --
+
+--- Like `fn(...)`, but notes an error as the update's failure.
+local function try(run, fn, ...)
+  local ok, result = pcall(fn, ...)
+  if ok then return result end
+  run.failure = run.failure or result
+end
+
+local function try_on(run, target, fn, ...)
+  if target == run.root then return try(run, fn, ...) end
+  return try(run, unless_gone, fn, ...)
+end
+
+--- Waits until the last start is `watch_ms` old, and then notes the first crash at any depth.
+local function watch(run, target, watch_ms)
+  if run.failure then return end
+  local wait_ms = math.ceil(math.max(run.started_at + watch_ms - core.now(), 0))
+  for _, pid in ipairs(try_on(run, target, target.check, wait_ms) or {}) do
+    watch(run, target_of(pid), 0)
+  end
+end
+
+local update_nested
+
+--- Takes the turns of an open target. Returns true if that has started a process.
+local function take_turns(run, target, turns, options, watch_ms)
+  for _, turn in ipairs(turns) do
+    if turn.is_nested then turn.kind = run.kinds[path.join(turn.supervisor, turn.id)] or "/" end
+  end
+
+  local has_started = false
+  local function step(fn, turn)
+    if run.failure and not options.undo then return false end
+    local started = try_on(run, target, fn, turn)
+    if started and turn.is_nested then started = update_nested(run, started, turn, options, watch_ms) end
+    if started then
+      has_started, run.started_at = true, core.now()
+    end
+    return started
+  end
+
+  local function watch_first_ones()
+    if watch_ms > 0 then watch(run, target, watch_ms) end
+    watch_ms = 0 -- only the first subtree of a kind has to try its own first children
+  end
+  local is_share = target.start_added ~= nil -- a process serves other requests only between two waves
+  waves.run(turns, function(turn) return step(target.turn, turn) end, watch_first_ones, is_share)
+  if is_share then step(target.start_added, {}) end
+  return has_started
+end
+
+--- Closes a nested supervisor at once, because a later sibling may need it in order to start.
+function update_nested(run, pid, turn, options, watch_ms)
+  local target = run.tree and run.tree.supervisor == pid and run.tree or target_of(pid)
+  local turns = try_on(run, target, target.open, options_below(options, turn.source))
+  if not turns then return false end
+
+  local has_started = take_turns(run, target, turns, options, watch_ms)
+  if turn.is_root then
+    run.tree = target
+  else
+    try_on(run, target, target.close)
+  end
+  return has_started
+end
+
+--- Updates a tree, and raises the first failure. Call it within `apart`.
+---@param root dozor.planned.Target
+---@param options dozor.planned.Update
+---@param kinds table from `plan`
+function M.direct(root, options, kinds)
+  local run = { root = root, kinds = kinds, started_at = -math.huge }
+  local watch_ms = options.undo and 0 or options.watch_ms or WATCH_MS
+  take_turns(run, root, root.open(options), options, watch_ms)
+  if run.tree and not options.undo then
+    watch(run, run.tree, watch_ms)
+    watch_ms = 0
+  end
+  if not options.undo then watch(run, root, watch_ms) end
+
+  -- A reload undoes its failure itself, after every node has returned to the old code.
+  if run.failure and (options.is_public or not options.reload) then
+    local back = { undo = true, reload = options.reload, is_public = options.is_public }
+    take_turns(run, root, try(run, root.open, back) or {}, back, 0)
+  end
+
+  if run.tree then try_on(run, run.tree, run.tree.close) end
+  try(run, root.close, run.failure ~= nil)
+  if run.failure then error(run.failure, 0) end
+end
+
+--- Runs `fn` in a process of its own, so that it is finished even if the caller exits. Returns its result.
+function M.apart(fn)
+  local ok, result
+  local director = spawn.hidden(function()
+    local call = process.receive()
+    ok, result = pcall(fn)
+    process.reply(call.from, true)
+  end)
+  process.call(assert(director), true, "infinity")
+  if not ok then error(result, 0) end
+  return result
+end
+
+--- The body of the process "@update", which directs one update for a caller on another node.
+function M.serve()
+  local call = process.receive(START_MS)
+  if not call then return end
+  local sup, options, kinds = unpack(call.message)
+  local ok, result = pcall(M.direct, target_of(sup), options, kinds)
+  process.reply(call.from, { ok = ok, result = result })
+end
+
+local function direct_on_its_node(sup, options, kinds)
+  local node = type(sup) == "table" and sup.node or core.node_of(sup)
+  if node == core.node() then
+    return M.apart(function() return M.direct(target_of(sup), options, kinds) end)
+  end
+
+  local director = spawn.hidden("@update", {}, { node = node, own_worker = true, timeout_ms = START_MS })
+  local reply = process.call(assert(director), { sup, options, kinds }, "infinity")
+  if not reply.ok then error(reply.result, 0) end
+  return reply.result
+end
+
+--- Updates a supervisor process, and waits for the outcome. Raises the errors of `supervisor.update`.
+---@param sup dozor.Dest
+---@param options dozor.planned.Update
+---@return dozor.planned.Change[]
+function M.request(sup, options)
+  if type(sup) == "string" then sup = core.whereis_dest(sup) or sup end -- the name may pass to another process
+  options = util.merge({}, options)
+  if options.reload == true then options.reload = core.self() end
+
+  local kinds = {}
+  local changes = M.plan(sup, options, kinds)
+  if options.dry_run then return changes end
+  M.check_caller(changes, core.own_path())
+  direct_on_its_node(sup, options, kinds)
+  return changes
 end
 
 --- Raises `cannot_wait` if one of the changes stops the caller, which could not exit while it waits.
----@param changes dozor.runtime.Change[]
+---@param changes dozor.planned.Change[]
 ---@param own_path? string the caller's path, if it has a supervisor
 function M.check_caller(changes, own_path)
   for _, change in ipairs(own_path and changes or {}) do

@@ -1,9 +1,9 @@
---- waves.lua - restarts shared children so that most of them keep running, and so that code which crashes
---- soon after its start reaches only one. core/supervisor/machine/wave.h has the same rule for the children
---- of a supervisor process.
+--- waves.lua - restarts children so that most of them keep running, and so that code which crashes soon after
+--- its start reaches only one.
 
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -34,34 +34,30 @@ local function each(items, fn, width)
   if failure then error(failure, 0) end
 end
 
---- Restarts one item of each kind, calls `watch` if there are more, and then restarts those. Waits.
----@generic T
----@param items T[]
----@param kind_of fun(item: T): any items that run the same behaviours are of one kind
----@param restart fun(item: T): any returns true if it has started a process
+--- Takes the turns in order, until one of each kind has started a process. Calls `watch` if more remain, and
+--- then takes those, `width` at a time. Waits.
+---@param turns dozor.planned.Turn[]
+---@param take fun(turn: dozor.planned.Turn): any returns true if it has started a process
 ---@param watch fun()
-function M.run(items, kind_of, restart, watch)
-  local kinds, by_key = {}, {}
-  for _, item in ipairs(items) do
-    local key = kind_of(item)
-    if not by_key[key] then
-      by_key[key] = { tried = 0 }
-      table.insert(kinds, by_key[key])
+---@param overlaps? boolean a wave need not wait for the end of the previous one
+function M.run(turns, take, watch, overlaps)
+  local counts, is_tried, followers = {}, {}, {}
+  for _, turn in ipairs(turns) do
+    if turn.may_wait then counts[turn.kind] = (counts[turn.kind] or 0) + 1 end
+    if turn.may_wait and is_tried[turn.kind] then
+      table.insert(followers, turn)
+    elseif take(turn) then
+      is_tried[turn.kind] = true
     end
-    table.insert(by_key[key], item)
   end
 
-  local has_followers = false
-  each(kinds, function(kind)
-    repeat
-      kind.tried = kind.tried + 1
-    until restart(kind[kind.tried]) or kind.tried == #kind
-    has_followers = has_followers or kind.tried < #kind
-  end, M.width(#items))
-
-  if has_followers then watch() end
-  for _, kind in ipairs(kinds) do
-    each(table.move(kind, kind.tried + 1, #kind, 1, {}), restart, M.width(#kind))
+  if followers[1] then watch() end
+  for _, same in ipairs(util.group_by(followers, function(turn) return turn.kind end)) do
+    local width = M.width(counts[same[1].kind])
+    local size = overlaps and #same or width
+    for first = 1, #same, size do
+      each(table.move(same, first, math.min(first + size - 1, #same), 1, {}), take, width)
+    end
   end
 end
 

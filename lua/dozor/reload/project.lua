@@ -87,18 +87,12 @@ local RANKS = { shared_supervisors = 1, supervisors = 2, own_supervisors = 3, ot
 local RANK = 1e9
 
 local START_MS = 15000 -- how long to wait for a node that is still starting its supervisors
-local GONE = util.set_of { "supervisor_not_found", "noproc", "noconnection" }
 
 local function message_of(err)
   return type(err) == "table" and (err.message or text.reason(err)) or tostring(err)
 end
 
---- Like `fn(...)`, but returns nil if the supervisor has exited meanwhile.
-local function unless_gone(fn, ...)
-  local ok, result = pcall(fn, ...) ---@type boolean, any
-  if ok then return result end
-  if type(result) ~= "table" or not GONE[result.code] then error(result, 0) end
-end
+local unless_gone = update.unless_gone
 
 local function is_shared(entry) return entry.list == "shared_supervisors" end
 local function spec_name_of(entry) return (start_order.spec_name_of(entry.given)) end
@@ -332,7 +326,7 @@ end
 --- an inline one. Returns an error message if that fails.
 local function stage(p, nested)
   local fields = { stage = true, release = p.release, spec = specs.prepare(nested.spec, nested.spec_name) }
-  local ok, err = pcall(unless_gone, update.request, nested.root, fields)
+  local ok, err = pcall(unless_gone, update.send, nested.root, fields)
   if not ok then return ("%s: %s"):format(nested.path, message_of(err)) end
 end
 

@@ -49,6 +49,12 @@ function operations.start_child(name, child) return { supervisor.start_child(nam
 --- Returns when the router has delivered the messages that the gateway received before this request.
 function operations.flush() return process.call(core.router(), { flush = true }, "infinity") end
 
+--- C passes the spec itself, and never its name.
+function operations.update(root, spec)
+  if type(spec) ~= "table" then errors.raise("invalid_spec", "spec: expected a map", { field = "spec" }) end
+  supervisor.update(root, spec)
+end
+
 local function serve(request, from, trace)
   core.set_trace(trace)
   local operation = operations[request[1]] or supervisor[request[1]]

@@ -1,7 +1,6 @@
---- shared_update.lua - updates this node's share of a shared supervisor. The local supervisor compares the
---- specs and takes the new one, the coordinator acts on the units (coordinator/updates.lua), and a unit that
---- is a supervisor, such as a shared tree, then updates itself. A spec may contain functions, which cannot be
---- sent to the coordinator, so the requests to the supervisors come from the caller's worker.
+--- shared_update.lua - makes this node's share of a shared supervisor a target of planned/update.lua. The
+--- local supervisor compares the specs and takes the new one, and the coordinator acts on the units
+--- (coordinator/updates.lua). A spec may contain functions, which cannot be sent to the coordinator.
 ---
 --- A reload calls `prepare` on all nodes before it calls `update` on any, so that no child starts on a node
 --- that still has the old spec. It undoes an update in the same two rounds.
@@ -12,17 +11,12 @@ local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local path = require "dozor.runtime.path"
-local process = require "dozor.process"
-local request = require "dozor.runtime.request"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
-local spawn = require "dozor.runtime.spawn"
 local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
-local waves = require "dozor.planned.waves"
 
 local M = {}
 
-local WATCH_MS = 500
 local PEERS_MS = 1000 -- how long an added supervisor waits for the other nodes to add it too
 local IS_STRATEGY = util.set_of { "one_for_one", "simple_one_for_one", "one_for_all", "rest_for_one" }
 local KINDS = {
@@ -76,43 +70,22 @@ local function new_context(name, options)
   return context
 end
 
---- Sends a request to a supervisor, which keeps its old spec for an undo by the update's owner.
-local function send(context, sup, options)
-  options.reload, options.is_public = context.owner, context.is_public
-  options.outdated, options.release = context.outdated, context.release
-  return update.request(sup, options)
-end
-
---- Sends the request to a unit that is a supervisor, with its part of the spec. Returns its changes. If it
---- has exited meanwhile, it starts again with the local supervisor's spec.
-local function update_nested(context, id, pid, options)
-  if context.kind == "tree" then
-    options.spec = context.spec
-  elseif context.spec then
-    for _, child in ipairs(context.spec.children or { context.spec.child_template }) do
-      if (child.id or id) == id and type(child.supervisor) == "table" then options.spec = child.supervisor end
-    end
-  end
-  local ok, changes = pcall(send, context, pid, options) ---@type boolean, any
-  if not ok and not errors.is_gone(changes) then error(changes, 0) end
-  return ok and changes or {}
+--- The local supervisor keeps its old spec for an undo by the update's owner.
+---@return dozor.planned.Update
+local function options_of(context, is_undo)
+  local options = { undo = is_undo, reload = context.owner, is_public = context.is_public }
+  options.outdated, options.release, options.watch_ms = context.outdated, context.release, context.watch_ms
+  if not is_undo then options.spec = context.spec end
+  return options
 end
 
 --- Returns the changes without making them, and raises every refusal.
-local function plan(context)
-  local changes, added, removed = {}, {}, {}
-  for _, change in ipairs(send(context, context.supervisor, { spec = context.spec, dry_run = true })) do
-    if change.action == "start" then table.insert(added, change.id) end
-    if change.action == "stop" then removed[change.id] = true end
-    if change.action == "nested" then
-      local child = request.call(context.supervisor, request.CHILD, change.id)
-      util.append(
-        changes,
-        child and child.pid and update_nested(context, change.id, child.pid, { dry_run = true }) or {}
-      )
-    else
-      table.insert(changes, change)
-    end
+local function plan(context, kinds)
+  local changes, added, removed = update.plan(context.supervisor, options_of(context), kinds), {}, {}
+  for _, change in ipairs(changes) do
+    local is_unit = context.kind == "units" and change.supervisor == path.escape(context.name)
+    if is_unit and change.action == "start" then table.insert(added, change.id) end
+    if is_unit and change.action == "stop" then removed[change.id] = true end
   end
 
   local checked = coordinator.call("check_added", { name = context.name, ids = added })
@@ -143,37 +116,23 @@ end
 --- Gives the local supervisor and the registration the update's spec, or the one before it. Returns the
 --- running units that are supervisors.
 local function take(context, is_undo)
-  local spec = context.spec
+  local spec = not is_undo and context.spec or nil
   local fields = spec and fields_of(spec)
-  local changes = send(context, context.supervisor, { spec = spec, undo = is_undo })
+  local changes = update.send(context.supervisor, options_of(context, is_undo))
   local taken =
     { name = context.name, owner = context.owner, fields = fields, is_undo = is_undo, changes = changes }
   return coordinator.call("take_update", taken)
 end
 
-local function apply(context, options)
-  options.name, options.owner = context.name, context.owner
-  options.watch_ms = options.is_undo and 0 or context.watch_ms or WATCH_MS
-  coordinator.call("apply_update", options)
-end
-
---- Runs `fn` after the earlier updates of this share, in a process of its own, so that it is finished even if
---- the caller exits. Returns its result.
+--- Runs `fn` in a process of its own, after the earlier updates of this share. Returns its result.
 local function in_turn(context, fn)
-  local ok, result
-  local updater = spawn.hidden(function()
-    local call = process.receive()
-    ok, result = pcall(coordinator.call, "begin_update", { name = context.name, updater = core.self() })
-    if ok then
-      ok, result = pcall(fn)
-      local is_running, err = pcall(coordinator.call, "end_update", context.name)
-      if not is_running then
-        ok, result = false, err
-      end
-    end
-    process.reply(call.from, true)
+  local ok, result = pcall(update.apart, function()
+    coordinator.call("begin_update", { name = context.name, updater = core.self() })
+    local is_done, value = pcall(fn)
+    coordinator.call("end_update", context.name)
+    if not is_done then error(value, 0) end
+    return value
   end)
-  process.call(assert(updater), true, "infinity")
   if ok then return result end
 
   -- The caller has sent nothing to the coordinator, so the error must not name it.
@@ -181,78 +140,34 @@ local function in_turn(context, fn)
   error(result, 0)
 end
 
---- Returns the behaviours that the changes start, as one string; nil if they start nothing.
-local function kind_of(changes)
-  local names = {}
-  for _, change in ipairs(changes) do
-    if change.action == "start" or change.action == "restart" then names[change.behavior or ""] = true end
-  end
-  return next(names) and table.concat(util.sorted_keys(names), " ")
-end
+---@param starts_all? boolean see coordinator/updates.lua
+---@return dozor.planned.Target
+local function target_of(context, starts_all)
+  local target, entered = { supervisor = context.supervisor }, {}
+  local function ask(step, value) return coordinator.call("update_step", { context.name, step, value }) end
 
---- Updates the units that are supervisors, in waves, and raises the first error. An undo goes on after one.
-local function update_all_nested(context, nested, is_undo)
-  local watch_ms = is_undo and 0 or context.watch_ms or WATCH_MS
-  if context.kind == "tree" then -- like any root, it watches itself, and its removed children's messages wait
-    return nested[1] and update_nested(context, false, nested[1].pid, { undo = is_undo, watch_ms = watch_ms })
-  end
-
-  local inner_watch_ms = watch_ms -- only the first subtree of a kind has to try its own first children
-  local failure, watched, watch_end = nil, {}, 0
-
-  local function update_one(unit)
-    if failure and not is_undo then return end
-    local options = { undo = is_undo, leaves_watch = true, watch_ms = inner_watch_ms }
-    local ok, result = pcall(update_nested, context, unit.id, unit.pid, options)
-    if not ok then failure = failure or result end
-    table.insert(watched, unit)
-    if not (ok and kind_of(result)) then return false end
-    watch_end = core.now() + watch_ms
-    return true
-  end
-
-  local function watch()
-    if not failure and watch_end > core.now() then process.sleep(math.ceil(watch_end - core.now())) end
-    for _, unit in ipairs(watched) do
-      local ok, err = pcall(update.request, unit.pid, { confirm = true }) ---@type boolean, any
-      if not ok and err.code == "child_start_failed" then failure = failure or err end
+  function target.open(options)
+    local nested = take(context, options.undo)
+    if options.spec then shared_supervisor.warn_of_idle_timeout(options.spec) end
+    if not options.undo then -- a supervisor that was starting meanwhile is listed only once it runs
+      coordinator.call("await_starts", context.name)
+      nested = take(context)
     end
-    watched, inner_watch_ms = {}, 0
+    local args =
+      { name = context.name, owner = context.owner, is_undo = options.undo, starts_all = starts_all }
+    return util.append(coordinator.call("open_update", args), nested)
   end
 
-  local restarting = {}
-  for _, unit in ipairs(nested) do
-    local ok, changes = pcall(update_nested, context, unit.id, unit.pid, { undo = is_undo, dry_run = true })
-    unit.kind = ok and kind_of(changes)
-    if unit.kind then
-      table.insert(restarting, unit)
-    else
-      update_one(unit)
-    end
+  function target.turn(turn)
+    if not turn.is_nested then return ask("turn", turn.index) end
+    table.insert(entered, turn.pid)
+    return turn.pid
   end
-  waves.run(restarting, function(unit) return unit.kind end, update_one, watch)
-  watch()
-  if failure then error(failure, 0) end
-end
 
-local function make_changes(context)
-  take(context)
-  if context.spec then shared_supervisor.warn_of_idle_timeout(context.spec) end
-
-  -- A supervisor that was starting meanwhile has the old spec, and is listed only once it runs.
-  coordinator.call("await_starts", context.name)
-  local nested = take(context)
-  apply(context, {})
-  update_all_nested(context, nested)
-end
-
---- Returns to the old spec. Goes on after a failure, and then raises the first error.
-local function undo_changes(context)
-  context.spec = nil
-  local nested = take(context, true)
-  local is_applied, apply_error = pcall(apply, context, { is_undo = true })
-  local is_updated, nested_error = pcall(update_all_nested, context, nested, true)
-  if not (is_applied and is_updated) then error(apply_error or nested_error, 0) end
+  function target.start_added() return ask "start_added" end
+  function target.check(wait_ms) return util.append(ask("check", wait_ms), entered) end
+  function target.close(has_failed) ask("close", has_failed) end
+  return target
 end
 
 --- See `supervisor.update`.
@@ -264,12 +179,9 @@ function M.run(name, spec, spec_name)
   context.is_public = true
   in_turn(context, function()
     context.owner = core.self()
-    update.check_caller(plan(context), own_path)
-
-    local ok, err = pcall(make_changes, context)
-    if ok then return end
-    pcall(undo_changes, context) -- a child that fails with the old spec too is retried as after any crash
-    error(err, 0)
+    local kinds = {}
+    update.check_caller(plan(context, kinds), own_path)
+    update.direct(target_of(context), options_of(context), kinds)
   end)
 end
 
@@ -294,10 +206,11 @@ end
 ---@return table[] changes
 function M.update(name, options)
   local context = new_context(name, options)
-  if options.dry_run then return plan(context) end
+  if options.dry_run then return plan(context, {}) end
   return in_turn(context, function()
-    local changes = plan(context)
-    make_changes(context)
+    local kinds = {}
+    local changes = plan(context, kinds)
+    update.direct(target_of(context), options_of(context), kinds)
     return changes
   end)
 end
@@ -315,7 +228,11 @@ end
 ---@param options? { outdated: dozor.Pid[]? }
 function M.undo(name, options)
   local context = new_context(name, { outdated = options and options.outdated })
-  in_turn(context, function() undo_changes(context) end)
+  in_turn(context, function()
+    local kinds = {}
+    pcall(update.plan, context.supervisor, options_of(context, true), kinds)
+    update.direct(target_of(context), options_of(context, true), kinds)
+  end)
 end
 
 --- Like `supervisor.start_shared`, but raises if a listed child fails to start. The share then remains.
@@ -326,7 +243,7 @@ end
 function M.add(spec, spec_name, watch_ms)
   local name = shared_supervisor.start_shared(spec, spec_name, nil, core.now() + PEERS_MS)
   local context = new_context(name, { watch_ms = watch_ms })
-  in_turn(context, function() apply(context, { starts_all = true }) end)
+  in_turn(context, function() update.direct(target_of(context, true), options_of(context), {}) end)
   return name
 end
 

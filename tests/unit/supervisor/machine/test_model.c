@@ -73,7 +73,7 @@ static void count_answers(struct model *m)
     buf_append_u8(&w->trace, 0);
     for (const char *line = (const char *)w->trace.data; *line;) {
         int who;
-        if (sscanf(line, "reply %d ", &who) == 1) {
+        if (sscanf(line, "reply %d ", &who) == 1 && who != 0) {
             assert_in_range(who, 0, m->requests - 1);
             m->answers[who]++;
             assert_int_equal(m->answers[who], 1);
@@ -91,8 +91,10 @@ static void stop_in_reverse(struct model *m, bool simple)
 {
     char expected[16384] = "", line[64];
     world_run(m->w);
-    while (m->w->sup->op.kind == OP_UPDATE && !m->w->exited)
-        world_pass(m->w, SUP_WATCH_MS);
+    while (!pid_is_none(m->w->sup->update.director) && !m->w->exited) {
+        sup_monitored_exited(m->w->sup, m->w->now, m->w->sup->update.director);
+        world_run(m->w);
+    }
     count_answers(m);
     if (m->w->exited)
         return;
@@ -243,9 +245,32 @@ static void update_spec(struct model *m, bool simple)
 
     struct buf term = literal(text);
     m->is_update[who] = true;
-    sup_update(m->w->sup, m->w->now, (uint64_t)who,
-               &(struct sup_update_request){.term = term.data, .len = term.len, .path = "sup"});
+    sup_update(
+        m->w->sup, m->w->now, (uint64_t)who,
+        &(struct sup_update_request){.term = term.data, .len = term.len, .path = "sup", .sender = {1, 1, 1}});
     world_drain(m->w);
+    buf_fini(&term);
+}
+
+/* Plays a director that takes its steps in any order, and may exit at any time. */
+static void direct(struct model *m)
+{
+    char id[32], text[64];
+    uint64_t choice = roll(m, 10);
+    if (choice == 0) {
+        sup_monitored_exited(m->w->sup, m->w->now, (struct pid){1, 1, 1});
+        return;
+    }
+    if (choice <= 3)
+        snprintf(text, sizeof text, "{ step = \"%s\" }", choice == 1 ? "revert" : "close");
+    else
+        snprintf(text, sizeof text, "{ step = \"turn\", id = \"%s\" }", any_id(m, id, sizeof id));
+    if (choice == 1)
+        m->max_restarts = 0;
+
+    struct buf term = literal(text);
+    sup_update(m->w->sup, m->w->now, (uint64_t)m->requests++,
+               &(struct sup_update_request){.term = term.data, .len = term.len, .path = "sup"});
     buf_fini(&term);
 }
 
@@ -253,7 +278,13 @@ static void one_event(struct model *m, bool simple)
 {
     struct world *w = m->w;
     char id[32];
-    switch (roll(m, m->has_updates ? 18 : 16)) {
+    switch (roll(m, m->has_updates ? 24 : 16)) {
+    case 18:
+    case 19:
+    case 20:
+    case 21:
+        direct(m);
+        break;
     case 0:
     case 1:
         crash_someone(m);
@@ -349,6 +380,7 @@ static void play_with(const char *spec, uint64_t seed, bool simple, bool has_upd
     struct model *m = calloc(1, sizeof *m);
     assert_non_null(m);
     m->random = test_seed(seed);
+    m->answers[m->requests++] = 1; /* 0 stands for no requester */
     m->has_updates = has_updates;
     m->w = world_new(spec);
     m->w->node_count = 3;

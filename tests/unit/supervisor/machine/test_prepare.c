@@ -110,7 +110,7 @@ static void an_update_plans_again_for_a_child_that_was_added_during_its_handover
 {
     (void)state;
     struct world *w = holding(REST(A "," B));
-    WORLD_UPDATE(w, REST(NEW_A "," B), "watch_ms = 0,");
+    WORLD_UPDATE(w, REST(NEW_A "," B), "");
     world_start_child(w, 2, ON("x", ""));
     world_expect_steps(w, "prepare a, prepare b, start x@0, reply 2 ok x");
     end_handover(w);
@@ -135,7 +135,7 @@ static void a_removed_child_cannot_be_restarted_during_a_later_handover(void **s
 {
     (void)state;
     struct world *w = holding(ONE(A "," B));
-    WORLD_UPDATE(w, ONE(NEW_A), "watch_ms = 0,");
+    WORLD_UPDATE(w, ONE(NEW_A), "");
     end_handover(w);
     world_restart_child(w, 2, "b");
     world_start_child(w, 3, ON("c", ""));
@@ -149,8 +149,8 @@ static void a_second_update_waits_for_the_first(void **state)
 {
     (void)state;
     struct world *w = holding(ONE(A));
-    WORLD_UPDATE(w, ONE(NEW_A), "watch_ms = 0,");
-    WORLD_UPDATE(w, ONE(NEW_A "," B), "watch_ms = 0,");
+    WORLD_UPDATE(w, ONE(NEW_A), "");
+    WORLD_UPDATE(w, ONE(NEW_A "," B), "");
     world_expect_steps(w, "prepare a");
     end_handover(w);
     world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok, start b@0, reply 1 ok");

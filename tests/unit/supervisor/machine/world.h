@@ -5,7 +5,6 @@
  *   cancel a
  *   stop a 5000 | stop a kill
  *   kill a                          the shutdown timeout has expired
- *   plan a | update a | confirm a | undo a     requests to a nested supervisor
  *   timer 500 | timer off           restart timers only
  *   ready
  *   reply 1 ok [a] | reply 1 <code> [cause]
@@ -38,8 +37,11 @@
     "{ id = \"" id "\", behavior = \"w\", node_selector = { node = \"" node "\" } " more "}"
 #define ON(id, more) "{ id = \"" id "\", behavior = \"w\" " more "}"
 
-#define WORLD_PROCS 4096
-#define WORLD_NODES 4
+#define WORLD_PROCS     4096
+#define WORLD_NODES     4
+#define WORLD_DIRECTORS 4
+/* The requester of the first director. A director's pid has its requester as the slot. */
+#define WORLD_FIRST_DIRECTOR 1000000u
 
 struct world_proc {
     struct pid pid;
@@ -55,6 +57,18 @@ struct world_start {
     uint64_t root_epoch;
     bool open;
     bool cancelled;
+};
+
+/* A small director (update.h). It takes one turn at a time, and does not enter nested supervisors. The trace
+ * shows only its outcome, as a reply to requester 1. */
+struct world_director {
+    enum { DIRECTOR_GONE, DIRECTOR_OPEN, DIRECTOR_TURN, DIRECTOR_CHECK, DIRECTOR_CLOSE } last_step;
+    bool awaits_reply;
+    bool reverts; /* after a failure; a reload leaves that to its undo */
+    bool is_undo;
+    char turns[16][32];
+    uint32_t turn_count, turn_next;
+    char failure[320]; /* the first one, as in the trace */
 };
 
 struct world {
@@ -73,8 +87,7 @@ struct world {
     bool hold_handovers;             /* the test ends them, and the trace shows them */
     uint32_t prepare_count;
     uint32_t prepare_next;
-    uint64_t asked;  /* token of the last SELECT */
-    uint64_t nested; /* token of the last UPDATE_NESTED */
+    uint64_t asked; /* token of the last SELECT */
     struct sup_nodes port;
     struct candidate nodes[WORLD_NODES];
     uint32_t node_count;
@@ -89,6 +102,8 @@ struct world {
     bool hold_probes;
     bool hold_starts;
     bool hold_stops;
+    bool hold_checks; /* directors wait after their last turn, as they do to watch for crashes */
+    struct world_director directors[WORLD_DIRECTORS];
     uint64_t deadline; /* when the next restart is due */
     bool ready;
     bool exited;
@@ -159,26 +174,75 @@ static inline void world_event(struct world *w, const struct sup_event *e)
     }
 }
 
-static inline void world_reply(struct world *w, const struct sup_reply *r)
+static inline void world_error_text(const struct sup_reply *r, char *out, size_t size)
 {
     char cause[256] = "";
     struct read value;
-    w->replies++;
-    if (r->value) {
-        assert_int_equal(term_check(r->value, r->value_len, 0), 0);
-        buf_clear(&w->value);
-        buf_append(&w->value, r->value, r->value_len);
-    }
-    if (r->code == 0) {
-        world_line(w, r->child_id ? "reply %d ok %s" : "reply %d ok", (int)r->requester, r->child_id);
-        return;
-    }
     assert_int_equal(term_check(r->error, r->error_len, 0), 0);
     if (read_find(r->error, r->error_len, "cause", &value)) {
         cause[0] = ' ';
         term_reason_text(value.at, (size_t)(value.end - value.at), cause + 1, sizeof cause - 1);
     }
-    world_line(w, "reply %d %s%s", (int)r->requester, err_name(r->code), cause);
+    snprintf(out, size, "%s%s", err_name(r->code), cause);
+}
+
+static inline void world_read_turns(struct world_director *d, const struct sup_reply *r)
+{
+    struct read list;
+    read_init(&list, r->value, r->value_len);
+    assert_int_equal(read_array(&list, &d->turn_count), OK);
+    assert_in_range(d->turn_count, 0, sizeof d->turns / sizeof d->turns[0]);
+    d->turn_next = 0;
+
+    for (uint32_t i = 0; i < d->turn_count; i++) {
+        const uint8_t *turn;
+        const char *id;
+        size_t len, id_len;
+        assert_int_equal(read_skip(&list, &turn, &len), OK);
+        assert_true(read_find_string(turn, len, "id", &id, &id_len));
+        snprintf(d->turns[i], sizeof d->turns[i], "%.*s", (int)id_len, id);
+    }
+}
+
+static inline void world_reply_to_director(struct world *w, const struct sup_reply *r)
+{
+    struct world_director *d = &w->directors[r->requester - WORLD_FIRST_DIRECTOR];
+    assert_true(d->awaits_reply);
+    d->awaits_reply = false;
+    if (r->code != OK && !d->failure[0])
+        world_error_text(r, d->failure, sizeof d->failure);
+
+    if (d->last_step == DIRECTOR_OPEN && r->code == OK) {
+        world_read_turns(d, r);
+    } else if (d->last_step == DIRECTOR_OPEN || d->last_step == DIRECTOR_CLOSE) {
+        d->last_step = DIRECTOR_CLOSE; /* a refused update needs no "close" */
+        w->replies++;
+        world_line(w, "reply 1 %s", d->failure[0] ? d->failure : "ok");
+    }
+}
+
+static inline void world_reply(struct world *w, const struct sup_reply *r)
+{
+    char error[320];
+    if (r->requester == 0)
+        return; /* there is no requester */
+    if (r->value) {
+        assert_int_equal(term_check(r->value, r->value_len, 0), 0);
+        buf_clear(&w->value);
+        buf_append(&w->value, r->value, r->value_len);
+    }
+    if (r->requester >= WORLD_FIRST_DIRECTOR) {
+        world_reply_to_director(w, r);
+        return;
+    }
+
+    w->replies++;
+    if (r->code == 0) {
+        world_line(w, r->child_id ? "reply %d ok %s" : "reply %d ok", (int)r->requester, r->child_id);
+        return;
+    }
+    world_error_text(r, error, sizeof error);
+    world_line(w, "reply %d %s", (int)r->requester, error);
 }
 
 static inline void world_take_start(struct world *w, const struct sup_start *a)
@@ -228,19 +292,6 @@ static inline void world_unit(struct world *w, const struct sup_unit *u)
         world_line(w, "unit %s restarting %d %s", u->child_id, (int)u->retry_in_ms, reason);
     else
         world_line(w, "unit %s ended %s", u->child_id, reason);
-}
-
-static inline void world_nested(struct world *w, const struct sup_nested_update *a)
-{
-    const char *step = "update";
-    if (read_field_is_true(a->term, a->len, "dry_run"))
-        step = "plan";
-    else if (read_field_is_true(a->term, a->len, "confirm"))
-        step = "confirm";
-    else if (read_field_is_true(a->term, a->len, "undo"))
-        step = "undo";
-    assert_int_equal(term_check(a->term, a->len, TERM_ALLOW_FUNCTIONS), 0);
-    world_line(w, "%s %s", step, world_proc_of(w, a->pid)->id);
 }
 
 static inline void world_cancel(struct world *w, uint64_t token)
@@ -300,9 +351,7 @@ static inline void world_drain(struct world *w)
                            a->as.prepare.children[i].id);
             w->preparing[w->prepare_count++] = a->as.prepare.token;
             break;
-        case SUP_UPDATE_NESTED:
-            w->nested = a->as.nested.token;
-            world_nested(w, &a->as.nested);
+        case SUP_MONITOR:
             break;
         case SUP_STOP:
             world_take_stop(w, &a->as.stop);
@@ -392,6 +441,60 @@ static inline int world_scripted(struct world *w, const char *id)
     return 0;
 }
 
+static inline struct pid world_pid_of(uint32_t requester)
+{
+    return (struct pid){0, requester, 9};
+}
+
+/* Sends one step of an open update. `id` is NULL unless the step is a turn. */
+static inline void world_send_step(struct world *w, uint32_t who, const char *step, const char *id)
+{
+    char text[96];
+    snprintf(text, sizeof text, id ? "{ step = \"%s\", id = \"%s\" }" : "{ step = \"%s\" }", step, id);
+    struct buf term = literal(text);
+    sup_update(w->sup, w->now, who,
+               &(struct sup_update_request){term.data, term.len, NULL, 0, "sup", world_pid_of(who)});
+    world_drain(w);
+    buf_fini(&term);
+}
+
+/* Takes a director's next step. Returns false if it has to wait. */
+static inline bool world_direct(struct world *w, uint32_t who)
+{
+    struct world_director *d = &w->directors[who - WORLD_FIRST_DIRECTOR];
+    if (d->last_step == DIRECTOR_GONE || d->awaits_reply)
+        return false;
+    if (d->last_step == DIRECTOR_CLOSE) {
+        d->last_step = DIRECTOR_GONE;
+        sup_monitored_exited(w->sup, w->now, world_pid_of(who));
+        world_drain(w);
+        return true;
+    }
+
+    bool must_stop = d->failure[0] && !d->is_undo;
+    if (must_stop && d->reverts) {
+        d->last_step = DIRECTOR_OPEN;
+        d->is_undo = true;
+    } else if (!must_stop && d->turn_next < d->turn_count) {
+        d->last_step = DIRECTOR_TURN;
+    } else if (must_stop || d->is_undo || d->last_step == DIRECTOR_CHECK) {
+        d->last_step = DIRECTOR_CLOSE;
+    } else if (w->hold_checks) {
+        return false;
+    } else {
+        d->last_step = DIRECTOR_CHECK;
+    }
+
+    static const char *const steps[] = {[DIRECTOR_OPEN] = "revert",
+                                        [DIRECTOR_TURN] = "turn",
+                                        [DIRECTOR_CHECK] = "check",
+                                        [DIRECTOR_CLOSE] = "close"};
+    d->awaits_reply = true;
+    world_send_step(w, who, steps[d->last_step],
+                    d->last_step == DIRECTOR_TURN ? d->turns[d->turn_next++] : NULL);
+    return true;
+}
+
 static inline bool world_step(struct world *w)
 {
     if (!w->hold_stops && w->stop_next < w->stop_count) {
@@ -417,6 +520,9 @@ static inline bool world_step(struct world *w)
         world_drain(w);
         return true;
     }
+    for (uint32_t i = 0; i < WORLD_DIRECTORS; i++)
+        if (world_direct(w, WORLD_FIRST_DIRECTOR + i))
+            return true;
     return false;
 }
 
@@ -605,14 +711,14 @@ static inline void world_stop(struct world *w, uint64_t who, const char *reason)
     buf_fini(&term);
 }
 
-/* Sends an update as requester 1. `outdated` has the ids of children, each a single letter. */
-static inline void world_request_update(struct world *w, const char *fields, const char *outdated)
+/* Sends the first request of an update. `outdated` has the ids of children, each a single letter. */
+static inline void world_open_update(struct world *w, uint32_t who, const char *fields, const char *outdated)
 {
     struct pid pids[8];
     struct buf text;
     size_t count = strlen(outdated);
     buf_init(&text);
-    buf_printf(&text, "{ is_internal = true, %s outdated = {", fields);
+    buf_printf(&text, "{ %s outdated = {", fields);
     for (size_t i = 0; i < count; i++) {
         pids[i] = world_find(w, (char[]){outdated[i], 0})->pid;
         buf_printf(&text, "\"pid of %c\",", outdated[i]);
@@ -620,21 +726,33 @@ static inline void world_request_update(struct world *w, const char *fields, con
     buf_append(&text, "} }", 4);
 
     struct buf term = literal((const char *)text.data);
-    sup_update(w->sup, w->now, 1, &(struct sup_update_request){term.data, term.len, pids, count, "sup"});
+    sup_update(w->sup, w->now, who,
+               &(struct sup_update_request){term.data, term.len, pids, count, "sup", world_pid_of(who)});
     buf_fini(&term);
     buf_fini(&text);
     world_run(w);
 }
 
-#define WORLD_UPDATE(w, spec, more) world_request_update(w, "spec = " spec ", " more, "")
-
-static inline void world_nested_reply(struct world *w, bool is_error, const char *value)
+/* Runs a whole update, with a director if it needs one. */
+static inline void world_request_update(struct world *w, const char *fields, const char *outdated)
 {
-    struct buf term = literal(value);
-    sup_nested_replied(w->sup, w->now, w->nested, is_error, term.data, term.len);
-    world_run(w);
-    buf_fini(&term);
+    if (strstr(fields, "dry_run = true") || sup_is_local_supervisor(w->sup)) {
+        world_open_update(w, 1, fields, outdated);
+        return;
+    }
+
+    uint32_t i = 0;
+    while (i < WORLD_DIRECTORS - 1 && w->directors[i].last_step != DIRECTOR_GONE)
+        i++;
+    assert_int_equal(w->directors[i].last_step, DIRECTOR_GONE);
+    w->directors[i] = (struct world_director){.last_step = DIRECTOR_OPEN,
+                                              .awaits_reply = true,
+                                              .reverts = strstr(fields, "reload = ") == NULL,
+                                              .is_undo = strstr(fields, "undo = true") != NULL};
+    world_open_update(w, WORLD_FIRST_DIRECTOR + i, fields, outdated);
 }
+
+#define WORLD_UPDATE(w, spec, more) world_request_update(w, "spec = " spec ", " more, "")
 
 /* Ends the starts that are in progress on a lost node. */
 static inline void world_lose_starts(struct world *w, uint32_t node)

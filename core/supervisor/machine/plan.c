@@ -100,6 +100,18 @@ static bool had_ended(const struct sup *s, const char *id)
     return s->update.is_undo && smap_get(&s->update.ended, id, strlen(id)) != NULL;
 }
 
+bool plan_was_rerun(const struct sup *s, const struct sup_child *c)
+{
+    return s->update.is_undo && c->rerun_by == s->update.id && plan_spec_of(s->update.to, c) != NULL;
+}
+
+bool plan_reruns_in_group(const struct sup *s, const struct sup_child *c)
+{
+    const struct child_spec *next = plan_spec_of(s->update.to, c);
+    bool is_group = strategy_scope_of(s->update.to->strategy) != SCOPE_SELF;
+    return is_group && c->phase != IS_HELD && next != NULL && next->restart != TEMPORARY;
+}
+
 bool plan_adds(const struct sup *s, const struct child_spec *spec)
 {
     if (record_of(s, spec) || had_ended(s, spec->id))
@@ -254,7 +266,7 @@ static enum child_change own_change(const struct plan *p, const struct sup_child
         return CHANGE_REMOVE;
     if (c->spec->restart == PERMANENT && next->restart != PERMANENT && had_ended(p->s, c->id))
         return CHANGE_REMOVE; /* the update has added it by making it permanent */
-    if (!plan_is_active(c))
+    if (!plan_is_active(c) || plan_was_rerun(p->s, c))
         return CHANGE_NONE;
 
     bool has_changed = (takes_spec(p) && has_old_fields(p, c, next)) || must_move(p, c, next);
@@ -310,8 +322,9 @@ static size_t position_of(const struct plan *p, const struct sup_child *c)
 static bool is_taken_along(const struct plan *p, const struct sup_child *c)
 {
     enum strategy_scope scope = strategy_scope_of(p->to->strategy);
-    if (scope == SCOPE_SELF || p->first == NO_POSITION || !plan_is_active(c) ||
-        c->update.change >= CHANGE_RESTART)
+    if (scope == SCOPE_SELF || p->first == NO_POSITION || c->update.change >= CHANGE_RESTART)
+        return false;
+    if (!plan_is_active(c) && !plan_reruns_in_group(p->s, c))
         return false;
     return scope == SCOPE_ALL || position_of(p, c) >= p->first;
 }
@@ -493,6 +506,7 @@ static void describe_child(const struct plan *p, const struct sup_child *c, cons
                  : NULL);
     put_flag(&e, "is_supervisor", restarts && c->is_supervisor && child_has_process(c));
     put_flag(&e, "moves", moves);
+    put_flag(&e, "has_finished", restarts && !plan_is_active(c));
     put_flag(&e, "reordered", is_reordered);
     put_flag(&e, "old_template", restarts && is_templated && takes_spec(p) && has_old_fields(p, c, next));
     put_flag(&e, "is_job", plan_is_job(c, spec) && child_has_process(c));
@@ -585,6 +599,8 @@ void plan_make(struct sup *s, bool describes)
             describe_nested(&p, c);
         if (is_along)
             c->update.change = CHANGE_RESTART;
+        else if (plan_was_rerun(s, c) && plan_is_active(c))
+            c->update.change = CHANGE_REMOVE; /* it stops, but keeps its record */
         if (describes)
             describe_child(&p, c, is_along ? p.cause : NULL);
     }

@@ -27,7 +27,12 @@ bool plan_is_same_source(const struct child_spec *a, const struct child_spec *b)
 /* Returns a digest of the fields whose change restarts a child. */
 uint64_t plan_digest(const struct child_spec *spec);
 
-/* False for a child that has finished, or was stopped by stop_child. An update does not start such a child. */
+/* True during an undo for a listed child that had finished, and that the update has run again. */
+bool plan_was_rerun(const struct sup *s, const struct sup_child *c);
+/* True if a restart of its group starts the child even after it has finished, as it does after a crash. */
+bool plan_reruns_in_group(const struct sup *s, const struct sup_child *c);
+
+/* False for a child that has finished, or was stopped by stop_child. */
 static inline bool plan_is_active(const struct sup_child *c)
 {
     return c->status != CHILD_STOPPED;

@@ -218,6 +218,7 @@ struct sup_child {
     struct sup_blob end;       /* the last exit reason */
     struct sup_blob failure;   /* why the last restart attempt failed */
     struct child_update update;
+    uint64_t rerun_by; /* the id of the last update that has run the child again after it had finished */
     bool
         is_left_down; /* a reload has failed to start the child, and was not undone; the next one tries again */
     struct list wave; /* linked into sup_update.wave, unless `turn` is TURN_NONE */
@@ -354,6 +355,7 @@ struct sup_update {
     char *path;
     struct outdated_pid *outdated;
     size_t outdated_count;
+    uint64_t id;      /* the same for an update and its undo: `reload`, or else a digest of the sender */
     uint64_t reload;  /* a digest of the reload's id, or 0 */
     uint64_t release; /* likewise */
     bool has_spec, is_dry_run, is_undo, is_public, moves;

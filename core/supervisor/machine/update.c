@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "supervisor/machine/args.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/loss.h"
@@ -96,8 +97,12 @@ void update_fini(struct sup *s)
 /* Adds a child that has no process to those that the update starts. */
 static void park(struct sup *s, struct sup_child *c)
 {
-    if (!plan_is_active(c))
-        return;
+    if (!plan_is_active(c)) {
+        if (c->update.change != CHANGE_RESTART || !plan_reruns_in_group(s, c))
+            return;
+        c->rerun_by = s->update.id;
+    }
+
     children_forget_plans(s, c);
     children_set_phase(s, c, IS_IN_GROUP);
     children_set_status(s, c, CHILD_RESTARTING);
@@ -228,6 +233,15 @@ static bool is_group_waiting(const struct sup *s)
     return false;
 }
 
+static void leave_stopped(struct sup *s, struct sup_child *c)
+{
+    children_forget_plans(s, c);
+    report_child_stopped(s, c);
+    if (c->phase != IS_HELD)
+        children_set_phase(s, c, IS_IDLE);
+    children_set_status(s, c, CHILD_STOPPED);
+}
+
 /* Removes the children that have stopped for good, and schedules those that a failure has left down. */
 static void settle_children(struct sup *s)
 {
@@ -240,9 +254,9 @@ static void settle_children(struct sup *s)
         bool is_down = c->phase == IS_IN_GROUP;
         bool has_no_retry = c->spec->restart == TEMPORARY && (c->ever_started || !is_blocked);
         if (c->update.change == CHANGE_REMOVE || (is_down && has_no_retry)) {
-            children_forget_plans(s, c);
-            report_child_stopped(s, c);
-            children_remove(s, c);
+            leave_stopped(s, c);
+            if (c->spec->restart == TEMPORARY || !plan_was_rerun(s, c))
+                children_remove(s, c);
             continue;
         }
         if (is_down && !is_blocked) {
@@ -580,6 +594,7 @@ static void read_request(struct sup *s, struct sup_entry *e)
     u->is_public = read_field_is_true(term, len, "is_public");
     u->reload = digest_of_field(&u->request, "reload");
     u->release = digest_of_field(&u->request, "release");
+    u->id = u->reload != 0 ? u->reload : hash_fnv64((const char *)&e->sender, sizeof e->sender);
     read_outdated(u, &e->pids);
 
     u->from = s->spec;

@@ -44,6 +44,7 @@ local M = {}
 ---@field because? string the id of the sibling whose change also restarts or stops this child
 ---@field moves? boolean the new spec excludes the child's node
 ---@field is_supervisor? boolean a running supervisor restarts
+---@field has_finished? boolean the child had finished, and runs again with its group
 ---@field reordered? boolean
 ---@field old_template? boolean the child was started from an older template
 ---@field is_job? boolean a running temporary child, which either stops for good or keeps its code

@@ -108,6 +108,7 @@ local function merge(steps, outdated)
         because = change.because and paths.join(change.supervisor, change.because),
         pending = change.pending,
         is_job = change.is_job,
+        has_finished = change.has_finished,
         keeps_state = change.keeps_state,
         moves = change.moves,
         is_reordered = change.reordered,
@@ -152,6 +153,7 @@ end
 
 local function effect_of(change, count, has_siblings)
   if count > 1 then return "restarts " .. text.plural(count, "child", "children") end
+  if change.has_finished then return "had finished, and runs again" end
   if change.action == "restart" then return not has_siblings and "restarts" or nil end
   if change.action == "start" then return "starts" end
   if change.action == "apply" then
@@ -162,7 +164,7 @@ local function effect_of(change, count, has_siblings)
 end
 
 local function is_plain_restart(change)
-  return change.action == "restart" and #change.fields == 0 and not change.pending
+  return change.action == "restart" and #change.fields == 0 and not (change.pending or change.has_finished)
 end
 
 --- Turns "rooms/r1/world" into "rooms/*/world".

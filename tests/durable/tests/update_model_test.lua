@@ -48,6 +48,7 @@ local function snapshot(supervisor, pid)
   local tree = { pid = pid, stats = S.stats(supervisor), order = {}, children = {} }
   for i, record in ipairs(S.children(supervisor)) do
     tree.order[i], tree.children[record.id] = record.id, record
+    if pid and not record.pid then record.is_stopped_manually = (S.child(pid, record.id) or {}).is_stopped_manually end
     if record.pid and record.spec.supervisor then record.tree = snapshot(record.pid, record.pid) end
   end
   return tree

@@ -283,8 +283,10 @@ local function check_fate(round, path, child)
     expect(pid or round.has_failed, SPEC, "%s has not started", path)
     expect(not (pid and round.has_failed) or round.was_reverted, STAYS_DOWN, "%s, after an undo", path)
   elseif not old_pid then
-    local is_restartable = child.by_crash and not child.is_stopped and child.before
-    expect(is_restartable or not has_started, STAYS_DOWN, "%s", path)
+    -- A finished child runs again with its group, and only then.
+    local has_finished = child.before and not child.is_stopped
+    expect(has_finished and (child.may or child.by_crash) or not has_started, STAYS_DOWN, "%s", path)
+    expect(has_started or not (has_finished and child.must) or is_job, SPEC, "%s has not run with its group", path)
   elseif not child.may then
     expect(pid or not is_added(child.id), KEPT, "%s", path)
     expect(pid == old_pid, PIDS, "%s has not kept its pid", path)

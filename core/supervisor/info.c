@@ -540,13 +540,15 @@ static void put_event(struct build *b, const struct supervisor *s, const struct 
     uint32_t count = 0;
     while (shown[count])
         count++;
-    build_map(b, 2 + count + (e->from_id != NULL));
+    build_map(b, 2 + count + (e->from_id != NULL) + (e->cause != NULL));
     build_kstring(b, "type", events[e->type].name);
     put_path(b, &s->path, s->sup->spec->role == ROLE_TREE_UNIT ? NULL : e->child_id);
     for (uint32_t i = 0; i < count; i++)
         put_shown(b, s, e, shown[i]);
     if (e->from_id)
         put_shown(b, s, e, SHOW_REASON);
+    if (e->cause)
+        build_kstring(b, "cause", e->cause);
 }
 
 /* Starts and normal exits are too frequent for the history. Node failures are not stored either, because the

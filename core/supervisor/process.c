@@ -406,7 +406,8 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         stop(t, s, &a->as.stop);
         break;
     case SUP_KILL:
-        info_log_kill(s, &a->as.stop);
+        if (!a->as.stop.brutal)
+            info_log_kill(s, &a->as.stop);
         proc_send_signal(t, MSG_KILL, supervisor_pid(s), a->as.stop.pid, 0, NULL);
         break;
     case SUP_TIMER:
@@ -575,9 +576,7 @@ static void end_child(struct supervisor *s, const struct msg *m, uint64_t now, c
 static enum restart_purpose purpose_of(const struct msg *m)
 {
     if (read_field_is(m->data, m->len, "purpose", "kill"))
-        return RESTART_AT_ONCE;
-    if (read_field_is(m->data, m->len, "purpose", "restart"))
-        return RESTART_BY_OPERATOR;
+        return RESTART_AFTER_KILL;
     return read_field_is(m->data, m->len, "purpose", "move") ? RESTART_TO_MOVE : RESTART_BY_PROGRAM;
 }
 
@@ -609,6 +608,9 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         refuse_to_wait(t, s, m->from, m->ref);
         return;
     }
+    bool restarts = m->operation == REQ_UPDATE || m->operation == REQ_RESTART_CHILD;
+    if (restarts && purpose_of(m) == RESTART_AFTER_KILL && id_of(m, &id, &len))
+        sup_kill_child(s->sup, id, len);
     if (m->operation == REQ_UPDATE) {
         on_update(t, s, m, now);
         return;
@@ -630,7 +632,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     }
     read_find_string(m->data, m->len, "node", &node, &node_len);
     if (read_find(m->data, m->len, "dry_run", &(struct read){0}))
-        sup_check_restart(s->sup, now, save_request(s, m), id, len);
+        sup_check_restart(s->sup, now, save_request(s, m), id, len, node, node_len);
     else
         sup_restart_child(s->sup, now, save_request(s, m), id, len, node, node_len, purpose_of(m));
 }

@@ -152,7 +152,7 @@ static const struct replacement {
     {"no_last_turn", "dozor.durable.activation", "is_last_turn and self.class.behavior[behaviors.WORKFLOW]",
      "is_last_turn"},
     {"drain_ignores_where", "dozor.commands.drain", "purpose = \"move\"",
-     "purpose = 'move', node = core.node()"},
+     "purpose = 'move', to = core.node()"},
     {"drain_moves_temporary", "dozor.commands.drain", "is_temporary or child.spec.restart == \"temporary\"",
      "false"},
     {"drain_enters_spared", "dozor.commands.drain", "not lineage.nodes[node.id]", "true"},
@@ -382,7 +382,7 @@ MISTAKE(void, plan_make, struct sup *s, bool describes)
             c->update.change = CHANGE_REMOVE;
         bool revives =
             (is_chosen("starts_stopped") && is_held) || (is_chosen("starts_finished") && has_finished);
-        if (revives && !s->update.is_dry_run) {
+        if (revives && !describes) {
             children_set_phase(s, c, IS_IDLE);
             children_set_status(s, c, CHILD_RESTARTING);
             c->update.change = c->update.change == CHANGE_REMOVE ? CHANGE_REMOVE : CHANGE_RESTART;

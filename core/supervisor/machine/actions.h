@@ -54,12 +54,11 @@ enum sup_how {
     SUP_IN_HANDOVER = 128, /* a planned operation was about to stop the child */
 };
 
-/* Why a child is restarted on request. */
+/* Why a child of a local supervisor is restarted on request. Other supervisors ignore it. */
 enum restart_purpose {
-    RESTART_BY_PROGRAM,  /* restart_child: the child is handed over only if it changes nodes */
-    RESTART_AT_ONCE,     /* "kill": it is never handed over */
-    RESTART_BY_OPERATOR, /* "restart": it is handed over, for at most its shutdown timeout */
-    RESTART_TO_MOVE,     /* "move": it is handed over, and does not start again if it has finished */
+    RESTART_BY_PROGRAM,
+    RESTART_AFTER_KILL, /* "kill": only if it has not started since sup_kill_child */
+    RESTART_TO_MOVE,    /* "move": it does not start again if it finishes meanwhile */
 };
 
 enum sup_status {
@@ -82,7 +81,7 @@ enum sup_action_type {
     SUP_PREPARE, /* hand children over (prepare.h), then call sup_prepared */
     SUP_MONITOR, /* call sup_monitored_exited when a process exits */
     SUP_STOP,
-    SUP_KILL,  /* the process has not exited within its shutdown_timeout_ms */
+    SUP_KILL,  /* the process has not exited within its shutdown_timeout_ms; with `brutal`, on request */
     SUP_TIMER, /* call sup_tick at the given time; replaces the previous timer */
     SUP_READY, /* the static children are running; send the supervisor's pid to its starter */
     SUP_REPLY,
@@ -109,6 +108,7 @@ struct sup_event {
     const struct sup_child *child; /* or NULL; a removed child's record lasts until all actions are taken */
     const char *child_id;
     const char *reason; /* a human-readable string */
+    const char *cause;  /* for CHILD_RESTARTED: the command that has ended the last process, or NULL */
     /* For CHILD_PENDING: a string that explains why each node cannot run the child, or NULL if unknown. */
     const char *nodes;
     struct pid pid;

@@ -32,7 +32,7 @@ static const char *check_indexes(const struct sup *s, const struct sup_child *c)
 static const char *check_progress(const struct sup *s, const struct sup_child *c)
 {
     bool is_queued = !list_empty(&s->queue), is_busy = child_is_starting(c) || c->status == CHILD_STOPPING;
-    INVARIANT(c->phase != IS_ENDED || is_queued || s->op.kind == OP_RESTART_GROUP);
+    INVARIANT(c->phase != IS_ENDED || is_queued || c->queued != NULL || s->op.kind == OP_RESTART_GROUP);
     INVARIANT(c->phase != IS_RETRYING || is_queued);
     INVARIANT((c->phase != IS_DELAYED && c->phase != IS_UNPLACED) || heap_holds(&c->timer) || is_queued);
     INVARIANT(c->turn != TURN_BUSY || is_busy);

@@ -374,18 +374,10 @@ static void stopped_by_update(struct sup *s, struct sup_child *c)
 
 static void stopped_by_restart_child(struct sup *s, struct sup_child *c)
 {
-    bool is_move =
-        c->unit ? c->unit->request == SERVING_RESTART_UNLESS_FINISHED : s->op.purpose == RESTART_TO_MOVE;
-    if (!is_move || !c->has_finished) {
-        requests_start_again(s, c);
-    } else if (c->unit != NULL) {
+    if (c->has_finished && c->unit != NULL && c->unit->request == SERVING_RESTART_UNLESS_FINISHED)
         units_finish(s, c);
-    } else {
-        report_ok(s, s->op.requester);
-        sup_op_end(s);
-        children_set_phase(s, c, IS_ENDED);
-        queue_exit(s, c, SUP_EXITED);
-    }
+    else
+        requests_start_again(s, c);
 }
 
 /* Continues the work for which a process was stopped, after it has exited. The child is already detached. */
@@ -581,13 +573,16 @@ void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t 
         enqueue_request(s, ENTRY_STOP, requester);
 }
 
-void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len)
+void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
+                       const char *node, size_t node_len)
 {
     if (!begin_request(s, now_ms, requester))
         return;
     struct sup_entry *e = enqueue_child_request(s, ENTRY_RESTART_CHILD, requester, id, id_len);
-    if (e != NULL)
+    if (e != NULL) {
+        e->to = node ? hash_fnv64(node, node_len) : 0;
         e->dry_run = true;
+    }
     run_queue(s);
 }
 
@@ -619,6 +614,19 @@ void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct
     e->sender = update->sender;
     e->id = strndup_must(update->path, strlen(update->path));
     run_queue(s);
+}
+
+void sup_kill_child(struct sup *s, const char *id, size_t len)
+{
+    struct sup_child *c = children_find(s, id, len);
+    if (c == NULL || !child_has_process(c))
+        return;
+
+    c->update.is_killed = true;
+    c->left_down = LEFT_BY_COMMAND;
+    c->restart_cause = "kill";
+    report_action(s, SUP_KILL)->as.stop =
+        (struct sup_stop_action){.pid = c->by_pid.pid, .child_id = c->id, .brutal = true};
 }
 
 void sup_monitored_exited(struct sup *s, uint64_t now_ms, struct pid pid)

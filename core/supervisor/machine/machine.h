@@ -83,7 +83,8 @@ void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, cons
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                        const char *node, size_t node_len, enum restart_purpose purpose);
 /* A dry run of sup_restart_child: the reply only reports whether a node is available. */
-void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len);
+void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
+                       const char *node, size_t node_len);
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len);
 
 struct sup_update_request {
@@ -96,6 +97,9 @@ struct sup_update_request {
     struct pid sender; /* becomes the director, if the request opens an update (see update.h) */
 };
 void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct sup_update_request *request);
+/* Kills the child's process at once, whatever is in progress. Its exit does not count as a crash. Directly
+ * afterwards, request its restart with the purpose "kill", which may have to wait in the queue. */
+void sup_kill_child(struct sup *s, const char *id, size_t len);
 /* Reports the exit or the loss of the process of a MONITOR action. */
 void sup_monitored_exited(struct sup *s, uint64_t now_ms, struct pid pid);
 /* While a supervisor is protected, it counts no restarts and so never gives up. A child that keeps failing is

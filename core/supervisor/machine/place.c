@@ -66,10 +66,12 @@ static bool is_dynamic(const struct sup *s, const struct sup_child *c)
     return was_added && !is_always_on;
 }
 
-/* True if the current operation is a restart_child request for this child. */
-static bool is_restart_child_for(const struct sup *s, const struct sup_child *c)
+/* Returns the hash of the node that restart_child or a move names for this child, or 0. */
+static uint64_t named_node(const struct sup *s, const struct sup_child *c)
 {
-    return s->op.kind == OP_RESTART_CHILD && s->op.child == c;
+    if (s->op.kind == OP_UPDATE)
+        return c->is_named ? s->update.to_node : 0;
+    return s->op.kind == OP_RESTART_CHILD && s->op.child == c ? s->op.target.to : 0;
 }
 
 /* True if a `where` or a `node` binds the children of this child. Those without a selector then run only on its
@@ -400,9 +402,8 @@ struct selector_query place_query(const struct sup *s, const struct sup_child *c
                                .local_only = c->spec->function_at != NULL};
     q.is_excluded_leaving = c->eviction != EVICTION_NONE && c->excluded == c->at.node;
 
-    /* A node that restart_child names overrides the selector, including its `where`. */
-    bool has_named_node = is_restart_child_for(s, c) && s->op.target.to != 0;
-    if (!has_named_node) {
+    /* A named node overrides the selector, including its `where`. */
+    if (named_node(s, c) == 0) {
         q.where = sup_spec_selector(s->spec, c->spec)->where;
         q.follows_supervisor = s->is_nested && !sup_spec_gives_selector(s->spec, c->spec);
         q.is_bound = q.follows_supervisor && s->is_bound;
@@ -428,13 +429,14 @@ int place_check_node(const struct selector_query *q, uint64_t hash, size_t *at, 
 static int choose_node(struct sup *s, const struct sup_child *c, struct selector_query *q, size_t *at,
                        const char **cause)
 {
+    if (named_node(s, c) != 0)
+        return place_check_node(q, named_node(s, c), at, cause);
+
     if (s->op.kind == OP_RESTART_CHILD) {
         /* restart_child has found a node before it stopped the child. If that node is no longer eligible,
-         * the selector may choose another, unless the request has named the node. */
-        int verdict = place_check_node(q, s->op.target.found, at, cause);
-        bool has_named_node = s->op.target.to != 0;
-        if (verdict == OK || has_named_node)
-            return verdict;
+         * the selector may choose another. */
+        if (place_check_node(q, s->op.target.found, at, cause) == OK)
+            return OK;
     } else {
         /* Prefer other nodes to those where a restart has failed, so that one broken node does not exhaust
          * the restart intensity. */
@@ -443,6 +445,22 @@ static int choose_node(struct sup *s, const struct sup_child *c, struct selector
 
     const struct dz_selector *selector = sup_spec_selector(s->spec, c->spec);
     return selector_choose(selector, q, &s->round_robin, sup_random(s), at, cause);
+}
+
+const struct sup_failure *place_obstacle(struct sup *s, const struct sup_child *c)
+{
+    struct selector_query q = place_query(s, c, &c->declines);
+    const char *cause = NULL;
+    size_t at = 0;
+    if (!c->is_named && place_check_node(&q, c->at.node_hash, &at, &cause) == OK)
+        return NULL;
+
+    uint64_t round_robin = s->round_robin;
+    int verdict = choose_node(s, c, &q, &at, &cause);
+    s->round_robin = round_robin;
+    if (verdict == OK || verdict == SELECTOR_MUST_CALL)
+        return NULL;
+    return place_no_node(s, c, &q, ERR_NONODE, cause, NULL, 0);
 }
 
 struct start_result place_select(struct sup *s)
@@ -543,7 +561,7 @@ struct start_result place_started(struct sup *s, uint64_t token, const struct su
     report_child_started(s, c, started);
     if (c->unit == NULL) /* a unit stays misplaced until its coordinator moves it */
         c->update.is_misplaced = false;
-    c->is_left_down = false;
+    c->left_down = NOT_LEFT_DOWN;
     children_attach(s, c, started);
     children_set_status(s, c, CHILD_RUNNING);
     forget_failures(c);

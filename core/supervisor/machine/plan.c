@@ -97,12 +97,12 @@ static struct sup_child *record_of(const struct sup *s, const struct child_spec 
 /* True during an undo if the child had ended before the update. */
 static bool had_ended(const struct sup *s, const char *id)
 {
-    return s->update.is_undo && smap_get(&s->update.ended, id, strlen(id)) != NULL;
+    return update_is_undo(&s->update) && smap_get(&s->update.ended, id, strlen(id)) != NULL;
 }
 
 bool plan_was_rerun(const struct sup *s, const struct sup_child *c)
 {
-    return s->update.is_undo && c->rerun_by == s->update.id && plan_spec_of(s->update.to, c) != NULL;
+    return update_is_undo(&s->update) && c->rerun_by == s->update.id && plan_spec_of(s->update.to, c) != NULL;
 }
 
 bool plan_reruns_in_group(const struct sup *s, const struct sup_child *c)
@@ -121,7 +121,7 @@ bool plan_adds(const struct sup *s, const struct child_spec *spec)
     const struct child_spec *old = plan_listed(s->spec, spec->id);
     if (old != NULL)
         return old->restart != PERMANENT && spec->restart == PERMANENT && !sup_is_local_supervisor(s);
-    return !s->update.is_undo || spec->restart != TEMPORARY;
+    return !update_is_undo(&s->update) || spec->restart != TEMPORARY;
 }
 
 /* --- refusals --- */
@@ -254,13 +254,34 @@ static enum child_change nested_change(const struct plan *p, const struct sup_ch
     bool may_differ = u->reload != 0 || c->unit != NULL || !plan_is_same_source(c->spec, next);
     if (can_take_spec && next->supervisor != NULL && c->own_spec == NULL && may_differ)
         return CHANGE_NESTED_SPEC;
-    bool may_have_work = u->outdated_count > 0 || u->release != 0 || (u->is_undo && u->reload != 0);
+    bool may_have_work = u->outdated_count > 0 || u->release != 0 || (update_is_undo(u) && u->reload != 0);
     return may_have_work ? CHANGE_NESTED_CODE : CHANGE_NONE;
+}
+
+bool plan_is_commanded(const struct sup *s, const struct sup_child *c)
+{
+    const struct sup_update *u = &s->update;
+    if (!c->is_named || c->phase == IS_HELD)
+        return false;
+    if (u->purpose != UPDATE_TO_MOVE)
+        return u->purpose == UPDATE_TO_RESTART || c->update.is_killed;
+
+    /* The child may have finished since the request, or have been restarted on another node. */
+    bool has_moved = u->to_node != 0 ? c->at.node_hash == u->to_node : c->at.node_hash != u->from_node;
+    return plan_is_active(c) && !(c->phase == IS_RUNNING && has_moved);
+}
+
+static enum child_change restart_change(const struct plan *p)
+{
+    return strategy_scope_of(p->to->strategy) == SCOPE_SELF ? CHANGE_RESTART_IN_TURN : CHANGE_RESTART;
 }
 
 /* Returns the child's change, leaving aside its siblings. */
 static enum child_change own_change(const struct plan *p, const struct sup_child *c)
 {
+    if (update_is_command(&p->s->update))
+        return plan_is_commanded(p->s, c) ? restart_change(p) : CHANGE_NONE;
+
     const struct child_spec *next = plan_spec_of(p->to, c);
     if (next == NULL)
         return CHANGE_REMOVE;
@@ -270,16 +291,15 @@ static enum child_change own_change(const struct plan *p, const struct sup_child
         return CHANGE_NONE;
 
     bool has_changed = (takes_spec(p) && has_old_fields(p, c, next)) || must_move(p, c, next);
-    bool is_due = has_changed || c->is_left_down || (p->s->update.is_undo && c->update.has_failed);
+    bool is_due = has_changed || c->left_down == LEFT_BY_RELOAD ||
+                  (update_is_undo(&p->s->update) && c->update.has_failed);
 
     /* A child that has lost its outdated process during the handover has yet to show that the new code starts. */
     bool is_untried =
         p->s->update.was_suspended && c->update.change >= CHANGE_RESTART_IN_TURN && !child_has_process(c);
     bool is_outdated = is_untried || map_get(&p->outdated, (uintptr_t)c) != NULL;
-    if ((is_due || is_outdated) && !plan_is_job(c, next)) {
-        bool is_alone = strategy_scope_of(p->to->strategy) == SCOPE_SELF;
-        return is_alone ? CHANGE_RESTART_IN_TURN : CHANGE_RESTART;
-    }
+    if ((is_due || is_outdated) && !plan_is_job(c, next))
+        return restart_change(p);
 
     bool may_find_node = c->phase == IS_UNPLACED && !is_same_selector(sup_spec_selector(p->from, c->spec),
                                                                       sup_spec_selector(p->to, next));
@@ -574,10 +594,8 @@ void plan_make(struct sup *s, bool describes)
     map_init(&p.outdated);
     for (size_t i = 0; i < u->outdated_count; i++) {
         struct sup_child *c = children_by_pid(s, u->outdated[i].pid);
-        if (c == NULL)
-            continue;
-        map_put_must(&p.outdated, (uintptr_t)c, &u->outdated[i].term);
-        c->update.is_misplaced |= u->moves && !u->is_dry_run;
+        if (c != NULL)
+            map_put_must(&p.outdated, (uintptr_t)c, &u->outdated[i].term);
     }
 
     compare_orders(&p);
@@ -586,7 +604,8 @@ void plan_make(struct sup *s, bool describes)
             note_change(&p, i, p.to->children[i].id);
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
         c->update.change = own_change(&p, c);
-        if (c->update.change >= CHANGE_RESTART && plan_spec_of(p.to, c) != NULL)
+        bool is_alone = c->is_named && c->spec->restart == TEMPORARY; /* as its crash restarts no sibling */
+        if (c->update.change >= CHANGE_RESTART && plan_spec_of(p.to, c) != NULL && !is_alone)
             note_change(&p, position_of(&p, c), c->id);
     }
 

@@ -27,6 +27,8 @@ bool plan_is_same_source(const struct child_spec *a, const struct child_spec *b)
 /* Returns a digest of the fields whose change restarts a child. */
 uint64_t plan_digest(const struct child_spec *spec);
 
+/* True if the running command names the child, and still has to restart it. */
+bool plan_is_commanded(const struct sup *s, const struct sup_child *c);
 /* True during an undo for a listed child that had finished, and that the update has run again. */
 bool plan_was_rerun(const struct sup *s, const struct sup_child *c);
 /* True if a restart of its group starts the child even after it has finished, as it does after a crash. */
@@ -37,10 +39,10 @@ static inline bool plan_is_active(const struct sup_child *c)
 {
     return c->status != CHILD_STOPPED;
 }
-/* True for a temporary child that has had its only start. */
+/* True for a temporary child that has had its only start, unless a command names it. */
 static inline bool plan_is_job(const struct sup_child *c, const struct child_spec *spec)
 {
-    return spec->restart == TEMPORARY && c->ever_started;
+    return spec->restart == TEMPORARY && c->ever_started && !c->is_named;
 }
 
 #endif

@@ -38,8 +38,9 @@ void prepare_add(struct preparation *p, const struct sup_child *c, bool is_remov
         p->children = more;
     }
 
-    /* Only restart_child starts a temporary child again. */
-    bool ends = is_removed || (c->spec->restart == TEMPORARY && p->purpose != PREPARE_RESTART);
+    /* Only restart_child or a command starts a temporary child again. */
+    bool is_requested = p->purpose == PREPARE_RESTART || (p->purpose == PREPARE_UPDATE && c->is_named);
+    bool ends = is_removed || (c->spec->restart == TEMPORARY && !is_requested);
     p->children[p->count++] = (struct sup_prepared_child){strndup_must(c->id, strlen(c->id)), ends};
 }
 

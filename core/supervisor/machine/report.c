@@ -172,6 +172,8 @@ void report_child_started(struct sup *s, struct sup_child *c, const struct sup_s
     e->epoch = c->epoch;
     e->attempt = c->restart_count;
     e->reason = reason;
+    e->cause = c->restart_cause;
+    c->restart_cause = NULL;
     if (c->unit != NULL)
         describe_unit(s, c->unit, e);
     c->ever_started = true;

@@ -47,9 +47,7 @@ void requests_start_again(struct sup *s, struct sup_child *c)
 
 static bool needs_handover(const struct sup *s, const struct sup_child *c)
 {
-    if (c->phase != IS_RUNNING || s->op.is_prepared || s->op.purpose == RESTART_AT_ONCE)
-        return false;
-    return s->op.purpose != RESTART_BY_PROGRAM || s->op.target.found != c->at.node_hash;
+    return c->phase == IS_RUNNING && !s->op.is_prepared && s->op.target.found != c->at.node_hash;
 }
 
 /* Ends the operation for the time of the handover. The request then returns to the queue, with its node. */
@@ -60,14 +58,11 @@ static void hand_over(struct sup *s, struct sup_child *c)
     list_remove(&e->node);
     e->id = strndup_must(c->id, strlen(c->id));
     e->requester = s->op.requester;
-    e->purpose = s->op.purpose;
     e->to = s->op.target.to;
     e->found = s->op.target.found;
 
     prepare_add(p, c, false);
-    struct sup_prepare *action = prepare_begin(s, p);
-    action->requester = e->requester;
-    action->is_brief = e->purpose == RESTART_BY_OPERATOR;
+    prepare_begin(s, p)->requester = e->requester;
     sup_op_end(s);
 }
 
@@ -89,17 +84,8 @@ void requests_target_found(struct sup *s, struct start_result result)
         return;
     }
 
-    bool has_nothing_to_move = s->op.purpose == RESTART_TO_MOVE && c->status == CHILD_STOPPED;
-    if (s->op.target.dry_run || has_nothing_to_move) {
+    if (s->op.target.dry_run) {
         report_ok(s, s->op.requester);
-        sup_op_end(s);
-        return;
-    }
-
-    /* The child may have been restarted on the named node during the handover, for example after a node loss. */
-    if (s->op.purpose == RESTART_TO_MOVE && c->phase == IS_RUNNING && c->at.node_hash == s->op.target.to) {
-        prepare_release(s, c, PREPARE_RESTART);
-        report_pid(s, s->op.requester, c);
         sup_op_end(s);
         return;
     }
@@ -122,7 +108,6 @@ static void begin_restart(struct sup *s, const struct sup_entry *e, struct sup_c
     sup_op_begin(s, OP_RESTART_CHILD);
     s->op.requester = e->requester;
     s->op.child = c;
-    s->op.purpose = e->purpose;
     s->op.is_prepared = e->found != 0;
     s->op.target = (struct sup_target){
         .to = e->to, .found = e->found, .dry_run = e->dry_run, .round_robin = s->round_robin};
@@ -461,9 +446,7 @@ static void terminate_outcome(struct sup *s, struct sup_child *c)
 void requests_handle_restart(struct sup *s, struct sup_entry *e)
 {
     struct sup_child *c = children_find(s, e->id, strlen(e->id));
-    if (c == NULL && e->purpose == RESTART_TO_MOVE)
-        report_ok(s, e->requester);
-    else if (c == NULL)
+    if (c == NULL)
         report_error(s, e->requester, ERR_NOCHILD, e->id);
     else if (e->found != 0 && c->phase == IS_HELD) /* a later stop_child has overtaken the request */
         report_start_failed(s, e->requester, c, report_aborted());
@@ -471,15 +454,15 @@ void requests_handle_restart(struct sup *s, struct sup_entry *e)
         begin_restart(s, e, c);
 }
 
-/* True if the child becomes pending after restart_child has failed to start it. */
-static bool becomes_pending(const struct sup *s, const struct sup_child *c, enum sup_outcome outcome,
-                            const struct sup_failure *failure)
+bool requests_is_retried(const struct sup *s, const struct sup_child *c, enum sup_outcome outcome,
+                         const struct sup_failure *failure)
 {
-    if (!s->op.was_active || c->spec->restart == TEMPORARY)
+    if (c->spec->restart == TEMPORARY)
         return false;
 
     /* The failure may be that of a reload's new code. The reload must see it, and its undo must start the child. */
-    if (outcome == OUTCOME_FAILED && s->update.is_suspended && c->update.change >= CHANGE_RESTART_IN_TURN)
+    bool awaits_turn = s->update.is_suspended && c->update.change >= CHANGE_RESTART_IN_TURN;
+    if (outcome == OUTCOME_FAILED && (s->is_protected || awaits_turn))
         return true;
 
     /* A problem with the new node or with the store must not stop the child permanently. Either of them can
@@ -496,7 +479,7 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
 
     if (outcome == OUTCOME_UP) {
         report_pid(s, s->op.requester, c);
-    } else if (becomes_pending(s, c, outcome, failure)) {
+    } else if (s->op.was_active && requests_is_retried(s, c, outcome, failure)) {
         report_start_failed(s, s->op.requester, c, failure);
         restart_wait_for_node(s, c, failure);
     } else {

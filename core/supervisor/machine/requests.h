@@ -36,4 +36,9 @@ void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outco
 /* Returns the existing child that a request names, or NULL. */
 struct sup_child *requests_child_of(const struct sup *s, const struct sup_entry *e);
 
+/* True if a child that was running is tried again after a requested start has failed, instead of staying
+ * stopped. */
+bool requests_is_retried(const struct sup *s, const struct sup_child *c, enum sup_outcome outcome,
+                         const struct sup_failure *failure);
+
 #endif

@@ -150,11 +150,12 @@ static uint64_t count_against_own_limit(struct sup *s, struct sup_child *c, cons
     return pause_ms;
 }
 
-/* True during a reload, and for a child whose crash an update is about to undo. */
+/* True during a reload, for a child that dozor has left down, and for one whose crash an update is about to
+ * undo. */
 static bool is_protected(const struct sup *s, const struct sup_child *c)
 {
-    bool is_updating = !pid_is_none(s->update.director);
-    return s->is_protected || (is_updating && c->update.is_watched);
+    bool is_updating = !pid_is_none(s->update.director) && !update_is_command(&s->update);
+    return s->is_protected || c->left_down != NOT_LEFT_DOWN || (is_updating && c->update.is_watched);
 }
 
 bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *cause, uint64_t *delay_ms)
@@ -197,6 +198,9 @@ bool restart_is_counted(const struct sup *s, const struct sup_child *c, unsigned
 
     /* A faulty `before_move` must not make a supervisor give up when a node is drained. */
     if (how & SUP_IN_HANDOVER)
+        return false;
+
+    if (c->update.is_killed)
         return false;
 
     /* One sender's bad messages must not pause the child for all other senders. */

@@ -126,9 +126,17 @@ struct child_update {
     enum child_change change; /* valid during an update */
     bool is_watched;          /* a crash of this child fails the update that started it or its supervisor */
     bool is_misplaced;        /* the child's spec no longer allows its last node */
+    bool is_killed;           /* see sup_kill_child */
     bool has_failed;          /* an update has left the child down, so an undo starts it */
     uint64_t started_as; /* plan_digest of the spec that the process was started with; 0 if still `spec` */
     const struct sup_spec *uses_functions_of; /* for a supervisor that still runs an older nested spec */
+};
+
+/* What has left a child without a process. Until it runs again, its failed starts count towards no limit. */
+enum left_down {
+    NOT_LEFT_DOWN,
+    LEFT_BY_COMMAND,
+    LEFT_BY_RELOAD, /* unless the reload is undone, the next one tries the child again */
 };
 
 /* Where a process runs. */
@@ -219,9 +227,10 @@ struct sup_child {
     struct sup_blob failure;   /* why the last restart attempt failed */
     struct child_update update;
     uint64_t rerun_by; /* the id of the last update that has run the child again after it had finished */
-    bool
-        is_left_down; /* a reload has failed to start the child, and was not undone; the next one tries again */
-    struct list wave; /* linked into sup_update.wave, unless `turn` is TURN_NONE */
+    enum left_down left_down;
+    const char *restart_cause; /* for the event of its next start; see sup_event.cause */
+    bool is_named;             /* the running command names the child */
+    struct list wave;          /* linked into sup_update.wave, unless `turn` is TURN_NONE */
     enum child_turn turn;
     uint64_t turn_token; /* identifies the reply for TURN_HANDOVER */
     uint64_t turn_requester;
@@ -305,22 +314,21 @@ struct sup_target {
 struct sup_op {
     enum sup_op_kind kind;
     uint64_t requester;
-    struct sup_child *child;      /* the target of the request; for RESTART_GROUP, the child that crashed */
-    struct sup_child *waiting;    /* the child whose STOP is outstanding */
-    struct sup_child *cursor;     /* RESTART_GROUP: the next child to stop (in reverse order) or start */
-    struct sup_child *last;       /* RESTART_GROUP: the last child to stop, or NULL to stop all */
-    bool starting;                /* RESTART_GROUP: stopping is complete, and starting has begun */
-    uint64_t delay_ms;            /* RESTART_GROUP: the delay between stopping and starting */
-    struct sup_target target;     /* RESTART_CHILD */
-    enum restart_purpose purpose; /* RESTART_CHILD */
-    bool is_prepared;             /* RESTART_CHILD: the handover is over */
-    bool resume;                  /* when done, resume the group restart that a child was blocking */
-    bool was_active;              /* RESTART_CHILD: the child was not stopped before the request */
-    struct list todo;             /* RESTART: the children to start */
-    uint32_t outstanding_starts;  /* RESTART: the number of starts in progress */
-    bool serial;                  /* RESTART: start the children one at a time */
-    bool has_sent_stops;          /* SHUTDOWN: all children have been asked to stop at once */
-    size_t boot_index;            /* BOOT: the next child in the spec */
+    struct sup_child *child;     /* the target of the request; for RESTART_GROUP, the child that crashed */
+    struct sup_child *waiting;   /* the child whose STOP is outstanding */
+    struct sup_child *cursor;    /* RESTART_GROUP: the next child to stop (in reverse order) or start */
+    struct sup_child *last;      /* RESTART_GROUP: the last child to stop, or NULL to stop all */
+    bool starting;               /* RESTART_GROUP: stopping is complete, and starting has begun */
+    uint64_t delay_ms;           /* RESTART_GROUP: the delay between stopping and starting */
+    struct sup_target target;    /* RESTART_CHILD */
+    bool is_prepared;            /* RESTART_CHILD: the handover is over */
+    bool resume;                 /* when done, resume the group restart that a child was blocking */
+    bool was_active;             /* RESTART_CHILD: the child was not stopped before the request */
+    struct list todo;            /* RESTART: the children to start */
+    uint32_t outstanding_starts; /* RESTART: the number of starts in progress */
+    bool serial;                 /* RESTART: start the children one at a time */
+    bool has_sent_stops;         /* SHUTDOWN: all children have been asked to stop at once */
+    size_t boot_index;           /* BOOT: the next child in the spec */
 };
 
 enum update_step {
@@ -330,6 +338,9 @@ enum update_step {
     UPDATE_REVERT,  /* begins again, towards the old spec */
     UPDATE_END,
 };
+
+/* From UPDATE_TO_RESTART on, the update is a *command*: it restarts the children that it names. */
+enum update_purpose { UPDATE_TO_APPLY, UPDATE_TO_UNDO, UPDATE_TO_RESTART, UPDATE_TO_MOVE, UPDATE_TO_KILL };
 
 enum update_handover { HANDOVER_DUE, HANDOVER_AWAITED, HANDOVER_DONE };
 
@@ -358,7 +369,9 @@ struct sup_update {
     uint64_t id;      /* the same for an update and its undo: `reload`, or else a digest of the sender */
     uint64_t reload;  /* a digest of the reload's id, or 0 */
     uint64_t release; /* likewise */
-    bool has_spec, is_dry_run, is_undo, is_public, moves;
+    enum update_purpose purpose;
+    uint64_t from_node, to_node; /* of a move: the hashes of the nodes' ids, or 0 for any node */
+    bool has_spec, is_public;
     uint64_t requester;
 
     /* The operation. */
@@ -373,7 +386,7 @@ struct sup_update {
     struct list wave;
     bool is_blocked;       /* the strategy keeps the remaining children from starting */
     int code;              /* of `error` */
-    struct sup_blob error; /* the first failed start, or crash of a watched child */
+    struct sup_blob error; /* the first failed start, or crash of a watched child; commands ignore it */
     struct build changes;  /* writes the entries of the reply to `change_bytes` */
     struct buf change_bytes;
     uint32_t change_count;
@@ -459,6 +472,14 @@ static inline bool sup_is_local_supervisor(const struct sup *s)
 static inline bool sup_has_independent_children(const struct sup *s)
 {
     return strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+}
+static inline bool update_is_undo(const struct sup_update *u)
+{
+    return u->purpose == UPDATE_TO_UNDO;
+}
+static inline bool update_is_command(const struct sup_update *u)
+{
+    return u->purpose >= UPDATE_TO_RESTART;
 }
 /* True while children are started for an update of this supervisor or of an ancestor. */
 static inline bool sup_starts_for_update(const struct sup *s)

@@ -173,6 +173,11 @@ void units_handle_restart(struct sup *s, const struct sup_entry *e)
         report_ok(s, e->requester);
         return;
     }
+    if (e->purpose == RESTART_AFTER_KILL && c->phase == IS_RUNNING && !c->update.is_killed) {
+        report_pid(s, e->requester, c);
+        return;
+    }
+
     c->unit->request =
         e->purpose == RESTART_TO_MOVE ? SERVING_RESTART_UNLESS_FINISHED : SERVING_RESTART_CHILD;
     c->unit->requester = e->requester;

@@ -97,7 +97,7 @@ void update_fini(struct sup *s)
 /* Adds a child that has no process to those that the update starts. */
 static void park(struct sup *s, struct sup_child *c)
 {
-    if (!plan_is_active(c)) {
+    if (!plan_is_active(c) && !plan_is_commanded(s, c)) {
         if (c->update.change != CHANGE_RESTART || !plan_reruns_in_group(s, c))
             return;
         c->rerun_by = s->update.id;
@@ -156,7 +156,7 @@ static struct sup_child *record_for(struct sup *s, const struct child_spec *spec
     if (c != NULL || (plan_listed(s->spec, spec->id) && !plan_adds(s, spec)))
         return c;
 
-    uintptr_t ending = u->is_undo ? (uintptr_t)smap_get(&u->ended, spec->id, strlen(spec->id)) : 0;
+    uintptr_t ending = update_is_undo(u) ? (uintptr_t)smap_get(&u->ended, spec->id, strlen(spec->id)) : 0;
     bool starts = plan_adds(s, spec);
     if (!starts && ending != WAS_HELD && ending != HAD_FINISHED)
         return NULL;
@@ -209,7 +209,7 @@ static void take_spec(struct sup *s)
     intensity_change(&s->intensity, to->max_restarts, to->within_ms);
 
     if (!sup_is_local_supervisor(s)) {
-        if (!u->is_undo)
+        if (!update_is_undo(u))
             remember_ended(s);
         arrange_children(s);
     }
@@ -223,6 +223,11 @@ static void take_spec(struct sup *s)
 }
 
 /* --- the end --- */
+
+static bool has_failed(const struct sup_update *u)
+{
+    return u->error.data != NULL && !update_is_command(u);
+}
 
 /* Under one_for_all, a child that waits for its restart holds back even the children before it. */
 static bool is_group_waiting(const struct sup *s)
@@ -249,9 +254,11 @@ static void settle_children(struct sup *s)
     for (struct sup_child *c = children_first(s), *next; c != NULL; c = next) {
         next = children_next(s, c);
         /* The crash that has failed a reload is left to the undo, like a failed start. */
-        if (c->phase == IS_ENDED && c->update.has_failed && s->update.error.data != NULL)
+        if (c->phase == IS_ENDED && c->update.has_failed && has_failed(&s->update))
             park(s, c);
         bool is_down = c->phase == IS_IN_GROUP;
+        if (is_down && update_is_command(&s->update))
+            c->left_down = LEFT_BY_COMMAND;
         bool has_no_retry = c->spec->restart == TEMPORARY && (c->ever_started || !is_blocked);
         if (c->update.change == CHANGE_REMOVE || (is_down && has_no_retry)) {
             leave_stopped(s, c);
@@ -261,7 +268,8 @@ static void settle_children(struct sup *s)
         }
         if (is_down && !is_blocked) {
             c->update.has_failed = true;
-            c->is_left_down = s->update.release != 0;
+            if (s->update.release != 0)
+                c->left_down = LEFT_BY_RELOAD;
             restart_later(s, c, SUP_PROTECTED_RETRY_MS);
         }
         is_blocked |= restart_blocks_group(s, c);
@@ -271,14 +279,17 @@ static void settle_children(struct sup *s)
 static void end_operation(struct sup *s)
 {
     s->update.was_suspended = false;
-    prepare_release_all(s, PREPARE_UPDATE);
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        prepare_release(s, c, PREPARE_UPDATE);
+        c->is_named = false;
+    }
     forget_request(&s->update);
     drop_unused_specs(s);
     sup_op_end(s);
 }
 
 /* Ends a request that only reports the changes. A local supervisor also takes the spec. */
-static void report_changes(struct sup *s)
+static void report_changes(struct sup *s, bool is_dry_run)
 {
     struct sup_update *u = &s->update;
     struct build b = BUILD_EMPTY;
@@ -287,7 +298,7 @@ static void report_changes(struct sup *s)
         build_raw(&b, u->change_bytes.data, u->change_bytes.len);
     b.err = b.err ? b.err : build_done(&u->changes);
 
-    if (!u->is_dry_run && b.err == OK)
+    if (!is_dry_run && b.err == OK)
         take_spec(s);
     report_value(s, u->requester, &b);
     end_operation(s);
@@ -315,6 +326,7 @@ static bool await_handover(struct sup *s, struct preparation *p, uint64_t *token
     struct sup_prepare *action = prepare_begin(s, p);
     if (action == NULL)
         return false;
+    action->is_brief = s->update.purpose == UPDATE_TO_RESTART || s->update.purpose == UPDATE_TO_KILL;
     *token = action->token;
     return true;
 }
@@ -323,7 +335,20 @@ static bool await_handover(struct sup *s, struct preparation *p, uint64_t *token
 static bool is_refused(const struct sup *s, struct field_error *error)
 {
     /* An undo leaves a child alone that was added at run time with the id of a removed one. */
-    return plan_refuses(s, s->update.to, error) && !(s->update.is_undo && error->child_id[0]);
+    return plan_refuses(s, s->update.to, error) && !(update_is_undo(&s->update) && error->child_id[0]);
+}
+
+/* Fails a request if the command would stop a child that no node can take. A killed child cannot be spared. */
+static bool spares(struct sup *s, struct sup_child *c, uint64_t requester)
+{
+    bool may_spare = s->update.purpose == UPDATE_TO_RESTART || s->update.purpose == UPDATE_TO_MOVE;
+    if (!may_spare || c->phase != IS_RUNNING || plan_is_job(c, c->spec))
+        return false;
+
+    const struct sup_failure *obstacle = place_obstacle(s, c);
+    if (obstacle != NULL)
+        report_start_failed(s, requester, c, obstacle);
+    return obstacle != NULL;
 }
 
 static bool prepare_step(struct sup *s)
@@ -349,6 +374,13 @@ static bool prepare_step(struct sup *s)
     }
     if (u->was_suspended)
         plan_make(s, false);
+
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        if (c->update.change == CHANGE_RESTART && spares(s, c, u->requester)) {
+            end_operation(s);
+            return false;
+        }
+    }
     enter_step(s, UPDATE_STOP);
     return false;
 }
@@ -384,11 +416,12 @@ static void report_turns(struct sup *s, uint64_t requester,
         if (!is_chosen(s, c))
             continue;
         bool has_spec = c->update.change == CHANGE_NESTED_SPEC && c->spec->supervisor != NULL;
-        build_map(&b, 5u + has_spec);
+        build_map(&b, 6u + has_spec);
         build_kstring(&b, "supervisor", s->update.path);
         build_kstring(&b, "id", c->id);
         build_kstring(&b, "kind", c->spec->what ? c->spec->what : "");
         build_kbool(&b, "may_wait", child_has_process(c) && sup_has_independent_children(s));
+        build_kbool(&b, "is_job", plan_is_job(c, c->spec));
         build_kbool(&b, "is_nested", is_nested(c));
         if (has_spec)
             plan_put_source(&b, c->spec->supervisor);
@@ -421,7 +454,7 @@ static bool stop_step(struct sup *s)
 /* An undo goes on after a failure. */
 static bool must_stop(const struct sup *s)
 {
-    return !s->update.is_undo && s->update.error.data != NULL;
+    return s->update.purpose == UPDATE_TO_APPLY && has_failed(&s->update);
 }
 
 static void report_update_error(struct sup *s, uint64_t requester)
@@ -433,10 +466,17 @@ static void report_update_error(struct sup *s, uint64_t requester)
         report_error(s, requester, ERR_NOMEM, NULL);
 }
 
-static void end_turn(struct sup *s, struct sup_child *c, bool gives_pid)
+/* Takes the child out of the wave. The caller replies to the returned requester. */
+static uint64_t leave_wave(struct sup_child *c)
 {
     list_remove(&c->wave);
     c->turn = TURN_NONE;
+    return c->turn_requester;
+}
+
+static void end_turn(struct sup *s, struct sup_child *c, bool gives_pid)
+{
+    leave_wave(c);
     if (must_stop(s))
         report_update_error(s, c->turn_requester);
     else if (gives_pid)
@@ -452,7 +492,7 @@ static void begin_turn(struct sup *s, struct sup_child *c, uint64_t requester)
     c->turn_requester = requester;
 
     if (is_nested(c)) {
-        c->update.is_watched = !s->update.is_undo;
+        c->update.is_watched = !update_is_undo(&s->update);
         end_turn(s, c, c->phase == IS_RUNNING);
     } else if (c->update.change == CHANGE_RESTART_IN_TURN && !must_stop(s)) {
         struct preparation *p = prepare_new(PREPARE_UPDATE, SUP_NO_NODE);
@@ -460,6 +500,18 @@ static void begin_turn(struct sup *s, struct sup_child *c, uint64_t requester)
         if (await_handover(s, p, &c->turn_token))
             c->turn = TURN_HANDOVER;
     }
+}
+
+/* Checks an independent child again after its handover, and lets it carry on if it must not stop. */
+static bool can_stop_for_command(struct sup *s, struct sup_child *c)
+{
+    if (plan_is_commanded(s, c)) {
+        if (!spares(s, c, c->turn_requester))
+            return true;
+        leave_wave(c);
+    }
+    prepare_release(s, c, PREPARE_UPDATE);
+    return false;
 }
 
 /* Stops or starts a child that is ready for that. Returns false if its turn is over instead. */
@@ -473,6 +525,8 @@ static bool continue_turn(struct sup *s, struct sup_child *c)
 
     if (c->update.change == CHANGE_RESTART_IN_TURN) {
         c->update.change = CHANGE_RESTART;
+        if (update_is_command(u) && !can_stop_for_command(s, c))
+            return false;
         if (children_stop_for_op(s, c))
             return true;
         park(s, c);
@@ -483,8 +537,15 @@ static bool continue_turn(struct sup *s, struct sup_child *c)
     if (c->phase != IS_IN_GROUP || stays_down)
         return false;
 
-    c->update.is_watched = !u->is_undo;
-    c->is_left_down = false;
+    if (c->is_named) {
+        requests_start_again(s, c);
+        return true;
+    }
+
+    if (!update_is_command(u)) {
+        c->update.is_watched = !update_is_undo(u);
+        c->left_down = NOT_LEFT_DOWN;
+    }
     c->backoff_step = 0;
     children_forget_limit(c);
     place_launch(s, c, PLACE_SAME_NODE);
@@ -513,7 +574,7 @@ static bool revert_step(struct sup *s)
 {
     struct sup_update *u = &s->update;
     stop_watching(s);
-    u->is_undo = true;
+    u->purpose = UPDATE_TO_UNDO;
     u->to = u->from;
     u->outdated_count = 0;
     plan_make(s, false);
@@ -525,7 +586,7 @@ static bool end_step(struct sup *s)
 {
     struct sup_update *u = &s->update;
     settle_children(s);
-    if (u->is_undo && u->error.data != NULL)
+    if (update_is_undo(u) && u->error.data != NULL)
         report_failure(s, u->requester, u->code, &u->error);
     else
         report_ok(s, u->requester);
@@ -561,6 +622,46 @@ static uint64_t digest_of_field(const struct sup_blob *request, const char *key)
     return find_value(request, key, &value) ? digest_of(value.at, (size_t)(value.end - value.at)) : 0;
 }
 
+static uint64_t node_of_field(const struct sup_blob *request, const char *key)
+{
+    const char *id;
+    size_t len;
+    return read_find_string(request->data, request->len, key, &id, &len) ? hash_fnv64(id, len) : 0;
+}
+
+static enum update_purpose purpose_of(const uint8_t *term, size_t len)
+{
+    if (read_field_is(term, len, "purpose", "restart"))
+        return UPDATE_TO_RESTART;
+    if (read_field_is(term, len, "purpose", "move"))
+        return UPDATE_TO_MOVE;
+    if (read_field_is(term, len, "purpose", "kill"))
+        return UPDATE_TO_KILL;
+    return read_field_is_true(term, len, "undo") ? UPDATE_TO_UNDO : UPDATE_TO_APPLY;
+}
+
+/* Marks the children that a command names in `id`, or in the list `ids`. */
+static void mark_named(struct sup *s)
+{
+    struct read ids;
+    uint32_t count = find_value(&s->update.request, "id", &ids);
+    bool is_list =
+        count == 0 && find_value(&s->update.request, "ids", &ids) && read_array(&ids, &count) == OK;
+
+    const char *id;
+    size_t len;
+    while (count-- > 0 && read_string(&ids, &id, &len) == OK) {
+        struct sup_child *c = children_find(s, id, len);
+        if (c == NULL)
+            continue;
+        c->is_named = true;
+
+        /* A child that was stopped manually starts only for a restart of that very child. */
+        if (c->phase == IS_HELD && s->update.purpose == UPDATE_TO_RESTART && !is_list)
+            children_set_phase(s, c, IS_IDLE);
+    }
+}
+
 static void read_outdated(struct sup_update *u, const struct sup_blob *pids)
 {
     struct read list;
@@ -588,9 +689,9 @@ static void read_request(struct sup *s, struct sup_entry *e)
 
     const uint8_t *term = u->request.data;
     size_t len = u->request.len;
-    u->is_dry_run = read_field_is_true(term, len, "dry_run");
-    u->is_undo = read_field_is_true(term, len, "undo");
-    u->moves = read_field_is_true(term, len, "moves");
+    u->purpose = purpose_of(term, len);
+    u->from_node = node_of_field(&u->request, "from");
+    u->to_node = node_of_field(&u->request, "to");
     u->is_public = read_field_is_true(term, len, "is_public");
     u->reload = digest_of_field(&u->request, "reload");
     u->release = digest_of_field(&u->request, "release");
@@ -607,7 +708,7 @@ static void read_request(struct sup *s, struct sup_entry *e)
 /* Returns the spec for a request that has none, or NULL if the supervisor keeps its own. */
 static struct sup_spec *implied_spec(const struct sup_update *u)
 {
-    if (u->is_undo)
+    if (update_is_undo(u))
         return u->previous_reload == u->reload ? u->previous : NULL;
     return u->staged_release == u->release ? u->staged : NULL;
 }
@@ -636,7 +737,7 @@ static bool choose_spec(struct sup *s)
         u->to = u->has_spec ? implied_spec(u) : s->spec;
 
         /* A staged spec is checked again, because children may have been added since it was staged. */
-        if (u->to != u->staged || u->is_undo || !is_refused(s, &error))
+        if (u->to != u->staged || update_is_undo(u) || !is_refused(s, &error))
             return true;
         report_spec_error(s, u->requester, &error);
         return false;
@@ -662,6 +763,7 @@ void update_begin(struct sup *s, struct sup_entry *e)
     sup_op_begin(s, OP_UPDATE);
     s->update.requester = e->requester;
     read_request(s, e);
+    bool is_dry_run = read_field_is_true(u->request.data, u->request.len, "dry_run");
 
     if (!choose_spec(s)) {
         forget_request(u);
@@ -671,13 +773,17 @@ void update_begin(struct sup *s, struct sup_entry *e)
         u->staged_release = u->release;
         report_ok(s, u->requester);
         end_operation(s);
-    } else if (u->is_dry_run || sup_is_local_supervisor(s)) {
+    } else if (is_dry_run || sup_is_local_supervisor(s)) {
         plan_make(s, true);
-        report_changes(s);
+        report_changes(s, is_dry_run);
     } else {
         u->director = report_action(s, SUP_MONITOR)->as.monitored = e->sender;
-        sup_blob_clear(&u->error);
-        stop_watching(s);
+        if (update_is_command(u)) {
+            mark_named(s); /* a reload that is still watching these children goes on doing so */
+        } else {
+            sup_blob_clear(&u->error);
+            stop_watching(s);
+        }
         plan_make(s, false);
         enter_step(s, UPDATE_PREPARE);
         advance(s);
@@ -743,12 +849,35 @@ void update_stopped(struct sup *s, struct sup_child *c)
     advance(s);
 }
 
+/* Decides whether a child that a command has failed to start is tried again. */
+static void after_failed_command(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                                 const struct sup_failure *failure)
+{
+    sup_reason_failure(&c->failure, failure);
+    c->left_down = LEFT_BY_COMMAND;
+
+    bool has_dependents = !sup_has_independent_children(s) && c->spec->restart != TEMPORARY;
+    if (c->is_named && s->update.to_node != 0 && s->update.to_node != c->at.node_hash) {
+        s->update.to_node = c->at.node_hash; /* for its second turn */
+        park(s, c);
+    } else if (!has_dependents && !requests_is_retried(s, c, outcome, failure)) {
+        leave_stopped(s, c);
+    } else if (outcome == OUTCOME_NO_NODE) {
+        restart_wait_for_node(s, c, failure);
+    } else {
+        restart_later(s, c, SUP_PROTECTED_RETRY_MS);
+    }
+}
+
 void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                     const struct sup_failure *failure)
 {
     struct sup_update *u = &s->update;
     bool is_failure = failure != NULL && outcome != OUTCOME_ABORTED && !sup_lacks_only_node(outcome, failure);
-    if (is_failure && u->error.data == NULL)
+    bool fails_command = update_is_command(u) && (outcome == OUTCOME_FAILED || outcome == OUTCOME_NO_NODE);
+    if (fails_command)
+        report_start_failed(s, leave_wave(c), c, failure);
+    else if (is_failure && u->error.data == NULL)
         u->code = report_start_error(s, c, failure, &u->error);
 
     if (c->turn != TURN_NONE)
@@ -756,7 +885,9 @@ void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome
 
     if (outcome == OUTCOME_ABORTED) {
         children_end_terminate(s, c);
-    } else if (is_failure && !u->is_undo) {
+    } else if (fails_command) {
+        after_failed_command(s, c, outcome, failure);
+    } else if (is_failure && !update_is_undo(u)) {
         sup_reason_failure(&c->failure, failure);
         c->update.has_failed = true;
         park(s, c);
@@ -805,6 +936,15 @@ void update_director_exited(struct sup *s)
 
 bool update_defers(const struct sup *s, const struct sup_entry *e)
 {
+    /* A kill restarts its group after the handover, even if siblings exit with the child. A child without
+     * dependents does not wait for another update to end. */
+    if (e->type == ENTRY_EXIT) {
+        const struct sup_child *c = e->child;
+        if (s->update.purpose == UPDATE_TO_KILL && c->update.change != CHANGE_NONE)
+            return true;
+        return c->update.is_killed && (!sup_has_independent_children(s) || c->spec->restart == TEMPORARY);
+    }
+
     bool starts = e->type == ENTRY_START_CHILD || e->type == ENTRY_RESTART_CHILD;
     const struct sup_child *c = starts && s->update.step != UPDATE_PREPARE ? requests_child_of(s, e) : NULL;
     return e->type == ENTRY_UPDATE || (c != NULL && c->update.change == CHANGE_REMOVE);
@@ -827,7 +967,7 @@ static bool waits_for_children(const struct sup_update *u)
 /* True if other operations can run, because they cannot concern the children that the update has stopped. */
 static bool can_suspend(struct sup *s)
 {
-    if (!waits_for_children(&s->update) || s->update.error.data != NULL)
+    if (!waits_for_children(&s->update) || has_failed(&s->update))
         return false;
     bool are_unrelated = sup_has_independent_children(s) && s->spec->auto_shutdown == AUTO_NEVER;
     if (s->update.step == UPDATE_PREPARE || are_unrelated)

@@ -11,6 +11,10 @@
  * The supervisor knows neither waves nor the levels below it. A removed child keeps its record until the update
  * ends, so that messages to its address wait.
  *
+ * `dozor restart`, `move`, `drain` and `kill` are updates that keep the spec, and name children. Such a *command*
+ * watches nothing, and is not reverted. A failed start fails only that turn. After a failed start on a named
+ * node, a second turn starts the child on its old node.
+ *
  * The parent does not know a nested spec that it has only named. A reload therefore *stages* the new one in the
  * nested supervisor, which then treats it as if it had come with the parent's requests.
  *

@@ -7,20 +7,17 @@ local find = require "dozor.inspect.find"
 local handover = require "dozor.planned.handover"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
 local restart = require "dozor.commands.restart"
 local serve = require "dozor.control.serve"
 local shared_view = require "dozor.inspect.shared_view"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
-local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
-local PROGRESS_MS = 1000
 local LINEAGE_MS = 10000
-local RESTARTS_SIBLINGS = util.set_of { "rest_for_one", "one_for_all" }
+local AFTER_FAILURE = { message = "the move of a sibling has failed" }
 local IS_TEMPORARY = { message = "a temporary child is never restarted" }
 
 --- Returns the record of the node with this id or name, or refuses the command if that node is not up.
@@ -65,6 +62,10 @@ local function print_failed(client, moves)
     cause
   )
   client.err("  for details: dozor why %s\n", text.quoted(first.path))
+  for _, move in ipairs(moves) do
+    local form = "  %s is now stopped; to start it again: dozor undrain %s; dozor start %s\n"
+    if move.is_stopped then client.err(form, move.path, text.short(move.from), text.quoted(move.path)) end
+  end
 end
 
 local function print_losses(client, moves)
@@ -106,108 +107,71 @@ local function drain_units(client, pid, node, totals)
   print_drained(client, restart.patiently(client, node.name, drain, "dozor status"), began, totals)
 end
 
-local function pid_of(sup, id)
-  local ok, child = pcall(supervisor.child, sup.pid, id)
-  if ok and child then return child.pid end
+--- Notes in `move` that the child is still running on its node because of `err`.
+local function note_left(move, err)
+  move.kind, move.cause = err.pinned and "pinned" or "no_node", err
 end
 
---- Sends a supervisor the request to move a child, and notes in `move` what has come of it.
-local function request_move(sup, move, options)
-  local ok, result = pcall(request.call, sup.pid, request.RESTART_CHILD, options) ---@type boolean, any
-  if ok or result.code == "child_not_found" then return end -- or it has exited in the meantime
-
-  move.kind, move.cause, move.losses = "failed", result, nil
-  if result.pinned then
-    move.kind = "pinned"
-  elseif result.code == "no_available_node" and pid_of(sup, move.id) then
-    move.kind = "no_node"
-  end
-end
-
---- Moves independent children one at a time. If one fails to start on its new node, the next might too, so
---- the rest stay. Returns the moves that have been tried, without that one.
-local function move_each(client, sup, node, moves, totals)
-  local print_progress = serve.progress_printer(client, PROGRESS_MS)
-  for i, move in ipairs(moves) do
-    move.losses = handover.losses_of(handover.walk { supervisor = sup.pid, ids = { move.id } })
-    request_move(sup, move, { id = move.id, purpose = "move" })
-    if move.kind == "failed" then
-      client.err("dozor: %s is now stopped: %s\n", move.path, text.line(text.reason(move.cause)))
-      client.err("  to start it again: dozor undrain %s; dozor start %s\n", node.name, text.quoted(move.path))
-      totals.left = totals.left + 1
-      return table.move(moves, 1, i - 1, 1, {})
-    end
-    print_progress("  %s  %s of %s\n", sup.path, text.number(i), text.number(#moves))
-  end
-  return moves
-end
-
---- Returns the moves of a group that can go ahead. A child stays if its move would restart a sibling that has
+--- Returns the ids of the moves that can go ahead. A child stays if its move would restart a sibling that has
 --- no other node, because that sibling could not start again.
 local function possible_moves(sup, moves)
   local blocker, last_blocked = nil, 0
   for i, move in ipairs(moves) do
-    request_move(sup, move, { id = move.id, dry_run = true })
-    if move.kind ~= "moved" then
+    local ok, err = pcall(restart.check_node, sup.pid, move.id) ---@type boolean, any
+    if not ok and err.code == "no_available_node" then note_left(move, err) end
+    if move.cause and restart.RESTARTS_SIBLINGS[sup.strategy] then
       blocker, last_blocked = move, sup.strategy == "one_for_all" and #moves or i
     end
   end
 
-  for i = 1, last_blocked do
-    if blocker and moves[i].kind == "moved" then
-      moves[i].kind = "no_node"
-      moves[i].cause =
-        { message = ("a move would also restart %s, which has no other node"):format(blocker.path) }
-    end
-  end
-  return table.move(moves, last_blocked + 1, #moves, 1, {})
-end
-
---- After a failed update, notes in `moves` which children are stopped, or still run on the drained node.
-local function note_unmoved(sup, moves, err)
-  for _, move in ipairs(moves) do
-    local pid = pid_of(sup, move.id)
-    if not pid then
-      move.kind, move.cause = "failed", err
-    elseif core.node_of(pid) == move.from then
-      move.kind, move.cause = "no_node", err
-    end
-  end
-end
-
---- Moves children in one update, which also restarts the siblings that the strategy names. Returns the ids of
---- all children that it has stopped, as a set.
-local function move_group(client, sup, moves)
-  local options, ids = { outdated = {}, moves = true, watch_ms = 0, reload = true, dry_run = true }, {}
+  local ids = {}
   for i, move in ipairs(moves) do
-    options.outdated[i] = move.pid
-  end
-
-  local ok, err = pcall(function()
-    for _, change in ipairs(update.request(sup.pid, options)) do
-      table.insert(ids, change.id)
-      if change.because and change.is_job then
-        client.out("  %s  is temporary, and ends with %s\n", change.path, change.because)
-      elseif change.because then
-        client.out("  %s  restarts with %s\n", change.path, change.because)
-      end
+    if blocker and i <= last_blocked and not move.cause then
+      note_left(
+        move,
+        { message = ("a move would also restart %s, which has no other node"):format(blocker.path) }
+      )
     end
-    moves[1].losses = handover.losses_of(handover.walk { supervisor = sup.pid, ids = ids })
-    options.dry_run = nil
-    update.request(sup.pid, options)
-  end)
-  if not ok then note_unmoved(sup, moves, err) end
-  return util.set_of(ids)
+    if not move.cause then table.insert(ids, move.id) end
+  end
+  return ids
 end
 
---- Moves the children of a supervisor that is not shared. This runs in the command's process, so that it ends
---- with the command and survives the drained node.
+--- Notes in `move` what has become of a child that the update has not started on another node.
+local function note_unmoved(sup, move, err)
+  local ok, child = pcall(supervisor.child, sup.pid, move.id)
+  if not (ok and child) then return end -- it has ended meanwhile
+
+  if child.pid then
+    if child.node_id == move.from then note_left(move, err or AFTER_FAILURE) end
+  elseif err or child.status ~= "stopped" then
+    move.kind, move.cause, move.is_stopped = "failed", err or AFTER_FAILURE, child.status == "stopped"
+  end
+end
+
+--- Moves children in one update, and notes the outcomes in `moves`. Returns the update's turns by id.
+local function move_children(client, sup, node, moves, totals)
+  local command = { purpose = "move", from = node.id, ids = possible_moves(sup, moves) }
+  if not command.ids[1] then return {} end
+
+  local ok, result, are_siblings_ok = pcall(restart.run_command, client, sup.pid, command) ---@type boolean, any, any
+  if ok and not are_siblings_ok then totals.left = totals.left + 1 end
+  for _, move in ipairs(moves) do
+    local turn = { error = result }
+    if ok then turn = result[move.id] or {} end
+    local has_moved = turn.pid and core.node_of(turn.pid) ~= node.id
+    if not (move.cause or has_moved) then note_unmoved(sup, move, turn.error) end
+  end
+  return ok and result or {}
+end
+
+--- Moves the children of a supervisor that is not shared.
 ---@param is_temporary? boolean the supervisor is a temporary child, or is below one
 local function drain_children(client, sup, node, is_temporary, totals)
   local began, moves, spared = core.now(), {}, {}
   pcall(find.each_child, sup.pid, function(child) -- the supervisor may have moved with its parent
     if child.node_id ~= node.id or not child.pid then return end
-    local move = { kind = "moved", supervisor = sup.path, from = node.id, id = child.id, pid = child.pid }
+    local move = { kind = "moved", supervisor = sup.path, from = node.id, id = child.id }
     move.path = child_path(sup.path, child.id)
     if is_temporary or child.spec.restart == "temporary" then
       move.kind, move.cause = "no_node", IS_TEMPORARY
@@ -215,16 +179,13 @@ local function drain_children(client, sup, node, is_temporary, totals)
     table.insert(move.cause and spared or moves, move)
   end)
 
-  local is_stopped = {}
-  if RESTARTS_SIBLINGS[sup.strategy] then
-    local possible = possible_moves(sup, moves)
-    if possible[1] then is_stopped = move_group(client, sup, possible) end
-  else
-    moves = move_each(client, sup, node, moves, totals)
-  end
-
+  local turns = restart.patiently(
+    client,
+    sup.path,
+    function() return move_children(client, sup, node, moves, totals) end
+  )
   for _, move in ipairs(spared) do
-    if not is_stopped[move.id] then table.insert(moves, move) end
+    if not turns[move.id] then table.insert(moves, move) end
   end
   print_drained(client, moves, began, totals)
 end

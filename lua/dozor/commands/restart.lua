@@ -10,28 +10,32 @@ local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.control.serve"
+local shared_supervisor = require "dozor.routing.shared_supervisor"
 local shared_view = require "dozor.inspect.shared_view"
 local spawn = require "dozor.runtime.spawn"
 local state = require "dozor.commands.state"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
+local update = require "dozor.planned.update"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
 local PATIENCE_MS = 1000
-local POLL_MS = 5
+M.RESTARTS_SIBLINGS = util.set_of { "rest_for_one", "one_for_all" }
 
 --- Returns the result of work(). Prints a progress note if work() takes long, for example because a node is
 --- not responding or `terminate` is still running.
 local function patiently(client, path, work, hint)
-  local done = false
   hint = hint or ("dozor why " .. text.quoted(path))
-  spawn.hidden(function()
-    process.sleep(PATIENCE_MS)
-    if not done then client.out("%s  still in progress; for details: %s\n", path, hint) end
+  local command = core.self()
+  local printer = spawn.hidden(function()
+    process.monitor(command)
+    if process.receive(PATIENCE_MS) then return end
+    client.out("%s  still in progress; for details: %s\n", path, hint)
   end)
   local ok, result = pcall(work)
-  done = true
+  if printer then process.send(printer, "done") end
   if not ok then error(result, 0) end
   return result
 end
@@ -56,47 +60,36 @@ local function why_no_node(err)
 end
 M.why_no_node = why_no_node
 
---- Asks the supervisor whether a node would take the child. Returns the reason if none would.
+--- Asks the supervisor whether a node would take the child, and raises `no_available_node` if none would.
 ---@param sup dozor.Pid
 ---@param id string
----@return string?
-local function restart_obstacle(sup, id)
-  local ok, err = pcall(request.call, sup, request.RESTART_CHILD, { id = id, dry_run = true })
-  if not ok and err.code == "no_available_node" then return why_no_node(err) end
+---@param node? string by default the selector chooses
+function M.check_node(sup, id, node)
+  request.call(sup, request.RESTART_CHILD, { id = id, node = node, dry_run = true })
 end
 
---- Reports that a unit was not restarted. If no node agreed to accept the unit, it is still running.
-local function report_unit_failure(client, target, err)
-  if target.pid and process.info(target.pid) then
-    return client.err("dozor: %s was left running: %s\n", target.path, why_no_node(err))
+--- Reports a failed restart, and what has become of the child.
+local function report_failure(client, target, err)
+  local path = target.path
+  if target.pid and select(2, pcall(process.alive, target.pid)) == true then
+    local is_sibling = not target.unit and err.child_id and err.child_id ~= target.child.id
+    local sibling = is_sibling and ("%s would restart too, but "):format(err.child_id) or ""
+    return client.err("dozor: %s was left running: %s%s\n", path, sibling, why_no_node(err))
   end
-  client.err("dozor: %s failed to start: %s\n", target.path, text.line(text.cause(err)))
-  client.err("  for details: dozor why %s\n", text.quoted(target.path))
-end
+  client.err("dozor: %s failed to start: %s\n", path, text.line(text.cause(err)))
 
---- Reports a failed restart. After a failed move, tries to start the child on its previous node.
-local function report_failure(client, target, node, err)
-  if target.unit then return report_unit_failure(client, target, err) end
-  local _, child = pcall(supervisor.child, target.sup, target.child.id)
-  local status = err.code == "no_available_node" and child and child.status
+  local is_known, child = pcall(supervisor.child, target.sup, target.child.id)
+  local status = is_known and child and child.status
   if status == "running" then
-    return client.err("dozor: %s was left running: %s\n", target.path, why_no_node(err))
-  end
-  client.err("dozor: %s failed to start: %s\n", target.path, text.reason(err))
-  if err.cause then client.err("  %s\n", text.line(text.reason(err.cause))) end
-  if status == "pending" or status == "restarting" then
-    client.err(
-      "  the child will start when a node can accept it; see dozor why %s\n",
-      text.quoted(target.path)
-    )
-  elseif
-    node
-    and target.pid
-    and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node)
-  then
-    client.err("  the child is running on %s again\n", text.short(target.child.node))
+    client.err("  the child is running on %s again\n", text.short(child.node_id))
+  elseif status == "stopped" then
+    client.err("  the child is now stopped; to try again: dozor start %s\n", text.quoted(path))
+  elseif status == "pending" then
+    client.err("  the child will start when a node can accept it; see dozor why %s\n", text.quoted(path))
+  elseif status then
+    client.err("  it is retried every second; see dozor why %s\n", text.quoted(path))
   else
-    client.err("  the child is now stopped; to try again: dozor start %s\n", text.quoted(target.path))
+    client.err("  for details: dozor why %s\n", text.quoted(path))
   end
 end
 
@@ -108,24 +101,112 @@ function M.print_losses(client, losses)
   end
 end
 
+--- Prints the siblings that a command has taken along. Returns false if one has failed to start.
+local function print_siblings(client, sup, turns, ids)
+  local is_named, is_ok = util.set_of(ids), true
+  for _, turn in ipairs(turns) do
+    local path = not is_named[turn.id] and paths.join(turn.supervisor, turn.id)
+    if path and turn.error then
+      report_failure(client, { path = path, sup = sup, child = turn }, turn.error)
+      is_ok = false
+    elseif path and turn.is_job then
+      client.out("  %s  is temporary, and ends with %s\n", path, ids[1])
+    elseif path then
+      client.out("  %s  %s with %s\n", path, turn.pid and "restarts" or "is waiting to restart", ids[1])
+    end
+  end
+  return is_ok
+end
+
+--- Runs a command in a supervisor process, and prints its effects on the other children. Raises like
+--- `update.command`.
+---@param command dozor.planned.Command
+---@return table<string, dozor.planned.Turn> turns by id
+---@return boolean are_siblings_ok
+function M.run_command(client, sup, command)
+  local ids, losses = command.ids or { command.id }, {}
+
+  -- A nested supervisor can tell what its restart loses only before that restart.
+  local candidates = ids
+  if M.RESTARTS_SIBLINGS[supervisor.stats(sup).strategy] then
+    candidates = find.select_children(sup, function(child) return child.id end)
+  end
+  for _, id in ipairs(candidates) do
+    losses[id] = handover.losses_of(handover.walk { supervisor = sup, ids = { id } })
+  end
+
+  local turns, by_id, lost = update.command(sup, command), {}, { forgotten = {}, repeated = {} }
+  for _, turn in ipairs(turns) do
+    by_id[turn.id] = turn
+    if turn.pid then handover.add_losses(lost, losses[turn.id]) end
+  end
+  local is_ok = print_siblings(client, sup, turns, ids)
+  M.print_losses(client, lost)
+  return by_id, is_ok
+end
+
+--- Returns a named child's process after its command, or nil if it has finished. Raises if it has neither.
+---@param turn? dozor.planned.Turn nil if there was nothing left to do
+local function pid_after(sup, id, turn)
+  if turn and turn.error then error(turn.error, 0) end
+  if turn and turn.pid then return turn.pid end
+
+  local child = supervisor.child(sup, id) or { status = "stopped" }
+  if child.is_stopped_manually then error({ message = "it has been stopped meanwhile" }, 0) end
+  if child.pid or child.status == "stopped" then return child.pid end
+  error({ message = "it is waiting for a sibling to start" }, 0)
+end
+
+--- Restarts a unit, which has no dependent siblings. A kill goes straight to the local supervisor, like a
+--- crash, because the coordinator may be waiting for that very process, or for the store.
+local function restart_unit(client, target, purpose, node)
+  local unit, id = target.unit, target.child.id
+  local losses = target.child.pid and handover.walk { supervisor = target.sup, ids = { id } }
+  local pid
+  if purpose == "kill" then
+    local ok, result = pcall(request.call, target.sup, request.RESTART_CHILD, { id = id, purpose = purpose })
+    if not ok and result.code ~= "child_not_found" then error(result, 0) end
+    pid = ok and result or nil -- or else it was being moved or stopped
+  else
+    pid = shared_supervisor.restart_child(unit, unit.id or false, node, purpose)
+  end
+  if pid then M.print_losses(client, losses) end
+  return pid, true
+end
+
+--- Returns the child's new process, if any, and false if a sibling has failed. Raises the child's failure.
+local function replace(client, target, purpose, node)
+  local sup, id = target.sup, target.child.id
+  if target.unit then
+    return restart_unit(client, target, purpose == "start" and "restart" or purpose, node)
+  end
+  if purpose == "start" then return supervisor.restart_child(sup, id), true end
+
+  if purpose ~= "kill" then M.check_node(sup, id, node) end
+  local turns, are_siblings_ok = M.run_command(client, sup, { purpose = purpose, id = id, to = node })
+  return pid_after(sup, id, turns[id]), are_siblings_ok
+end
+
 --- Restarts the child, or moves it to `node`, and prints the outcome. Returns false if that has failed.
----@param purpose? "kill"|"move" default "restart"
+---@param purpose "start"|"restart"|"move"|"kill" "start" leaves the siblings alone
 local function restart_child(client, target, purpose, node)
   local began = core.now()
-  local losses = target.child.pid and handover.walk { supervisor = target.sup, ids = { target.child.id } }
-  local ok, result = pcall(shared_view.restart_child, target, purpose or "restart", node)
-  if not ok then
-    report_failure(client, target, node, result)
+  local ok, result, are_siblings_ok = pcall(replace, client, target, purpose, node) ---@type boolean, any, any
+  if not ok and purpose == "kill" and result.code == "no_available_node" then
+    client.out("%s  killed; no node can restart it yet: %s\n", target.path, why_no_node(result))
+    return true
+  elseif not ok then
+    report_failure(client, target, result)
     return false
   end
   if not result then
-    client.out("%s  has finished, so it was not started again\n", target.path)
-    return true
+    local outcome = purpose == "kill" and "killed" or "has finished, so it was not started again"
+    client.out("%s  %s\n", target.path, outcome)
+    return are_siblings_ok
   end
 
   print_running(client, target.path, result, began)
-  M.print_losses(client, losses)
-  if not node or process.node_of(result) == node then return true end
+  if not node or process.node_of(result) == node then return are_siblings_ok end
   client.err("dozor: %s did not start on %s, whose log may have the cause\n", target.path, text.short(node))
   return false
 end
@@ -141,29 +222,44 @@ local function restart_units(client, target)
     end)
   end
   for _, child in ipairs(children) do
-    if not restart_child(client, child) then return 1 end
+    if not restart_child(client, child, "restart") then return 1 end
   end
   return 0
 end
 
---- Restarts the children of a root supervisor in order, except those that were stopped manually. Gives up at
---- the first child that fails to start.
+--- Restarts the children of a root supervisor, except those that were stopped manually. Gives up at the first
+--- child that fails to start.
 local function restart_children(client, target)
-  local has_failed = find.each_child(target.inner, function(child)
-    local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
-    if known and known.is_stopped_manually then return false end
-    local path = paths.join(target.path, child.id)
-    return not restart_child(client, { path = path, sup = target.inner, child = child })
-  end)
-  return has_failed and 1 or 0
+  local sup, began, ids = target.inner, core.now(), {}
+  local children = find.select_children(sup, function(child) return child end)
+  for i, child in ipairs(children) do
+    ids[i] = child.id
+  end
+  local ok, turns, is_ok = pcall(M.run_command, client, sup, { purpose = "restart", ids = ids }) ---@type boolean, any, any
+  if not ok then
+    client.err("dozor: %s was not restarted: %s: %s\n", target.path, turns.child_id or "", why_no_node(turns))
+    return 1
+  end
+
+  for _, child in ipairs(children) do
+    local turn, path = turns[child.id] or {}, paths.join(target.path, child.id)
+    if turn.pid then print_running(client, path, turn.pid, began) end
+    if turn.error then
+      report_failure(client, { path = path, sup = sup, child = child, pid = child.pid }, turn.error)
+      is_ok = false
+    end
+  end
+  return is_ok and 0 or 1
 end
 
 --- Implements `restart --fresh`. The child is stopped first, because a record in use cannot be moved.
 local function restart_fresh(client, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is not a child, so it has no saved state", target.path) end
-  local obstacle = target.pid and restart_obstacle(target.sup, child.id)
-  if obstacle then serve.refuse("%s was left running: %s", target.path, obstacle) end
+  local has_node, err = pcall(M.check_node, target.sup, child.id) ---@type boolean, any
+  if target.pid and not has_node and err.code == "no_available_node" then
+    serve.refuse("%s was left running: %s", target.path, why_no_node(err))
+  end
   local set_aside = state.prepare_set_aside(client, target)
   client.audit("restart --fresh", target.path)
   shared_view.stop_child(target)
@@ -175,7 +271,7 @@ local function restart_fresh(client, target)
     client.err("dozor: cannot reset the saved state of %s: %s\n", target.path, text.reason(aside))
   end
   print_messages(client, target)
-  if not restart_child(client, target) then return 1 end
+  if not restart_child(client, target, "restart") then return 1 end
   return ok and 0 or 1
 end
 
@@ -200,6 +296,21 @@ local function start_ended(client, word)
   return true
 end
 
+--- Starts a listed child of which its supervisor has no record, such as a temporary one that has ended.
+--- Returns false if there is no such child.
+local function start_listed(client, path)
+  local parent = paths.parent_of(path) and find.maybe(paths.parent_of(path), client.options.node)
+  local sup, id = parent and not parent.local_supervisors and parent.inner, paths.last(path)
+  if not (sup and request.call(sup, request.LISTED_SPEC, id)) then return false end
+
+  client.audit("start", path)
+  local began = core.now()
+  print_running(client, path, request.call(sup, request.START_CHILD, { ensure = id })[1], began)
+  return true
+end
+
+local function start_absent(client, word) return start_ended(client, word) or start_listed(client, word) end
+
 local function start_hint(target) return "; to start it again: dozor start " .. text.quoted(target.path) end
 
 local function print_at_rest(client, target)
@@ -211,7 +322,7 @@ end
 function M.restart(client)
   local find_target = client.options.fresh and find.one or find.maybe
   local target = find_target(client.words[1], client.options.node)
-  if not target and start_ended(client, client.words[1]) then return 0 end
+  if not target and start_absent(client, client.words[1]) then return 0 end
   target = target or find.one(client.words[1]) -- raises the "not found" error
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor to restart it", target.path)
@@ -224,7 +335,7 @@ function M.restart(client)
   return patiently(client, target.path, function()
     if target.local_supervisors then return restart_units(client, target) end
     if target.inner and not target.child then return restart_children(client, target) end
-    return restart_child(client, target) and 0 or 1
+    return restart_child(client, target, "restart") and 0 or 1
   end)
 end
 
@@ -266,7 +377,7 @@ end
 ---@param client dozor.control.Client
 function M.start(client)
   local target = find.maybe(client.words[1], client.options.node)
-  if not target and start_ended(client, client.words[1]) then return 0 end
+  if not target and start_absent(client, client.words[1]) then return 0 end
   target = target or find.one(client.words[1]) -- raises the "not found" error
   if not target.child or target.child.status == "running" then
     if target.path ~= client.words[1] and start_ended(client, client.words[1]) then return 0 end
@@ -277,24 +388,11 @@ function M.start(client)
     return start_ended(client, target.path) and 0 or print_at_rest(client, target)
   end
   client.audit("start", target.path)
-  return patiently(client, target.path, function() return restart_child(client, target) and 0 or 1 end)
-end
-
---- Kills a child while a manual restart is stopping it, so that its supervisor does not count a crash.
-local function kill_child(client, target)
-  local exit_code
-  spawn.hidden(function() exit_code = restart_child(client, target, "kill") and 0 or 1 end)
-  while not exit_code do
-    local child = supervisor.child(target.sup, target.child.id)
-    if child and child.status == "stopping" and child.pid == target.pid then process.kill(child.pid) end
-    process.sleep(POLL_MS)
-  end
-  if exit_code ~= 0 and target.unit and process.info(target.pid) then
-    process.kill(target.pid)
-    client.out("%s  killed (treated as a crash)\n", target.path)
-    return 0
-  end
-  return exit_code
+  return patiently(
+    client,
+    target.path,
+    function() return restart_child(client, target, "start") and 0 or 1 end
+  )
 end
 
 --- Kills a process immediately, without calling `terminate`. A supervised child is then restarted.
@@ -308,13 +406,14 @@ function M.kill(client)
     serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
   end
   client.audit("kill", target.path)
-  local obstacle = target.child and restart_obstacle(target.sup, target.child.id)
-  if target.child and not obstacle then return kill_child(client, target) end
-  process.kill(target.pid)
-  if obstacle then
-    client.out("%s  killed (treated as a crash); no node can restart it yet: %s\n", target.path, obstacle)
-    return 0
+  if target.child then
+    return patiently(
+      client,
+      target.path,
+      function() return restart_child(client, target, "kill") and 0 or 1 end
+    )
   end
+  process.kill(target.pid)
   client.out("%s  killed%s\n", target.path, target.inner and start_hint(target) or "")
   return 0
 end

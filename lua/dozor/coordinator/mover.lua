@@ -190,7 +190,6 @@ local handovers = {} -- unit -> a condition that is signalled when the unit's ha
 ---@return dozor.planned.Losses?
 local function await_ready(unit, request, node, interrupt_at)
   if not unit.pid then return "ready" end -- it is waiting for its restart, so it has no work to finish
-  if request and request.purpose == "kill" then return "ready" end
 
   -- A move that has waited for another one must begin again. One that has no time left does not wait,
   -- and neither does `dozor restart`, which may be meant to cure the child that the other one waits for.
@@ -251,11 +250,16 @@ local function transfer(unit, request, node)
   claims.release(unit)
   if ok and outcome and outcome.kind == "running" then return outcome end
 
-  -- The other node has not started the unit. An error of that start fails an update. In all other cases the
-  -- selector runs again. It never chooses a node that is draining or closed, so in a drain the unit stays
-  -- down until another node can take it.
+  -- The other node has not started the unit. An error of that start fails an update, and also `dozor move`,
+  -- which first tries this node again. In all other cases the selector runs again. It never chooses a node
+  -- that is draining or closed, so in a drain the unit stays down until another node can take it.
   local has_raised = peer and not ok
   if has_raised and request.cause == "update" then error(outcome, 0) end
+  if has_raised and request.purpose == "move" then
+    request.to = core.node()
+    pcall(directory.locate_until, "start", request, directory.ROUND_MS)
+    error(outcome, 0)
+  end
   return directory.locate_until("start", requests.for_any_node(request), directory.ROUND_MS)
 end
 

@@ -31,7 +31,7 @@ local M = {}
 ---child that was already stopped when it was removed.
 ---@field revives? true|"undo"
 ---@field change? "terminate"|"stop"|"forget"|"remove" for the operation "change"
----@field purpose? "kill"|"restart"|"move" of a restart; see `enum restart_purpose` in the core
+---@field purpose? "restart"|"move" the command that has asked for a restart
 ---@field to? string the only node that may start the unit
 ---@field from_node? string for a move: the node that the unit leaves; see also `departure_of`
 ---@field cause? dozor.coordinator.MoveCause for a move: why the unit leaves that node

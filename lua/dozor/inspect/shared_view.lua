@@ -391,22 +391,6 @@ end
 
 -- ----------------------------------------------------------------------------------------------- changing --
 
---- Restarts a child, on `node` if one is given. A unit is restarted through the name of its shared
---- supervisor, so that its record is updated too.
----@param target dozor.inspect.Target
----@param purpose "kill"|"restart"|"move"
----@param node? string
----@return dozor.Pid? pid nil if the child has finished instead of moving
-function M.restart_child(target, purpose, node)
-  local unit = target.unit
-  if unit then return shared_supervisor.restart_child(unit, unit.id or false, node, purpose) end
-  return request.call(
-    target.sup,
-    request.RESTART_CHILD,
-    { id = target.child.id, node = node, purpose = purpose }
-  )
-end
-
 --- Stops a child until it is started manually.
 ---@param target dozor.inspect.Target
 function M.stop_child(target)

@@ -19,7 +19,6 @@ local M = {}
 ---@class dozor.planned.Update
 ---@field spec? table prepared by runtime/spec.lua; without it, the supervisor keeps its own
 ---@field outdated? dozor.Pid[] the children, at any depth, that restart as if their spec had changed
----@field moves? boolean the selector chooses a node again for each outdated child
 ---@field dry_run? boolean only report the changes
 ---@field watch_ms? integer how long after the last start a crash fails the update; default 500
 ---@field needs_root? boolean a nested supervisor refuses the request
@@ -30,6 +29,14 @@ local M = {}
 ---@field stage? boolean only keep `spec` for `release`
 ---@field is_public? boolean with `reload`: acts as without it, but keeps the old spec for `undo`
 ---@field undo? boolean returns to the spec from before that reload, if the reload has changed it
+
+---@class dozor.planned.Command an update that restarts some children of one supervisor, by its strategy
+---@field purpose "restart"|"move"|"kill"
+---@field id? string
+---@field ids? string[] instead of `id`; those that were stopped manually stay stopped
+---@field from? string the node that they leave
+---@field to? string instead of `from`, the node that `id` moves to
+---@field caller? dozor.Pid after its exit, no further independent child is stopped
 
 ---@class dozor.planned.Change
 ---@field action "start"|"stop"|"restart"|"apply"
@@ -55,6 +62,9 @@ local M = {}
 ---@field id string
 ---@field kind string the behaviours that it runs
 ---@field may_wait? boolean it runs, and no sibling depends on it
+---@field is_job? boolean it is temporary, and has ended with its group
+---@field pid? dozor.Pid its new process
+---@field error? dozor.Error why a command has not started it, or not on the node `to`
 ---@field is_nested? boolean it is a supervisor that changes in place
 ---@field source? string its part of the new spec, encoded
 ---@field is_root? boolean it is a shared tree, whose removed children's messages wait for the outcome
@@ -237,6 +247,40 @@ function M.direct(root, options, kinds)
   if run.failure then error(run.failure, 0) end
 end
 
+--- Takes the turns of a command, and returns them with their results. After a failure, the children that have
+--- already stopped still get their turns.
+---@param command dozor.planned.Command
+local function direct_command(target, command)
+  local turns, has_failed = target.open(command), false
+  local function take(turn)
+    local is_known, is_wanted = pcall(process.alive, command.caller)
+    if turn.may_wait and (has_failed or not (is_known and is_wanted)) then return false end
+
+    local ok, result = pcall(target.turn, turn) ---@type boolean, any
+    if not ok then
+      turn.error, has_failed = result, true
+      if command.to and turn.id == command.id then -- the second turn is for its old node
+        ok, result = pcall(target.turn, turn)
+      end
+    end
+    turn.pid = ok and result or nil
+    return turn.pid
+  end
+
+  -- The code is not new, so one child can go first for all that move. A restart takes one at a time.
+  for _, turn in ipairs(turns) do
+    turn.kind = command.purpose == "move" and "" or turn.id
+  end
+  waves.run(turns, take, function() end)
+  unless_gone(target.close)
+  return turns
+end
+
+local function direct_process(sup, options, kinds)
+  if options.purpose then return direct_command(target_of(sup), options) end
+  M.direct(target_of(sup), options, kinds)
+end
+
 --- Runs `fn` in a process of its own, so that it is finished even if the caller exits. Returns its result.
 function M.apart(fn)
   local ok, result
@@ -254,15 +298,14 @@ end
 function M.serve()
   local call = process.receive(START_MS)
   if not call then return end
-  local sup, options, kinds = unpack(call.message)
-  local ok, result = pcall(M.direct, target_of(sup), options, kinds)
+  local ok, result = pcall(direct_process, unpack(call.message))
   process.reply(call.from, { ok = ok, result = result })
 end
 
 local function direct_on_its_node(sup, options, kinds)
   local node = type(sup) == "table" and sup.node or core.node_of(sup)
   if node == core.node() then
-    return M.apart(function() return M.direct(target_of(sup), options, kinds) end)
+    return M.apart(function() return direct_process(sup, options, kinds) end)
   end
 
   local director = spawn.hidden("@update", {}, { node = node, own_worker = true, timeout_ms = START_MS })
@@ -287,6 +330,13 @@ function M.request(sup, options)
   direct_on_its_node(sup, options, kinds)
   return changes
 end
+
+--- Runs a command after the supervisor's earlier updates, and waits for it. Returns the turns, which include
+--- the siblings. Raises, with nothing stopped, if a member of the group has no node.
+---@param sup dozor.Pid not a local supervisor
+---@param command dozor.planned.Command
+---@return dozor.planned.Turn[]
+function M.command(sup, command) return direct_on_its_node(sup, util.merge({ caller = core.self() }, command)) end
 
 --- Raises `cannot_wait` if one of the changes stops the caller, which could not exit while it waits.
 ---@param changes dozor.planned.Change[]

@@ -475,7 +475,7 @@ end
 
 ---@param id string|false the child's id, or false for the whole tree
 ---@param node? string
----@param purpose? "kill"|"restart"|"move" see coordinator/requests.lua
+---@param purpose? "restart"|"move" see coordinator/requests.lua
 ---@return dozor.Pid
 function M.restart_child(shared, id, node, purpose)
   return on_unit("restart", shared, id, { is_manual = true, to = node, purpose = purpose }).pid

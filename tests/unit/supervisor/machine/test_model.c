@@ -252,6 +252,24 @@ static void update_spec(struct model *m, bool simple)
     buf_fini(&term);
 }
 
+static void command(struct model *m)
+{
+    static const char *const purposes[] = {"\"kill\"", "\"restart\"", "\"move\", to = \"b@h:2\"",
+                                           "\"move\", from = \"a@h:1\""};
+    char buffer[32], text[128];
+    const char *id = any_id(m, buffer, sizeof buffer);
+    uint64_t choice = roll(m, 4);
+    snprintf(text, sizeof text, "{ purpose = %s, id = \"%s\" }", purposes[choice], id);
+    if (choice == 0)
+        sup_kill_child(m->w->sup, id, strlen(id));
+
+    struct buf term = literal(text);
+    sup_update(
+        m->w->sup, m->w->now, (uint64_t)m->requests++,
+        &(struct sup_update_request){.term = term.data, .len = term.len, .path = "sup", .sender = {1, 1, 1}});
+    buf_fini(&term);
+}
+
 /* Plays a director that takes its steps in any order, and may exit at any time. */
 static void direct(struct model *m)
 {
@@ -278,7 +296,10 @@ static void one_event(struct model *m, bool simple)
 {
     struct world *w = m->w;
     char id[32];
-    switch (roll(m, m->has_updates ? 24 : 16)) {
+    switch (roll(m, m->has_updates ? 25 : 16)) {
+    case 24:
+        command(m);
+        break;
     case 18:
     case 19:
     case 20:

@@ -21,33 +21,45 @@ static void end_handover(struct world *w)
     world_run(w);
 }
 
-static void restart_a(struct world *w, enum restart_purpose purpose)
-{
-    sup_restart_child(w->sup, w->now, 1, "a", 1, NULL, 0, purpose);
-    world_run(w);
-}
+#define RESTART_A "purpose = \"restart\", id = \"a\","
+#define DRAIN_A   "purpose = \"move\", id = \"a\", from = \"a@h:1\","
 
 static void a_supervisor_answers_and_restarts_during_a_handover(void **state)
 {
     (void)state;
     struct world *w = holding(ONE(A "," B));
-    restart_a(w, RESTART_BY_OPERATOR);
+    world_request_update(w, RESTART_A, "");
     world_crash(w, "b");
     world_start_child(w, 2, ON("x", ""));
     world_expect_steps(w, "prepare a, start b@0, start x@0, reply 2 ok x");
     end_handover(w);
+    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok");
+    world_delete(w);
+}
+
+static void a_local_restart_child_has_no_handover(void **state)
+{
+    (void)state;
+    struct world *w = holding(ONE(A));
+    world_restart_child(w, 1, "a");
     world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok a");
     world_delete(w);
 }
 
-static void a_kill_and_a_local_restart_child_have_no_handover(void **state)
+static void a_kill_precedes_the_handover_of_its_group_and_no_exit_is_counted(void **state)
 {
     (void)state;
-    struct world *w = holding(ONE(A));
-    restart_a(w, RESTART_AT_ONCE);
-    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok a");
-    restart_a(w, RESTART_BY_PROGRAM);
-    world_expect_steps(w, "stop a 5000, start a@0, reply 1 ok a");
+    struct world *w =
+        holding("{ strategy = \"rest_for_one\", restart_intensity = { max_restarts = 0 }, children = { " A
+                "," B " } }");
+    sup_kill_child(w->sup, "a", 1);
+    world_request_update(w, "purpose = \"kill\", id = \"a\",", "");
+    world_expect_steps(w, "kill a, prepare a, prepare b");
+    world_end_as(w, "a", "\"killed\"", SUP_EXITED);
+
+    world_crash(w, "b"); /* as if it were linked to the killed child */
+    end_handover(w);
+    world_expect_steps(w, "start a@0, start b@0, reply 1 ok");
     world_delete(w);
 }
 
@@ -55,7 +67,7 @@ static void a_stop_child_during_the_handover_wins(void **state)
 {
     (void)state;
     struct world *w = holding(ONE(A));
-    restart_a(w, RESTART_BY_OPERATOR);
+    world_request_update(w, RESTART_A, "");
     world_stop_child(w, 2, "a");
     end_handover(w);
     assert_int_equal(w->replies, 2);
@@ -69,11 +81,11 @@ static void a_move_starts_a_child_again_unless_it_has_ended_by_its_own_act(void 
     for (int is_voluntary = 0; is_voluntary < 2; is_voluntary++) {
         struct world *w = holding(ONE(ON("a", ", restart = \"transient\"")));
         w->hold_stops = true;
-        restart_a(w, RESTART_TO_MOVE);
+        world_request_update(w, DRAIN_A, "");
         end_handover(w);
         world_expect_steps(w, "prepare a, stop a 5000");
         world_end_as(w, "a", "\"normal\"", is_voluntary ? SUP_VOLUNTARY : SUP_EXITED);
-        world_expect_steps(w, is_voluntary ? "reply 1 ok" : "start a@0, reply 1 ok a");
+        world_expect_steps(w, is_voluntary ? "reply 1 ok" : "start a@0, reply 1 ok");
         world_delete(w);
     }
 }
@@ -82,16 +94,15 @@ static void a_move_ends_if_the_child_has_reached_its_node_meanwhile(void **state
 {
     (void)state;
     struct world *w = world_cluster(ONE(A), 2);
-    sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5, RESTART_TO_MOVE);
+    sup_restart_child(w->sup, w->now, 1, "a", 1, "b@h:2", 5, RESTART_BY_PROGRAM);
     world_run(w);
 
     w->hold_handovers = true;
-    sup_restart_child(w->sup, w->now, 2, "a", 1, "a@h:1", 5, RESTART_TO_MOVE);
-    world_run(w);
+    world_request_update(w, "purpose = \"move\", id = \"a\", to = \"a@h:1\",", "");
     world_lose_node(w, 1);
     world_forget(w);
     end_handover(w);
-    world_expect_steps(w, "release a, reply 2 ok a");
+    world_expect_steps(w, "release a, reply 1 ok");
     world_delete(w);
 }
 
@@ -99,7 +110,7 @@ static void a_crash_in_the_handover_is_not_counted(void **state)
 {
     (void)state;
     struct world *w = holding("{ restart_intensity = { max_restarts = 0 }, children = { " A " } }");
-    restart_a(w, RESTART_TO_MOVE);
+    world_request_update(w, DRAIN_A, "");
     world_end_as(w, "a", "\"boom\"", SUP_VOLUNTARY | SUP_IN_HANDOVER);
     end_handover(w);
     world_expect_children(w, "a:running");
@@ -161,7 +172,7 @@ static void a_stop_answers_every_request_that_waits_for_a_handover(void **state)
 {
     (void)state;
     struct world *w = holding(ONE(A));
-    restart_a(w, RESTART_BY_OPERATOR);
+    world_request_update(w, RESTART_A, "");
     WORLD_UPDATE(w, ONE(NEW_A), "");
     WORLD_UPDATE(w, ONE(B), "");
     world_stop(w, 2, "\"shutdown\"");
@@ -174,7 +185,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_supervisor_answers_and_restarts_during_a_handover),
-        cmocka_unit_test(a_kill_and_a_local_restart_child_have_no_handover),
+        cmocka_unit_test(a_local_restart_child_has_no_handover),
+        cmocka_unit_test(a_kill_precedes_the_handover_of_its_group_and_no_exit_is_counted),
         cmocka_unit_test(a_stop_child_during_the_handover_wins),
         cmocka_unit_test(a_move_starts_a_child_again_unless_it_has_ended_by_its_own_act),
         cmocka_unit_test(a_move_ends_if_the_child_has_reached_its_node_meanwhile),

@@ -65,7 +65,7 @@ struct world_director {
     enum { DIRECTOR_GONE, DIRECTOR_OPEN, DIRECTOR_TURN, DIRECTOR_CHECK, DIRECTOR_CLOSE } last_step;
     bool awaits_reply;
     bool reverts; /* after a failure; a reload leaves that to its undo */
-    bool is_undo;
+    bool is_undo, is_command;
     char turns[16][32];
     uint32_t turn_count, turn_next;
     char failure[320]; /* the first one, as in the trace */
@@ -477,7 +477,7 @@ static inline bool world_direct(struct world *w, uint32_t who)
         d->is_undo = true;
     } else if (!must_stop && d->turn_next < d->turn_count) {
         d->last_step = DIRECTOR_TURN;
-    } else if (must_stop || d->is_undo || d->last_step == DIRECTOR_CHECK) {
+    } else if (must_stop || d->is_undo || d->is_command || d->last_step == DIRECTOR_CHECK) {
         d->last_step = DIRECTOR_CLOSE;
     } else if (w->hold_checks) {
         return false;
@@ -747,7 +747,9 @@ static inline void world_request_update(struct world *w, const char *fields, con
     assert_int_equal(w->directors[i].last_step, DIRECTOR_GONE);
     w->directors[i] = (struct world_director){.last_step = DIRECTOR_OPEN,
                                               .awaits_reply = true,
-                                              .reverts = strstr(fields, "reload = ") == NULL,
+                                              .reverts = strstr(fields, "reload = ") == NULL &&
+                                                         strstr(fields, "purpose = ") == NULL,
+                                              .is_command = strstr(fields, "purpose = ") != NULL,
                                               .is_undo = strstr(fields, "undo = true") != NULL};
     world_open_update(w, WORLD_FIRST_DIRECTOR + i, fields, outdated);
 }

@@ -1,11 +1,11 @@
 --- cases.lua - the axes of the matrix, and the tree of each case: ROOT/{elder, x, younger}. The *worker* is
---- x, or w if x is the `rest_for_one` supervisor x/{elder, w, younger}. The restart type and the state
+--- x, or w if x is the supervisor x/{elder, w, younger}. The restart type and the state
 --- belong to the *subject*, which is the worker unless the shape is "subtree".
 
 local M = {}
 
 local AXES = {
-  -- supervisor.start; independent children of start_shared; a shared `rest_for_one` tree
+  -- supervisor.start; independent children of start_shared; a shared tree
   { "kind", { "start", "shared", "tree" } },
   { "how", { "listed", "added", "template" } },
   -- Everything begins on node B, but "outward" has the worker on C, and "inward" has everything else there.
@@ -15,7 +15,15 @@ local AXES = {
   { "restart", { "permanent", "transient", "temporary" } },
   -- A "finishing" child finishes during its handover.
   { "state", { "running", "finished", "finishing", "stopped", "sleeping" } },
+  -- Of the subject's supervisor. The other supervisor has its `usual_strategy`.
+  { "strategy", { "one_for_one", "rest_for_one", "one_for_all" } },
 }
+
+local function usual_strategy(case, path)
+  return (path == case.x or case.kind == "tree") and "rest_for_one" or "one_for_one"
+end
+
+function M.strategy_of(case, path) return path == case.parent and case.strategy or usual_strategy(case, path) end
 
 local function new_case(values, op)
   local case = { op = op, values = { op.name, unpack(values) }, root = table.concat(values, "_") }
@@ -27,6 +35,7 @@ local function new_case(values, op)
   case.worker = case.shape == "flat" and case.x or case.x .. "/w"
   case.subject = case.shape == "subtree" and case.x or case.worker
   case.parent = case.subject:match "^(.*)/"
+  case.elder = case.parent .. "/elder"
   case.runs = case.state == "running" or case.state == "finishing"
   case.can_finish = case.state == "finished" or case.state == "finishing"
   case.is_spread = case.shape == "outward" or case.shape == "inward"
@@ -37,6 +46,7 @@ end
 
 local function is_possible(case)
   if case.kind == "tree" and case.how == "template" then return false end
+  if case.parent == case.root and case.kind == (case.strategy == "one_for_one" and "tree" or "shared") then return false end
   if case.can_finish and (case.restart == "permanent" or case.code == "pool") then return false end
   if case.state == "finishing" and (case.op.is_crash or not case.has_before_move) then return false end
   if case.state == "sleeping" and not (case.is_on_demand and case.shape == "flat" and case.code ~= "pool") then return false end
@@ -45,7 +55,10 @@ local function is_possible(case)
 end
 
 --- Durable workers take every combination. To save time, the other codes vary either the tree or their life.
+--- What a strategy does to siblings is tried only with a listed, durable worker.
 local function is_redundant(case)
+  local is_about_siblings = case.op.is_indirect or case.strategy ~= usual_strategy(case, case.parent)
+  if is_about_siblings then return case.code ~= "durable" or case.how ~= "listed" end
   if case.restart == "permanent" and case.state == "running" then return false end
   if case.code == "durable" then return case.is_spread and case.how ~= "listed" end
   return case.shape ~= "flat" or case.code ~= "plain" and case.how ~= "listed" and case.state ~= "sleeping"
@@ -53,22 +66,29 @@ end
 
 --- Returns every case of these operations.
 function M.all(operations)
-  local cases = {}
-  local function expand(op, values, depth)
-    if depth > #AXES then
-      local case = new_case(values, op)
-      if is_possible(case) and not is_redundant(case) then cases[#cases + 1] = case end
-      return
-    end
+  local trees, cases = {}, {}
+  local function expand(values, depth)
+    if depth > #AXES then return table.insert(trees, new_case(values, operations[1])) end
     for _, value in ipairs(AXES[depth][2]) do
       values[depth] = value
-      expand(op, values, depth + 1)
+      expand(values, depth + 1)
     end
   end
+  expand({}, 1)
+
+  -- Most combinations are dropped, so each is tested before it gets a table of its own.
   for _, op in ipairs(operations) do
-    expand(op, {}, 1)
+    for _, tree in ipairs(trees) do
+      tree.op = op
+      if is_possible(tree) and not is_redundant(tree) then cases[#cases + 1] = new_case({ unpack(tree.values, 2) }, op) end
+    end
   end
   return cases
+end
+
+--- True for a finished child that its group runs again. That takes three values, so pairs could miss it.
+local function is_finished_member(case)
+  return case.root:find "_listed_flat_durable_transient_finished_" and case.strategy ~= "one_for_one"
 end
 
 --- Returns cases in which each operation meets every value or, with `has_pairs`, every pair of values.
@@ -84,7 +104,7 @@ function M.covering(cases, has_pairs)
         covered[key] = true
       end
     end
-    if is_new then chosen[#chosen + 1] = case end
+    if is_new or has_pairs and is_finished_member(case) then chosen[#chosen + 1] = case end
   end
   return chosen
 end
@@ -105,7 +125,7 @@ function M.child_spec(case, revision)
   worker.id = "w"
   if case.is_spread then worker.node_selector = selector(case.shape == "outward") end
   local children = { sibling(case.x, "elder"), worker, sibling(case.x, "younger") }
-  local x = { supervisor = { strategy = "rest_for_one", children = children } }
+  local x = { supervisor = { strategy = M.strategy_of(case, case.x), children = children } }
   if case.shape == "subtree" then x.restart = case.restart end
   if case.shape == "subtree" and case.can_finish then
     worker.restart, worker.significant, x.supervisor.auto_shutdown = "transient", true, "any_significant"
@@ -116,7 +136,7 @@ end
 function M.root_spec(case, revision)
   local root = { name = case.root, node_selector = selector(case.shape == "inward") }
   local x = M.child_spec(case, revision)
-  if case.kind == "tree" then root.strategy = "rest_for_one" end
+  if case.how ~= "template" then root.strategy = M.strategy_of(case, case.root) end
   if case.state == "sleeping" then root.idle_timeout_ms = 200 end
   if case.how == "template" then
     root.child_template = x

@@ -193,8 +193,10 @@ end
 local function check(batch, replay)
   run(batch[1].op, batch)
   local failed, log = 0, core.sim_logged()
+  local entries = (log or ""):gsub("\n +", " ") -- a long field has a line of its own
+  local losses = entries:gsub("[^\n]+", function(entry) return not entry:find "knows only its spec" and "" end)
   for _, case in ipairs(batch) do
-    case.seen.log = (log or ""):gsub("[^\n]+", function(line) return not line:find "knows only its spec" and "" end)
+    case.seen.log = losses
     local findings = judge(case, case.seen)
     if IS_VERBOSE then print(case.seen.result.text) end
     if findings[1] then

@@ -3,7 +3,9 @@
 ---   applies(case)        false if the case makes no sense
 ---   targets(case)        the topmost paths that it acts on
 ---   destination(case)    the node on which a worker below a target must end up
----   names                the operator names the targets, so their siblings stay
+---   names                the operator names the targets
+---   kills                its targets get no callbacks
+---   is_indirect          its targets are siblings, so only a strategy can restart the subject
 ---   spares               it leaves temporary children alone
 ---   max_starts           how often it may start a worker; default 1
 ---   is_crash, is_quiet   it is not planned; the client sends nothing meanwhile
@@ -18,6 +20,7 @@ local DONE = { ok = true, text = "" }
 local function runs(case) return case.runs end
 local function nothing() return {} end
 local function subject(case) return { case.subject } end
+local function elder(case) return { case.elder } end
 local function on_c() return C end
 
 local function everything(case)
@@ -29,6 +32,12 @@ local function parent(case) return case.parent == case.root and everything(case)
 local function lua_worker(case) return case.code == "native" and {} or { case.worker } end
 local function other_node(case) return case.shape == "outward" and B or C end
 local function victim(case) return case.runs and case.worker or case.root .. "/elder" end
+
+local function siblings(case)
+  local paths = { case.root .. "/elder", case.root .. "/younger" }
+  if case.shape == "flat" then return paths end
+  return { case.x .. "/elder", case.x .. "/younger", unpack(paths) }
+end
 
 return {
   { name = "nothing", targets = nothing, run = function() return DONE end },
@@ -68,6 +77,30 @@ return {
       cluster.write("preferred", C)
       return command("move", case.parent, case.shape == "inward" and B or C)
     end,
+  },
+  {
+    name = "kill", names = true, kills = true, is_quiet = true, targets = subject,
+    applies = function(case) return case.state == "running" end,
+    each = function(case) return command("kill", case.subject) end,
+  },
+  {
+    name = "crash_elder", is_indirect = true, is_crash = true, is_quiet = true, targets = elder,
+    each = function(case)
+      dozor.kill(cluster.pid_of(case.elder))
+      return DONE
+    end,
+  },
+  {
+    name = "restart_elder", is_indirect = true, names = true, targets = elder,
+    each = function(case) return command("restart", case.elder) end,
+  },
+  {
+    name = "move_elder", is_indirect = true, names = true, targets = elder,
+    each = function(case) return command("move", case.elder, case.shape == "inward" and B or C) end,
+  },
+  {
+    name = "kill_elder", is_indirect = true, names = true, kills = true, targets = elder,
+    each = function(case) return command("kill", case.elder) end,
   },
   {
     name = "drain", spares = true, targets = all_on_b, destination = on_c,
@@ -113,6 +146,15 @@ return {
     name = "reload", spares = true, targets = lua_worker,
     run = function()
       cluster.install(cluster.release + 1)
+      return command "reload"
+    end,
+  },
+  {
+    name = "reload_siblings", is_indirect = true, spares = true, targets = siblings,
+    run = function()
+      local file = assert(io.open("behaviors/sibling.lua", "a"))
+      file:write "-- edited\n"
+      file:close()
       return command "reload"
     end,
   },

@@ -1,30 +1,43 @@
 --- rules.lua - judges a case by the seven rules of planned operations. Each rule is a function of the case,
 --- of what was seen (see `observe` in matrix.lua), and of `broken(finding, evidence)`.
 
+local cases = require "cases"
 local cluster = require "cluster"
 
 local function is_within(path, top) return (path .. "/"):sub(1, #top + 1) == top .. "/" end
 
---- True if the operation may restart this path: it is at or below a target that is not spared, or a sibling
---- that the target's strategy names.
-local function is_affected(case, path)
-  local op, is_temporary = case.op, case.restart == "temporary"
-  local YOUNGER = { elder = { "x", "younger" }, x = { "younger" }, w = { "younger" } }
+local POSITION = { elder = 1, x = 2, w = 2, younger = 3 }
+
+--- True if a crash of `target` would restart a sibling that is at or above `path`.
+local function takes_along(case, target, path)
+  local parent, id = target:match "^(.*)/(.*)$"
+  local sibling = parent and is_within(path, parent) and path:match("^/([^/]+)", #parent + 1)
+  if not sibling or sibling == id or target == case.subject and case.restart == "temporary" then return false end
+
+  local strategy = cases.strategy_of(case, parent)
+  return strategy == "one_for_all" or strategy == "rest_for_one" and POSITION[sibling] > POSITION[id]
+end
+
+--- True if `condition` holds for a target that the operation does not spare.
+local function any_target(case, condition)
+  local op = case.op
+  local is_spared = not op.names and (not case.runs or op.spares and case.restart == "temporary")
   for _, target in ipairs(op.targets(case)) do
-    local is_spared = not op.names and (not case.runs or op.spares and is_temporary)
-    if not (is_spared and is_within(target, case.subject)) then
-      if is_within(path, target) then return true end
-      local parent, id = target:match "^(.*)/(.*)$"
-      local is_group = parent == case.x or parent and case.kind == "tree"
-      local takes_siblings = is_group and not op.names and not (is_temporary and target == case.subject)
-      for _, sibling in ipairs(takes_siblings and YOUNGER[id] or {}) do
-        if is_within(path, parent .. "/" .. sibling) then return true end
-      end
-    end
+    if not (is_spared and is_within(target, case.subject)) and condition(target) then return true end
   end
   return false
 end
 
+local function is_targeted(case, path)
+  return any_target(case, function(target) return is_within(path, target) end)
+end
+
+local function is_taken_along(case, path)
+  return any_target(case, function(target) return takes_along(case, target, path) end)
+end
+
+local function is_affected(case, path) return is_targeted(case, path) or is_taken_along(case, path) end
+local function is_killed(case, path) return case.op.is_crash or case.op.kills and is_targeted(case, path) end
 local function has_new_parent(case) return is_affected(case, case.parent) end
 local function is_forgotten(case) return case.how == "added" and is_affected(case, case.root) end
 
@@ -32,7 +45,7 @@ local function is_forgotten(case) return case.how == "added" and is_affected(cas
 local function is_named(case, seen)
   local name = case.op.name
   if name == "restart_parent" then return case.parent == case.root and case.state ~= "stopped" end
-  return name == "restart" or (name == "move" or name == "move_outside") and not seen.has_finished
+  return name == "restart" or name == "kill" or (name == "move" or name == "move_outside") and not seen.has_finished
 end
 
 local function may_end(case, seen)
@@ -40,16 +53,16 @@ local function may_end(case, seen)
 end
 
 local function is_lost_subtree(case, seen) return case.shape == "subtree" and may_end(case, seen) end
-local function is_killed_unsaved(case) return case.op.is_crash and case.code == "saving" end
+local function is_pool(case) return case.code == "pool" end
+local function is_killed_unsaved(case) return is_killed(case, case.worker) and case.code == "saving" end
 
 local function is_repeated_by_group(case)
-  local is_finished_transient = case.restart == "transient" and case.state == "finished"
-  return is_finished_transient and case.op.is_crash and is_affected(case, case.subject)
+  return case.restart == "transient" and case.can_finish and is_taken_along(case, case.subject)
 end
 
 local function is_left_running(case, seen)
-  local alive = seen.marks("alive")[1]
-  return case.restart == "temporary" and case.op.names and not seen.result.ok and alive and not seen.marks("init")[1]
+  local is_job = case.kind == "shared" and case.subject == case.x and case.restart == "temporary"
+  return is_job and case.op.name:find "^move" and not seen.result.ok and seen.marks("alive")[1] and not seen.marks("init")[1]
 end
 
 --- The only findings that are allowed, each with its reason and its condition.
@@ -58,8 +71,10 @@ local EXCEPTIONS = {
   { "has no process", "rule 7 overrides rule 1", is_forgotten },
   { "has ended", "the same, for a temporary child", is_forgotten },
   { "runs again", "a group's restart repeats its transient children", is_repeated_by_group },
-  { "the operation fails", "a command may refuse to repeat a temporary child", is_left_running },
+  { "the operation fails", "a move may refuse to repeat an independent, shared, temporary child", is_left_running },
   { "is on the wrong node", "the same refusal", is_left_running },
+  { "is not restarted", "likewise", is_left_running },
+  { "runs a callback although it is killed", "only the pool is killed, and its members exit with it", is_pool },
   { "has lost state", "a killed process runs no callbacks", is_killed_unsaved },
   { "has ended", "a temporary child ends with its node or its group", may_end },
   { "is unhealthy", "`dozor status` reports a temporary subtree that has ended so", is_lost_subtree },
@@ -111,14 +126,17 @@ end
 
 local function only_the_affected_restart(case, seen, broken)
   local starts, alive = seen.marks "init", seen.marks("alive")[1]
+  -- An undo may come first, and a target that finishes in its handover is not restarted.
+  local is_certain = case.op.name ~= "undone_reload" and (case.op.is_indirect or case.state ~= "finishing")
   for _, path in ipairs { case.worker, unpack(seen.siblings) } do
     local has_started, may_start = seen.marks("init", path)[1], is_affected(case, path)
     local is_rule_3 = is_within(path, case.subject) and runs_again(case, seen)
     if has_started and not may_start and not is_rule_3 then broken("restarts needlessly", path) end
-    local is_due = starts[1] or must_run(case, seen) and case.op.name ~= "undone_reload" -- an undo may come first
+    local is_due = starts[1] or is_certain
     if may_start and is_due and not has_started and seen.marks("alive", path)[1] then broken("is not restarted", path) end
+    if #seen.marks("init", path) > (case.op.max_starts or 1) then broken("restarts too often", path) end
   end
-  if #starts > (case.op.max_starts or 1) then broken "restarts too often" end
+  if case.state == "finished" and is_repeated_by_group(case) and not starts[1] then broken "does not run again with its group" end
   if case.runs and case.restart == "temporary" and not seen.has_finished and not alive then broken "has ended" end
   if alive and starts[1] and case.code ~= "native" and starts[#starts].value ~= tostring(cluster.release) then
     broken("runs the wrong code", "expected release " .. cluster.release)
@@ -132,6 +150,7 @@ local function same_steps_for_every_process(case, seen, broken)
     local is_job = case.restart == "temporary" and is_within(path, case.subject) and not is_named(case, seen)
     local needs_before_move = (path ~= case.worker or case.has_before_move) and not is_job
     local previous, steps = seen.first_pid[path], {} -- pid -> its marks so far, as a string
+    if is_killed(case, path) then previous = nil end
     for _, mark in ipairs(seen.marks(nil, path)) do
       steps[mark.pid] = (steps[mark.pid] or "") .. " " .. mark.what
       if mark.what == "init" then
@@ -146,6 +165,9 @@ local function same_steps_for_every_process(case, seen, broken)
     end
     local last = previous and (steps[previous] or "")
     if last and not last:find "alive" and not last:find "terminate" then broken("ends without terminate", path) end
+  end
+  for _, path in ipairs(case.op.kills and case.op.targets(case) or {}) do
+    if seen.marks("before_move", path)[1] or seen.marks("terminate", path)[1] then broken("runs a callback although it is killed", path) end
   end
   if must_run(case, seen) and not is_forgotten(case) and seen.interrupted then broken("fails an open call", seen.interrupted) end
 end

@@ -47,7 +47,7 @@ function M.each(items, fn)
   if failure then error(failure, 0) end
 end
 
---- Runs a command in a process of its own, as a node does. Returns { ok, text, json }.
+--- Runs a command in a process of its own, as a node does. Returns { ok, code, text, json }.
 function M.command(name, ...)
   local result = { text = "" }
   local client = { command = name, words = { ... }, options = { json = name == "status" or nil } }
@@ -59,7 +59,7 @@ function M.command(name, ...)
   M.each({ client }, function()
     local ok, code = pcall(serve.run, client)
     if not ok then client.err("%s\n", text.reason(code)) end
-    result.ok = code == 0
+    result.ok, result.code = code == 0, ok and code or code.is_usage and 2 or 1
   end)
   return result
 end
@@ -70,7 +70,7 @@ function M.on(node, ...) return unpack(dozor.call(dozor.spawn("remote", {}, { no
 function M.pid_of(path)
   local root, id, inner = path:match "^([^/]+)/([^/]+)/?(.*)$"
   local pid = dozor.whereis(dozor.address(root, id))
-  if pid and inner ~= "" then return dozor.supervisor.child(pid, inner).pid end
+  if pid and inner ~= "" then return (dozor.supervisor.child(pid, inner) or {}).pid end
   return pid
 end
 

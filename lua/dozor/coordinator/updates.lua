@@ -247,7 +247,7 @@ end
 ---@field is_undo? boolean
 ---@field starts_all? boolean start every listed unit
 
----@class dozor.coordinator.UpdateRun from `open` until the step "close"
+---@class dozor.coordinator.UpdateRun a reload still checks it after the step "close"
 ---@field share dozor.coordinator.Share
 ---@field is_undo? boolean go on after a failure
 ---@field watcher dozor.Pid
@@ -291,12 +291,12 @@ local function crash_of(name, id, pid, reason)
   return reason
 end
 
---- The body of a process that monitors the started children, until it receives "stop".
+--- The body of a process that monitors the started children, until it receives "stop" or the owner exits.
 local function watch_children(run)
-  local ids = {}
+  local ids, owner_ref = {}, process.monitor(run.owner)
   while true do
     local message = process.receive()
-    if message == "stop" then return end
+    if message == "stop" or message.ref == owner_ref then return end
     if message.type == "down" then
       local id = ids[message.ref]
       local reason = crash_of(run.share.registration.name, id, message.pid, message.reason)
@@ -472,7 +472,10 @@ function M.open(args)
 
   local run = { share = share, is_undo = args.is_undo, owner = args.owner, started = {}, has_failed = {} }
   share.run, run.failed_before, run.stale = run, share.failed, {}
-  run.watcher = spawn.hidden(function() watch_children(run) end)
+  run.watcher = spawn.hidden(function()
+    watch_children(run)
+    run.started = {} -- the share keeps the run until its next update
+  end)
   release_failed(share)
   if args.is_undo then release_removed(share) end
   stop_removed(share)
@@ -524,8 +527,7 @@ end
 
 function steps.close(run, has_failed)
   local share = run.share
-  share.run = nil
-  process.send(run.watcher, "stop")
+  run.stale = {}
   if run.is_undo then release_failed(share) end
   if run.is_undo or not has_failed then remove_due(run) end
   if share.failed[1] or share.removed[1] then hold_failed(share, run.owner) end

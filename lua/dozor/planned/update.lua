@@ -20,7 +20,6 @@ local M = {}
 ---@field spec? table prepared by runtime/spec.lua; without it, the supervisor keeps its own
 ---@field outdated? dozor.Pid[] the children, at any depth, that restart as if their spec had changed
 ---@field dry_run? boolean only report the changes
----@field watch_ms? integer how long after the last start a crash fails the update; default 500
 ---@field needs_root? boolean a nested supervisor refuses the request
 ---@field source? string instead of `spec`; see dozor.planned.Turn
 ---@field reload? any identifies a reload; true stands for the calling process. The children of a changed
@@ -76,6 +75,14 @@ local M = {}
 ---@field check fun(wait_ms: number): dozor.Pid[] raises the first crash; returns the supervisors to check too
 ---@field close fun(has_failed: boolean)
 ---@field start_added? fun(): boolean only for a share, whose added children have no turns
+
+---@class dozor.planned.Watch what one update, or all updates of a reload on one node, have started
+---@field tried table<string, true> by `scope` and kind: one such child has started, and has been watched
+---@field scope string distinguishes the children of one behaviour whose specs have changed in different ways
+---@field tried_at number the last start of a child that was not in `tried`
+---@field started_at number the last start of any child
+---@field roots? dozor.planned.Target[] only in a reload, which calls `watch_all` at its end
+---@field check? fun() raises to fail the update; it is called after each watch of first children
 
 local WATCH_MS = 500
 local START_MS = 10000 -- for a director on another node to start, and to get its request
@@ -169,51 +176,72 @@ local function try_on(run, target, fn, ...)
   return try(run, unless_gone, fn, ...)
 end
 
---- Waits until the last start is `watch_ms` old, and then notes the first crash at any depth.
-local function watch(run, target, watch_ms)
+---@return dozor.planned.Watch
+function M.new_watch() return { tried = {}, scope = "", tried_at = -math.huge, started_at = -math.huge } end
+
+local function watch_left_ms(since) return math.ceil(math.max(since + WATCH_MS - core.now(), 0)) end
+
+--- Waits, and then notes the first crash at any depth.
+local function check(run, target, wait_ms)
   if run.failure then return end
-  local wait_ms = math.ceil(math.max(run.started_at + watch_ms - core.now(), 0))
   for _, pid in ipairs(try_on(run, target, target.check, wait_ms) or {}) do
-    watch(run, target_of(pid), 0)
+    check(run, target_of(pid), 0)
   end
+end
+
+--- Waits until the first child of each kind has run for WATCH_MS.
+local function watch_first_ones(run, target)
+  local watch = run.watch
+  check(run, target, watch_left_ms(watch.tried_at))
+  if watch.tried_at == -math.huge or run.failure then return end
+
+  watch.tried_at = -math.huge
+  if watch.check then try(run, watch.check) end
+end
+
+local function note_start(watch, kind)
+  watch.started_at = core.now()
+  if watch.tried[watch.scope .. kind] then return end
+  watch.tried[watch.scope .. kind], watch.tried_at = true, core.now()
 end
 
 local update_nested
 
 --- Takes the turns of an open target. Returns true if that has started a process.
-local function take_turns(run, target, turns, options, watch_ms)
+local function take_turns(run, target, turns, options)
   for _, turn in ipairs(turns) do
     if turn.is_nested then turn.kind = run.kinds[path.join(turn.supervisor, turn.id)] or "/" end
   end
 
   local has_started = false
-  local function step(fn, turn)
+  local function take(turn, step)
     if run.failure and not options.undo then return false end
-    local started = try_on(run, target, fn, turn)
-    if started and turn.is_nested then started = update_nested(run, started, turn, options, watch_ms) end
-    if started then
-      has_started, run.started_at = true, core.now()
+    local started = try_on(run, target, step or target.turn, turn)
+    if started and turn.is_nested then
+      started = update_nested(run, started, turn, options)
+    elseif started then
+      note_start(run.watch, turn.kind)
     end
+    has_started = has_started or started
     return started
   end
-
-  local function watch_first_ones()
-    if watch_ms > 0 then watch(run, target, watch_ms) end
-    watch_ms = 0 -- only the first subtree of a kind has to try its own first children
+  local function watch()
+    if not options.undo then watch_first_ones(run, target) end
   end
+
   local is_share = target.start_added ~= nil -- a process serves other requests only between two waves
-  waves.run(turns, function(turn) return step(target.turn, turn) end, watch_first_ones, is_share)
-  if is_share then step(target.start_added, {}) end
+  waves.run(turns, take, watch, is_share)
+  if is_share then take({ kind = "+" }, target.start_added) end
   return has_started
 end
 
 --- Closes a nested supervisor at once, because a later sibling may need it in order to start.
-function update_nested(run, pid, turn, options, watch_ms)
+function update_nested(run, pid, turn, options)
   local target = run.tree and run.tree.supervisor == pid and run.tree or target_of(pid)
   local turns = try_on(run, target, target.open, options_below(options, turn.source))
   if not turns then return false end
 
-  local has_started = take_turns(run, target, turns, options, watch_ms)
+  local has_started = take_turns(run, target, turns, options)
   if turn.is_root then
     run.tree = target
   else
@@ -226,24 +254,39 @@ end
 ---@param root dozor.planned.Target
 ---@param options dozor.planned.Update
 ---@param kinds table from `plan`
-function M.direct(root, options, kinds)
-  local run = { root = root, kinds = kinds, started_at = -math.huge }
-  local watch_ms = options.undo and 0 or options.watch_ms or WATCH_MS
-  take_turns(run, root, root.open(options), options, watch_ms)
-  if run.tree and not options.undo then
-    watch(run, run.tree, watch_ms)
-    watch_ms = 0
+---@param watch? dozor.planned.Watch that of a reload
+function M.direct(root, options, kinds, watch)
+  local run = { root = root, kinds = kinds, watch = watch or M.new_watch() }
+  take_turns(run, root, root.open(options), options)
+
+  if watch then
+    table.insert(watch.roots, root)
+    watch_first_ones(run, run.tree or root)
+  elseif not options.undo then
+    check(run, run.tree or root, watch_left_ms(run.watch.started_at))
   end
-  if not options.undo then watch(run, root, watch_ms) end
+  if run.tree and not options.undo then check(run, root, 0) end
 
   -- A reload undoes its failure itself, after every node has returned to the old code.
   if run.failure and (options.is_public or not options.reload) then
     local back = { undo = true, reload = options.reload, is_public = options.is_public }
-    take_turns(run, root, try(run, root.open, back) or {}, back, 0)
+    take_turns(run, root, try(run, root.open, back) or {}, back)
   end
 
   if run.tree then try_on(run, run.tree, run.tree.close) end
   try(run, root.close, run.failure ~= nil)
+  if run.failure then error(run.failure, 0) end
+end
+
+--- Waits until a reload's last start on this node is WATCH_MS old. Raises the first crash in its updates.
+---@param watch dozor.planned.Watch
+function M.watch_all(watch)
+  process.sleep(watch_left_ms(watch.started_at))
+
+  local run = {}
+  for _, root in ipairs(watch.roots) do
+    check(run, root, 0)
+  end
   if run.failure then error(run.failure, 0) end
 end
 
@@ -276,9 +319,9 @@ local function direct_command(target, command)
   return turns
 end
 
-local function direct_process(sup, options, kinds)
+local function direct_process(sup, options, kinds, watch)
   if options.purpose then return direct_command(target_of(sup), options) end
-  M.direct(target_of(sup), options, kinds)
+  M.direct(target_of(sup), options, kinds, watch)
 end
 
 --- Runs `fn` in a process of its own, so that it is finished even if the caller exits. Returns its result.
@@ -302,10 +345,10 @@ function M.serve()
   process.reply(call.from, { ok = ok, result = result })
 end
 
-local function direct_on_its_node(sup, options, kinds)
+local function direct_on_its_node(sup, options, kinds, watch)
   local node = type(sup) == "table" and sup.node or core.node_of(sup)
   if node == core.node() then
-    return M.apart(function() return direct_process(sup, options, kinds) end)
+    return M.apart(function() return direct_process(sup, options, kinds, watch) end)
   end
 
   local director = spawn.hidden("@update", {}, { node = node, own_worker = true, timeout_ms = START_MS })
@@ -317,8 +360,9 @@ end
 --- Updates a supervisor process, and waits for the outcome. Raises the errors of `supervisor.update`.
 ---@param sup dozor.Dest
 ---@param options dozor.planned.Update
+---@param watch? dozor.planned.Watch that of a reload, which updates only its own node's roots
 ---@return dozor.planned.Change[]
-function M.request(sup, options)
+function M.request(sup, options, watch)
   if type(sup) == "string" then sup = core.whereis_dest(sup) or sup end -- the name may pass to another process
   options = util.merge({}, options)
   if options.reload == true then options.reload = core.self() end
@@ -327,7 +371,7 @@ function M.request(sup, options)
   local changes = M.plan(sup, options, kinds)
   if options.dry_run then return changes end
   M.check_caller(changes, core.own_path())
-  direct_on_its_node(sup, options, kinds)
+  direct_on_its_node(sup, options, kinds, watch)
   return changes
 end
 

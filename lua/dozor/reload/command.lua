@@ -306,22 +306,25 @@ end
 local function outdated_now(reload) return (outdated_of(change_all(reload, "outdated", "apply"))) end
 
 ---@return dozor.reload.Round
-local function request_for(round, pids)
+local function request_for(round, pids, tried)
   local by_node = {}
   for _, step in ipairs(round) do
     by_node[step.node] = util.append(by_node[step.node] or {}, { step.index })
   end
-  return { steps = by_node, pids = pids }
+  return { steps = by_node, pids = pids, tried = tried }
 end
 
 local function apply_steps(reload, steps)
+  local tried = {}
   for _, round in ipairs(rounds_of(steps)) do
     local step, pids = round[1], {}
     if step.action ~= "prepare" then
       begin_activity(reload, (step.action == "remove" and "stopping " or "updating ") .. step.path)
       pids = outdated_now(reload)
     end
-    change_all(reload, "apply", request_for(round, pids))
+    for _, reply in ipairs(change_all(reload, "apply", request_for(round, pids, tried))) do
+      util.merge(tried, reply.value)
+    end
   end
 end
 
@@ -329,6 +332,7 @@ end
 local function apply(reload, steps)
   change_all(reload, "take")
   apply_steps(reload, steps)
+  change_all(reload, "watch")
 
   -- A child may have started with the old code since the plan, under a supervisor without a step.
   local pids = outdated_now(reload)

@@ -30,10 +30,12 @@ local VALUE_BYTES = 400 -- of an old or a new value in the plan
 ---@field taken_at number when the node took the new code, on the wall clock
 ---@field project table see project.lua
 ---@field steps table[] the plan
+---@field watch dozor.planned.Watch
 
 ---@class dozor.reload.Round the steps that the nodes run at the same time
 ---@field steps table<string, integer[]> their indexes, by node
 ---@field pids dozor.Pid[] the outdated processes of all nodes
+---@field tried table<string, true> see dozor.planned.Watch; of all nodes
 
 local function value_text(name, value)
   local copy, is_truncated = redaction.copy(name, value, VALUE_BYTES)
@@ -134,17 +136,23 @@ function handle.take(reload)
   sockets.keep(reload.steps)
   code.take(reload.reading)
   reload.taken_at = core.wall_ms()
+  reload.watch = util.merge(update.new_watch(), { roots = {}, started_at = core.now() })
   project.find_unstaged(reload.project)
 end
 
+--- Returns `tried`.
 ---@param round dozor.reload.Round
 function handle.apply(reload, round)
+  reload.watch.tried = round.tried
   for _, index in ipairs(round.steps[core.node()] or {}) do
-    project.apply(reload.project, index, round.pids)
+    project.apply(reload.project, index, round.pids, reload.watch)
   end
+  return round.tried
 end
 
-function handle.refresh(reload, pids) project.refresh(reload.project, pids) end
+function handle.watch(reload) update.watch_all(reload.watch) end
+
+function handle.refresh(_, pids) project.refresh(pids) end
 
 --- Returns the number of crashes since the node took the new code, and the last of them.
 function handle.crashes(reload)

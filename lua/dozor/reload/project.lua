@@ -442,14 +442,14 @@ end
 -- ----------------------------------------------------------------------------------------------- planning --
 
 --- Sends an update to a running supervisor, and returns its changes.
-local function request(target, fields)
+local function request(target, fields, watch)
   fields.reload = true
   if target.is_shared then
     fields.spec_name = target.spec_name
-    return unless_gone(shared_update.update, target.root, fields) or {}
+    return unless_gone(shared_update.update, target.root, fields, watch) or {}
   end
   fields.spec = fields.spec and specs.prepare(fields.spec, target.spec_name)
-  return unless_gone(update.request, target.root, fields) or {}
+  return unless_gone(update.request, target.root, fields, watch) or {}
 end
 
 local function change_of(action, path, id)
@@ -598,10 +598,10 @@ local function note_started(target)
   start_order.set_started(target.entry, { name = target.name, path = target.path })
 end
 
-local function add(target, watch_ms)
+local function add(target, watch)
   if target.is_shared then
     target.root = target.name
-    shared_update.add(target.spec, target.spec_name, watch_ms)
+    shared_update.add(target.spec, target.spec_name, watch)
     return
   end
 
@@ -609,7 +609,7 @@ local function add(target, watch_ms)
   local empty = util.merge({}, specs.flatten(target.spec))
   empty.children = empty.children and {}
   target.root = start_order.start_root(supervisor, target.entry, empty)
-  request(target, { spec = target.spec, watch_ms = watch_ms })
+  request(target, { spec = target.spec }, watch)
 end
 
 local function stop(target)
@@ -620,13 +620,20 @@ local function stop(target)
   unless_gone(supervisor.stop, target.root)
 end
 
+--- False if the step only restarts children with new code.
+local function changes_spec(target, step)
+  for _, change in ipairs(step.changes) do
+    if change.action == "start" or change.fields[1] then return true end
+  end
+  return target.is_modified
+end
+
 --- Applies one step, after `code.take`. Raises the supervisor's error; the step must then be undone too.
 ---@param p dozor.reload.Project
 ---@param index integer
 ---@param outdated dozor.Pid[]
----@param watch_ms? integer
----@return table[] changes
-function M.apply(p, index, outdated, watch_ms)
+---@param watch dozor.planned.Watch
+function M.apply(p, index, outdated, watch)
   local step, target = p.steps[index].step, p.steps[index].target
   target.is_begun = true
   if step.action == "remove" then
@@ -634,7 +641,7 @@ function M.apply(p, index, outdated, watch_ms)
     p.entries[target.old.key] = nil
     publish(p)
     start_order.set_started(target.old, nil)
-    return step.changes
+    return
   end
 
   if target.entry then
@@ -642,16 +649,15 @@ function M.apply(p, index, outdated, watch_ms)
     p.entries[target.entry.key] = util.merge({ is_uncommitted = true }, target.entry)
     publish(p)
   end
+
+  watch.scope = changes_spec(target, step) and tostring(step.order) or ""
   if step.action == "add" then
-    add(target, watch_ms)
+    add(target, watch)
   elseif step.action == "prepare" then
     unless_gone(shared_update.prepare, target.root, target.spec, target.spec_name)
   elseif not step.state then
-    local changes =
-      request(target, { spec = target.spec, outdated = outdated, release = p.release, watch_ms = watch_ms })
-    if not (target.is_shared and target.spec) then return changes end -- otherwise "prepare" has taken some
+    request(target, { spec = target.spec, outdated = outdated, release = p.release }, watch)
   end
-  return step.changes
 end
 
 --- Undoes a step if its supervisor has changed, after `code.undo`. Raises if a child fails to start again.
@@ -691,13 +697,10 @@ end
 
 --- Restarts the outdated children of all of this node's supervisors, which keep their specs.
 ---@param outdated dozor.Pid[]
----@return table[] changes
-function M.refresh(_, outdated)
-  local changes = {}
+function M.refresh(outdated)
   for _, target in ipairs(outdated[1] and running_supervisors() or {}) do
-    util.append(changes, request(target, { outdated = outdated }))
+    request(target, { outdated = outdated })
   end
-  return changes
 end
 
 --- Makes the new config the running one. Nothing can be undone afterwards.

@@ -30,7 +30,6 @@ local KINDS = {
 ---@field outdated? dozor.Pid[] the processes to restart, on any node
 ---@field release? any see planned/update.lua
 ---@field dry_run? boolean
----@field watch_ms? number
 
 ---@class dozor.routing.SharedUpdate
 ---@field name string
@@ -41,7 +40,6 @@ local KINDS = {
 ---@field spec? table prepared
 ---@field outdated? dozor.Pid[]
 ---@field release? any
----@field watch_ms? number
 
 local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
 
@@ -54,7 +52,7 @@ local function new_context(name, options)
     errors.raise("supervisor_not_found", text:format(name), { supervisor = name })
   end
   local context = { name = name, kind = own.kind, supervisor = own.supervisor, owner = core.self() }
-  context.outdated, context.release, context.watch_ms = options.outdated, options.release, options.watch_ms
+  context.outdated, context.release = options.outdated, options.release
   if not options.spec then return context end
 
   context.spec = shared_supervisor.prepare(options.spec, options.spec_name)
@@ -74,7 +72,7 @@ end
 ---@return dozor.planned.Update
 local function options_of(context, is_undo)
   local options = { undo = is_undo, reload = context.owner, is_public = context.is_public }
-  options.outdated, options.release, options.watch_ms = context.outdated, context.release, context.watch_ms
+  options.outdated, options.release = context.outdated, context.release
   if not is_undo then options.spec = context.spec end
   return options
 end
@@ -203,14 +201,15 @@ end
 --- stays until `undo`. The result lacks what `prepare` has taken already.
 ---@param name string
 ---@param options dozor.routing.SharedUpdateOptions
+---@param watch? dozor.planned.Watch
 ---@return table[] changes
-function M.update(name, options)
+function M.update(name, options, watch)
   local context = new_context(name, options)
   if options.dry_run then return plan(context, {}) end
   return in_turn(context, function()
     local kinds = {}
     local changes = plan(context, kinds)
-    update.direct(target_of(context), options_of(context), kinds)
+    update.direct(target_of(context), options_of(context), kinds, watch)
     return changes
   end)
 end
@@ -238,12 +237,12 @@ end
 --- Like `supervisor.start_shared`, but raises if a listed child fails to start. The share then remains.
 ---@param spec table
 ---@param spec_name? string
----@param watch_ms? number
+---@param watch? dozor.planned.Watch
 ---@return string name
-function M.add(spec, spec_name, watch_ms)
+function M.add(spec, spec_name, watch)
   local name = shared_supervisor.start_shared(spec, spec_name, nil, core.now() + PEERS_MS)
-  local context = new_context(name, { watch_ms = watch_ms })
-  in_turn(context, function() update.direct(target_of(context, true), options_of(context), {}) end)
+  local context = new_context(name, {})
+  in_turn(context, function() update.direct(target_of(context, true), options_of(context), {}, watch) end)
   return name
 end
 

@@ -219,6 +219,7 @@ M.sections = {
   { name = "subtrees",
     row("reload-subtrees", "a node's own template", "own_ms", "ms"),
     row("reload-subtrees", "a shared template", "shared_ms", "ms"),
+    row("reload-supervisors", "for comparison: 96 children of 8 shared supervisors, on 3 nodes", "reload_ms", "ms"),
   },
   { name = "nodes",
     row("remote-latency", "one remote call after another, median", "p50_us", "us", OTP,

@@ -15,6 +15,7 @@ return {
   durable = %s,
   init = function(arg)
     assert(arg ~= "bad", "bad argument")
+    assert(RELEASE ~= "unstartable", "bad release")
     dozor.sleep(arg == "late" and 3000 or 100)
     dozor.cast(OBSERVER, { started = RELEASE })
     if RELEASE == "crashing" then dozor.send_after(300, dozor.self(), "crash") end
@@ -22,6 +23,8 @@ return {
   end,
   handle_call = function(msg, state)
     assert(msg ~= "crash", "bad request")
+    if RELEASE:find "^typo" then io.lines(RELEASE) end
+    if msg == "work" then dozor.sleep(5000) end
     return { pid = dozor.self(), arg = state.arg, release = RELEASE }
   end,
   handle_info = function() error "bad release" end,
@@ -154,6 +157,7 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.expect_crash "bad request"
     set_up()
     S[kind] { name = "top", children = { { id = "x", behavior = "entity" } } }
+    assert(not pcall(dozor.call, dozor.address("top", "x"), "crash")) -- the old code has the same error
     ask "x"
     dozor.spawn(function()
       cluster.wait_until(function() return seen.starts.new end)
@@ -162,6 +166,73 @@ for _, kind in ipairs { "start", "start_shared" } do
     install "new"
     assert(reload():find "1 crash on [^\n]*top/x: [^\n]*bad request")
     test.equal(ask("x").release, "new")
+  end)
+
+  test(kind .. ": a new error undoes a reload after its first child, each time, unless it is forced", function()
+    test.expect_crash "typo"
+    set_up()
+    S[kind] { name = "top", children = listed(8, { behavior = "entity" }) }
+    local function release_of(i) return select(2, pcall(ask, "c" .. i)).release end
+    for i = 1, 8 do
+      dozor.spawn(function()
+        while true do
+          release_of(i)
+          dozor.sleep(STEP_MS)
+        end
+      end)
+    end
+    local last = ask("c8").pid
+
+    install("typo_" .. kind) -- the first node remembers the errors of the other test
+    for _ = 1, 2 do
+      local result = command "reload"
+      assert(result.code == 1 and result.text:find "new error[^\n]*typo.*was undone.*%-%-force", result.text)
+      test.equal(release_of(1), "old")
+    end
+    test.equal(ask("c8").pid, last)
+    test.equal(command("reload", "--force").code, 0)
+  end)
+
+  test(kind .. ": new code is watched once for all supervisors, and again at the end", function()
+    set_up()
+    for i = 1, 8 do
+      S[kind] { name = "top" .. i, children = listed(2, { behavior = "slow" }) }
+    end
+    cluster.wait_until(function() return seen.running == 16 end)
+    install "new"
+    local began = dozor.now()
+    reload()
+    local waited_ms = dozor.now() - began - 16 * 2 * STEP_MS
+    assert(waited_ms >= 2 * WATCH_MS and waited_ms < 4 * WATCH_MS, waited_ms)
+  end)
+
+  test(kind .. ": the last watch undoes a reload for a child whose own update is over", function()
+    test.expect_crash "bad release"
+    set_up()
+    S[kind] { name = "top", children = listed(2, { behavior = "slow" }) }
+    cluster.wait_until(function() return seen.running == 2 end)
+    dozor.spawn(function()
+      cluster.wait_until(function() return seen.starts.new == 2 end)
+      dozor.send_after(WATCH_MS / 2, ask("c2").pid, "crash")
+    end)
+    install "new"
+    test.equal(command("reload", "--force").code, 1)
+    test.equal({ ask("c1").release, ask("c2").release }, { "old", "old" })
+  end)
+
+  test(kind .. ": a drain does not hide code that cannot start from a reload", function()
+    test.expect_crash "bad release"
+    set_up()
+    S[kind] { name = "top", node_selector = "round_robin", children = listed(1, { behavior = "slow" }) }
+    ask "c1"
+    test.equal(command("move", "top/c1", cluster.B).code, 0)
+    dozor.spawn(function() dozor.call(dozor.address("top", "c1"), "work", 60000) end)
+    dozor.spawn(function() command("drain", cluster.B) end)
+    dozor.sleep(1000)
+
+    install "unstartable"
+    test.equal(command("reload", "--force").code, 1)
+    test.equal(ask("c1").release, "old")
   end)
 
   test(kind .. ": a child that is still starting gets the new code", function()

@@ -175,9 +175,10 @@ static void store_event(struct vm *vm, const struct proc *p, const struct log_fi
     struct build b = BUILD_EMPTY;
     if (pid_is_none(rt->events))
         return;
-    build_map(&b, 3 + (uint32_t)count);
+    build_map(&b, 4 + (uint32_t)count);
     build_kstring(&b, "type", "process_crashed");
     build_kint(&b, "handled", p->handled);
+    build_kint(&b, "started_at", (int64_t)p->started_ms);
     build_kpid(&b, "pid", &rt->nodes, p->pid);
     for (size_t i = 0; i < count; i++) {
         if (fields[i].is_json && *fields[i].value)

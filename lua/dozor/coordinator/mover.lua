@@ -245,6 +245,11 @@ local function transfer(unit, request, node)
     progress.stage = "direct"
   end
 
+  -- An update that is waiting for this unit needs to know how the new code has fared.
+  local has_raised = peer and not ok
+  if has_raised then unit.restart_error = outcome end
+  if ok and outcome then unit.next_pid = outcome.pid end
+
   -- If the other node has claimed the record, this node's token is out of date. The store then ignores the
   -- release, which only removes the unit from this node.
   claims.release(unit)
@@ -253,7 +258,6 @@ local function transfer(unit, request, node)
   -- The other node has not started the unit. An error of that start fails an update, and also `dozor move`,
   -- which first tries this node again. In all other cases the selector runs again. It never chooses a node
   -- that is draining or closed, so in a drain the unit stays down until another node can take it.
-  local has_raised = peer and not ok
   if has_raised and request.cause == "update" then error(outcome, 0) end
   if has_raised and request.purpose == "move" then
     request.to = core.node()

@@ -60,7 +60,8 @@ local me = peers.me
 ---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
 ---@field is_durable? boolean the process saves its state in the record
 ---@field has_finished? true the last process has ended the work by its own act, even if it was being stopped
----@field restart_error? dozor.Error why a restart on request has failed, which ends the unit
+---@field restart_error? dozor.Error why a restart on request or a move has failed, which ends the unit
+---@field next_pid? dozor.Pid its process on the node to which it has moved
 ---@field was_handed_over? true a handover has begun, so the processes may have set messages aside
 ---@field has_work? boolean the last process has left alarms or messages that are due
 ---@field is_forgotten? boolean the last process has called `dozor.forget`, and the unit is on demand

@@ -30,7 +30,7 @@ local AT_ONCE = 500
 local SPEC_FIELDS = util.words [[children order template idle_timeout_ms max_children keep_ids_ms strategy
   auto_shutdown rebalance selects_root needs_match]]
 local IS_NO_CRASH = util.set_of { "normal", "shutdown", "idle", "fenced", "superseded", "noconnection" }
-local IS_GONE = util.set_of { "noproc", "child_not_found", "supervisor_not_found" }
+local IS_NOT_WANTED = util.set_of { "noproc", "child_not_found", "supervisor_not_found" } -- stopped or removed
 local LACKS_NODE = util.set_of { "no_available_node", "noconnection" }
 local me = peers.me
 
@@ -339,7 +339,7 @@ local function start(run, id, revives)
   local registration = run.share.registration
   local request = requests.new { name = registration.name, id = id, origin = me.node, revives = revives }
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
-  if not ok then return IS_GONE[outcome.code] or note_failure(run, id, outcome) end
+  if not ok then return IS_NOT_WANTED[outcome.code] or note_failure(run, id, outcome) end
   local reason = outcome.exit_reason -- no supervisor remembers it for a temporary child
   if reason and not IS_NO_CRASH[code_of(reason)] then return note_failure(run, id, reason) end
   if outcome.kind == "running" then return watch(run, id, outcome.pid) end
@@ -354,15 +354,20 @@ local function start(run, id, revives)
   tasks.start(keep_starting, registration, id, revives)
 end
 
+--- Watches a unit that something else has restarted or moved, because that start has tried the new code.
+local function follow(run, unit)
+  local err = unit.restart_error
+  if err then return not IS_NOT_WANTED[err.code] and note_failure(run, unit.id, err) end
+  if unit.pid then return watch(run, unit.id, unit.pid) end
+  return unit.next_pid and watch(run, unit.id, unit.next_pid)
+end
+
 local function restart(run, unit, stale_pid)
   local function is_due() return not (unit.pid and stale_pid) or unit.pid == stale_pid end
-  if not mover.prepare_restart(unit, is_due) then
-    local err = unit.restart_error -- another restart has come first, and has tried the new code
-    return err and not IS_GONE[err.code] and note_failure(run, unit.id, err)
-  end
+  if not mover.prepare_restart(unit, is_due) then return follow(run, unit) end
 
   local ok, result = pcall(units.restart, unit, true) ---@type boolean, any
-  if ok or IS_GONE[result.code] or not claims.has_lease(unit) then
+  if ok or IS_NOT_WANTED[result.code] or not claims.has_lease(unit) then
     units.end_operation(unit)
     return ok and result and watch(run, unit.id, result)
   end

@@ -7,6 +7,7 @@ local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.inspect.workflow_records"
 
 local M = {
+  crashes_by_code = require("dozor.inspect.new_errors").of_node,
   dismiss_problems = require("dozor.inspect.dismissals").add,
   evaluate = require("dozor.control.literal").evaluate,
   event_hub = core.events,

@@ -9,6 +9,7 @@ local core = require "dozor.core"
 local checks = require "dozor.reload.checks"
 local find = require "dozor.inspect.find"
 local handover = require "dozor.planned.handover"
+local new_errors = require "dozor.inspect.new_errors"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local plans = require "dozor.reload.plan"
@@ -328,15 +329,33 @@ local function apply_steps(reload, steps)
   end
 end
 
+---@return dozor.inspect.ErrorScope
+local function error_scope(reload, steps)
+  local scope = { behaviors = {}, nodes = {} }
+  for i, reply in ipairs(reload.readings) do
+    scope.nodes[i] = reply.node
+    util.merge(scope.behaviors, reply.value.code.behaviors)
+  end
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      local is_changed = change.action == "start" or change.action == "restart" and not change.because
+      if is_changed and change.behavior then scope.behaviors[change.behavior] = true end
+    end
+  end
+  return scope
+end
+
 --- Does all that can be undone.
 local function apply(reload, steps)
-  change_all(reload, "take")
+  local scope = not reload.client.options.force and error_scope(reload, steps) or nil
+  change_all(reload, "take", scope)
   apply_steps(reload, steps)
   change_all(reload, "watch")
 
   -- A child may have started with the old code since the plan, under a supervisor without a step.
   local pids = outdated_now(reload)
   if pids[1] then change_all(reload, "refresh", pids) end
+  if scope then new_errors.check(scope) end
 end
 
 --- Returns all nodes to their old code, and then all supervisors to their old specs. Goes on after a
@@ -392,6 +411,7 @@ local function failure_text(failure)
     local path = err.path or paths.join(path_of(err.supervisor_id or ""), err.child_id)
     return ("%s failed to start: %s"):format(path, text.line(text.cause(err)))
   end
+  if err.is_new_error then return text.line(err.message) end
   return (failure.node and ("on %s: "):format(text.short(failure.node)) or "") .. text.line(text.reason(err))
 end
 
@@ -426,6 +446,9 @@ local function abandon(reload, steps, failure)
     client.err("  the reload was undone on the other nodes; see dozor nodes, then run again: dozor reload\n")
   else
     client.err "  the reload was undone; all nodes run the old code and specs\n"
+  end
+  if can_undo and (failure.error or failure).is_new_error then
+    client.err "  to accept such crashes: dozor reload --force\n"
   end
   if can_undo then undo_strands_workflows(reload, steps) end -- they have gone on since the first check
   await_requests(reload)

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local code = require "dozor.runtime.release.code"
 local common = require "dozor.inspect.queries.common"
+local new_errors = require "dozor.inspect.new_errors"
 local outdated = require "dozor.inspect.outdated"
 local process = require "dozor.process"
 local project = require "dozor.reload.project"
@@ -130,13 +131,17 @@ function handle.is_storeless(reload, name) return code.evaluate(reload.reading, 
 
 function handle.has_new_spec(reload, path) return project.has_new_spec(reload.project, path) end
 
-function handle.take(reload)
+---@param scope? dozor.inspect.ErrorScope nil if new errors are accepted
+function handle.take(reload, scope)
   process.trap_exit(true) -- from now on, a request runs to its end even if the reload's node is lost
   if not process.whereis(PROTECTOR) then update.protect(true) end
   sockets.keep(reload.steps)
-  code.take(reload.reading)
+
   reload.taken_at = core.wall_ms()
+  new_errors.note_take()
+  code.take(reload.reading)
   reload.watch = util.merge(update.new_watch(), { roots = {}, started_at = core.now() })
+  reload.watch.check = scope and function() new_errors.check(scope) end
   project.find_unstaged(reload.project)
 end
 
@@ -181,6 +186,7 @@ end
 
 function handle.undo_code(reload)
   code.undo(reload.reading)
+  if reload.taken_at then new_errors.note_undo() end
   project.find_unstaged(reload.project)
 end
 

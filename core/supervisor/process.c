@@ -243,7 +243,8 @@ static void qualify_stop(struct thread *t, struct supervisor *s, struct pid chil
         send_mode(t, s, child, "last");
 
     bool may_be_in_handover = s->is_leaving || s->has_prepared;
-    bool tree_ends = !s->is_leaving || s->is_final || sup->is_auto_shutdown || sup->significant_finished;
+    bool tree_ends =
+        !s->is_leaving || s->is_final || sup->end_cause == END_AUTO_SHUTDOWN || sup->significant_finished;
     if (may_be_in_handover && (c->stop_reason != STOP_OWN || (sup->phase == PHASE_STOPPING && tree_ends)))
         send_mode(t, s, child, "final");
 }
@@ -510,7 +511,7 @@ static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t no
         starts_keep_early(s, m);
         return;
     }
-    if (s->is_leaving && !s->sup->is_auto_shutdown && (how & SUP_VOLUNTARY))
+    if (s->is_leaving && s->sup->end_cause != END_AUTO_SHUTDOWN && (how & SUP_VOLUNTARY))
         info_log_late_finish(s, m);
 
     if (lost)

@@ -47,7 +47,7 @@ void requests_start_again(struct sup *s, struct sup_child *c)
 
 static bool needs_handover(const struct sup *s, const struct sup_child *c)
 {
-    return c->phase == IS_RUNNING && !s->op.is_prepared && s->op.target.found != c->at.node_hash;
+    return c->phase == IS_RUNNING && s->op.stage == STAGE_FIRST && s->op.target.found != c->at.node_hash;
 }
 
 /* Ends the operation for the time of the handover. The request then returns to the queue, with its node. */
@@ -108,7 +108,7 @@ static void begin_restart(struct sup *s, const struct sup_entry *e, struct sup_c
     sup_op_begin(s, OP_RESTART_CHILD);
     s->op.requester = e->requester;
     s->op.child = c;
-    s->op.is_prepared = e->found != 0;
+    s->op.stage = e->found != 0 ? STAGE_PREPARED : STAGE_FIRST;
     s->op.target = (struct sup_target){
         .to = e->to, .found = e->found, .dry_run = e->dry_run, .round_robin = s->round_robin};
     requests_target_found(s, target_begin(s));

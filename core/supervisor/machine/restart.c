@@ -479,7 +479,7 @@ static void start_next_in_group(struct sup *s)
 static void begin_group_starts(struct sup *s)
 {
     struct sup_child *from = s->op.child;
-    s->op.starting = true;
+    s->op.stage = STAGE_STARTING;
 
     /* The operation ends for the length of the delay, so that the supervisor can serve requests. The retry
      * then begins a new group restart. */
@@ -521,7 +521,7 @@ void restart_group(struct sup *s, struct sup_child *from, uint64_t delay_ms)
 void restart_resume_group(struct sup *s, struct sup_child *cursor)
 {
     sup_op_begin(s, OP_RESTART_GROUP);
-    s->op.starting = true;
+    s->op.stage = STAGE_STARTING;
     s->op.cursor = scope_of(s) == SCOPE_ALL ? children_first(s) : cursor;
     start_next_in_group(s);
 }
@@ -545,7 +545,7 @@ static void check_auto_shutdown_in_group(struct sup *s, const struct sup_child *
 
 void restart_stopped(struct sup *s, struct sup_child *c)
 {
-    ASSERT(!s->op.starting);
+    ASSERT(s->op.stage == STAGE_FIRST);
     join_group(s, c);
 
     /* Unlike a sibling that only the group has stopped, an evicted temporary child counts as lost. */
@@ -559,7 +559,7 @@ void restart_stopped(struct sup *s, struct sup_child *c)
 void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                            const struct sup_failure *failure)
 {
-    ASSERT(s->op.starting);
+    ASSERT(s->op.stage == STAGE_STARTING);
     apply_outcome(s, c, outcome, failure);
     if (s->op.kind != OP_RESTART_GROUP) /* the supervisor has begun to stop */
         return;

@@ -32,7 +32,7 @@ static void finish(struct sup *s)
     ASSERT(list_empty(&s->children) && s->active == 0);
     s->phase = PHASE_ENDED;
     if (has_finished_meanwhile(s)) {
-        s->is_auto_shutdown = true;
+        s->end_cause = END_AUTO_SHUTDOWN;
         sup_reason_text(&s->exit_reason, "shutdown");
     }
     if (s->was_ready) /* otherwise no supervisor_started event was emitted */
@@ -41,9 +41,9 @@ static void finish(struct sup *s)
     report_action(s, SUP_EXIT)->as.exit = (struct sup_exit){
         .reason = s->exit_reason.data,
         .len = s->exit_reason.len,
-        .gave_up = s->gave_up,
-        .is_auto_shutdown = s->is_auto_shutdown,
-        .child_failed = s->is_auto_shutdown && s->significant_failed,
+        .gave_up = s->end_cause == END_GAVE_UP,
+        .is_auto_shutdown = s->end_cause == END_AUTO_SHUTDOWN,
+        .child_failed = s->end_cause == END_AUTO_SHUTDOWN && s->significant_failed,
         .start_failed = !s->was_ready,
         .code = s->start_error_code,
         .error = s->start_error.data,
@@ -131,10 +131,10 @@ void shutdown_step(struct sup *s)
     ASSERT(s->phase == PHASE_STOPPING);
     if (!stops_all_at_once(s)) {
         stop_next_in_order(s);
-    } else if (!s->op.has_sent_stops) {
+    } else if (s->op.stage == STAGE_FIRST) {
         /* The list is traversed only once. After that, shutdown_child_gone removes each record. */
         stop_all_at_once(s);
-        s->op.has_sent_stops = true;
+        s->op.stage = STAGE_STOPS_SENT;
     }
 
     if (list_empty(&s->children))
@@ -323,7 +323,7 @@ void shutdown_boot_failed(struct sup *s, struct sup_child *c, const struct sup_f
 static void give_up(struct sup *s, const struct sup_blob *reason)
 {
     if (!sup_is_local_supervisor(s)) {
-        s->gave_up = true;
+        s->end_cause = END_GAVE_UP;
         shutdown_begin(s, reason->data, reason->len);
         return;
     }
@@ -383,7 +383,8 @@ void shutdown_check_auto(struct sup *s, const struct child_spec *ended, bool has
     /* A failure is remembered, because with all_significant a later child may cause the shutdown. */
     s->significant_failed |= has_failed;
 
-    s->is_auto_shutdown = when == AUTO_ANY_SIGNIFICANT || s->significant_active == 0;
-    if (s->is_auto_shutdown)
-        shutdown_begin(s, shutdown, sizeof shutdown);
+    if (when == AUTO_ALL_SIGNIFICANT && s->significant_active > 0)
+        return;
+    s->end_cause = END_AUTO_SHUTDOWN;
+    shutdown_begin(s, shutdown, sizeof shutdown);
 }

@@ -311,23 +311,29 @@ struct sup_target {
     uint64_t round_robin; /* the round-robin counter before the search */
 };
 
+/* How far an operation with two parts has come. */
+enum op_stage {
+    STAGE_FIRST,
+    STAGE_STARTING,   /* RESTART_GROUP: all children have stopped */
+    STAGE_PREPARED,   /* RESTART_CHILD: the handover is over */
+    STAGE_STOPS_SENT, /* SHUTDOWN: all children have been asked to stop at once */
+};
+
 struct sup_op {
     enum sup_op_kind kind;
     uint64_t requester;
-    struct sup_child *child;     /* the target of the request; for RESTART_GROUP, the child that crashed */
-    struct sup_child *waiting;   /* the child whose STOP is outstanding */
-    struct sup_child *cursor;    /* RESTART_GROUP: the next child to stop (in reverse order) or start */
-    struct sup_child *last;      /* RESTART_GROUP: the last child to stop, or NULL to stop all */
-    bool starting;               /* RESTART_GROUP: stopping is complete, and starting has begun */
+    struct sup_child *child;   /* the target of the request; for RESTART_GROUP, the child that crashed */
+    struct sup_child *waiting; /* the child whose STOP is outstanding */
+    struct sup_child *cursor;  /* RESTART_GROUP: the next child to stop (in reverse order) or start */
+    struct sup_child *last;    /* RESTART_GROUP: the last child to stop, or NULL to stop all */
+    enum op_stage stage;
     uint64_t delay_ms;           /* RESTART_GROUP: the delay between stopping and starting */
     struct sup_target target;    /* RESTART_CHILD */
-    bool is_prepared;            /* RESTART_CHILD: the handover is over */
     bool resume;                 /* when done, resume the group restart that a child was blocking */
     bool was_active;             /* RESTART_CHILD: the child was not stopped before the request */
     struct list todo;            /* RESTART: the children to start */
     uint32_t outstanding_starts; /* RESTART: the number of starts in progress */
     bool serial;                 /* RESTART: start the children one at a time */
-    bool has_sent_stops;         /* SHUTDOWN: all children have been asked to stop at once */
     size_t boot_index;           /* BOOT: the next child in the spec */
 };
 
@@ -394,6 +400,9 @@ struct sup_update {
 
 enum sup_phase { PHASE_NEW, PHASE_BOOTING, PHASE_READY, PHASE_STOPPING, PHASE_ENDED };
 
+/* Why a supervisor is exiting. */
+enum sup_end_cause { END_ON_REQUEST, END_GAVE_UP, END_AUTO_SHUTDOWN };
+
 struct sup_scratch; /* memory that actions point to */
 
 struct sup {
@@ -444,8 +453,7 @@ struct sup {
     uint64_t total_restarts;
     uint64_t node_failure_restarts;
 
-    bool gave_up;            /* the supervisor is exiting because of too many restarts */
-    bool is_auto_shutdown;   /* the supervisor is exiting because of auto_shutdown */
+    enum sup_end_cause end_cause;
     bool significant_failed; /* a significant child has failed, and was not restarted */
     /* During a shutdown: whether any significant child has finished by itself, and whether any has been
      * removed before it finished. They decide whether the supervisor's exit counts as an auto-shutdown. */

@@ -86,7 +86,7 @@ struct start_result target_begin(struct sup *s)
 
     /* After a handover, the node that was found before it only has to be still eligible. */
     struct selector_query q = query_of(s);
-    if (s->op.is_prepared &&
+    if (s->op.stage == STAGE_PREPARED &&
         place_check_node(&q, s->op.target.found, &(size_t){0}, &(const char *){NULL}) == OK)
         return (struct start_result){s->op.child, OUTCOME_UP, NULL};
     return choose(s);

@@ -53,6 +53,7 @@ local OVERTIME_FRACTION = 0.1 -- transfers may end this late, so that a few inte
 
 --- The exit reason of a tree that is moving. It shows the other nodes that the tree has not finished.
 local MOVED = { code = "shutdown", cause = "moved" }
+local SAME_NODE = { code = "no_available_node", message = "placed on the same node again" }
 
 ---@alias dozor.coordinator.MoveKind
 ---| "moved" the child runs on the node `to`; in a dry run, it would
@@ -61,14 +62,16 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---| "busy" the child did not get ready in time
 ---| "failed" the unit was stopped, and has not started again yet because of `cause`
 
----@class dozor.coordinator.Move
+---@class dozor.coordinator.MoveResult
 ---@field kind dozor.coordinator.MoveKind
----@field path string
----@field supervisor string the path of the child's supervisor; for a whole tree, the same as `path`
----@field from string
 ---@field to? string
 ---@field cause? dozor.Error
 ---@field losses? dozor.planned.Losses
+
+---@class dozor.coordinator.Move: dozor.coordinator.MoveResult
+---@field path string
+---@field supervisor string the path of the child's supervisor; for a whole tree, the same as `path`
+---@field from string
 
 ---@class dozor.coordinator.MoveOptions
 ---@field cause dozor.coordinator.MoveCause the cause that is reported in the event `child_migrated`
@@ -316,10 +319,10 @@ local function report_late(reserve)
   log.warn(text, { processes_left = reserve.total })
 end
 
---- Moves a unit if its selector picks another node. Returns the `kind`, `to`, `cause` and `losses` of the
---- move. Returns nothing if the unit is gone, or stays on a node that it does not have to leave.
+--- Moves a unit if its selector picks another node. Returns nil if the unit is gone, or stays on a node that
+--- it does not have to leave.
 ---@param options dozor.coordinator.MoveOptions
----@return dozor.coordinator.MoveKind?, string?, dozor.Error?, dozor.planned.Losses?
+---@return dozor.coordinator.MoveResult?
 local function move_unit(unit, options)
   if not units.begin_operation(unit, "move") then return end
 
@@ -341,19 +344,18 @@ local function move_unit(unit, options)
   if stays_here then
     units.end_operation(unit)
     if not options.leaves then return end
-    if units.is_pinned(unit) then return "pinned", nil, cause end
-    return "no_node", nil, cause
+    return { kind = units.is_pinned(unit) and "pinned" or "no_node", cause = cause }
   end
 
   if options.dry_run then
     units.end_operation(unit)
-    return "moved", node
+    return { kind = "moved", to = node }
   end
 
   local agreed_node = not is_hurried and node or nil
   local readiness, losses = await_ready(unit, request, agreed_node, options.deadline)
   if readiness == "changed" then return move_unit(unit, options) end
-  if readiness == "busy" then return "busy" end
+  if readiness == "busy" then return { kind = "busy" } end
 
   -- A transfer waits for the start on the other node. The scan or the next message starts a released unit.
   if is_hurried or is_late(options.reserve) then
@@ -362,13 +364,13 @@ local function move_unit(unit, options)
   end
 
   local ok, outcome = pcall(transfer, unit, request, node) ---@type boolean, table
-  if not ok then return "failed", nil, outcome end
+  if not ok then return { kind = "failed", cause = outcome } end
   if outcome.kind == "done" then return end
 
   -- If the chosen node has failed, the unit may have started on any other.
   local to = core.node_of(outcome.pid)
-  if to == core.node() then return "no_node", nil, { cause = "placed on the same node again" } end
-  return "moved", to, nil, losses
+  if to == core.node() then return { kind = "no_node", cause = SAME_NODE } end
+  return { kind = "moved", to = to, losses = losses }
 end
 
 --- Restarts the unit on this node, and ends the operation "restart". Raises the error of a failed start.
@@ -452,13 +454,10 @@ end
 
 --- Moves a unit off this node, which an update has excluded. Stops it if no other node accepts it.
 ---@param unit dozor.coordinator.Unit
----@return boolean is_moved
----@return dozor.Error? cause why the unit has not started on the other node
+---@return dozor.coordinator.MoveResult?
 function M.displace(unit)
   local deadline = core.now() + core.shutdown_timeout_ms
-  local options = { cause = "update", deadline = deadline, leaves = true, must_stop = true }
-  local kind, _, cause = move_unit(unit, options)
-  return kind == "moved", kind == "failed" and cause or nil
+  return move_unit(unit, { cause = "update", deadline = deadline, leaves = true, must_stop = true })
 end
 
 -- --------------------------------------------------------------------------------------------- many units --
@@ -470,10 +469,9 @@ local function move_units(list, options)
   local moves, left, all_done = {}, #list, {}
 
   local function run(unit, done)
-    local ok, kind, to, cause, losses = pcall(move_unit, unit, options)
-    if ok and kind then
-      local move = { kind = kind, path = unit.key, from = core.node(), to = to, cause = cause }
-      move.supervisor, move.losses = path.escape(unit.registration.name), losses
+    local ok, move = pcall(move_unit, unit, options) ---@type boolean, any
+    if ok and move then
+      move.path, move.supervisor, move.from = unit.key, path.escape(unit.registration.name), core.node()
       table.insert(moves, move)
     end
 
@@ -481,7 +479,7 @@ local function move_units(list, options)
     left = left - 1
     tasks.wake(done)
     if left == 0 then tasks.wake(all_done) end
-    if not ok then error(kind, 0) end
+    if not ok then error(move, 0) end
   end
 
   -- A move has a task of its own, so that a slow one can give up its slot to the next and still go on.

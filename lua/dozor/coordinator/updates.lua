@@ -376,7 +376,8 @@ local function restart(run, unit, stale_pid)
 end
 
 local function move(run, unit)
-  local is_moved, cause = mover.displace(unit)
+  local result = mover.displace(unit) or {}
+  local is_moved, cause = result.kind == "moved", result.kind == "failed" and result.cause
   if unit.has_finished then return end
   if cause and not LACKS_NODE[code_of(cause.cause)] then return note_failure(run, unit.id, cause) end
   if is_moved or unit.mode == "always_on" then start(run, unit.id) end -- to watch it, or to make it pending

@@ -46,10 +46,10 @@ static void new_operation_starts_with_cleared_state(void **state)
     struct sup s = {.phase = PHASE_READY};
     sup_op_begin(&s, OP_RESTART_GROUP);
     assert_int_equal(s.op.kind, OP_RESTART_GROUP);
-    s.op.starting = true;
+    s.op.stage = STAGE_STARTING;
     sup_op_end(&s);
     sup_op_begin(&s, OP_RESTART);
-    assert_false(s.op.starting);
+    assert_int_equal(s.op.stage, STAGE_FIRST);
     assert_true(list_empty(&s.op.todo));
     sup_op_end(&s);
     assert_int_equal(s.op.kind, OP_NONE);

@@ -76,5 +76,5 @@ bool deadline_shed_if_late(struct thread *t, struct proc *p, struct msg *call)
 void deadline_excuse(struct proc *p)
 {
     for (struct msg *m = mailbox_peek(&p->mail); m; m = msg_next(m))
-        m->sheds_ms = m->expires_ms;
+        deadline_excuse_one(m);
 }

@@ -48,5 +48,10 @@ static inline bool deadline_shed(struct thread *t, struct proc *p, struct msg *c
 /* Call when a process has been held up by something other than its own work, such as an unavailable store.
  * The calls that are in its mailbox now are then refused only if their callers stop waiting. */
 void deadline_excuse(struct proc *p);
+static inline void deadline_excuse_one(struct msg *m)
+{
+    if (m->expires_ms)
+        m->sheds_ms = m->expires_ms;
+}
 
 #endif

@@ -220,6 +220,7 @@ static bool find_next_turn(struct thread *t, struct proc *p, bool is_busy)
         } else if (!is_hurried && must_handle(t->rt, p, m, is_busy)) {
             return true;
         } else {
+            deadline_excuse_one(m);
             mailbox_push(&h->aside, mailbox_pop(&p->mail)); /* the message keeps its reserved room */
         }
     }

@@ -1,6 +1,7 @@
 /* test_handover.c - preparing a process to be stopped for a move. */
 #include "proc/handover.h"
 
+#include "proc/deadline.h"
 #include "proc/request.h"
 #include "stepped_runtime.h"
 
@@ -131,6 +132,23 @@ static void a_handover_that_nobody_completes_ends_after_the_limit_of_its_latest_
     stepped_fini(&s.runtime);
 }
 
+static void the_time_for_which_a_call_is_set_aside_is_not_overload(void **state)
+{
+    (void)state;
+    struct fixture s;
+    fixture_init(&s);
+    ask(&s, "hold");
+    struct msg *call = actor_msg(MSG_CALL, s.c->proc.pid, s.a->proc.pid, 1, 1);
+    uint64_t now_ms = env_now_ms(&s.runtime.env);
+    call->flags |= MSG_ADDRESSED;
+    deadline_set(call, now_ms, deadline_of_timeout(800, 800));
+    assert_int_equal(proc_send(&s.runtime.threads[1], &call), 0);
+    stepped_turn(&s.runtime);
+
+    assert_int_equal(deadline_get(handover_aside(&s.a->proc)->head, now_ms).patience_ms, 800);
+    stepped_fini(&s.runtime);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -138,6 +156,7 @@ int main(void)
         cmocka_unit_test(a_cancelled_handover_keeps_the_order_of_the_messages),
         cmocka_unit_test(a_process_with_a_deferred_call_serves_or_holds_until_the_caller_has_left),
         cmocka_unit_test(a_handover_that_nobody_completes_ends_after_the_limit_of_its_latest_request),
+        cmocka_unit_test(the_time_for_which_a_call_is_set_aside_is_not_overload),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

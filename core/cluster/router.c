@@ -174,7 +174,10 @@ static int send_named_local(struct router *r, struct thread *t, const char *name
                             struct msg **take)
 {
     struct msg *m = *take;
-    m->to = rt_whereis_local(r->rt, name, len);
+    bool may_wait = m->kind <= MSG_CALL && !msg_is_addressed(m);
+    m->to = may_wait ? names_route(&r->rt->names, name, len, true, &m->name_id) : PID_NONE;
+    if (pid_is_none(m->to))
+        m->to = rt_whereis_local(r->rt, name, len);
     if (!pid_is_none(m->to))
         return proc_send(t, take);
     *take = NULL;

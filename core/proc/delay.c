@@ -14,6 +14,7 @@ struct delayed {
     uint64_t delay_ms;
     uint16_t code;
     enum msg_kind kind;
+    delay_fn *fn; /* if set, is called in place of sending a message */
 };
 
 static void send_delayed(struct thread *t, struct delayed *d)
@@ -29,7 +30,10 @@ static void fire(struct thread *t, struct timer *timer)
 {
     struct delayed *d = container_of(timer, struct delayed, timer);
     list_remove(&d->all);
-    send_delayed(t, d);
+    if (d->fn)
+        d->fn(t, d->to, d->ref);
+    else
+        send_delayed(t, d);
     mem_free(d);
 }
 
@@ -44,10 +48,8 @@ static void arm(struct thread *t, void *request)
     timer_start_lazy(t, &d->timer, d->delay_ms * 1000000u);
 }
 
-static void send_after(struct thread *t, enum msg_kind kind, struct pid to, uint16_t code, uint64_t ref,
-                       uint64_t delay_ms)
+static void send_after(struct thread *t, struct delayed request, uint64_t delay_ms)
 {
-    struct delayed request = {.kind = kind, .to = to, .code = code, .ref = ref};
     request.delay_ms = delay_ms < UINT64_MAX / 2000000u ? delay_ms : UINT64_MAX / 2000000u;
     if (t->index == THREAD_SYSTEM)
         arm(t, &request);
@@ -57,12 +59,17 @@ static void send_after(struct thread *t, enum msg_kind kind, struct pid to, uint
 
 void delay_notice(struct thread *t, struct pid to, uint16_t code, uint64_t ref, uint64_t delay_ms)
 {
-    send_after(t, MSG_NOTICE, to, code, ref, delay_ms);
+    send_after(t, (struct delayed){.kind = MSG_NOTICE, .to = to, .code = code, .ref = ref}, delay_ms);
 }
 
 void delay_kill(struct thread *t, struct pid pid, uint64_t delay_ms)
 {
-    send_after(t, MSG_KILL, pid, 0, 0, delay_ms);
+    send_after(t, (struct delayed){.kind = MSG_KILL, .to = pid}, delay_ms);
+}
+
+void delay_call(struct thread *t, delay_fn *fn, struct pid pid, uint64_t ref, uint64_t delay_ms)
+{
+    send_after(t, (struct delayed){.fn = fn, .to = pid, .ref = ref}, delay_ms);
 }
 
 void delay_drop_all(struct thread *t)

@@ -10,6 +10,9 @@
 void delay_notice(struct thread *t, struct pid to, uint16_t code, uint64_t ref, uint64_t delay_ms);
 /* Sends a KILL after the delay. The KILL has no effect if the process has already ended. */
 void delay_kill(struct thread *t, struct pid pid, uint64_t delay_ms);
+/* Calls `fn` with the pid and the ref on the system thread after the delay. */
+typedef void delay_fn(struct thread *t, struct pid pid, uint64_t ref);
+void delay_call(struct thread *t, delay_fn *fn, struct pid pid, uint64_t ref, uint64_t delay_ms);
 /* Discards the messages that have not been sent yet. Called when the thread stops. */
 void delay_drop_all(struct thread *t);
 

@@ -16,6 +16,7 @@
 #include "proc/dependent.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "proc/vacancy.h"
 #include "proc/wait.h"
 #include "proc/work.h"
 
@@ -180,6 +181,7 @@ void process_fail_undelivered(struct thread *t, struct proc *p, struct msg *m)
     /* As a plain cast, the message is neither failed again nor returned to its sender. */
     m->kind = MSG_CAST;
     m->flags &= (uint8_t)~MSG_ADDRESSED;
+    m->name_id = 0;
 }
 
 /* The core's own reasons are recognized by the identity of their blobs, because a process may exit with any
@@ -226,7 +228,7 @@ static void empty_mailbox(struct thread *t, struct proc *p)
     while ((m = mailbox_pop(&p->mail)) != NULL) {
         if (msg_is_addressed(m))
             send_back(t, m);
-        else
+        else if (!vacancy_take(t, m))
             settle_unanswered(t, p, m);
     }
 }
@@ -260,7 +262,12 @@ void process_finish(struct thread *t, struct proc *p)
     if ((p->flags & PROC_GLOBAL) && rt->ports.global_end)
         rt->ports.global_end(rt->ports.remote, t, p->pid);
     work_leave(t, p);
-    names_end(&rt->names, &rt->table, p->slot);
+    bool has_failed_start = !(p->flags & PROC_STARTED); /* an undo may start another successor */
+    if (((p->flags & PROC_NAMES_WAIT) || has_failed_start) &&
+        atomic_load_explicit(&p->slot->named, memory_order_relaxed))
+        vacancy_begin(t, p);
+    else
+        names_end(&rt->names, &rt->table, p->slot);
 
     /* After a router has seen this kind of exit, it expects no more returned messages, so they are sent
      * first. */
@@ -309,6 +316,8 @@ void process_bounce_with(struct thread *t, struct msg *m, int err)
         send_back(t, m);
         return;
     }
+    if (err == ERR_NOPROC && vacancy_take(t, m))
+        return;
 
     switch (m->kind) {
     case MSG_CALL:

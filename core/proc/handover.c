@@ -146,13 +146,24 @@ static bool is_from_group(const struct rt *rt, const struct handover *h, const s
     return false;
 }
 
+static bool names_wait(const struct rt *rt, const struct handover *h)
+{
+    return !h->is_final && !atomic_load(&rt->is_stopping);
+}
+
+/* A cast to a name is not left to the successor, because it would be lost if that ran on another node. */
+static bool can_wait(const struct rt *rt, const struct handover *h, const struct msg *m)
+{
+    return msg_is_addressed(m) || (m->kind == MSG_CALL && msg_is_by_name(m) && names_wait(rt, h));
+}
+
 /* True for a call that cannot wait. Calls to the pid wait until the requester has its reply, because a steady
  * stream of them would keep the process from ever getting ready. */
 static bool is_urgent(const struct rt *rt, const struct handover *h, const struct msg *m)
 {
     if (m->kind != MSG_CALL || h->state == HANDOVER_OPEN)
         return false;
-    return (!msg_is_addressed(m) && pid_is_none(h->requester)) || is_from_group(rt, h, m);
+    return (!can_wait(rt, h, m) && pid_is_none(h->requester)) || is_from_group(rt, h, m);
 }
 
 /* True if the process has a pending call that would fail if it exited now. */
@@ -175,7 +186,7 @@ static bool must_handle(const struct rt *rt, const struct proc *p, const struct 
     if (h->urgent.num && m->kind != MSG_CALL && (msg_is_addressed(m) || is_sent_by(m, h->urgent.owner)))
         return true;
 
-    if (msg_is_addressed(m)) {
+    if (can_wait(rt, h, m)) {
         bool is_backlog = h->marker && env_now_ms(rt->env) < h->backlog_end_ms;
         return is_backlog || (h->state == HANDOVER_SERVING && is_busy);
     }
@@ -289,7 +300,8 @@ static bool drops_messages(const struct rt *rt, const struct handover *h)
 {
     for (const struct msg *m = h->aside.head; m != NULL; m = msg_next(m)) {
         bool is_one_way = m->kind == MSG_CAST || (m->kind == MSG_SEND && m->ref != SEND_BY_OWN_TIMER);
-        if (is_one_way && (!msg_is_addressed(m) || is_orphan(rt, m)))
+        bool is_passed_on = msg_is_by_name(m) ? names_wait(rt, h) : msg_is_addressed(m) && !is_orphan(rt, m);
+        if (is_one_way && !is_passed_on)
             return true;
     }
     return false;
@@ -306,6 +318,8 @@ void handover_end(struct thread *t, struct proc *p)
     reply_to_requester(t, p);
     if (h->callback_ref != 0)
         msg_free(calls_remove(&p->calls, p->pid, h->callback_ref));
+    if ((p->flags & PROC_EXITING) && names_wait(t->rt, h))
+        p->flags |= PROC_NAMES_WAIT;
 
     mem_free(h->group);
     mem_free(h);

@@ -10,7 +10,7 @@
  * address are set aside, and return to their senders when the process exits. A ready process handles only the
  * messages that cannot wait for its successor:
  *  - casts to its address whose sender's node is gone;
- *  - messages to its pid, except those of its own timers;
+ *  - messages to its pid, except those of its own timers, and casts to its names (calls wait: vacancy.h);
  *  - calls from the group that stops with it, which may need the replies to get ready or to stop.
  * If it has handled any message since `before_move`, that runs again as its last turn.
  *

@@ -189,8 +189,11 @@ struct msg {
         uint16_t code;     /* any of the above; only for copying or encoding messages of several kinds */
     };
     uint32_t expires_ms; /* a CALL to an address: when its caller stops waiting; 0: never (deadline.h) */
-    uint32_t sheds_ms;   /* with `expires_ms`: when the call has waited for half its timeout */
-    uint32_t queued_ms;  /* a message to an address: see deadline_age_ms */
+    union {
+        uint32_t sheds_ms; /* with `expires_ms`: when the call has waited for half its timeout */
+        uint32_t name_id;  /* otherwise: the local name for whose next owner it may wait (vacancy.h), or 0 */
+    };
+    uint32_t queued_ms; /* a message to an address: see deadline_age_ms */
     /* SEND, CAST: the worker that may have a copy of the value, or 0, and its place there (vm/codec/ready.h) */
     uint16_t ready_thread;
     uint16_t ready_place : 15;
@@ -245,6 +248,10 @@ static inline bool msg_is_ordinary(const struct msg *m)
 static inline bool msg_is_addressed(const struct msg *m)
 {
     return (m->flags & MSG_ADDRESSED) && m->kind <= MSG_CALL;
+}
+static inline bool msg_is_by_name(const struct msg *m)
+{
+    return m->name_id && !m->expires_ms && m->kind <= MSG_CALL;
 }
 
 static inline struct msg *msg_next(const struct msg *m)

@@ -7,7 +7,10 @@
 
 struct name {
     struct pid_node by_pid;
-    struct pid pid;
+    struct pid pid;       /* PID_NONE only with a vacancy */
+    struct pid restarted; /* the latest owner that had a planned stop, for VACANCY_MS; or PID_NONE */
+    struct vacancy *vacancy;
+    uint32_t id; /* stays the same through planned restarts; never 0 */
     size_t len;
     char text[];
 };
@@ -15,15 +18,29 @@ struct name {
 int names_init(struct names *n)
 {
     pthread_mutex_init(&n->lock, NULL);
+    pthread_rwlock_init(&n->posting, NULL);
     smap_init(&n->by_name);
+    map_init(&n->by_id);
+    n->last_id = 0;
     n->by_pid = (struct pid_map){0};
     return 0;
 }
 
+static void free_name(void *name)
+{
+    struct vacancy *v = ((struct name *)name)->vacancy;
+    for (struct msg *m; v && ((m = mailbox_pop(&v->earlier)) || (m = mailbox_pop(&v->later)));)
+        msg_free(m);
+    mem_free(v);
+    mem_free(name);
+}
+
 void names_fini(struct names *n)
 {
-    smap_fini_with(&n->by_name, mem_free);
+    smap_fini_with(&n->by_name, free_name);
+    map_fini(&n->by_id);
     pid_map_fini(&n->by_pid);
+    pthread_rwlock_destroy(&n->posting);
     pthread_mutex_destroy(&n->lock);
 }
 
@@ -40,18 +57,42 @@ static struct name *name_of(const struct names *n, struct pid pid)
     return node ? container_of(node, struct name, by_pid) : NULL;
 }
 
-static int insert(struct names *n, struct slot *slot, const char *text, size_t len, struct pid pid)
+static void forget(struct names *n, struct name *name)
 {
-    struct name *name = mem_alloc(sizeof *name + len);
+    smap_remove(&n->by_name, name->text, name->len);
+    map_remove(&n->by_id, name->id);
+    mem_free(name);
+}
+
+static void disown(struct names *n, struct name *name)
+{
+    pid_map_remove(&n->by_pid, &name->by_pid);
+    name->pid = PID_NONE;
+    if (!name->vacancy)
+        forget(n, name);
+}
+
+static struct name *insert(struct names *n, const char *text, size_t len)
+{
+    struct name *name = mem_zalloc(1, sizeof *name + len);
+    if (!name)
+        return NULL;
+
+    while (!name->id || map_get(&n->by_id, name->id)) /* the counter may have wrapped */
+        name->id = ++n->last_id;
+    name->len = len;
+    memcpy(name->text, text, len);
+    if (map_put(&n->by_id, name->id, name) == OK && smap_put(&n->by_name, text, len, name) == OK)
+        return name;
+    forget(n, name);
+    return NULL;
+}
+
+static int assign(struct names *n, struct name *name, struct slot *slot, struct pid pid)
+{
     if (!name)
         return ERR_NOMEM;
     name->pid = pid;
-    name->len = len;
-    memcpy(name->text, text, len);
-    if (smap_put(&n->by_name, text, len, name)) {
-        mem_free(name);
-        return ERR_NOMEM;
-    }
     pid_map_add(&n->by_pid, &name->by_pid, key_of(pid), 0);
     atomic_store_explicit(&slot->named, 1, memory_order_relaxed);
     return 0;
@@ -64,12 +105,12 @@ int names_register(struct names *n, struct table *t, const char *text, size_t le
     pthread_mutex_lock(&n->lock);
     struct name *present = smap_get(&n->by_name, text, len);
     struct slot *slot = table_find(t, pid);
-    if (present) {
+    if (present && !pid_is_none(present->pid)) {
         if (owner)
             *owner = present->pid;
         err = ERR_NAMETAKEN;
     } else {
-        err = slot ? insert(n, slot, text, len, pid) : ERR_NOPROC;
+        err = slot ? assign(n, present ? present : insert(n, text, len), slot, pid) : ERR_NOPROC;
     }
     pthread_mutex_unlock(&n->lock);
     return err;
@@ -78,12 +119,12 @@ int names_register(struct names *n, struct table *t, const char *text, size_t le
 bool names_unregister(struct names *n, const char *text, size_t len)
 {
     pthread_mutex_lock(&n->lock);
-    struct name *name = smap_remove(&n->by_name, text, len);
-    if (name)
-        pid_map_remove(&n->by_pid, &name->by_pid);
+    struct name *name = smap_get(&n->by_name, text, len);
+    bool has_owner = name && !pid_is_none(name->pid);
+    if (has_owner)
+        disown(n, name);
     pthread_mutex_unlock(&n->lock);
-    mem_free(name);
-    return name != NULL;
+    return has_owner;
 }
 
 struct pid names_whereis(struct names *n, const char *text, size_t len)
@@ -119,11 +160,8 @@ void names_end(struct names *n, struct table *t, struct slot *slot)
     pthread_mutex_lock(&n->lock);
     /* `named` is read under the lock, so a concurrent registration is either removed here or finds the slot
      * dead. */
-    while (atomic_load_explicit(&slot->named, memory_order_relaxed) && (name = name_of(n, pid)) != NULL) {
-        pid_map_remove(&n->by_pid, &name->by_pid);
-        smap_remove(&n->by_name, name->text, name->len);
-        mem_free(name);
-    }
+    while (atomic_load_explicit(&slot->named, memory_order_relaxed) && (name = name_of(n, pid)) != NULL)
+        disown(n, name);
     table_release(t, slot);
     pthread_mutex_unlock(&n->lock);
 }
@@ -137,7 +175,105 @@ void names_each(struct names *n, void (*visit)(void *ctx, const char *name, size
     pthread_mutex_lock(&n->lock);
     while (smap_next(&n->by_name, &it, &key, &value)) {
         struct name *name = value;
-        visit(ctx, name->text, name->len, name->pid);
+        if (!pid_is_none(name->pid))
+            visit(ctx, name->text, name->len, name->pid);
     }
     pthread_mutex_unlock(&n->lock);
+}
+
+/* --- vacant names --- */
+
+struct pid names_route(struct names *n, const char *text, size_t len, bool may_wait, uint32_t *id)
+{
+    pthread_mutex_lock(&n->lock);
+    const struct name *name = smap_get(&n->by_name, text, len);
+    struct pid pid = name ? name->pid : PID_NONE;
+    /* Once the successor has registered, no sender can delay it, and all must keep their order. */
+    *id = name && (may_wait || (name->vacancy && !pid_is_none(pid))) ? name->id : 0;
+    if (*id && name->vacancy)
+        pid = name->vacancy->former;
+    pthread_mutex_unlock(&n->lock);
+    return pid;
+}
+
+uint32_t names_vacate(struct names *n, const struct slot *slot, struct pid pid, bool is_planned)
+{
+    uint32_t id = 0;
+    pthread_mutex_lock(&n->lock);
+    for (struct name *name; !id && (name = name_of(n, pid)) != NULL; disown(n, name)) {
+        if (is_planned)
+            name->restarted = pid;
+        id = pid_is_none(name->restarted) ? 0 : name->id;
+        if (!id || name->vacancy)
+            continue;
+
+        struct vacancy *v = name->vacancy = zalloc_must(1, sizeof *v + name->len + 1);
+        v->former = pid;
+        v->thread = atomic_load_explicit(&slot->thread, memory_order_relaxed);
+        v->limit = atomic_load_explicit(&slot->limit, memory_order_relaxed);
+        memcpy(v->name, name->text, name->len);
+    }
+    pthread_mutex_unlock(&n->lock);
+    return id;
+}
+
+static int hold(struct vacancy *v, struct msg **take, bool was_accepted)
+{
+    uint64_t load = v->load + LOAD_MESSAGE + (*take)->len;
+    if (!was_accepted && (load > v->limit || (load & LOAD_BYTES) > (v->limit & LOAD_BYTES))) {
+        v->has_dropped |= (*take)->kind != MSG_CALL;
+        return ERR_OVERLOADED;
+    }
+
+    v->load = load;
+    mailbox_push(was_accepted ? &v->earlier : &v->later, *take);
+    *take = NULL;
+    return OK;
+}
+
+int names_redirect(struct names *n, struct msg **take)
+{
+    struct msg *m = *take;
+    int err = OK;
+    bool was_accepted = m->flags & (MSG_RESERVED | MSG_RESERVED_LOCAL);
+    m->flags &= (uint8_t) ~(MSG_RESERVED | MSG_RESERVED_LOCAL);
+
+    pthread_mutex_lock(&n->lock);
+    const struct name *name = map_get(&n->by_id, m->name_id);
+    if (!name || pid_eq(name->pid, m->to)) /* a live owner bounces calls during `terminate` */
+        err = ERR_NOPROC;
+    else if (name->vacancy)
+        err = hold(name->vacancy, take, was_accepted);
+    else
+        m->to = name->pid;
+    pthread_mutex_unlock(&n->lock);
+    return err;
+}
+
+bool names_find_vacancy(struct names *n, const char *text, size_t len, uint32_t *id, uint32_t *thread)
+{
+    pthread_mutex_lock(&n->lock);
+    const struct name *name = smap_get(&n->by_name, text, len);
+    bool is_vacant = name && name->vacancy;
+    *id = is_vacant ? name->id : 0;
+    *thread = is_vacant ? name->vacancy->thread : 0;
+    pthread_mutex_unlock(&n->lock);
+    return is_vacant;
+}
+
+struct vacancy *names_end_vacancy(struct names *n, uint32_t id, struct pid pid, bool has_expired)
+{
+    struct vacancy *v = NULL;
+    pthread_mutex_lock(&n->lock);
+    struct name *name = map_get(&n->by_id, id);
+    if (name && pid_eq(pid, has_expired ? name->restarted : name->pid)) {
+        v = name->vacancy;
+        name->vacancy = NULL;
+        if (has_expired)
+            name->restarted = PID_NONE;
+        if (pid_is_none(name->pid))
+            forget(n, name);
+    }
+    pthread_mutex_unlock(&n->lock);
+    return v;
 }

@@ -43,7 +43,8 @@ enum proc_flag {
      * signals. */
     PROC_PLAIN = 32,
     PROC_SYSTEM = 64,
-    PROC_GLOBAL = 128, /* has cluster-wide names */
+    PROC_GLOBAL = 128,     /* has cluster-wide names */
+    PROC_NAMES_WAIT = 256, /* is exiting, and a successor may take over its local names (vacancy.h) */
     PROC_INTERRUPTIBLE =
         512, /* a STOP interrupts the process's current wait, which might otherwise never end */
     PROC_STOP_MAILED = 1024, /* a STOP is queued in the mailbox */

@@ -108,10 +108,11 @@ void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m)
 }
 
 /* Calls fail immediately during `terminate`, because `terminate` may be waiting for the caller. A call to an
- * address is kept until the process has exited, because only then can a successor handle it. */
-static bool fails_in_terminate(const struct msg *m)
+ * address or a waiting name is kept until the exit, because only then can a successor handle it. */
+static bool fails_in_terminate(const struct proc *p, const struct msg *m)
 {
-    return m->kind == MSG_CALL && !(m->flags & MSG_ADDRESSED);
+    bool name_waits = msg_is_by_name(m) && (p->flags & PROC_NAMES_WAIT);
+    return m->kind == MSG_CALL && !(m->flags & MSG_ADDRESSED) && !name_waits;
 }
 
 /* Not inlined, because process_end_turn would then have to save more registers on every turn. */
@@ -119,7 +120,7 @@ static __attribute__((noinline)) void fail_queued_calls(struct thread *t, struct
 {
     for (struct msg *m = mailbox_peek(&p->mail), *prev = NULL, *next; m; m = next) {
         next = msg_next(m);
-        if (!fails_in_terminate(m)) {
+        if (!fails_in_terminate(p, m)) {
             prev = m;
             continue;
         }
@@ -530,7 +531,7 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
         p->kind->deliver(t, p, m);
         return;
     }
-    if ((p->flags & PROC_TERMINATING) && fails_in_terminate(m)) {
+    if ((p->flags & PROC_TERMINATING) && fails_in_terminate(p, m)) {
         slot_give_back(p->slot, m);
         process_bounce(t, m);
         return;

@@ -98,6 +98,23 @@ static __attribute__((noinline)) int drop_forbidden(struct thread *t, struct msg
     return 0;
 }
 
+/* Posts a cast or send only while its recipient is alive; see names.posting. A call needs no such care, because
+ * its sender waits, and so cannot overtake it. */
+static __attribute__((noinline)) void post_by_name(struct thread *t, uint32_t thread, struct msg *m)
+{
+    struct rt *rt = t->rt;
+    pthread_rwlock_rdlock(&rt->names.posting);
+    bool is_alive = table_find(&rt->table, m->to);
+    if (is_alive)
+        rt->ports.post(rt->ports.ctx, t, thread, m);
+    pthread_rwlock_unlock(&rt->names.posting);
+
+    if (!is_alive) {
+        m->flags &= (uint8_t)~MSG_RESERVED; /* it counts as sent after the exit */
+        rt->ports.deliver(t, NULL, m, ERR_NOPROC);
+    }
+}
+
 int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
 {
     struct msg *m = *take;
@@ -128,7 +145,10 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
      * must be queued behind that SPAWN. */
     bool awaits_spawn = is_direct && !slot->proc && m->kind != MSG_SPAWN;
     if (!is_direct || awaits_spawn) {
-        t->rt->ports.post(t->rt->ports.ctx, t, thread, m);
+        if (msg_is_by_name(m) && m->kind != MSG_CALL)
+            post_by_name(t, thread, m);
+        else
+            t->rt->ports.post(t->rt->ports.ctx, t, thread, m);
         return 0;
     }
 

@@ -8,6 +8,7 @@
 #include "proc/links.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "proc/vacancy.h"
 #include "proc/work.h"
 #include "term/build.h"
 #include "term/read.h"
@@ -262,7 +263,7 @@ int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct 
     int err = set_path(p, s);
     table_set_limits(p->slot, s->max_messages, s->max_bytes);
     if (!err && s->local_name.s)
-        err = names_register(&rt->names, &rt->table, s->local_name.s, s->local_name.len, p->pid, owner);
+        err = vacancy_register(t, s->local_name.s, s->local_name.len, p->pid, owner);
     if (!err && !pid_is_none(s->parent)) {
         p->parent = s->parent;
         spawn_note_parent(rt, p->slot, s->parent);

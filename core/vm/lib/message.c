@@ -117,6 +117,25 @@ static inline bool check_target(lua_State *L, struct vm *vm, int idx, struct pid
     return ident_known(vm, L, idx, pid) || find_target(L, vm, idx, pid, n, remote);
 }
 
+/* Like find_target, for the destination of a SEND, CAST or CALL at index 1. Also sets its `name_id`. */
+static bool find_recipient(lua_State *L, struct vm *vm, enum msg_kind kind, struct pid *pid,
+                           struct named_dest *n, bool *remote, uint32_t *name_id)
+{
+    struct rt *rt = vm->shared->rt;
+    const GCstr *name = stack_string(L, 1);
+    /* A supervisor may be waiting for this `init` or `terminate` before it starts the successor. */
+    bool may_wait = kind != MSG_CALL || (vm->current->flags & (PROC_STARTED | PROC_EXITING)) == PROC_STARTED;
+
+    bool is_table = !name && vm_check_named(L, 1, "dest", n);
+    *remote = is_table && !named_dest_is_local(n, rt);
+    *pid = PID_NONE;
+    if (name && strdata(name)[0] != '<')
+        *pid = names_route(&rt->names, strdata(name), name->len, may_wait, name_id);
+    else if (is_table && !*remote)
+        *pid = names_route(&rt->names, n->name, n->name_len, may_wait, name_id);
+    return *remote || !pid_is_none(*pid) || find_target(L, vm, 1, pid, n, remote);
+}
+
 /* Prepares the turn of a Lua process on this worker, which is about to receive `m`: prefetches its coroutine,
  * and copies the value at index 2. */
 static inline void prepare_receiver(lua_State *L, struct vm *vm, const struct slot *slot, struct msg *m)
@@ -208,7 +227,8 @@ static int one_way(lua_State *L, enum msg_kind kind)
     bool known = ident_known(vm, L, 1, &to);
     if (!known && address_coerce(L, 1))
         return one_way_to_address(L, vm, kind);
-    known = known || find_target(L, vm, 1, &to, &n, &remote);
+    uint32_t name_id = 0;
+    known = known || find_recipient(L, vm, kind, &to, &n, &remote, &name_id);
     struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
     if (!known) {
         msg_free(m);
@@ -217,6 +237,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
     }
     m->from = self->pid;
     m->to = to;
+    m->name_id = name_id;
     if (vm->running)
         trace_attach(vm->running, m);
     if (vm->running && vm->running->holds_outgoing)
@@ -371,7 +392,7 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
 
 /* Calls `to`, or `named` if that is not NULL. `flags` is MSG_ADDRESSED or 0. `code` is ACTIVATION_REQUEST or 0. */
 static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const struct named_dest *named,
-                            uint64_t timeout, uint8_t flags, uint16_t code)
+                            uint64_t timeout, uint8_t flags, uint16_t code, uint32_t name_id)
 {
     bool has_age =
         flags && lua_gettop(L) >= ARG_AGE && !lua_isnil(L, ARG_AGE); /* a direct call would lose it */
@@ -393,6 +414,7 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
     m->to = to;
     m->flags |= flags;
     m->activation = code;
+    m->name_id = name_id;
     trace_attach(vm->running, m);
     return named ? request_named(L, named, &m, timeout) : call_local(L, vm, &m, timeout);
 }
@@ -419,15 +441,16 @@ static int call(lua_State *L)
     if (given != T_NIL)
         timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
     if (ident_known(vm, L, 1, &to))
-        return send_call(L, vm, to, NULL, timeout, 0, 0);
+        return send_call(L, vm, to, NULL, timeout, 0, 0, 0);
     if (!address_coerce(L, 1)) {
-        (void)find_target(L, vm, 1, &to, &n, &remote);
-        return send_call(L, vm, to, remote ? &n : NULL, timeout, 0, 0);
+        uint32_t name_id = 0;
+        (void)find_recipient(L, vm, MSG_CALL, &to, &n, &remote, &name_id);
+        return send_call(L, vm, to, remote ? &n : NULL, timeout, 0, 0, name_id);
     }
     if (!address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);
     vm->running->called_ns = vm->thread->now_ns;
-    return send_call(L, vm, to, NULL, given != T_NIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
+    return send_call(L, vm, to, NULL, given != T_NIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0, 0);
 }
 
 /* call_with(dest, message, timeout_ms, identified, addressed, age_ms) -> the same results as
@@ -444,11 +467,13 @@ static int call_with(lua_State *L)
     uint64_t timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
     uint16_t code = lua_toboolean(L, 4) ? ACTIVATION_REQUEST : 0;
     uint8_t flags = lua_toboolean(L, 5) ? MSG_ADDRESSED : 0;
-    if (!address_coerce(L, 1))
-        (void)check_target(L, vm, 1, &to, &n, &remote);
-    else if (!address_route(L, vm, 1, MSG_CALL, &to))
+    uint32_t name_id = 0;
+    bool is_address = address_coerce(L, 1);
+    if (!is_address && !ident_known(vm, L, 1, &to))
+        (void)find_recipient(L, vm, MSG_CALL, &to, &n, &remote, &name_id);
+    if (is_address && !address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);
-    return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code);
+    return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code, name_id);
 }
 
 /* send_control(kind, dest, value, timeout_ms), then result(). Sends a STOP or GET_INFO. Returns false without

@@ -1,6 +1,7 @@
 /* name.c - Lua functions for locally registered names. */
 #include "base/err.h"
 #include "proc/names.h"
+#include "proc/vacancy.h"
 #include "vm/codec/encode.h"
 #include "vm/state/error.h"
 #include "vm/codec/ident.h"
@@ -27,7 +28,7 @@ static int register_(lua_State *L)
         pid = vm_check_pid(L, 2);
     if (!nodes_is_self(&rt->nodes, pid.node))
         return vm_raise_argument(L, "pid", "a pid on this node", 2);
-    int err = names_register(&rt->names, &rt->table, name, len, pid, &owner);
+    int err = vacancy_register(vm_thread(L), name, len, pid, &owner);
     if (!err)
         return 0;
     vm_push_error(L, err,

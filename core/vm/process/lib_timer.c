@@ -60,6 +60,9 @@ static int send_due(struct send_timer *timer, struct thread *t)
     if (timer->to.node_len)
         return named_dest_send(&timer->to, t, &timer->msg);
     if (timer->to.name_len)
+        timer->msg->to =
+            names_route(&t->rt->names, timer->to.name, timer->to.name_len, true, &timer->msg->name_id);
+    if (timer->to.name_len && pid_is_none(timer->msg->to))
         timer->msg->to = rt_whereis(t->rt, timer->to.name, timer->to.name_len);
     return pid_is_none(timer->msg->to) ? OK : proc_send(t, &timer->msg);
 }

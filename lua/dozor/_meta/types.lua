@@ -340,7 +340,7 @@ function Flow.queue(supervisor, id) end
 ---is no `handle_info`, these messages are dropped.
 ---@field handle_info? fun(msg: any, state: any): any
 ---Runs when the process ends, unless the process is killed. While `terminate` is waiting, calls to the pid or
----name of this process fail immediately.
+---name of this process fail immediately, except that those to its name wait during a planned restart.
 ---@field terminate? fun(reason: any, state: any)
 ---Runs as a turn before a planned operation stops a child: `dozor restart`, a move, a drain, an update, a
 ---reload or its node's shutdown. To delay the stop, return `dozor.NOREPLY` and reply to `from` later; the

@@ -1,0 +1,110 @@
+#include "proc/vacancy.h"
+
+#include "base/alloc.h"
+#include "base/err.h"
+#include "base/log.h"
+#include "proc/delay.h"
+#include "proc/send.h"
+
+struct successor {
+    struct pid pid;
+    uint32_t name_id;
+};
+
+struct forwarded_call {
+    struct ref from;
+    struct pid to;
+};
+
+/* Returns the thread of a local process, or this thread if the process has exited. */
+static uint32_t thread_of(const struct thread *t, struct pid pid)
+{
+    const struct slot *slot = rt_slot(t->rt, pid);
+    /* acquire: as in proc_send_to_slot. */
+    return slot ? atomic_load_explicit(&slot->thread, memory_order_acquire) : t->index;
+}
+
+/* Makes the caller wait for the successor, which must learn of a timeout or of another process's reply. */
+static void retarget(struct thread *t, void *call)
+{
+    const struct forwarded_call *c = call;
+    uint32_t thread = thread_of(t, c->from.owner);
+    const struct slot *slot = rt_slot(t->rt, c->from.owner);
+    if (thread != t->index)
+        thread_post_copy_must(t, thread, retarget, c, sizeof *c);
+    else if (slot && slot->proc && slot->proc->wait && slot->proc->wait->ref == c->from.num)
+        slot->proc->wait->target = c->to;
+}
+
+/* Sends the message to `m->to`, unless `err` is set. Takes ownership of it. */
+static void forward(struct thread *t, struct msg *m, int err)
+{
+    if (!err && m->kind == MSG_CALL)
+        retarget(t, &(struct forwarded_call){{m->from, m->ref}, m->to});
+    if (!err)
+        err = proc_send(t, &m);
+    if (err && m->kind == MSG_CALL)
+        proc_send_error(t, m->to, m->from, m->ref, err, NULL);
+    msg_free(m);
+}
+
+static void end(struct thread *t, uint32_t name_id, struct pid pid, bool has_expired)
+{
+    struct vacancy *v = names_end_vacancy(&t->rt->names, name_id, pid, has_expired);
+    if (!v)
+        return;
+
+    for (struct msg *m; (m = mailbox_pop(&v->earlier)) || (m = mailbox_pop(&v->later));) {
+        v->has_dropped |= has_expired && m->kind != MSG_CALL;
+        m->to = pid;
+        forward(t, m, has_expired ? ERR_NOPROC : OK);
+    }
+
+    if (v->has_dropped)
+        log_warn(t->rt->log, "dropped messages to the name of a stopped child", "name", v->name, "reason",
+                 has_expired ? "no successor has started on this node" : "too many were waiting", NULL);
+    mem_free(v);
+}
+
+static void expire(struct thread *t, struct pid former, uint64_t name_id)
+{
+    end(t, (uint32_t)name_id, former, true);
+}
+
+void vacancy_begin(struct thread *t, const struct proc *p)
+{
+    struct names *names = &t->rt->names;
+    pthread_rwlock_wrlock(&names->posting);
+    for (uint32_t id; (id = names_vacate(names, p->slot, p->pid, p->flags & PROC_NAMES_WAIT)) != 0;)
+        delay_call(t, expire, p->pid, id, VACANCY_MS);
+    names_end(names, &t->rt->table, p->slot);
+    pthread_rwlock_unlock(&names->posting);
+}
+
+bool vacancy_take(struct thread *t, struct msg *m)
+{
+    int err = msg_is_by_name(m) ? names_redirect(&t->rt->names, &m) : ERR_NOPROC;
+    if (m && err != ERR_NOPROC)
+        forward(t, m, err);
+    return err != ERR_NOPROC;
+}
+
+static void deliver_to_successor(struct thread *t, void *successor)
+{
+    const struct successor *s = successor;
+    uint32_t thread = thread_of(t, s->pid);
+    if (thread == t->index)
+        end(t, s->name_id, s->pid, false);
+    else
+        thread_post_copy_must(t, thread, deliver_to_successor, s, sizeof *s);
+}
+
+int vacancy_register(struct thread *t, const char *name, size_t len, struct pid pid, struct pid *owner)
+{
+    struct successor s = {.pid = pid};
+    uint32_t former_thread;
+    int err = names_register(&t->rt->names, &t->rt->table, name, len, pid, owner);
+    if (!err && names_find_vacancy(&t->rt->names, name, len, &s.name_id, &former_thread))
+        thread_post_copy_must(t, former_thread, deliver_to_successor, &s, sizeof s);
+    return err;
+}

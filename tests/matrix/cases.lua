@@ -2,6 +2,8 @@
 --- x, or w if x is the supervisor x/{elder, w, younger}. The restart type and the state
 --- belong to the *subject*, which is the worker unless the shape is "subtree".
 
+local cluster = require "cluster"
+
 local M = {}
 
 local AXES = {
@@ -40,6 +42,8 @@ local function new_case(values, op)
   case.can_finish = case.state == "finished" or case.state == "finishing"
   case.is_spread = case.shape == "outward" or case.shape == "inward"
   case.is_on_demand = case.kind == "shared" and case.how == "template" and case.subject == case.x
+  case.home = case.shape == "outward" and cluster.C or cluster.B
+  case.local_name = case.how ~= "template" and case.root .. "_worker" or nil
   case.has_before_move = case.code ~= "pool" and case.code ~= "native"
   return case
 end
@@ -119,6 +123,7 @@ function M.child_spec(case, revision)
   if case.code == "pool" then
     worker = { behavior = "pool", args = { { behavior = "plain", args = worker.args, size = 1 } } }
   end
+  worker.name = case.local_name
   if case.subject == case.worker then worker.restart = case.restart end
   if case.shape == "flat" then return worker end
 

@@ -33,11 +33,14 @@ end
 
 -- The client.
 
-local function call(case, msg)
+local function by_address(case, verb, ...) return pcall(dozor[verb], address(case), ...) end
+local function by_name(case, verb, ...) return cluster.on(case.home, verb, case.local_name, ...) end
+
+local function call(case, msg, route)
   local seen = case.seen
-  local ok, reply = pcall(dozor.call, address(case), msg, CALL_MS)
+  local ok, reply = (route or by_address)(case, "call", msg, CALL_MS)
   if ok and msg == "add" then seen.answered = seen.answered + 1 end
-  if not ok then seen[reply.code == "call_failed" and "interrupted" or "refused"] = msg .. ": " .. tostring(reply) end
+  if not ok then seen[reply.code == "call_failed" and "interrupted" or "refused"] = ("%s: %s: %s"):format(msg, reply.code, reply.message) end
   return ok and reply
 end
 
@@ -50,13 +53,13 @@ local function in_background(world, fn)
 end
 
 --- Sends calls and casts to a worker that is being stopped.
-local function send_burst(world, case)
+local function send_burst(world, case, route)
   for _ = 1, 4 do
     if case.code ~= "pool" then
       case.seen.casts = case.seen.casts + 1
-      dozor.cast(address(case), case.seen.casts)
+      route(case, "cast", case.seen.casts) -- rule 6 notices a failure
     end
-    in_background(world, function() call(case, "add") end)
+    in_background(world, function() call(case, "add", route) end)
     dozor.sleep(12)
   end
 end
@@ -84,7 +87,8 @@ local function follow_marks(world)
       local case = world.clients[path]
       if case and (what == "before_move" or what == "terminate") and not case.seen.aimed_at[what .. pid] then
         case.seen.aimed_at[what .. pid] = true
-        in_background(world, function() send_burst(world, case) end)
+        in_background(world, function() send_burst(world, case, by_address) end)
+        if case.local_name and case.op.is_in_place then in_background(world, function() send_burst(world, case, by_name) end) end
       end
     end
     dozor.sleep(10)
@@ -121,9 +125,9 @@ local function prepare(case)
 end
 
 local function note_first_processes(case)
-  local seen, home = case.seen, case.shape == "outward" and cluster.C or cluster.B
+  local seen = case.seen
   local worker = seen.marks("alive")[1] or {}
-  test.equal({ case.name, #seen.marks "init", worker.node }, { case.name, 1, case.runs and home or nil })
+  test.equal({ case.name, #seen.marks "init", worker.node }, { case.name, 1, case.runs and case.home or nil })
   seen.first_pid[case.worker] = worker.pid
   for _, suffix in ipairs { "/elder", "/younger", "/x/elder", "/x/younger" } do
     local path = case.root .. suffix

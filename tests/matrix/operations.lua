@@ -6,6 +6,7 @@
 ---   names                the operator names the targets
 ---   kills                its targets get no callbacks
 ---   is_indirect          its targets are siblings, so only a strategy can restart the subject
+---   is_in_place          the worker restarts on its node, so the client also sends to its local name
 ---   spares               it leaves temporary children alone
 ---   max_starts           how often it may start a worker; default 1
 ---   is_crash, is_quiet   it is not planned; the client sends nothing meanwhile
@@ -55,11 +56,11 @@ return {
     run = function() return cluster.bounce({ B }, true) end,
   },
   {
-    name = "restart", names = true, applies = runs, targets = subject,
+    name = "restart", is_in_place = true, names = true, applies = runs, targets = subject,
     each = function(case) return command("restart", case.subject) end,
   },
   {
-    name = "restart_parent", names = true, targets = parent,
+    name = "restart_parent", is_in_place = true, names = true, targets = parent,
     each = function(case) return command("restart", case.parent) end,
   },
   {
@@ -91,15 +92,15 @@ return {
     end,
   },
   {
-    name = "restart_elder", is_indirect = true, names = true, targets = elder,
+    name = "restart_elder", is_in_place = true, is_indirect = true, names = true, targets = elder,
     each = function(case) return command("restart", case.elder) end,
   },
   {
-    name = "move_elder", is_indirect = true, names = true, targets = elder,
+    name = "move_elder", is_in_place = true, is_indirect = true, names = true, targets = elder,
     each = function(case) return command("move", case.elder, case.shape == "inward" and B or C) end,
   },
   {
-    name = "kill_elder", is_indirect = true, names = true, kills = true, targets = elder,
+    name = "kill_elder", is_in_place = true, is_indirect = true, names = true, kills = true, targets = elder,
     each = function(case) return command("kill", case.elder) end,
   },
   {
@@ -132,7 +133,7 @@ return {
   },
   { name = "stop_start", is_quiet = true, targets = everything, run = function() return cluster.bounce { B, C } end },
   {
-    name = "update", spares = true,
+    name = "update", is_in_place = true, spares = true,
     targets = function(case) return case.how == "listed" and { case.worker } or {} end,
     each = function(case)
       for _, node in ipairs(case.kind == "start" and { A } or { A, B, C }) do
@@ -143,14 +144,14 @@ return {
     end,
   },
   {
-    name = "reload", spares = true, targets = lua_worker,
+    name = "reload", is_in_place = true, spares = true, targets = lua_worker,
     run = function()
       cluster.install(cluster.release + 1)
       return command "reload"
     end,
   },
   {
-    name = "reload_siblings", is_indirect = true, spares = true, targets = siblings,
+    name = "reload_siblings", is_in_place = true, is_indirect = true, spares = true, targets = siblings,
     run = function()
       local file = assert(io.open("behaviors/sibling.lua", "a"))
       file:write "-- edited\n"
@@ -159,7 +160,7 @@ return {
     end,
   },
   {
-    name = "undone_reload", spares = true, max_starts = 2, targets = lua_worker,
+    name = "undone_reload", is_in_place = true, spares = true, max_starts = 2, targets = lua_worker,
     run = function()
       local release = cluster.release
       dozor.supervisor.start { name = "last", children = { { id = "x", behavior = "plain", args = { "last/x" } } } }

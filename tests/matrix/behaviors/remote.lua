@@ -3,7 +3,7 @@ local dozor = require "dozor"
 
 local WORKERS = { plain = true, durable = true, saving = true, native = true, sibling = true }
 
-local actions = { shutdown = dozor.shutdown, start = dozor.supervisor.start, update = dozor.supervisor.update }
+local actions = { call = dozor.call, cast = dozor.cast, shutdown = dozor.shutdown, start = dozor.supervisor.start, update = dozor.supervisor.update }
 
 --- Reaches every process, including any that its supervisor has lost track of. Returns their number.
 function actions.census()

@@ -63,6 +63,10 @@ static void find_starting(const struct sup *s, uint32_t node, struct list *start
 
 void loss_node(struct sup *s, uint32_t node, struct list *stopped, struct list *starting)
 {
+    /* A child that has last run there needs a new choice too, even if the node has returned by then. */
+    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+        c->update.is_misplaced |= c->at.node == node && !child_has_process(c);
+
     struct sup_node *n = map_get(&s->nodes, node);
     struct list victims;
     if (n == NULL)

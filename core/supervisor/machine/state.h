@@ -125,7 +125,7 @@ enum child_turn {
 struct child_update {
     enum child_change change; /* valid during an update */
     bool is_watched;          /* a crash of this child fails the update that started it or its supervisor */
-    bool is_misplaced;        /* the child's spec no longer allows its last node */
+    bool is_misplaced;        /* the child's spec no longer allows its last node, or that node is lost */
     bool is_killed;           /* see sup_kill_child */
     bool has_failed;          /* an update has left the child down, so an undo starts it */
     uint64_t started_as; /* plan_digest of the spec that the process was started with; 0 if still `spec` */

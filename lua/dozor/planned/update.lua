@@ -319,11 +319,6 @@ local function direct_command(target, command)
   return turns
 end
 
-local function direct_process(sup, options, kinds, watch)
-  if options.purpose then return direct_command(target_of(sup), options) end
-  M.direct(target_of(sup), options, kinds, watch)
-end
-
 --- Runs `fn` in a process of its own, so that it is finished even if the caller exits. Returns its result.
 function M.apart(fn)
   local ok, result
@@ -337,24 +332,25 @@ function M.apart(fn)
   return result
 end
 
---- The body of the process "@update", which directs one update for a caller on another node.
-function M.serve()
-  local call = process.receive(START_MS)
-  if not call then return end
-  local ok, result = pcall(direct_process, unpack(call.message))
-  process.reply(call.from, { ok = ok, result = result })
-end
-
 local function direct_on_its_node(sup, options, kinds, watch)
   local node = type(sup) == "table" and sup.node or core.node_of(sup)
   if node == core.node() then
-    return M.apart(function() return direct_process(sup, options, kinds, watch) end)
+    local direct = options.purpose and direct_command or M.direct
+    return M.apart(function() return direct(target_of(sup), options, kinds, watch) end)
   end
 
   local director = spawn.hidden("@update", {}, { node = node, own_worker = true, timeout_ms = START_MS })
   local reply = process.call(assert(director), { sup, options, kinds }, "infinity")
   if not reply.ok then error(reply.result, 0) end
   return reply.result
+end
+
+--- The body of the process "@update", which directs one update for a caller on another node.
+function M.serve()
+  local call = process.receive(START_MS)
+  if not call then return end
+  local ok, result = pcall(direct_on_its_node, unpack(call.message))
+  process.reply(call.from, { ok = ok, result = result })
 end
 
 --- Updates a supervisor process, and waits for the outcome. Raises the errors of `supervisor.update`.

@@ -24,26 +24,14 @@ local KINDS = {
   tree = "a tree that fails over as a whole (rest_for_one, one_for_all or auto_shutdown)",
 }
 
----@class dozor.routing.SharedUpdateOptions
----@field spec? table as the user has written it; by default the share keeps its own
----@field spec_name? string the name under which the spec is registered
----@field outdated? dozor.Pid[] the processes to restart, on any node
----@field release? any see planned/update.lua
----@field dry_run? boolean
-
----@class dozor.routing.SharedUpdate
+---@class dozor.routing.SharedUpdate: dozor.planned.Update whose `reload` is the process that may undo it
 ---@field name string
 ---@field kind "units"|"tree"
 ---@field supervisor dozor.Pid the local supervisor
----@field owner dozor.Pid the process that may undo the update
----@field is_public? boolean the update is `supervisor.update`, and not part of a reload
----@field spec? table prepared
----@field outdated? dozor.Pid[]
----@field release? any
 
 local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
 
----@param options dozor.routing.SharedUpdateOptions
+---@param options dozor.planned.Update|{ spec_name: string? } with the spec as the user has written it
 ---@return dozor.routing.SharedUpdate
 local function new_context(name, options)
   local own = coordinator.runs() and coordinator.call("status").registrations[name]
@@ -51,8 +39,8 @@ local function new_context(name, options)
     local text = "this node has not called supervisor.start_shared for %s, so it has no share to update"
     errors.raise("supervisor_not_found", text:format(name), { supervisor = name })
   end
-  local context = { name = name, kind = own.kind, supervisor = own.supervisor, owner = core.self() }
-  context.outdated, context.release = options.outdated, options.release
+  local context = util.merge({ name = name, kind = own.kind, supervisor = own.supervisor }, options)
+  context.reload = core.self()
   if not options.spec then return context end
 
   context.spec = shared_supervisor.prepare(options.spec, options.spec_name)
@@ -68,18 +56,9 @@ local function new_context(name, options)
   return context
 end
 
---- The local supervisor keeps its old spec for an undo by the update's owner.
----@return dozor.planned.Update
-local function options_of(context, is_undo)
-  local options = { undo = is_undo, reload = context.owner, is_public = context.is_public }
-  options.outdated, options.release = context.outdated, context.release
-  if not is_undo then options.spec = context.spec end
-  return options
-end
-
 --- Returns the changes without making them, and raises every refusal.
 local function plan(context, kinds)
-  local changes, added, removed = update.plan(context.supervisor, options_of(context), kinds), {}, {}
+  local changes, added, removed = update.plan(context.supervisor, context, kinds), {}, {}
   for _, change in ipairs(changes) do
     local is_unit = context.kind == "units" and change.supervisor == path.escape(context.name)
     if is_unit and change.action == "start" then table.insert(added, change.id) end
@@ -113,25 +92,22 @@ end
 
 --- Gives the local supervisor and the registration the update's spec, or the one before it. Returns the
 --- running units that are supervisors.
-local function take(context, is_undo)
-  local spec = not is_undo and context.spec or nil
-  local fields = spec and fields_of(spec)
-  local changes = update.send(context.supervisor, options_of(context, is_undo))
-  local taken =
-    { name = context.name, owner = context.owner, fields = fields, is_undo = is_undo, changes = changes }
+local function take(context, options)
+  local taken = { name = context.name, owner = context.reload, is_undo = options.undo }
+  taken.fields = options.spec and fields_of(options.spec)
+  taken.changes = update.send(context.supervisor, options)
   return coordinator.call("take_update", taken)
 end
 
---- Runs `fn` in a process of its own, after the earlier updates of this share. Returns its result.
+--- Runs `fn` in a process of its own, after the earlier updates of this share.
 local function in_turn(context, fn)
   local ok, result = pcall(update.apart, function()
     coordinator.call("begin_update", { name = context.name, updater = core.self() })
     local is_done, value = pcall(fn)
     coordinator.call("end_update", context.name)
     if not is_done then error(value, 0) end
-    return value
   end)
-  if ok then return result end
+  if ok then return end
 
   -- The caller has sent nothing to the coordinator, so the error must not name it.
   if type(result) == "table" and result.dest == coordinator.NAME then result.dest = nil end
@@ -145,14 +121,14 @@ local function target_of(context, starts_all)
   local function ask(step, value) return coordinator.call("update_step", { context.name, step, value }) end
 
   function target.open(options)
-    local nested = take(context, options.undo)
+    local nested = take(context, options)
     if options.spec then shared_supervisor.warn_of_idle_timeout(options.spec) end
     if not options.undo then -- a supervisor that was starting meanwhile is listed only once it runs
       coordinator.call("await_starts", context.name)
-      nested = take(context)
+      nested = take(context, options)
     end
     local args =
-      { name = context.name, owner = context.owner, is_undo = options.undo, starts_all = starts_all }
+      { name = context.name, owner = context.reload, is_undo = options.undo, starts_all = starts_all }
     return util.append(coordinator.call("open_update", args), nested)
   end
 
@@ -176,10 +152,10 @@ function M.run(name, spec, spec_name)
   local context, own_path = new_context(name, { spec = spec, spec_name = spec_name }), core.own_path()
   context.is_public = true
   in_turn(context, function()
-    context.owner = core.self()
+    context.reload = core.self()
     local kinds = {}
     update.check_caller(plan(context, kinds), own_path)
-    update.direct(target_of(context), options_of(context), kinds)
+    update.direct(target_of(context), context, kinds)
   end)
 end
 
@@ -192,33 +168,32 @@ end
 function M.prepare(name, spec, spec_name)
   local context = new_context(name, { spec = spec, spec_name = spec_name })
   in_turn(context, function()
-    take(context)
-    coordinator.call("stop_removed", { name = name, owner = context.owner })
+    take(context, context)
+    coordinator.call("stop_removed", { name = name, owner = context.reload })
   end)
 end
 
 --- Like `request` in planned/update.lua, with the calling process as the reload. After a failure the new spec
---- stays until `undo`. The result lacks what `prepare` has taken already.
+--- stays until `undo`.
 ---@param name string
----@param options dozor.routing.SharedUpdateOptions
+---@param options table see `new_context`
 ---@param watch? dozor.planned.Watch
----@return table[] changes
+---@return dozor.planned.Change[]? changes only of a dry run
 function M.update(name, options, watch)
   local context = new_context(name, options)
   if options.dry_run then return plan(context, {}) end
-  return in_turn(context, function()
+  in_turn(context, function()
     local kinds = {}
-    local changes = plan(context, kinds)
-    update.direct(target_of(context), options_of(context), kinds, watch)
-    return changes
+    plan(context, kinds)
+    update.direct(target_of(context), context, kinds, watch)
   end)
 end
 
 --- Like `prepare`, for the spec from before the calling process changed it.
 ---@param name string
 function M.prepare_undo(name)
-  local context = new_context(name, {})
-  in_turn(context, function() take(context, true) end)
+  local context = new_context(name, { undo = true })
+  in_turn(context, function() take(context, context) end)
 end
 
 --- Returns to the spec from before the calling process changed it, and restarts the children that have the
@@ -226,11 +201,11 @@ end
 ---@param name string
 ---@param options? { outdated: dozor.Pid[]? }
 function M.undo(name, options)
-  local context = new_context(name, { outdated = options and options.outdated })
+  local context = new_context(name, { undo = true, outdated = options and options.outdated })
   in_turn(context, function()
     local kinds = {}
-    pcall(update.plan, context.supervisor, options_of(context, true), kinds)
-    update.direct(target_of(context), options_of(context, true), kinds)
+    pcall(update.plan, context.supervisor, context, kinds)
+    update.direct(target_of(context), context, kinds)
   end)
 end
 
@@ -242,7 +217,7 @@ end
 function M.add(spec, spec_name, watch)
   local name = shared_supervisor.start_shared(spec, spec_name, nil, core.now() + PEERS_MS)
   local context = new_context(name, {})
-  in_turn(context, function() update.direct(target_of(context, true), options_of(context), {}, watch) end)
+  in_turn(context, function() update.direct(target_of(context, true), context, {}, watch) end)
   return name
 end
 

@@ -163,8 +163,7 @@ static void check_stop_order(struct sim_check *c, const struct sim_kid_record *k
         uint64_t key = (uint64_t)at->number << 32 | supervisor_pid(s).slot;
         if (map_get(&c->disorder, key))
             sim_fail(c->sim, "%s stops before %s, which comes after it", kid->path->text, info->id);
-        int err = map_put(&c->disorder, key, c);
-        ASSERT(!err);
+        map_put_must(&c->disorder, key, c);
         return;
     }
 }

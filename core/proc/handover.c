@@ -23,6 +23,7 @@ struct handover {
     struct ref urgent;  /* the urgent call that is handled next; the ref is 0 if there is none */
     uint32_t gone_node; /* the most recent sender's node that was found to be disconnected */
     bool is_final;      /* the process gets no successor */
+    bool serves_names;  /* this round is longer than the callers of a name would wait */
     bool was_busy;      /* the process owed a reply after its previous turn */
 
     uint64_t callback_ref;  /* of the latest call of `before_move`, or 0 */
@@ -188,7 +189,8 @@ static bool must_handle(const struct rt *rt, const struct proc *p, const struct 
 
     if (can_wait(rt, h, m)) {
         bool is_backlog = h->marker && env_now_ms(rt->env) < h->backlog_end_ms;
-        return is_backlog || (h->state == HANDOVER_SERVING && is_busy);
+        bool is_served = h->state == HANDOVER_SERVING || (h->serves_names && msg_is_by_name(m));
+        return is_backlog || (is_served && is_busy);
     }
     bool is_own_timer = m->kind == MSG_SEND && m->ref == SEND_BY_OWN_TIMER;
     if (!is_own_timer && (h->state == HANDOVER_STOPPING || pid_is_none(h->requester)))
@@ -453,6 +455,7 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
     h->requester = m->from;
     h->ref = m->ref;
     h->is_final |= read_field_is_true(m->data, m->len, "is_final");
+    h->serves_names = read_field_is_true(m->data, m->len, "serves_names");
     read_group(t->rt, h, m);
     int64_t limit_ms;
     if (read_find_int(m->data, m->len, "limit_ms", &limit_ms) && limit_ms >= 0)

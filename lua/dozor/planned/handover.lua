@@ -18,6 +18,7 @@ local M = {}
 
 local SERVE_MS = 1000
 local FIRST_HOLD_MS, LONGEST_HOLD_MS = 500, 8000
+local LONGEST_NAME_HOLD_MS = 4000 -- a call to a name times out after 5 s by default
 local BACKLOG_FRACTION = 0.5 -- of a child's shutdown timeout, which is what any stop allows for its mailbox
 local STOP_WITHIN_MS = 5000 -- a process that has not been stopped this long after the deadline carries on
 local LAST_ROUND_MS = 100 -- the minimum timeout, so that a request at the deadline can still get a reply
@@ -152,6 +153,7 @@ local function ask(tree, members, mode, round_ms)
 
   local function ask_one(member)
     local options = { mode = mode, group = tree.group, limit_ms = limit_ms, is_final = member.is_final }
+    options.serves_names = round_ms > LONGEST_NAME_HOLD_MS
     options.backlog_ms = math.floor(BACKLOG_FRACTION * math.min(member.limit_ms, time_left(tree, member)))
     local timeout_ms = math.max(math.min(round_end - core.now(), time_left(tree, member)), LAST_ROUND_MS)
     local ok, err = pcall(request.call, member.pid, request.HAND_OVER, options, timeout_ms)

@@ -60,6 +60,19 @@ test("messages outlast a failed start, and reach the process of the undo", funct
   test.equal(dozor.call("n", "version"), 1)
 end)
 
+test("a long poll in the handover makes no call to the name time out", function()
+  local poller = { init = function() return {} end, handle_call = function(m) return m == "poll" and dozor.NOREPLY or m end }
+  local function spec(version) return { name = "top", children = { { id = "n", name = "n", behavior = poller, args = { version } } } } end
+  S.start(spec(1))
+  local old = dozor.whereis "n"
+  dozor.spawn(function() pcall(dozor.call, "n", "poll", "infinity") end)
+  begin_update(spec(2))
+  repeat
+    test.equal(dozor.call("n", "quick"), "quick")
+    dozor.sleep(PAUSE_MS)
+  until dozor.whereis "n" ~= old
+end)
+
 test("calls from init and terminate do not wait", function()
   S.start(tree({ version = 1 }, { calls = "n" }))
   S.update("top", tree({ version = 2 }, { calls = "n" }))

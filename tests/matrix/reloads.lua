@@ -24,6 +24,7 @@ return {
   handle_call = function(msg, state)
     assert(msg ~= "crash", "bad request")
     if RELEASE:find "^typo" then io.lines(RELEASE) end
+    if type(msg) == "table" then dozor.call(msg.pid, "get") end
     if msg == "work" then dozor.sleep(5000) end
     return { pid = dozor.self(), arg = state.arg, release = RELEASE }
   end,
@@ -218,6 +219,20 @@ for _, kind in ipairs { "start", "start_shared" } do
     install "new"
     test.equal(command("reload", "--force").code, 1)
     test.equal({ ask("c1").release, ask("c2").release }, { "old", "old" })
+  end)
+
+  test(kind .. ": a call to a pid that a later step has restarted does not undo a reload", function()
+    test.expect_crash "noproc"
+    set_up()
+    S[kind] { name = "top", children = listed(1, { behavior = "slow" }) }
+    S[kind] { name = "under", children = listed(1, { behavior = "slow" }) }
+    local old = dozor.call(dozor.address("under", "c1"), "get")
+    dozor.spawn(function()
+      cluster.wait_until(function() return seen.starts.new == 2 end)
+      assert(not pcall(dozor.call, dozor.address("top", "c1"), old))
+    end)
+    install "new"
+    assert(reload():find "1 crash on")
   end)
 
   test(kind .. ": a drain does not hide code that cannot start from a reload", function()

@@ -168,17 +168,29 @@ static size_t drop_empty(struct log_field *fields, size_t count)
     return n;
 }
 
+static void copy_short_field(struct build *b, const struct blob *error, const char *key)
+{
+    struct read value;
+    if (read_find(error->data, error->len, key, &value) && (size_t)(value.end - value.at) < PID_TEXT_MAX)
+        build_kraw(b, key, value.at, (size_t)(value.end - value.at));
+    else
+        build_kstring(b, key, "");
+}
+
 /* Stores the crash report in the event history, where `dozor why` finds it. */
-static void store_event(struct vm *vm, const struct proc *p, const struct log_field *fields, size_t count)
+static void store_event(struct vm *vm, const struct proc *p, const struct blob *reason,
+                        const struct log_field *fields, size_t count)
 {
     struct rt *rt = vm->shared->rt;
     struct build b = BUILD_EMPTY;
     if (pid_is_none(rt->events))
         return;
-    build_map(&b, 4 + (uint32_t)count);
+    build_map(&b, 6 + (uint32_t)count);
     build_kstring(&b, "type", "process_crashed");
     build_kint(&b, "handled", p->handled);
     build_kint(&b, "started_at", (int64_t)p->started_ms);
+    copy_short_field(&b, reason, "code");
+    copy_short_field(&b, reason, "dest");
     build_kpid(&b, "pid", &rt->nodes, p->pid);
     for (size_t i = 0; i < count; i++) {
         if (fields[i].is_json && *fields[i].value)
@@ -236,7 +248,7 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
         {"traceback", traceback, false},
     };
     if (f->title)
-        store_event(vm, p, fields, sizeof fields / sizeof fields[0]);
+        store_event(vm, p, reason, fields, sizeof fields / sizeof fields[0]);
     size_t count = drop_empty(fields, sizeof fields / sizeof fields[0]);
     if (f->title)
         log_write(rt->log, LOG_ERROR, f->title, fields, count);

@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local common = require "dozor.inspect.queries.common"
+local errors = require "dozor.runtime.errors"
 local nodes = require "dozor.control.nodes"
 local settings = require "dozor.runtime.settings"
 local util = require "dozor.runtime.util"
@@ -37,12 +38,11 @@ local function ran_undone_code(crash)
 end
 
 --- Returns the keys that identify a crash's error. One is its text, without its position and its numbers.
---- An explicit error may quote the request, so the line that raises it is another.
+--- A message in `error` or `assert` may quote the request, so the line that raises it is another.
 local function keys_of(crash)
-  local keys = { crash.behavior .. " " .. crash.reason:gsub("^[^:]*:%d+: ", ""):gsub("%d+", "") }
-  if crash.source:find "%f[%w_]error%f[^%w_]" or crash.source:find "%f[%w_]assert%f[^%w_]" then
-    keys[2] = crash.behavior .. " " .. crash.source
-  end
+  local keys = { crash.behavior .. " " .. crash.reason:gsub("^[^:]*:%d+: ", ""):gsub("%f[%w_]%d+", "") }
+  local is_explicit = crash.source:find "%f[%w_]error[%s(]" or crash.source:find "%f[%w_]assert%(.*[\"']"
+  if is_explicit then keys[2] = crash.behavior .. " " .. crash.source end
   return keys
 end
 
@@ -51,10 +51,11 @@ end
 function M.of_node(behaviors)
   local old, new, taken_at = {}, {}, settings.get "code_taken_at" or math.huge
   for _, crash in ipairs(common.history { "process_crashed" }) do
-    if behaviors[crash.behavior] and crash.started_at >= taken_at then
+    local counts = behaviors[crash.behavior] and not errors.is_stale_pid(crash)
+    if counts and crash.started_at >= taken_at then
       local subject = crash.child ~= "" and crash.child or crash.behavior
       table.insert(new, { keys = keys_of(crash), subject = subject, reason = crash.reason })
-    elseif behaviors[crash.behavior] and not ran_undone_code(crash) then
+    elseif counts and not ran_undone_code(crash) then
       util.append(old, keys_of(crash))
     end
   end

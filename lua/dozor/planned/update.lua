@@ -32,7 +32,7 @@ local M = {}
 ---@class dozor.planned.Command an update that restarts some children of one supervisor, by its strategy
 ---@field purpose "restart"|"move"|"kill"
 ---@field id? string
----@field ids? string[] instead of `id`; those that were stopped manually stay stopped
+---@field ids? string[] instead of `id`; without either, all children that were not stopped manually
 ---@field from? string the node that they leave
 ---@field to? string instead of `from`, the node that `id` moves to
 ---@field caller? dozor.Pid after its exit, no further independent child is stopped
@@ -283,11 +283,13 @@ end
 function M.watch_all(watch)
   process.sleep(watch_left_ms(watch.started_at))
 
-  local run = {}
   for _, root in ipairs(watch.roots) do
+    local run = {}
     check(run, root, 0)
+
+    -- A later update may have restarted a process whose pid the child had kept. That is no fault of its code.
+    if run.failure and not errors.is_stale_pid(run.failure.cause) then error(run.failure, 0) end
   end
-  if run.failure then error(run.failure, 0) end
 end
 
 --- Takes the turns of a command, and returns them with their results. After a failure, the children that have
@@ -310,9 +312,8 @@ local function direct_command(target, command)
     return turn.pid
   end
 
-  -- The code is not new, so one child can go first for all that move. A restart takes one at a time.
-  for _, turn in ipairs(turns) do
-    turn.kind = command.purpose == "move" and "" or turn.id
+  for _, turn in ipairs(command.purpose == "restart" and turns or {}) do
+    turn.kind = turn.id -- one at a time
   end
   waves.run(turns, take, function() end)
   unless_gone(target.close)
@@ -359,7 +360,7 @@ end
 ---@param watch? dozor.planned.Watch that of a reload, which updates only its own node's roots
 ---@return dozor.planned.Change[]
 function M.request(sup, options, watch)
-  if type(sup) == "string" then sup = core.whereis_dest(sup) or sup end -- the name may pass to another process
+  if type(sup) == "string" then sup = core.whereis_dest(sup) or sup end -- a name may change hands
   options = util.merge({}, options)
   if options.reload == true then options.reload = core.self() end
 
@@ -376,7 +377,10 @@ end
 ---@param sup dozor.Pid not a local supervisor
 ---@param command dozor.planned.Command
 ---@return dozor.planned.Turn[]
-function M.command(sup, command) return direct_on_its_node(sup, util.merge({ caller = core.self() }, command)) end
+function M.command(sup, command)
+  command.caller = core.self()
+  return direct_on_its_node(sup, command)
+end
 
 --- Raises `cannot_wait` if one of the changes stops the caller, which could not exit while it waits.
 ---@param changes dozor.planned.Change[]

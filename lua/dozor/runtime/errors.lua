@@ -49,6 +49,9 @@ local GONE = util.set_of { "noproc", "call_failed", "noconnection", "supervisor_
 ---@return boolean
 function M.is_gone(err) return type(err) == "table" and GONE[err.code] == true and not err.child_id end
 
+--- Whether the error is that of a call to a pid whose process has gone, as any restart can cause it.
+function M.is_stale_pid(err) return M.is_gone(err) and core.is_pid(err.dest) end
+
 --- Formats an exit reason, followed by its chain of causes. For example, the cause of a supervisor's exit is
 --- the failure of its child.
 local function reason_text(reason)

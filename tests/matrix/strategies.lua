@@ -181,6 +181,17 @@ local function define(kind, parent)
     end)
   end
 
+  it("kills and the reruns of a finished sibling do not count as flapping", function()
+    start("rest_for_one", { child "x", child("job", nil, { restart = "transient" }) })
+    for _ = 1, 8 do
+      finish "job"
+      run(0, "kill", X)
+    end
+    for _, problem in ipairs(cluster.command("status").json.problems) do
+      assert(problem.code ~= "child_flapping", problem.cause)
+    end
+  end)
+
   it("restart cures a hung member of a group within that child's own timeouts", function()
     start("rest_for_one", trio { shutdown_timeout_ms = 1000 })
     dozor.cast(pid "x", "hang")

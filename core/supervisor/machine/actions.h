@@ -108,7 +108,7 @@ struct sup_event {
     const struct sup_child *child; /* or NULL; a removed child's record lasts until all actions are taken */
     const char *child_id;
     const char *reason; /* a human-readable string */
-    const char *cause;  /* for CHILD_RESTARTED: the command that has ended the last process, or NULL */
+    const char *cause;  /* for CHILD_RESTARTED: why, if the last exit does not explain it; or NULL */
     /* For CHILD_PENDING: a string that explains why each node cannot run the child, or NULL if unknown. */
     const char *nodes;
     struct pid pid;

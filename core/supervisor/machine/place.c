@@ -118,6 +118,8 @@ static void start_on_node(struct sup *s, struct sup_child *c, struct sup_node *n
 {
     /* Reset the fields that describe the previous process. */
     c->eviction = EVICTION_NONE;
+    if (c->has_finished)
+        c->restart_cause = "rerun";
     c->has_finished = false;
     c->update = (struct child_update){.change = c->update.change,
                                       .is_watched = c->update.is_watched,

@@ -640,13 +640,15 @@ static enum update_purpose purpose_of(const uint8_t *term, size_t len)
     return read_field_is_true(term, len, "undo") ? UPDATE_TO_UNDO : UPDATE_TO_APPLY;
 }
 
-/* Marks the children that a command names in `id`, or in the list `ids`. */
+/* Marks the children that a command names in `id` or in the list `ids`, or else all of them. */
 static void mark_named(struct sup *s)
 {
     struct read ids;
     uint32_t count = find_value(&s->update.request, "id", &ids);
-    bool is_list =
-        count == 0 && find_value(&s->update.request, "ids", &ids) && read_array(&ids, &count) == OK;
+    if (count == 0 && find_value(&s->update.request, "ids", &ids))
+        read_array(&ids, &count);
+    for (struct sup_child *c = children_first(s); c != NULL && count == 0; c = children_next(s, c))
+        c->is_named = true;
 
     const char *id;
     size_t len;
@@ -657,7 +659,7 @@ static void mark_named(struct sup *s)
         c->is_named = true;
 
         /* A child that was stopped manually starts only for a restart of that very child. */
-        if (c->phase == IS_HELD && s->update.purpose == UPDATE_TO_RESTART && !is_list)
+        if (c->phase == IS_HELD && s->update.purpose == UPDATE_TO_RESTART)
             children_set_phase(s, c, IS_IDLE);
     }
 }

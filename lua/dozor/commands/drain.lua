@@ -154,7 +154,7 @@ local function move_children(client, sup, node, moves, totals)
   local command = { purpose = "move", from = node.id, ids = possible_moves(sup, moves) }
   if not command.ids[1] then return {} end
 
-  local ok, result, are_siblings_ok = pcall(restart.run_command, client, sup.pid, command) ---@type boolean, any, any
+  local ok, result, are_siblings_ok = pcall(restart.run_command, client, sup.pid, command)
   if ok and not are_siblings_ok then totals.left = totals.left + 1 end
   for _, move in ipairs(moves) do
     local turn = { error = result }
@@ -264,8 +264,7 @@ function M.move(client)
     return 0
   end
   client.audit("move", target.path .. " to " .. node.name)
-  local function move() return restart.restart_child(client, target, "move", node.id) end
-  return restart.patiently(client, target.path, move) and 0 or 1
+  return restart.run(client, target, "move", node.id)
 end
 
 --- Refuses a name that no node has started.

@@ -15,6 +15,7 @@ local shared_view = require "dozor.inspect.shared_view"
 local spawn = require "dozor.runtime.spawn"
 local state = require "dozor.commands.state"
 local supervisor = require "dozor.supervisor"
+local tasks = require "dozor.runtime.tasks"
 local text = require "dozor.control.text"
 local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
@@ -22,6 +23,8 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local PATIENCE_MS = 1000
+local WALKS_AT_ONCE = 100
+local KILL_WALK_MS = 100 -- a kill does not wait for a slow node; the log names what its siblings lose
 M.RESTARTS_SIBLINGS = util.set_of { "rest_for_one", "one_for_all" }
 
 --- Returns the result of work(). Prints a progress note if work() takes long, for example because a node is
@@ -101,18 +104,19 @@ function M.print_losses(client, losses)
   end
 end
 
---- Prints the siblings that a command has taken along. Returns false if one has failed to start.
-local function print_siblings(client, sup, turns, ids)
+--- Prints the children that a command has restarted without naming them. Returns false if one has failed.
+local function print_others(client, sup, turns, ids, began)
   local is_named, is_ok = util.set_of(ids), true
   for _, turn in ipairs(turns) do
     local path = not is_named[turn.id] and paths.join(turn.supervisor, turn.id)
     if path and turn.error then
       report_failure(client, { path = path, sup = sup, child = turn }, turn.error)
       is_ok = false
-    elseif path and turn.is_job then
-      client.out("  %s  is temporary, and ends with %s\n", path, ids[1])
-    elseif path then
-      client.out("  %s  %s with %s\n", path, turn.pid and "restarts" or "is waiting to restart", ids[1])
+    elseif path and ids[1] then
+      local fate = turn.is_job and "is temporary, and ends" or "is waiting to restart"
+      client.out("  %s  %s with %s\n", path, turn.pid and "restarts" or fate, ids[1])
+    elseif path and turn.pid then
+      print_running(client, path, turn.pid, began)
     end
   end
   return is_ok
@@ -124,23 +128,22 @@ end
 ---@return table<string, dozor.planned.Turn> turns by id
 ---@return boolean are_siblings_ok
 function M.run_command(client, sup, command)
-  local ids, losses = command.ids or { command.id }, {}
+  local ids, losses, began = command.ids or { command.id }, {}, core.now()
 
   -- A nested supervisor can tell what its restart loses only before that restart.
   local candidates = ids
-  if M.RESTARTS_SIBLINGS[supervisor.stats(sup).strategy] then
+  if not ids[1] or M.RESTARTS_SIBLINGS[supervisor.stats(sup).strategy] then
     candidates = find.select_children(sup, function(child) return child.id end)
   end
-  for _, id in ipairs(candidates) do
-    losses[id] = handover.losses_of(handover.walk { supervisor = sup, ids = { id } })
-  end
+  local function walk(id) losses[id] = handover.walk { supervisor = sup, ids = { id } } end
+  tasks.each(candidates, walk, WALKS_AT_ONCE, command.purpose == "kill" and KILL_WALK_MS or nil)
 
   local turns, by_id, lost = update.command(sup, command), {}, { forgotten = {}, repeated = {} }
   for _, turn in ipairs(turns) do
     by_id[turn.id] = turn
     if turn.pid then handover.add_losses(lost, losses[turn.id]) end
   end
-  local is_ok = print_siblings(client, sup, turns, ids)
+  local is_ok = print_others(client, sup, turns, ids, began)
   M.print_losses(client, lost)
   return by_id, is_ok
 end
@@ -210,7 +213,12 @@ local function restart_child(client, target, purpose, node)
   client.err("dozor: %s did not start on %s, whose log may have the cause\n", target.path, text.short(node))
   return false
 end
-M.restart_child = restart_child
+
+--- Like `restart_child`, with a progress note. Returns the exit code.
+function M.run(client, target, purpose, node)
+  local function work() return restart_child(client, target, purpose, node) end
+  return patiently(client, target.path, work) and 0 or 1
+end
 
 --- Restarts the children of a shared supervisor. They are listed first, because a restart may move them.
 local function restart_units(client, target)
@@ -225,31 +233,6 @@ local function restart_units(client, target)
     if not restart_child(client, child, "restart") then return 1 end
   end
   return 0
-end
-
---- Restarts the children of a root supervisor, except those that were stopped manually. Gives up at the first
---- child that fails to start.
-local function restart_children(client, target)
-  local sup, began, ids = target.inner, core.now(), {}
-  local children = find.select_children(sup, function(child) return child end)
-  for i, child in ipairs(children) do
-    ids[i] = child.id
-  end
-  local ok, turns, is_ok = pcall(M.run_command, client, sup, { purpose = "restart", ids = ids }) ---@type boolean, any, any
-  if not ok then
-    client.err("dozor: %s was not restarted: %s: %s\n", target.path, turns.child_id or "", why_no_node(turns))
-    return 1
-  end
-
-  for _, child in ipairs(children) do
-    local turn, path = turns[child.id] or {}, paths.join(target.path, child.id)
-    if turn.pid then print_running(client, path, turn.pid, began) end
-    if turn.error then
-      report_failure(client, { path = path, sup = sup, child = child, pid = child.pid }, turn.error)
-      is_ok = false
-    end
-  end
-  return is_ok and 0 or 1
 end
 
 --- Implements `restart --fresh`. The child is stopped first, because a record in use cannot be moved.
@@ -305,7 +288,9 @@ local function start_listed(client, path)
 
   client.audit("start", path)
   local began = core.now()
-  print_running(client, path, request.call(sup, request.START_CHILD, { ensure = id })[1], began)
+  local ok, reply = pcall(request.call, sup, request.START_CHILD, { ensure = id })
+  if not (ok or reply.pid) then error(reply, 0) end -- a supervisor that was starting has started it by now
+  print_running(client, path, reply.pid or reply[1], began)
   return true
 end
 
@@ -332,10 +317,11 @@ function M.restart(client)
   end
   if target.child and shared_view.is_at_rest(target.child) then return print_at_rest(client, target) end
   client.audit("restart", target.path)
+  if target.child and not target.local_supervisors then return M.run(client, target, "restart") end
   return patiently(client, target.path, function()
     if target.local_supervisors then return restart_units(client, target) end
-    if target.inner and not target.child then return restart_children(client, target) end
-    return restart_child(client, target, "restart") and 0 or 1
+    local _, is_ok = M.run_command(client, target.inner, { purpose = "restart" })
+    return is_ok and 0 or 1
   end)
 end
 
@@ -388,11 +374,7 @@ function M.start(client)
     return start_ended(client, target.path) and 0 or print_at_rest(client, target)
   end
   client.audit("start", target.path)
-  return patiently(
-    client,
-    target.path,
-    function() return restart_child(client, target, "start") and 0 or 1 end
-  )
+  return M.run(client, target, "start")
 end
 
 --- Kills a process immediately, without calling `terminate`. A supervised child is then restarted.
@@ -406,13 +388,7 @@ function M.kill(client)
     serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
   end
   client.audit("kill", target.path)
-  if target.child then
-    return patiently(
-      client,
-      target.path,
-      function() return restart_child(client, target, "kill") and 0 or 1 end
-    )
-  end
+  if target.child then return M.run(client, target, "kill") end
   process.kill(target.pid)
   client.out("%s  killed%s\n", target.path, target.inner and start_hint(target) or "")
   return 0

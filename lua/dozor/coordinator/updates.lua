@@ -30,7 +30,8 @@ local AT_ONCE = 500
 local SPEC_FIELDS = util.words [[children order template idle_timeout_ms max_children keep_ids_ms strategy
   auto_shutdown rebalance selects_root needs_match]]
 local IS_NO_CRASH = util.set_of { "normal", "shutdown", "idle", "fenced", "superseded", "noconnection" }
-local IS_NOT_WANTED = util.set_of { "noproc", "child_not_found", "supervisor_not_found" } -- stopped or removed
+--- The errors of a start whose child has been stopped or removed.
+local IS_NOT_WANTED = util.set_of { "noproc", "child_not_found", "supervisor_not_found" }
 local LACKS_NODE = util.set_of { "no_available_node", "noconnection" }
 local me = peers.me
 

@@ -283,14 +283,6 @@ static int read_outdated(const struct supervisor *s, const struct msg *m, struct
 
 static void on_update(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
-    bool is_root = !supervisor_is_nested(s) && !sup_is_local_supervisor(s->sup);
-    if (!is_root && read_field_is_true(m->data, m->len, "needs_root")) {
-        proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
-                        "only a root supervisor can be updated; change this supervisor's part of its root's "
-                        "spec, and pass the root's pid or name");
-        return;
-    }
-
     struct buf path, pids;
     buf_init(&path);
     buf_init(&pids);
@@ -576,6 +568,8 @@ static void end_child(struct supervisor *s, const struct msg *m, uint64_t now, c
 
 static enum restart_purpose purpose_of(const struct msg *m)
 {
+    if (read_field_is_true(m->data, m->len, "dry_run"))
+        return RESTART_DRY_RUN;
     if (read_field_is(m->data, m->len, "purpose", "kill"))
         return RESTART_AFTER_KILL;
     return read_field_is(m->data, m->len, "purpose", "move") ? RESTART_TO_MOVE : RESTART_BY_PROGRAM;
@@ -632,10 +626,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         return;
     }
     read_find_string(m->data, m->len, "node", &node, &node_len);
-    if (read_find(m->data, m->len, "dry_run", &(struct read){0}))
-        sup_check_restart(s->sup, now, save_request(s, m), id, len, node, node_len);
-    else
-        sup_restart_child(s->sup, now, save_request(s, m), id, len, node, node_len, purpose_of(m));
+    sup_restart_child(s->sup, now, save_request(s, m), id, len, node, node_len, purpose_of(m));
 }
 
 static void on_tick(struct thread *t, struct supervisor *s, uint64_t now)

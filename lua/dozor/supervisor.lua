@@ -222,9 +222,11 @@ function M.update(root, spec, args)
     return require("dozor.routing.shared_update").run(root, spec, name)
   end
 
-  local options = { spec = specs.prepare(spec, name), needs_root = true }
-  call_supervisor(root, request.IS_SUPERVISOR) -- raises for anything else
-  local here = is_here(root)
+  local options, here = { spec = specs.prepare(spec, name) }, root ~= nil and is_here(root)
+  local stats = call_supervisor(root, request.STATS)
+  if stats.is_local_supervisor or stats.path:find "/" then
+    errors.raise("bad_argument", "only a root supervisor can be updated; pass the root, with its whole spec")
+  end
   local ok, err = pcall(require("dozor.planned.update").request, root, options) ---@type boolean, any
   if ok then return end
   if not here and err.code == "bad_message" then fail_not_sendable(err) end

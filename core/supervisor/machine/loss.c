@@ -229,7 +229,8 @@ void loss_handle_evict(struct sup *s)
             first_to_restart = c;
     }
     if (last == NULL) {
-        prepare_release_all(s, PREPARE_EVICTION);
+        for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
+            prepare_release(s, c, PREPARE_EVICTION);
         return;
     }
 

@@ -573,19 +573,6 @@ void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t 
         enqueue_request(s, ENTRY_STOP, requester);
 }
 
-void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
-                       const char *node, size_t node_len)
-{
-    if (!begin_request(s, now_ms, requester))
-        return;
-    struct sup_entry *e = enqueue_child_request(s, ENTRY_RESTART_CHILD, requester, id, id_len);
-    if (e != NULL) {
-        e->to = node ? hash_fnv64(node, node_len) : 0;
-        e->dry_run = true;
-    }
-    run_queue(s);
-}
-
 void sup_update(struct sup *s, uint64_t now_ms, uint64_t requester, const struct sup_update_request *update)
 {
     if (!begin_request(s, now_ms, requester))

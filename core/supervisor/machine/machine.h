@@ -82,9 +82,6 @@ void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, cons
  * unchanged. If `node` is not NULL, it overrides the selector. */
 void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
                        const char *node, size_t node_len, enum restart_purpose purpose);
-/* A dry run of sup_restart_child: the reply only reports whether a node is available. */
-void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
-                       const char *node, size_t node_len);
 void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len);
 
 struct sup_update_request {

@@ -102,12 +102,6 @@ void prepare_release(struct sup *s, struct sup_child *c, enum prepare_purpose pu
     emit(s, &(struct sup_prepared_child){.id = c->id}, 1)->is_cancelled = true;
 }
 
-void prepare_release_all(struct sup *s, enum prepare_purpose purpose)
-{
-    for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
-        prepare_release(s, c, purpose);
-}
-
 void prepare_abandon(struct sup *s)
 {
     uint32_t it = 0;

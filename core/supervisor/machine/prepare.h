@@ -30,7 +30,6 @@ void prepare_delete(void *preparation);
 
 /* Lets a child handle all messages again, if it was prepared for this purpose and is not being stopped. */
 void prepare_release(struct sup *s, struct sup_child *c, enum prepare_purpose purpose);
-void prepare_release_all(struct sup *s, enum prepare_purpose purpose);
 /* Forgets the preparations of a supervisor that is stopping, and returns their requests to the queue. */
 void prepare_abandon(struct sup *s);
 

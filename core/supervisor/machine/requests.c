@@ -109,8 +109,10 @@ static void begin_restart(struct sup *s, const struct sup_entry *e, struct sup_c
     s->op.requester = e->requester;
     s->op.child = c;
     s->op.stage = e->found != 0 ? STAGE_PREPARED : STAGE_FIRST;
-    s->op.target = (struct sup_target){
-        .to = e->to, .found = e->found, .dry_run = e->dry_run, .round_robin = s->round_robin};
+    s->op.target = (struct sup_target){.to = e->to,
+                                       .found = e->found,
+                                       .dry_run = e->purpose == RESTART_DRY_RUN,
+                                       .round_robin = s->round_robin};
     requests_target_found(s, target_begin(s));
 }
 

@@ -284,7 +284,6 @@ struct sup_entry {
     uint64_t to;                  /* RESTART_CHILD: as in sup_target */
     uint64_t found;               /* likewise, once the child has been handed over; otherwise 0 */
     enum restart_purpose purpose; /* RESTART_CHILD */
-    bool dry_run;                 /* RESTART_CHILD: only check whether a node is available */
 };
 
 enum sup_op_kind {
@@ -348,8 +347,6 @@ enum update_step {
 /* From UPDATE_TO_RESTART on, the update is a *command*: it restarts the children that it names. */
 enum update_purpose { UPDATE_TO_APPLY, UPDATE_TO_UNDO, UPDATE_TO_RESTART, UPDATE_TO_MOVE, UPDATE_TO_KILL };
 
-enum update_handover { HANDOVER_DUE, HANDOVER_AWAITED, HANDOVER_DONE };
-
 struct outdated_pid {
     struct pid pid;
     struct read term; /* as encoded in the request */
@@ -383,12 +380,11 @@ struct sup_update {
     /* The operation. */
     enum update_step step;
     struct sup_spec *from, *to;
-    struct sup_child *cursor;      /* the next child of UPDATE_STOP */
-    enum update_handover handover; /* that of UPDATE_PREPARE */
-    uint64_t handover_token;
-    bool is_suspended;    /* other operations may run; see update.h */
-    bool was_suspended;   /* the children may have changed since the plan */
-    struct list deferred; /* the requests (sup_entry) that must wait even so */
+    struct sup_child *cursor; /* the next child of UPDATE_STOP */
+    uint64_t handover_token;  /* that of UPDATE_PREPARE; 0 until it has begun */
+    bool is_suspended;        /* other operations may run; see update.h */
+    bool was_suspended;       /* the children may have changed since the plan */
+    struct list deferred;     /* the requests (sup_entry) that must wait even so */
     struct list wave;
     bool is_blocked;       /* the strategy keeps the remaining children from starting */
     int code;              /* of `error` */

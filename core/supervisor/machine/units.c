@@ -169,7 +169,7 @@ void units_handle_restart(struct sup *s, const struct sup_entry *e)
     struct sup_child *c = find_or_refuse(s, e);
     if (c == NULL)
         return;
-    if (e->dry_run) {
+    if (e->purpose == RESTART_DRY_RUN) {
         report_ok(s, e->requester);
         return;
     }

@@ -315,7 +315,7 @@ static void stop_watching(struct sup *s)
 static void enter_step(struct sup *s, enum update_step step)
 {
     s->update.step = step;
-    s->update.handover = HANDOVER_DUE;
+    s->update.handover_token = 0;
     s->update.was_suspended = false;
     s->update.cursor = children_last(s);
 }
@@ -339,30 +339,29 @@ static bool is_refused(const struct sup *s, struct field_error *error)
 }
 
 /* Fails a request if the command would stop a child that no node can take. A killed child cannot be spared. */
-static bool spares(struct sup *s, struct sup_child *c, uint64_t requester)
+static bool spares(struct sup *s, struct sup_child *c, uint64_t *requester)
 {
     bool may_spare = s->update.purpose == UPDATE_TO_RESTART || s->update.purpose == UPDATE_TO_MOVE;
-    if (!may_spare || c->phase != IS_RUNNING || plan_is_job(c, c->spec))
+    bool needs_node = may_spare && c->phase == IS_RUNNING && !plan_is_job(c, c->spec);
+    const struct sup_failure *obstacle = needs_node ? place_obstacle(s, c) : NULL;
+    if (obstacle == NULL)
         return false;
 
-    const struct sup_failure *obstacle = place_obstacle(s, c);
-    if (obstacle != NULL)
-        report_start_failed(s, requester, c, obstacle);
-    return obstacle != NULL;
+    report_start_failed(s, *requester, c, obstacle);
+    *requester = 0;
+    return true;
 }
 
 static bool prepare_step(struct sup *s)
 {
     struct sup_update *u = &s->update;
-    if (u->handover == HANDOVER_DUE) {
+    if (u->handover_token == 0) {
         struct preparation *p = prepare_new(PREPARE_UPDATE, SUP_NO_NODE);
         for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
             if (c->update.change >= CHANGE_RESTART)
                 prepare_add(p, c, c->update.change == CHANGE_REMOVE);
-        if (await_handover(s, p, &u->handover_token)) {
-            u->handover = HANDOVER_AWAITED;
+        if (await_handover(s, p, &u->handover_token))
             return true;
-        }
     }
 
     /* Children may have been added, restarted or stopped during the handover. */
@@ -376,7 +375,7 @@ static bool prepare_step(struct sup *s)
         plan_make(s, false);
 
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
-        if (c->update.change == CHANGE_RESTART && spares(s, c, u->requester)) {
+        if (c->update.change == CHANGE_RESTART && spares(s, c, &u->requester)) {
             end_operation(s);
             return false;
         }
@@ -390,30 +389,25 @@ static bool is_nested(const struct sup_child *c)
     return c->update.change == CHANGE_NESTED_CODE || c->update.change == CHANGE_NESTED_SPEC;
 }
 
-static bool needs_turn(const struct sup *s, const struct sup_child *c)
+static bool is_reported(const struct sup *s, const struct sup_child *c, bool is_check)
 {
+    if (is_check)
+        return c->update.is_watched && c->is_supervisor;
     return c->update.change == CHANGE_RESTART_IN_TURN || is_nested(c) || c->phase == IS_IN_GROUP ||
            restart_blocks_group(s, c);
 }
 
-static bool is_watched_supervisor(const struct sup *s, const struct sup_child *c)
-{
-    (void)s;
-    return c->update.is_watched && c->is_supervisor;
-}
-
-/* Replies with a dozor.planned.Turn for each of the chosen children. */
-static void report_turns(struct sup *s, uint64_t requester,
-                         bool (*is_chosen)(const struct sup *, const struct sup_child *))
+/* Replies with a dozor.planned.Turn for each child that needs a turn, or that must be checked too. */
+static void report_turns(struct sup *s, uint64_t requester, bool is_check)
 {
     uint32_t count = 0;
     for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
-        count += is_chosen(s, c);
+        count += is_reported(s, c, is_check);
 
     struct build b = BUILD_EMPTY;
     build_array(&b, count);
     for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
-        if (!is_chosen(s, c))
+        if (!is_reported(s, c, is_check))
             continue;
         bool has_spec = c->update.change == CHANGE_NESTED_SPEC && c->spec->supervisor != NULL;
         build_map(&b, 6u + has_spec);
@@ -445,7 +439,7 @@ static bool stop_step(struct sup *s)
 
     take_spec(s);
     s->update.is_blocked = is_group_waiting(s);
-    report_turns(s, s->update.requester, needs_turn);
+    report_turns(s, s->update.requester, false);
     s->update.requester = 0;
     enter_step(s, UPDATE_TURNS);
     return false;
@@ -502,31 +496,21 @@ static void begin_turn(struct sup *s, struct sup_child *c, uint64_t requester)
     }
 }
 
-/* Checks an independent child again after its handover, and lets it carry on if it must not stop. */
-static bool can_stop_for_command(struct sup *s, struct sup_child *c)
-{
-    if (plan_is_commanded(s, c)) {
-        if (!spares(s, c, c->turn_requester))
-            return true;
-        leave_wave(c);
-    }
-    prepare_release(s, c, PREPARE_UPDATE);
-    return false;
-}
-
 /* Stops or starts a child that is ready for that. Returns false if its turn is over instead. */
 static bool continue_turn(struct sup *s, struct sup_child *c)
 {
     struct sup_update *u = &s->update;
-    if (must_stop(s)) {
+
+    /* A command checks an independent child again after its handover. */
+    bool is_spared = update_is_command(u) && c->update.change == CHANGE_RESTART_IN_TURN &&
+                     (!plan_is_commanded(s, c) || spares(s, c, &c->turn_requester));
+    if (must_stop(s) || is_spared) {
         prepare_release(s, c, PREPARE_UPDATE);
         return false;
     }
 
     if (c->update.change == CHANGE_RESTART_IN_TURN) {
         c->update.change = CHANGE_RESTART;
-        if (update_is_command(u) && !can_stop_for_command(s, c))
-            return false;
         if (children_stop_for_op(s, c))
             return true;
         park(s, c);
@@ -823,7 +807,7 @@ void update_step(struct sup *s, uint64_t requester, const uint8_t *term, size_t 
         if (u->error.data != NULL)
             report_update_error(s, requester);
         else
-            report_turns(s, requester, is_watched_supervisor);
+            report_turns(s, requester, true);
     } else if (is_open && read_find_string(term, len, "id", &id, &id_len)) {
         struct sup_child *c = children_find(s, id, id_len);
         if (c != NULL && c->turn == TURN_NONE)
@@ -923,8 +907,6 @@ void update_prepared(struct sup *s, uint64_t token)
             wave_member(it)->turn = TURN_READY;
     }
 
-    if (token == u->handover_token)
-        u->handover = HANDOVER_DONE;
     if (token == u->handover_token || u->step == UPDATE_TURNS)
         advance(s);
 }
@@ -953,10 +935,11 @@ bool update_defers(const struct sup *s, const struct sup_entry *e)
 }
 
 /* True while the update waits only for handovers, or for its director. */
-static bool waits_for_children(const struct sup_update *u)
+static bool waits_for_children(const struct sup *s)
 {
+    const struct sup_update *u = &s->update;
     if (u->step != UPDATE_TURNS)
-        return u->handover == HANDOVER_AWAITED;
+        return u->handover_token != 0 && map_get(&s->preparations, u->handover_token) != NULL;
 
     list_each(&u->wave, it)
     {
@@ -969,7 +952,7 @@ static bool waits_for_children(const struct sup_update *u)
 /* True if other operations can run, because they cannot concern the children that the update has stopped. */
 static bool can_suspend(struct sup *s)
 {
-    if (!waits_for_children(&s->update) || has_failed(&s->update))
+    if (!waits_for_children(s) || has_failed(&s->update))
         return false;
     bool are_unrelated = sup_has_independent_children(s) && s->spec->auto_shutdown == AUTO_NEVER;
     if (s->update.step == UPDATE_PREPARE || are_unrelated)
@@ -999,7 +982,7 @@ void update_review(struct sup *s)
     struct sup_update *u = &s->update;
     bool holds_exit =
         u->step == UPDATE_TURNS && must_stop(s); /* a watched child's crash is left to the undo */
-    if (u->is_suspended && s->op.kind == OP_NONE && (holds_exit || !waits_for_children(u)))
+    if (u->is_suspended && s->op.kind == OP_NONE && (holds_exit || !waits_for_children(s)))
         resume(s);
     if (s->op.kind == OP_UPDATE && !list_empty(&s->queue) && can_suspend(s)) {
         u->is_suspended = u->was_suspended = true;

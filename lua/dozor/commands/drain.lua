@@ -4,7 +4,6 @@
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local find = require "dozor.inspect.find"
-local handover = require "dozor.planned.handover"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local restart = require "dozor.commands.restart"
@@ -68,14 +67,6 @@ local function print_failed(client, moves)
   end
 end
 
-local function print_losses(client, moves)
-  local losses = { forgotten = {}, repeated = {} }
-  for _, move in ipairs(moves) do
-    handover.add_losses(losses, move.losses)
-  end
-  restart.print_losses(client, losses)
-end
-
 --- Prints the result of draining some children, and counts them in `totals` as "moved", "pinned" or "left".
 local function print_drained(client, all, began, totals)
   for _, moves in ipairs(group(all, "from")) do
@@ -95,7 +86,7 @@ local function print_drained(client, all, began, totals)
     else
       print_failed(client, moves)
     end
-    print_losses(client, moves)
+    restart.print_losses(client, moves)
     local total = totals[first.kind] and first.kind or "left"
     totals[total] = totals[total] + #moves
   end
@@ -291,7 +282,7 @@ local function print_rebalanced(client, all, verb, totals)
     elseif first.kind == "failed" then
       print_failed(client, moves)
     end
-    print_losses(client, moves)
+    restart.print_losses(client, moves)
     totals[first.kind] = (totals[first.kind] or 0) + #moves
   end
 end

@@ -97,9 +97,13 @@ local function report_failure(client, target, err)
 end
 
 --- Names the children that restarted supervisors have forgotten, or run again.
----@param losses? dozor.planned.Losses
-function M.print_losses(client, losses)
-  for _, line in ipairs(losses and handover.describe_losses(losses) or {}) do
+---@param restarts { losses: dozor.planned.Losses? }[]
+function M.print_losses(client, restarts)
+  local losses = { forgotten = {}, repeated = {} }
+  for _, restart in ipairs(restarts) do
+    handover.add_losses(losses, restart.losses)
+  end
+  for _, line in ipairs(handover.describe_losses(losses)) do
     client.out("  note: %s: %s\n", line.text, line.children)
   end
 end
@@ -138,13 +142,12 @@ function M.run_command(client, sup, command)
   local function walk(id) losses[id] = handover.walk { supervisor = sup, ids = { id } } end
   tasks.each(candidates, walk, WALKS_AT_ONCE, command.purpose == "kill" and KILL_WALK_MS or nil)
 
-  local turns, by_id, lost = update.command(sup, command), {}, { forgotten = {}, repeated = {} }
+  local turns, by_id = update.command(sup, command), {} ---@type table[]
   for _, turn in ipairs(turns) do
-    by_id[turn.id] = turn
-    if turn.pid then handover.add_losses(lost, losses[turn.id]) end
+    by_id[turn.id], turn.losses = turn, turn.pid and losses[turn.id]
   end
   local is_ok = print_others(client, sup, turns, ids, began)
-  M.print_losses(client, lost)
+  M.print_losses(client, turns)
   return by_id, is_ok
 end
 
@@ -173,7 +176,7 @@ local function restart_unit(client, target, purpose, node)
   else
     pid = shared_supervisor.restart_child(unit, unit.id or false, node, purpose)
   end
-  if pid then M.print_losses(client, losses) end
+  if pid then M.print_losses(client, { { losses = losses } }) end
   return pid, true
 end
 

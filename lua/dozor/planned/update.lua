@@ -20,10 +20,9 @@ local M = {}
 ---@field spec? table prepared by runtime/spec.lua; without it, the supervisor keeps its own
 ---@field outdated? dozor.Pid[] the children, at any depth, that restart as if their spec had changed
 ---@field dry_run? boolean only report the changes
----@field needs_root? boolean a nested supervisor refuses the request
 ---@field source? string instead of `spec`; see dozor.planned.Turn
----@field reload? any identifies a reload; true stands for the calling process. The children of a changed
----   template then restart too, and a failure is not rolled back, but left to `undo`.
+---@field reload? any identifies a reload. The children of a changed template then restart too, and a
+---   failure is not rolled back, but left to `undo`.
 ---@field release? any identifies a reload on all nodes. Nested supervisors take the specs staged for it.
 ---@field stage? boolean only keep `spec` for `release`
 ---@field is_public? boolean with `reload`: acts as without it, but keeps the old spec for `undo`
@@ -107,7 +106,7 @@ M.unless_gone = unless_gone
 
 local function options_below(options, source)
   local below = util.merge({}, options)
-  below.source, below.spec, below.needs_root = source, nil, nil
+  below.source, below.spec = source, nil
   return below
 end
 
@@ -361,8 +360,6 @@ end
 ---@return dozor.planned.Change[]
 function M.request(sup, options, watch)
   if type(sup) == "string" then sup = core.whereis_dest(sup) or sup end -- a name may change hands
-  options = util.merge({}, options)
-  if options.reload == true then options.reload = core.self() end
 
   local kinds = {}
   local changes = M.plan(sup, options, kinds)

@@ -443,7 +443,7 @@ end
 
 --- Sends an update to a running supervisor, and returns its changes.
 local function request(target, fields, watch)
-  fields.reload = true
+  fields.reload = core.self()
   if target.is_shared then
     fields.spec_name = target.spec_name
     return unless_gone(shared_update.update, target.root, fields, watch) or {}
@@ -678,8 +678,6 @@ function M.undo(p, index, outdated)
     stop(target)
   elseif step.action == "prepare" then
     unless_gone(shared_update.prepare_undo, target.root)
-  elseif target.is_shared and not step.state then
-    unless_gone(shared_update.undo, target.root, { outdated = outdated })
   elseif not step.state then
     request(target, { undo = true, outdated = outdated })
   end

@@ -174,7 +174,7 @@ function M.prepare(name, spec, spec_name)
 end
 
 --- Like `request` in planned/update.lua, with the calling process as the reload. After a failure the new spec
---- stays until `undo`.
+--- stays until the undo.
 ---@param name string
 ---@param options table see `new_context`
 ---@param watch? dozor.planned.Watch
@@ -184,7 +184,11 @@ function M.update(name, options, watch)
   if options.dry_run then return plan(context, {}) end
   in_turn(context, function()
     local kinds = {}
-    plan(context, kinds)
+    if options.undo then -- an undo is never refused
+      pcall(update.plan, context.supervisor, context, kinds)
+    else
+      plan(context, kinds)
+    end
     update.direct(target_of(context), context, kinds, watch)
   end)
 end
@@ -194,19 +198,6 @@ end
 function M.prepare_undo(name)
   local context = new_context(name, { undo = true })
   in_turn(context, function() take(context, context) end)
-end
-
---- Returns to the spec from before the calling process changed it, and restarts the children that have the
---- new spec or are `outdated`. If one fails to start, raises that error after it has started the others.
----@param name string
----@param options? { outdated: dozor.Pid[]? }
-function M.undo(name, options)
-  local context = new_context(name, { undo = true, outdated = options and options.outdated })
-  in_turn(context, function()
-    local kinds = {}
-    pcall(update.plan, context.supervisor, context, kinds)
-    update.direct(target_of(context), context, kinds)
-  end)
 end
 
 --- Like `supervisor.start_shared`, but raises if a listed child fails to start. The share then remains.

@@ -63,7 +63,7 @@ end
 
 local function undo()
   step("prepare_undo", "top")
-  step("undo", "top")
+  step("update", "top", { undo = true })
 end
 
 local function reload(spec, outdated)

@@ -126,7 +126,7 @@ static void a_dry_run_changes_nothing(void **state)
 {
     (void)state;
     struct world *w = world_cluster(ONE(", node_selector = \"round_robin\""), 3);
-    sup_check_restart(w->sup, w->now, 1, "a", 1, NULL, 0);
+    sup_restart_child(w->sup, w->now, 1, "a", 1, NULL, 0, RESTART_DRY_RUN);
     world_restart_child(w, 2, "a");
     world_expect(w, "reply 1 ok\nstop a 5000\nstart a@1\n+ restarted a 1 shutdown\nreply 2 ok a\n");
     world_delete(w);

@@ -608,6 +608,7 @@ void plan_make(struct sup *s, bool describes)
         if (c->update.change >= CHANGE_RESTART && plan_spec_of(p.to, c) != NULL && !is_alone)
             note_change(&p, position_of(&p, c), c->id);
     }
+    u->cause = p.cause && !p.reordered ? children_find(s, p.cause, strlen(p.cause)) : NULL;
 
     if (describes)
         describe_supervisor(&p);

@@ -380,11 +380,12 @@ struct sup_update {
     /* The operation. */
     enum update_step step;
     struct sup_spec *from, *to;
-    struct sup_child *cursor; /* the next child of UPDATE_STOP */
-    uint64_t handover_token;  /* that of UPDATE_PREPARE; 0 until it has begun */
-    bool is_suspended;        /* other operations may run; see update.h */
-    bool was_suspended;       /* the children may have changed since the plan */
-    struct list deferred;     /* the requests (sup_entry) that must wait even so */
+    const struct sup_child *cause; /* of the group's restart; it stays finished if it finishes as it stops */
+    struct sup_child *cursor;      /* the next child of UPDATE_STOP */
+    uint64_t handover_token;       /* that of UPDATE_PREPARE; 0 until it has begun */
+    bool is_suspended;             /* other operations may run; see update.h */
+    bool was_suspended;            /* the children may have changed since the plan */
+    struct list deferred;          /* the requests (sup_entry) that must wait even so */
     struct list wave;
     bool is_blocked;       /* the strategy keeps the remaining children from starting */
     int code;              /* of `error` */

@@ -98,7 +98,7 @@ void update_fini(struct sup *s)
 static void park(struct sup *s, struct sup_child *c)
 {
     if (!plan_is_active(c) && !plan_is_commanded(s, c)) {
-        if (c->update.change != CHANGE_RESTART || !plan_reruns_in_group(s, c))
+        if (c->update.change != CHANGE_RESTART || c == s->update.cause || !plan_reruns_in_group(s, c))
             return;
         c->rerun_by = s->update.id;
     }

@@ -222,7 +222,8 @@ struct sup_logged_error *report_logged_error(struct sup *s, enum sup_error_type 
 {
     struct sup_blob copy = {NULL, 0};
     sup_reason_set(&copy, reason->data, reason->len);
-    uint32_t left = sup_counts_alone(s, c) ? INTENSITY_UNLIMITED : intensity_left(&s->intensity, s->now_ms);
+    uint32_t left =
+        sup_uses_own_limit(s, c, reason) ? INTENSITY_UNLIMITED : intensity_left(&s->intensity, s->now_ms);
     struct sup_logged_error *logged_error = &report_action(s, SUP_LOG_ERROR)->as.logged_error;
     *logged_error = (struct sup_logged_error){type, c->id, report_own(s, copy.data), copy.len, left, 0};
     return logged_error;

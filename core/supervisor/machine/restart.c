@@ -136,9 +136,11 @@ static uint64_t count_against_own_limit(struct sup *s, struct sup_child *c, cons
         intensity_init(&limit->intensity, s->spec->max_restarts, s->spec->within_ms);
     }
 
+    if (s->now_ms < limit->paused_ms + limit->last_crash_ms) /* a group restart has cut the pause short */
+        limit->paused_ms = s->now_ms - limit->last_crash_ms;
+
     /* The limit's clock excludes the pauses. Otherwise a long pause would count as time without a crash. */
     uint64_t clock_ms = s->now_ms - limit->paused_ms;
-    ASSERT(s->now_ms >= limit->paused_ms + limit->last_crash_ms);
     limit->pause_step = backoff_step_after(&pauses, limit->pause_step, clock_ms - limit->last_crash_ms);
     limit->last_crash_ms = clock_ms;
     if (intensity_add(&limit->intensity, clock_ms))
@@ -169,7 +171,7 @@ bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *ca
         return true;
     }
 
-    if (sup_counts_alone(s, c)) {
+    if (sup_uses_own_limit(s, c, cause)) {
         raise_delay(delay_ms, count_against_own_limit(s, c, cause));
         return true;
     }
@@ -248,7 +250,7 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
 static void retry(struct sup *s, struct sup_child *c)
 {
     /* Only an immediate retry against the supervisor's limit is counted here (see restart_failed_attempt). */
-    bool was_counted = c->phase == IS_DELAYED || sup_counts_alone(s, c);
+    bool was_counted = c->phase == IS_DELAYED || sup_uses_own_limit(s, c, &c->failure);
     children_set_phase(s, c, IS_IDLE);
 
     uint64_t unused_delay_ms = 0;
@@ -304,7 +306,7 @@ void restart_failed_attempt(struct sup *s, struct sup_child *c, const struct sup
      * now, so the supervisor gives up without waiting for the delay. So is a retry that restart_count itself
      * may delay. */
     uint64_t delay_ms = next_backoff_ms(s, c);
-    bool counts_now = delay_ms > 0 || sup_counts_alone(s, c) || is_protected(s, c);
+    bool counts_now = delay_ms > 0 || sup_uses_own_limit(s, c, &c->failure) || is_protected(s, c);
     if (counts_now && !restart_count(s, c, &c->failure, &delay_ms))
         return; /* the supervisor has given up */
     restart_later(s, c, delay_ms);

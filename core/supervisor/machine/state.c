@@ -47,6 +47,18 @@ void sup_reason_set(struct sup_blob *b, const uint8_t *data, size_t len)
         sup_reason_text(b, err_name(ERR_NOMEM));
 }
 
+bool sup_uses_own_limit(const struct sup *s, const struct sup_child *c, const struct sup_blob *cause)
+{
+    /* A nested supervisor fails to start with the reason of its child. */
+    const uint8_t *data = cause->data;
+    size_t len = cause->len;
+    struct read inner;
+    while (cause == &c->failure && read_field_is(data, len, "code", err_name(ERR_CHILDSTART)) &&
+           read_find(data, len, "cause", &inner))
+        read_skip(&inner, &data, &len);
+    return sup_counts_alone(s, c) || reason_is(data, len, "out_of_memory");
+}
+
 void sup_reason_failure(struct sup_blob *b, const struct sup_failure *failure)
 {
     if (failure->detail != NULL)

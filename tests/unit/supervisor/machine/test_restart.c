@@ -729,9 +729,28 @@ static void retry_keeps_its_queue_position_after_a_group_restart(void **state)
     world_delete(w);
 }
 
+static void a_lack_of_memory_pauses_the_group_and_spares_the_supervisor(void **state)
+{
+    (void)state;
+    struct world *w =
+        world_started("{ strategy = \"rest_for_one\", restart_intensity = { max_restarts = 0 }, "
+                      "children = { " ON("a", "") "," ON("b", "") " } }");
+    for (uint64_t pause_ms = 1000; pause_ms <= 4000; pause_ms *= 2) {
+        world_end_as(w, "a", "\"out_of_memory\"", SUP_EXITED);
+        world_pass(w, pause_ms - 1);
+        world_expect_children(w, "a:restarting b:restarting");
+        world_pass(w, 1);
+        world_expect_children(w, "a:running b:running");
+    }
+    world_crash(w, "a");
+    assert_true(w->exited);
+    world_delete(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_lack_of_memory_pauses_the_group_and_spares_the_supervisor),
         cmocka_unit_test(one_for_one_restarts_only_the_dead_child),
         cmocka_unit_test(one_for_all_stops_in_reverse_and_starts_in_order),
         cmocka_unit_test(rest_for_one_leaves_earlier_children_alone),

@@ -121,13 +121,13 @@ local function define(kind, parent)
     return top
   end
 
-  local function start(strategy, children)
+  local function start(strategy, children, whole_spec)
     install "old"
     run(0, "reload") -- the first node keeps its code from one test to the next
     break_on()
     cluster.write("preferred", B)
     cluster.start(B)
-    local top = S[kind](spec(strategy, children))
+    local top = S[kind](whole_spec or spec(strategy, children))
     for _, each in ipairs(children) do
       cluster.wait_until(function() return pid(each.id) end)
     end
@@ -249,7 +249,7 @@ local function define(kind, parent)
     it(("a group that %s cannot start is retried every second"):format(words[1]), function()
       fail_under "rest_for_one"
       dozor.sleep(10000)
-      local attempts = count("init").x or 0
+      local attempts = count("init").x / (words[1] == "drain" and 1 or 2) -- each tries all available nodes
       assert(attempts >= 9 and attempts <= 11, attempts .. " attempts")
       break_on()
       test.eventually(function() return pid "elder" and pid "x" and pid "younger" end, 1000 + AT_ONCE_MS)
@@ -265,6 +265,27 @@ local function define(kind, parent)
       run(1, "move", X, C)
       test.equal(dozor.node_of(pid "x"), B)
       expect_starts { x = 2, younger = strategy == "rest_for_one" and 1 or nil }
+    end)
+  end
+
+  -- The coordinator, and not a supervisor, places the independent children of a shared root.
+  for _, strategy in ipairs { "rest_for_one", not is_shared_root and "one_for_one" or nil } do
+    it("a lost child passes over a broken node without a counted restart, under " .. strategy, function()
+      test.expect_crash "cannot start"
+      local top = spec(strategy, trio())
+      for _, each in ipairs(parent == "top" and top.children or top.children[1].supervisor.children) do
+        each.node_selector = "preferred"
+      end
+      start(strategy, trio(), top)
+      for _, id in ipairs { "elder", "x", "younger" } do -- without a `where`, they have not waited for B's lease
+        run(0, "move", parent .. "/" .. id, B)
+      end
+      cluster.write("marks", "")
+      break_on(C)
+      cluster.write("preferred", C)
+      test.crash_node(B)
+      cluster.wait_until(function() return count("init").x == 2 and pid "x" and pid "younger" end)
+      test.equal({ dozor.node_of(pid "x"), count("init").elder }, { A, 1 })
     end)
   end
 

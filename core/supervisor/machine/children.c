@@ -148,7 +148,7 @@ void children_free(struct sup_child *c)
         free_unit(c->unit);
     children_forget_limit(c);
     sup_declines_clear(&c->declines);
-    mem_free(c->failed);
+    mem_free(c->tried);
     sup_blob_clear(&c->stop_with);
     sup_blob_clear(&c->args);
     sup_blob_clear(&c->functions);

@@ -211,7 +211,9 @@ void place_launch(struct sup *s, struct sup_child *c, enum place_how how)
         return;
     }
 
-    /* The nodes that have refused or declined an earlier start get another chance. */
+    /* The nodes that have refused, declined or failed an earlier start get another chance. */
+    mem_free(c->tried);
+    c->tried = NULL;
     c->refusals = 0;
     if (how != PLACE_ELSEWHERE)
         sup_declines_clear(&c->declines);
@@ -373,6 +375,12 @@ static struct start_result fail_without_node(struct sup *s, struct sup_child *c,
 {
     const struct declines *declines = &c->declines;
     give_up_start(s, c);
+    if (c->tried != NULL) { /* the selector has no further node, so the last failure stands */
+        struct sup_failure *last = report_own(s, zalloc_must(1, sizeof *last));
+        *last = (struct sup_failure){
+            .code = ERR_INITFAILED, .detail = report_keep_copy(s, &c->failure), .detail_len = c->failure.len};
+        return (struct start_result){c, OUTCOME_FAILED, last};
+    }
     if (declines->set == NULL)
         return (struct start_result){c, OUTCOME_NO_NODE, place_no_node(s, c, q, code, text, term, len)};
 
@@ -400,6 +408,7 @@ struct selector_query place_query(const struct sup *s, const struct sup_child *c
     struct selector_query q = {.child_id = c->id,
                                .excluded = c->excluded,
                                .declined = declines->set,
+                               .tried = child_is_starting(c) ? c->tried : NULL,
                                .pinned_to = c->pinned_to,
                                .local_only = c->spec->function_at != NULL};
     q.is_excluded_leaving = c->eviction != EVICTION_NONE && c->excluded == c->at.node;
@@ -439,10 +448,6 @@ static int choose_node(struct sup *s, const struct sup_child *c, struct selector
          * the selector may choose another. */
         if (place_check_node(q, s->op.target.found, at, cause) == OK)
             return OK;
-    } else {
-        /* Prefer other nodes to those where a restart has failed, so that one broken node does not exhaust
-         * the restart intensity. */
-        q->failed = c->failed;
     }
 
     const struct dz_selector *selector = sup_spec_selector(s->spec, c->spec);
@@ -538,8 +543,6 @@ static struct start_result stop_unwanted(struct sup *s, struct sup_child *c,
 static void forget_failures(struct sup_child *c)
 {
     sup_blob_clear(&c->failure);
-    mem_free(c->failed);
-    c->failed = NULL;
     if (!c->too_old) /* keep the declines, because this node's code may prove too old as well */
         sup_declines_clear(&c->declines);
 }
@@ -580,6 +583,29 @@ static bool allows_other_node(const struct sup *s, const struct sup_failure *fai
     return failure->refused && is_automatic_restart(s);
 }
 
+/* Continues a failed restart on a node that it has not tried yet, so that one broken node does not exhaust the
+ * restart limit. Returns false if the child stays where it is, or no such node is left. */
+static bool try_next_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
+{
+    bool is_restart = s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP;
+    bool may_move = c->lost || sup_spec_gives_selector(s->spec, c->spec);
+    if (!is_restart || !may_move || failure->superseded || c->spec->restart == TEMPORARY)
+        return false;
+
+    struct selector_query q = place_query(s, c, &c->declines);
+    q.tried = c->tried = node_set_append(c->tried, c->target.node);
+    int verdict = selector_choose(sup_spec_selector(s->spec, c->spec), &q, &(uint64_t){0}, 0, &(size_t){0},
+                                  &(const char *){NULL});
+    if (verdict != OK && verdict != SELECTOR_MUST_CALL)
+        return false;
+
+    sup_reason_failure(&c->failure, failure);
+    report_logged_error(s, SUP_ERROR_RESTART_FAILED, c, &c->failure);
+    begin_start(s, c);
+    queue_selection(s, c);
+    return true;
+}
+
 /* Handles a failed start that has left no process. Either selects another node, or returns the outcome. */
 static struct start_result handle_failure(struct sup *s, struct sup_child *c,
                                           const struct sup_failure *failure)
@@ -587,8 +613,10 @@ static struct start_result handle_failure(struct sup *s, struct sup_child *c,
     c->late = NULL;
 
     /* A local supervisor has no other node. */
-    if (c->unit != NULL || !allows_other_node(s, failure))
+    if (c->unit != NULL)
         return (struct start_result){c, OUTCOME_FAILED, failure};
+    if (!allows_other_node(s, failure))
+        return try_next_node(s, c, failure) ? undecided : (struct start_result){c, OUTCOME_FAILED, failure};
 
     /* Every node that has declined stays excluded, so the selector runs out of nodes. Only the last node that
      * has refused is excluded, so two such nodes could alternate forever without a limit. */

@@ -292,7 +292,6 @@ void restart_failed_attempt(struct sup *s, struct sup_child *c, const struct sup
         return;
     }
 
-    c->failed = node_set_append(c->failed, c->target.node);
     report_logged_error(s, SUP_ERROR_RESTART_FAILED, c, &c->failure);
 
     /* A temporary child gets here if its first start was postponed. It gets no second attempt. */

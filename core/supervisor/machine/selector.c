@@ -24,12 +24,17 @@ struct node_set *node_set_append(struct node_set *set, uint32_t node)
     return longer;
 }
 
-static bool has_declined(const struct selector_query *q, const struct candidate *c)
+static bool contains(const struct node_set *set, uint32_t node)
 {
-    for (uint32_t i = 0; q->declined != NULL && i < q->declined->count; i++)
-        if (q->declined->nodes[i] == c->node)
+    for (uint32_t i = 0; set != NULL && i < set->count; i++)
+        if (set->nodes[i] == node)
             return true;
     return false;
+}
+
+static bool has_declined(const struct selector_query *q, const struct candidate *c)
+{
+    return contains(q->declined, c->node) || contains(q->tried, c->node);
 }
 
 static bool lacks_state(const struct selector_query *q, const struct candidate *c)

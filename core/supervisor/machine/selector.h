@@ -82,6 +82,7 @@ struct selector_query {
     uint32_t excluded;               /* index of a node that must not be chosen, or SUP_NO_NODE */
     bool is_excluded_leaving;        /* that node is excluded because it is leaving */
     const struct node_set *declined; /* nodes that cannot run this child; may be NULL */
+    const struct node_set *tried;    /* nodes on which this restart has failed already; may be NULL */
     /* The nodes on which the child has failed to start since it last ran, with the latest last; may be NULL. */
     const struct node_set *failed;
     struct term_copy where; /* borrowed from the selector; empty if any node will do */

@@ -202,8 +202,8 @@ struct sup_child {
     uint32_t refusals;              /* number of times that a node has refused the child since place_launch */
 
     struct declines declines;
-    struct node_set *failed; /* as in selector_query */
-    uint64_t pinned_to;      /* as in selector_query */
+    struct node_set *tried; /* as in selector_query */
+    uint64_t pinned_to;     /* as in selector_query */
 
     /* The child's saved state is too new for the code on its last node, so that node is avoided. */
     bool too_old;

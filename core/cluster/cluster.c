@@ -931,9 +931,9 @@ static struct pid global_whereis(void *cluster, const char *name, size_t len)
 }
 
 void cluster_global_register(struct cluster *c, const char *name, size_t len, struct pid pid, struct pid from,
-                             uint64_t ref)
+                             uint64_t ref, bool is_required)
 {
-    globals_register(&c->globals, name, len, pid, from, ref);
+    globals_register(&c->globals, name, len, pid, from, ref, is_required);
     schedule(c);
 }
 

@@ -119,7 +119,7 @@ int cluster_spawn_remote(void *cluster, struct thread *from, const char *node_id
  * is nil. It is sent once every connected node knows the name, or after 1 s at the latest. On failure the
  * reply is the error name_taken { name, owner } or noproc. */
 void cluster_global_register(struct cluster *c, const char *name, size_t len, struct pid pid, struct pid from,
-                             uint64_t ref);
+                             uint64_t ref, bool is_required);
 /* Returns false if the name was not registered. */
 bool cluster_global_unregister(struct cluster *c, const char *name, size_t len);
 /* Builds a map from each cluster-wide name to its pid. */

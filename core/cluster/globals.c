@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/err.h"
+#include "cluster/start_server.h"
 #include "proc/send.h"
 
 #define LOSER_ROOM (NAME_BYTES_MAX + PID_TEXT_MAX + 64u)
@@ -182,6 +183,9 @@ static void notify_loser(struct globals *g, const struct registration *c)
     struct msg *m = msg_from_build_must(MSG_INFO, &b);
     m->to = c->pid;
     proc_send_must(g->system, m);
+
+    if (c->is_required)
+        start_stop(g->rt, c->pid, REASON_SUPERSEDED);
 }
 
 /* If the request for a losing registration is still in progress, marks the request and returns true. The
@@ -561,10 +565,10 @@ static bool has_ended(const struct globals *g, struct pid pid)
 }
 
 void globals_register(struct globals *g, const char *name, size_t len, struct pid pid, struct pid from,
-                      uint64_t ref)
+                      uint64_t ref, bool is_required)
 {
     struct place_text text;
-    struct registration c = {.name = name, .name_len = len, .pid = pid};
+    struct registration c = {.name = name, .name_len = len, .pid = pid, .is_required = is_required};
     bool takes_over;
     if (has_ended(g, pid)) {
         reply_error(g, from, ref, ERR_NOPROC, NULL);

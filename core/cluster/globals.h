@@ -51,7 +51,7 @@ void globals_forget(struct globals *g, struct pid pid);
 
 /* Registers a name and replies to the call identified by `from` and `ref`. See cluster_global_register. */
 void globals_register(struct globals *g, const char *name, size_t len, struct pid pid, struct pid from,
-                      uint64_t ref);
+                      uint64_t ref, bool is_required);
 bool globals_unregister(struct globals *g, const char *name, size_t len);
 void globals_build(struct globals *g, struct build *b);
 

@@ -24,6 +24,7 @@ struct registration {
     uint64_t number;
     /* The process's position in a supervision tree; the path is NULL if it has none. */
     struct place_key place;
+    bool is_required; /* the name is in a local child's spec, so the child stops if it loses the name */
 };
 
 struct registration_entry {

@@ -123,7 +123,8 @@ static void register_name(struct service_parts *host, struct thread *t, const st
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT,
                         "the name must be a string of 1 to 255 bytes, and its process must be a pid");
     else
-        cluster_global_register(host->cluster->cluster, s, len, p, m->from, m->ref);
+        cluster_global_register(host->cluster->cluster, s, len, p, m->from, m->ref,
+                                read_field_is_true(m->data, m->len, "is_required"));
 }
 
 static int unregister_name(struct service_parts *host, struct service_request *q)

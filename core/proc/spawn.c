@@ -301,7 +301,9 @@ void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct s
 int spawn_request_global(struct thread *t, struct proc *p, struct str name, uint64_t *ref)
 {
     struct build b = BUILD_EMPTY;
-    build_map(&b, 2);
+    build_map(&b, 3);
+    build_kbool(&b, "is_required",
+                !pid_is_none(p->parent) && !(p->flags & PROC_SYSTEM)); /* a supervisor stops itself */
     build_key(&b, "name");
     build_string(&b, name.s, name.len);
     build_kpid(&b, "pid", &t->rt->nodes, p->pid);

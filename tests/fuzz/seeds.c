@@ -349,7 +349,7 @@ static void let_it_live(struct world *w)
     FUZZ_CHECK(process_monitor(t, &a->proc, remote, &ref) == 0);
     FUZZ_CHECK(process_link(t, &a->proc, remote) == 0);
     process_end_turn(t, &a->proc);
-    cluster_global_register(w->hosts[1].cluster, "name", 4, b->proc.pid, PID_NONE, 0);
+    cluster_global_register(w->hosts[1].cluster, "name", 4, b->proc.pid, PID_NONE, 0, false);
     world_run(w, 50);
     (void)cluster_global_unregister(w->hosts[1].cluster, "name", 4);
     world_run(w, 20);

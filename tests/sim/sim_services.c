@@ -27,7 +27,7 @@ static void take_register(struct sim_life *l, struct thread *t, const struct msg
         !read_find(m->data, m->len, "pid", &pid) || read_pid_of(&pid, &t->rt->nodes, &p))
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT, NULL);
     else
-        cluster_global_register(l->cluster, s, len, p, m->from, m->ref);
+        cluster_global_register(l->cluster, s, len, p, m->from, m->ref, false);
 }
 
 static void take(struct service *s, struct thread *t, struct msg *m)

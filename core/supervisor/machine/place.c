@@ -615,6 +615,10 @@ static struct start_result handle_failure(struct sup *s, struct sup_child *c,
     /* A local supervisor has no other node. */
     if (c->unit != NULL)
         return (struct start_result){c, OUTCOME_FAILED, failure};
+
+    /* A child that has lost its name stays pending for as long as the winner has it. */
+    if (c->superseded && failure->code == ERR_NAMETAKEN)
+        return (struct start_result){c, OUTCOME_NO_NODE, failure};
     if (!allows_other_node(s, failure))
         return try_next_node(s, c, failure) ? undecided : (struct start_result){c, OUTCOME_FAILED, failure};
 

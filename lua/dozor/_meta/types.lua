@@ -439,7 +439,9 @@ function Flow.queue(supervisor, id) end
 ---functions in only two cases: the child uses `start`, or its behaviour is a table that runs on this worker.
 ---@field args? any[]
 ---@field name? string registers the child under this name on its node
----@field global? string registers the child under this cluster-wide name
+---Registers the child under this cluster-wide name. If it loses the name when a partition heals, it stops
+---with the reason "superseded". Unless it is temporary, it starts again once the name is free.
+---@field global? string
 ---Whether the child restarts always, only after an abnormal exit, or never. The default is "permanent", or
 ---"temporary" for a significant child.
 ---@field restart? "permanent"|"transient"|"temporary"

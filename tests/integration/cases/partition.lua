@@ -146,6 +146,28 @@ local function a_name_on_both_sides(w)
   w:equal(#w:live(), 2, "the loser lives on")
 end
 
+--- Each side of a partition has a child with the same `global`. One counted restart would end its supervisor.
+local function a_named_child_on_both_sides(w)
+  local a, b = w:cluster({ "a", "b" }, { proxied = true })
+  proxy.set(w, a, b, "cut")
+  for _, node in ipairs { a, b } do
+    node:run("wait_until(function() return #seen('node_down') == 1 end)")
+    node:run [[S.sup = dozor.supervisor.start { node_selector = "local", restart_intensity = { max_restarts = 0 },
+      children = { { id = "x", behavior = "probe", args = { dozor.node() }, global = "leader" } } }]]
+  end
+  local function child(node) return node:run "return dozor.supervisor.child(S.sup, 'x')" end
+  local function is_refused(node) return (child(node).last_failure or {}).code == "name_taken" end
+
+  proxy.set(w, a, b, "open")
+  w:wait_until(function() return is_refused(a) or is_refused(b) end, "the loser has tried again")
+  local loser = is_refused(a) and a or b
+  local winner = loser == a and b or a
+  w:equal({ child(loser).status, child(winner).status, #w:live() }, { "pending", "running", 1 })
+
+  winner:run "dozor.supervisor.stop(S.sup)"
+  w:wait_until(function() return child(loser).status == "running" end, "the loser has taken the free name")
+end
+
 --- A node that other nodes can reach is only suspect, not down. No new children are placed on it.
 local function one_link_of_three(w)
   local a, b, c = w:cluster({ "a", "b", "c" }, { proxied = true })
@@ -205,6 +227,7 @@ return {
   { name = "one of two supervisors with the same name survives a healed partition", fn = two_supervisors_of_one_name },
   { name = "a superseded child restarts after the rival supervisor's copy ends", fn = a_rival_never_met },
   { name = "a name registered on both sides of a partition ends up with one owner", fn = a_name_on_both_sides },
+  { name = "a child that loses its global name is pending until the name is free", fn = a_named_child_on_both_sides },
   { name = "one broken link among three nodes causes no node loss", fn = one_link_of_three },
   { name = "unreachable children of a stopped supervisor end after the partition heals", fn = stopped_meanwhile },
 }

@@ -18,7 +18,7 @@ static inline void ask_name(struct world *w, int i, struct actor *a, const char 
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref};
     process_wait(t, &a->proc, &a->wait, TIME_FOREVER);
     process_end_turn(t, &a->proc);
-    cluster_global_register(h->cluster, name, strlen(name), a->proc.pid, a->proc.pid, ref);
+    cluster_global_register(h->cluster, name, strlen(name), a->proc.pid, a->proc.pid, ref, false);
 }
 
 static inline void take_name(struct world *w, int i, struct actor *a, const char *name)

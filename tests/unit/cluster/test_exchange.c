@@ -55,7 +55,7 @@ static void root_supersedes_nothing_until_it_holds_its_name(void **state)
     assert_int_equal(placed(w.hosts[0].cluster, "r/c", 3, epoch, len, a->proc.pid), 0);
     world_meet(&w);
     host_expect(&w, 1, "up a healed;");
-    cluster_global_register(w.hosts[0].cluster, "r", 1, b->proc.pid, PID_NONE, 0);
+    cluster_global_register(w.hosts[0].cluster, "r", 1, b->proc.pid, PID_NONE, 0, false);
     world_settle(&w);
     assert_int_equal(placed(w.hosts[0].cluster, "r/e", 3, epoch, len, a->proc.pid), ERR_SUPERSEDED);
     world_fini(&w);
@@ -90,7 +90,7 @@ static void many_placements_and_names_are_sent_in_batches(void **state)
         size_t epoch_len = make_epoch(epoch, 2, (uint8_t[]){1, 1});
         struct pid pid = a->proc.pid;
         assert_int_equal(placed(w.hosts[0].cluster, path, (size_t)len, epoch, epoch_len, pid), 0);
-        cluster_global_register(w.hosts[0].cluster, path, (size_t)len, pid, PID_NONE, 0);
+        cluster_global_register(w.hosts[0].cluster, path, (size_t)len, pid, PID_NONE, 0, false);
     }
     a->proc.flags |= PROC_GLOBAL;
     place(&w, 1, b, "r/c1299", 2, 1, 0, 0);

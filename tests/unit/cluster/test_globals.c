@@ -187,7 +187,7 @@ static void pid_of_an_earlier_incarnation_is_treated_as_dead(void **state)
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = ref};
     process_wait(&h->runtime.threads[1], &a->proc, &a->wait, TIME_FOREVER);
     process_end_turn(&h->runtime.threads[1], &a->proc);
-    cluster_global_register(h->cluster, "n", 1, pid, a->proc.pid, ref);
+    cluster_global_register(h->cluster, "n", 1, pid, a->proc.pid, ref, false);
     world_settle(&w);
     host_expect(&w, 0, "A failed noproc;");
     world_fini(&w);
@@ -488,7 +488,7 @@ static void a_name_has_1_to_255_bytes_and_belongs_to_a_process_of_this_node(void
     take_name(&w, 0, a, name);
     take_name(&w, 0, a, "");
     host_expect(&w, 0, "A failed bad_argument;A reply nil;A failed bad_argument;");
-    globals_register(g, "far", 3, remote, PID_NONE, 0);
+    globals_register(g, "far", 3, remote, PID_NONE, 0, false);
     world_settle(&w);
     assert_true(has_name(&w, 0, "far", 1, NULL));
     assert_true(list_empty(&g->requests));

@@ -289,7 +289,7 @@ static void failure_to_send_a_name_update_ends_the_session(void **state)
     world_init(&w, 2);
     world_mesh(&w);
     struct actor *a = host_actor(&w, 0, 'A');
-    cluster_global_register(w.hosts[0].cluster, "n", 1, a->proc.pid, PID_NONE, 0);
+    cluster_global_register(w.hosts[0].cluster, "n", 1, a->proc.pid, PID_NONE, 0, false);
     world_run(&w, 50);
     w.net.refuse_sends = 1;
     assert_true(

@@ -391,13 +391,11 @@ static int keep_socket(struct service_parts *host, struct service_request *q)
 
 static int protect_supervisors(struct service_parts *host, struct service_request *q)
 {
-    bool on;
-    q->why = "expected true or false from a process of this node";
-    if (read_bool(&q->value, &on) || !nodes_is_self(&q->t->rt->nodes, q->from.node))
+    q->why = "expected a process of this node";
+    if (!nodes_is_self(&q->t->rt->nodes, q->from.node))
         return ERR_ARGUMENT;
-    driver_protect(host->driver, q->from, on);
     build_nil(&q->reply);
-    return OK;
+    return driver_protect(host->driver, q->from);
 }
 
 static int running(struct service_parts *host, struct service_request *q)

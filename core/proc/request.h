@@ -42,7 +42,7 @@ enum request {
     REQ_CLUSTER_NODES = 34,     /* nil -> list of node records, starting with this node */
     REQ_CLUSTER_NODE = 35,      /* id -> record or nil */
     REQ_CLUSTER_STATUS = 36,    /* nil -> "starting" | "running" | "stopping" | "stopped" */
-    REQ_GLOBAL_REGISTER = 37,   /* { name, pid } -> nil; fails with name_taken { name, owner } */
+    REQ_GLOBAL_REGISTER = 37,   /* { name, pid, is_required } -> nil; fails with name_taken { name, owner } */
     REQ_GLOBAL_UNREGISTER = 38, /* name -> bool */
     REQ_GLOBAL_NAMES = 39,      /* nil -> map name -> pid */
     REQ_SUPERVISORS = 40,       /* nil -> list of pids of this node's supervisors */
@@ -63,7 +63,7 @@ enum request {
     /* { path=, token= } -> nil, after the older instances of the children at or below the path have exited */
     REQ_SUPERSEDE = 48,
     REQ_CLUSTER_DIAL = 49,        /* { id, incarnation } -> nil */
-    REQ_PROTECT_SUPERVISORS = 50, /* bool -> nil: see driver_protect; `from` must be on this node */
+    REQ_PROTECT_SUPERVISORS = 50, /* nil -> nil: see driver_protect; `from` must be on this node */
     REQ_KEEP_SOCKET = 51,         /* address -> nil: see listeners_keep; nil -> nil: see listeners_release */
 
     /* Requests to rt->events. */

@@ -37,13 +37,14 @@ void driver_init(struct driver *d, struct rt *rt, const struct place_ports *port
     atomic_init(&d->next_id, 1);
     atomic_init(&d->gave_up, false);
     d->child_failed = false;
-    d->protector = PID_NONE;
+    buf_init(&d->protectors);
 }
 
 void driver_fini(struct driver *d)
 {
     selectors_fini(&d->selectors);
     mem_free(d->candidates);
+    buf_fini(&d->protectors);
 }
 
 /* --- startup and name registration --- */
@@ -395,10 +396,9 @@ bool driver_child_path(struct driver *d, struct pid pid, struct buf *out)
     return search.found;
 }
 
-void driver_protect(struct driver *d, struct pid by, bool is_on)
+int driver_protect(struct driver *d, struct pid by)
 {
-    if (is_on || pid_eq(d->protector, by))
-        d->protector = is_on ? by : PID_NONE;
+    return buf_append(&d->protectors, &by, sizeof by);
 }
 
 bool driver_child_failed(const struct driver *d)

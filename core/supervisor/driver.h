@@ -35,9 +35,9 @@ bool driver_gave_up(struct driver *d);
 /* True if a root supervisor has shut down automatically after a significant child had failed, and no root has
  * been started since, as a script that retries the job would do. System thread only. */
 bool driver_child_failed(const struct driver *d);
-/* Keeps this host's supervisors from giving up (see sup_protect) until the local process `by` exits, or turns the
- * protection off. System thread only. */
-void driver_protect(struct driver *d, struct pid by, bool is_on);
+/* Keeps this host's supervisors from giving up (see sup_protect) until the local process `by` exits. Several may
+ * do so at once. Fails with ERR_NOMEM. System thread only. */
+int driver_protect(struct driver *d, struct pid by);
 /* If `pid` is a child of one of this host's supervisors, appends the child's path to `out`. Otherwise returns
  * false. System thread only. */
 bool driver_child_path(struct driver *d, struct pid pid, struct buf *out);

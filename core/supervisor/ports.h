@@ -57,7 +57,7 @@ struct driver {
     _Atomic uint64_t next_id; /* the counter for the ids of unnamed supervisors */
     _Atomic bool gave_up;     /* true if the last root supervisor to exit gave up, false if it was stopped */
     bool child_failed;        /* see driver_child_failed */
-    struct pid protector;     /* see driver_protect */
+    struct buf protectors;    /* their pids; see driver_protect */
 };
 
 #endif

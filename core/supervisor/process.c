@@ -303,9 +303,15 @@ static void on_update(struct thread *t, struct supervisor *s, const struct msg *
     buf_fini(&pids);
 }
 
-static bool is_protected(const struct driver *d)
+/* Also forgets the latest protectors that have exited. */
+static bool is_protected(struct driver *d)
 {
-    return !pid_is_none(d->protector) && table_find(&d->rt->table, d->protector) != NULL;
+    for (struct pid last; d->protectors.len > 0; d->protectors.len -= sizeof last) {
+        memcpy(&last, d->protectors.data + d->protectors.len - sizeof last, sizeof last);
+        if (table_find(&d->rt->table, last) != NULL)
+            return true;
+    }
+    return false;
 }
 
 /* --- performing actions --- */

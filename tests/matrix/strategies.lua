@@ -363,6 +363,33 @@ local function define(kind, parent)
     test.equal(count "init", { x = 2 })
   end)
 
+  for _, strategy in ipairs { "one_for_one", "rest_for_one" } do
+    it("after a failed undo, no supervisor gives up until the child runs, under " .. strategy, function()
+      test.expect_crash "cannot start"
+      start(strategy, trio())
+      local other = S.start { restart_intensity = { max_restarts = 0 }, children = { { id = "c", behavior = "cache" } } }
+      local function survives_crash()
+        dozor.kill(S.child(other, "c").pid)
+        dozor.sleep(10000)
+        return dozor.alive(other)
+      end
+      break_on(B, C)
+      install "new"
+      local result = cluster.command "reload"
+      assert(result.code == 1 and result.text:find("are back, but " .. X, 1, true), result.text)
+      dozor.sleep(20000)
+      assert(survives_crash())
+
+      break_on()
+      cluster.wait_until(function() return pid "x" and pid "younger" end)
+      dozor.sleep(SETTLE_MS)
+      test.expect_crash "max_restarts_exceeded"
+      assert(not survives_crash())
+      result = cluster.command "reload"
+      assert(result.ok and not result.text:find "cannot be undone", result.text)
+    end)
+  end
+
   if kind == "start_shared" then return end -- a shared root is updated only from its own node
 
   it("an update whose caller's node is killed finishes or rolls back", function()

@@ -610,7 +610,7 @@ void sup_kill_child(struct sup *s, const char *id, size_t len)
         return;
 
     c->update.is_killed = true;
-    c->left_down = LEFT_BY_COMMAND;
+    c->left_down = LEFT_TO_RETRY;
     c->restart_cause = "kill";
     report_action(s, SUP_KILL)->as.stop =
         (struct sup_stop_action){.pid = c->by_pid.pid, .child_id = c->id, .brutal = true};

@@ -135,7 +135,7 @@ struct child_update {
 /* What has left a child without a process. Until it runs again, its failed starts count towards no limit. */
 enum left_down {
     NOT_LEFT_DOWN,
-    LEFT_BY_COMMAND,
+    LEFT_TO_RETRY,  /* by a command or an undo */
     LEFT_BY_RELOAD, /* unless the reload is undone, the next one tries the child again */
 };
 

@@ -257,8 +257,8 @@ static void settle_children(struct sup *s)
         if (c->phase == IS_ENDED && c->update.has_failed && has_failed(&s->update))
             park(s, c);
         bool is_down = c->phase == IS_IN_GROUP;
-        if (is_down && update_is_command(&s->update))
-            c->left_down = LEFT_BY_COMMAND;
+        if (is_down && c->left_down == NOT_LEFT_DOWN)
+            c->left_down = LEFT_TO_RETRY;
         bool has_no_retry = c->spec->restart == TEMPORARY && (c->ever_started || !is_blocked);
         if (c->update.change == CHANGE_REMOVE || (is_down && has_no_retry)) {
             leave_stopped(s, c);
@@ -840,7 +840,7 @@ static void after_failed_command(struct sup *s, struct sup_child *c, enum sup_ou
                                  const struct sup_failure *failure)
 {
     sup_reason_failure(&c->failure, failure);
-    c->left_down = LEFT_BY_COMMAND;
+    c->left_down = LEFT_TO_RETRY;
 
     bool has_dependents = !sup_has_independent_children(s) && c->spec->restart != TEMPORARY;
     if (c->is_named && s->update.to_node != 0 && s->update.to_node != c->at.node_hash) {
@@ -880,6 +880,7 @@ void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome
     } else if (outcome == OUTCOME_NO_NODE) {
         restart_wait_for_node(s, c, failure);
     } else if (outcome != OUTCOME_UP) {
+        c->left_down = LEFT_TO_RETRY;
         restart_failed_attempt(s, c, failure);
     }
     u->is_blocked |= restart_blocks_group(s, c);

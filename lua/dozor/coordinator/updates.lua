@@ -516,6 +516,11 @@ end
 
 function steps.start_added(run)
   local count = #run.started
+
+  -- An undo must start the units that its update has failed to restart, or else name them.
+  for _, unit in ipairs(run.is_undo and run.failed_before or {}) do
+    if unit.mode == "always_on" then run.share.due[unit.id] = run.share.due[unit.id] or "restore" end
+  end
   work_off(run, false, function(id, due) start(run, id, due == "restore" and "undo" or true) end)
   if run.is_undo or not run.failure then retry_down(run.share.registration, run.failed_before) end
   return #run.started > count

@@ -392,9 +392,8 @@ function M.check_caller(changes, own_path)
   end
 end
 
---- Keeps the supervisors of this node from giving up, until the calling process exits or passes false.
+--- Keeps the supervisors of this node from giving up, until the calling process exits.
 --- Meanwhile no restart is counted, and a child that keeps failing is retried every second.
----@param is_on boolean
-function M.protect(is_on) request.call(core.system(), request.PROTECT_SUPERVISORS, is_on) end
+function M.protect() request.call(core.system(), request.PROTECT_SUPERVISORS) end
 
 return M

@@ -359,12 +359,12 @@ local function apply(reload, steps)
 end
 
 --- Returns all nodes to their old code, and then all supervisors to their old specs. Goes on after a
---- failure, and returns the first one.
+--- failure, and returns the failures.
 local function undo(reload, steps)
-  local first_failure
+  local failures = {}
   local function ask(name, args)
     local replies, failure = try_all(reload, name, args)
-    first_failure = first_failure or failure
+    failures[#failures + 1] = failure
     return replies
   end
 
@@ -375,8 +375,8 @@ local function undo(reload, steps)
     ask("undo", request_for(round, pids))
   end
   ask("refresh", (outdated_of(ask("outdated", "apply"))))
-  if not first_failure then ask "settle" end
-  return first_failure
+  if not failures[1] then ask "settle" end
+  return failures
 end
 
 --- A workflow may have taken a step that only the new code has. Asks only the nodes that remain.
@@ -405,14 +405,33 @@ local function path_of(supervisor_id)
   return ok and found[1] and found[1].path or supervisor_id
 end
 
+--- Returns the path of the child that has failed to start, or nil for any other failure.
+local function failed_child(failure)
+  local err = failure.error or failure
+  if type(err) ~= "table" or not err.child_id or err.code == "invalid_spec" then return nil end
+  return err.path or paths.join(path_of(err.supervisor_id or ""), err.child_id)
+end
+
 local function failure_text(failure)
   local err = failure.error or failure
   if is_start_failure(err) and err.child_id then
-    local path = err.path or paths.join(path_of(err.supervisor_id or ""), err.child_id)
-    return ("%s failed to start: %s"):format(path, text.line(text.cause(err)))
+    return ("%s failed to start: %s"):format(failed_child(failure), text.line(text.cause(err)))
   end
   if err.is_new_error then return text.line(err.message) end
   return (failure.node and ("on %s: "):format(text.short(failure.node)) or "") .. text.line(text.reason(err))
+end
+
+--- Names the children that an undo could not start, and protects all supervisors until they run.
+local function report_failed_undo(reload, failures)
+  local down = {}
+  for _, failure in ipairs(failures) do
+    reload.client.err("  the old code and specs are back, but %s; see dozor status\n", failure_text(failure))
+    down[#down + 1] = failed_child(failure)
+  end
+  if not down[1] then return end
+
+  try_all(reload, "protect_until_running", down)
+  reload.client.err "  until it runs, it is retried, and no supervisor gives up\n"
 end
 
 --- Reports a failure, and undoes the reload if it can be undone.
@@ -427,9 +446,9 @@ local function abandon(reload, steps, failure)
   local can_undo = reload.plan.is_reversible and reload.phase ~= "ending"
   reload.phase = "ending"
   can_undo = can_undo and not undo_strands_workflows(reload, steps)
-  local undo_failure = can_undo and undo(reload, steps)
+  local undo_failures = can_undo and undo(reload, steps) or {}
   local is_cut_off = core.is_stopping() and first_lost(reload) -- the undo may not have reached the others
-  local is_undone = can_undo and not undo_failure and not is_cut_off
+  local is_undone = can_undo and not undo_failures[1] and not is_cut_off
   reload.plan.outcome = is_undone and "undone" or "stopped"
   client.audit("reload " .. reload.plan.outcome)
   if is_cut_off then
@@ -440,8 +459,8 @@ local function abandon(reload, steps, failure)
       try_all(reload, "stay_protected")
       client.err "  until then, the child is retried every second, and no supervisor gives up\n"
     end
-  elseif undo_failure then
-    client.err("  the old code and specs are back, but %s; see dozor status\n", failure_text(undo_failure))
+  elseif undo_failures[1] then
+    report_failed_undo(reload, undo_failures)
   elseif first_lost(reload) then
     client.err("  the reload was undone on the other nodes; see dozor nodes, then run again: dozor reload\n")
   else

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local code = require "dozor.runtime.release.code"
 local common = require "dozor.inspect.queries.common"
+local find = require "dozor.inspect.find"
 local new_errors = require "dozor.inspect.new_errors"
 local outdated = require "dozor.inspect.outdated"
 local process = require "dozor.process"
@@ -22,6 +23,8 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local PROTECTOR = "$unfinished_reload"
+local RECHECK_MS = 2000 -- of the children that an undo has left down
+local IS_DOWN = util.set_of { "starting", "restarting", "pending", "missing", "unreachable", "unknown" }
 local STORE_MS = 5000 -- for the store to answer a read
 local VALUE_BYTES = 400 -- of an old or a new value in the plan
 
@@ -134,7 +137,7 @@ function handle.has_new_spec(reload, path) return project.has_new_spec(reload.pr
 ---@param scope? dozor.inspect.ErrorScope nil if new errors are accepted
 function handle.take(reload, scope)
   process.trap_exit(true) -- from now on, a request runs to its end even if the reload's node is lost
-  if not process.whereis(PROTECTOR) then update.protect(true) end
+  update.protect()
   sockets.keep(reload.steps)
 
   reload.taken_at = core.wall_ms()
@@ -172,7 +175,6 @@ end
 function handle.commit(reload)
   project.commit(reload.project)
   local protector = process.whereis(PROTECTOR)
-  update.protect(true) -- in place of the protector, until the old requests have ended
   if protector then process.kill(protector) end
 end
 
@@ -181,7 +183,33 @@ handle.await_requests = outdated.await_requests
 --- Keeps the supervisors from giving up until a later reload succeeds, because the node is left with code
 --- that cannot be undone, and under which a child fails to start.
 function handle.stay_protected()
-  spawn.unless_running({ init = function() update.protect(true) end }, nil, { name = PROTECTOR })
+  spawn.unless_running({ init = function() update.protect() end }, nil, { name = PROTECTOR })
+end
+
+local function is_down(path)
+  local ok, target, silent = pcall(find.maybe, path)
+  if not ok then return false end
+  if not target then return silent[1] ~= nil end
+  return target.child and IS_DOWN[target.child.status]
+end
+
+--- Keeps the supervisors from giving up while an undo's children are down, because their callers may crash.
+--- No one event ends that: a child may start on any node, or be stopped or removed with any ancestor.
+---@param paths string[]
+function handle.protect_until_running(_, paths)
+  local function init()
+    update.protect()
+    process.send(core.self(), "check")
+  end
+  local function check()
+    for _, path in ipairs(paths) do
+      while is_down(path) and not core.is_stopping() do
+        process.sleep(RECHECK_MS)
+      end
+    end
+    process.exit "normal"
+  end
+  spawn.hidden({ init = init, handle_info = check }, nil, {})
 end
 
 function handle.undo_code(reload)

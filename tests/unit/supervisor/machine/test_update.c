@@ -181,15 +181,21 @@ static void only_the_crash_of_a_started_child_fails_the_watch(void **state)
     world_delete(w);
 }
 
-static void a_child_that_fails_with_the_old_spec_too_is_restarted_as_usual(void **state)
+static void a_child_that_fails_with_the_old_spec_too_is_retried_every_second(void **state)
 {
     (void)state;
     struct world *w = world_started("{ children = { " A "," B " } }");
-    world_fail(w, "a", 2);
+    world_fail(w, "a", 10);
     WORLD_UPDATE(w, "{ children = { " NEW("a") "," NEW("b") " } }", "");
-    world_expect_steps(w, "stop a 5000, start a@0, start a@0, reply 1 child_start_failed no luck, start a@0");
+    for (int i = 0; i < 9; i++) {
+        world_expect_children(w, "a:restarting b:running");
+        world_pass(w, SUP_PROTECTED_RETRY_MS);
+    }
+    world_expect_children(w, "a:running b:running");
+
+    /* Once it has run, its failures count again. */
     world_fail(w, "a", 9);
-    WORLD_UPDATE(w, "{ children = { " NEW("a") "," B " } }", "");
+    world_crash(w, "a");
     assert_true(w->exited);
     world_delete(w);
 }
@@ -650,7 +656,7 @@ int main(void)
         cmocka_unit_test(a_child_that_becomes_significant_counts_for_auto_shutdown),
         cmocka_unit_test(a_failed_start_returns_to_the_old_spec),
         cmocka_unit_test(only_the_crash_of_a_started_child_fails_the_watch),
-        cmocka_unit_test(a_child_that_fails_with_the_old_spec_too_is_restarted_as_usual),
+        cmocka_unit_test(a_child_that_fails_with_the_old_spec_too_is_retried_every_second),
         cmocka_unit_test(a_child_without_a_node_is_pending_until_an_update_finds_one),
         cmocka_unit_test(a_child_that_finishes_while_it_is_stopped_stays_finished),
         cmocka_unit_test(a_waiting_child_that_becomes_temporary_is_not_restarted),

@@ -192,10 +192,10 @@ describe("the soft limit", function()
   end
 
   --- Starts 30 children on this worker, gives each a cast that makes it or its helper keep 3 MB, and waits for restarts.
-  local function overload(max_restarts, handle_cast)
+  local function overload(handle_cast)
     local behavior, children = server { handle_cast = handle_cast }, {}
     for i = 1, 30 do children[i] = { id = "c" .. i, behavior = behavior, shutdown_timeout_ms = "brutal_kill" } end
-    local sup = dozor.supervisor.start { children = children, restart_intensity = { max_restarts = max_restarts } }
+    local sup = dozor.supervisor.start { children = children, restart_intensity = { max_restarts = 0 } }
     for _, child in ipairs(dozor.supervisor.children(sup)) do dozor.cast(child.pid, "work") end
     wait_until(function()
       local restarted = 0
@@ -211,10 +211,10 @@ describe("the soft limit", function()
     return kept
   end
 
-  it("counts no crash for the children whose turns fill it together", function() overload(0, hold_3_mb) end)
+  it("ends no supervisor whose children's turns fill it together", function() overload(hold_3_mb) end)
 
-  it("counts one crash for each round of helpers that take their children with them", function()
-    overload(3, function()
+  it("ends no supervisor whose children exit with their linked helpers", function()
+    overload(function()
       local helper = dozor.spawn(function()
         dozor.receive() -- it must not end before it is linked
         hold_3_mb()

@@ -217,7 +217,8 @@ local function check_flapping(add, replies, work)
   for _, series in ipairs(restarts) do
     local last_at = series.times[#series.times]
     local share = failed_share(nearest(work, parent_of(series.subject))) -- a job's subtree has no account
-    local is_usual = series.worked_at >= series.times[1] and share < MIN_SHARE
+    local is_rare = series.worked_at >= series.times[1] and share < MIN_SHARE
+    local is_usual = is_rare and series.reason ~= "out_of_memory" -- that loses more than one operation
     if not is_usual and now - last_at < RECENT_MS then
       has_flapped[series.subject] = recurrence.is_ongoing(series, FLAPPING_MS, last_at)
     end

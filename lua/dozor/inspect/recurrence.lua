@@ -5,6 +5,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local COUNT = 5 -- this many events make a recurrence
+local MEMORY_COUNT = 3 -- or this many, if the last is `out_of_memory`, for which no supervisor gives up
 local QUIET_MS, QUIET_GAPS = 15000, 3 -- it ends after this long, and after this many of its longest gaps
 local MAX_SERIES = 100
 
@@ -59,18 +60,20 @@ function M.merge(list)
   return most_frequent(by_subject)
 end
 
---- Whether the last COUNT events have come within `span_ms`, and the next one is not yet overdue.
+--- Whether enough events have come within `span_ms`, and the next one is not yet overdue.
 ---@param series dozor.health.Series
 ---@param span_ms number
 ---@param now number Unix ms
 ---@return boolean
 function M.is_ongoing(series, span_ms, now)
-  local times, quiet_ms = series.times, QUIET_MS
-  if #times < COUNT or times[COUNT] - times[1] > span_ms then return false end
-  for i = 2, COUNT do
+  local count = series.reason == "out_of_memory" and MEMORY_COUNT or COUNT
+  local times, quiet_ms = util.last(series.times, count), QUIET_MS
+  if #times < count or times[count] - times[1] > span_ms then return false end
+
+  for i = 2, count do
     quiet_ms = math.max(quiet_ms, QUIET_GAPS * (times[i] - times[i - 1]))
   end
-  return now - times[COUNT] <= quiet_ms
+  return now - times[count] <= quiet_ms
 end
 
 return M

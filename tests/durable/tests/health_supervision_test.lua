@@ -14,7 +14,9 @@ local BACKOFF = { first_ms = 5000, factor = 1 }
 
 dozor.behaviors.register("quitter", {
   init = function() return {} end,
-  handle_cast = function(reason) dozor.exit(reason) end,
+  handle_cast = function(reason)
+    if reason ~= "work" then dozor.exit(reason) end
+  end,
 })
 
 local function quitter(id, fields) return util.merge({ id = id, behavior = "quitter" }, fields or {}) end
@@ -48,6 +50,18 @@ for _, kind in ipairs { { "start", "one_for_one" }, { "start_shared", "one_for_o
       body(spec.name)
     end)
   end
+
+  case("a busy child that keeps running out of memory is flapping", { children = { quitter "a" } }, function(name)
+    test.expect_crash "out_of_memory"
+    for kills = 1, 4 do
+      cast(100, dozor.address(name, "a"), "work", 1)
+      cast(1, dozor.address(name, "a"), "out_of_memory", 6000)
+      test.equal(problems_of(name), kills >= 3 and { "child_flapping/a" } or {})
+    end
+
+    dozor.sleep(30000)
+    test.equal(problems_of(name), {})
+  end)
 
   local function line(fields) return { id = "line", supervisor = util.merge({ children = { quitter "a" } }, fields or {}) } end
 

@@ -41,12 +41,12 @@ local function control(run, action, json)
   return response.json
 end
 
---- The formula of docs/operate/deploying.md, for one worker and no unsent output. A connection that sends little is allowed less.
+--- The formula of docs/operate/deploying.md, without unsent output. A connection that sends little is allowed less.
 local function bound_mb(run)
   local senders = run.load.senders * (run.load.abandoned + 1)
   local sent_mb = run.way.depth * (6 * run.load.points + run.load.padding) / 2 ^ 20
   local outside_mb = run.way.server and rows.INPUT_TOTAL_MB + senders * math.min(0.1, 2 * sent_mb) or senders * 0.004
-  return 64 + 1.5 * rows.WORKER_MEMORY_MB + outside_mb
+  return 64 + 1.5 * rows.WORKER_MEMORY_MB * (run.way.workers or 1) + outside_mb
 end
 
 local function check_invariants(run)
@@ -57,6 +57,7 @@ local function check_invariants(run)
 
   local status = control(run, "status")
   assert(status.listener == run.first_status.listener, "the listener was killed")
+  assert(status.pool == run.first_status.pool, "the pool was killed")
   assert(status.bystander == run.first_status.bystander, "the bystander was killed")
 end
 
@@ -69,8 +70,8 @@ local function await(run, what, condition)
 end
 
 local function start_node(run)
-  local line = 'XDG_RUNTIME_DIR=$PWD DOZOR_SPIN_US=0 SERVER=%s exec "$0" run --workers 1 --worker-memory-mb %d --store state "$1" %d >log 2>&1'
-  line = line:format(run.way.server or "http_server", rows.WORKER_MEMORY_MB, run.port)
+  local line = 'XDG_RUNTIME_DIR=$PWD DOZOR_SPIN_US=0 WAY=%s SERVER=%s exec "$0" run --workers 1 --worker-memory-mb %d --store state "$1" %d >log 2>&1'
+  line = line:format(run.way.name, run.way.server or "http_server", rows.WORKER_MEMORY_MB, run.port)
   local options = { args = { "-c", line, uv.exepath(), HERE .. "/node.lua" }, cwd = run.directory }
   run.handle, run.pid = assert(uv.spawn("sh", options, function() run.has_exited = true end))
   await(run, "the node has started", function() return pcall(control, run, "counts") end)

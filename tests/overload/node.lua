@@ -21,6 +21,9 @@ dozor.behaviors.register("gate", {
 local options = { port = port, behavior = "handler", max_input_total_bytes = rows.INPUT_TOTAL_MB * 2 ^ 20 }
 options.framing = server == "tcp_server" and "json" or nil
 
+-- On the handlers' worker, the refusal of their clients would protect the pool.
+if os.getenv "WAY" == "pool" then dozor.spawn("pool", { { behavior = "member", size = 2 } }, { name = "pool", own_worker = true }) end
+
 dozor.supervisor.start_shared { name = "ledgers", child_template = { behavior = "ledger" } }
 dozor.supervisor.start {
   children = {
@@ -48,7 +51,9 @@ dozor.behaviors.register("control", {
     ["POST /open"] = function() return { dozor.call("gate", "open") } end,
     ["POST /counts"] = function() return dozor.ref("ledgers", "all"):get_counts() end,
     ["POST /status"] = function()
-      return { arrivals = arrivals, listener = tostring(dozor.whereis "listener"), bystander = tostring(dozor.whereis "bystander") }
+      local status = { arrivals = arrivals }
+      for _, name in ipairs { "listener", "bystander", "pool" } do status[name] = tostring(dozor.whereis(name)) end
+      return status
     end,
   },
 })

@@ -21,6 +21,7 @@ end
 --- Each sender sends `depth` messages without waiting for a reply. A way without a `server` enqueues them.
 M.WAYS = {
   { name = "http", server = "http_server", depth = 1, header = http_header },
+  { name = "pool", server = "http_server", depth = 1, header = http_header, workers = 2 },
   { name = "pipelined", server = "http_server", depth = 8, header = http_header },
   { name = "websocket", server = "http_server", depth = 8, header = websocket_header, handshake = UPGRADE },
   { name = "tcp", server = "tcp_server", depth = 8, header = function() return "" end },

@@ -882,8 +882,9 @@ function core.unpack(bytes, is_record) end
 function core.stored_size(bytes) end
 
 ---Whether the running process must leave durable messages and alarms in the store. May collect garbage.
+---@param is_pool? boolean asks instead whether the running pool must not queue another call
 ---@return boolean
-function core.is_worker_full() end
+function core.is_worker_full(is_pool) end
 
 ---Whether any worker of this node is full in that sense, or was so at most `ago_ms` ago.
 ---@param ago_ms integer

@@ -2,7 +2,14 @@
 
 local dozor = require "dozor"
 
+--- Only the pool's copy has a table for each point, so its worker fills first, as it does when many workers call it.
+local function call_pool(message)
+  for i = 2, #message.points do message.points[i] = message.points[1] end
+  dozor.call("pool", message, "infinity")
+end
+
 local function handle(message)
+  if os.getenv "WAY" == "pool" then call_pool(message) end
   dozor.call("gate", "pass", "infinity")
   dozor.call(dozor.address("ledgers", "all"), { record = message.id }, "infinity")
   return ("<done %s>"):format(message.id)

@@ -22,6 +22,7 @@ end
 
 return {
   nodes = nodes,
+  host = { worker_memory_mb = 48 }, -- the Lua memory of each worker thread; a full worker refuses requests
   -- The pages are spread across all nodes. If a node is lost, its pages restart on the remaining nodes.
   shared_supervisors = { "pages" },
 }

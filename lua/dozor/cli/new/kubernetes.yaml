@@ -52,7 +52,6 @@ spec:
             - { name: DOZOR_SHUTDOWN_DELAY_MS, value: "5000" } # time for the Service to stop sending new connections
             - { name: DOZOR_SHUTDOWN_TIMEOUT_MS, value: "25000" }
             - { name: DOZOR_WORKERS, value: "2" } # without a CPU limit, the default is one for each core of the machine
-            - { name: DOZOR_WORKER_MEMORY_MB, value: "48" } # the Lua memory of each worker
             - { name: DOZOR_LOG_FORMAT, value: json }
             - { name: HTTP_HOST, value: "0.0.0.0" }
             - { name: XDG_RUNTIME_DIR, value: /tmp } # for the socket that `dozor status` connects to
@@ -68,8 +67,9 @@ spec:
             httpGet: { path: /healthz, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 5
-          # The formula in dozor's docs/operate/deploying.md gives 630 MB: 214 for the node, 144 for the workers, 40 for the
-          # max_children of pages.lua, and 232 for the limits of web_server.lua. Raise the memory when you raise one of those.
+          # The formula in dozor's docs/operate/deploying.md gives 630 MB: 214 for the node, 144 for two workers with the
+          # worker_memory_mb of cluster.lua, 40 for the max_children of pages.lua, and 232 for the limits of web_server.lua.
+          # Raise the memory when you raise one of those.
           resources:
             requests: { cpu: 500m, memory: 640Mi }
             limits: { memory: 640Mi }

@@ -7,7 +7,7 @@ return function(host, port)
     host = host,
     port = port,
     behavior = "web",
-    -- These limits fit a node of 640 MB. kubernetes.yaml has the sum.
+    -- These limits fit a node of 640 MB with two workers. kubernetes.yaml has the sum.
     max_connections = 2000, -- further clients wait
     max_input_total_bytes = 16 * 1024 * 1024,
     max_unsent_total_bytes = 16 * 1024 * 1024,

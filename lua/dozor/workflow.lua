@@ -15,6 +15,7 @@ local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local activations = require "dozor.durable.activation"
 local path = require "dozor.runtime.path"
+local places = require "dozor.workflow.places"
 local process = require "dozor.process"
 local record = require "dozor.durable.record"
 local refusals = require "dozor.durable.refusals"
@@ -226,6 +227,8 @@ local function on_info(definition, message, state)
   local activation = activations.current()
   if turns.kind(activation) == "alarm" then
     on_alarm(definition, state)
+  elseif message == places.GIVEN then
+    if state.workflow then driver.finish(driver.begin(definition, state)) end
   elseif type(message) ~= "table" or message.type ~= "exit" then
     local text = "the workflow '%s' has dropped a message from dozor.send; use dozor.ref or dozor.queue"
     diagnostics.report(text:format(activation.class.name))

@@ -1256,6 +1256,19 @@ row "workflows_failed" {
   end,
 }
 
+row "workflow_steps_waiting" {
+  severity = "info", ready = true,
+  shows = { "^jobs$", "^4 steps are waiting because of max_steps_per_worker$", "^dozor workflows$" },
+  cause = function(w)
+    S.start_shared { name = "jobs", child_template = { behavior = "serial_job" } }
+    for i = 1, 6 do dozor.ref("jobs", "j" .. i):start() end -- each of the two workers has a place
+    w.run("why", "jobs/j6")
+  end,
+  cure = function()
+    for i = 1, 6 do dozor.ref("jobs", "j" .. i):cancel() end
+  end,
+}
+
 row "workflow_child_lost" {
   severity = "degraded", ready = true,
   shows = { "^jobs/j1$", "has no unfinished record", "^dozor why jobs/j1$" },

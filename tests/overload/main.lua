@@ -84,7 +84,7 @@ local function send_wave(run, senders)
   run.sender_count = run.sender_count + senders
   if run.way.server then return clients.start(run.clients, run.port, run.way, run.load, names) end
 
-  control(run, "enqueue", { load = run.load, ids = names })
+  control(run, run.way.places and "workflows" or "enqueue", { load = run.load, ids = names })
   for _, id in ipairs(names) do table.insert(run.acknowledged, id) end
 end
 
@@ -136,6 +136,7 @@ local function play(run)
     disconnect(run)
     send_wave(run, run.load.senders)
     await(run, "the load has reached a limit", function()
+      if run.way.places then return control(run, "status").arrivals >= run.way.places end
       local log = log_of(run)
       return log:find "worker_memory_mb" or log:find "max_input_total_bytes"
     end)

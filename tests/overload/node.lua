@@ -44,10 +44,19 @@ local function enqueue(request)
   return {}
 end
 
+local function start_workflows(request)
+  for _, id in ipairs(request.json.ids) do
+    dozor.enqueue(dozor.address("jobs", id), { start = { id = id, load = request.json.load } })
+  end
+  receivers = receivers or dozor.supervisor.start_shared { name = "jobs", child_template = { behavior = "job" } }
+  return {}
+end
+
 dozor.behaviors.register("control", {
   init = function() return {} end,
   handle_call = dozor.http.routes {
     ["POST /enqueue"] = enqueue,
+    ["POST /workflows"] = start_workflows,
     ["POST /open"] = function() return { dozor.call("gate", "open") } end,
     ["POST /counts"] = function() return dozor.ref("ledgers", "all"):get_counts() end,
     ["POST /status"] = function()

@@ -27,6 +27,12 @@ M.WAYS = {
   { name = "tcp", server = "tcp_server", depth = 8, header = function() return "" end },
   -- A node wakes only some hundreds of receivers at a time, so their small messages must be larger to overload it.
   { name = "backlog", depth = 1, small = { senders = 700, points = 2400, padding = 0, abandoned = 0 } },
+  -- Each workflow builds its message in a step. The default of max_steps_per_worker suits steps of up to 1 MB.
+  {
+    name = "steps", depth = 1, places = M.WORKER_MEMORY_MB / 2,
+    small = { senders = 700, points = 2400, padding = 0, abandoned = 0 },
+    large = { senders = 160, points = 4000, padding = 600000, abandoned = 0 },
+  },
 }
 
 --- A point takes 6 bytes of JSON and about 100 in Lua, so each load is about five times the worker's limit, even without pipelining.

@@ -154,6 +154,10 @@
 ---@field signals? table<string, dozor.Schema|true>
 ---@field cancellable? boolean if false, `cancel` is refused with `not_cancellable`
 ---@field backoff? dozor.Backoff for its steps, its durable messages, and a bug in `run`
+---**Experimental.**
+---How many attempts of `flow.step` and `flow.map` one supervisor's workflows run at a time on a worker. The
+---default is half of `worker_memory_mb`, or no limit without that.
+---@field max_steps_per_worker? integer
 ---`keep_ms` is how long a run's history is kept after that run's end, by default 30 days. The fields that
 ---`redact` lists are removed from it at that end, after which `retry` is refused.
 ---@field history? { keep_ms: number?, redact: string[]? }

@@ -72,6 +72,7 @@ M.ALL = {
   { code = "supervisor_stopped", severity = "info", is_unready = true },
   { code = "children_outdated", severity = "info" },
   { code = "workflows_failed", severity = "info" },
+  { code = "workflow_steps_waiting", severity = "info" },
   { code = "mailbox_long", severity = "info" },
   { code = "sql_slow", severity = "info" },
   { code = "snapshot_old", severity = "info" },

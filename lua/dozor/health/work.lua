@@ -6,6 +6,7 @@ local locks = require "dozor.pg.locks"
 local messages = require "dozor.inspect.messages"
 local parking = require "dozor.durable.parking"
 local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -190,6 +191,21 @@ local function check_lost_children(add, replies)
   end
 end
 
+local function check_waiting_steps(add, replies)
+  local totals = {}
+  for _, reply in ipairs(replies) do
+    for path, count in pairs(reply.value.waiting_steps or {}) do
+      totals[path] = (totals[path] or 0) + count
+    end
+  end
+
+  for _, path in ipairs(util.sorted_keys(totals)) do
+    local what = text.plural(totals[path], "step is", "steps are")
+      .. " waiting because of max_steps_per_worker"
+    add("workflow_steps_waiting", path, what, workflows_command(path))
+  end
+end
+
 --- Returns the totals of each store. Several nodes may have read a shared one.
 ---@param field "queue"|"alarms"|"flagged"
 ---@return table[]
@@ -211,6 +227,7 @@ M.totals_of = totals_of
 function M.check(add, replies)
   check_store_lock(add, replies)
   check_lost_children(add, replies)
+  check_waiting_steps(add, replies)
   for _, totals in ipairs(totals_of(replies, "alarms")) do
     check_alarms(add, totals)
   end

@@ -1,5 +1,6 @@
 --- definition.lua - checks the argument of `dozor.workflow`, and the messages that such a workflow gets.
 
+local core = require "dozor.core"
 local backoff = require "dozor.runtime.backoff"
 local check = require "dozor.check"
 local class = require "dozor.entity.class"
@@ -14,8 +15,19 @@ local values = require "dozor.workflow.values"
 
 local M = {}
 
-local OPTIONS =
-  { "run", "input", "state", "signals", "cancellable", "backoff", "history", "keep_ms", "indexes", "version" }
+local OPTIONS = {
+  "run",
+  "input",
+  "state",
+  "signals",
+  "cancellable",
+  "backoff",
+  "history",
+  "keep_ms",
+  "indexes",
+  "version",
+  "max_steps_per_worker",
+}
 local BUILT_IN = { "start", "get", "await", "result", "cancel", "pause", "resume", "retry", "forget" }
 local KEEP_HISTORY_MS = 30 * 24 * 3600 * 1000
 local MAX_NAME_BYTES = 100
@@ -26,6 +38,7 @@ M.INTERNAL = true
 ---@class dozor.workflow.Definition
 ---@field run function
 ---@field version number
+---@field max_steps_per_worker? integer
 ---@field is_cancellable boolean
 ---@field backoff? dozor.Backoff
 ---@field keep_ms? number
@@ -271,6 +284,15 @@ local function add_operations(definition)
   end
 end
 
+--- By default, steps of 1 MB can fill half of a worker. Returns nil if there is no limit.
+local function read_max_steps(count)
+  if count == nil then return core.worker_memory_mb > 0 and math.ceil(core.worker_memory_mb / 2) or nil end
+  if not util.is_integer(count, 1) then
+    check.fail("definition.max_steps_per_worker", "an integer >= 1", count)
+  end
+  return count
+end
+
 --- Raises `bad_argument`.
 ---@param given dozor.WorkflowDefinition
 ---@return dozor.workflow.Definition
@@ -286,6 +308,7 @@ function M.new(given)
   check_indexes(given.indexes)
   local definition = { run = given.run, backoff = given.backoff, keep_ms = given.keep_ms, initial = {} }
   definition.version = given.version or 1
+  definition.max_steps_per_worker = read_max_steps(given.max_steps_per_worker)
   definition.is_cancellable = given.cancellable ~= false
   if given.signals ~= nil then definition.signals = read_signals(given.signals) end
   read_input(definition, given.input)

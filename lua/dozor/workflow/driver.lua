@@ -21,6 +21,7 @@ local machine = require "dozor.workflow.machine"
 local metrics = require "dozor.runtime.metrics"
 local activations = require "dozor.durable.activation"
 local path = require "dozor.runtime.path"
+local places = require "dozor.workflow.places"
 local process = require "dozor.process"
 local rehearsal = require "dozor.workflow.rehearsal"
 local replays = require "dozor.workflow.replay"
@@ -48,6 +49,7 @@ local INTERRUPTED = "the process or its node has stopped during the attempt"
 ---@field replay? dozor.workflow.Replay
 ---@field shadow? dozor.workflow.Replay see rehearsal.lua
 ---@field command? dozor.workflow.Command what the replay is waiting for; nil if it can be resumed
+---@field ticket? dozor.workflow.Ticket
 ---@field helper? dozor.Pid
 ---@field packed_state? string the user's fields, as they were last copied to the saved state
 ---@field callers dozor.workflow.Caller[]
@@ -68,6 +70,15 @@ local INTERRUPTED = "the process or its node has stopped during the attempt"
 ---@return table
 function M.new_state() return setmetatable({}, { attempts = {}, callers = {}, moving_until = 0 }) end
 
+local function supervisor_of(turn) return turn.activation.key:match "^(.*)/" end
+
+local function take_place(turn)
+  local runtime, limit = turn.runtime, turn.definition.max_steps_per_worker
+  if not limit then return true end
+  runtime.ticket = runtime.ticket or places.new_ticket(supervisor_of(turn))
+  return places.take(runtime.ticket, limit)
+end
+
 --- Begins a turn, and changes nothing yet.
 ---@param definition dozor.workflow.Definition
 ---@param state table
@@ -86,6 +97,7 @@ function M.begin(definition, state)
     now = now,
     has_expired = retention.has_expired(definition, workflow, now),
     delay_ms = backoff.delay_ms,
+    take_place = take_place,
     actions = {},
     rows = {},
     bytes = 0,
@@ -129,7 +141,7 @@ local function count(turn, name, outcome)
         labels = { "supervisor", "outcome" },
       }),
     }
-  counters[name]:inc(1, { supervisor = turn.activation.key:match "^(.*)/", outcome = outcome })
+  counters[name]:inc(1, { supervisor = supervisor_of(turn), outcome = outcome })
 end
 
 local perform = {}
@@ -508,6 +520,14 @@ local function continue(turn)
   return is_held and turn.now + MOVE_MS or wake_at
 end
 
+local function settle_places(turn)
+  local running = 0
+  for _, attempt in pairs(turn.runtime.attempts) do
+    if steps.NEEDS_PLACE[attempt.command.kind] then running = running + 1 end
+  end
+  places.settle(turn.runtime.ticket, running, turn.awaits_place)
+end
+
 --- Ends a turn that may have changed the workflow.
 ---@param turn dozor.workflow.Turn
 function M.finish(turn)
@@ -516,6 +536,7 @@ function M.finish(turn)
   core.set_trace(turn.run.trace) -- the steps stay in one trace, whichever message has let them continue
   local wake_at = machine.is_unfinished(turn.workflow) and continue(turn) or math.huge
   machine.check(turn)
+  if turn.runtime.ticket then settle_places(turn) end
   if machine.HAS_ENDED[turn.workflow.status] then
     set_journal(turn, nil)
     release_mover(turn.runtime)

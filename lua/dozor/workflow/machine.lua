@@ -372,9 +372,9 @@ end
 -- -------------------------------------------------------------------------------------- the end of a turn --
 
 --- An attempt is watched by the alarm, so that the workflow continues after the loss of its node. The alarm
---- costs a save, so it fires less often during a long attempt.
-local function watch_at(task, now)
-  return now + math.min(math.max((now - task.attempted_at) / 10, FIRST_WATCH_MS), LONGEST_WATCH_MS)
+--- costs a save, so it fires less often during a long attempt. A wait for a place is watched likewise.
+local function watch_at(since, now)
+  return now + math.min(math.max((now - since) / 10, FIRST_WATCH_MS), LONGEST_WATCH_MS)
 end
 
 ---@class dozor.workflow.Progress
@@ -383,7 +383,7 @@ end
 ---@field failures integer
 
 ---@return dozor.workflow.Progress
-local function progress_of(workflow, now)
+local function progress_of(workflow, now, awaits_place)
   local run, step = workflow.dozor_run, workflow.dozor_run.step
   local progress = { wake_at = math.huge, is_running = false, failures = 0 }
   local is_active = M.is_active(workflow)
@@ -392,10 +392,14 @@ local function progress_of(workflow, now)
     progress.failures = math.max(progress.failures, task.failures)
     if task.state == "running" then
       progress.is_running = true
-      wake_by(watch_at(task, now))
-    elseif not run.is_paused and not run.bug then
+      wake_by(watch_at(task.attempted_at, now))
+    elseif not run.is_paused and not run.bug and not (awaits_place and task.wake_at <= now) then
       wake_by(task.wake_at)
     end
+  end
+  if awaits_place then
+    progress.is_running = true -- `await` must not return before the step has run
+    wake_by(watch_at(step.began_at, now))
   end
   if is_active and run.bug then
     wake_by(run.bug.wake_at)
@@ -410,7 +414,7 @@ end
 ---@return number wake_at
 function M.settle(decision)
   local workflow, run, now = decision.workflow, decision.run, decision.now
-  local step, progress = run.step, progress_of(workflow, now)
+  local step, progress = run.step, progress_of(workflow, now, decision.awaits_place)
   local wake_at = decision.has_more and now or progress.wake_at
   workflow.error = nil
   workflow.failures = nil

@@ -16,6 +16,9 @@ local IS_LIST = { map = true, children = true }
 local HAS_CHILDREN = { child = true, children = true }
 M.HAS_CHILDREN = HAS_CHILDREN
 
+--- Calls and children are exempt: they keep little memory, and may wait for a workflow that needs a place.
+M.NEEDS_PLACE = { step = true, map = true }
+
 ---@class dozor.workflow.Step the step that has begun and has not ended
 ---@field kind dozor.workflow.StepKind
 ---@field name string
@@ -63,6 +66,8 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field has_expired? boolean the workflow has ended, and its history may have been purged
 ---@field delay_ms fun(policy: dozor.Backoff?, failures: integer, err: any): integer
 ---@field actions table[] each is the name of a function in `perform` of driver.lua, and its arguments
+---@field take_place fun(decision: dozor.workflow.Decision): boolean see places.lua
+---@field awaits_place? true an attempt is due, but has found no place
 ---@field has_more? true the workflow can continue at once in another turn
 
 ---@param decision dozor.workflow.Decision
@@ -232,6 +237,13 @@ function M.end_child(decision, task, outcome)
   end_task(decision, task, row)
 end
 
+--- Returns true if an attempt may begin, and otherwise notes that the workflow waits for a place.
+local function admit(decision, step)
+  if not M.NEEDS_PLACE[step.kind] or decision:take_place() then return true end
+  decision.awaits_place = true
+  return false
+end
+
 local function begin_attempt(decision, task, command)
   task.state = "running"
   task.attempts = task.attempts + 1
@@ -291,7 +303,7 @@ local function advance_task(decision, step, task, command)
   if task.state == "waiting" and step.is_cancelling then
     return end_task(decision, task, { status = "cancelled" })
   end
-  if not decision.run.is_paused and task.wake_at <= decision.now then
+  if not decision.run.is_paused and task.wake_at <= decision.now and admit(decision, step) then
     begin_attempt(decision, task, command)
   end
 end
@@ -311,6 +323,7 @@ local function begin_tasks(decision, step, command)
       return
     end
     if not decision.journal.items[step.next] then -- `retry` skips the items that have succeeded
+      if not admit(decision, step) then return end
       begin_task(decision, step, command)
       begun = begun + 1
     end

@@ -593,18 +593,24 @@ static void run(struct thread *t, struct proc *p)
         process_end_turn(t, p);
 }
 
-static void dispose(struct thread *t, struct proc *p)
+static bool release(struct thread *t, struct proc *p)
 {
     struct c_process *c = (struct c_process *)(void *)p;
     bool lost = t->vm && vm_is_lost(t->vm);
     context_cancel_waits(t, &c->instance);
-    if (lost && interrupt_c_process(t->vm) == p)
-        return;
     /* After the loss of a worker this is the system thread, which must not run callbacks. */
     if (!lost && c->instance.initialised && c->instance.behavior->callbacks.free_state) {
         struct dz_context context = context_of(t, c);
         (void)enter_with(&context, CALL_FREE, NULL);
     }
+    return true;
+}
+
+static void dispose(struct thread *t, struct proc *p)
+{
+    struct c_process *c = (struct c_process *)(void *)p;
+    if (t->vm && vm_is_lost(t->vm) && interrupt_c_process(t->vm) == p)
+        return;
     trace_unref(c->trace);
     mem_free(c);
 }
@@ -617,7 +623,8 @@ static void describe(struct thread *t, struct proc *p, const char **behavior, si
     *memory += sizeof *c - sizeof c->proc;
 }
 
-static const struct proc_kind c_kind = {.name = "c", .run = run, .dispose = dispose, .describe = describe};
+static const struct proc_kind c_kind = {
+    .name = "c", .run = run, .release = release, .dispose = dispose, .describe = describe};
 
 bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, const struct spawn *s,
                     struct msg *msg)

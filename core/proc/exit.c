@@ -255,6 +255,11 @@ void process_finish(struct thread *t, struct proc *p)
     list_remove(&p->run);
     p->state = PROC_ENDED;
 
+    if (p->kind->release && !p->kind->release(t, p)) {
+        process_enqueue(t, p);
+        return;
+    }
+
     if (rt->ports.crashed)
         rt->ports.crashed(rt->ports.ctx, t, p, p->exit);
 

@@ -110,6 +110,9 @@ struct proc_kind {
      * completes the exit of an exiting process. Must call process_end_turn or process_finish before
      * returning. */
     void (*run)(struct thread *t, struct proc *p);
+    /* If set, releases what the process holds, before anyone can learn of its exit. Returns false to get
+     * another turn, which must call process_finish again. */
+    bool (*release)(struct thread *t, struct proc *p);
     /* Called when the exit is complete: frees the kind's data for the process, and the struct itself. */
     void (*dispose)(struct thread *t, struct proc *p);
     /* Supplies two fields of dozor.info: the behaviour's name (or NULL) and the memory use in bytes. */

@@ -113,6 +113,22 @@ static int is_listed(lua_State *L)
     return 2;
 }
 
+/* is_owner(function) -> true if release.c finds that the function has created an object with a finaliser */
+static int is_owner(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct slot slot = {.index = 1};
+    struct proc p = {.slot = &slot};
+    vm_set_current(vm, &p);
+    int err = lua_pcall(L, 0, 0, 0);
+    vm_set_current(vm, NULL);
+    if (err)
+        return lua_error(L);
+
+    lua_pushboolean(L, map_remove(&vm->owners, slot.index) != NULL);
+    return 1;
+}
+
 /* as_process(slot, function) -> the pid of an imaginary process, and the slot that its string suggests. Calls
  * the function while that process is running, and then releases the string. */
 static int as_process(lua_State *L)
@@ -248,6 +264,7 @@ static int run_script(lua_State *L)
                                       {"constructors_collect", constructors_collect},
                                       {"live_bytes", live_bytes},
                                       {"is_listed", is_listed},
+                                      {"is_owner", is_owner},
                                       {"as_process", as_process},
                                       {"kept_string_is_freed_in_time", kept_string_is_freed_in_time},
                                       {"run_seeded", run_seeded},

@@ -185,6 +185,36 @@ assume("release.c", "all userdata are listed after the main coroutine, newest fi
   assert_same({ probe.is_listed(older, 2) }, { true, true }, "older")
 end)
 
+assume("release.c", "a file begins with a pointer that is NULL once it is closed", function()
+  local file
+  assert(probe.is_owner(function() file = assert(io.open "/dev/null") end), "open")
+  file:close()
+  assert(not probe.is_owner(function() assert(io.open "/dev/null"):close() end), "closed")
+end)
+
+assume("release.c", "a cycle runs its finalisers, and marks their userdata as finalised", function()
+  local has_run = false
+  collectgarbage()
+  getmetatable(newproxy(true)).__gc = function() has_run = true end
+  assert(not probe.is_owner(function()
+    repeat
+    until collectgarbage "step"
+  end))
+  assert(has_run)
+end)
+
+assume("release.c", "a userdata can move to the front of the list during a collection", function()
+  local kept, finalised = {}, 0
+  local model = newproxy(true)
+  getmetatable(model).__gc = function() finalised = finalised + 1 end
+  for i = 1, 2000 do
+    assert(probe.is_owner(function() kept[i % 100] = newproxy(model) end))
+    collectgarbage "step"
+  end
+  collectgarbage()
+  assert(finalised == 1900 and getmetatable(kept[0]) == getmetatable(model))
+end)
+
 assume("embed.lua, runtime/settings.lua", "string.dump writes the keys of a table constructor", function()
   local fn = assert(loadstring(("return { %s = nil }"):format(("k"):rep(30)), "=chunk"))
   collectgarbage()

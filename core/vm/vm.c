@@ -361,6 +361,7 @@ static void init_fields(struct vm *vm, struct thread *t, struct vm_shared *share
     map_init(&vm->activation_timers);
     map_init(&vm->own_timer_counts);
     map_init(&vm->at_end);
+    map_init(&vm->owners);
     slab_pool_init(&vm->blank);
     slab_init(&vm->procs, sizeof(struct proc), &vm->blank);
 }
@@ -427,6 +428,7 @@ static void free_coroutines(struct vm *vm)
 void vm_free(struct vm *vm)
 {
     ASSERT(!vm->current);
+    vm->note_owner = NULL; /* lua_close runs the finalisers */
     interrupt_close(vm);
     activity_fini(vm);
     if (vm->body) { /* if setup failed before boot.lua returned, no process has ever run */
@@ -440,6 +442,7 @@ void vm_free(struct vm *vm)
     free_coroutines(vm);
     lib_timer_free(vm);
     vm_exit_free_hooks(vm);
+    map_fini(&vm->owners);
     handlers_free_all(vm);
     function_free_all(vm);
     vm->closing = true;

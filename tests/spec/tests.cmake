@@ -31,6 +31,7 @@ foreach(spec frame json schema crypto errors exit spawn calls waits primitives)
   dz_simulated_spec(${spec})
 endforeach()
 
+dz_spec(finalisers LABELS tsan OPTIONS --store memory --workers 8 --max-turn-ms 60000 --log-level off)
 dz_simulated_spec(vacancy LABELS tsan OPTIONS --workers 8 --max-turn-ms 60000 --log-level off)
 dz_simulated_spec(pressure LABELS tsan OPTIONS --store memory --max-turn-ms 60000 --log-level off)
 

@@ -2,6 +2,7 @@
 #include <sys/stat.h>
 
 #include "base/err.h"
+#include "vm/process/release.h"
 #include "vm/state/error.h"
 #include "vm/state/lib.h"
 #include "vm/state/snapshot.h"
@@ -43,6 +44,7 @@ static int snapshot_open(lua_State *L)
         lua_setfield(L, -2, "__gc");
     }
     lua_setmetatable(L, -2);
+    release_know_newest(L);
 
     if (!is_new)
         h->snapshot = snapshot_ref(all, (uint32_t)lua_tonumber(L, 1));

@@ -10,6 +10,7 @@
 #include "vm/process/handlers.h"
 #include "vm/hooks/interrupt.h"
 #include "vm/process/lib_trace.h"
+#include "vm/process/release.h"
 #include "vm/process/start_spawns.h"
 #include "vm/hooks/report.h"
 #include "vm/process/start.h"
@@ -207,6 +208,22 @@ void vm_exit_free_hooks(struct vm *vm)
     map_fini(&vm->at_end);
 }
 
+bool vm_exit_release(struct thread *t, struct proc *p)
+{
+    struct vm *vm = t->vm;
+    if (vm_is_lost(vm))
+        return true;
+
+    run_hooks(vm, p->slot->index);
+    if (p->kind_data)
+        co_drop(vm, p->kind_data);
+    if (p->kind_index)
+        pages_give(vm->L, &vm->states, p->kind_index);
+    p->kind_index = 0;
+
+    return release_is_done(vm, p);
+}
+
 void vm_exit_dispose(struct thread *t, struct proc *p)
 {
     struct vm *vm = t->vm;
@@ -214,15 +231,10 @@ void vm_exit_dispose(struct thread *t, struct proc *p)
         slab_give(&vm->procs, p);
         return;
     }
-    run_hooks(vm, p->slot->index);
     if (!(p->flags & PROC_STARTED))
         function_spawned(vm->L, p->pid);
     if (p->kind_state)
         handlers_release(vm, p->kind_state);
-    if (p->kind_data)
-        co_drop(vm, p->kind_data);
-    if (p->kind_index)
-        pages_give(vm->L, &vm->states, p->kind_index);
     pid_string_release(vm, p);
     slab_give(&vm->procs, p);
 }

@@ -16,6 +16,8 @@ void vm_exit_crash(struct vm *vm, struct co *co);
  * uses the traceback that is below the error on the stack; otherwise builds a traceback of L1. Never returns
  * NULL; the caller owns a reference. */
 struct blob *vm_exit_reason(struct vm *vm, lua_State *L1, bool traced);
+/* Implements proc_kind.release. */
+bool vm_exit_release(struct thread *t, struct proc *p);
 /* Frees the Lua state's data for the process. Implements proc_kind.dispose. */
 void vm_exit_dispose(struct thread *t, struct proc *p);
 

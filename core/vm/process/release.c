@@ -1,5 +1,6 @@
 #include "vm/process/release.h"
 
+#include <lj_gc.h>
 #include <string.h>
 
 #include "vm/process/coroutine.h"
@@ -24,7 +25,7 @@ static bool is_own(const struct vm *vm, uint64_t metatable)
 
 static void add_own(struct vm *vm, uint64_t metatable)
 {
-    if (vm->own_type_count < VM_OWN_TYPES)
+    if (vm->own_type_count < VM_OWN_TYPES && !is_own(vm, metatable))
         vm->own_types[vm->own_type_count++] = metatable;
 }
 
@@ -32,33 +33,96 @@ static void add_own(struct vm *vm, uint64_t metatable)
  * hold only memory, and luv's handles are closed with their process (lib/uv.c). */
 static bool is_harmless(const struct vm *vm, const GCudata *u)
 {
+    if (u->udtype == UDTYPE_IO_FILE)
+        return *(void *const *)(u + 1) == NULL; /* the file is closed */
     return !gcrefu(u->metatable) || u->udtype == UDTYPE_BUFFER || is_own(vm, gcrefu(u->metatable));
 }
 
-static bool has_foreign(const struct vm *vm)
+/* The values in vm.owners. A collecting owner has OWNER_COLLECTING plus its goal for vm.collections. */
+enum { OWNER_NONE, OWNER_RUNNING, OWNER_EXITED, OWNER_COLLECTING };
+
+static uintptr_t owner_state(const struct vm *vm, const struct proc *p)
 {
-    const GCudata *u = newest(vm);
-    while (u && u != vm->own_userdata && is_harmless(vm, u))
-        u = gcrefp(u->nextgc, const GCudata);
-    return u != vm->own_userdata;
+    return vm->owners.count ? (uintptr_t)map_get(&vm->owners, p->slot->index) : OWNER_NONE;
 }
 
-/* True if the spawn restarts a child or one of the child's ancestors. After its first number, the epoch
- * contains a big-endian start count for each level of the tree. */
-static bool is_replacement(const struct spawn *s)
+static bool set_owner_state(struct vm *vm, const struct proc *p, uintptr_t state)
 {
-    for (size_t i = sizeof(uint64_t); i + sizeof(uint64_t) <= s->epoch.len; i += sizeof(uint64_t)) {
-        static const char first[sizeof(uint64_t)] = {0, 0, 0, 0, 0, 0, 0, 1};
-        if (memcmp(s->epoch.s + i, first, sizeof first) > 0)
-            return true;
+    (void)map_remove(&vm->owners, p->slot->index);
+    return state == OWNER_NONE || map_put(&vm->owners, p->slot->index, (void *)state) == 0;
+}
+
+/* Examines the userdata before the marker, and then moves the marker to the front of the list. Remembering
+ * the newest userdata would not do, because a later object may get its address. */
+static void note_owner(struct vm *vm)
+{
+    GCobj *marker = (GCobj *)(uintptr_t)vm->own_userdata;
+    GCRef *link = &vm->L->nextgc;
+    bool is_owner = vm->seen_userdata == 0;
+    for (GCobj *o; (o = gcref(*link)) != marker; link = &o->gch.nextgc)
+        is_owner = is_owner || !((o->gch.marked & LJ_GC_FINALIZED) || is_harmless(vm, &o->ud));
+
+    /* A sweep in progress may now skip the marker or visit live objects twice. Both are harmless. */
+    *link = marker->gch.nextgc;
+    marker->gch.nextgc = vm->L->nextgc;
+    setgcref(vm->L->nextgc, marker);
+    vm->seen_userdata = (uintptr_t)marker;
+
+    if (is_owner && vm->current && owner_state(vm, vm->current) == OWNER_NONE)
+        (void)set_owner_state(vm, vm->current, OWNER_RUNNING);
+}
+
+/* True for a child that has crashed or was stopped, and for the target of dozor.stop, as in a pool. */
+static bool may_be_replaced(const struct proc *p)
+{
+    const struct msg *stop = calls_find_kind(&p->calls, MSG_STOP);
+    bool is_child = p->attempt > 0;
+    return (is_child && !reason_is(p->exit->data, p->exit->len, "normal")) || (stop && stop->ref);
+}
+
+bool release_is_done(struct vm *vm, const struct proc *p)
+{
+    /* The instances of a C type with a finaliser cannot be traced, so any process may own one. */
+    uintptr_t state = owner_state(vm, p);
+    if (state == OWNER_NONE && !vm->finalised_cdata)
+        return true;
+
+    const struct rt *rt = vm->shared->rt;
+    bool is_closing = !vm->note_owner || atomic_load_explicit(&rt->is_stopping, memory_order_relaxed);
+    bool is_collected = state >= OWNER_COLLECTING && vm->collections >= state - OWNER_COLLECTING;
+    if (!is_closing && !is_collected && p->exit_how != EXIT_IDLE) {
+        if (state >= OWNER_EXITED || (may_be_replaced(p) && set_owner_state(vm, p, OWNER_EXITED)))
+            return false;
+        vm->clean_at = vm->collections + 2; /* the current cycle may have marked its objects */
     }
-    return false;
+
+    (void)set_owner_state(vm, p, OWNER_NONE);
+    return true;
+}
+
+bool release_continue(struct vm *vm, const struct proc *p)
+{
+    uintptr_t state = owner_state(vm, p);
+    if (state < OWNER_EXITED)
+        return false;
+
+    /* The first turn runs no step, so that owners that exit together get the same goal. */
+    if (state == OWNER_EXITED) {
+        co_empty_pool(vm); /* the process's last coroutine may still refer to its objects */
+        unsigned cycles = G(vm->L)->gc.state == GCSpause ? 1 : 2; /* a running cycle may have marked them */
+        (void)set_owner_state(vm, p, OWNER_COLLECTING + vm->collections + cycles);
+        return true;
+    }
+
+    if (vm->collections < state - OWNER_COLLECTING && release_collect_step(vm) && vm->idle_finished)
+        vm->collections++;
+    return true;
 }
 
 bool release_due(const struct vm *vm, const struct spawn *s)
 {
-    bool has_new_objects = vm->finalised_cdata || newest(vm) != vm->own_userdata;
-    return has_new_objects && is_replacement(s) && (vm->finalised_cdata || has_foreign(vm));
+    bool is_restart = s->attempt > 1;
+    return is_restart && vm->collections < vm->clean_at;
 }
 
 static int step(lua_State *L)
@@ -93,11 +157,12 @@ static int release_step(lua_State *L)
     return 0;
 }
 
-/* cdata_flag() -> the address of vm.finalised_cdata, which Lua sets when a cdata object gets a finaliser */
+/* cdata_flag() -> the addresses of vm.finalised_cdata and vm.seen_userdata */
 static int cdata_flag(lua_State *L)
 {
     lua_pushlightuserdata(L, &vm_state(L)->finalised_cdata);
-    return 1;
+    lua_pushlightuserdata(L, &vm_state(L)->seen_userdata);
+    return 2;
 }
 
 const luaL_Reg lib_release[] = {
@@ -107,6 +172,8 @@ void release_init(lua_State *L, struct vm *vm)
 {
     lua_newuserdata(L, 1);
     vm->own_userdata = newest(vm);
+    vm->seen_userdata = (uintptr_t)newest(vm);
+    vm->note_owner = note_owner;
     luaL_ref(L, LUA_REGISTRYINDEX);
 }
 

@@ -1,9 +1,11 @@
-/* release.h - releases a dead process's resources in C libraries before its replacement starts. A socket or a
- * database handle is wrapped in a userdata or cdata with a finaliser. The exit of a process does not trigger
- * a collection, so the replacement would find the port or the file still in use. The replacement therefore
- * runs an incremental garbage collection before it starts. Other processes are not delayed.
+/* release.h - releases the resources that an exiting process holds in C libraries. A file or a connection
+ * is wrapped in a userdata or cdata with a finaliser, and the process that has created one is an "owner".
+ *
+ * A replacement may start on any worker. So an owner that is a crashed or stopped child runs an
+ * incremental garbage collection before its exit is announced. Other owners exit at once, and leave that to
+ * the next child that restarts on their worker. Waiting processes share the cycles. Sleep causes none.
  * Threads: the thread of the Lua state only.
- * Fails:   never. */
+ * Fails:   never; without memory to record an owner, its exit does not wait. */
 #ifndef VM_PROCESS_RELEASE_H
 #define VM_PROCESS_RELEASE_H
 
@@ -18,6 +20,10 @@ void release_know_luv(lua_State *L);
 void release_know_newest(lua_State *L);
 /* True if the process requested by this spawn must wait for a garbage collection before it starts. */
 bool release_due(const struct vm *vm, const struct spawn *s);
+/* False while the exit of a child that has created objects with finalisers must wait for their collection. */
+bool release_is_done(struct vm *vm, const struct proc *p);
+/* Runs a step of that collection. Returns false if the process does not wait for one. */
+bool release_continue(struct vm *vm, const struct proc *p);
 /* Runs one garbage collection step and sets vm.idle_finished. Returns false if a finaliser raised. */
 bool release_collect_step(struct vm *vm);
 

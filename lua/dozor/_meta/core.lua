@@ -1350,8 +1350,9 @@ function core.release_step() end
 ---@return integer
 function core.collections() end
 
----The address of a byte that Lua code sets to 1 when it creates cdata with a finaliser.
----@return lightuserdata
+---The addresses through which Lua code reports cdata with a finaliser.
+---@return lightuserdata finalised_cdata a byte, set to 1 by `ffi.metatype`
+---@return lightuserdata seen_userdata 64 bits, set to 0 by `ffi.gc`
 function core.cdata_flag() end
 
 -- ------------------------------------------------------------------------ simulation and tests: lib/sim.c --

@@ -25,11 +25,12 @@ end
 ---@diagnostic disable-next-line: undefined-field
 jit.attach(function(err) pcall(report, err) end, "errfin")
 
-local has_finalisers = ffi.cast("uint8_t *", core.cdata_flag())
+local flag, seen = core.cdata_flag()
+local has_finalisers, seen_userdata = ffi.cast("uint8_t *", flag), ffi.cast("uint64_t *", seen)
 local gc, metatype = ffi.gc, ffi.metatype
 
 function ffi.gc(cdata, finaliser)
-  has_finalisers[0] = 1
+  seen_userdata[0] = 0 -- makes the running process an owner (release.h)
   return gc(cdata, finaliser)
 end
 

@@ -435,6 +435,27 @@ static void call_pending_at_exit_fails_with_the_exit_reason(void **state)
     expect_text(hosted_text(f, &value, "reason"), "enough");
 }
 
+static void note_registration(void *state)
+{
+    (void)state;
+    struct hosted *f = hosted_of_recorder;
+    dz_process found = dz_host_find_process(f->host, "port"), none = dz_host_find_process(f->host, "nobody");
+    seen_note(&f->heard, memcmp(&found, &none, sizeof none) ? "registered" : "gone");
+}
+
+/* The release of its name is the first sign of a process's exit. */
+static void free_state_runs_before_the_exit_is_announced(void **state)
+{
+    struct hosted *f = *state;
+    dz_native_behavior port = {
+        .size = sizeof port, .init = all_init, .cast = all_cast, .free_state = note_registration};
+    dz_process p;
+    assert_int_equal(dz_host_register_behavior(f->host, "port", &port), 0);
+    assert_int_equal(hosted_spawn(f, "port", "{}", "port", &p), 0);
+    assert_int_equal(dz_host_cast(f->host, p, hosted_value(f, "\"fail\"")), 0);
+    heard(f, "init {};cast \"fail\";registered;");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hosted_teardown)
 
 static void failed_call_does_not_count_against_the_per_child_restart_limit(void **state)
@@ -472,6 +493,7 @@ int main(void)
         TEST(failing_init_fails_the_spawn_without_calling_free),
         TEST(duplicate_name_fails_the_spawn_before_init),
         TEST(global_name_is_unique_and_registered_before_init),
+        TEST(free_state_runs_before_the_exit_is_announced),
         TEST(missing_callbacks_are_skipped),
         TEST(process_alive_at_host_shutdown_is_freed_with_its_thread),
         TEST(call_pending_at_exit_fails_with_the_exit_reason),

@@ -9,13 +9,14 @@ static const char holder[] =
     "kinds = {\n"
     "  userdata = function() local u = newproxy(true) getmetatable(u).__gc = hold() return u end,\n"
     "  cdata = function() return require 'ffi'.gc(require 'ffi'.new 'int[1]', hold()) end,\n"
+    "  ctype = function() return require 'ffi'.metatype('struct { int x; }', { __gc = hold() })() end,\n"
     "  nothing = function() return {} end }\n"
     "dozor.behaviors.register('holder', { init = function(what) if held > 0 then error 'in use' end\n"
     "  return kinds[what]() end, handle_call = function() return 'up' end })\n";
 
-static void send_start(struct machine *m, const char *what, uint64_t inner, const char *name)
+static void send_start(struct machine *m, const char *what, uint64_t attempt, const char *name)
 {
-    uint8_t args[32], epoch[24] = {[7] = 9, [15] = 1, [23] = (uint8_t)inner};
+    uint8_t args[32];
     size_t len = strlen(what);
     args[0] = 0x91;
     args[1] = (uint8_t)(0xa0 | len);
@@ -25,14 +26,15 @@ static void send_start(struct machine *m, const char *what, uint64_t inner, cons
                       .local_name = {name, name ? strlen(name) : 0},
                       .args = args,
                       .args_len = len + 2,
-                      .epoch = {(const char *)epoch, sizeof epoch}};
+                      .parent = names_whereis(&m->rt.names, "parent", 6),
+                      .attempt = (uint32_t)attempt};
     struct msg *msg = spawn_pack(&m->rt.nodes, &s);
     assert_int_equal(spawn_send(&m->sched.workers[1]->thread, 1, &msg, NULL), 0);
 }
 
-static struct pid start(struct machine *m, const char *what, uint64_t inner)
+static struct pid start(struct machine *m, const char *what, uint64_t attempt)
 {
-    send_start(m, what, inner, "h");
+    send_start(m, what, attempt, "h");
     machine_settle(m);
     return names_whereis(&m->rt.names, "h", 1);
 }
@@ -40,7 +42,7 @@ static struct pid start(struct machine *m, const char *what, uint64_t inner)
 static void resources_of_a_dead_process_are_freed_before_its_replacement_starts(void **state)
 {
     (void)state;
-    static const char *const kinds[] = {"userdata", "cdata"};
+    static const char *const kinds[] = {"userdata", "cdata", "ctype"};
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
         struct machine *m = machine_new();
         machine_run(m, holder);
@@ -48,7 +50,7 @@ static void resources_of_a_dead_process_are_freed_before_its_replacement_starts(
             assert_false(pid_is_none(start(m, kinds[i], n)));
             machine_run(m, "eq(dozor.call('h', 1), 'up') eq(held, 1) dozor.kill 'h'");
         }
-        assert_true(pid_is_none(start(m, kinds[i], 1))); /* the first of its kind does not wait */
+        machine_run(m, "eq(held, 0)"); /* without any replacement */
         machine_delete(m);
     }
 }
@@ -70,14 +72,35 @@ static void concurrent_replacements_share_garbage_collections(void **state)
     machine_delete(m);
 }
 
+static void concurrent_exits_share_garbage_collections(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, holder);
+    machine_run(m, "pids, files = {}, setmetatable({}, { __mode = 'v' })\n"
+                   "function kinds.file() local file = io.open '/dev/null'\n"
+                   "  pids[#pids + 1] = dozor.self() files[#pids] = file return { file } end\n"
+                   "big = {} for i = 1, 100000 do big[i] = {} end");
+    machine_run(m, "dozor.spawn('holder', { 'nothing' }, { name = 'parent' })");
+    for (int n = 0; n < 200; n++)
+        send_start(m, "file", 1, NULL);
+    machine_settle(m);
+
+    machine_run(
+        m, "eq(#files, 200)\n"
+           "dozor.spawn(function() for _, pid in ipairs(pids) do dozor.link(pid) end error 'failed' end)");
+    machine_run(m, "eq(next(files), nil)");
+    assert_in_range(machine_vm(m, 1)->collections, 1, 2);
+    machine_delete(m);
+}
+
 static void replacement_does_not_wait_if_no_resources_are_held(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
     machine_run(m, holder);
     const struct vm *vm = machine_vm(m, 1);
-    static const uint8_t epoch[] = {0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 2};
-    struct spawn s = {.epoch = {(const char *)epoch, sizeof epoch}};
+    struct spawn s = {.attempt = 2};
     assert_non_null(vm->own_userdata);
     assert_false(release_due(vm, &s));
     start(m, "nothing", 1);
@@ -85,7 +108,7 @@ static void replacement_does_not_wait_if_no_resources_are_held(void **state)
     assert_false(release_due(vm, &s));
     machine_run(m, "one = newproxy(true)");
     assert_true(release_due(vm, &s));
-    s.epoch.len = 8; /* a root has none before it */
+    s.attempt = 1; /* a first start replaces nothing */
     assert_false(release_due(vm, &s));
     machine_delete(m);
 }
@@ -95,6 +118,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(resources_of_a_dead_process_are_freed_before_its_replacement_starts),
         cmocka_unit_test(concurrent_replacements_share_garbage_collections),
+        cmocka_unit_test(concurrent_exits_share_garbage_collections),
         cmocka_unit_test(replacement_does_not_wait_if_no_resources_are_held),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,57 @@
+--- finalisers_spec.lua - a child's objects are finalised before its replacement starts, on whichever worker.
+
+local dozor = require "dozor"
+local core = require "dozor.core"
+
+local ROUNDS, HOUR_MS = 16, 3600000
+
+-- This test is first, because it needs workers on which no child has been stopped yet.
+it("sleeping and waking need no collection", function()
+  local sup = dozor.supervisor.start_shared { name = "sleepers", child_template = { behavior = "file_sleeper" }, idle_timeout_ms = 100 }
+  for _ = 1, 2 do
+    for id = 1, ROUNDS do equal(dozor.call(dozor.address("sleepers", "s" .. id), "collections", HOUR_MS), 0) end
+    for id = 1, ROUNDS do
+      while dozor.whereis(dozor.address("sleepers", "s" .. id)) do dozor.sleep(20) end
+    end
+  end
+  dozor.supervisor.stop(sup)
+end, HOUR_MS)
+
+for _, case in ipairs {
+  { "crashes", function(pid) dozor.cast(pid, "crash") end },
+  { "is killed", dozor.kill },
+  { "is stopped with its subtree", function() dozor.kill "sibling" end },
+} do
+  it("the replacement gets the lock of a child that " .. case[1], function()
+    local path, intensity = os.tmpname(), { max_restarts = ROUNDS, within_ms = HOUR_MS }
+    local lock = { id = "lock", behavior = "file_lock", args = { path, dozor.self() } }
+    local root = dozor.supervisor.start { strategy = "one_for_all", restart_intensity = intensity, children = {
+      { id = "sibling", name = "sibling", behavior = { init = function() return {} end } },
+      { id = "subtree", supervisor = { restart_intensity = intensity, children = { lock } } },
+    } }
+
+    for round = 1, ROUNDS do
+      local started = expect_message(function() return true end, HOUR_MS)
+      equal(started.has_lock, true)
+      if round < ROUNDS then case[2](started.pid) end
+    end
+    dozor.supervisor.stop(root)
+    os.remove(path)
+  end, HOUR_MS)
+end
+
+it("a new dynamic child waits for no collection, even in a restarted subtree", function()
+  local template = { behavior = { init = function() return {} end } }
+  local pool = { strategy = "simple_one_for_one", child_template = template }
+  local root = dozor.supervisor.start { children = { { id = "pool", name = "pool", supervisor = pool } } }
+  local old = dozor.whereis "pool"
+  dozor.kill(old)
+  while (dozor.whereis "pool" or old) == old do dozor.sleep(1) end
+  dozor.monitor(dozor.spawn(function() assert(io.open "/dev/null") end))
+  expect_message(function(message) return message.type == "down" end, HOUR_MS)
+
+  local before = core.collections()
+  for _ = 1, ROUNDS do dozor.supervisor.start_child("pool", {}) end
+  equal(core.collections(), before)
+  dozor.supervisor.stop(root)
+end, HOUR_MS)

@@ -40,6 +40,26 @@ describe("groups", function()
     dozor.kill(member)
   end)
 
+  it_in_real_time("use about as much CPU time for a mass exit as for the joins", function()
+    local me, members, began = dozor.self(), {}, os.clock()
+    local function member()
+      groups.join "crowd"
+      dozor.send(me, "joined")
+      dozor.receive "infinity"
+    end
+    for _ = 1, 100 do
+      for _ = 1, 200 do members[#members + 1] = dozor.spawn(member) end
+      for _ = 1, 200 do equal(dozor.receive "infinity", "joined") end
+    end
+    local joining = os.clock() - began
+
+    began = os.clock()
+    for _, pid in ipairs(members) do dozor.send(pid, "end") end
+    wait_until(function() return #dozor.call("dozor.groups", { op = "members", group = "crowd" }, "infinity") == 0 end)
+    local leaving = os.clock() - began
+    truthy(leaving < 3 * joining, ("%.2f s to join, %.2f s to leave"):format(joining, leaving))
+  end, 300000)
+
   it("pass a message to each member", function()
     groups.join "spec_send"
     groups.send("spec_send", { hello = true })

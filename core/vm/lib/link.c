@@ -117,7 +117,12 @@ static int demonitor(lua_State *L)
     bool mine = pid_eq(ref.owner, p->pid);
     if (mine)
         forget_seen(p);
-    lua_pushboolean(L, mine && process_demonitor(vm->thread, p, ref.num));
+
+    /* A handler often cancels the monitor whose `down` it is handling. A search of the mailbox for that
+     * message would make a mass exit quadratic. */
+    const struct msg *m = vm->running ? vm->running->msg : NULL;
+    bool is_being_handled = m && (m->kind == MSG_DOWN || m->kind == MSG_INFO) && m->ref == ref.num;
+    lua_pushboolean(L, mine && !is_being_handled && process_demonitor(vm->thread, p, ref.num));
     return 1;
 }
 

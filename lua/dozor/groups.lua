@@ -53,13 +53,14 @@ function M.leave(group, pid) return call_service("leave", group, pid) end
 ---@return dozor.Pid[]
 function M.members(group) return call_service("members", group) end
 
---- Sends a message to each member of the group, including the caller if it is a member.
+--- Sends a message to each member of the group, including the caller if it is a member. Unlike
+--- `dozor.send`, it never pauses for a slow member, which loses messages once its mailbox is full.
 ---@param group string
 ---@param msg any
 function M.send(group, msg, extra)
   if extra ~= nil then check.fail("argument #3", "absent in groups.send(group, msg)", extra) end
   for _, pid in ipairs(M.members(group)) do
-    process.send(pid, msg)
+    core.send_without_pause(pid, msg)
   end
 end
 

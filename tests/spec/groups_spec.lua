@@ -60,6 +60,22 @@ describe("groups", function()
     truthy(leaving < 3 * joining, ("%.2f s to join, %.2f s to leave"):format(joining, leaving))
   end, 300000)
 
+  if require("dozor.core").simulated then
+    it("do not pause the sender for a member that is far behind", function()
+      local gate = dozor.spawn(function() dozor.sleep "infinity" end)
+      local slow = dozor.spawn("consumer", { { gate = gate } }, { own_worker = true, mailbox_limit = 2100 })
+      groups.join("viewers", slow)
+      for _ = 1, 1040 do dozor.cast(slow, "work") end
+
+      local began = dozor.now()
+      for i = 1, 20 do groups.send("viewers", i) end
+      local took_ms = dozor.now() - began
+      dozor.kill(slow)
+      dozor.kill(gate)
+      truthy(took_ms < 100, took_ms .. " ms")
+    end)
+  end
+
   it("pass a message to each member", function()
     groups.join "spec_send"
     groups.send("spec_send", { hello = true })

@@ -182,6 +182,11 @@ function core.awaits_start(pid) end
 ---@param msg any
 function core.send(dest, msg) end
 
+---Like `send`, but never pauses for a long mailbox. May yield.
+---@param pid dozor.Pid
+---@param msg any
+function core.send_without_pause(pid, msg) end
+
 ---`dozor.cast`. May yield.
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any

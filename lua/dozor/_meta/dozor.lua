@@ -901,6 +901,7 @@ function groups.leave(group, pid) end
 function groups.members(group) end
 
 ---Sends a message to every member. If the caller is a member, the caller also receives the message. Waits.
+---Never pauses for a slow member, which loses messages once its mailbox is full.
 ---@param group string
 ---@param msg any
 function groups.send(group, msg) end

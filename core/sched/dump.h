@@ -8,8 +8,8 @@
 
 struct sched;
 
-/* Appends one line per thread. Each worker that is running a process is also asked for a traceback. The
- * traceback is reported as a `long_turn` event and as a log line. */
+/* Appends one line per thread. Each worker that is running a process is also asked for a traceback, unless
+ * it is blocked. The traceback is reported as a `long_turn` event and as a log line. */
 void sched_dump(struct sched *s, struct buf *out);
 
 #endif

@@ -24,6 +24,7 @@ void watchdog_driver_note_kill(struct worker *w, struct pid target);
 void watchdog_driver_spare(struct sched *s, struct pid pid);
 
 /* Reports the currently running process with its traceback, even if the process has only just begun to run.
+ * Skips a blocked thread, because the signal would interrupt its system call.
  * Any thread; never blocks. */
 void watchdog_driver_trace(struct worker *w);
 

@@ -369,7 +369,8 @@ void process_bounce(struct thread *t, struct msg *m)
 /* Schedules the kill that the supervisor would have sent after the shutdown timeout. */
 static void limit_orphan(struct thread *t, struct proc *p, uint64_t allowed_ms)
 {
-    bool may_run_terminate = (p->flags & PROC_STARTED) && !(p->flags & (PROC_NO_TERMINATE | PROC_SYSTEM));
+    bool has_state = (p->flags & PROC_STARTED) || p->kind_index; /* `init` may have set it early */
+    bool may_run_terminate = has_state && !(p->flags & (PROC_NO_TERMINATE | PROC_SYSTEM));
     bool is_limited_already = p->flags & PROC_ORPHAN;
     if (allowed_ms < ORPHAN_MS_MAX && may_run_terminate && !is_limited_already) {
         p->flags |= PROC_ORPHAN;

@@ -19,6 +19,7 @@
 #include "proc/relay.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "proc/spawn.h"
 #include "proc/work.h"
 
 void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind, struct slot *slot,
@@ -375,6 +376,18 @@ static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
     process_mail(t, p, m);
 }
 
+/* Kills a starting process. If `init` has set the state early, `terminate` first gets the shutdown timeout.
+ * That is enforced as for an orphan, because a supervisor sends nothing more to a cancelled start. */
+static void cancel_start(struct thread *t, struct proc *p, const struct msg *request)
+{
+    struct spawn s;
+    bool has_early_state = p->kind_index && !(p->flags & PROC_STARTED);
+    if (has_early_state && spawn_unpack(&t->rt->nodes, request, &s) == OK && s.shutdown_ms > 0)
+        process_end_orphan(t, p, t->rt->reasons[REASON_KILLED], s.shutdown_ms);
+    else
+        process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
+}
+
 static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
 {
     if (p->role & ROLE_POOL) {
@@ -389,7 +402,7 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
          * gets its error only after this process has exited. */
         calls_add(&p->calls, request);
         if (process_rank(p) < RANK_SERVICE) /* others may already depend on a service */
-            process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
+            cancel_start(t, p, request);
     } else {
         msg_free(request);
     }

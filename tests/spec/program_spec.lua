@@ -75,6 +75,35 @@ describe("program", function()
     wait_until(function() return not is_running(stubborn) end)
   end)
 
+  --- Stops a supervisor while its program is starting. Returns the last line that the program has written to "$0".
+  local function cancel_start(trap, shutdown_timeout_ms)
+    local path, sup = os.tmpname(), dozor.supervisor.start { children = {} }
+    local command = { "sh", "-c", ("trap '%s' TERM; echo $$ > $0; while :; do sleep 0.01; done"):format(trap), path }
+    local child = { id = "migrate", behavior = "program", args = { { command = command, ready = { exit = 0 } } },
+      start_timeout_ms = 3600000, shutdown_timeout_ms = shutdown_timeout_ms }
+    local _, ref = dozor.spawn(function() pcall(dozor.supervisor.start_child, sup, child) end, {}, { monitor = true })
+    local function read()
+      local file = assert(io.open(path))
+      return file:read "*l", file:close()
+    end
+    local pid = wait_until(read)
+
+    dozor.supervisor.stop(sup)
+    local line = read()
+    down(ref)
+    wait_until(function() return not is_running(pid) end)
+    os.remove(path)
+    return line
+  end
+
+  it("gets its signal and its time to stop if its start is cancelled", function()
+    equal(cancel_start("sleep 0.1; echo unlocked > $0; exit 1", 3600000), "unlocked")
+  end)
+
+  it("is killed at the time limit if it ignores the cancellation of its start", function()
+    truthy(tonumber(cancel_start("", 100)))
+  end)
+
   it("gives a shell command its full time to stop", function()
     local path = os.tmpname()
     local inner = ('trap "sleep 0.2; echo saved > %s; exit" TERM; echo ready; while :; do sleep 0.01; done'):format(path)

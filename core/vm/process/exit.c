@@ -22,7 +22,8 @@ static bool has_terminate(const struct proc *p)
 {
     const struct handlers *h = p->kind_state;
     unsigned not_now = PROC_NO_TERMINATE | PROC_TERMINATING | PROC_PLAIN;
-    return (p->flags & PROC_STARTED) && !(p->flags & not_now) && h && h->terminate != LUA_NOREF;
+    bool has_state = p->kind_index != 0;
+    return has_state && !(p->flags & not_now) && h && h->terminate != LUA_NOREF;
 }
 
 /* An alarm or a durable message is retried with its own backoff, so the restart limit need not count its

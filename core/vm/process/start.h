@@ -58,4 +58,7 @@ bool start_push_args(lua_State *L, int idx);
  * Errors: ERR_NOMEM, ERR_TOOLARGE. */
 int start_create(struct proc **out, struct vm *vm, struct handlers *h, uint64_t ref);
 
+/* Makes the value at index 1 the state of a starting process. A process that has a state runs `terminate`. */
+void start_store_state(lua_State *L, struct vm *vm, struct proc *p);
+
 #endif

@@ -928,6 +928,10 @@ function core.start_grant() end
 ---@return boolean was_on
 function core.set_interruptible(is_on) end
 
+---Lets a supervised child's `terminate` run with this state, even if its `init` does not return.
+---@param state any
+function core.set_early_state(state) end
+
 ---While this setting is on, a crash of this process does not count towards the restart intensity, and its
 ---supervisor waits before restarting it.
 ---@param is_on boolean

@@ -362,7 +362,7 @@ static int make_host(struct sim_node *n)
     if (n->run->phase == SIM_ALONE)
         drive.log = (struct log){.sink = capture_line, .ctx = n, .level = LOG_INFO};
     host_settings_init(&settings);
-    settings.workers = WORKERS;
+    settings.workers = n->run->phase == SIM_ALONE && configured.workers ? configured.workers : WORKERS;
     settings.shutdown_timeout_ms = configured.shutdown_timeout_ms;
     settings.store_flush = configured.store_flush;
     settings.store_connections = configured.store_connections;

@@ -23,7 +23,8 @@ enum { TESTS_PASSED = 100, TESTS_FAILED = 101 };
 static const char nodes[] =
     "local nodes = {}\n"
     "for i = 1, 8 do nodes[i] = { id = ('node-%d@127.0.0.1:%d'):format(i, 4000 + i) } end\n"
-    "return { cluster = { seeds = { nodes[1].id } }, nodes = nodes }\n";
+    "local host = { workers = tonumber(os.getenv 'DOZOR_TEST_WORKERS') }\n" /* see tests/README.md */
+    "return { cluster = { seeds = { nodes[1].id } }, host = host, nodes = nodes }\n";
 static const char run_tests[] = "require('dozor.testing.runner').run(...)";
 
 struct tests {

@@ -7,7 +7,7 @@
 set -euo pipefail
 dozor="$(realpath "$1")"
 PLUGIN="$(realpath "$2")"
-export PLUGIN CASES="$3" REPLAY="$0 $1 $2"
+export PLUGIN CASES="$3" REPLAY="${DOZOR_TEST_WORKERS:+DOZOR_TEST_WORKERS=$DOZOR_TEST_WORKERS }$0 $1 $2"
 
 folder="$(mktemp -d)"
 trap 'rm -rf "$folder"' EXIT

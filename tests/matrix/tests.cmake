@@ -3,7 +3,7 @@ target_include_directories(matrix_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/incl
 
 set(matrix bash ${CMAKE_CURRENT_LIST_DIR}/run.sh ${dozor} $<TARGET_FILE:matrix_plugin>)
 dz_test(matrix/sample LABELS first_tier COMMAND ${matrix} sample)
-dz_test(matrix/pairs LABELS release_only COMMAND ${matrix} pairs)
+dz_test(matrix/pairs LABELS release_only ENVIRONMENT DOZOR_TEST_WORKERS=8 COMMAND ${matrix} pairs)
 dz_test(matrix/reloads LABELS first_tier COMMAND ${matrix} reloads.lua)
 dz_test(matrix/strategies LABELS first_tier COMMAND ${matrix} strategies.lua)
 dz_test(matrix/corners LABELS first_tier WORKING_DIRECTORY ${CMAKE_CURRENT_LIST_DIR} COMMAND ${dozor} test corners.lua)

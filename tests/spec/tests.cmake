@@ -19,12 +19,18 @@ endfunction()
 
 # The Lua API.
 foreach(spec cron lease lifecycle losses corners behaviors modules code meta groups cli metrics
-    printer spec_errors tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_local)
+    printer spec_errors tools)
   dz_simulated_spec(${spec})
 endforeach()
-foreach(spec values process links supervisor events)
+foreach(spec values process links events)
   dz_simulated_spec(${spec} LABELS tsan)
 endforeach()
+
+# Supervision. Some races need more workers than a small machine has by default. The simulated runs have two.
+foreach(spec sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_local)
+  dz_simulated_spec(${spec} OPTIONS --workers 8 --log-level off)
+endforeach()
+dz_simulated_spec(supervisor LABELS tsan OPTIONS --workers 8 --log-level off)
 
 # What core/vm provides to Lua code. The tests that need C are in tests/unit/vm.
 foreach(spec frame json schema crypto errors exit spawn calls waits primitives)

@@ -105,10 +105,16 @@ static inline int recorder_take(dz_context *context, void *state, dz_reader *mes
 
 /* --- setup and teardown --- */
 
+static inline unsigned hosted_workers(void)
+{
+    const char *count = getenv("DOZOR_TEST_WORKERS");
+    return count ? (unsigned)strtoul(count, NULL, 10) : 2;
+}
+
 static inline void hosted_options(struct hosted *f, dz_host_options *options)
 {
     dz_host_options_init(options);
-    options->workers = 2;
+    options->workers = hosted_workers();
     options->log_fd = f->log;
     options->log_level = "debug";
 }

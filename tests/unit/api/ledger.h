@@ -248,7 +248,7 @@ static inline int ledger_setup_with(void **state, unsigned workers)
 
 static inline int ledger_setup(void **state)
 {
-    return ledger_setup_with(state, 2);
+    return ledger_setup_with(state, hosted_workers());
 }
 
 static inline int ledger_teardown(void **state)

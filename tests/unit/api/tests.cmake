@@ -2,6 +2,11 @@ set(tests future api arguments request behavior context control conversion event
 dz_unit_test(api ${tests} LABELS tsan)
 dz_fault_test(api future host)
 
+# The tests that run processes, as on a larger machine.
+foreach(file activation arguments behavior context events gateway host plugin queue request selector supervisor)
+  dz_test(unit/api/${file}_8_workers LABELS release_only ENVIRONMENT DOZOR_TEST_WORKERS=8 COMMAND test_api_${file})
+endforeach()
+
 # Plug-ins that find the C API in the test's program. SAMPLE: the name of the function; SAMPLE_RESULT: what it returns.
 function(dz_sample_plugin name entry result)
   add_library(plugin_${name} MODULE api/plugin_sample.c)

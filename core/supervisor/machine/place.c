@@ -118,7 +118,7 @@ static void start_on_node(struct sup *s, struct sup_child *c, struct sup_node *n
 {
     /* Reset the fields that describe the previous process. */
     c->eviction = EVICTION_NONE;
-    if (c->has_finished)
+    if (c->has_finished && s->op.kind != OP_RESTART_CHILD)
         c->restart_cause = "rerun";
     c->has_finished = false;
     c->update = (struct child_update){.change = c->update.change,

@@ -193,7 +193,12 @@ struct msg {
         uint32_t sheds_ms; /* with `expires_ms`: when the call has waited for half its timeout */
         uint32_t name_id;  /* otherwise: the local name for whose next owner it may wait (vacancy.h), or 0 */
     };
-    uint32_t queued_ms; /* a message to an address: see deadline_age_ms */
+    union {
+        uint32_t queued_ms; /* a message to an address: see deadline_age_ms */
+        /* A local STOP: before it starts anything, the supervisor stops another such child on the same worker.
+         * That one's exit can wait for a garbage collection for both (vm/process/release.h). */
+        uint32_t has_follower;
+    };
     /* SEND, CAST: the worker that may have a copy of the value, or 0, and its place there (vm/codec/ready.h) */
     uint16_t ready_thread;
     uint16_t ready_place : 15;

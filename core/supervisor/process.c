@@ -349,12 +349,18 @@ static void begin_end(struct thread *t, struct supervisor *s, const struct sup_e
 
 static void stop(struct thread *t, struct supervisor *s, const struct sup_stop_action *a)
 {
-    struct blob *reason = a->reason ? blob_new(a->reason, a->reason_len) : NULL;
-    if (a->brutal)
+    if (a->brutal) {
         proc_send_signal(t, MSG_KILL, supervisor_pid(s), a->pid, 0, NULL);
-    else
-        proc_send_stop(t, supervisor_pid(s), a->pid, reason ? reason : t->rt->reasons[REASON_SHUTDOWN],
-                       a->timeout_ms);
+        return;
+    }
+
+    struct blob *reason = a->reason ? blob_new(a->reason, a->reason_len) : NULL;
+    struct msg *m = msg_new_must(MSG_STOP, reason ? reason : t->rt->reasons[REASON_SHUTDOWN], 0);
+    m->from = supervisor_pid(s);
+    m->to = a->pid;
+    m->stop_code = stop_code(a->timeout_ms);
+    m->has_follower = a->has_follower;
+    proc_send_must(t, m);
     blob_unref(reason);
 }
 

@@ -271,7 +271,7 @@ M.sections = {
     row("supervisor-fairness", "the same while they restart", "restart_ms", "ms"),
     row("supervisor-fairness", "the same while they stop", "stop_ms", "ms"),
     row("supervisor-files", "stopping 1,000 dynamic children with open files, beside a heap of 30 MB", "stop_ms", "ms"),
-    row("supervisor-files", "the same for each child, if they stop one at a time", "each_ms", "ms"),
+    row("supervisor-files", "the same for listed children, which stop one at a time", "listed_ms", "ms"),
     row("server-workers", "speed-up of a server from a second worker, by CPU time", "speedup", "x"),
     row("client-delay", "longest delay of a process beside 1,000 HTTP requests", "delay_ms", "ms", nil, { trial = "client-http" }),
     row("client-delay", "the same in CPU time of its worker", "delay_cpu_ms", "ms", nil, { trial = "client-http" }),

@@ -40,6 +40,24 @@ for _, case in ipairs {
   end, HOUR_MS)
 end
 
+it("siblings that stop in order share a collection, even if the last has created nothing", function()
+  local finalised, children = 0, {}
+  local holder = {
+    init = function(position)
+      local object = position > 1 and newproxy(true)
+      if object then getmetatable(object).__gc = function() finalised = finalised + 1 end end
+      return { object }
+    end,
+  }
+  for i = 1, 100 do children[i] = { id = "c" .. i, behavior = holder, args = { i } } end
+  local sup = dozor.supervisor.start { children = children }
+
+  local before = core.collections()
+  dozor.supervisor.stop(sup)
+  equal(finalised, 99)
+  truthy(core.collections() - before <= 2, "one cycle, after the one in progress")
+end, HOUR_MS)
+
 it("a new dynamic child waits for no collection, even in a restarted subtree", function()
   local template = { behavior = { init = function() return {} end } }
   local pool = { strategy = "simple_one_for_one", child_template = template }

@@ -175,6 +175,7 @@ struct sup_stop_action {
     size_t reason_len;
     uint64_t timeout_ms; /* delay before the KILL (TIME_INFINITY for never); 0 if `brutal` is set */
     bool brutal;         /* kill at once */
+    bool has_follower;   /* see msg.has_follower */
 };
 
 struct sup_cancel {

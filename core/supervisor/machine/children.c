@@ -326,6 +326,31 @@ static struct sup_blob reason_to_stop(const struct sup *s, const struct sup_chil
     return passed_on ? s->exit_reason : c->stop_with;
 }
 
+/* How many earlier siblings has_follower examines. */
+#define FOLLOWER_SEARCH 256u
+
+/* True if children are stopping in reverse order, and an earlier one has the same worker and behaviour. */
+static bool has_follower(const struct sup *s, const struct sup_child *c)
+{
+    bool is_update = s->op.kind == OP_UPDATE && s->update.step == UPDATE_STOP;
+    bool is_in_order = s->op.kind == OP_RESTART_GROUP || is_update ||
+                       (s->op.kind == OP_SHUTDOWN && s->spec->child_template == NULL && c->unit == NULL);
+    if (!is_in_order || c->phase != IS_STOPPING || !c->at.local || c->at.worker == SUP_ANY_WORKER)
+        return false;
+
+    const struct sup_child *other = c;
+    for (unsigned i = 0; i < FOLLOWER_SEARCH && other != s->op.last; i++) {
+        if ((other = children_before(s, other)) == NULL)
+            break;
+        bool will_stop = other->phase == IS_RUNNING && (!is_update || other->update.change >= CHANGE_RESTART);
+        const char *a = c->spec->what, *b = other->spec->what;
+        if (will_stop && other->at.local && other->at.worker == c->at.worker &&
+            (a && b ? strcmp(a, b) == 0 : a == b))
+            return true;
+    }
+    return false;
+}
+
 void children_stop(struct sup *s, struct sup_child *c)
 {
     ASSERT(child_has_process(c));
@@ -343,6 +368,7 @@ void children_stop(struct sup *s, struct sup_child *c)
         .reason_len = reason.len,
         .timeout_ms = timeout_ms,
         .brutal = c->spec->brutal_kill,
+        .has_follower = has_follower(s, c),
     };
 }
 

@@ -84,16 +84,22 @@ bool release_is_done(struct vm *vm, const struct proc *p)
 {
     /* The instances of a C type with a finaliser cannot be traced, so any process may own one. */
     uintptr_t state = owner_state(vm, p);
-    if (state == OWNER_NONE && !vm->finalised_cdata)
+    if (state == OWNER_NONE && !vm->finalised_cdata && vm->collections >= vm->followed_at)
         return true;
 
     const struct rt *rt = vm->shared->rt;
     bool is_closing = !vm->note_owner || atomic_load_explicit(&rt->is_stopping, memory_order_relaxed);
     bool is_collected = state >= OWNER_COLLECTING && vm->collections >= state - OWNER_COLLECTING;
     if (!is_closing && !is_collected && p->exit_how != EXIT_IDLE) {
-        if (state >= OWNER_EXITED || (may_be_replaced(p) && set_owner_state(vm, p, OWNER_EXITED)))
+        const struct msg *stop = calls_find_kind(&p->calls, MSG_STOP);
+        bool has_follower = stop && stop->has_follower;
+        if (state >= OWNER_EXITED ||
+            (!has_follower && may_be_replaced(p) && set_owner_state(vm, p, OWNER_EXITED)))
             return false;
+
         vm->clean_at = vm->collections + 2; /* the current cycle may have marked its objects */
+        if (has_follower)
+            vm->followed_at = vm->clean_at;
     }
 
     (void)set_owner_state(vm, p, OWNER_NONE);

@@ -4,6 +4,7 @@
  * A replacement may start on any worker. So an owner that is a crashed or stopped child runs an
  * incremental garbage collection before its exit is announced. Other owners exit at once, and leave that to
  * the next child that restarts on their worker. Waiting processes share the cycles. Sleep causes none.
+ * Of the siblings that a supervisor stops one at a time, only the last on each worker waits, for all of them.
  * Threads: the thread of the Lua state only.
  * Fails:   never; without memory to record an owner, its exit does not wait. */
 #ifndef VM_PROCESS_RELEASE_H

@@ -17,6 +17,7 @@ local sockets = require "dozor.reload.sockets"
 local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
+local supervisor = require "dozor.supervisor"
 local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
 
@@ -190,7 +191,11 @@ local function is_down(path)
   local ok, target, silent = pcall(find.maybe, path)
   if not ok then return false end
   if not target then return silent[1] ~= nil end
-  return target.child and IS_DOWN[target.child.status]
+  if not target.child or IS_DOWN[target.child.status] then return target.child ~= nil end
+
+  -- The undo has named only the first child that failed, and has not tried the rest of its group.
+  local is_known, waiting = pcall(supervisor.children, target.sup, { status = "restarting", limit = 1 })
+  return is_known and not target.unit and waiting[1] ~= nil
 end
 
 --- Keeps the supervisors from giving up while an undo's children are down, because their callers may crash.

@@ -24,7 +24,7 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
 {
     /* Only a kill replaces an earlier reason, and not once the exit waits for nothing but the dependents. */
     bool is_kill = how_flags & PROC_NO_TERMINATE;
-    if (((p->flags & PROC_EXITING) && !is_kill) || dependent_is_awaited(p))
+    if (((p->flags & PROC_EXITING) && !is_kill) || p->is_releasing || dependent_is_awaited(p))
         return;
 
     if (p->exit)
@@ -256,6 +256,10 @@ void process_finish(struct thread *t, struct proc *p)
     p->state = PROC_ENDED;
 
     if (p->kind->release && !p->kind->release(t, p)) {
+        /* This delays a crashed child's restart, which must not fail everyone who calls its name meanwhile. */
+        if (p->attempt > 0 && !calls_find_kind(&p->calls, MSG_STOP) && !atomic_load(&rt->is_stopping))
+            p->flags |= PROC_NAMES_WAIT;
+        p->is_releasing = true;
         process_enqueue(t, p);
         return;
     }

@@ -57,7 +57,7 @@ enum proc_flag {
     PROC_DURABLE = 32768, /* the process has a record in the store and, by default, its own restart limit */
 };
 
-#define PROC_MAX_ATTEMPT 0x7fffu
+#define PROC_MAX_ATTEMPT 0x3fffu
 
 enum proc_role {
     ROLE_GUARDED = 1,      /* runs only while the host's lease is valid (lease.h) */
@@ -160,7 +160,8 @@ struct proc {
     bool may_sleep : 1;        /* the process has saved its state, and a message would start it again */
     bool is_in_reserve : 1;    /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
     uint8_t lease_generation;  /* with ROLE_GUARDED: the only lease under which the process may run */
-    uint16_t attempt : 15;     /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
+    uint16_t attempt : 14;     /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
+    bool is_releasing : 1;     /* the exit waits only for proc_kind.release, so its reason is final */
     bool has_wakeup : 1;       /* ACTIVATION_DELIVER is in the mailbox */
     struct handover *handover;
     struct work_tally *tally; /* counts the finished work (work.h); NULL without a supervisor */

@@ -40,6 +40,26 @@ for _, case in ipairs {
   end, HOUR_MS)
 end
 
+it("during the collection, a kill changes no reason, and calls to the name wait", function()
+  local holder = {
+    init = function() return { assert(io.open "/dev/null") } end,
+    handle_cast = function(reason) dozor.exit(reason) end,
+    handle_call = dozor.self,
+  }
+  local sup = dozor.supervisor.start { children = { { id = "h", name = "holder", behavior = holder } } }
+  local old = dozor.whereis "holder"
+  dozor.monitor(old)
+  dozor.cast(old, "worn out")
+  dozor.spawn(function()
+    dozor.sleep(0)
+    dozor.kill(old)
+  end)
+
+  truthy(dozor.call("holder", "pid", HOUR_MS) ~= old)
+  equal(expect_message(function(message) return message.type == "down" end, HOUR_MS).reason, "worn out")
+  dozor.supervisor.stop(sup)
+end, HOUR_MS)
+
 it("siblings that stop in order share a collection, even if the last has created nothing", function()
   local finalised, children = 0, {}
   local holder = {

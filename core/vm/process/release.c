@@ -38,6 +38,9 @@ static bool is_harmless(const struct vm *vm, const GCudata *u)
     return !gcrefu(u->metatable) || u->udtype == UDTYPE_BUFFER || is_own(vm, gcrefu(u->metatable));
 }
 
+/* About 2 ms, so that busy neighbours do not stretch an exit to seconds. */
+#define STEPS_PER_TURN 8
+
 /* The values in vm.owners. A collecting owner has OWNER_COLLECTING plus its goal for vm.collections. */
 enum { OWNER_NONE, OWNER_RUNNING, OWNER_EXITED, OWNER_COLLECTING };
 
@@ -120,15 +123,27 @@ bool release_continue(struct vm *vm, const struct proc *p)
         return true;
     }
 
-    if (vm->collections < state - OWNER_COLLECTING && release_collect_step(vm) && vm->idle_finished)
-        vm->collections++;
+    for (int i = 0; i < STEPS_PER_TURN && vm->collections < state - OWNER_COLLECTING; i++)
+        if (release_collect_step(vm) && vm->idle_finished)
+            vm->collections++;
     return true;
+}
+
+/* True if the spawn restarts a child, or a listed child's ancestor. After its first number, the epoch contains a
+ * big-endian start count for each level of the tree. */
+static bool is_replacement(const struct spawn *s)
+{
+    static const char first[sizeof(uint64_t)] = {0, 0, 0, 0, 0, 0, 0, 1};
+    bool is_listed = !(s->flags & SPAWN_DYNAMIC);
+    for (size_t i = sizeof first; is_listed && i + sizeof first <= s->epoch.len; i += sizeof first)
+        if (memcmp(s->epoch.s + i, first, sizeof first) > 0)
+            return true;
+    return s->attempt > 1;
 }
 
 bool release_due(const struct vm *vm, const struct spawn *s)
 {
-    bool is_restart = s->attempt > 1;
-    return is_restart && vm->collections < vm->clean_at;
+    return vm->collections < vm->clean_at && is_replacement(s);
 }
 
 static int step(lua_State *L)

@@ -267,7 +267,7 @@ int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct 
     if (!err && !pid_is_none(s->parent)) {
         p->parent = s->parent;
         spawn_note_parent(rt, p->slot, s->parent);
-        p->attempt = s->attempt < UINT16_MAX ? (uint16_t)s->attempt : UINT16_MAX;
+        p->attempt = s->attempt < PROC_MAX_ATTEMPT ? (uint16_t)s->attempt : PROC_MAX_ATTEMPT;
         if (!nodes_is_self(&rt->nodes, s->parent.node))
             err = join_parent(t, p, s->parent, s->shutdown_ms);
     }

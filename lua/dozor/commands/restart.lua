@@ -81,7 +81,7 @@ local function report_failure(client, target, err)
   end
   client.err("dozor: %s failed to start: %s\n", path, text.line(text.cause(err)))
 
-  local is_known, child = pcall(supervisor.child, target.sup, target.child.id)
+  local is_known, child = pcall(supervisor.child, target.sup, target.child.id) ---@type boolean, any
   local status = is_known and child and child.status
   if status == "running" then
     client.err("  the child is running on %s again\n", text.short(child.node_id))
@@ -285,7 +285,8 @@ end
 --- Starts a listed child of which its supervisor has no record, such as a temporary one that has ended.
 --- Returns false if there is no such child.
 local function start_listed(client, path)
-  local parent = paths.parent_of(path) and find.maybe(paths.parent_of(path), client.options.node)
+  local above = paths.parent_of(path)
+  local parent = above and find.maybe(above, client.options.node)
   local sup, id = parent and not parent.local_supervisors and parent.inner, paths.last(path)
   if not (sup and request.call(sup, request.LISTED_SPEC, id)) then return false end
 

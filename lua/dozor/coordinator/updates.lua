@@ -550,7 +550,8 @@ end
 ---@param args { [1]: string, [2]: string, [3]: any } the supervisor, the step and its argument
 function M.step(args)
   local name, step, value = unpack(args, 1, 3)
-  local run = share_of(name).run or fail_as_stopped(name)
+  local run = share_of(name).run
+  if not run then return fail_as_stopped(name) end
   local result = steps[step](run, value)
 
   local reports_failure = step ~= "close"

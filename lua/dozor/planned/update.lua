@@ -335,7 +335,7 @@ end
 local function direct_on_its_node(sup, options, kinds, watch)
   local node = type(sup) == "table" and sup.node or core.node_of(sup)
   if node == core.node() then
-    local direct = options.purpose and direct_command or M.direct
+    local direct = options.purpose and direct_command or M.direct ---@type function
     return M.apart(function() return direct(target_of(sup), options, kinds, watch) end)
   end
 

@@ -361,7 +361,7 @@ static bool is_chosen(const char *mistake)
 
 MISTAKE(void, plan_make, struct sup *s, bool describes)
 {
-    if (is_chosen("no_rollback") && s->update.is_undo)
+    if (is_chosen("no_rollback") && update_is_undo(&s->update))
         s->update.to = s->spec;
 
     /* The plan takes the wrong siblings along. */

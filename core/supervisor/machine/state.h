@@ -132,7 +132,7 @@ struct child_update {
     const struct sup_spec *uses_functions_of; /* for a supervisor that still runs an older nested spec */
 };
 
-/* What has left a child without a process. Until it runs again, its failed starts count towards no limit. */
+/* Why dozor has left a child down. Until it runs again, its failed starts count towards no limit. */
 enum left_down {
     NOT_LEFT_DOWN,
     LEFT_TO_RETRY,  /* by a command or an undo */

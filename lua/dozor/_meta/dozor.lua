@@ -680,7 +680,8 @@ function supervisor.stop(sup, reason) end
 ---  after one of each behaviour has run for 500 ms. None of this counts towards the restart intensity.
 ---- All other fields apply from now on, and restart nothing. A changed `child_template` applies to the
 ---  children that start or restart from now on. A nested spec follows the same rules inside its supervisor.
----- A child that has finished or was stopped stays down. A running temporary child keeps its code and
+---- A stopped child stays down, and so does a finished one unless its group restarts.
+---- A running temporary child keeps its code and
 ---  arguments. If it is removed or its group restarts, it stops permanently. Children that were added at
 ---  run time stay.
 ---- Messages to a child's address wait, as during any restart. A child without a suitable node is pending.

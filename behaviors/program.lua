@@ -57,7 +57,6 @@
 ---
 ---     program.status(pid)  program.signal(pid, name)
 
-local core = require "dozor.core"
 local dozor = require "dozor"
 local check = dozor.check
 local ffi = require "ffi"
@@ -700,7 +699,7 @@ function M.init(options)
 
   local program = start(o)
   if o.ready then
-    core.set_early_state(program) -- so that `terminate` stops the program if the start is cancelled
+    dozor.set_early_state(program) -- so that `terminate` stops the program if the start is cancelled
     local ok, err = pcall(wait_until_ready, program, o.ready)
     if not ok then
       kill_group(program)

@@ -633,6 +633,8 @@ end
 
 M.registered = core.registered
 
+M.set_early_state = core.set_early_state
+
 M.load_plugin = core.load_plugin
 
 return M

@@ -100,6 +100,10 @@ describe("program", function()
     equal(cancel_start("sleep 0.1; echo unlocked > $0; exit 1", 3600000), "unlocked")
   end)
 
+  it("relies on set_early_state, which is refused outside init", function()
+    equal(select(2, pcall(dozor.set_early_state, {})).code, "bad_argument")
+  end)
+
   it("is killed at the time limit if it ignores the cancellation of its start", function()
     truthy(tonumber(cancel_start("", 100)))
   end)

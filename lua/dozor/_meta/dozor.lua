@@ -459,6 +459,13 @@ function dozor.unlink(pid) end
 ---@param on boolean
 function dozor.trap_exit(on) end
 
+---**Experimental.**
+---Lets `terminate` run with this state if the child's start is cancelled or times out, so that it can undo
+---what `init` has begun. Call it in `init`, before a long wait. Does not wait. Raises `bad_argument` outside
+---`init` and in a durable behaviour, and has no effect in a process without a supervisor.
+---@param state any
+function dozor.set_early_state(state) end
+
 ---Monitors a process. When the monitored process ends, the caller gets exactly one message
 ---`{ type = "down", ref = ref, pid = pid, reason = reason }`. The reason is `noproc` if the process had
 ---already ended, and `noconnection` if its node is lost.

@@ -403,6 +403,9 @@ end
 
 local function wrap_terminate(terminate)
   return function(reason, self)
+    local is_early_state = getmetatable(self) ~= Activation -- `init` has not returned
+    if is_early_state then return terminate and terminate(reason, self) end
+
     work_scheduler.on_exit(self, reason, commit.on_exit(self))
     self.turn = { kind = "terminating" }
     if terminate then return terminate(reason, self.state) end

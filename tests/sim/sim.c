@@ -69,8 +69,10 @@ static void take_turn(struct sim *sim, const struct turn *turn)
         sim_life_step(turn->life, turn->thread);
     else
         sim_net_step(sim->net);
-    if (fault_alloc_failed())
+    if (fault_alloc_failed()) {
+        sim->alloc_failed_ns = sim->now_ns;
         sim_note(sim, "an allocation failed");
+    }
     fault_alloc_fail_at(0);
 }
 

@@ -36,6 +36,7 @@ struct sim {
     /* A separate generator, so that runs without allocation failures are unaffected. */
     struct sim_rand scarcity;
     uint64_t now_ns;
+    uint64_t alloc_failed_ns; /* the time of the last turn in which an allocation failed; 0: none has */
     struct sim_trace trace;
     struct sim_net *net;
     struct sim_check check;

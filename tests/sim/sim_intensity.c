@@ -84,6 +84,9 @@ void sim_intensity_restarted(struct sim_intensity *in, const struct sim_kid_reco
         before->path->asked--;
         return;
     }
+    /* If the exit reason could not be copied, the supervisor saw out_of_memory, which counts only towards the child's own limit. */
+    if (in->sim->alloc_failed_ns >= before->crashed_ns)
+        return;
     s->times_ns[s->count++ % TIMES] = before->crashed_ns;
     if (s->count <= s->max_restarts || s->within_ms <= SLACK_MS)
         return;

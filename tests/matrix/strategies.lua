@@ -390,6 +390,20 @@ local function define(kind, parent)
     end)
   end
 
+  if parent ~= "top" then
+    it("a drain that loses the supervisor's node fails", function()
+      start("one_for_one", { child("x", "slow") })
+      run(0, "move", parent, C)
+      cluster.wait_until(function() return pid "x" end)
+      cluster.write("marks", "")
+
+      local drain = begin("drain", B)
+      await("before_move", "x")
+      test.crash_node(C)
+      test.equal(drain(), 1)
+    end)
+  end
+
   if kind == "start_shared" then return end -- a shared root is updated only from its own node
 
   it("an update whose caller's node is killed finishes or rolls back", function()

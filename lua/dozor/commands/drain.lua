@@ -130,8 +130,12 @@ end
 
 --- Notes in `move` what has become of a child that the update has not started on another node.
 local function note_unmoved(sup, move, err)
-  local ok, child = pcall(supervisor.child, sup.pid, move.id)
-  if not (ok and child) then return end -- it has ended meanwhile
+  local ok, child = pcall(supervisor.child, sup.pid, move.id) ---@type boolean, any
+  if not ok and child.code == "noconnection" then -- a child stops when its supervisor's node is lost
+    move.kind, move.cause = "failed", child
+    return
+  end
+  if not (ok and child) then return end -- it has ended meanwhile, alone or with its supervisor
 
   if child.pid then
     if child.node_id == move.from then note_left(move, err or AFTER_FAILURE) end

@@ -36,7 +36,7 @@ end
 function M.start_essential(fn) M.start(run_essential, fn) end
 
 local function log_failure(err)
-  core.log("error", "a failover task failed", { "cause" }, { errors.reason_text(err) })
+  core.log("error", "an internal task failed", { "cause" }, { errors.reason_text(err) })
 end
 
 local function run_next()

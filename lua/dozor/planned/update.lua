@@ -236,7 +236,8 @@ end
 
 --- Closes a nested supervisor at once, because a later sibling may need it in order to start.
 function update_nested(run, pid, turn, options)
-  local target = run.tree and run.tree.supervisor == pid and run.tree or target_of(pid)
+  local is_still_open = run.tree and run.tree.supervisor == pid
+  local target = is_still_open and run.tree or target_of(pid)
   local turns = try_on(run, target, target.open, options_below(options, turn.source))
   if not turns then return false end
 
@@ -297,8 +298,9 @@ end
 local function direct_command(target, command)
   local turns, has_failed = target.open(command), false
   local function take(turn)
-    local is_known, is_wanted = pcall(process.alive, command.caller)
-    if turn.may_wait and (has_failed or not (is_known and is_wanted)) then return false end
+    local is_known, is_alive = pcall(process.alive, command.caller)
+    local is_wanted = is_known and is_alive and not has_failed
+    if turn.may_wait and not is_wanted then return false end
 
     local ok, result = pcall(target.turn, turn) ---@type boolean, any
     if not ok then

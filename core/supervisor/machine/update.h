@@ -35,7 +35,7 @@ bool update_defers(const struct sup *s, const struct sup_entry *e);
 void update_stopped(struct sup *s, struct sup_child *c);
 void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                     const struct sup_failure *failure);
-/* Handles a request of the director that has a `step`: "turn", "check", "revert" or "close". */
+/* Handles a request of the director that has a `step`: "turn", "check", "watch", "revert" or "close". */
 void update_step(struct sup *s, uint64_t requester, const uint8_t *term, size_t len);
 void update_director_exited(struct sup *s);
 /* Call when a child has exited abnormally by itself. */

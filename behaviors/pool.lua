@@ -20,8 +20,9 @@
 ---     pool.stats(pid)   -> { size = 10, free = 7, queued = 0, restarts = 2 }
 ---
 --- The pool supervises its members. The pool finishes starting once all members have started. When the pool
---- ends, the members are stopped. A member that ends is replaced. If the replacement fails to start, the pool
---- logs the failure and retries. The delay between attempts doubles from 100 ms up to 5 s.
+--- ends, even by a kill, the members are stopped, and the pool's exit waits for them. A member that ends is
+--- replaced. If the replacement fails to start, the pool logs the failure and retries. The delay between
+--- attempts doubles from 100 ms up to 5 s.
 
 local pool = require "dozor.pool"
 

@@ -1,9 +1,15 @@
 #include "proc/dependent.h"
 
 #include "base/assert.h"
+#include "proc/delay.h"
 #include "proc/links.h"
 #include "proc/send.h"
 #include "term/build.h"
+
+/* How long a pool's exit waits for a member: after the pool has killed it, and in all other cases. The second
+ * limit includes the time for the member's `terminate`. Both leave time for a garbage collection. */
+#define KILLED_MEMBER_MS 1000u
+#define MEMBER_MS        (2 * ORPHAN_LIMIT_MS)
 
 static void kill_dependent(struct thread *t, struct proc *p, struct pid dependent)
 {
@@ -47,6 +53,24 @@ void dependent_on_message(struct thread *t, struct proc *p, const struct msg *m)
         kill_dependent(t, p, dependent);
 }
 
+/* Ends the wait for a member by firing its monitor. The pool ignores whichever DOWN arrives second. */
+static void give_up_member(struct thread *t, struct pid pool, uint64_t ref)
+{
+    proc_send_signal(t, MSG_DOWN, PID_NONE, pool, ref, t->rt->reasons[REASON_KILLED]);
+}
+
+void dependent_note_kill(struct thread *t, struct proc *pool, struct pid member)
+{
+    if (!pool->links)
+        return;
+    list_each(&pool->links->all, it)
+    {
+        const struct proc_link *l = list_entry(it, struct proc_link, all);
+        if (l->dependent == DEPENDENT_MEMBER && pid_same(&t->rt->nodes, l->other, member))
+            delay_call(t, give_up_member, pool->pid, l->ref, KILLED_MEMBER_MS);
+    }
+}
+
 /* --- the exit of the parent --- */
 
 /* Signals the dependents to exit, newest first. Supervisors among them stop gracefully unless `at_once` is
@@ -56,6 +80,9 @@ static void end_dependents(struct thread *t, struct proc *p, bool at_once)
     struct rt *rt = t->rt;
     for (struct list *it = p->links->all.prev; it != &p->links->all; it = it->prev) {
         const struct proc_link *l = list_entry(it, struct proc_link, all);
+        if (l->dependent == DEPENDENT_MEMBER)
+            delay_call(t, give_up_member, p->pid, l->ref, MEMBER_MS);
+
         if (l->dependent == DEPENDENT_SUPERVISOR && !at_once)
             proc_send_stop(t, p->pid, l->other, rt->reasons[REASON_SHUTDOWN], TIME_FOREVER);
         else if (l->dependent)

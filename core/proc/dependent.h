@@ -1,5 +1,6 @@
 /* dependent.h - processes that belong to another process. A dependent exits with its parent, whatever the
- * reason. The parent's exit completes only after all dependents have exited.
+ * reason. The parent's exit completes only after all dependents have exited. A pool waits for its
+ * members only for a limited time, because a member may be blocked in C code for ever.
  * Owns:    nothing. A dependent is recorded as one of the parent's monitors, with a flag set (links.h).
  * Threads: the thread of the parent.
  * Fails:   never. If the record cannot be allocated, the dependent is killed. */
@@ -16,6 +17,8 @@ void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct
                     uint64_t shutdown_ms);
 /* Handles the MSG_DEPENDENT that dependent_give has sent. */
 void dependent_on_message(struct thread *t, struct proc *p, const struct msg *m);
+/* Call when `pool` kills a member. After a short time, the pool's exit no longer waits for that member. */
+void dependent_note_kill(struct thread *t, struct proc *pool, struct pid member);
 
 /* Signals the dependents of the exiting process p to exit. Returns true if any dependent is still alive. In
  * that case p stays in the PROC_ENDED state until the last dependent has exited. */

@@ -241,13 +241,24 @@ static void settle_pending_calls(struct thread *t, struct proc *p)
     }
 }
 
+/* Makes the messages to a crashed child's names wait for its replacement. Called when the exit delays the
+ * restart, which must not fail everyone who calls the child meanwhile. */
+static void let_names_wait(struct rt *rt, struct proc *p)
+{
+    if (p->attempt > 0 && !calls_find_kind(&p->calls, MSG_STOP) && !atomic_load(&rt->is_stopping))
+        p->flags |= PROC_NAMES_WAIT;
+}
+
 void process_finish(struct thread *t, struct proc *p)
 {
     struct rt *rt = t->rt;
     ASSERT(p->flags & PROC_EXITING);
     ASSERT(p->exit);
-    if (dependent_end_all(t, p))
+    if (dependent_end_all(t, p)) {
+        if (p->role & ROLE_POOL)
+            let_names_wait(rt, p);
         return; /* called again when the last dependent has exited */
+    }
 
     p->exit_how = process_exit_how(rt, p);
     if (p->wait)
@@ -256,9 +267,7 @@ void process_finish(struct thread *t, struct proc *p)
     p->state = PROC_ENDED;
 
     if (p->kind->release && !p->kind->release(t, p)) {
-        /* This delays a crashed child's restart, which must not fail everyone who calls its name meanwhile. */
-        if (p->attempt > 0 && !calls_find_kind(&p->calls, MSG_STOP) && !atomic_load(&rt->is_stopping))
-            p->flags |= PROC_NAMES_WAIT;
+        let_names_wait(rt, p);
         p->is_releasing = true;
         process_enqueue(t, p);
         return;

@@ -209,6 +209,12 @@ int process_become_parent(struct thread *t, struct proc *p, struct pid other, en
     return add_and_signal(t, p, LINK_MONITORS, other, rt_next_ref(t->rt), dependent, m);
 }
 
+int process_add_member(struct thread *t, struct proc *pool, struct pid member)
+{
+    uint64_t ref = rt_next_ref(t->rt);
+    return add_and_signal(t, pool, LINK_MONITORS, member, ref, DEPENDENT_MEMBER, msg_new(MSG_MONITOR, 0));
+}
+
 /* Removes the monitor's DOWN from the mailbox, like OTP's demonitor with `flush`. If the monitored process
  * never existed, the notification is an INFO instead of a DOWN. */
 static void drop_mailed_down(struct proc *p, uint64_t ref)

@@ -20,8 +20,8 @@ enum link_kind {
 };
 
 /* Used in a LINK_MONITORS record. Indicates whether `other` is a dependent of this process (dependent.h), and
- * whether that dependent is a supervisor. */
-enum dependent { DEPENDENT_NONE, DEPENDENT_PROCESS, DEPENDENT_SUPERVISOR };
+ * whether that dependent is a supervisor or a pool's member. */
+enum dependent { DEPENDENT_NONE, DEPENDENT_PROCESS, DEPENDENT_SUPERVISOR, DEPENDENT_MEMBER };
 
 struct proc_link {
     struct list all;     /* entry in proc_links.all */
@@ -78,5 +78,7 @@ bool process_demonitor(struct thread *t, struct proc *p, uint64_t ref);
  * may be NULL, and must be for a process on another node. */
 int process_become_parent(struct thread *t, struct proc *p, struct pid other, enum dependent dependent,
                           uint32_t attempt, uint64_t shutdown_ms, const char *path);
+/* Makes `member` a dependent of `pool`. The pool does not become its parent. */
+int process_add_member(struct thread *t, struct proc *pool, struct pid member);
 
 #endif

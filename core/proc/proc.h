@@ -160,7 +160,7 @@ struct proc {
     bool may_sleep : 1;        /* the process has saved its state, and a message would start it again */
     bool is_in_reserve : 1;    /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
     uint8_t lease_generation;  /* with ROLE_GUARDED: the only lease under which the process may run */
-    uint16_t attempt : 14;     /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
+    uint16_t attempt : 14;     /* from struct spawn, capped at PROC_MAX_ATTEMPT; 1 for a pool's member */
     bool is_releasing : 1;     /* the exit waits only for proc_kind.release, so its reason is final */
     bool has_wakeup : 1;       /* ACTIVATION_DELIVER is in the mailbox */
     struct handover *handover;

@@ -682,6 +682,6 @@ void process_describe_child(const struct nodes *nodes, const struct proc *p, cha
     parent[0] = attempt[0] = '\0';
     if (!pid_is_none(p->parent))
         pid_format(nodes, p->parent, parent);
-    if (p->attempt)
+    if (p->attempt && (parent[0] || p->path)) /* a pool's member is not a child */
         snprintf(attempt, 12, "%u", p->attempt - 1u);
 }

@@ -262,6 +262,8 @@ int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct 
     struct rt *rt = t->rt;
     int err = set_path(p, s);
     table_set_limits(p->slot, s->max_messages, s->max_bytes);
+    if (s->flags & SPAWN_MEMBER)
+        p->attempt = 1; /* a member is replaced like a child, so its exit must release its resources too */
     if (!err && s->local_name.s)
         err = vacancy_register(t, s->local_name.s, s->local_name.len, p->pid, owner);
     if (!err && !pid_is_none(s->parent)) {

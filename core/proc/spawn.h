@@ -47,6 +47,8 @@ enum spawn_flag {
     /* The child starts on the node of its nested supervisor, even if that is draining. msg.spawn_flags has no
      * room for this flag. */
     SPAWN_FOLLOWS = 65536,
+    /* On this host only: a pool's proxy starts a member, which becomes a dependent of the pool. */
+    SPAWN_MEMBER = 131072,
 };
 
 static inline enum rank spawn_rank(uint32_t flags)

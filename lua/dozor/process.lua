@@ -30,6 +30,7 @@ M.NOREPLY = core.NOREPLY
 local OPTIONS =
   { "name", "global", "link", "monitor", "node", "timeout_ms", "mailbox_limit", "own_worker", "spread" }
 local IS_OPTION = util.set_of(OPTIONS)
+IS_OPTION[spawn.MEMBER] = true
 local WHAT = "a behaviour name, a behaviour table or a function"
 
 local function check_flag(opts, name)

@@ -93,3 +93,66 @@ it("a new dynamic child waits for no collection, even in a restarted subtree", f
   equal(core.collections(), before)
   dozor.supervisor.stop(root)
 end, HOUR_MS)
+
+describe("the next pool gets the lock of a killed pool's member", function()
+  local function next_message() return expect_message(function() return true end, HOUR_MS) end
+
+  --- Supervises a pool, and kills it `kills` times. Calls `after_kill(member)` after each kill.
+  local function kill_pool(behavior, kills, after_kill)
+    local path = os.tmpname()
+    local options = { behavior = behavior, args = { path, dozor.self() }, size = 1 }
+    local sup = dozor.supervisor.start {
+      restart_intensity = { max_restarts = kills, within_ms = HOUR_MS },
+      children = { { id = "pool", name = "locks", behavior = "pool", args = { options } } },
+    }
+
+    for round = 0, kills do
+      local started = next_message()
+      equal(started.has_lock, true)
+      dozor.pool.with("locks", dozor.alive, HOUR_MS) -- the pool has finished starting
+      if round < kills then
+        core.kill(dozor.whereis "locks") -- unlike dozor.kill, this does not wait for the exit
+        if after_kill then after_kill(started.pid) end
+      end
+    end
+    dozor.supervisor.stop(sup)
+    os.remove(path)
+  end
+
+  it("that leaves it to a finaliser", function() kill_pool("file_lock", ROUNDS) end, HOUR_MS)
+
+  it("that closes it in terminate", function()
+    kill_pool("slow_lock", ROUNDS, function(member)
+      equal(next_message(), "closing")
+      dozor.send(member, "go")
+    end)
+  end, HOUR_MS)
+
+  it("and calls to the pool's name wait for that", function()
+    kill_pool("slow_lock", 1, function(member)
+      equal(next_message(), "closing")
+      dozor.spawn(function()
+        dozor.sleep(0)
+        dozor.send(member, "go")
+      end)
+      truthy(dozor.pool.with("locks", tostring, HOUR_MS) ~= member)
+    end)
+  end, HOUR_MS)
+
+  it("whose terminate hangs", function()
+    kill_pool("slow_lock", 1, function() equal(next_message(), "closing") end)
+  end, HOUR_MS)
+
+  it("that is still starting", function()
+    local path = os.tmpname()
+    local options = { behavior = "slow_lock", args = { path, dozor.self(), "init" }, size = 1 }
+    for _ = 1, ROUNDS do
+      dozor.spawn(function() pcall(dozor.spawn, "pool", { options }, { name = "locks", timeout_ms = HOUR_MS }) end)
+      equal(next_message().has_lock, true)
+      dozor.monitor(dozor.whereis "locks")
+      dozor.kill "locks"
+      equal(next_message().type, "down")
+    end
+    os.remove(path)
+  end, HOUR_MS)
+end)

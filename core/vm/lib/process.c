@@ -4,6 +4,7 @@
 
 #include "base/ascii.h"
 #include "base/err.h"
+#include "proc/dependent.h"
 #include "proc/links.h"
 #include "proc/work.h"
 #include "sched/sched.h"
@@ -121,6 +122,14 @@ static int spawn_remote(lua_State *L, struct vm *vm, struct msg **take, uint64_t
     return vm_raise(L, err, "cannot spawn on %s: %s", node, err_text(err));
 }
 
+/* Makes `member` a dependent of the pool that has spawned the running proxy. Fails if the pool has already
+ * ended its members. */
+static int add_member(struct vm *vm, struct pid member)
+{
+    struct proc *pool = vm_process(vm, links_spawner(vm->current));
+    return pool && !dependent_is_awaited(pool) ? process_add_member(vm->thread, pool, member) : ERR_NOPROC;
+}
+
 /* Creates the spawner's side of the link and the monitor, before the new process has had a chance to exit. */
 static int link_early(struct vm *vm, struct co *co, const struct spawn *s)
 {
@@ -130,6 +139,8 @@ static int link_early(struct vm *vm, struct co *co, const struct spawn *s)
         err = links_add(vm->thread, p, LINK_MUTUAL, co->wait.target, 0, NULL);
     if (!err && (s->flags & SPAWN_MONITOR))
         err = links_add(vm->thread, p, LINK_MONITORS, co->wait.target, s->monitor_ref, NULL);
+    if (!err && (s->flags & SPAWN_MEMBER))
+        err = add_member(vm, co->wait.target);
     return err;
 }
 
@@ -498,12 +509,15 @@ static int awaits(lua_State *L)
     return 1;
 }
 
-/* spare_thread(pid): see watchdog_driver_spare */
-static int spare_thread(lua_State *L)
+/* retire_member(pid): called by a pool before it kills that member, which may be blocked in C code. */
+static int retire_member(lua_State *L)
 {
     struct pid pid;
-    if (vm_to_pid(L, 1, &pid))
-        watchdog_driver_spare(worker_of_thread(vm_thread(L))->sched, pid);
+    if (!vm_to_pid(L, 1, &pid))
+        return 0;
+
+    watchdog_driver_spare(worker_of_thread(vm_thread(L))->sched, pid);
+    dependent_note_kill(vm_thread(L), vm_self(L), pid);
     return 0;
 }
 
@@ -605,7 +619,7 @@ const luaL_Reg lib_process[] = {
     {"awaits", awaits},
     {"exit_as", exit_as},
     {"begin_pool", begin_pool},
-    {"spare_thread", spare_thread},
+    {"retire_member", retire_member},
     {"is_remote_call", is_remote_call},
     {"handles_notice", handles_notice},
     {"handled_from", handled_from},

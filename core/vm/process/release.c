@@ -75,7 +75,7 @@ static void note_owner(struct vm *vm)
         (void)set_owner_state(vm, vm->current, OWNER_RUNNING);
 }
 
-/* True for a child that has crashed or was stopped, and for the target of dozor.stop, as in a pool. */
+/* True for a child or a pool's member that has crashed or was stopped, and for the target of dozor.stop. */
 static bool may_be_replaced(const struct proc *p)
 {
     const struct msg *stop = calls_find_kind(&p->calls, MSG_STOP);

@@ -127,9 +127,10 @@ function core.awaits(from) end
 ---call. A timeout counts as failed work.
 function core.begin_pool() end
 
----Call before killing a process. If it has its own worker, it may then stay blocked without losing it.
+---A pool calls this before it kills a member. If the member has its own worker, it may then stay blocked
+---without losing that worker. The pool's exit waits only briefly for the member.
 ---@param pid dozor.Pid
-function core.spare_thread(pid) end
+function core.retire_member(pid) end
 
 ---True if the caller is on another node.
 ---@param from dozor.From

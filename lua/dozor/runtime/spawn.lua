@@ -12,6 +12,10 @@ local RANKS = { service = C.SPAWN_SERVICE, essential = C.SPAWN_ESSENTIAL }
 local core_spawn, type = core.spawn, type
 local NO_OPTIONS = {}
 
+--- The key of the option with which a pool's proxy starts a member. It is a table, so that `dozor.spawn` can
+--- accept it without a public name.
+M.MEMBER = {}
+
 ---@alias dozor.runtime.Rank "service"|"essential" see `enum rank` in core/proc/table.h
 
 ---@class dozor.runtime.SpawnOptions : dozor.SpawnOptions
@@ -38,6 +42,7 @@ function M.start(what, args, opts, timeout_ms, is_hidden)
   if opts.monitor then flags = flags + MONITOR end
   if opts.own_worker then flags = flags + OWN_WORKER end
   if opts.computes then flags = flags + C.SPAWN_COMPUTE end
+  if opts[M.MEMBER] then flags = flags + C.SPAWN_MEMBER end
   local messages, bytes = opts.mailbox_limit, nil
   if type(messages) == "table" then
     messages, bytes = messages.messages, messages.bytes

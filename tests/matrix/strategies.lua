@@ -21,6 +21,8 @@ end
 return {
   init = function(id, habit)
     note(id, "init")
+    if habit == "sluggish" then dozor.sleep(300) end
+    assert(RELEASE ~= "unstartable", "cannot start")
     assert(habit ~= "bad" and not (id == "x" and dofile("broken")[dozor.node()]), "cannot start")
     return { id = id, habit = habit }
   end,
@@ -37,7 +39,10 @@ return {
     note(state.id, "before_move")
     if state.habit == "slow" then dozor.sleep(SLOW_MS) end
   end,
-  terminate = function(_, state) note(state.id, "terminate") end,
+  terminate = function(_, state)
+    note(state.id, "terminate")
+    if state.habit == "sluggish" then dozor.sleep(300) end
+  end,
 }]]
 
 local function install(release) cluster.write("behaviors/probe.lua", SOURCE:format(release, SLOW_MS)) end
@@ -96,6 +101,15 @@ local function child(id, habit, fields)
 end
 
 local function trio(fields) return { child "elder", child("x", nil, fields), child "younger" } end
+
+--- Puts a child before all others, and returns its path. Each has its own id, because the first node's history
+--- outlives a test, and would report the kills of several tests as flapping.
+local eldest_count = 0
+local function add_eldest(top)
+  eldest_count = eldest_count + 1
+  table.insert(top.children, 1, { id = "db" .. eldest_count, behavior = "cache" })
+  return "top/db" .. eldest_count
+end
 
 local function many(habit)
   local children = {}
@@ -388,6 +402,31 @@ local function define(kind, parent)
       result = cluster.command "reload"
       assert(result.ok and not result.text:find "cannot be undone", result.text)
     end)
+  end
+
+  -- The child is down, or its supervisor is, when the reload's update reaches it.
+  for _, cause in ipairs { "crash", "restart" } do
+    for _, lead_ms in ipairs { -100, 0, 100, 400, 700 } do
+      it(("unstartable code is undone if a %s comes %d ms before its reload"):format(cause, lead_ms), function()
+        test.expect_crash "cannot start"
+        local top = spec("rest_for_one", { child("x", "sluggish"), child("younger", "sluggish") })
+        top.strategy, top.restart_intensity = cause == "crash" and "rest_for_one" or "one_for_one", nil
+        local db = add_eldest(top)
+        start(nil, { child "x", child "younger" }, top)
+
+        install "unstartable"
+        dozor.spawn(function()
+          dozor.sleep(math.max(-lead_ms, 0))
+          if cause == "crash" then return dozor.kill(cluster.pid_of(db)) end
+          cluster.command("restart", parent == "top" and X or parent)
+        end)
+        dozor.sleep(math.max(lead_ms, 0))
+        local result = cluster.command "reload"
+        assert(result.code == 1 and result.text:find "cannot start.*the reload was undone", result.text)
+        cluster.wait_until(function() return pid "x" and pid "younger" end)
+        test.equal(dozor.call(pid "x", "poll"), "old")
+      end)
+    end
   end
 
   if parent ~= "top" then

@@ -315,6 +315,7 @@ waiting.start_shared = after_greeting(registrations.start_shared)
 waiting.begin_update = updates.begin
 immediate.take_update = updates.take
 waiting.await_starts = updates.await_starts
+waiting.failed_starts = updates.failed_starts
 waiting.stop_removed = updates.stop_removed
 waiting.open_update = updates.open
 waiting.update_step = updates.step

@@ -27,6 +27,7 @@
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
 local directory = require "dozor.coordinator.directory"
+local failures = require "dozor.coordinator.failures"
 local handover = require "dozor.planned.handover"
 local lifecycle = require "dozor.coordinator.lifecycle"
 local log = require "dozor.log"
@@ -220,6 +221,12 @@ end
 --- Stops the unit's process. Returns the record's token, or nil if this node has lost the record.
 local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED or nil) end
 
+--- Records why a unit's next process has not started, because a reload must learn that at once.
+local function note_restart_error(unit, err)
+  unit.restart_error = err
+  if err.code == "child_start_failed" then failures.note_start(unit.key, err) end
+end
+
 --- Stops the unit, and starts it on the other node. Ends the operation. Raises if the unit does not run
 --- afterwards, unless it has just finished or forgotten its state.
 ---@return dozor.coordinator.Outcome
@@ -250,7 +257,7 @@ local function transfer(unit, request, node)
 
   -- An update that is waiting for this unit needs to know how the new code has fared.
   local has_raised = peer and not ok
-  if has_raised then unit.restart_error = outcome end
+  if has_raised then note_restart_error(unit, outcome) end
   if ok and outcome then unit.next_pid = outcome.pid end
 
   -- If the other node has claimed the record, this node's token is out of date. The store then ignores the
@@ -386,7 +393,7 @@ local function restart_here(unit, request)
   end
 
   local ok, result = pcall(units.restart, unit) ---@type boolean, any
-  if not ok then unit.restart_error = result end
+  if not ok then note_restart_error(unit, result) end
   units.end_operation(unit)
   if not ok then error(result, 0) end
   return { kind = "running", pid = result }

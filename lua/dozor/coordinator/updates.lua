@@ -84,18 +84,42 @@ end
 
 local function code_of(reason) return type(reason) == "table" and reason.code or reason end
 
+--- Waits for a unit's start, and with `is_supervisor` also for its operation.
+local function await_start(unit, is_supervisor)
+  if unit.state == "restarting" and unit.retry_at <= core.now() then tasks.wait(claims.changed(unit)) end
+  while unit.state == "starting" or is_supervisor and unit.operation and unit.state ~= "stopped" do
+    tasks.wait(claims.changed(unit))
+  end
+end
+
 --- Waits for the starts that are in progress, and for the operations of the trees and the nested supervisors.
 --- An update sees the code or the nested spec only of a running unit.
 ---@param name string
 function M.await_starts(name)
   local registration = share_of(name).registration
   for _, unit in ipairs(units.list(name)) do
-    local is_supervisor = not unit.id or (registration.children[unit.id] or {}).has_inline_spec
-    if unit.state == "restarting" and unit.retry_at <= core.now() then tasks.wait(claims.changed(unit)) end
-    while unit.state == "starting" or is_supervisor and unit.operation and unit.state ~= "stopped" do
-      tasks.wait(claims.changed(unit))
+    await_start(unit, not unit.id or (registration.children[unit.id] or {}).has_inline_spec)
+  end
+end
+
+--- Returns the errors of the listed units that have failed to start, by path. Considers only supervisors and
+--- these behaviours. With `waits`, first waits for their operations, unless the store is unavailable.
+---@param args { behaviors: table<string, any>, waits: boolean? }
+function M.failed_starts(args)
+  local failed = {}
+  for _, registration in ipairs(util.sorted_values(me.registrations, "name")) do
+    for _, id in ipairs(listed_ids(registration)) do
+      local info = registration.children[id] or { is_supervisor = not id }
+      if info.is_supervisor or args.behaviors[info.behavior] then
+        local key, unit = units.key(registration.name, id), units.find { name = registration.name, id = id }
+        if unit and args.waits and not client.current_error() then await_start(unit, true) end
+
+        local cause = (scan.failure(key) or {}).cause
+        failed[key] = code_of(cause) == "child_start_failed" and cause or nil
+      end
     end
   end
+  return failed
 end
 
 --- Waits until no other update of the supervisor is running on this node, and then like `await_starts`.

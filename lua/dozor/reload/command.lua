@@ -345,17 +345,39 @@ local function error_scope(reload, steps)
   return scope
 end
 
+--- Returns the errors of the children of all nodes that are down after a failed start, by path.
+local function failed_starts(reload, behaviors, waits)
+  local failed = {}
+  for _, reply in ipairs(change_all(reload, "failed_starts", { behaviors = behaviors, waits = waits })) do
+    util.merge(failed, reply.value)
+  end
+  return failed
+end
+
+--- Raises if a child has begun to fail its starts during the reload. A crash or a command may have restarted
+--- it or its supervisor with the new code, and no update sees such a start.
+local function check_other_starts(reload, behaviors, failed_before)
+  local failed = failed_starts(reload, behaviors, true)
+  for _, path in ipairs(util.sorted_keys(failed)) do
+    local err =
+      { code = "child_start_failed", path = path, child_id = paths.last(path), cause = failed[path] }
+    if not failed_before[path] then error({ error = err }, 0) end
+  end
+end
+
 --- Does all that can be undone.
 local function apply(reload, steps)
-  local scope = not reload.client.options.force and error_scope(reload, steps) or nil
-  change_all(reload, "take", scope)
+  local scope, is_forced = error_scope(reload, steps), reload.client.options.force
+  local failed_before = failed_starts(reload, scope.behaviors)
+  change_all(reload, "take", not is_forced and scope or nil)
   apply_steps(reload, steps)
   change_all(reload, "watch")
 
   -- A child may have started with the old code since the plan, under a supervisor without a step.
   local pids = outdated_now(reload)
   if pids[1] then change_all(reload, "refresh", pids) end
-  if scope then new_errors.check(scope) end
+  check_other_starts(reload, scope.behaviors, failed_before)
+  if not is_forced then new_errors.check(scope) end
 end
 
 --- Returns all nodes to their old code, and then all supervisors to their old specs. Goes on after a

@@ -6,9 +6,11 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local code = require "dozor.runtime.release.code"
 local common = require "dozor.inspect.queries.common"
+local coordinator = require "dozor.routing.coordinator"
 local find = require "dozor.inspect.find"
 local new_errors = require "dozor.inspect.new_errors"
 local outdated = require "dozor.inspect.outdated"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local project = require "dozor.reload.project"
 local redaction = require "dozor.runtime.redaction"
@@ -25,6 +27,7 @@ local M = {}
 
 local PROTECTOR = "$unfinished_reload"
 local RECHECK_MS = 2000 -- of the children that an undo has left down
+local RESTART_MS = 5000 -- the longest backoff for which a reload waits at its end
 local IS_DOWN = util.set_of { "starting", "restarting", "pending", "missing", "unreachable", "unknown" }
 local STORE_MS = 5000 -- for the store to answer a read
 local VALUE_BYTES = 400 -- of an old or a new value in the plan
@@ -163,6 +166,54 @@ function handle.watch(reload) update.watch_all(reload.watch) end
 
 function handle.refresh(_, pids) project.refresh(pids) end
 
+local function each_restarting(sup, visit)
+  for _, child in ipairs(supervisor.children(sup, { status = "restarting" })) do
+    visit(supervisor.child(sup, child.id) or child)
+  end
+end
+
+--- Waits for a supervisor's restart in progress, and for the first attempts that are due by the deadline.
+local function await_restarts(sup, deadline)
+  local counts = supervisor.stats(sup).children_by_status
+  if not (counts.starting or counts.stopping or counts.restarting) then return end
+
+  local function await_operation() update.send(sup, { dry_run = true }) end -- a dry run waits in the queue
+  await_operation()
+  each_restarting(sup, function(child)
+    local delay_ms = not child.last_failure and child.retry_in_ms
+    if not delay_ms or core.now() + delay_ms > deadline then return end
+    process.sleep(delay_ms + 1)
+    await_operation()
+  end)
+end
+
+local function add_failed_starts(sup, is_changed, failed)
+  each_restarting(sup, function(child)
+    local is_supervisor = type(child.last_failure) == "table" and child.last_failure.child_id
+    if not (is_supervisor or is_changed[child.spec.behavior]) then return end
+
+    local stats = supervisor.stats(sup)
+    local is_tree = stats.is_local_supervisor and child.id == stats.id
+    failed[is_tree and stats.path or paths.join(stats.path, child.id)] = child.last_failure
+  end)
+end
+
+--- Returns the errors of the children that are down after a failed start, by path. Considers only supervisors
+--- and these behaviours. With `waits`, first waits for the restarts that have begun.
+---@param args { behaviors: table<string, any>, waits: boolean? }
+function handle.failed_starts(_, args)
+  local deadline = core.now() + RESTART_MS
+  for _, sup in ipairs(args.waits and supervisor.list() or {}) do
+    update.unless_gone(await_restarts, sup, deadline)
+  end
+
+  local failed = coordinator.runs() and coordinator.call("failed_starts", args) or {}
+  for _, sup in ipairs(supervisor.list()) do
+    update.unless_gone(add_failed_starts, sup, args.behaviors, failed)
+  end
+  return failed
+end
+
 --- Returns the number of crashes since the node took the new code, and the last of them.
 function handle.crashes(reload)
   local result = { count = 0 }
@@ -200,14 +251,14 @@ end
 
 --- Keeps the supervisors from giving up while an undo's children are down, because their callers may crash.
 --- No one event ends that: a child may start on any node, or be stopped or removed with any ancestor.
----@param paths string[]
-function handle.protect_until_running(_, paths)
+---@param down string[] their paths
+function handle.protect_until_running(_, down)
   local function init()
     update.protect()
     process.send(core.self(), "check")
   end
   local function check()
-    for _, path in ipairs(paths) do
+    for _, path in ipairs(down) do
       while is_down(path) and not core.is_stopping() do
         process.sleep(RECHECK_MS)
       end

@@ -303,6 +303,24 @@ local function define(kind, parent)
     end)
   end
 
+  for _, words in ipairs { { "restart", X }, { "kill", X }, { "drain", B } } do
+    local strategy = is_shared_root and "rest_for_one" or "one_for_one"
+    it(words[1] .. " passes over a broken node", function()
+      test.expect_crash "cannot start"
+      local top = spec(strategy, { child "x" })
+      local x = (parent == "top" and top or top.children[1].supervisor).children[1]
+      x.node_selector = "preferred"
+      start(strategy, { x }, top)
+      run(0, "move", X, B)
+      cluster.write("marks", "")
+      break_on(C)
+      cluster.write("preferred", C)
+      run(0, unpack(words))
+      assert(dozor.node_of(pid "x") ~= C)
+      expect_starts { x = 2 }
+    end)
+  end
+
   -- Drains.
 
   it("a drain overlaps the handovers of children with long polls", function()
@@ -430,6 +448,19 @@ local function define(kind, parent)
   end
 
   if parent ~= "top" then
+    it("a supervisor that starts again tries each allowed node once for a child", function()
+      test.expect_crash "cannot start"
+      local top = spec("rest_for_one", trio())
+      top.strategy, top.restart_intensity = "rest_for_one", { max_restarts = 1 }
+      local db = add_eldest(top)
+      start(nil, trio(), top)
+      break_on(C)
+      cluster.write("preferred", C)
+      dozor.kill(cluster.pid_of(db))
+      expect_starts { elder = 1, x = 2, younger = 1 }
+      test.equal(dozor.node_of(pid "x"), B)
+    end)
+
     it("a drain that loses the supervisor's node fails", function()
       start("one_for_one", { child("x", "slow") })
       run(0, "move", parent, C)

@@ -583,13 +583,24 @@ static bool allows_other_node(const struct sup *s, const struct sup_failure *fai
     return failure->refused && is_automatic_restart(s);
 }
 
-/* Continues a failed restart on a node that it has not tried yet, so that one broken node does not exhaust the
- * restart limit. Returns false if the child stays where it is, or no such node is left. */
+/* True if the operation tries further nodes after a failed start. A request reports its first failure, and so
+ * does an update to new code or a new spec. */
+static bool tries_all_nodes(const struct sup *s, const struct sup_child *c)
+{
+    if (s->op.kind == OP_BOOT)
+        return true;
+
+    bool is_command = s->op.kind == OP_UPDATE && update_is_command(&s->update) && named_node(s, c) == 0;
+    bool is_restart = s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP || is_command;
+    return is_restart && c->spec->restart != TEMPORARY;
+}
+
+/* Continues a failed start on a node that it has not tried yet, so that one broken node does not end the
+ * supervisor. Returns false if the child stays where it is, or no such node is left. */
 static bool try_next_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
-    bool is_restart = s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP;
     bool may_move = c->lost || sup_spec_gives_selector(s->spec, c->spec);
-    if (!is_restart || !may_move || failure->superseded || c->spec->restart == TEMPORARY)
+    if (!tries_all_nodes(s, c) || !may_move || failure->superseded)
         return false;
 
     struct selector_query q = place_query(s, c, &c->declines);

@@ -270,6 +270,24 @@ local function define(kind, parent)
     end)
   end
 
+  for _, strategy in ipairs { "rest_for_one", "one_for_all" } do
+    it("a failed dozor start does not end the retries of a group, under " .. strategy, function()
+      test.expect_crash "cannot start"
+      local top = spec(strategy, trio())
+      for _, each in ipairs(parent == "top" and top.children or top.children[1].supervisor.children) do
+        each.node_selector = "preferred" -- with a `where`, even a pending child holds its group back
+      end
+      start(strategy, trio(), top)
+      break_on(A, B, C)
+      run(1, "restart", X)
+      run(1, "start", X)
+      dozor.sleep(SETTLE_MS)
+      test.equal(count("init").younger, nil)
+      break_on()
+      test.eventually(function() return pid "elder" and pid "x" and pid "younger" end, 1000 + AT_ONCE_MS)
+    end)
+  end
+
   for _, strategy in ipairs { "one_for_one", "rest_for_one" } do
     it("a move that fails returns to the old node, under " .. strategy, function()
       test.expect_crash "cannot start"

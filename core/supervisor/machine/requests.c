@@ -479,8 +479,15 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
 {
     struct sup_child *next = children_next(s, c); /* read before the child may be removed */
 
+    /* The request has taken the place of the next attempt of a group that a command or an undo has left down. */
+    bool is_group_retry = s->op.resume && c->left_down != NOT_LEFT_DOWN && c->spec->restart != TEMPORARY;
+
     if (outcome == OUTCOME_UP) {
         report_pid(s, s->op.requester, c);
+    } else if (outcome == OUTCOME_FAILED && is_group_retry) {
+        sup_reason_failure(&c->failure, failure);
+        report_start_failed(s, s->op.requester, c, failure);
+        restart_later(s, c, SUP_PROTECTED_RETRY_MS);
     } else if (s->op.was_active && requests_is_retried(s, c, outcome, failure)) {
         report_start_failed(s, s->op.requester, c, failure);
         restart_wait_for_node(s, c, failure);

@@ -120,7 +120,7 @@ for _, kind in ipairs { "start", "start_shared" } do
       start()
       install "crashing"
       local output = command("reload").text
-      assert(output:find "dozor: top/.*the reload was undone", output)
+      assert(output:find "dozor: top/%S+ has crashed: .*the reload was undone", output)
       test.equal({ seen.starts, seen.running }, { { old = COUNT + 1, crashing = 1 }, COUNT })
     end)
   end

@@ -32,6 +32,7 @@ struct sup_failure {
     bool declined;   /* the node lacks the child's code or record; another node may have them */
     bool superseded; /* a newer copy of the child is running; the child becomes pending */
     bool unmatched;  /* no available node has the attributes in the selector's `where` */
+    bool crashed;    /* the child did start, but has crashed while an update watched it */
     bool own;        /* the state machine detected this failure itself, so the error is raised unwrapped */
 };
 /* True if the error code means that the start failed before the child's own code ran. */

@@ -452,7 +452,9 @@ int report_start_error(struct sup *s, struct sup_child *c, const struct sup_fail
     if (code != ERR_CHILDSTART) {
         build_kept_fields(s, &b, child_id, f);
     } else {
-        begin_error(s, &b, code, err_text(code), child_id, 1);
+        begin_error(s, &b, code, err_text(code), child_id, 1 + f->crashed);
+        if (f->crashed)
+            build_kbool(&b, "has_crashed", true);
         if (f->detail != NULL)
             build_kraw(&b, "cause", f->detail, f->detail_len);
         else

@@ -890,7 +890,7 @@ void update_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome
 void update_note_crash(struct sup *s, struct sup_child *c)
 {
     const struct sup_failure crash = {
-        .code = ERR_INITFAILED, .detail = c->end.data, .detail_len = c->end.len};
+        .code = ERR_INITFAILED, .detail = c->end.data, .detail_len = c->end.len, .crashed = true};
     if (!c->update.is_watched)
         return;
     c->update.has_failed = true;

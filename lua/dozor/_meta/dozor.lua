@@ -696,8 +696,8 @@ function supervisor.stop(sup, reason) end
 ---Waits until 500 ms after the last start, but never for a node. The supervisor handles other requests and
 ---other crashes afterwards, or during a handover. If a child fails to start, or one that the update started
 ---crashes in a way that counts towards a restart limit, the supervisor returns to its old spec and starts
----the old children again. The function then raises `child_start_failed` (with `child_id` and `cause`) or
----another error of `supervisor.start`.
+---the old children again. The function then raises `child_start_failed` (with `child_id`, `cause` and, after
+---a crash, `has_crashed`) or another error of `supervisor.start`.
 ---
 ---Raises `invalid_spec`, and changes nothing, for another `name`, a change to or from a template, a change
 ---between shared children and a shared tree, or the id of a child that was added at run time. Raises

@@ -283,13 +283,14 @@ end
 ---@field failure? dozor.Error the first one
 ---@field has_failed table a condition
 
-local function note_failure(run, id, cause)
+local function note_failure(run, id, cause, has_crashed)
   if run.failure then return end
   run.failure = cause
   if code_of(cause) ~= "child_start_failed" then
     local request = { name = run.share.registration.name, id = id }
     local text = "failed to start: " .. errors.reason_text(cause)
     run.failure = select(2, pcall(units.fail, request, "child_start_failed", text, cause))
+    run.failure.has_crashed = has_crashed
   end
   tasks.wake(run.has_failed)
 end
@@ -327,7 +328,7 @@ local function watch_children(run)
       local reason = crash_of(run.share.registration.name, id, message.pid, message.reason)
       if reason then
         table.insert(run.share.crashed, id)
-        note_failure(run, id, reason)
+        note_failure(run, id, reason, true)
       end
     else
       ids[process.monitor(message.pid)] = message.id
@@ -366,7 +367,7 @@ local function start(run, id, revives)
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then return IS_NOT_WANTED[outcome.code] or note_failure(run, id, outcome) end
   local reason = outcome.exit_reason -- no supervisor remembers it for a temporary child
-  if reason and not IS_NO_CRASH[code_of(reason)] then return note_failure(run, id, reason) end
+  if reason and not IS_NO_CRASH[code_of(reason)] then return note_failure(run, id, reason, true) end
   if outcome.kind == "running" then return watch(run, id, outcome.pid) end
   if outcome.cause and not LACKS_NODE[code_of(outcome.cause)] then
     return note_failure(run, id, outcome.cause)

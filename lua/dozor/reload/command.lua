@@ -437,7 +437,8 @@ end
 local function failure_text(failure)
   local err = failure.error or failure
   if is_start_failure(err) and err.child_id then
-    return ("%s failed to start: %s"):format(failed_child(failure), text.line(text.cause(err)))
+    local what = err.has_crashed and "has crashed" or "failed to start"
+    return ("%s %s: %s"):format(failed_child(failure), what, text.line(text.cause(err)))
   end
   if err.is_new_error then return text.line(err.message) end
   return (failure.node and ("on %s: "):format(text.short(failure.node)) or "") .. text.line(text.reason(err))

@@ -113,6 +113,7 @@ enum activation_code {
     ACTIVATION_SLEEP = 9, /* CAST: go to sleep if possible, because the worker is short of memory */
     /* CALL from the process itself, which need not be an activation (handover.h). data: true in the last turn */
     ACTIVATION_BEFORE_MOVE = 10,
+    ACTIVATION_CHECKPOINT = 11, /* CAST: the period of `checkpoint_ms` is over */
 };
 
 /* The `ref` of a SEND that a process has scheduled for its own pid. */

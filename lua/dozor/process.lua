@@ -454,7 +454,7 @@ end
 ---@param reason? any default "normal"
 function M.exit(reason)
   local is_normal = reason == nil or errors.is_normal_exit(reason)
-  if is_normal and core.is_holding() then ports.activation.warn_of_discarded_turn() end
+  if is_normal and core.is_holding() then ports.activation.before_normal_exit() end
   core.exit(reason)
 end
 

@@ -61,6 +61,8 @@ const char *activity_callback(const struct co *co)
     case PHASE_CALL: /* no other call comes from the process itself */
         return co->proc && pid_eq(co->from, co->proc->pid) ? "before_move" : "handle_call";
     case PHASE_CAST:
+        if (co->msg && co->msg->activation == ACTIVATION_CHECKPOINT)
+            return "a checkpoint";
         if (co->msg && co->msg->activation && co->msg->activation != ACTIVATION_DELIVER)
             return co->msg->activation == ACTIVATION_LOAD ? "restoring its state" : "an alarm";
         return "handle_cast";

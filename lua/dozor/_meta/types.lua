@@ -351,6 +351,11 @@ function Flow.queue(supervisor, id) end
 ---child handles its messages meanwhile, and the stop may still be cancelled. If the child has handled any
 ---message since, this runs again as its last turn, which cannot delay the stop.
 ---@field before_move? fun(state: any, from: dozor.From): any
+---**Experimental.**
+---With `durable`: replies do not wait for a save. The fields are saved this long after the first unsaved
+---turn, and at every graceful stop. A crash loses the turns of at most one period, even if their calls have
+---been answered. From 1 to 3600000; not for an entity, a workflow or a behaviour with a history.
+---@field checkpoint_ms? integer
 ---@field backoff? dozor.Backoff the delays before a failed durable message or alarm is tried again
 ---Makes `dozor.query` faster, and never changes its results. Each index is a list of 1 to 3 durable fields:
 ---first those that a query compares with "=", then the one that it orders by. `supervisor.start_shared`

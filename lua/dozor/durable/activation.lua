@@ -12,6 +12,7 @@ local util = require "dozor.runtime.util"
 local work_scheduler = require "dozor.durable.work_scheduler"
 local alarms = require "dozor.durable.alarms"
 local behaviors = require "dozor.runtime.behaviors"
+local checkpoints = require "dozor.durable.checkpoints"
 local client = require "dozor.store.client"
 local commit = require "dozor.durable.commit"
 local coordinator = require "dozor.routing.coordinator"
@@ -84,6 +85,8 @@ local PEEK_MS = 500
 ---@field used_at? number when the last turn ended
 ---@field group? dozor.durable.Group
 ---@field is_commit_queued? boolean ACTIVATION_COMMIT is in the mailbox
+--- checkpoints.lua
+---@field checkpoint? dozor.durable.Checkpoint only with `checkpoint_ms`
 --- history.lua
 ---@field history? dozor.durable.History
 --- history_rows.lua
@@ -252,6 +255,7 @@ local function init(class, is_unit, ...)
   self.is_unit = is_unit
   self.is_loaded = not key
   if is_dynamic and not is_unit then self.is_forgettable = true end
+  if behavior.checkpoint_ms then self.checkpoint = checkpoints.new() end
   starting[me] = self
   if class.layout then core.mark_durable() end
   if is_unit then take_grant(self) end
@@ -300,6 +304,7 @@ local function prepare_turn(self)
   if not self.is_loaded then load(self) end
   if not self.has_run_callback then return end
   self.has_run_callback = nil
+  if checkpoints.is_plain_turn(self) and not self.has_new_alarms then return end -- it is blamed for nothing
   if self.layout and record.has_changed(self, record.encode(self)) then commit.run_internal_turn(self) end
 end
 
@@ -314,11 +319,12 @@ local function finish_call(self, ...)
   commit.commit_finished_turns(self) -- the core then fails the call
 end
 
---- A workflow needs no last turn, because its `before_move` only waits for the running steps.
+--- A workflow needs no last turn, because its `before_move` only waits for the running steps. A behaviour
+--- with `checkpoint_ms` may have no `before_move`, and has saved its checkpoint by now.
 local function before_move(is_last_turn, self, from)
   if is_last_turn and self.class.behavior[behaviors.WORKFLOW] then return true end
   prepare_turn(self)
-  if record.is_missing(self) then return true end
+  if record.is_missing(self) or not self.class.behavior.before_move then return true end
   if self.class.layout then core.hold_outgoing() end
   if self.class.history then history_rows.begin(self, "before_move") end
   local result = self.class.behavior.before_move(self.state, from)
@@ -401,12 +407,23 @@ local function with_history(wrapped, kind)
   end
 end
 
+--- Commits the finished turns of an exiting process.
+local function save_at_exit(self, reason)
+  local had_group = self.group ~= nil
+  work_scheduler.on_exit(self, reason, commit.on_exit(self))
+  if not self.checkpoint then return end
+
+  -- If a group has not been saved, the state must not be saved without that group's request ids.
+  checkpoints.cancel()
+  if checkpoints.has_unsaved_turns(self) and not had_group then checkpoints.save_at_exit(self, reason) end
+end
+
 local function wrap_terminate(terminate)
   return function(reason, self)
     local is_early_state = getmetatable(self) ~= Activation -- `init` has not returned
     if is_early_state then return terminate and terminate(reason, self) end
 
-    work_scheduler.on_exit(self, reason, commit.on_exit(self))
+    save_at_exit(self, reason)
     self.turn = { kind = "terminating" }
     if terminate then return terminate(reason, self.state) end
   end
@@ -437,8 +454,9 @@ function M.wrap(name, behavior, is_unit, native)
     handle_info = wrap_one_way(class.handlers.info, "handle_info"),
     terminate = wrap_terminate(behavior.terminate),
     ["\nactivation"] = on_activation_message,
-    ["\nbefore_move"] = behavior.before_move and before_move,
+    ["\nbefore_move"] = (behavior.before_move or behavior.checkpoint_ms) and before_move,
   }
+  if behavior.checkpoint_ms then checkpoints.wrap(callbacks, commit.run_internal_turn) end
   if not class.history then return callbacks end
   for _, kind in ipairs { "call", "cast", "info" } do
     callbacks["handle_" .. kind] = with_history(callbacks["handle_" .. kind], kind)
@@ -535,9 +553,12 @@ function M.note_deferred_reply() turn.of(current "reply").has_replied = true end
 
 --- Warns if the running handler, which is about to exit normally, has changed or sent anything. An exit must
 --- discard its turn, or a repeated call would apply twice; but unlike a crash, nothing else would report it.
-function M.warn_of_discarded_turn()
+--- A plain turn (checkpoints.lua) is committed instead, because the earlier ones would be lost with it.
+function M.before_normal_exit()
   local self = find_current()
   if not (self and self.layout) then return end
+  if checkpoints.is_plain_turn(self) then return commit.run_internal_turn(self) end
+
   local can_encode, value = pcall(record.encode, self)
   local loses_changes = self.key and (not can_encode or record.has_changed(self, value))
   if not (loses_changes or core.has_held_messages()) then return end
@@ -550,7 +571,11 @@ end
 --- Notes that the calling process runs a luv callback.
 function M.note_callback()
   local self = find_current()
-  if self then self.has_run_callback = true end
+  if not self then return end
+  self.has_run_callback = true
+  if self.checkpoint and self.is_loaded and turn.kind(self) ~= "terminating" then
+    checkpoints.schedule(self)
+  end
 end
 
 --- See runtime/gate.lua.

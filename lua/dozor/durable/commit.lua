@@ -15,6 +15,7 @@
 --- that arrive meanwhile form the next group.
 
 local core = require "dozor.core"
+local checkpoints = require "dozor.durable.checkpoints"
 local history = require "dozor.durable.history"
 local history_rows = require "dozor.durable.history_rows"
 local parking = require "dozor.durable.parking"
@@ -251,6 +252,15 @@ local function apply_changes(activation, value)
   return has_changed or running.sent ~= nil or running.history ~= nil
 end
 
+--- Like `apply_changes`, for a behaviour with `checkpoint_ms`.
+local function apply_or_postpone(activation, value)
+  if checkpoints.postpone(activation) then return false end
+
+  local needs_save = apply_changes(activation, value)
+  if turn.kind(activation) ~= "skipped" then checkpoints.note_encoded(activation, needs_save) end
+  return needs_save
+end
+
 --- Removes the running turn, so that an exit no longer counts it as a failure, and returns it.
 local function close_turn(activation)
   local ended = activation.turn
@@ -297,7 +307,8 @@ end
 function M.end_turn(activation, reply, value, requests, receipt)
   if activation.group then commit_if_closed(activation, requests) end
   if activation.group then reply = hold_reply(reply) end -- before the group can save this turn's changes
-  local has_changed = apply_changes(activation, value)
+  local apply = activation.checkpoint and apply_or_postpone or apply_changes
+  local has_changed = apply(activation, value)
   local ended = close_turn(activation)
   if activation.answered then requests = add_late_requests(activation, requests, has_changed) end
   if receipt and activation.key then receipts.add(activation, receipt) end

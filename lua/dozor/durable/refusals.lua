@@ -4,6 +4,7 @@
 --- alarm.
 
 local core = require "dozor.core"
+local checkpoints = require "dozor.durable.checkpoints"
 local commit = require "dozor.durable.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
 local log = require "dozor.log"
@@ -64,7 +65,12 @@ end
 ---@param activation dozor.durable.Activation
 ---@return { code: string, message: string, retry_after_ms?: any }
 function M.take(activation)
-  local err, value = assert(activation.turn.refusal), record.encode(activation)
+  local err = assert(activation.turn.refusal)
+
+  -- After a plain turn (checkpoints.lua), the fields have no earlier copy to be compared with.
+  if checkpoints.is_plain_turn(activation) and not record.has_effects(activation) then return err end
+
+  local value = record.encode(activation)
   if not record.has_changed(activation, value) then
     if turn.kind(activation) ~= "alarm" then activation.turn.kind = "skipped" end -- an alarm saves its retry
     return err

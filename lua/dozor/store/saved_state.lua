@@ -20,6 +20,7 @@ local M = {}
 local pack, pack_state = core.pack, core.pack_state
 local WARN_BYTES, MAX_BYTES = 64 * 1024, 1024 * 1024
 M.MAX_BYTES = MAX_BYTES
+local MAX_CHECKPOINT_MS = 3600000
 local ALWAYS_FITS_BYTES = 16 * 1024 -- see core.stored_size: 9 packed bytes count as at most 333
 
 local function is_list_of_names(value)
@@ -96,6 +97,20 @@ function M.check_history(argument, options)
   end
 end
 
+--- Raises `bad_argument` unless the behaviour may have its `checkpoint_ms`.
+local function check_checkpoints(argument, behavior)
+  local period_ms = behavior.checkpoint_ms
+  if not util.is_integer(period_ms, 1, MAX_CHECKPOINT_MS) then
+    check.fail(argument, ("a whole number of milliseconds from 1 to %d"):format(MAX_CHECKPOINT_MS), period_ms)
+  end
+  if behavior.durable == nil then
+    check.fail(argument, "absent unless the behaviour has `durable`", period_ms)
+  end
+  if behavior[behaviors.ENTITY] or behaviors.has_history(behavior) then
+    check.fail(argument, "absent in an entity, a workflow or a behaviour with a history", period_ms)
+  end
+end
+
 --- Checks the fields of a behaviour that concern its saved state, and publishes its `history.redact`. Raises
 --- `bad_argument`.
 ---@param what string names the behaviour in the message
@@ -106,6 +121,7 @@ function M.check(what, behavior)
     local text = ("%s: %s must be %s, got a %s"):format(what, field, expected, got)
     errors.raise("bad_argument", text, { argument = field, expected = expected, got = got })
   end
+  if type(behavior.checkpoint_ms) == "number" then check_checkpoints(what .. ": checkpoint_ms", behavior) end
   local is_entity = behavior[behaviors.ENTITY] ~= nil -- which may have no saved field
   if not is_entity and behavior.durable ~= true and not is_list_of_names(behavior.durable) then
     wrong("durable", "true or a list of the state's fields")

@@ -1,0 +1,148 @@
+--- checkpoints.lua - implements `checkpoint_ms`. A *plain* turn handles a message from the mailbox, and
+--- postpones its save unless it has something else to commit. Every other turn is an ordinary durable one,
+--- and begins with a checkpoint, so request ids, alarms and durable messages need no rules of their own.
+
+local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
+local log = require "dozor.log"
+local record = require "dozor.durable.record"
+local turn = require "dozor.durable.turn"
+
+local M = {}
+
+local CHECKPOINT = core.constants().ACTIVATION_CHECKPOINT
+local now = core.now
+
+--- The kind of turn that each of an activation's callbacks runs.
+local PHASES = {
+  handle_call = "plain",
+  handle_cast = "plain",
+  handle_info = "plain",
+  ["\nactivation"] = "durable",
+  ["\nbefore_move"] = "durable",
+}
+
+---@class dozor.durable.Checkpoint
+---@field phase "between_turns"|"plain"|"durable" only a state between two turns may be saved at an exit
+---@field due_at number|false when the postponed changes must be saved, on the clock of `core.now`
+---@field version integer the version of the record that contains the latest encoded changes
+
+---@return dozor.durable.Checkpoint
+function M.new() return { phase = "between_turns", due_at = false, version = 0 } end
+
+--- Whether the activation has `checkpoint_ms`, and is running a plain turn.
+---@param activation dozor.durable.Activation
+---@return boolean
+function M.is_plain_turn(activation)
+  return activation.checkpoint ~= nil and activation.checkpoint.phase == "plain"
+end
+
+--- Notes that the state may have changed, and sets the time of the next checkpoint unless it has one.
+---@param activation dozor.durable.Activation
+function M.schedule(activation)
+  local checkpoint, period_ms = activation.checkpoint, activation.class.behavior.checkpoint_ms
+  if checkpoint.due_at then return end
+  checkpoint.due_at = now() + period_ms
+  core.set_activation_timer(CHECKPOINT, period_ms)
+end
+
+local function has_more_to_commit(activation)
+  return activation.group
+    or activation.answered
+    or activation.first_save == "due"
+    or record.has_effects(activation)
+end
+
+--- On a stopping node, the next handler may wait for a child that has gone, and never finish. Only a backlog
+--- of casts shares a save there, because it would otherwise outlast the stop.
+local function must_save_for_shutdown(activation)
+  if not core.is_stopping() then return false end
+  local has_replied = core.handled_from() or activation.turn and activation.turn.has_replied
+  return has_replied or not core.has_mail()
+end
+
+--- Returns true if the turn that is ending needs no save now.
+---@param activation dozor.durable.Activation
+---@return boolean
+function M.postpone(activation)
+  if not M.is_plain_turn(activation) or turn.kind(activation) ~= "handler" then return false end
+  if has_more_to_commit(activation) or must_save_for_shutdown(activation) then return false end
+
+  -- The time is checked here too, because the timer's message may be far back in the mailbox.
+  M.schedule(activation)
+  return now() < activation.checkpoint.due_at
+end
+
+--- Notes that the copy of the record contains all changes, so that its next save is a checkpoint.
+---@param activation dozor.durable.Activation
+---@param needs_save boolean
+function M.note_encoded(activation, needs_save)
+  local checkpoint = activation.checkpoint
+  if not checkpoint.due_at then return end
+
+  checkpoint.due_at = false
+  core.set_activation_timer(CHECKPOINT, nil)
+  if needs_save and activation.key then checkpoint.version = activation.version + 1 end
+end
+
+local function end_callback(checkpoint, ...)
+  checkpoint.phase = "between_turns"
+  return ...
+end
+
+--- Makes the callbacks note their phase, and save a checkpoint before each durable turn.
+---@param callbacks table
+---@param save fun(activation: dozor.durable.Activation) commits the state, and waits for the store
+function M.wrap(callbacks, save)
+  for name, phase in pairs(PHASES) do
+    local callback = callbacks[name]
+    callbacks[name] = callback
+      and function(message, activation, from)
+        local checkpoint = activation.checkpoint
+        if phase == "durable" and checkpoint.due_at then
+          local used_at = activation.used_at
+          save(activation)
+          activation.used_at = used_at -- a checkpoint does not keep a child awake
+        end
+
+        checkpoint.phase = phase
+        return end_callback(checkpoint, callback(message, activation, from))
+      end
+  end
+end
+
+--- Saves the postponed changes, or repeats the checkpoint that the exit has interrupted.
+local function save_last(activation)
+  local checkpoint = activation.checkpoint
+  if checkpoint.due_at then M.note_encoded(activation, record.note_changes(activation)) end
+  return activation.version >= checkpoint.version or record.save(activation)
+end
+
+--- Whether an exiting process has finished turns that are not saved.
+---@param activation dozor.durable.Activation
+---@return boolean
+function M.has_unsaved_turns(activation)
+  if not (activation.key and activation.is_loaded) then return false end
+  return activation.checkpoint.due_at ~= false or activation.version < activation.checkpoint.version
+end
+
+--- Saves the unsaved turns of an exiting process, if it was stopped gracefully between two turns. Returns true
+--- if they are saved. Waits for the store, and never raises.
+---@param activation dozor.durable.Activation
+---@param reason any
+---@return boolean
+function M.save_at_exit(activation, reason)
+  local is_graceful = errors.is_normal_exit(reason) and not core.is_fenced()
+  if not is_graceful or activation.checkpoint.phase ~= "between_turns" then return false end
+
+  local ok, result = pcall(save_last, activation)
+  if not ok then
+    log.error("cannot save a child's last checkpoint", { reason = errors.reason_text(result) })
+  end
+  return ok and result
+end
+
+--- Cancels the timer of an exiting process.
+function M.cancel() core.set_activation_timer(CHECKPOINT, nil) end
+
+return M

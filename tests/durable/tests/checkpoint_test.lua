@@ -1,0 +1,250 @@
+--- checkpoint_test.lua - behaviours with `checkpoint_ms`.
+
+local dozor = require "dozor"
+local saved_state = require "dozor.store.saved_state"
+local coordinator = require "dozor.routing.coordinator"
+local store = require "dozor.store.client"
+local test = require "dozor.test"
+local W = require "workflows"
+
+local S = dozor.supervisor
+local room, other = dozor.address("rooms", "1"), dozor.address("rooms", "2")
+
+local function handle(msg, s, from)
+  msg = msg.message or msg
+  s.x = s.x + (msg.add or 0)
+  if msg.enqueue then dozor.enqueue(other, msg.enqueue) end
+  if msg.alarm then dozor.set_alarm("a", 100, msg.alarm) end
+  if msg.sleep then dozor.sleep(msg.sleep) end
+  if msg.spoil then s.extra = print end
+  if msg.answer then dozor.reply(s.waiting, s.x) end
+  if msg.forget then dozor.forget() end
+  if msg.crash then error "planned" end
+  if msg.exit then dozor.exit "normal" end
+  if msg.reject then return dozor.reject { code = "no" } end
+  if msg.defer then s.waiting = from end
+  return msg.defer and dozor.NOREPLY or s.x
+end
+
+local Room = { durable = { "x", "extra" }, checkpoint_ms = 1000, handle_call = handle }
+function Room.init() return { x = 0 } end
+function Room.handle_cast(msg, s) handle(msg, s) end
+Room.handle_info = Room.handle_cast
+
+local function call(msg, options) return dozor.call(room, msg or {}, options) end
+
+--- Starts a room with 7 that are acknowledged, but not saved.
+local function start(idle_ms, checkpoint_ms)
+  Room.checkpoint_ms = checkpoint_ms or 1000
+  W.start_shared("rooms", Room, { idle_timeout_ms = idle_ms or W.DAY_MS })
+  test.equal(call { add = 7 }, 7)
+end
+
+local function saved(key)
+  local value = coordinator.call("peek", key or "rooms/1")
+  return value and saved_state.decode(value).fields.x or 0
+end
+
+local function kill()
+  dozor.kill(dozor.whereis(room))
+  dozor.sleep(10)
+end
+
+test("many turns make one save, and reads make none", function()
+  start()
+  local run, saves = store.run, 0
+  function store.run(operation)
+    if operation[1] == "save" then saves = saves + 1 end
+    return run(operation)
+  end
+  for _ = 1, 100 do
+    call { add = 1 }
+  end
+  test.equal(saved(), 0)
+  for _ = 1, 100 do
+    dozor.sleep(100)
+    call()
+  end
+  test.equal({ saved(), saves }, { 107, 1 })
+end)
+
+test("the period counts from the first unsaved turn", function()
+  start()
+  dozor.sleep(500)
+  dozor.cast(room, { add = 1 })
+  dozor.sleep(450)
+  test.equal(saved(), 0)
+  test.eventually(function() return saved() == 8 end, 100)
+end)
+
+test("a crash returns to the last checkpoint", function()
+  test.expect_crash "planned"
+  start()
+  dozor.sleep(1100)
+  call { add = 1 }
+  pcall(call, { add = 100, crash = true })
+  test.equal(call(), 7)
+end)
+
+test("a refusal is not blamed for earlier turns", function()
+  start()
+  test.raises("no", call, { reject = true })
+  test.raises("no", call, { reject = true }, { id = "r" })
+  call { add = 1 }
+  dozor.enqueue(room, { reject = true })
+  dozor.sleep(100)
+  call { alarm = { reject = true } }
+  call { add = 1 }
+  dozor.sleep(300)
+  test.equal(call(), 9)
+end)
+
+test("a plain refusal keeps its changes to the fields, but may not enqueue", function()
+  test.expect_crash "has enqueued"
+  start()
+  test.raises("no", call, { add = 1, reject = true })
+  dozor.sleep(1100)
+  test.raises("call_failed", call, { add = 1, enqueue = { add = 1 }, reject = true })
+  test.equal({ call(), dozor.call(other, {}) }, { 8, 0 })
+end)
+
+test("a request id is saved with all earlier turns", function()
+  start()
+  test.equal(call({ add = 1 }, { id = "a" }), 8)
+  kill()
+  test.equal({ call({ add = 1 }, { id = "a" }), dozor.ref("rooms", "1"):add(1) }, { 8, 9 })
+  kill()
+  test.equal(call(), 9)
+end)
+
+test("the reply to a deferred call with an id is saved", function()
+  start()
+  dozor.spawn(function() call({ defer = true }, { id = "d" }) end)
+  dozor.sleep(50)
+  call { add = 1, answer = true }
+  kill()
+  test.equal({ call({ defer = true }, { id = "d" }), call() }, { 8, 8 })
+end)
+
+test("a failing durable message loses no earlier turn", function()
+  test.expect_crash "planned"
+  start()
+  dozor.enqueue(room, { add = 100, crash = true })
+  dozor.sleep(200)
+  test.equal(saved(), 7)
+end)
+
+test("a normal exit commits a plain turn", function()
+  start()
+  pcall(call, { add = -2, enqueue = { add = 2 }, exit = true })
+  dozor.sleep(200)
+  test.equal({ saved(), saved "rooms/2" }, { 5, 2 })
+end)
+
+test("a normal exit discards only the turn of a request id", function()
+  start()
+  pcall(call, { add = 1, exit = true }, { id = "e" })
+  test.equal(saved(), 7)
+end)
+
+test("stop_child saves", function()
+  start()
+  S.stop_child("rooms", "1")
+  test.equal(saved(), 7)
+end)
+
+test("a stop never saves half a turn", function()
+  start()
+  dozor.cast(room, { add = 100, sleep = 60000 })
+  dozor.sleep(10000)
+  S.stop_child("rooms", "1")
+  test.equal(saved(), 0)
+end)
+
+test("a backlog does not delay the checkpoint", function()
+  start()
+  for _ = 1, 1000 do
+    dozor.cast(room, { add = 1, sleep = 10 })
+  end
+  dozor.sleep(3500)
+  assert(saved() > 200)
+end)
+
+test("a sleep saves, and is not delayed", function()
+  start(5000, 60000)
+  dozor.sleep(5500)
+  test.equal({ saved(), dozor.whereis(room) }, { 7 })
+end)
+
+test("a forgotten state stays forgotten", function()
+  start()
+  call { forget = true }
+  dozor.call(other, { add = 1 })
+  S.forget_child("rooms", "2")
+  dozor.sleep(2000)
+  test.equal({ saved(), saved "rooms/2" }, { 0, 0 })
+end)
+
+test("a sibling's crash saves", function()
+  dozor.behaviors.register("checkpointed", Room)
+  local children = { { id = "a", behavior = "checkpointed" }, { id = "b", behavior = "checkpointed" } }
+  S.start { name = "group", strategy = "one_for_all", children = children }
+  dozor.call(dozor.address("group", "a"), { add = 7 })
+  dozor.kill(dozor.whereis(dozor.address("group", "b")))
+  dozor.sleep(200)
+  test.equal({ saved "group/a", dozor.call(dozor.address("group", "a"), {}) }, { 7, 7 })
+end)
+
+test("a state that cannot be saved fails at the next checkpoint", function()
+  test.expect_crash "extra"
+  start()
+  dozor.sleep(1100)
+  call { add = 1, spoil = true }
+  dozor.sleep(1100)
+  test.equal(call(), 7)
+end)
+
+test("the option needs durable, and excludes entities and histories", function()
+  local register, init = dozor.behaviors.register, Room.init
+  test.raises("bad_argument", register, "a", { init = init, checkpoint_ms = 1 })
+  test.raises("bad_argument", register, "b", { init = init, durable = true, checkpoint_ms = 0 })
+  test.raises("bad_argument", register, "c", { init = init, durable = true, checkpoint_ms = 1, history = {} })
+  test.raises("bad_argument", register, "d", { init = init, durable = true, checkpoint_ms = "5s" })
+  test.raises("bad_argument", dozor.workflow, { run = function() end, checkpoint_ms = 1 })
+  test.raises("bad_argument", dozor.entity, { get = function() end }, { checkpoint_ms = 1 })
+end)
+
+test("durable messages and request ids take effect once, among plain turns and faults", function()
+  test.expect_crash "planned"
+  start()
+  local ID, ids, running = 1e6, 0, 4
+  local function work()
+    for _ = 1, 300 do
+      local choice = math.random(20)
+      if choice <= 4 then
+        ids = ids + 1
+        local options = { id = "id" .. ids }
+        test.eventually(function() return pcall(call, { add = ID }, options) end, 600000)
+      elseif choice <= 8 then
+        pcall(call, { add = -ID, enqueue = { add = ID }, sleep = choice == 8 and 5 or nil })
+      elseif choice == 9 then
+        ids = ids + 1
+        dozor.enqueue(room, { add = ID, sleep = 3 })
+      elseif choice == 10 then
+        pcall(call, { add = ID, crash = true })
+      elseif choice == 11 then
+        pcall(math.random(4) == 1 and kill or S.restart_child, "rooms", "1")
+      else
+        pcall(call, { add = 1, reject = choice == 12, exit = choice == 13 and math.random(5) == 1 })
+      end
+      if math.random(3) == 1 then dozor.sleep(math.random(200)) end
+    end
+    running = running - 1
+  end
+  for _ = 1, running do
+    dozor.spawn(work)
+  end
+  test.eventually(function() return running == 0 end, W.DAY_MS)
+  dozor.sleep(3600000)
+  test.equal(math.floor((call() + dozor.call(other, {})) / ID), ids)
+end)

@@ -219,6 +219,7 @@ end
 local function list_existing() return util.set_of(util.append(process.processes(), supervisor.list())) end
 
 local function clean_up(known)
+  local has_other_nodes = next(started) ~= nil -- which may have used the store without this one
   for number = 2, 8 do
     core.sim_power(number - 1, false)
   end
@@ -233,7 +234,7 @@ local function clean_up(known)
   for _, pid in ipairs(process.processes()) do
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
-  if store.is_open() then store.call "clear" end
+  if store.is_open() or has_other_nodes then store.call "clear" end
   saved.reset()
   while process.receive(0) do
   end

@@ -153,7 +153,9 @@
     /* The `program` behaviour has stopped its program, because the probe `alive` kept failing. */           \
     X(ERR_LIVENESS, -71, "liveness_probe_failed", "the external program has failed its liveness probe")      \
     /* The `program` behaviour has stopped its program, which used more than `max_memory_mb`. */             \
-    X(ERR_MEMORYLIMIT, -72, "memory_limit_exceeded", "the external program has exceeded its memory limit")
+    X(ERR_MEMORYLIMIT, -72, "memory_limit_exceeded", "the external program has exceeded its memory limit") \
+    /* An update has stopped, because a child's last save has failed or has not run. `path` names it. */     \
+    X(ERR_SAVEMISSED, -73, "save_missed", "a child has lost its unsaved state")
 /* clang-format on */
 
 enum err {

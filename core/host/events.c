@@ -186,6 +186,19 @@ static void on_root_ended(struct thread *t, struct hub *h, const struct msg *m)
     }
 }
 
+/* Handles an event of this node's core. A missed save goes to every peer, because an operation on any node may
+ * have caused it. */
+static void on_own_event(struct thread *t, struct hub *h, const struct msg *m)
+{
+    (void)on_event(t, h, m, (enum event_use)m->ref);
+    if (m->ref != EVENT_KEEP || !read_field_is(m->data, m->len, "type", EVENT_SAVE_MISSED))
+        return;
+    list_each(&h->peers, it)
+    {
+        (void)send_to_peer(t, h, list_entry(it, struct peer, all), REQ_EVENT, m->data, m->len);
+    }
+}
+
 /* Ensures that this hub is subscribed to its peers only while there is a cluster-wide subscriber. */
 static void update_peers(struct thread *t, struct hub *h)
 {
@@ -323,13 +336,15 @@ static int build_history(struct hub *h, const struct msg *m, struct build *b)
 {
     struct subscriber *filter = mem_zalloc(1, sizeof *filter);
     struct read r;
-    int64_t since = 0;
+    int64_t since = 0, missed_after;
     if (!filter)
         return ERR_NOMEM;
     int err = read_subscription(filter, m);
     (void)read_find_int(m->data, m->len, "since", &since);
     uint64_t since_ms = since > 0 ? (uint64_t)since : 0;
-    if (!err && read_find(m->data, m->len, "counts", &r))
+    if (!err && read_find_int(m->data, m->len, "missed_after", &missed_after))
+        history_build_missed_saves(&h->history, b, missed_after < 0 ? UINT64_MAX : (uint64_t)missed_after);
+    else if (!err && read_find(m->data, m->len, "counts", &r))
         history_build_counts(&h->history, b, since_ms);
     else if (!err)
         history_build(&h->history, b, since_ms, matches, filter);
@@ -364,6 +379,8 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
         struct subscriber *s = find_subscriber(h, m->from);
         if (s)
             drop_subscriber(t, h, s);
+    } else if (m->operation == REQ_EVENT && read_field_is(m->data, m->len, "type", EVENT_SAVE_MISSED)) {
+        err = on_event(t, h, m, EVENT_KEEP);
     } else if (m->operation == REQ_EVENT) {
         /* As in supervisor/info.c, the history leaves this event to those of the affected children. */
         bool is_repeated = read_field_is(m->data, m->len, "type", "node_failure_detected");
@@ -397,7 +414,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
     struct hub *h = n->data;
     h->process = n;
     if (m->kind == MSG_NOTICE && m->operation == REQ_EVENT)
-        (void)on_event(t, h, m, (enum event_use)m->ref);
+        on_own_event(t, h, m);
     else if (m->kind == MSG_NOTICE && m->operation == REQ_ROOT_ENDED)
         on_root_ended(t, h, m);
     else if (m->kind == MSG_NOTICE && m->operation == REQ_NODE_UP)

@@ -3,6 +3,7 @@
 #include <string.h>
 #include "base/alloc.h"
 #include "base/ascii.h"
+#include "proc/request.h"
 #include "term/read.h"
 
 #define FIRST_CAP 64u
@@ -39,6 +40,7 @@ void history_init(struct history *h)
     h->children.most = HISTORY_CHILDREN;
     h->others.most = HISTORY_OTHERS;
     h->nodes.most = HISTORY_NODES;
+    h->missed_saves.most = HISTORY_MISSED_SAVES;
 }
 
 static struct history_event *nth(const struct history_ring *r, uint32_t n)
@@ -69,6 +71,7 @@ void history_fini(struct history *h)
     ring_fini(&h->children);
     ring_fini(&h->others);
     ring_fini(&h->nodes);
+    ring_fini(&h->missed_saves);
 }
 
 static bool grow(struct history_ring *r)
@@ -152,6 +155,10 @@ void history_add(struct history *h, const char *type, size_t type_len, const str
     struct history_ring *r = is_of_a_child(type, type_len) ? &h->children : &h->others;
     if (event_is_view_of_a_node(type, type_len))
         r = &h->nodes;
+    if (ascii_equals(type, type_len, EVENT_SAVE_MISSED)) {
+        r = &h->missed_saves;
+        h->missed_count++;
+    }
     if (ascii_equals(type, type_len, "child_restarted"))
         slot_at(h, event->at_ms)->restarts++;
     if (ascii_equals(type, type_len, "child_migrated"))
@@ -199,6 +206,20 @@ void history_build(const struct history *h, struct build *b, uint64_t since_ms,
             if (is_wanted(e, since_ms, matches, ctx))
                 event_build(b, &e->event);
         }
+}
+
+void history_build_missed_saves(const struct history *h, struct build *b, uint64_t after)
+{
+    const struct history_ring *r = &h->missed_saves;
+    uint64_t wanted = after < h->missed_count ? h->missed_count - after : 0;
+    uint32_t count = wanted < r->count ? (uint32_t)wanted : r->count;
+
+    build_map(b, 2);
+    build_kint(b, "count", (int64_t)h->missed_count);
+    build_key(b, "list");
+    build_array(b, count);
+    for (uint32_t i = r->count - count; i < r->count; i++)
+        event_build(b, &nth(r, i)->event);
 }
 
 static bool has_counts(const struct history_slot *slot, uint64_t since_ms)

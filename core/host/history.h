@@ -1,6 +1,6 @@
 /* history.h - the recent events of a node, stored for later queries.
- * Owns:    copies of the events: at most HISTORY_CHILDREN child events, HISTORY_NODES events about nodes
- *          and HISTORY_OTHERS other events.
+ * Owns:    copies of the events: at most HISTORY_CHILDREN child events, HISTORY_NODES events about nodes,
+ *          HISTORY_MISSED_SAVES reports of missed saves and HISTORY_OTHERS other events.
  * Threads: one at a time.
  * Fails:   an event is not stored if memory runs out. */
 #ifndef HOST_HISTORY_H
@@ -10,10 +10,11 @@
 #include <stdint.h>
 #include "term/build.h"
 
-#define HISTORY_CHILDREN 8000u
-#define HISTORY_OTHERS   2000u
-#define HISTORY_NODES    1000u
-/* The byte limit for each of these three kinds. */
+#define HISTORY_CHILDREN     8000u
+#define HISTORY_OTHERS       2000u
+#define HISTORY_NODES        1000u
+#define HISTORY_MISSED_SAVES 1000u
+/* The byte limit for each of these kinds. */
 #define HISTORY_BYTES (4u << 20)
 
 /* Restarts and moves are also counted in one-minute slots, which are kept for one day. The counts are needed
@@ -52,7 +53,9 @@ bool event_is_view_of_a_node(const char *type, size_t len);
 struct history {
     struct history_ring children;
     struct history_ring others;
-    struct history_ring nodes; /* node_up and node_down, from which the lost nodes are derived */
+    struct history_ring nodes;        /* node_up and node_down, from which the lost nodes are derived */
+    struct history_ring missed_saves; /* of all nodes; history_build leaves them out */
+    uint64_t missed_count;            /* including those that have been dropped */
     struct history_slot slots[HISTORY_SLOTS];
 };
 
@@ -67,5 +70,8 @@ void history_build(const struct history *h, struct build *b, uint64_t since_ms,
 /* Writes an unordered list of { at, restarts, moves } for the slots that have a nonzero count and begin at or
  * after `since_ms`. */
 void history_build_counts(const struct history *h, struct build *b, uint64_t since_ms);
+/* Writes { count =, list = }: the number of all missed saves, and those that are stored of the ones after the first
+ * `after`. */
+void history_build_missed_saves(const struct history *h, struct build *b, uint64_t after);
 
 #endif

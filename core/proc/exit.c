@@ -273,6 +273,8 @@ void process_finish(struct thread *t, struct proc *p)
         return;
     }
 
+    if (p->misses_save)
+        handover_report_missed_save(t, p);
     if (rt->ports.crashed)
         rt->ports.crashed(rt->ports.ctx, t, p, p->exit);
 

@@ -7,7 +7,9 @@
 #include "proc/delay.h"
 #include "proc/request.h"
 #include "proc/send.h"
+#include "term/build.h"
 #include "term/read.h"
+#include "term/term.h"
 
 enum handover_state { HANDOVER_OPEN, HANDOVER_SERVING, HANDOVER_HOLDING, HANDOVER_READY, HANDOVER_STOPPING };
 
@@ -29,6 +31,7 @@ struct handover {
     uint64_t callback_ref;  /* of the latest call of `before_move`, or 0 */
     uint32_t callback_turn; /* the value of proc.handled once the process has taken that call */
     uint64_t last_turn_ms;  /* from then on, the process skips to its last turn; 0 until it is stopped */
+    bool is_saved;          /* the latest turn that has finished was such a call */
     bool has_last_turn;     /* that call is the one before the STOP */
 };
 
@@ -81,6 +84,12 @@ static void warn(struct thread *t, const struct proc *p, const char *text)
 static bool has_callback(const struct proc *p)
 {
     return p->kind->has_before_move && p->kind->has_before_move(p);
+}
+
+bool handover_has_live_state(const struct proc *p)
+{
+    bool is_child = !pid_is_none(p->parent) && (p->flags & PROC_STARTED);
+    return is_child && p->kind->has_live_state && p->kind->has_live_state(p);
 }
 
 static bool is_callback(const struct msg *m)
@@ -244,6 +253,8 @@ static bool find_next_turn(struct thread *t, struct proc *p, bool is_busy)
 void handover_sift(struct thread *t, struct proc *p)
 {
     struct handover *h = p->handover;
+    h->is_saved = h->callback_ref != 0 && p->handled == h->callback_turn;
+
     if ((p->flags & PROC_STOP_MAILED) && h->is_final) {
         h->state = HANDOVER_OPEN;
         restore(p);
@@ -295,6 +306,50 @@ void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref)
     sift_if_idle(t, p);
 }
 
+/* --- missed saves --- */
+
+static bool exits_with(const struct proc *p, const char *reason)
+{
+    return reason_is(p->exit->data, p->exit->len, reason);
+}
+
+/* True if the exit that is beginning loses live state that the handover was meant to save. */
+static bool misses_last_save(const struct proc *p)
+{
+    if (p->handover->is_saved || !handover_has_live_state(p))
+        return false;
+
+    /* A kill without a stop was asked for, by `dozor kill` or `brutal_kill`. After a stop, it is a timeout. */
+    if (exits_with(p, "killed"))
+        return p->flags & PROC_STOP_MAILED;
+
+    bool has_finished = exits_with(p, "normal") || exits_with(p, "shutdown") || exits_with(p, "idle");
+    return p->was_told_to_exit || !has_finished;
+}
+
+void handover_report_missed_save(struct thread *t, const struct proc *p)
+{
+    /* Any other exit is a crash or the loss of a lease, which has its own report. */
+    bool is_stopped = p->was_told_to_exit && (exits_with(p, "shutdown") || exits_with(p, "killed"));
+    if (!p->was_leaving && !is_stopped)
+        return;
+
+    char reason[256];
+    const char *child = p->path ? p->path : "";
+    term_error_text(p->exit->data, p->exit->len, reason, sizeof reason);
+    log_error(t->rt->log, "a child has missed its last save, and has lost its unsaved state", "child", child,
+              "reason", reason, NULL);
+    if (pid_is_none(t->rt->events))
+        return;
+
+    struct build b = BUILD_EMPTY;
+    build_map(&b, 3);
+    build_kstring(&b, "type", EVENT_SAVE_MISSED);
+    build_kstring(&b, "child", child);
+    build_kstring(&b, "reason", reason);
+    proc_send_event(t, &b, EVENT_KEEP);
+}
+
 /* --- requests --- */
 
 /* True if a message that was set aside cannot reach the next process, and its sender will not learn of that. */
@@ -322,6 +377,8 @@ void handover_end(struct thread *t, struct proc *p)
         msg_free(calls_remove(&p->calls, p->pid, h->callback_ref));
     if ((p->flags & PROC_EXITING) && names_wait(t->rt, h))
         p->flags |= PROC_NAMES_WAIT;
+    if (p->flags & PROC_EXITING)
+        p->misses_save = misses_last_save(p);
 
     mem_free(h->group);
     mem_free(h);

@@ -14,6 +14,10 @@
  *  - calls from the group that stops with it, which may need the replies to get ready or to stop.
  * If it has handled any message since `before_move`, that runs again as its last turn.
  *
+ * A child has *live state* if only that call or a checkpoint saves it. If it exits during a handover, and another
+ * turn has finished since that call, it has *missed its last save*. That is logged, and reported to the event hub.
+ * A `terminate` that knows better may change proc.misses_save, also in a stop without a handover.
+ *
  * REQ_HAND_OVER is { mode =, group =, backlog_ms =, limit_ms = }. The group consists of the pids in the list
  * `group`, and of their descendants on this node.
  *
@@ -55,6 +59,9 @@ void handover_end(struct thread *t, struct proc *p);
 uint64_t handover_note_stop(struct thread *t, struct proc *p, uint64_t patience_ms);
 /* Call before a STOP interrupts a process that has ROLE_LEAVING. Logs what it loses. */
 void handover_note_interrupt(struct thread *t, struct proc *p);
+bool handover_has_live_state(const struct proc *p);
+/* Call for a process with proc.misses_save, before its exit is announced. */
+void handover_report_missed_save(struct thread *t, const struct proc *p);
 /* Cancels the handover if `ref` is its latest request, unless the process is stopping. */
 void handover_expire(struct thread *t, struct proc *p, uint64_t ref);
 /* Returns the messages that a process with ROLE_LEAVING has set aside. */

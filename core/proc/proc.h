@@ -57,7 +57,7 @@ enum proc_flag {
     PROC_DURABLE = 32768, /* the process has a record in the store and, by default, its own restart limit */
 };
 
-#define PROC_MAX_ATTEMPT 0x3fffu
+#define PROC_MAX_ATTEMPT 0x1fffu
 
 enum proc_role {
     ROLE_GUARDED = 1,      /* runs only while the host's lease is valid (lease.h) */
@@ -130,6 +130,8 @@ struct proc_kind {
     bool (*decodes_json)(const struct proc *p);
     /* If set, returns true for a process that handles ACTIVATION_BEFORE_MOVE. */
     bool (*has_before_move)(const struct proc *p);
+    /* If set, returns true for such a process whose state would be lost without that call (handover.h). */
+    bool (*has_live_state)(const struct proc *p);
 };
 
 struct proc {
@@ -160,7 +162,8 @@ struct proc {
     bool may_sleep : 1;        /* the process has saved its state, and a message would start it again */
     bool is_in_reserve : 1;    /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
     uint8_t lease_generation;  /* with ROLE_GUARDED: the only lease under which the process may run */
-    uint16_t attempt : 14;     /* from struct spawn, capped at PROC_MAX_ATTEMPT; 1 for a pool's member */
+    uint16_t attempt : 13;     /* from struct spawn, capped at PROC_MAX_ATTEMPT; 1 for a pool's member */
+    bool misses_save : 1;      /* the process is exiting, and its live state has not been saved */
     bool is_releasing : 1;     /* the exit waits only for proc_kind.release, so its reason is final */
     bool has_wakeup : 1;       /* ACTIVATION_DELIVER is in the mailbox */
     struct handover *handover;

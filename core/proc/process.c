@@ -299,6 +299,11 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
     if (traps_stop && mail_stop_as_exit(t, p, m))
         return;
 
+    /* This comes first, so that a stop which takes effect at once is known to have skipped the last turn. */
+    uint64_t patience_ms = stop_patience_ms(m->stop_code);
+    if ((p->was_leaving || (p->role & ROLE_LEAVING)) && !(p->flags & PROC_EXITING))
+        patience_ms = handover_note_stop(t, p, patience_ms);
+
     bool is_started = p->flags & PROC_STARTED;
     bool has_never_run = !is_started && p->state == PROC_READY && !p->wait;
     bool is_interruptible =
@@ -308,10 +313,6 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
         process_stop(t, p, m);
         return;
     }
-
-    uint64_t patience_ms = stop_patience_ms(m->stop_code);
-    if (p->was_leaving || (p->role & ROLE_LEAVING))
-        patience_ms = handover_note_stop(t, p, patience_ms);
 
     /* An idle process has no work that could delay the STOP, unless a handover has set some aside. */
     if (p->state != PROC_IDLE || (p->role & ROLE_LEAVING))

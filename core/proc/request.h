@@ -75,7 +75,8 @@ enum request {
     REQ_SUBSCRIBE = 65,
     REQ_UNSUBSCRIBE = 66, /* nil -> nil */
     REQ_HISTORY = 67,     /* { types = list or nil, since = ms since 1970 } -> the stored events;
-                      * { counts = true, since } -> restarts and moves per minute */
+                      * { counts = true, since } -> restarts and moves per minute;
+                      * { missed_after = n } -> see history_build_missed_saves */
     REQ_ROOT_ENDED = 68,  /* NOTICE: [{ path, named, at, reason, gave_up, is_missed, again, is_dynamic },
                       * spec or nil];
                       * a nested supervisor's record also has `parent` and `is_listed`: see info_report_nested;
@@ -122,6 +123,9 @@ enum event_use {
     EVENT_PUBLISH = 1, /* published, but not stored in the history; used for frequent events */
     EVENT_KEEP = 2,    /* stored in the history, but not published */
 };
+
+/* The type of an internal event: a child has missed its last save (handover.h). Every node's hub gets it. */
+#define EVENT_SAVE_MISSED "save_missed"
 
 /* The types of events that can be subscribed to. */
 #define EVENT_TYPES                                                                                          \

@@ -27,14 +27,18 @@ end
 
 local function start_nested(spec) S.start { name = "top", children = { { id = "n", supervisor = spec } } } end
 
---- Runs a command that must replace the process of x, and returns its duration.
-local function time_to_replace(old, ...)
+--- Runs a command that must replace the process of x, and returns its duration. It must succeed, unless it must
+--- report that x has missed its last save.
+local function time_to_replace_with(misses_save, old, ...)
   local began = dozor.now()
   local result = command(...)
-  assert(result.ok, result.text)
+  assert(result.ok ~= misses_save, result.text)
+  assert(not misses_save or result.text:find "top/x has lost its unsaved state", result.text)
   assert(pid() ~= old)
   return dozor.now() - began
 end
+
+local function time_to_replace(old, ...) return time_to_replace_with(false, old, ...) end
 
 for _, kind in ipairs { "start", "start_shared" } do
   local function start(children, strategy)
@@ -50,7 +54,7 @@ for _, kind in ipairs { "start", "start_shared" } do
   end
 
   for _, case in ipairs {
-    { "restart", { shutdown_timeout_ms = 1000 }, "within its own timeouts", 2100 },
+    { "restart", { shutdown_timeout_ms = 1000 }, "within its own timeouts", 2100, misses_save = true },
     { "restart", { shutdown_timeout_ms = "brutal_kill" }, "with brutal_kill at once", 200 },
     { "kill", {}, "at once", 200 },
   } do
@@ -58,7 +62,7 @@ for _, kind in ipairs { "start", "start_shared" } do
       start { child("x", "none", case[2]) }
       local old = pid()
       dozor.cast(old, "hang")
-      assert(time_to_replace(old, case[1], "top/x") < case[4])
+      assert(time_to_replace_with(case.misses_save == true, old, case[1], "top/x") < case[4])
     end)
   end
 
@@ -72,7 +76,7 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.expect_crash "faulty before_move"
     start { child("x", "crashes") }
     local home = dozor.node_of(pid())
-    time_to_replace(pid(), "drain", home)
+    time_to_replace_with(true, pid(), "drain", home)
     assert(dozor.node_of(pid()) ~= home)
   end)
 

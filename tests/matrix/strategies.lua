@@ -175,7 +175,8 @@ local function define(kind, parent)
 
   for _, strategy in ipairs { "one_for_one", "one_for_all" } do
     it("kill ends its child at once during a reload, under " .. strategy, function()
-      start(strategy, { child("x", "slow"), child("younger", "slow") })
+      -- The process that replaces x may get only its last turn, which needs time too.
+      start(strategy, { child("x", "slow", { shutdown_timeout_ms = 2 * SLOW_MS }), child("younger", "slow") })
       local old = pid "x"
       install "new"
       local reload = begin "reload"
@@ -209,7 +210,7 @@ local function define(kind, parent)
   it("restart cures a hung member of a group within that child's own timeouts", function()
     start("rest_for_one", trio { shutdown_timeout_ms = 1000 })
     dozor.cast(pid "x", "hang")
-    local took = run(0, "restart", X)
+    local took = run(1, "restart", X) -- the hung child has missed its before_move
     assert(took < 2 * 1000 + AT_ONCE_MS, took)
     expect_starts { x = 1, younger = 1 }
   end)

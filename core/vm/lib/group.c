@@ -136,6 +136,16 @@ static int set_unsaved(lua_State *L)
     return 0;
 }
 
+/* set_misses_save(misses) -> the previous value of proc.misses_save; see proc/handover.h */
+static int set_misses_save(lua_State *L)
+{
+    struct proc *p = vm_self(L);
+    bool misses = lua_toboolean(L, 1);
+    lua_pushboolean(L, p->misses_save);
+    p->misses_save = misses;
+    return 1;
+}
+
 /* must_commit() -> true if the running code could wait, were it not for the process's unsaved turns */
 static int must_commit(lua_State *L)
 {
@@ -240,6 +250,7 @@ const luaL_Reg lib_group[] = {
     {"seal_outgoing", seal_outgoing},
     {"flush_sealed", flush_sealed},
     {"set_unsaved", set_unsaved},
+    {"set_misses_save", set_misses_save},
     {"must_commit", must_commit},
     {"is_fenced", is_fenced},
     {"waiting_ids", waiting_ids},

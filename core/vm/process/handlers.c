@@ -125,7 +125,9 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
     h->handle_activation =
         reference(L, table, "\nactivation"); /* the newline avoids clashes with users' fields */
     h->before_move = reference(L, table, "\nbefore_move");
-    lua_pop(L, 1);
+    lua_getfield(L, table, "\nhas_live_state");
+    h->has_live_state = lua_toboolean(L, -1);
+    lua_pop(L, 2);
     if (!name)
         retire(vm, h); /* the table counts as unused until handlers_attach is called */
     return h;

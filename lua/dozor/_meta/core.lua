@@ -328,6 +328,11 @@ function core.is_holding() end
 ---@return boolean
 function core.has_held_messages() end
 
+---Sets whether this exiting process loses live state (core/proc/handover.h). Returns the previous value.
+---@param misses any
+---@return boolean
+function core.set_misses_save(misses) end
+
 ---Whether this process depends on a lease that its node has lost.
 ---@return boolean
 function core.is_fenced() end

@@ -699,6 +699,9 @@ function supervisor.stop(sup, reason) end
 ---the old children again. The function then raises `child_start_failed` (with `child_id`, `cause` and, after
 ---a crash, `has_crashed`) or another error of `supervisor.start`.
 ---
+---If a child with `before_move` or `checkpoint_ms` misses its last save, no further child is stopped, and the
+---function raises `save_missed` (with `path`) without a rollback. Calling it again finishes the update.
+---
 ---Raises `invalid_spec`, and changes nothing, for another `name`, a change to or from a template, a change
 ---between shared children and a shared tree, or the id of a child that was added at run time. Raises
 ---`bad_argument` if the supervisor is not a root, and `supervisor_not_found` if it is absent or stops

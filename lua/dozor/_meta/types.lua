@@ -1035,6 +1035,8 @@ function Flow.queue(supervisor, id) end
 ---| "owned_elsewhere" Another process owns this child's saved state.
 ---The external program run by the `program` behaviour has failed. Field: `exit_code` or `signal`.
 ---| "program_ended"
+---An update has stopped, because a child's last save has failed or has not run. `path` names it.
+---| "save_missed"
 ---This child's state was saved by a different behaviour. See `dozor state adopt`.
 ---| "saved_by_another_behavior"
 ---| "saved_by_newer" This child's state was saved by a newer `version` of the behaviour.

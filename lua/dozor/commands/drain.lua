@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local find = require "dozor.inspect.find"
+local missed_saves = require "dozor.planned.missed_saves"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
 local restart = require "dozor.commands.restart"
@@ -146,6 +147,10 @@ end
 
 --- Moves children in one update, and notes the outcomes in `moves`. Returns the update's turns by id.
 local function move_children(client, sup, node, moves, totals)
+  for _, move in ipairs(missed_saves.first(client.saves) and moves or {}) do
+    note_left(move, missed_saves.CAUSE)
+  end
+
   local command = { purpose = "move", from = node.id, ids = possible_moves(sup, moves) }
   if not command.ids[1] then return {} end
 
@@ -302,6 +307,7 @@ function M.rebalance(client)
   local verb = dry_run and "would move" or "moved"
   local arrived, totals = {}, {}
   for _, reply in ipairs(replies) do
+    if missed_saves.first(client.saves) then break end
     local options = { name = name, dry_run = dry_run, except = arrived[reply.node] }
     local moves = reply.value and call_coordinator(reply.value, "rebalance", options) or {}
     for _, move in ipairs(moves) do

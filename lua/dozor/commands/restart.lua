@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local find = require "dozor.inspect.find"
 local handover = require "dozor.planned.handover"
 local messages = require "dozor.inspect.messages"
+local missed_saves = require "dozor.planned.missed_saves"
 local paths = require "dozor.runtime.path"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
@@ -233,7 +234,7 @@ local function restart_units(client, target)
     end)
   end
   for _, child in ipairs(children) do
-    if not restart_child(client, child, "restart") then return 1 end
+    if not restart_child(client, child, "restart") or missed_saves.first(client.saves) then return 1 end
   end
   return 0
 end

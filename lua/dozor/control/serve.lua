@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local frames = require "dozor.control.frames"
+local missed_saves = require "dozor.planned.missed_saves"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local format = require("dozor.control.text").format
@@ -19,6 +20,8 @@ local CLEAR = "\27[H\27[2J"
 local REPEATS = { where = true, silent = true } -- cli/client.lua adds --silent to `status`
 
 local M = {}
+
+local MAX_MISSED_SAVES = 20 -- that a command names
 
 -- --------------------------------------------------------------------------------------------- connection --
 
@@ -85,6 +88,7 @@ end
 ---@field screen fun(text: string) replaces the contents of the terminal
 ---@field json fun(value: any) prints a value as one line of JSON
 ---@field json_fields? table what a command with `steps` adds to its object for --json
+---@field saves? dozor.planned.SaveWatch if the command stops children
 ---@field audit fun(command: string, target: string?, input: string?) see M.audit
 ---@field prompt fun(text: string) prompts the user for a line
 ---@field complete fun(text: string) replies to a completion request (frame `c`)
@@ -119,12 +123,41 @@ local function command_of(client)
   end
 end
 
+--- Names the children that have missed their last saves during the command. Returns true if there are any.
+local function report_missed_saves(client)
+  missed_saves.await_reports()
+  local missed, dropped_count = missed_saves.list(client.saves)
+  for i = 1, math.min(#missed, MAX_MISSED_SAVES) do
+    client.err("dozor: %s\n", missed_saves.describe(missed[i]))
+  end
+
+  local more = math.max(#missed - MAX_MISSED_SAVES, 0) + dropped_count
+  if more > 0 then
+    client.err("dozor: %d more saves were missed; the logs of the nodes name the children\n", more)
+  end
+  return missed[1] ~= nil
+end
+
+--- Runs a command that stops children. It fails if any child misses its last save meanwhile.
+local function run_stopping(implementation, client)
+  client.saves = missed_saves.watch()
+  local ok, result = pcall(implementation, client)
+  local has_missed = report_missed_saves(client)
+  if not ok then error(result, 0) end
+  return has_missed and 1 or result
+end
+
 --- Runs the client's command. Raises on failure.
 ---@param client dozor.control.Client
 ---@return integer exit_code
 function M.run(client)
   local command = command_of(client)
-  if command then return require("dozor." .. command.module)[command.name](client) or 0 end
+  if command then
+    local implementation = require("dozor." .. command.module)[command.name]
+    if command.stops_children then return run_stopping(implementation, client) or 0 end
+    return implementation(client) or 0
+  end
+
   client.err(
     "dozor: %s does not support the command %s: it is running a different version of dozor\n",
     core.node(),

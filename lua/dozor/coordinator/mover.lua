@@ -31,6 +31,7 @@ local failures = require "dozor.coordinator.failures"
 local handover = require "dozor.planned.handover"
 local lifecycle = require "dozor.coordinator.lifecycle"
 local log = require "dozor.log"
+local missed_saves = require "dozor.planned.missed_saves"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local requests = require "dozor.coordinator.requests"
@@ -84,6 +85,7 @@ local SAME_NODE = { code = "no_available_node", message = "placed on the same no
 ---@field dry_run? boolean
 ---@field slot_ms? number default SLOT_MS
 ---@field reserve? dozor.coordinator.Reserve only in a shutdown
+---@field saves? dozor.planned.SaveWatch no further move begins after a missed save
 
 ---@class dozor.coordinator.Reserve the processes for whose stops a shutdown must keep time
 ---@field by_unit table<dozor.coordinator.Unit, integer> only the units that have not been stopped yet
@@ -331,6 +333,7 @@ end
 ---@param options dozor.coordinator.MoveOptions
 ---@return dozor.coordinator.MoveResult?
 local function move_unit(unit, options)
+  if missed_saves.first(options.saves) then return { kind = "no_node", cause = missed_saves.CAUSE } end
   if not units.begin_operation(unit, "move") then return end
 
   local request = request_for(unit, options.cause)
@@ -505,7 +508,8 @@ end
 ---@return dozor.coordinator.Move[]
 function M.drain()
   local deadline = core.now() + core.shutdown_timeout_ms
-  return move_units(units.list(), { cause = "drain", deadline = deadline, leaves = true })
+  local options = { cause = "drain", deadline = deadline, leaves = true, saves = missed_saves.watch() }
+  return move_units(units.list(), options)
 end
 
 --- Counts the processes of the units. A count that takes long continues in the background.
@@ -553,7 +557,7 @@ function M.rebalance(options)
   for _, unit in ipairs(units.list(options.name)) do
     if not except[unit.key] then list[#list + 1] = unit end
   end
-  return move_units(list, { cause = "rebalance", dry_run = options.dry_run })
+  return move_units(list, { cause = "rebalance", dry_run = options.dry_run, saves = missed_saves.watch() })
 end
 
 local function rebalance_and_log(name)

@@ -407,15 +407,21 @@ local function with_history(wrapped, kind)
   end
 end
 
---- Commits the finished turns of an exiting process.
+--- Commits the finished turns of an exiting process. The core knows only whether the handover's last turn has
+--- run, so this corrects its verdict where it knows better.
 local function save_at_exit(self, reason)
+  if not self.is_loaded then core.set_misses_save(false) end
+  if not self.checkpoint then return work_scheduler.on_exit(self, reason, commit.on_exit(self)) end
+
+  -- The verdict is set first, because the process may be killed while it waits for the store.
+  local misses_before_move = core.set_misses_save(false) and self.class.behavior.before_move
+  core.set_misses_save(misses_before_move or checkpoints.has_unsaved_turns(self))
+
+  -- If a group is not saved now, the state must not be saved without that group's request ids.
   local had_group = self.group ~= nil
   work_scheduler.on_exit(self, reason, commit.on_exit(self))
-  if not self.checkpoint then return end
-
-  -- If a group has not been saved, the state must not be saved without that group's request ids.
-  checkpoints.cancel()
-  if checkpoints.has_unsaved_turns(self) and not had_group then checkpoints.save_at_exit(self, reason) end
+  checkpoints.on_exit(self, reason, not had_group)
+  core.set_misses_save(misses_before_move or checkpoints.has_unsaved_turns(self))
 end
 
 local function wrap_terminate(terminate)
@@ -447,6 +453,7 @@ function M.wrap(name, behavior, is_unit, native)
   if class.ordering then
     class.handlers.call = with_ordering(class.handlers.call, class.ordering.is_ordered)
   end
+  local has_handover = (behavior.before_move or behavior.checkpoint_ms) ~= nil
   local callbacks = {
     init = function(...) return init(class, is_unit, ...) end,
     handle_call = wrap_call(class.handlers.call),
@@ -454,7 +461,8 @@ function M.wrap(name, behavior, is_unit, native)
     handle_info = wrap_one_way(class.handlers.info, "handle_info"),
     terminate = wrap_terminate(behavior.terminate),
     ["\nactivation"] = on_activation_message,
-    ["\nbefore_move"] = (behavior.before_move or behavior.checkpoint_ms) and before_move,
+    ["\nbefore_move"] = has_handover and before_move or nil,
+    ["\nhas_live_state"] = has_handover and not behavior[behaviors.WORKFLOW],
   }
   if behavior.checkpoint_ms then checkpoints.wrap(callbacks, commit.run_internal_turn) end
   if not class.history then return callbacks end

@@ -115,7 +115,7 @@ end
 local function save_last(activation)
   local checkpoint = activation.checkpoint
   if checkpoint.due_at then M.note_encoded(activation, record.note_changes(activation)) end
-  return activation.version >= checkpoint.version or record.save(activation)
+  if activation.version < checkpoint.version then record.save(activation) end
 end
 
 --- Whether an exiting process has finished turns that are not saved.
@@ -126,23 +126,18 @@ function M.has_unsaved_turns(activation)
   return activation.checkpoint.due_at ~= false or activation.version < activation.checkpoint.version
 end
 
---- Saves the unsaved turns of an exiting process, if it was stopped gracefully between two turns. Returns true
---- if they are saved. Waits for the store, and never raises.
+--- Saves the unsaved turns of an exiting process, if it was stopped gracefully between two turns. Waits for
+--- the store, and never raises.
 ---@param activation dozor.durable.Activation
 ---@param reason any
----@return boolean
-function M.save_at_exit(activation, reason)
-  local is_graceful = errors.is_normal_exit(reason) and not core.is_fenced()
-  if not is_graceful or activation.checkpoint.phase ~= "between_turns" then return false end
+---@param may_save boolean
+function M.on_exit(activation, reason, may_save)
+  core.set_activation_timer(CHECKPOINT, nil)
+  local is_graceful = errors.is_normal_exit(reason) and activation.checkpoint.phase == "between_turns"
+  if not (may_save and is_graceful and M.has_unsaved_turns(activation)) or core.is_fenced() then return end
 
-  local ok, result = pcall(save_last, activation)
-  if not ok then
-    log.error("cannot save a child's last checkpoint", { reason = errors.reason_text(result) })
-  end
-  return ok and result
+  local ok, err = pcall(save_last, activation)
+  if not ok then log.error("cannot save a child's last checkpoint", { reason = errors.reason_text(err) }) end
 end
-
---- Cancels the timer of an exiting process.
-function M.cancel() core.set_activation_timer(CHECKPOINT, nil) end
 
 return M

@@ -103,7 +103,7 @@ function M.wrap(name, is_unit)
   local callbacks = activations.wrap(name, behavior, is_unit, { is_busy = is_waiting })
   local wrapped = {}
   for key, callback in pairs(callbacks) do
-    wrapped[key] = function(...) return end_turn(callback(...)) end
+    if type(callback) == "function" then wrapped[key] = function(...) return end_turn(callback(...)) end end
   end
   function wrapped.init(...)
     local state = end_turn(callbacks.init(...))

@@ -7,6 +7,7 @@
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
+local missed_saves = require "dozor.planned.missed_saves"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
@@ -82,6 +83,7 @@ local M = {}
 ---@field started_at number the last start of any child
 ---@field roots? dozor.planned.Target[] only in a reload, which calls `watch_all` at its end
 ---@field check? fun() raises to fail the update; it is called after each watch of first children
+---@field saves? dozor.planned.SaveWatch only in a reload, unless it carries on after a missed save
 
 local WATCH_MS = 500
 local START_MS = 10000 -- for a director on another node to start, and to get its request
@@ -204,6 +206,9 @@ local function note_start(watch, kind)
   watch.tried[watch.scope .. kind], watch.tried_at = true, core.now()
 end
 
+--- Begins to watch a supervisor's tree for missed saves.
+local function watch_saves(sup) return missed_saves.watch(request.call(sup, request.STATS).path) end
+
 local update_nested
 
 --- Takes the turns of an open target. Returns true if that has started a process.
@@ -215,6 +220,11 @@ local function take_turns(run, target, turns, options)
   local has_started = false
   local function take(turn, step)
     if run.failure and not options.undo then return false end
+
+    -- After a missed save, nothing more is stopped. The children that have been stopped still start.
+    local would_stop = turn.may_wait or turn.is_nested
+    if would_stop and not options.undo and missed_saves.first(run.saves) then return false end
+
     local started = try_on(run, target, step or target.turn, turn)
     if started and turn.is_nested then
       started = update_nested(run, started, turn, options)
@@ -250,13 +260,17 @@ function update_nested(run, pid, turn, options)
   return has_started
 end
 
---- Updates a tree, and raises the first failure. Call it within `apart`.
+--- Updates a tree, and raises the first failure. A missed save raises too, but is no reason to roll back,
+--- which would only need more saves. Call it within `apart`.
 ---@param root dozor.planned.Target
 ---@param options dozor.planned.Update
 ---@param kinds table from `plan`
 ---@param watch? dozor.planned.Watch that of a reload
 function M.direct(root, options, kinds, watch)
   local run = { root = root, kinds = kinds, watch = watch or M.new_watch() }
+  local is_reload = options.reload and not options.is_public
+  run.saves = watch and watch.saves
+  if not is_reload then run.saves = watch_saves(root.supervisor) end
   take_turns(run, root, root.open(options), options)
 
   if watch then
@@ -268,7 +282,7 @@ function M.direct(root, options, kinds, watch)
   if run.tree and not options.undo then check(run, root, 0) end
 
   -- A reload undoes its failure itself, after every node has returned to the old code.
-  if run.failure and (options.is_public or not options.reload) then
+  if run.failure and not is_reload then
     local back = { undo = true, reload = options.reload, is_public = options.is_public }
     take_turns(run, root, try(run, root.open, back) or {}, back)
   end
@@ -276,6 +290,7 @@ function M.direct(root, options, kinds, watch)
   if run.tree then try_on(run, run.tree, run.tree.close) end
   try(run, root.close, run.failure ~= nil)
   if run.failure then error(run.failure, 0) end
+  missed_saves.check(run.saves)
 end
 
 --- Waits until a reload's last start on this node is WATCH_MS old. Raises the first crash in its updates.
@@ -292,15 +307,16 @@ function M.watch_all(watch)
   end
 end
 
---- Takes the turns of a command, and returns them with their results. After a failure, the children that have
---- already stopped still get their turns.
+--- Takes the turns of a command, and returns them with their results. After a failure or a missed save, only
+--- the children that have already stopped get their turns.
 ---@param command dozor.planned.Command
 local function direct_command(target, command)
   local turns, has_failed = target.open(command), false
+  local saves = unless_gone(watch_saves, target.supervisor)
   local function take(turn)
     local is_known, is_alive = pcall(process.alive, command.caller)
     local is_wanted = is_known and is_alive and not has_failed
-    if turn.may_wait and not is_wanted then return false end
+    if turn.may_wait and (not is_wanted or missed_saves.first(saves)) then return false end
 
     local ok, result = pcall(target.turn, turn) ---@type boolean, any
     if not ok then

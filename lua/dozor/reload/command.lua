@@ -94,9 +94,13 @@ local function await_replies(reload, deadline)
   return replies
 end
 
+local function is_missed_save(failure)
+  return type(failure.error) == "table" and failure.error.code == "save_missed"
+end
+
 --- Sends a request to all nodes. A node that is lost gets it too, so that it follows an undo if it recovers.
 ---@return { node: string, value: any }[] replies
----@return table? failure the first error, with its `node`
+---@return table? failure the first error, with its `node`; a missed save only if there is no other
 local function try_all(reload, name, args, timeout_ms)
   reload.number = reload.number + 1
   for _, member in ipairs(reload.members) do
@@ -107,7 +111,9 @@ local function try_all(reload, name, args, timeout_ms)
   for _, member in ipairs(reload.members) do
     local reply = by_pid[member.pid]
     if reply and reply.ok then replies[#replies + 1] = { node = member.node, value = reply.value } end
-    if reply and not reply.ok then failure = failure or { node = member.node, error = reply.value } end
+    if reply and not reply.ok and (not failure or is_missed_save(failure)) then
+      failure = { node = member.node, error = reply.value }
+    end
   end
   return replies, failure
 end
@@ -462,11 +468,16 @@ local function abandon(reload, steps, failure)
   local client, lost = reload.client, first_lost(reload)
   if lost then
     client.err("dozor: the reload failed while a node was unavailable: %s\n", lost)
+  elseif is_missed_save(failure) then -- control/serve.lua names the children
+    client.err "dozor: a child has missed its last save, so no further child was restarted\n"
   else
     client.err("dozor: %s\n", failure_text(failure))
   end
 
+  -- The old code does the saving, so an undo would not help, and the new code may be its repair.
   local can_undo = reload.plan.is_reversible and reload.phase ~= "ending"
+  local stops_for_save = is_missed_save(failure) and not lost
+  can_undo = can_undo and not stops_for_save
   reload.phase = "ending"
   can_undo = can_undo and not undo_strands_workflows(reload, steps)
   local undo_failures = can_undo and undo(reload, steps) or {}
@@ -476,6 +487,9 @@ local function abandon(reload, steps, failure)
   client.audit("reload " .. reload.plan.outcome)
   if is_cut_off then
     client.err("  the reload may be unfinished on the other nodes; run again on one of them: dozor reload\n")
+  elseif stops_for_save then
+    client.err "  the reload is unfinished; to finish it, run again: dozor reload\n"
+    client.err "  to carry on despite further losses: dozor reload --force\n"
   elseif not can_undo then
     client.err("  the reload has stopped, and cannot be undone; to finish it, run again: dozor reload\n")
     if is_start_failure(failure.error) then

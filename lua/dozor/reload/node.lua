@@ -8,6 +8,7 @@ local code = require "dozor.runtime.release.code"
 local common = require "dozor.inspect.queries.common"
 local coordinator = require "dozor.routing.coordinator"
 local find = require "dozor.inspect.find"
+local missed_saves = require "dozor.planned.missed_saves"
 local new_errors = require "dozor.inspect.new_errors"
 local outdated = require "dozor.inspect.outdated"
 local paths = require "dozor.runtime.path"
@@ -138,7 +139,7 @@ function handle.is_storeless(reload, name) return code.evaluate(reload.reading, 
 
 function handle.has_new_spec(reload, path) return project.has_new_spec(reload.project, path) end
 
----@param scope? dozor.inspect.ErrorScope nil if new errors are accepted
+---@param scope? dozor.inspect.ErrorScope nil with `--force`, which accepts new errors and missed saves
 function handle.take(reload, scope)
   process.trap_exit(true) -- from now on, a request runs to its end even if the reload's node is lost
   update.protect()
@@ -149,6 +150,7 @@ function handle.take(reload, scope)
   code.take(reload.reading)
   reload.watch = util.merge(update.new_watch(), { roots = {}, started_at = core.now() })
   reload.watch.check = scope and function() new_errors.check(scope) end
+  reload.watch.saves = scope and missed_saves.watch()
   project.find_unstaged(reload.project)
 end
 

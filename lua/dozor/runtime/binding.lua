@@ -69,7 +69,10 @@ local function callbacks_of(name, behavior, is_unit)
   local function before_move(_, state, from)
     return behavior.before_move(state, from) == core.NOREPLY and core.NOREPLY or true
   end
-  return setmetatable({ ["\nbefore_move"] = before_move }, { __index = behavior })
+  return setmetatable(
+    { ["\nbefore_move"] = before_move, ["\nhas_live_state"] = true },
+    { __index = behavior }
+  )
 end
 
 local function bind_value(name, value, is_local, is_unit)

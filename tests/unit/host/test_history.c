@@ -65,6 +65,33 @@ static void child_events_evict_only_older_child_events(void **state)
     assert_int_equal(h.children.bytes, 0);
 }
 
+static void expect_missed(const struct history *h, uint64_t after, const char *text)
+{
+    struct build b = BUILD_EMPTY;
+    char got[1024];
+    history_build_missed_saves(h, &b, after);
+    assert_int_equal(build_done(&b), OK);
+    term_print(b.buf->data, b.buf->len, got, sizeof got);
+    assert_string_equal(got, text);
+    build_fini(&b);
+}
+
+static void missed_saves_are_counted_and_listed_apart_from_the_events(void **state)
+{
+    (void)state;
+    struct history h;
+    history_init(&h);
+    expect_missed(&h, 0, "{count = 0, list = {}}");
+
+    for (uint64_t i = 1; i <= HISTORY_MISSED_SAVES + 1; i++)
+        add(&h, "save_missed", i, "");
+    expect(&h, 0, "{}");
+    expect_missed(&h, UINT64_MAX, "{count = 1001, list = {}}");
+    expect_missed(&h, 1000,
+                  "{count = 1001, list = {{timestamp = 1001, seq = 1006, type = \"save_missed\"}}}");
+    history_fini(&h);
+}
+
 static void loss_outlasts_other_events_and_nodes_that_come_and_go(void **state)
 {
     (void)state;
@@ -132,6 +159,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(events_can_be_listed_from_a_given_time),
         cmocka_unit_test(child_events_evict_only_older_child_events),
+        cmocka_unit_test(missed_saves_are_counted_and_listed_apart_from_the_events),
         cmocka_unit_test(loss_outlasts_other_events_and_nodes_that_come_and_go),
         cmocka_unit_test(large_events_count_by_their_bytes),
         cmocka_unit_test(any_number_of_restarts_and_moves_is_counted_for_a_day),

@@ -82,6 +82,7 @@ local last_read_at = -math.huge -- the send time of the last renewal that got a 
 local watched_since = -math.huge -- when this node has last lost a node, or has met an unverified one
 local unverified = {} -- holder -> { since, is_logged }, for the ready peers that are unverified
 local lost_at = {} -- node id -> when the node was lost, for the losses since `last_read_at`
+local has_left = {} -- node id -> true, for the nodes that have said goodbye, but whose leases remain
 local must_read = false -- a peer has reported the end of a lease since the last renewal was sent
 
 local identity -- of this node's store, if it has one
@@ -360,7 +361,11 @@ local function is_isolated()
   end
 
   if not has_lapsed() then return false end -- it may have been renewed while `cluster.nodes` waited
-  return next(missing) ~= nil or not sees_all_holders()
+  if next(missing) then return true end
+
+  -- A node that leaves during an outage cannot delete its lease, but will never use it again.
+  local function is_accounted_for(holder) return is_connected(holder) or has_left[lease.node_of(holder)] end
+  return #lease.unreachable(state, is_accounted_for) > 0
 end
 
 --- Logs that the lease has lapsed, or that it has been renewed since. `give_up` logs the loss of a lease.
@@ -603,6 +608,9 @@ local function renew()
   for node, at in pairs(lost_at) do
     if at < last_read_at then lost_at[node] = nil end
   end
+  for node in pairs(has_left) do
+    if not M.has_lease(node) then has_left[node] = nil end
+  end
   tasks.wake(renewed)
 
   if not state.id and phase == "renewing" then return try_to_acquire(decision.unreachable) end
@@ -758,6 +766,7 @@ function M.on_node_down(event)
   if phase == "renewing" then
     local may_be_running = event.reason ~= "goodbye"
     lost_at[event.node_id] = may_be_running and core.boot_ms() or nil
+    has_left[event.node_id] = not may_be_running or nil
   end
 
   watched_since = core.now()

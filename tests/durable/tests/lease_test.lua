@@ -64,6 +64,18 @@ test("a node without the store keeps its helpers while nodes join and leave grac
   end)
 end)
 
+test("a node without the store keeps its helpers when a node whose lease it has read leaves gracefully", function()
+  local helper, c = helper_of_child(), test.start_node()
+  wait_for_lease(c)
+  dozor.sleep(2 * lease.RENEW_MS)
+  without_leases(function()
+    dozor.cast(dozor.spawn("agent", {}, { node = c }), { "shutdown", 0 })
+    test.eventually(function() return dozor.cluster.node(c).status == "down" end)
+    dozor.sleep(2 * lease.EXPIRE_MS)
+    test.equal(dozor.alive(helper), true)
+  end)
+end)
+
 test("a node without the store keeps its helpers if the leases have shown that a lost node has none", function()
   local helper, c = helper_of_child(), test.start_node()
   wait_for_lease(c)

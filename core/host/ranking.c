@@ -3,6 +3,7 @@
 #include <string.h>
 #include "base/alloc.h"
 #include "base/err.h"
+#include "proc/handover.h"
 #include "proc/links.h"
 #include "proc/process.h"
 #include "proc/send.h"
@@ -11,7 +12,7 @@
 #include "term/read.h"
 #include "vm/hooks/weigh.h"
 
-enum key { BY_MAILBOX, BY_MEMORY, BY_HANDLED, BY_BEHAVIOR, BY_OUTDATED };
+enum key { BY_MAILBOX, BY_MEMORY, BY_HANDLED, BY_BEHAVIOR, BY_OUTDATED, BY_LIVE_STATE };
 
 /* The number of messages that a process had handled at the time of a ranking. */
 struct mark {
@@ -81,6 +82,7 @@ static uint64_t score_of(struct ranking *r, struct thread *t, struct proc *p)
     case BY_HANDLED:
     case BY_BEHAVIOR:
     case BY_OUTDATED:
+    case BY_LIVE_STATE:
         break;
     }
     return handled_since(r, p);
@@ -178,23 +180,30 @@ struct ranking_args {
     size_t marks_len;
 };
 
-/* One page of the processes whose code is outdated. */
-struct outdated {
+/* One page of the processes whose code is outdated, or that have live state. */
+struct page {
+    enum key by;
     const uint8_t *revisions; /* an encoded map from a behaviour's name to its current revision */
     size_t revisions_len;
     uint32_t first_slot, next_slot, count;
     struct build entries;
 };
 
-static void add_if_outdated(void *ctx, struct thread *t, struct proc *p)
+static bool is_outdated(const struct page *o, const struct handlers *h)
 {
-    struct outdated *o = ctx;
     int64_t revision;
-    if (o->count == OUTDATED_PAGE || p->pid.slot < o->first_slot || p->kind != &vm_kind)
+    return read_find_int(o->revisions, o->revisions_len, h->name, &revision) && revision != h->revision;
+}
+
+static void add_to_page(void *ctx, struct thread *t, struct proc *p)
+{
+    struct page *o = ctx;
+    if (o->count == RANKING_PAGE || p->pid.slot < o->first_slot || p->kind != &vm_kind)
         return;
     const struct handlers *h = p->kind_state;
-    if (!h || process_rank(p) != RANK_USER ||
-        !read_find_int(o->revisions, o->revisions_len, h->name, &revision) || revision == h->revision)
+    if (!h || process_rank(p) != RANK_USER)
+        return;
+    if (o->by == BY_OUTDATED ? !is_outdated(o, h) : !handover_has_live_state(p))
         return;
 
     build_map(&o->entries, 4);
@@ -202,14 +211,14 @@ static void add_if_outdated(void *ctx, struct thread *t, struct proc *p)
     build_kstring(&o->entries, "behavior", h->name);
     build_kpid(&o->entries, "supervisor", &t->rt->nodes, p->parent);
     build_kpid(&o->entries, "spawner", &t->rt->nodes, links_spawner(p));
-    if (++o->count == OUTDATED_PAGE)
+    if (++o->count == RANKING_PAGE)
         o->next_slot = p->pid.slot + 1;
 }
 
-static void list_outdated(struct thread *t, const struct ranking_args *args, const uint8_t *revisions)
+static void list_page(struct thread *t, const struct ranking_args *args, const uint8_t *revisions)
 {
-    struct outdated o = {revisions, args->marks_len, args->first_slot, .entries = BUILD_EMPTY};
-    sched_each_process(worker_of_thread(t), add_if_outdated, &o);
+    struct page o = {args->by, revisions, args->marks_len, args->first_slot, .entries = BUILD_EMPTY};
+    sched_each_process(worker_of_thread(t), add_to_page, &o);
 
     struct build b = BUILD_EMPTY;
     b.err = o.entries.err;
@@ -243,8 +252,8 @@ static void rank(struct thread *t, void *arg)
 {
     struct ranking_args args;
     memcpy(&args, arg, sizeof args);
-    if (args.by == BY_OUTDATED) {
-        list_outdated(t, &args, (const uint8_t *)arg + sizeof args);
+    if (args.by == BY_OUTDATED || args.by == BY_LIVE_STATE) {
+        list_page(t, &args, (const uint8_t *)arg + sizeof args);
         return;
     }
     struct ranking *r = ranking_new(&args, (const uint8_t *)arg + sizeof args);
@@ -264,7 +273,7 @@ static void rank(struct thread *t, void *arg)
 
 static enum key key_named(const struct msg *m)
 {
-    static const char *const names[] = {"mailbox", "memory", "handled", "behavior", "outdated"};
+    static const char *const names[] = {"mailbox", "memory", "handled", "behavior", "outdated", "live_state"};
     for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++)
         if (read_field_is(m->data, m->len, "by", names[i]))
             return i;

@@ -26,12 +26,15 @@ struct handover {
     uint32_t gone_node; /* the most recent sender's node that was found to be disconnected */
     bool is_final;      /* the process gets no successor */
     bool serves_names;  /* this round is longer than the callers of a name would wait */
+    bool holds_timers;  /* other children may stop for good, so its own timers begin no more work */
     bool was_busy;      /* the process owed a reply after its previous turn */
 
     uint64_t callback_ref;  /* of the latest call of `before_move`, or 0 */
     uint32_t callback_turn; /* the value of proc.handled once the process has taken that call */
     uint64_t last_turn_ms;  /* from then on, the process skips to its last turn; 0 until it is stopped */
     bool is_saved;          /* the latest turn that has finished was such a call */
+    uint32_t call_turn;     /* the value of proc.handled once the process has taken its latest other call */
+    bool follows_call;      /* `before_move` only saves what that call has changed, and cannot defer */
     bool has_last_turn;     /* that call is the one before the STOP */
 };
 
@@ -110,6 +113,7 @@ static void queue_callback(struct thread *t, struct proc *p, bool is_last)
 
     h->callback_turn = p->handled + 1;
     h->has_last_turn = is_last;
+    h->follows_call = false;
 }
 
 static bool awaits_callback(const struct proc *p)
@@ -125,6 +129,24 @@ static bool needs_last_turn(const struct proc *p)
 {
     const struct handover *h = p->handover;
     return h->callback_ref != 0 && !h->has_last_turn && p->handled != h->callback_turn;
+}
+
+/* Notes the end of a turn. On a stopping node, `before_move` follows every call, because the next handler may wait
+ * for a child that has gone, and never finish. */
+static void note_turn_ended(struct thread *t, struct proc *p)
+{
+    struct handover *h = p->handover;
+    h->is_saved = h->callback_ref != 0 && p->handled == h->callback_turn;
+    if (h->is_saved && h->follows_call)
+        msg_free(calls_remove(&p->calls, p->pid, h->callback_ref));
+
+    bool was_call = h->call_turn != 0 && p->handled == h->call_turn;
+    if (!was_call || h->has_last_turn || !atomic_load(&t->rt->is_stopping))
+        return;
+    if (handover_has_live_state(p) && !awaits_callback(p)) {
+        queue_callback(t, p, false);
+        h->follows_call = true;
+    }
 }
 
 static bool is_last_turn_due(const struct rt *rt, const struct handover *h)
@@ -188,6 +210,9 @@ static bool owes_reply(const struct proc *p)
 static bool must_handle(const struct rt *rt, const struct proc *p, const struct msg *m, bool is_busy)
 {
     const struct handover *h = p->handover;
+    bool is_own_timer = m->kind == MSG_SEND && m->ref == SEND_BY_OWN_TIMER;
+    if (is_own_timer && h->holds_timers)
+        return is_busy;
     if (h->state == HANDOVER_OPEN || is_orphan(rt, m) || is_urgent(rt, h, m))
         return true;
 
@@ -201,7 +226,6 @@ static bool must_handle(const struct rt *rt, const struct proc *p, const struct 
         bool is_served = h->state == HANDOVER_SERVING || (h->serves_names && msg_is_by_name(m));
         return is_backlog || (is_served && is_busy);
     }
-    bool is_own_timer = m->kind == MSG_SEND && m->ref == SEND_BY_OWN_TIMER;
     if (!is_own_timer && (h->state == HANDOVER_STOPPING || pid_is_none(h->requester)))
         return true;
     return h->marker || is_busy;
@@ -240,6 +264,7 @@ static bool find_next_turn(struct thread *t, struct proc *p, bool is_busy)
         } else if (!is_hurried && needs_earlier_messages(t->rt, h, m)) {
             restore(p);
         } else if (!is_hurried && must_handle(t->rt, p, m, is_busy)) {
+            h->call_turn = m->kind == MSG_CALL ? p->handled + 1 : 0;
             return true;
         } else {
             deadline_excuse_one(m);
@@ -253,14 +278,17 @@ static bool find_next_turn(struct thread *t, struct proc *p, bool is_busy)
 void handover_sift(struct thread *t, struct proc *p)
 {
     struct handover *h = p->handover;
-    h->is_saved = h->callback_ref != 0 && p->handled == h->callback_turn;
+    note_turn_ended(t, p);
 
     if ((p->flags & PROC_STOP_MAILED) && h->is_final) {
         h->state = HANDOVER_OPEN;
         restore(p);
     }
     if (h->state == HANDOVER_OPEN) {
-        find_next_turn(t, p, false);
+        bool needs_timers = h->holds_timers && owes_reply(p);
+        if (needs_timers)
+            restore(p);
+        find_next_turn(t, p, needs_timers);
         if (!awaits_callback(p))
             reply_to_requester(t, p);
         return;
@@ -483,8 +511,34 @@ static void open_mailbox(struct thread *t, struct proc *p)
         reply_to_requester(t, p);
 }
 
+/* Handles the mode "save". It has no time limit, because the node is stopping. */
+static int take_save_request(struct thread *t, struct proc *p, const struct msg *m)
+{
+    if (!handover_has_live_state(p) || (p->flags & PROC_EXITING)) {
+        reply_true(t, p, m->from, m->ref);
+        return OK;
+    }
+    if (!p->handover && begin(t, p, m))
+        return ERR_NOMEM;
+
+    struct handover *h = p->handover;
+    h->holds_timers |= read_field_is_true(m->data, m->len, "holds_timers");
+
+    /* Another operation is already saving the process, and must keep its mode and its reply. */
+    if (h->state != HANDOVER_OPEN || (p->flags & PROC_STOP_MAILED)) {
+        reply_true(t, p, m->from, m->ref);
+        return OK;
+    }
+    h->requester = m->from;
+    h->ref = m->ref;
+    return OK;
+}
+
 static int take_request(struct thread *t, struct proc *p, const struct msg *m)
 {
+    if (read_field_is(m->data, m->len, "mode", "save"))
+        return take_save_request(t, p, m);
+
     bool is_last = read_field_is(m->data, m->len, "mode", "last");
     if (is_last || read_field_is(m->data, m->len, "mode", "final")) {
         if (is_last && !(p->flags & (PROC_PLAIN | PROC_EXITING)))

@@ -17,6 +17,7 @@
  * A child has *live state* if only that call or a checkpoint saves it. If it exits during a handover, and another
  * turn has finished since that call, it has *missed its last save*. That is logged, and reported to the event hub.
  * A `terminate` that knows better may change proc.misses_save, also in a stop without a handover.
+ * On a stopping node, `before_move` also runs after each further call to such a child.
  *
  * REQ_HAND_OVER is { mode =, group =, backlog_ms =, limit_ms = }. The group consists of the pids in the list
  * `group`, and of their descendants on this node.
@@ -26,6 +27,8 @@
  *   "hold"     The same, but it takes no messages for its address. Use this if new calls keep arriving before
  *              the earlier ones are answered.
  *   "open"     The process takes all messages. The reply is true when `before_move` has replied.
+ *   "save"     Like "open", for a stopping node and a process with live state. The reply comes between two turns.
+ *              With `holds_timers = true`, the process sets its own timers aside unless it owes a reply.
  *   "cancel"   The handover ends.
  *
  * Two more modes begin no handover, but qualify the next stop:

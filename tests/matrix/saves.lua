@@ -193,6 +193,51 @@ local function define(style, kind, parent)
     test.equal(count_of(ask_all "get", 1), COUNT - 1)
   end)
 
+  --- Starts the child that the rooms call in each tick. It can run only on B and C.
+  local function start_board()
+    local where = { where = { role = "work" } }
+    S.start_shared { name = "boards", children = { { id = "top", behavior = "room", node_selector = where } } }
+    dozor.call(dozor.address("boards", "top"), "get")
+  end
+
+  it("rooms that get calls and use a shared child in each tick lose nothing when all their nodes stop", function()
+    start()
+    start_board()
+    ask_all "tick"
+    local answered, is_stopping = ask_all "get", false
+    for i = 1, COUNT do
+      dozor.spawn(function()
+        local pid = dozor.whereis(address(i))
+        while true do
+          local ok, value = pcall(dozor.call, pid, "add")
+          if not ok then return assert(is_stopping, value) end
+          answered[i] = value
+          dozor.sleep(20)
+        end
+      end)
+    end
+
+    dozor.sleep(1000)
+    is_stopping = true
+    local log = cluster.bounce({ B, C }).text
+    assert(not log:find "unsaved state" and not log:find "busy", log)
+    test.equal(ask_all "get", answered)
+  end)
+
+  it("on a stopping node, a call is saved before the next handler can hang", function()
+    start()
+    dozor.cast(address(2), "hang") -- keeps the node waiting for the first saves
+    local pid = dozor.whereis(address(1))
+    dozor.spawn(function()
+      dozor.sleep(1000)
+      test.equal(dozor.call(pid, "add"), 2)
+      dozor.cast(pid, "hang")
+    end)
+    local log = cluster.bounce({ B }).text
+    assert(not log:find("unsaved state child=" .. path(1)), log)
+    test.equal(ask(1, "get"), 2)
+  end)
+
   if style == "checkpoint" then
     it("stop saves, and fails if it cannot", function()
       start()

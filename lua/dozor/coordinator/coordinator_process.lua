@@ -84,6 +84,7 @@ local requests = require "dozor.coordinator.requests"
 local restart_counts = require "dozor.coordinator.restart_counts"
 local routes = require "dozor.coordinator.routes"
 local scan = require "dozor.coordinator.scan"
+local shutdown_saves = require "dozor.coordinator.shutdown_saves"
 local start_order = require "dozor.routing.start_order"
 local tasks = require "dozor.runtime.tasks"
 local units = require "dozor.coordinator.units"
@@ -458,9 +459,12 @@ local function announce_stopping()
   peers.announce()
 end
 
+waiting.save_live_state = shutdown_saves.save_here
+
 --- The shutdown step that moves this node's units to other nodes, and stops those that none accepts.
 local function evacuate(deadline)
   local level = next(peers.others) and log.info or log.debug
+  local closing_peers = shutdown_saves.save_before_closing(deadline)
   waiting.flush()
   me.is_stopping = true
   me.is_closed = true
@@ -468,7 +472,7 @@ local function evacuate(deadline)
 
   local count = claims.count_units()
   local began = core.now()
-  local moves = mover.evacuate(deadline)
+  local moves = mover.evacuate(deadline, closing_peers)
   if count > 0 then
     local fields = { ended = count, moved = #moves, ms = core.now() - began }
     level("shutdown: stopped this node's children of shared supervisors", fields)

@@ -37,6 +37,7 @@ local peers = require "dozor.coordinator.peers"
 local requests = require "dozor.coordinator.requests"
 local tasks = require "dozor.runtime.tasks"
 local units = require "dozor.coordinator.units"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -81,6 +82,7 @@ local SAME_NODE = { code = "no_available_node", message = "placed on the same no
 ---deadline, a unit that is busy for REBALANCE_WAIT_MS is not moved.
 ---@field deadline? number
 ---@field leaves? boolean do not choose this node
+---@field excluded? table<string, true> the ids of other nodes not to choose
 ---@field must_stop? boolean stop a unit that no other node accepts
 ---@field dry_run? boolean
 ---@field slot_ms? number default SLOT_MS
@@ -337,7 +339,7 @@ local function move_unit(unit, options)
   if not units.begin_operation(unit, "move") then return end
 
   local request = request_for(unit, options.cause)
-  local excluded = { [core.node()] = options.leaves }
+  local excluded = util.merge({ [core.node()] = options.leaves }, options.excluded or {})
 
   -- A hurried unit will be released, so no node has to agree. The selector still runs, because a unit that
   -- gets no successor must handle all its messages.
@@ -531,11 +533,13 @@ end
 
 --- Stops every unit of this node, and starts it on another node where possible before the deadline.
 ---@param deadline number the latest time at which busy units are interrupted, on the clock of `core.now`
+---@param excluded table<string, true> the ids of the nodes not to choose
 ---@return dozor.coordinator.Move[]
-function M.evacuate(deadline)
+function M.evacuate(deadline, excluded)
   local list = units.list()
   local reserve = reserve_for(list, deadline - core.now())
-  local options = { cause = "shutdown", leaves = true, must_stop = true, reserve = reserve }
+  local options =
+    { cause = "shutdown", leaves = true, must_stop = true, reserve = reserve, excluded = excluded }
 
   -- Busy units must not use up the reserve.
   local left_ms = deadline - core.now()

@@ -241,6 +241,35 @@ function M.announce(handover)
   ask(tree, tree.members, "open", math.huge)
 end
 
+--- Calls `fn(entry)` for each of a worker's children with live state, until the deadline.
+local function each_with_live_state(worker, deadline, fn)
+  local query = { thread = worker.index, by = "live_state", limit = 1, first_slot = 0 }
+  repeat
+    local timeout_ms = math.max(deadline - core.now(), LAST_ROUND_MS)
+    ---@type boolean, any
+    local ok, page = pcall(request.call, core.system(), request.PROCESSES, query, timeout_ms)
+    if not ok then return end -- a long handler is blocking the worker
+
+    each(page.list, fn)
+    query.first_slot = page.next_slot
+  until page.next_slot == 0
+end
+
+--- Has all children with live state on this stopping node save it, under any supervisor, and waits for that
+--- until the deadline. They go on taking messages.
+---@param deadline number
+---@param holds_timers boolean their own timers no longer fire, unless they have deferred calls
+function M.save_node(deadline, holds_timers)
+  local options = { mode = "save", holds_timers = holds_timers }
+  local function save(entry)
+    local timeout_ms = deadline - core.now()
+    if timeout_ms > 0 then pcall(request.call, entry.pid, request.HAND_OVER, options, timeout_ms) end
+  end
+
+  local workers = request.call(core.system(), request.STATS_HOST).workers
+  each(workers, function(worker) each_with_live_state(worker, deadline, save) end)
+end
+
 --- Lets the children handle all messages again. Call this if they are not going to be stopped.
 ---@param handover dozor.planned.Handover
 function M.cancel(handover)

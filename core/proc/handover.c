@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/log.h"
 #include "proc/deadline.h"
+#include "proc/lease.h"
 #include "proc/delay.h"
 #include "proc/request.h"
 #include "proc/send.h"
@@ -580,8 +581,7 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
         h->state = holds ? HANDOVER_HOLDING : HANDOVER_SERVING;
 
     /* A shutdown does not wait for an unavailable store, unless `before_move` may have something to save. */
-    bool awaits_store =
-        (p->role & ROLE_PAUSED) || (p->state == PROC_WAITING && (p->flags & PROC_INTERRUPTIBLE));
+    bool awaits_store = lease_is_awaited(p) || (p->state == PROC_WAITING && (p->flags & PROC_INTERRUPTIBLE));
     if (h->is_final && awaits_store && !has_callback(p))
         reply_to_requester(t, p);
     return OK;

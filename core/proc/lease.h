@@ -1,5 +1,5 @@
 /* lease.h - pauses guarded processes while the host's lease is not valid.
- * Owns:    rt.lease_until_ns, rt.lease_generation, and each thread's list of paused processes.
+ * Owns:    the fields rt.lease_*, and each thread's lists of paused processes and held waits.
  * Threads: lease_set, lease_extend and lease_fence run on any thread; the other functions run on the thread
  *          of the process.
  * Fails:   never.
@@ -13,7 +13,11 @@
  * callback always runs.
  *
  * A lease that has lapsed may be renewed, and its processes then resume. A lease that is lost ends its
- * generation: its processes never resume, so the node can take a new lease while they are still exiting. */
+ * generation: its processes never resume, so the node can take a new lease while they are still exiting.
+ *
+ * The timeout of a guarded process's request excludes the time without a valid lease, unless the process is
+ * stopping. That time is added when the timer fires. If the lease is not valid then, the wait is *held*: the
+ * rest of its timeout begins at the next renewal. */
 #ifndef PROC_LEASE_H
 #define PROC_LEASE_H
 
@@ -47,6 +51,26 @@ static inline bool lease_allows(const struct rt *rt, const struct proc *p)
     return lease_is_valid(rt) && !lease_is_lost(rt, p);
 }
 
+/* True if the process is paused, or is in a held wait and so cannot continue without a lease either. */
+static inline bool lease_is_awaited(const struct proc *p)
+{
+    return (p->role & ROLE_PAUSED) || (p->state == PROC_WAITING && p->wait->timed && p->wait->is_held);
+}
+
+/* Returns the total time without a valid lease. It includes a lapse by the time that the lease is renewed. */
+static inline uint64_t lease_lapsed_ns(const struct rt *rt)
+{
+    /* relaxed: the store precedes that of the expiry time, which lease_is_valid loads. */
+    return atomic_load_explicit(&rt->lease_lapsed_ns, memory_order_relaxed);
+}
+/* True if the timeouts of the process's requests exclude that time. */
+static inline bool lease_extends_timeouts(const struct proc *p)
+{
+    return (p->role & ROLE_GUARDED) && !(p->flags & (PROC_EXITING | PROC_STOP_MAILED));
+}
+/* Call when the timer of a wait has fired. Returns true if the wait goes on, because the lease has lapsed. */
+bool lease_extend_wait(struct thread *t, struct wait *w);
+
 /* Pauses a running process after lease_allows has returned false for it. The process becomes ready again when
  * the lease is renewed, or when the process must exit. */
 void lease_pause(struct thread *t, struct proc *p);
@@ -56,7 +80,7 @@ void lease_resume(struct thread *t, struct proc *p);
 /* Sets the time at which the lease expires, on the env_boot_ns clock. 0 means that there is no lease, and
  * TIME_FOREVER means that the lease never expires. */
 void lease_set(struct thread *t, uint64_t until_ns);
-/* Postpones the expiry time, unless the lease of this generation has been lost or another thread sets it. */
+/* Postpones the expiry time, unless the lease of this generation has been lost. */
 void lease_extend(struct thread *t, uint8_t generation, uint64_t until_ns);
 /* Ends the generation of a lost lease. The caller must stop the guarded processes. */
 void lease_fence(struct thread *t);

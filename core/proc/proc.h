@@ -62,7 +62,7 @@ enum proc_flag {
 enum proc_role {
     ROLE_GUARDED = 1,      /* runs only while the host's lease is valid (lease.h) */
     ROLE_PAUSED = 2,       /* the process is READY, but is listed in thread.paused instead of the run queue */
-    ROLE_REMOTE_CHILD = 4, /* guarded, and part of a unit that another node holds (lease.h) */
+    ROLE_REMOTE_CHILD = 4, /* a remote child (lease.h) or a guarded helper: exits when the lease is lost */
     ROLE_LEAVING = 8,      /* `handover` is set (handover.h) */
     ROLE_HELPER = 16,      /* makes one of the calls of a callback's `call_all` (vm/hooks/activity.h) */
     ROLE_FINDABLE =
@@ -87,10 +87,12 @@ struct wait {
     bool replied; /* the reply has arrived (and may already have been consumed) */
     bool timed_out;
     bool woken;
-    bool addressed; /* the wait is for a call that was sent to an address */
-    bool timed;     /* `timer` may be running */
-    bool listed;    /* `remote` is in a list */
-    bool relays;    /* `target` is starting in place of this process (relay.h) */
+    bool addressed;     /* the wait is for a call that was sent to an address */
+    bool timed;         /* `timer` may be running */
+    bool listed;        /* `remote` is in a list */
+    bool relays;        /* `target` is starting in place of this process (relay.h) */
+    bool is_held;       /* with `timed`: the timer is in thread.held_waits (lease.h) */
+    uint64_t lapsed_ns; /* with `timed`: lease_lapsed_ns when the timer was started */
     uint64_t ref;
     struct pid target; /* for a call: the callee; the wait ends if the callee's node is lost */
     struct msg *reply; /* the reply; the wait owns it until the process consumes it */

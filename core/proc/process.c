@@ -309,7 +309,7 @@ static void on_stop(struct thread *t, struct proc *p, struct msg *m)
     bool is_interruptible =
         is_plain || !is_started || (p->flags & PROC_INTERRUPTIBLE) || lease_is_lost(t->rt, p);
     bool is_in_interruptible_wait = p->state == PROC_WAITING && is_interruptible;
-    if (has_never_run || is_in_interruptible_wait || (p->flags & PROC_EXITING) || (p->role & ROLE_PAUSED)) {
+    if (has_never_run || is_in_interruptible_wait || (p->flags & PROC_EXITING) || lease_is_awaited(p)) {
         process_stop(t, p, m);
         return;
     }
@@ -605,7 +605,7 @@ static const char *status_of(const struct proc *p)
 {
     if (p->flags & PROC_EXITING)
         return "stopping";
-    if (p->role & ROLE_PAUSED)
+    if (lease_is_awaited(p))
         return "paused";
     if (!(p->flags & PROC_STARTED))
         return "starting";

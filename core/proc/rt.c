@@ -39,6 +39,7 @@ int rt_init(struct rt *rt, const struct env *env, const struct log *log)
     atomic_init(&rt->next_ref, 1);
     atomic_init(&rt->lease_until_ns, TIME_FOREVER);
     atomic_init(&rt->lease_generation, 0);
+    pthread_mutex_init(&rt->lease_lock, NULL);
     pthread_mutex_init(&rt->system_processes_lock, NULL);
     map_init(&rt->system_processes);
     table_init(&rt->table);
@@ -70,6 +71,7 @@ void rt_fini(struct rt *rt)
     table_fini(&rt->table);
     nodes_fini(&rt->nodes);
     pthread_mutex_destroy(&rt->system_processes_lock);
+    pthread_mutex_destroy(&rt->lease_lock);
 }
 
 void thread_init(struct thread *t, struct rt *rt, uint32_t index)
@@ -79,6 +81,7 @@ void thread_init(struct thread *t, struct rt *rt, uint32_t index)
     t->index = index;
     list_init(&t->runq);
     list_init(&t->paused);
+    list_init(&t->held_waits);
     heap_init(&t->timers);
     list_init(&t->lazy);
     list_init(&t->remote);

@@ -54,10 +54,11 @@ enum reason {
 struct thread {
     struct rt *rt;
     uint32_t index;
-    bool in_turn;       /* a Lua or C process is currently running on this thread */
-    bool unflushed;     /* a message to another node may be buffered until ports.flush */
-    struct list runq;   /* ready processes of this thread (proc.run) */
-    struct list paused; /* ready processes that are waiting for a valid lease (lease.h) */
+    bool in_turn;           /* a Lua or C process is currently running on this thread */
+    bool unflushed;         /* a message to another node may be buffered until ports.flush */
+    struct list runq;       /* ready processes of this thread (proc.run) */
+    struct list paused;     /* ready processes that are waiting for a valid lease (lease.h) */
+    struct list held_waits; /* waits whose timeouts stand still until then (wait.timer.lazy) */
     struct heap timers;
     struct list lazy;            /* timers not armed yet (timer.h) */
     struct list remote;          /* links and monitors with processes of other nodes (proc_link.remote) */
@@ -166,9 +167,12 @@ struct rt {
     _Atomic uint64_t next_ref;        /* the next ref number; ref numbers are unique within this host */
     _Atomic uint64_t lease_until_ns;  /* see lease.h */
     _Atomic uint8_t lease_generation; /* see lease.h */
-    _Atomic int64_t wall_offset_ms;   /* see rt_set_wall_offset */
-    _Atomic int64_t wall_base_ms; /* the corrected wall clock minus env_now_ms at that call; 0 before it */
-    atomic_bool is_stopping;      /* the host's graceful shutdown has begun */
+    _Atomic uint64_t lease_lapsed_ns; /* the total time without a valid lease, up to lease_set_ns */
+    uint64_t lease_set_ns;            /* when lease_until_ns was last set */
+    pthread_mutex_t lease_lock;     /* protects lease_set_ns, and admits one change of the lease at a time */
+    _Atomic int64_t wall_offset_ms; /* see rt_set_wall_offset */
+    _Atomic int64_t wall_base_ms;   /* the corrected wall clock minus env_now_ms at that call; 0 before it */
+    atomic_bool is_stopping;        /* the host's graceful shutdown has begun */
     atomic_bool
         /* A system call made by user code is still running in libuv's thread pool, and the host's shutdown is
          * waiting for that call. */

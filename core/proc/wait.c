@@ -1,5 +1,6 @@
 #include "proc/wait.h"
 
+#include "proc/lease.h"
 #include "proc/send.h"
 
 static void wait_timed_out(struct thread *t, struct timer *timer)
@@ -7,6 +8,9 @@ static void wait_timed_out(struct thread *t, struct timer *timer)
     struct wait *w = container_of(timer, struct wait, timer);
     if (w->woken) /* the wait has ended in time, but other processes have run first */
         return;
+    if (lease_extend_wait(t, w))
+        return;
+
     w->timed_out = true;
     process_wake(t, w->proc);
 }
@@ -15,6 +19,8 @@ void process_time_wait(struct thread *t, struct wait *w, uint64_t timeout_ns)
 {
     ASSERT(!w->timed);
     w->timed = true;
+    w->is_held = false;
+    w->lapsed_ns = lease_lapsed_ns(t->rt);
     timer_init(&w->timer, wait_timed_out);
     timer_start_lazy(t, &w->timer, timeout_ns);
 }

@@ -419,9 +419,12 @@ function M.call_all(dests, msg, options, extra)
     end
   end
   local trace = core.trace()
+  local lapsed_ms, generation = core.lapsed_ms()
   local function call_one(dest)
     core.set_trace(trace)
-    local ok, reply = pcall(M.call, dest, msg, with_timeout(options, remaining(deadline)))
+    if generation then core.guard_helper(generation) end -- so that its timeout runs as the caller's would
+    local left_ms = remaining(deadline and deadline + math.max(core.lapsed_ms() - lapsed_ms, 0))
+    local ok, reply = pcall(M.call, dest, msg, with_timeout(options, left_ms))
     local results = ok and replies or failures
     results[dest] = reply
     left = left - 1

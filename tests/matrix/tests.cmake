@@ -7,6 +7,7 @@ dz_test(matrix/pairs LABELS release_only ENVIRONMENT DOZOR_TEST_WORKERS=8 COMMAN
 dz_test(matrix/reloads LABELS first_tier COMMAND ${matrix} reloads.lua)
 dz_test(matrix/strategies LABELS first_tier COMMAND ${matrix} strategies.lua)
 dz_test(matrix/saves LABELS release_only COMMAND ${matrix} saves.lua)
+dz_test(matrix/outages LABELS release_only COMMAND ${matrix} outages.lua)
 dz_test(matrix/corners LABELS first_tier WORKING_DIRECTORY ${CMAKE_CURRENT_LIST_DIR} COMMAND ${dozor} test corners.lua)
 
 # A mistake against each rule; see tests/sim/mutants.c. A build with sanitizers has no mutants.

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "proc/deadline.h"
+#include "proc/lease.h"
 #include "proc/request.h"
 #include "sched/sched.h"
 #include "vm/hooks/activity.h"
@@ -457,6 +458,7 @@ static int call(lua_State *L)
     if (!address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);
     vm->running->called_ns = vm->thread->now_ns;
+    vm->running->called_lapsed_ns = lease_lapsed_ns(vm->shared->rt);
     return send_call(L, vm, to, NULL, given != T_NIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0, 0);
 }
 

@@ -280,12 +280,14 @@ static int worker_of(lua_State *L)
     return 1;
 }
 
-/* called_at() -> the time, as in now(), at which the running process began its last call to an address */
+/* called_at() -> the time, as in now(), at which the running process began its last call to an address, and
+ * lapsed_ms() at that time */
 static int called_at(lua_State *L)
 {
     const struct co *co = vm_state(L)->running;
     lua_pushnumber(L, co ? (lua_Number)(co->called_ns / 1000000u) : 0);
-    return 1;
+    lua_pushnumber(L, co ? (lua_Number)(co->called_lapsed_ns / 1000000u) : 0);
+    return 2;
 }
 
 /* last_callee() -> the pid that the running process has called in its last wait */

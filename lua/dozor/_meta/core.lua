@@ -858,6 +858,7 @@ function core.worker_of(pid) end
 
 ---The time, on the clock of `now`, at which `call` last sent a call by address for this process.
 ---@return integer
+---@return integer lapsed_ms the total time without a valid lease until then
 function core.called_at() end
 
 ---The pid that this process has just called. Valid only until its next wait.
@@ -966,6 +967,15 @@ function core.lease_generation() end
 ---From now on, this process runs only while the lease of this generation is valid.
 ---@param generation integer
 function core.guard(generation) end
+
+---Like `guard`, but this process exits when that lease is lost.
+---@param generation integer
+function core.guard_helper(generation) end
+
+---The total time without a valid lease, if this process's calls exclude it from their timeouts, and else 0.
+---@return integer
+---@return integer? generation in the first case, that of the process's lease
+function core.lapsed_ms() end
 
 ---Declares the current lease lost, so that the processes that it guards never handle a message again. Remote
 ---children exit by themselves; the caller must stop the other processes.

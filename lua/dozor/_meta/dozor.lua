@@ -104,6 +104,9 @@ function dozor.send(dest, msg) end
 ---replies. The call fails with `overloaded`, and is not handled, if it has spent more than half its timeout
 ---in the child's mailbox and other calls are waiting behind it.
 ---
+---If the caller is durable or runs under a shared supervisor, its timeout excludes the time in which its node
+---has no valid lease, as in a database outage. That does not apply while the caller stops.
+---
 ---Raises `timeout`, `noproc`, `noconnection`, `overloaded`, `unhandled_call` and `call_failed` (with
 ---`reason`). Raises `bad_argument` if a process calls itself. A call to an address can also raise
 ---`supervisor_not_found`, `child_not_found` and `child_start_failed` (with `cause`). For an address, `noproc`

@@ -58,6 +58,7 @@ end
 ---@field timeout_ms number
 ---@field began number
 ---@field deadline number
+---@field lapsed_ms number `core.lapsed_ms` when the deadline was set
 ---@field has_id boolean
 ---@field is_repeatable boolean
 ---@field interruption? "harmless"|"stopped"|"lost" why an earlier attempt, which may have run, has ended
@@ -65,16 +66,26 @@ end
 ---@field lost? string the id of that attempt's node, if the node was lost
 
 ---@return dozor.routing.Call
-local function new_call(address, message, timeout_ms, began, has_id, is_repeatable)
+local function new_call(address, message, timeout_ms, has_id, is_repeatable, began, lapsed_ms)
   return {
     address = address,
     message = message,
     timeout_ms = timeout_ms,
     began = began,
     deadline = began + timeout_ms,
+    lapsed_ms = lapsed_ms,
     has_id = has_id,
     is_repeatable = is_repeatable,
   }
+end
+
+--- Postpones the deadline by the time without a valid lease (core/proc/lease.h). Returns true if it moves.
+---@param call dozor.routing.Call
+local function exclude_lapses(call)
+  local extra_ms = core.lapsed_ms() - call.lapsed_ms
+  if extra_ms <= 0 then return false end
+  call.deadline, call.lapsed_ms = call.deadline + extra_ms, call.lapsed_ms + extra_ms
+  return true
 end
 
 local function interruption_of(err)
@@ -140,6 +151,10 @@ local function after_failure(call, err, is_repeatable)
   end
   if err.code == "noproc" then return end -- no process has begun to handle the call
   if err.code == "timeout" then fail_timeout(address, call.timeout_ms) end
+
+  -- The callee knows only the deadline from before a lapse, so it may have shed a call that still has time.
+  if exclude_lapses(call) and err.code == "overloaded" then return end
+
   local interruption = interruption_of(err)
   is_repeatable = is_repeatable or err.interrupted == "deferred"
   if interruption and is_repeatable and take_retry(call, interruption) then
@@ -154,24 +169,36 @@ local function after_failure(call, err, is_repeatable)
   error(err, 0)
 end
 
+--- Returns true and the address's pid, or false and an error. Asks again if the lease has lapsed meanwhile,
+--- because the router refuses a call whose deadline comes before the child's next start.
+---@param call dozor.routing.Call
+---@return boolean, any
+local function ask_router(call, gone)
+  exclude_lapses(call)
+  local request = { address = call.address, gone = gone, deadline = call.deadline }
+  core.describe_wait("route", call.address)
+  local is_found, pid = pcall(send, core.router(), request, math.max(call.deadline - now(), 0))
+
+  if exclude_lapses(call) and not is_found and core.is_refusal(pid) then return ask_router(call, gone) end
+  return is_found, pid
+end
+
 --- Gets the address's pid from the router and calls that pid, repeating until there is a reply.
 ---@param call dozor.routing.Call
 local function call_slowly(call)
-  local address, timeout_ms, deadline = call.address, call.timeout_ms, call.deadline
+  local address, timeout_ms = call.address, call.timeout_ms
   local gone -- the pid that the last attempt could not reach
   while true do
-    local request = { address = address, gone = gone, deadline = deadline }
-    core.describe_wait("route", address)
-    local is_found, pid = pcall(send, core.router(), request, math.max(deadline - now(), 0))
+    local is_found, pid = ask_router(call, gone)
     if not is_found and call.interruption then check_retry_error(pid, address) end
     if not is_found and core.is_refusal(pid) then -- the router's error concerns the child's start
       pid.dest = address
       error(pid, 0)
     end
     if not is_found then after_failure(call, pid, false) end
-    if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
+    if now() >= call.deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
     if is_found then
-      local remaining_ms, age_ms = math.max(deadline - now(), 0), now() - call.began
+      local remaining_ms, age_ms = math.max(call.deadline - now(), 0), now() - call.began
       local ok, reply, has_reply = pcall(send, pid, call.message, remaining_ms, call.has_id, true, age_ms)
       if ok and has_reply then return reply end
       gone = nil
@@ -210,10 +237,10 @@ end
 M.check_options = check_options
 
 local function call_address(address, message, timeout_ms, has_id, is_repeatable)
-  local began = now()
+  local began, lapsed_ms = now(), core.lapsed_ms()
   local ok, reply, has_reply = pcall(send, address, message, timeout_ms, has_id, true)
   if ok and has_reply then return reply end
-  local call = new_call(address, message, timeout_ms, began, has_id, is_repeatable)
+  local call = new_call(address, message, timeout_ms, has_id, is_repeatable, began, lapsed_ms)
   if not ok then after_failure(call, reply, is_repeatable) end
   return call_slowly(call)
 end
@@ -223,7 +250,9 @@ end
 ---@param options? dozor.Time|dozor.CallOptions
 function M.call(dest, message, options)
   if type(options) ~= "table" then
-    return call_slowly(new_call(dest, message, limit(options, TIMEOUT_MS), now(), false, false))
+    return call_slowly(
+      new_call(dest, message, limit(options, TIMEOUT_MS), false, false, now(), core.lapsed_ms())
+    )
   end
   check_options(options, dest)
   local has_id = options.id ~= nil
@@ -276,7 +305,7 @@ function M.call_for_step(address, request) return call_address(address, request,
 function M.finish(address, message, timeout_ms)
   local ok, reply = pcall(result)
   if ok then return reply end
-  local call = new_call(address, message, limit(timeout_ms, TIMEOUT_MS), core.called_at(), false, false)
+  local call = new_call(address, message, limit(timeout_ms, TIMEOUT_MS), false, false, core.called_at())
   after_failure(call, reply, false)
   return call_slowly(call)
 end

@@ -1,4 +1,5 @@
 --- remote.lua - performs one action for the test on the node where it is spawned.
+local core = require "dozor.core"
 local dozor = require "dozor"
 
 local WORKERS = { plain = true, durable = true, saving = true, native = true, sibling = true }
@@ -16,6 +17,12 @@ function actions.census()
     end
   end
   return count
+end
+
+--- Makes every access of this worker to the simulated store fail, or work again.
+function actions.set_outage(has_outage)
+  core.working_sim_write = core.working_sim_write or core.sim_write
+  core.sim_write = has_outage and function() return false end or core.working_sim_write
 end
 
 return {

@@ -105,6 +105,36 @@ static void only_the_current_lease_can_be_extended(void **state)
     stepped_fini(&runtime);
 }
 
+static void a_timeout_stands_still_without_a_lease(void **state)
+{
+    (void)state;
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    runtime.rt.ports.thread_count = three_threads;
+    struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b');
+    a->proc.role |= ROLE_GUARDED;
+    lease_set(&runtime.threads[2], runtime.now_ns + 3 * STEPPED_MS);
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 10);
+    stepped_expect(&runtime, "b call -1;");
+
+    stepped_pass_ms(&runtime, 1000);
+    assert_true(lease_is_awaited(&a->proc));
+    assert_int_equal(timers_next(&runtime.threads[1]), TIME_FOREVER);
+
+    /* The second lapse ends before the timer fires. */
+    lease_set(&runtime.threads[2], runtime.now_ns + 2 * STEPPED_MS);
+    stepped_turn(&runtime);
+    stepped_pass_ms(&runtime, 5);
+    lease_set(&runtime.threads[2], TIME_FOREVER);
+    stepped_pass_ms(&runtime, 4);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "");
+
+    stepped_pass_ms(&runtime, 1);
+    stepped_expect(&runtime, "a timeout;");
+    stepped_fini(&runtime);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -113,6 +143,7 @@ int main(void)
         cmocka_unit_test(a_paused_process_stops_without_handling_its_messages),
         cmocka_unit_test(a_new_lease_does_not_resume_the_processes_of_a_lost_one),
         cmocka_unit_test(only_the_current_lease_can_be_extended),
+        cmocka_unit_test(a_timeout_stands_still_without_a_lease),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

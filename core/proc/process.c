@@ -647,7 +647,7 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
 
     build_init(&b, out);
     bool system = p->flags & PROC_SYSTEM; /* system processes have no worker */
-    build_map(&b, system ? 15 : 17);
+    build_map(&b, system ? 16 : 18);
     if (!system) {
         build_kint(&b, "worker", t->index);
         build_kint(&b, "worker_memory_bytes",
@@ -673,6 +673,8 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
     build_others(&b, &rt->nodes, p, LINK_MONITORS, p->links ? p->links->monitor_count : 0);
     build_kpid(&b, "supervisor", &rt->nodes, p->parent);
     build_kpid(&b, "spawner", &rt->nodes, links_spawner(p)); /* only for inspect/outdated.lua */
+    build_key(&b, "is_durable");                             /* only for commands/outage.lua */
+    build_bool(&b, p->flags & PROC_DURABLE);
     build_kint(&b, "started_at", (int64_t)p->started_ms);
     return build_done(&b);
 }

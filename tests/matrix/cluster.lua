@@ -51,7 +51,8 @@ end
 function M.command(name, ...)
   local result = { text = "" }
   local client = { command = name, words = { ... }, options = { json = name == "status" or nil } }
-  if client.words[#client.words] == "--force" then client.options.force = table.remove(client.words) ~= nil end
+  local flag = (client.words[#client.words] or ""):match "^%-%-(%a+)$"
+  if flag then client.options[flag] = table.remove(client.words) ~= nil end
   function client.out(...) result.text = result.text .. text.format(...) end
   function client.json(value) result.json = value end
   function client.audit() end

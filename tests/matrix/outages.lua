@@ -163,3 +163,68 @@ define_calls("start", B)
 define_calls("start", C)
 define_calls("start_shared", B)
 define_calls("start_shared", C)
+
+-- ----------------------------------------------------------------------------------------------- commands --
+
+local function define_commands(kind)
+  local function it(name, fn) test(("%s: %s"):format(kind, name), fn) end
+
+  --- Starts `top/n/{first, room, last}` on B. Only the room is durable, and it has an unsaved turn.
+  local function start_group()
+    local children = { { id = "first", behavior = "away_plain" }, { id = "room", behavior = "away_room" }, { id = "last", behavior = "away_plain" } }
+    local nested = { strategy = "rest_for_one", children = children }
+    cluster.write("preferred", B)
+    start(kind, { children = { { id = "n", supervisor = nested, node_selector = { where = { role = "work" }, by = "preferred" } } } })
+    test.equal(dozor.call(address("n", "room"), "add"), 1)
+    return dozor.whereis(address("n", "room"))
+  end
+
+  it("no command stops a durable process during an outage", function()
+    local pid = start_group()
+    local commands = {
+      { "restart", "top/n/room" },
+      { "restart", "top/n/room", "--fresh" },
+      { "restart", "top/n/first" },
+      { "restart", "top/n" },
+      { "restart", "top" },
+      { "move", "top/n", C },
+      { "drain", B },
+      kind == "start_shared" and { "rebalance" } or nil,
+    }
+    during_outage(function()
+      for _, words in ipairs(commands) do
+        local result = cluster.command(unpack(words))
+        local is_named = result.text:find("top/n/room is durable, and cannot stop while the store is unavailable", 1, true)
+        assert(is_named and not result.ok, table.concat(words, " ") .. ": " .. result.text)
+      end
+    end)
+
+    test.equal({ dozor.call(pid, "get"), dozor.cluster.node(B).status }, { 1, "up" })
+    cluster.wait_until(function() return cluster.command("drain", B).ok end)
+    test.equal(dozor.call(address("n", "room"), "get"), 1)
+  end)
+
+  it("kill works during an outage", function()
+    local pid = start_group()
+    during_outage(function()
+      dozor.sleep(LAPSE_MS)
+      dozor.spawn(function() cluster.command("kill", "top/n/room") end) -- it waits for the successor
+      cluster.wait_until(function() return not dozor.alive(pid) end)
+    end)
+    test.equal(dozor.call(address("n", "room"), "get"), 0)
+  end)
+
+  if kind == "start" then
+    it("a child that is not durable restarts during an outage", function()
+      local pid = start_group()
+      during_outage(function()
+        dozor.sleep(LAPSE_MS)
+        test.equal(cluster.command("restart", "top/n/last").code, 0)
+      end)
+      test.equal(dozor.call(pid, "get"), 1)
+    end)
+  end
+end
+
+define_commands "start"
+define_commands "start_shared"

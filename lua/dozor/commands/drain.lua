@@ -6,6 +6,7 @@ local child_path = require("dozor.runtime.path").join
 local find = require "dozor.inspect.find"
 local missed_saves = require "dozor.planned.missed_saves"
 local nodes = require "dozor.control.nodes"
+local outage = require "dozor.commands.outage"
 local process = require "dozor.process"
 local restart = require "dozor.commands.restart"
 local serve = require "dozor.control.serve"
@@ -201,10 +202,38 @@ local function drain_supervisors(client, supervisors, node, totals)
   end
 end
 
+--- Refuses a command that would stop a durable process during an outage. `stop_of(sup)` returns the children
+--- of a supervisor that the command may stop, or nil. While the store is available, no supervisor is asked.
+local function refuse_in_outage(stop_of)
+  local outages, stops = outage.by_node(), {}
+  if not next(outages) then return end
+
+  for _, sup in ipairs(nodes.concat_replies((nodes.query("trees_of", { fold = 1 })))) do
+    stops[#stops + 1] = stop_of(sup) or nil
+  end
+  outage.refuse_durable(stops, outages)
+end
+
+local function refuse_drain_in_outage(node)
+  local lineage_of = find.lineage_finder(LINEAGE_MS)
+  local function is_moved(child) return child.node_id == node.id and child.spec.restart ~= "temporary" end
+
+  refuse_in_outage(function(sup)
+    if not sup.by_node[node.id] then return nil end
+    if sup.is_local_supervisor then return { supervisor = sup.pid } end
+    local lineage = lineage_of(sup.pid) -- see drain_supervisors
+    if not (lineage.nodes[node.id] or lineage.is_temporary) then
+      return outage.with_siblings(sup.pid, is_moved)
+    end
+  end)
+end
+
 --- Exits with 0 if stopping the node would stop only children that are pinned to it.
 ---@param client dozor.control.Client
 function M.drain(client)
   local node = node_named(client.words[1])
+  refuse_drain_in_outage(node)
+
   local totals = { moved = 0, pinned = 0, left = 0 }
   local pid = nodes.query_one("drain", true, node.id)
   client.audit("drain", node.id)
@@ -263,6 +292,7 @@ function M.move(client)
     client.out("%s  running on %s (no move needed)\n", target.path, node.name)
     return 0
   end
+  restart.refuse_in_outage(target)
   client.audit("move", target.path .. " to " .. node.name)
   return restart.run(client, target, "move", node.id)
 end
@@ -302,6 +332,11 @@ end
 function M.rebalance(client)
   local name, dry_run = client.words[1], client.options["dry-run"]
   if name then must_be_shared(name) end
+  local function stop_of(sup)
+    return sup.is_local_supervisor and (not name or sup.id == name) and { supervisor = sup.pid }
+  end
+  if not dry_run then refuse_in_outage(stop_of) end
+
   local replies, silent = nodes.query "coordinator"
   if not dry_run then client.audit("rebalance", name) end
   local verb = dry_run and "would move" or "moved"

@@ -8,6 +8,7 @@ local messages = require "dozor.inspect.messages"
 local missed_saves = require "dozor.planned.missed_saves"
 local paths = require "dozor.runtime.path"
 local nodes = require "dozor.control.nodes"
+local outage = require "dozor.commands.outage"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.control.serve"
@@ -70,6 +71,22 @@ M.why_no_node = why_no_node
 ---@param node? string by default the selector chooses
 function M.check_node(sup, id, node)
   request.call(sup, request.RESTART_CHILD, { id = id, node = node, dry_run = true })
+end
+
+--- Refuses a restart or a move of the target that would stop a durable process during an outage.
+---@param target dozor.inspect.Target
+function M.refuse_in_outage(target)
+  local stops = {}
+  if target.local_supervisors or not target.child then
+    for i, sup in ipairs(target.local_supervisors or { target.inner }) do
+      stops[i] = { supervisor = sup }
+    end
+  elseif target.unit or not M.RESTARTS_SIBLINGS[supervisor.stats(target.sup).strategy] then
+    stops[1] = { supervisor = target.sup, ids = { target.child.id } }
+  else
+    stops[1] = outage.with_siblings(target.sup, function(child) return child.id == target.child.id end)
+  end
+  outage.refuse_durable(stops)
 end
 
 --- Reports a failed restart, and what has become of the child.
@@ -317,6 +334,7 @@ function M.restart(client)
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor to restart it", target.path)
   end
+  M.refuse_in_outage(target)
   if client.options.fresh then
     return patiently(client, target.path, function() return restart_fresh(client, target) end)
   end

@@ -21,6 +21,7 @@ local M = {
   records = records.page,
   redacted_names = require("dozor.runtime.redaction").published_names,
   slow_pools = require("dozor.inspect.sql").slow_pools,
+  store_error = require("dozor.inspect.queries.common").probe_store,
   supervisors = require("dozor.supervisor").list,
   timings = require("dozor.inspect.timings").of_node,
   work = require("dozor.inspect.work").of_node,

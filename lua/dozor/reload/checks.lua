@@ -2,6 +2,7 @@
 --- unfinished workflows. They run in the reload's process (command.lua). `readings` are the nodes' replies
 --- to the request "read".
 
+local describe_outage = require("dozor.commands.outage").describe
 local serve = require "dozor.control.serve"
 local store = require "dozor.store.client"
 local text = require "dozor.control.text"
@@ -36,7 +37,7 @@ function M.refuse_on(node, err) M.refuse("on %s: %s", text.short(node), M.line_o
 ---@return string?
 function M.outage_of(replies)
   local reply = first_true(replies)
-  return reply and ("the store is unavailable on %s: %s"):format(text.short(reply.node), reply.value)
+  return reply and describe_outage(reply.node, reply.value)
 end
 
 --- During an outage, refuses the changes that may need the store. A durable child would only wait for its

@@ -19,7 +19,6 @@ local show = require("dozor.runtime.printer").show
 local sockets = require "dozor.reload.sockets"
 local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
-local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
@@ -30,7 +29,6 @@ local PROTECTOR = "$unfinished_reload"
 local RECHECK_MS = 2000 -- of the children that an undo has left down
 local RESTART_MS = 5000 -- the longest backoff for which a reload waits at its end
 local IS_DOWN = util.set_of { "starting", "restarting", "pending", "missing", "unreachable", "unknown" }
-local STORE_MS = 5000 -- for the store to answer a read
 local VALUE_BYTES = 400 -- of an old or a new value in the plan
 
 ---@class dozor.reload.NodeReload
@@ -123,16 +121,7 @@ function handle.plan(reload, pids)
   return shown
 end
 
---- Returns why the store is unavailable, or nil. An idle node notices an outage only when it tries a read.
-function handle.store_error()
-  local known = store.current_error()
-  if known and known ~= store.OPENING then return known end
-  if not store.is_open() then return nil end
-
-  local deadline = core.now() + STORE_MS
-  local is_answered = pcall(store.run_until, { "look_up", "" }, deadline + 1) and core.now() < deadline
-  if not is_answered then return store.current_error() or "it is not responding" end
-end
+handle.store_error = common.probe_store
 
 --- True if the new code of a behaviour is known to save no state.
 function handle.is_storeless(reload, name) return code.evaluate(reload.reading, is_durable, name) == false end

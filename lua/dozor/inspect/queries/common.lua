@@ -3,12 +3,14 @@
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 local request = require "dozor.runtime.request"
+local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 
 local M = {}
 
 M.QUERY_MS = 1400 -- the time budget of one query
 M.DAY_MS = 24 * 3600 * 1000
+local STORE_MS = 5000 -- for the store to answer a read
 
 function M.history(types, since)
   return request.call(core.events(), request.HISTORY, { types = types, since = since })
@@ -47,8 +49,19 @@ function M.each_supervisor(visit)
 end
 
 function M.store_error()
-  local ok, err = pcall(require("dozor.store.client").current_error)
+  local ok, err = pcall(store.current_error)
   return ok and err or nil
+end
+
+--- Returns why the store is unavailable, or nil. An idle node notices an outage only when it tries a read.
+function M.probe_store()
+  local known = store.current_error()
+  if known and known ~= store.OPENING then return known end
+  if not store.is_open() then return nil end
+
+  local deadline = core.now() + STORE_MS
+  local is_answered = pcall(store.run_until, { "look_up", "" }, deadline + 1) and core.now() < deadline
+  if not is_answered then return store.current_error() or "it is not responding" end
 end
 
 return M

@@ -12,8 +12,8 @@ local AXES = {
   { "how", { "listed", "added", "template" } },
   -- Everything begins on node B, but "outward" has the worker on C, and "inward" has everything else there.
   { "shape", { "flat", "subtree", "leaf", "outward", "inward" } },
-  -- "saving" saves its state only in before_move, and "native" is written in C.
-  { "code", { "plain", "durable", "saving", "pool", "native" } },
+  -- "saving" saves its state only in before_move, "checkpointed" only when it is stopped, and "native" is written in C.
+  { "code", { "plain", "durable", "saving", "checkpointed", "pool", "native" } },
   { "restart", { "permanent", "transient", "temporary" } },
   -- A "finishing" child finishes during its handover.
   { "state", { "running", "finished", "finishing", "stopped", "sleeping" } },
@@ -44,7 +44,7 @@ local function new_case(values, op)
   case.is_on_demand = case.kind == "shared" and case.how == "template" and case.subject == case.x
   case.home = case.shape == "outward" and cluster.C or cluster.B
   case.local_name = case.how ~= "template" and case.root .. "_worker" or nil
-  case.has_before_move = case.code ~= "pool" and case.code ~= "native"
+  case.has_before_move = case.code ~= "pool" and case.code ~= "native" and case.code ~= "checkpointed"
   return case
 end
 
@@ -55,6 +55,7 @@ local function is_possible(case)
   if case.state == "finishing" and (case.op.is_crash or not case.has_before_move) then return false end
   if case.state == "sleeping" and not (case.is_on_demand and case.shape == "flat" and case.code ~= "pool") then return false end
   if case.code == "saving" and case.state ~= "running" then return false end -- it would repeat "durable"
+  if case.code == "checkpointed" and case.state ~= "running" and case.state ~= "sleeping" then return false end
   return not case.op.applies or case.op.applies(case)
 end
 

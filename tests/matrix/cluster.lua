@@ -23,7 +23,7 @@ function M.install(release, codes)
   local file = assert(io.open "worker.lua")
   local source = file:read "*a"
   file:close()
-  for _, code in ipairs(codes or { "plain", "durable", "saving" }) do
+  for _, code in ipairs(codes or { "plain", "durable", "saving", "checkpointed" }) do
     M.write("behaviors/" .. code .. ".lua", (source:gsub('"plain", "1"', ('"%s", "%s"'):format(code, release))))
   end
   M.release = release

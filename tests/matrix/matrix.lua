@@ -231,7 +231,7 @@ for _, case in ipairs(set == "all" and all or cases.covering(all, set == "pairs"
   end
 end
 
-cluster.install(1, { "plain", "durable", "saving", "sibling" })
+cluster.install(1, { "plain", "durable", "saving", "checkpointed", "sibling" })
 dozor.load_plugin(assert(os.getenv "PLUGIN"))
 test.expect_crash "bad release"
 

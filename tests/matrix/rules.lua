@@ -56,6 +56,11 @@ local function is_lost_subtree(case, seen) return case.shape == "subtree" and ma
 local function is_pool(case) return case.code == "pool" end
 local function is_killed_unsaved(case) return is_killed(case, case.worker) and case.code == "saving" end
 
+--- A sibling's crash stops the worker gracefully, so only a worker that is a target itself may lose its turns.
+local function is_back_at_checkpoint(case)
+  return case.code == "checkpointed" and is_killed(case, case.worker) and is_targeted(case, case.worker)
+end
+
 local function is_repeated_by_group(case)
   return case.restart == "transient" and case.can_finish and is_taken_along(case, case.subject)
 end
@@ -76,6 +81,7 @@ local EXCEPTIONS = {
   { "is not restarted", "likewise", is_left_running },
   { "runs a callback although it is killed", "only the pool is killed, and its members exit with it", is_pool },
   { "has lost state", "a killed process runs no callbacks", is_killed_unsaved },
+  { "has lost state", "a crash, a kill or the loss of its node takes a child back to its last checkpoint", is_back_at_checkpoint },
   { "has ended", "a temporary child ends with its node or its group", may_end },
   { "is unhealthy", "`dozor status` reports a temporary subtree that has ended so", is_lost_subtree },
 }
@@ -93,7 +99,7 @@ local function one_process_with_its_state(case, seen, broken)
   if #alive > 1 then broken "has several processes" end
   if #alive == 0 and must_run(case, seen) then broken "has no process" end
   if case.state == "sleeping" and not seen.count then broken "does not wake up" end
-  local is_saved = case.code == "durable" or case.code == "saving" and case.restart ~= "temporary"
+  local is_saved = case.code == "durable" or case.code == "checkpointed" or case.code == "saving" and case.restart ~= "temporary"
   if is_saved and seen.count and seen.count < seen.answered then
     broken("has lost state", ("it has counted %d of %d answered calls"):format(seen.count, seen.answered))
   end

@@ -6,7 +6,7 @@ local dozor = require "dozor"
 
 local POLL_MS, INIT_MS, TERMINATE_MS = 400, 10, 30
 
-local M = { durable = ({ durable = { "count" }, saving = { "saved" } })[CODE] }
+local M = { durable = ({ durable = { "count" }, saving = { "saved" }, checkpointed = { "count" } })[CODE] }
 
 local function mark(state, what, value)
   local file = assert(io.open("marks", "a"))
@@ -58,6 +58,11 @@ function M.before_move(state)
   if not state.is_finishing then return end
   dozor.send_after(10, dozor.self(), "finish")
   return dozor.NOREPLY
+end
+
+if CODE == "checkpointed" then
+  M.checkpoint_ms = 3600000 -- longer than any test
+  M.before_move = nil
 end
 
 function M.terminate(reason, state)

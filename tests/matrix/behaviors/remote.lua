@@ -2,7 +2,7 @@
 local core = require "dozor.core"
 local dozor = require "dozor"
 
-local WORKERS = { plain = true, durable = true, saving = true, native = true, sibling = true }
+local WORKERS = { plain = true, durable = true, saving = true, checkpointed = true, native = true, sibling = true }
 
 local actions = { call = dozor.call, cast = dozor.cast, shutdown = dozor.shutdown, start = dozor.supervisor.start, update = dozor.supervisor.update }
 

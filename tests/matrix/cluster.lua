@@ -1,6 +1,7 @@
 --- cluster.lua - the three simulated nodes, and what an operator can do to them. Node A runs the test and the
 --- roots of supervisor.start. Every `where` allows only B and C.
 
+local coordinator = require "dozor.routing.coordinator"
 local core = require "dozor.core"
 local dozor = require "dozor"
 local serve = require "dozor.control.serve"
@@ -102,6 +103,27 @@ function M.bounce(nodes, is_killed)
     M.start(node)
   end
   return { ok = true, text = log }
+end
+
+local function has_lease(node) return dozor.call({ name = coordinator.NAME, node = node }, { "status" }).lease.state == "valid" end
+
+--- Makes the store unavailable to all nodes, or available again.
+function M.set_outage(has_outage)
+  M.each({ M.A, M.B, M.C }, function(node) assert(M.on(node, "break_store", has_outage)) end)
+end
+
+--- Makes the store unavailable to all nodes for a time. The result is ok if every node's lease has lapsed meanwhile.
+function M.without_store(duration_ms)
+  local nodes, result = { M.A, M.B, M.C }, { ok = true, text = "" }
+  M.set_outage(true)
+  dozor.sleep(duration_ms)
+  for _, node in ipairs(nodes) do
+    if has_lease(node) then result = { ok = false, text = node .. " has not noticed the outage" } end
+  end
+
+  M.set_outage(false)
+  M.each(nodes, function(node) M.wait_until(function() return has_lease(node) end) end)
+  return result
 end
 
 return M

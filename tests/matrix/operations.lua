@@ -16,6 +16,7 @@ local cluster = require "cluster"
 local dozor = require "dozor"
 
 local A, B, C, command = cluster.A, cluster.B, cluster.C, cluster.command
+local OUTAGE_MS = 20000
 local DONE = { ok = true, text = "" }
 
 local function runs(case) return case.runs end
@@ -39,6 +40,8 @@ local function siblings(case)
   if case.shape == "flat" then return paths end
   return { case.x .. "/elder", case.x .. "/younger", unpack(paths) }
 end
+
+local function stop_and_start_all() return cluster.bounce { B, C } end
 
 return {
   { name = "nothing", targets = nothing, run = function() return DONE end },
@@ -131,7 +134,9 @@ return {
     name = "rolling", max_starts = 2, targets = everything,
     run = function() return { ok = true, text = cluster.bounce({ B }).text .. cluster.bounce({ C }).text } end,
   },
-  { name = "stop_start", is_quiet = true, targets = everything, run = function() return cluster.bounce { B, C } end },
+  { name = "stop_start", is_quiet = true, targets = everything, run = stop_and_start_all },
+  { name = "stop_all", targets = everything, run = stop_and_start_all },
+  { name = "store_away", targets = nothing, run = function() return cluster.without_store(OUTAGE_MS) end },
   {
     name = "update", is_in_place = true, spares = true,
     targets = function(case) return case.how == "listed" and { case.worker } or {} end,

@@ -4,9 +4,8 @@ local cluster = require "cluster"
 local dozor = require "dozor"
 local test = require "dozor.test"
 
-local S, A, B, C = dozor.supervisor, cluster.A, cluster.B, cluster.C
+local S, B, C = dozor.supervisor, cluster.B, cluster.C
 
-local WORKERS = tonumber(os.getenv "DOZOR_TEST_WORKERS") or 2
 local LAPSE_MS = 3000 -- the leases have lapsed this long after an outage has begun
 
 cluster.write("behaviors/away_plain.lua", "return { init = function() return {} end }")
@@ -43,23 +42,10 @@ end
 
 return M]])
 
-local function set_outage(has_outage)
-  dofile("behaviors/remote.lua").handle_call { "set_outage", has_outage } -- the test has a worker of its own
-  for _, node in ipairs { A, B, C } do
-    local is_set, count = {}, 0
-    while count < WORKERS do
-      local pid = dozor.spawn("remote", {}, { node = node, spread = true })
-      local worker = dozor.info(pid).worker
-      assert(dozor.call(pid, { "set_outage", has_outage })[1])
-      count, is_set[worker] = is_set[worker] and count or count + 1, true
-    end
-  end
-end
-
 local function during_outage(fn)
-  set_outage(true)
+  cluster.set_outage(true)
   local ok, err = pcall(fn)
-  set_outage(false)
+  cluster.set_outage(false)
   if not ok then error(err, 0) end
 end
 

@@ -1,6 +1,7 @@
 --- remote.lua - performs one action for the test on the node where it is spawned.
 local core = require "dozor.core"
 local dozor = require "dozor"
+local spawn = require "dozor.runtime.spawn"
 
 local WORKERS = { plain = true, durable = true, saving = true, checkpointed = true, native = true, sibling = true }
 
@@ -19,10 +20,19 @@ function actions.census()
   return count
 end
 
---- Makes every access of this worker to the simulated store fail, or work again.
-function actions.set_outage(has_outage)
-  core.working_sim_write = core.working_sim_write or core.sim_write
-  core.sim_write = has_outage and function() return false end or core.working_sim_write
+--- While `is_broken`, this worker's reads and writes of the simulated records and leases fail.
+function actions.break_store_on_worker(is_broken)
+  local write = core.working_sim_write or core.sim_write
+  local function failing_write(file, ...) return file ~= "store" and file ~= "leases" and write(file, ...) end
+  core.working_sim_write, core.sim_write = write, is_broken and failing_write or write
+end
+
+function actions.break_store(is_broken)
+  for worker = 1, math.huge do -- a node may have more workers than `core.worker_count`
+    local exists, pid = pcall(spawn.hidden, "remote", {}, { worker = worker })
+    if not exists then return assert(pid.code == "bad_argument", pid) end
+    assert(unpack(dozor.call(pid, { "break_store_on_worker", is_broken })))
+  end
 end
 
 return {

@@ -161,6 +161,9 @@ static const struct replacement {
      "'running' then fail_nested(request, depth, 'noproc', 'is restarting') end"},
     {"repeats_silently", "dozor.planned.handover", "add_paths(tree.repeated, reply.path, reply.repeated)",
      ""},
+    /* With checkpoints, a postponed turn is not noted as unsaved. */
+    {"checkpoint_never_due", "dozor.durable.checkpoints",
+     "M.schedule(activation)\n  return now() < activation.checkpoint.due_at", "return true"},
     /* A lease's validity is measured from the reply to its renewal, however late that reply is. */
     {"valid_from_reply", "dozor.coordinator.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
     /* A lease is expired while its holder still considers it valid. */

@@ -198,6 +198,8 @@ dz_swarm_mutant(alarm_overtaking "an alarm overtakes a message" none deadline)
 dz_swarm_mutant(needless_start "a forgotten state comes back" none forget)
 dz_swarm_mutant(repeated_start "a start runs init twice" none short_job)
 dz_swarm_mutant(unsaved_stop "a stopped supervisor comes back" freeze,partition stopped_supervisor)
+dz_swarm_mutant(checkpoint_after_enqueue "a committed turn is lost" none checkpoints)
+dz_swarm_mutant(checkpoint_in_turn "a checkpoint has a state that never was" cut checkpoints)
 dz_failover_mutant(progress_no_pause "healthy work is served in time" none ${progress})
 dz_failover_mutant(progress_retries_first "healthy work is served in time" none ${progress})
 

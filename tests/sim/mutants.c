@@ -224,6 +224,11 @@ static const struct replacement {
     {"repeated_start", "dozor.coordinator.units", "if not (started and started.pid) then", "if true then"},
     /* A stop reaches only the connected nodes. */
     {"unsaved_stop", "dozor.coordinator.stops", "if not registration.has_shared_store then", "if true then"},
+    /* With checkpoints, a turn that has enqueued a message postpones its save. */
+    {"checkpoint_after_enqueue", "dozor.durable.checkpoints", "or record.has_effects(activation)", ""},
+    /* A stop saves the state of a handler that it has interrupted. */
+    {"checkpoint_in_turn", "dozor.durable.checkpoints",
+     " and activation.checkpoint.phase == \"between_turns\"", ""},
     /* An automatic request id is not saved with its change. */
     {"auto_id_unsaved", "dozor.durable.request_ids", "needs_receipt = has_changed or", "needs_receipt ="},
     /* It is saved even by a read. */

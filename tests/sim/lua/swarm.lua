@@ -12,6 +12,7 @@ local orders = require "swarm.orders"
 local specs = require "swarm.specs"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
+local util = require "dozor.runtime.util"
 local verdict = require "verdict"
 
 local remembered = dozor.sim.remembered
@@ -72,17 +73,18 @@ end
 --- A message that is waiting for its next attempt is not lost. The simulator itself checks that it is not overdue.
 local function check_messages()
   local is_waiting, states = {}, {}
-  for _, key in ipairs(specs.receivers) do is_waiting[key] = store.call("count_messages", key) > 0 end
+  local senders, receivers = util.append({ unpack(specs.arenas) }, specs.witnesses), util.append({ unpack(specs.arenas) }, specs.receivers)
+  for _, key in ipairs(receivers) do is_waiting[key] = store.call("count_messages", key) > 0 end
   local has_memos = store.call("count_messages", "memos/1") + store.call("count_messages", "memos/2") > 0
-  for _, supervisor in ipairs { "jobs", "rooms", "tree" } do
+  for _, supervisor in ipairs { "jobs", "rooms", "tree", mix.checkpoints and "arenas" or nil } do
     for key, state in pairs(saved_states(supervisor)) do states[key] = state end
   end
   local function expect_received(key, sender, number)
     local received = states[key] and states[key].received[sender] or 0
     expect(received == number or is_waiting[key] or has_memos, "a message is lost", ("%s has %d of %d from %s"):format(key, received, number, sender))
   end
-  for _, sender in ipairs(specs.witnesses) do
-    for _, key in ipairs(specs.receivers) do
+  for _, sender in ipairs(senders) do
+    for _, key in ipairs(receivers) do
       if states[sender] then expect_received(key, sender, states[sender].sent[key] or 0) end
     end
   end
@@ -114,6 +116,7 @@ local function check_cluster()
   if mix.max_children then wake_rooms() end
   each_note("alarm", function(alarm) expect(remembered()["rang " .. alarm], "an alarm is lost", alarm) end)
   for _, key in ipairs(specs.witnesses) do check_witness(key) end
+  for _, key in ipairs(specs.arenas) do expect(clients.call(key, {}), "a child does not reply", key) end
   each_note("order", function(key) expect(clients.call(key, "audit"), "old code has dropped an alarm", key) end)
   check_ghosts()
   dozor.sleep(1000)

@@ -319,6 +319,60 @@ function features.workflow(_, client)
   if random(2) == 1 then call(key, "await", { retry = true }) end
 end
 
+local arena_actions = {}
+
+function arena_actions.play(key) call(key, { work_ms = random(2) == 1 and random(300) or nil }) end
+
+function arena_actions.crash(key) call(key, { work_ms = random(100), ending = "raise" }) end
+
+local function note_committed(key, state)
+  if state then remember(("committed %s %s"):format(key, state), true) end
+end
+
+--- Repeats a call with an id. Every reply must name the same state.
+function arena_actions.play_once(key, client)
+  local options = { id = next_name(client), timeout_ms = short_timeout() }
+  local message, first = { client = client.name, number = client.number }, nil
+  for _ = 1, 2 do
+    local state = call(key, message, options)
+    if first and state and state ~= first then verdict.fail("an id is applied twice", "%s replies %s, and then %s", key, first, state) end
+    first = first or state
+    note_committed(key, state)
+    dozor.sleep(random(500))
+  end
+end
+
+function arena_actions.send(key) note_committed(key, call(key, { enqueue = pick(random(2) == 1 and specs.arenas or specs.receivers) })) end
+
+function arena_actions.receive(key, client)
+  local sender = next_name(client)
+  enqueue_twice(M.address_of(key), { sender = sender, number = 1 }, sender, key)
+end
+
+function arena_actions.move(key) pcall(S.restart_child, "arenas", key:match "[^/]+$", pick(dozor.cluster.nodes()).id) end
+
+--- Stops an arena that has unsaved turns, in the middle of a handler. That may fail the calls of other players.
+function arena_actions.interrupt(key)
+  if mix.is_graceful or not call(key, {}) then return end
+  local ok, pid = pcall(dozor.whereis, M.address_of(key))
+  if not (ok and pid) then return end
+
+  dozor.cast(pid, { work_ms = 2000 })
+  pcall(dozor.stop, pid, "shutdown", 1000)
+end
+
+local ARENA_ACTIONS = { "play", "play", "play", "play", "play_once", "play_once", "send", "send", "receive", "crash", "move", "interrupt" }
+
+local function be_player(name)
+  local client = { name = name, number = 0 }
+  M.running = M.running + 1
+  while is_storm() do
+    arena_actions[pick(ARENA_ACTIONS)](pick(specs.arenas), client)
+    dozor.sleep(random(300))
+  end
+  M.running = M.running - 1
+end
+
 --- Each client prefers a few children, so that it has cached routes when a fault occurs.
 local function be_client(name)
   local client = { name = name, number = 0, casts = {} }
@@ -425,6 +479,7 @@ function M.start()
   for i = 1, mix.reference and 2 or 0 do spawn(be_customer, life .. ".c" .. i, "act") end
   if mix.long_poll then spawn(be_customer, life .. ".p", "poll") end
   if mix.handover then spawn(be_customer, life .. ".h", "hand_over") end
+  if mix.checkpoints then spawn(be_player, life .. ".a") end
   if mix.expired_ids then spawn(orders.expire_ids) end
   spawn(be_operator)
 end

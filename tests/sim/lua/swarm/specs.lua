@@ -14,6 +14,7 @@ local M = {
   witnesses = { "jobs/a", "jobs/b", "tree/a", "tree/b", "rooms/1", "rooms/2", "rooms/3", "rooms/4" },
   always_on = { "jobs/a", "jobs/b", "tree/a", "tree/b" },
   receivers = { "jobs/a", "jobs/b", "rooms/1", "rooms/2", "rooms/3", "rooms/4" }, -- of durable messages
+  arenas = mix.checkpoints and { "arenas/1", "arenas/2" } or {}, -- they send and receive durable messages too
   tickers = {},
 }
 
@@ -127,6 +128,10 @@ function M.start()
   end
   if mix.handover then
     S.start_shared { name = "hatches", child_template = { behavior = "hatch" }, idle_timeout_ms = 1000, restart_intensity = TOLERANT }
+  end
+  if mix.checkpoints then
+    local idle_timeout_ms = mix.choose("arena", { 300, 60000 })
+    S.start_shared { name = "arenas", child_template = { behavior = "arena" }, idle_timeout_ms = idle_timeout_ms, restart_intensity = TOLERANT }
   end
   if mix.short_job then S.start_shared { name = "chores", children = {} } end
   if mix.stopped_supervisor then dozor.spawn(start_season) end

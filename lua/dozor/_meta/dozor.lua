@@ -303,8 +303,8 @@ function dozor.enqueue(address, msg, options) end
 function dozor.forget() end
 
 ---Returns a page of the saved states of a supervisor's children, including those that sleep. A query sees
----every change that was acknowledged before it began, and wakes no child. Conditions see each state as it was
----saved, before any `upgrade`. A child that has saved no state is not listed.
+---every change that was acknowledged before it began, or a child's last checkpoint, and wakes no child.
+---Conditions see each state as it was saved, before any `upgrade`. A child without saved state is not listed.
 ---
 ---The order of values is: absent, false, true, numbers, strings. Strings compare by bytes, and ties are
 ---broken by the id as it is written in a path. Lists, maps, and strings over 512 bytes count as absent. A
@@ -382,6 +382,7 @@ function dozor.reply_error(from, err) end
 ---crashes, which discards those changes; to keep them, use `reply_error`. A refused durable message or alarm
 ---is retried like one that has failed; to discard it, return normally. A refused cast is logged. An entity's
 ---operation that does not catch the refusal of one of its own calls refuses with the same error.
+---With `checkpoint_ms`, an ordinary call, cast or message is not checked, and keeps its changes.
 ---
 ---In a behaviour that is not durable, `reject` *keeps* the handler's changes. In `handle_cast` and
 ---`handle_info` it logs the error as a warning. If `err` is not a table, `reject` raises it, so an ordinary

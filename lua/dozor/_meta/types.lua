@@ -361,10 +361,10 @@ function Flow.queue(supervisor, id) end
 ---first those that a query compares with "=", then the one that it orders by. `supervisor.start_shared`
 ---builds the missing indexes in the background.
 ---@field indexes? string[][]
----The fields of the state to save, or true for the whole state. A handler's reply and outgoing messages are
----sent only after its state changes have been saved. The process needs a named root supervisor and an
----explicit child id. If the state is a table, callbacks must change it in place: returning another value as
----the new state is an error.
+---The fields of the state to save, or true for the whole state. Without `checkpoint_ms`, a handler's reply
+---and outgoing messages are sent only after its state changes have been saved. The process needs a named root
+---supervisor and an explicit child id. If the state is a table, callbacks must change it in place: returning
+---another value as the new state is an error.
 ---@field durable? true|string[]
 ---@field history? dozor.HistoryOptions keeps a row for each turn that changes something; needs `durable`
 ---Runs after the saved fields have replaced those from `init`. Use this callback to resume unfinished work.

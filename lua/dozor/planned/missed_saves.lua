@@ -68,7 +68,7 @@ end
 ---@param missed dozor.planned.MissedSave
 ---@return string
 function M.describe(missed)
-  local cause = "it was stopped before it could save; see the log of its node"
+  local cause = "its last save has failed or has not run; see the log of its node"
   if missed.reason ~= "shutdown" then cause = "it has crashed: " .. missed.reason end
   return ("%s has lost its unsaved state, because %s"):format(missed.child, cause)
 end

@@ -23,7 +23,7 @@ local PHASES = {
 }
 
 ---@class dozor.durable.Checkpoint
----@field phase "between_turns"|"plain"|"durable" only a state between two turns may be saved at an exit
+---@field phase "between_turns"|"plain"|"durable"|"exiting" only a state between two turns may be saved at an exit
 ---@field due_at number|false when the postponed changes must be saved, on the clock of `core.now`
 ---@field version integer the version of the record that contains the latest encoded changes
 
@@ -41,7 +41,7 @@ end
 ---@param activation dozor.durable.Activation
 function M.schedule(activation)
   local checkpoint, period_ms = activation.checkpoint, activation.class.behavior.checkpoint_ms
-  if checkpoint.due_at then return end
+  if checkpoint.due_at or checkpoint.phase == "exiting" then return end
   checkpoint.due_at = now() + period_ms
   core.set_activation_timer(CHECKPOINT, period_ms)
 end
@@ -134,6 +134,7 @@ end
 function M.on_exit(activation, reason, may_save)
   core.set_activation_timer(CHECKPOINT, nil)
   local is_graceful = errors.is_normal_exit(reason) and activation.checkpoint.phase == "between_turns"
+  activation.checkpoint.phase = "exiting" -- luv callbacks still run, but are no longer part of the state
   if not (may_save and is_graceful and M.has_unsaved_turns(activation)) or core.is_fenced() then return end
 
   local ok, err = pcall(save_last, activation)

@@ -34,6 +34,7 @@ struct handover {
     uint32_t callback_turn; /* the value of proc.handled once the process has taken that call */
     uint64_t last_turn_ms;  /* from then on, the process skips to its last turn; 0 until it is stopped */
     bool is_saved;          /* the latest turn that has finished was such a call */
+    bool was_rejected;      /* the latest such call has failed */
     uint32_t call_turn;     /* the value of proc.handled once the process has taken its latest other call */
     bool follows_call;      /* `before_move` only saves what that call has changed, and cannot defer */
     bool has_last_turn;     /* that call is the one before the STOP */
@@ -114,7 +115,7 @@ static void queue_callback(struct thread *t, struct proc *p, bool is_last)
 
     h->callback_turn = p->handled + 1;
     h->has_last_turn = is_last;
-    h->follows_call = false;
+    h->follows_call = h->was_rejected = false;
 }
 
 static bool awaits_callback(const struct proc *p)
@@ -328,10 +329,13 @@ static void sift_if_idle(struct thread *t, struct proc *p)
         process_ready(t, p);
 }
 
-void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref)
+void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref, bool has_failed)
 {
-    if (ref == p->handover->callback_ref) /* the call is still pending if another process has replied */
-        msg_free(calls_remove(&p->calls, p->pid, ref));
+    if (ref == p->handover->callback_ref) {
+        p->handover->was_rejected = has_failed;
+        msg_free(
+            calls_remove(&p->calls, p->pid, ref)); /* it is still pending if another process has replied */
+    }
     sift_if_idle(t, p);
 }
 
@@ -345,12 +349,12 @@ static bool exits_with(const struct proc *p, const char *reason)
 /* True if the exit that is beginning loses live state that the handover was meant to save. */
 static bool misses_last_save(const struct proc *p)
 {
-    if (p->handover->is_saved || !handover_has_live_state(p))
+    if ((p->handover->is_saved && !p->handover->was_rejected) || !handover_has_live_state(p))
         return false;
 
     /* A kill without a stop was asked for, by `dozor kill` or `brutal_kill`. After a stop, it is a timeout. */
     if (exits_with(p, "killed"))
-        return p->flags & PROC_STOP_MAILED;
+        return table_is_leaving(p->slot);
 
     bool has_finished = exits_with(p, "normal") || exits_with(p, "shutdown") || exits_with(p, "idle");
     return p->was_told_to_exit || !has_finished;
@@ -360,7 +364,7 @@ void handover_report_missed_save(struct thread *t, const struct proc *p)
 {
     /* Any other exit is a crash or the loss of a lease, which has its own report. */
     bool is_stopped = p->was_told_to_exit && (exits_with(p, "shutdown") || exits_with(p, "killed"));
-    if (!p->was_leaving && !is_stopped)
+    if (!p->was_leaving && !is_stopped && !table_is_leaving(p->slot))
         return;
 
     char reason[256];
@@ -589,6 +593,9 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
 
 void handover_request(struct thread *t, struct proc *p, struct msg *m)
 {
+    if (!(p->flags & (PROC_STOP_MAILED | PROC_EXITING))) /* from here on, p->handover tells */
+        table_set_leaving(p->slot, false);
+
     int err = take_request(t, p, m);
     if (err)
         proc_send_error(t, p->pid, m->from, m->ref, err, NULL);

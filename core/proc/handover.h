@@ -16,6 +16,7 @@
  *
  * A child has *live state* if only that call or a checkpoint saves it. If it exits during a handover, and another
  * turn has finished since that call, it has *missed its last save*. That is logged, and reported to the event hub.
+ * So has one that is killed before it could take the request for a handover or a stop (slot.leaving).
  * A `terminate` that knows better may change proc.misses_save, also in a stop without a handover.
  * On a stopping node, `before_move` also runs after each further call to such a child.
  *
@@ -53,7 +54,7 @@ void handover_request(struct thread *t, struct proc *p, struct msg *m);
 void handover_sift(struct thread *t, struct proc *p);
 /* Call when a pending call of a process with ROLE_LEAVING may have ended outside its turns: its caller has
  * stopped waiting, or the process has received the REPLY of its own `before_move`. */
-void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref);
+void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref, bool has_failed);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);
 /* Call before a STOP is mailed to a process that has or had a handover. Gives it its last turn, at the latest

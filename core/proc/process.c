@@ -409,7 +409,7 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
     }
 
     if (p->role & ROLE_LEAVING)
-        handover_note_call_ended(t, p, 0);
+        handover_note_call_ended(t, p, 0, false);
     msg_free(m);
 }
 
@@ -557,7 +557,7 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
     }
     if (m->kind == MSG_REPLY) {
         if (p->role & ROLE_LEAVING)
-            handover_note_call_ended(t, p, m->ref);
+            handover_note_call_ended(t, p, m->ref, m->flags & MSG_FAILED);
         if (p->kind->takes_replies)
             mail_reply(t, p, m);
         else

@@ -86,6 +86,7 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
     atomic_store_explicit(&s->rank, rank, memory_order_relaxed);
     atomic_store_explicit(&s->killed, 0, memory_order_relaxed);
     atomic_store_explicit(&s->ending, 0, memory_order_relaxed);
+    table_set_leaving(s, false);
     atomic_store_explicit(&s->parent, 0, memory_order_relaxed);
     table_set_limits(s, 0, 0);
     /* release: pairs with proc_send_to_slot, whose caller may have looked up the slot's previous process. */

@@ -50,6 +50,7 @@ struct slot {
     _Atomic uint32_t taken; /* counts the messages taken from other threads, and the process's own pauses */
     _Atomic uint32_t resumes_at; /* the value of `taken` from which senders pause again for a stuck process */
     _Atomic uint32_t awaited;    /* the slot that the process has called or is pausing for, or 0 */
+    _Atomic uint8_t leaving;     /* it has been sent a STOP, or a REQ_HAND_OVER that it has not taken yet */
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;
     /* See work.h. Both are zero in a free slot. */
@@ -120,6 +121,16 @@ static inline bool table_is_killed(const struct table *t, struct pid pid)
 {
     struct slot *s = table_find(t, pid);
     return s && atomic_load_explicit(&s->killed, memory_order_relaxed);
+}
+
+/* A busy thread takes no message, so the sender of a STOP or a REQ_HAND_OVER notes it in the slot. Any thread. */
+static inline void table_set_leaving(struct slot *s, bool is_leaving)
+{
+    atomic_store_explicit(&s->leaving, is_leaving, memory_order_relaxed);
+}
+static inline bool table_is_leaving(const struct slot *s)
+{
+    return atomic_load_explicit(&s->leaving, memory_order_relaxed);
 }
 
 /* Marks the process as ending: its names will soon be free. Any thread. */

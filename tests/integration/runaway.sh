@@ -365,7 +365,64 @@ LUA
   done
 }
 
+# The child never takes the request for its handover, because its turn does not end.
+a_runaway_that_is_being_restarted_has_missed_its_last_save() {
+  write behaviors/room.lua <<'LUA'
+local M = { durable = { "x" }, checkpoint_ms = 600000 }
+function M.init() return { x = 0 } end
+function M.handle_call(path, state)
+  state.x = state.x + 1
+  require("dozor").send(require("dozor").self(), path)
+  return state.x
+end
+function M.handle_info(path)
+  assert(io.open(path, "w")):close()
+  while true do end
+end
+return M
+LUA
+  write restart.lua <<'LUA'
+local dozor = require "dozor"
+local children = { { id = "r1", behavior = "room" }, { id = "r2", behavior = "room" } }
+local sup = dozor.supervisor.start { name = "top", children = children }
+local id = dozor.info(dozor.supervisor.child(sup, "r1").pid).worker == dozor.info(dozor.self()).worker and "r2" or "r1"
+dozor.call(dozor.supervisor.child(sup, id).pid, arg[1])
+while not io.open(arg[1]) do dozor.sleep(1) end
+dozor.supervisor.restart_child(sup, id)
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --workers 2 --store "$work/rooms" "$work/restart.lua" "$work/spinning"
+  expect err "has lost its unsaved state"
+}
+
+a_fast_luv_timer_does_not_spoil_the_last_save() {
+  write behaviors/ticker.lua <<'LUA'
+local M = { durable = { "ticks" }, checkpoint_ms = 600000 }
+function M.init() return { ticks = 0 } end
+function M.handle_call(_, state)
+  state.timer = state.timer or require("dozor").uv.new_timer()
+  state.timer:start(1, 1, function() state.ticks = state.ticks + 1 end)
+  return state.ticks
+end
+return M
+LUA
+  write ticks.lua <<'LUA'
+local dozor = require "dozor"
+local sup = dozor.supervisor.start { name = "top", children = { { id = "t", behavior = "ticker" } } }
+for _ = 1, 20 do
+  local before = dozor.call(dozor.address("top", "t"), "tick")
+  repeat until dozor.call(dozor.address("top", "t"), "tick") > before or dozor.sleep(2)
+  dozor.supervisor.restart_child(sup, "t")
+end
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --workers 2 --store "$work/ticks" "$work/ticks.lua"
+  ! grep "unsaved state" "$work/err.log" || fail "a save was reported as missed"
+}
+
 run_tests \
+  a_runaway_that_is_being_restarted_has_missed_its_last_save \
+  a_fast_luv_timer_does_not_spoil_the_last_save \
   finalisers_do_not_block_the_exit \
   waiting_for_a_core_is_not_a_long_turn \
   a_runaway_in_a_durable_message_is_reported_with_that_message \

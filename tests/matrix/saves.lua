@@ -18,19 +18,26 @@ function M.init() return { saved = 0, live = 0 } end
 function M.restored(state) state.live = state.saved end
 
 if STYLE == "before_move" then
-  function M.before_move(state) state.saved, state.extra = state.live, state.spoiled end
+  function M.before_move(state)
+    if state.rejects then return dozor.reject { code = "no" } end
+    state.saved, state.extra = state.live, state.spoiled
+  end
 end
 
 function M.handle_call(msg, state)
   if msg == "release" then return RELEASE end
   if msg == "poll" then return dozor.NOREPLY end
   if msg == "spoil" then state[STYLE == "checkpoint" and "extra" or "spoiled"] = print end
+  if msg == "reject" then state.rejects = true end
   if msg == "tick" then dozor.send_after(math.random(500), dozor.self(), "tick") end
   if msg == "add" then state[LIVE] = state[LIVE] + 1 end
   return state[LIVE]
 end
 
-function M.handle_cast() dozor.sleep "infinity" end
+function M.handle_cast(msg)
+  dozor.sleep(msg == "hang" and "infinity" or 500)
+  error "a slow crash"
+end
 
 function M.handle_info()
   dozor.send_after(500, dozor.self(), "tick")
@@ -238,7 +245,20 @@ local function define(style, kind, parent)
     test.equal(ask(1, "get"), 2)
   end)
 
-  if style == "checkpoint" then
+  if style == "before_move" then
+    it("a before_move that rejects has saved nothing", function()
+      start()
+      ask(1, "reject")
+      expect_loss(run(1, "restart", path(1)), 1)
+    end)
+  else
+    it("stop fails if the child crashes meanwhile", function()
+      start()
+      test.expect_crash "a slow crash"
+      dozor.cast(address(1), "crash")
+      expect_loss(run(1, "stop", path(1)), 1)
+    end)
+
     it("stop saves, and fails if it cannot", function()
       start()
       run(0, "stop", path(2))

@@ -349,7 +349,8 @@ function Flow.queue(supervisor, id) end
 ---Runs as a turn before a planned operation stops a child: `dozor restart`, a move, a drain, an update, a
 ---reload or its node's shutdown. To delay the stop, return `dozor.NOREPLY` and reply to `from` later; the
 ---child handles its messages meanwhile, and the stop may still be cancelled. If the child has handled any
----message since, this runs again as its last turn, which cannot delay the stop.
+---message since, this runs again as its last turn, which cannot delay the stop. So it must save the state in
+---every call, also in one that defers. A call that raises or rejects is a missed save.
 ---@field before_move? fun(state: any, from: dozor.From): any
 ---**Experimental.**
 ---With `durable`: replies do not wait for a save. The fields are saved this long after the first unsaved

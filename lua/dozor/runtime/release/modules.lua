@@ -239,6 +239,19 @@ local function note_read(path)
   return (copy.release or sources.release()).snapshot:read_data(path)
 end
 
+--- Like `note_read`, but returns a temporary file with that text, and only if the disk has another text.
+local function open_released(path)
+  local text = note_read(path)
+  if not text or text == snapshots.read(path) then return nil end
+
+  local file, err = io.tmpfile()
+  if file then err = select(2, file:write(text)) or select(2, file:seek "set") end
+  if err then
+    error(("%s has changed, and its running version needs a temporary file: %s"):format(path, err), 0)
+  end
+  return file
+end
+
 ---@diagnostic disable: duplicate-set-field
 local function observe_files()
   local loadfile, open, lines = loadfile, io.open, io.lines
@@ -250,12 +263,15 @@ local function observe_files()
 
   function _G.io.open(...)
     local path, mode = ...
-    if mode == nil or mode == "r" or mode == "rb" then note_read(path) end
+    local is_read = mode == nil or mode == "r" or mode == "rb"
+    local file = is_read and open_released(path)
+    if file then return file end
     return open(...)
   end
 
   function _G.io.lines(...)
-    note_read((...))
+    local file = open_released((...))
+    if file then return file:lines(select(2, ...)) end
     return lines(...)
   end
 end

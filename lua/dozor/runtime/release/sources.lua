@@ -35,7 +35,7 @@ M.MODULES = MODULES
 ---@class dozor.runtime.Copy
 ---@field key string
 ---@field revision? integer nil for candidate code, which only a reload's checks run
----@field release? dozor.runtime.Release nil for the worker's current one
+---@field release? dozor.runtime.Release nil for the worker's current one, or for a module's that is gone
 ---@field require_count? integer of the modules that a behaviour has required while loading
 ---@field required table<string, true> the names of the modules that it has required
 ---@field is_call? boolean stands for a call of a function, and not for the top level of a file
@@ -270,13 +270,17 @@ end
 
 -- ------------------------------------------------------------------------------------------------- copies --
 
---- Creates a copy of a file. Once a reload replaces the file, the copy keeps its release.
+--- Creates a copy of a file. Once a reload replaces a behaviour, its copy keeps its release alive. A module's
+--- copy does not, because a library's hook may refer to its predecessor for ever, as Penlight's does on `_G`.
 ---@param key string
 ---@param release? dozor.runtime.Release by default the current one
 ---@return dozor.runtime.Copy
 function M.new_copy(key, release)
   local copy =
     { key = key, release = release, revision = not release and M.revision(key) or nil, required = {} }
+
+  -- All fields become weak, so the metatable holds the one that must last.
+  if M.module_of(key) then setmetatable(copy, { __mode = "v", required = copy.required }) end
   live_copies[copy] = true
   return copy
 end
@@ -328,7 +332,7 @@ end
 function M.note_input(copy, kind, name)
   if copy.revision then
     publish_input(copy.key, kind, name, copy.revision)
-  elseif copy.release.inputs then
+  elseif copy.release and copy.release.inputs then
     table.insert(copy.release.inputs, { key = copy.key, kind = kind, name = name })
   end
 end

@@ -142,6 +142,23 @@ describe("a snapshot", function()
     equal({ snapshot:get(p.directory .. p.name "/y/$a.lua"), snapshot:get(p.directory .. p.name "/.hidden/$a.lua") }, { "return 1" })
   end)
 
+  in_project("counts only Lua files and folders towards its limit, and warns at that", function(p)
+    local function fill(extension, action)
+      for i = 1, 5001 do action(("%s/%d.%s"):format(p.directory, i, extension)) end
+    end
+    local function create(path) assert(io.open(path, "w")):close() end
+    p.write("a", "return 1")
+    fill("png", create)
+    local added, no_warning = snapshots.open():add_folders { p.directory }
+    fill("png", os.remove)
+    fill("lua", create)
+    local _, warning = snapshots.open():add_folders { p.directory }
+    fill("lua", os.remove)
+
+    equal({ added, no_warning }, { { p.file "a" } })
+    contains(warning, "its snapshot ends in " .. p.directory)
+  end)
+
   in_project("is freed once its release has been replaced and settled", function(p)
     local function is_kept(id)
       for _ = 1, 4 do collectgarbage() end -- weak tables and finalizers each take a cycle

@@ -53,6 +53,7 @@ function M.add_reading(plan, read, notes)
   for _, file in ipairs(read.code.changed) do
     add_once(plan.files, file)
   end
+  if read.code.warning then add_once(plan.notes, read.code.warning) end
   for _, module in ipairs(read.code.modules) do
     add_once(plan.modules, module.file)
     add_once(plan.notes, KEEP_THEIR_CODE)

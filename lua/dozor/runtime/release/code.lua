@@ -20,6 +20,7 @@ local M = {}
 ---@field errors string[]
 ---@field digests table<string, string> by file, of its contents on the disk
 ---@field changed string[] the files that differ from the running code
+---@field warning? string the snapshot is incomplete
 ---@field modules { name: string, file: string, reason: string }[] those that are loaded again
 ---@field kept { file: string, why: string }[] the files that stay loaded although the modules load again
 ---@field behaviors table<string, string> those that are loaded again, and the file that is the reason
@@ -410,7 +411,8 @@ end
 function M.read(is_all)
   local reading = new_reading(snapshots.open())
   local report = reading.report
-  sources.add_project(reading.release.snapshot)
+  local _, warning = sources.add_project(reading.release.snapshot)
+  report.warning = warning
 
   compare_files(reading)
   compare_fixed_files(report, sources.facts().natives, "C module")

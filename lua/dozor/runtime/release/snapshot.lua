@@ -6,6 +6,8 @@ local core = require "dozor.core"
 local M = {}
 
 local MOST_ENTRIES, MOST_BYTES = 5000, 16 * 2 ^ 20
+local INCOMPLETE = "the project has over 5,000 Lua files and folders, or 16 MB of Lua, so its snapshot ends in %s; "
+  .. "a file beyond that is read from the disk when it is first used"
 local IS_SKIPPED = { node_modules = true, ["dozor-state"] = true }
 local MODULE = "/@module:" -- with a module's name, an entry whose text is the path of its file
 
@@ -107,8 +109,10 @@ end
 
 --- Adds the Lua files below the folders, the nearest first, until a limit is reached.
 ---@param folders string[]
+---@return string[] paths of those files
+---@return string? warning if a limit has been reached
 function Snapshot:add_folders(folders)
-  local queue, is_queued, entries, bytes = {}, {}, 0, 0
+  local queue, is_queued, added, bytes = {}, {}, {}, 0
   local function enqueue(folder)
     folder = folder:gsub("^%./(.)", "%1")
     if not is_queued[folder] then table.insert(queue, folder) end
@@ -122,16 +126,18 @@ function Snapshot:add_folders(folders)
     for name, kind in entries_of(folder) do
       local path = folder .. "/" .. name
       local size = name:find "%.lua$" and core.file_size(path)
-      entries, bytes = entries + 1, bytes + (size or 0)
-      if entries > MOST_ENTRIES or bytes > MOST_BYTES then return end
+      bytes = bytes + (size or 0)
+      if #added + #queue > MOST_ENTRIES or bytes > MOST_BYTES then return added, INCOMPLETE:format(folder) end
 
       if size then
         self:read(path)
+        table.insert(added, path)
       elseif kind ~= "file" and not name:find "^%." and not IS_SKIPPED[name] then
         enqueue(path)
       end
     end
   end
+  return added
 end
 
 return M

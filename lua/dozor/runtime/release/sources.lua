@@ -142,17 +142,20 @@ end
 --- Adds the project's files to a snapshot. A node without a config has no project, because its script may
 --- lie in any folder.
 ---@param snapshot dozor.runtime.Snapshot
+---@return string[] paths
+---@return string? warning if the project is too large
 function M.add_project(snapshot)
   local config_folder = M.facts().reloads.config_folder
-  if not config_folder then return end
-  snapshot:add_folders(util.append(core.behavior_directories(), { config_folder, core.script_dir }))
+  if not config_folder then return {} end
+  return snapshot:add_folders(util.append(core.behavior_directories(), { config_folder, core.script_dir }))
 end
 
 --- Takes the first snapshot of a node that has a config.
 ---@param config_path string
 function M.begin_project(config_path)
   M.publish("reloads", "config_folder", config_path:match "^(.+)/" or ".")
-  M.add_project(current.snapshot)
+  local _, warning = M.add_project(current.snapshot)
+  if warning then core.log("warn", warning, {}, {}) end
 end
 
 local function number_of(revision) return revision and revision.number or 0 end

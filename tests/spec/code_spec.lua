@@ -500,6 +500,23 @@ describe("a reload gives what a fresh start would", function()
     equal(reloads_modules "require '$tax'; require '$leaf'; require '$fee'", true)
     equal(reloads_modules "require '$fee'; require '$leaf'; require '$tax'", true)
     equal(reloads_modules "require '$fee'; require '$leaf'; require '$tax' -- edited", false)
+
+    p.write("first", "return {}")
+    equal(reloads_modules "require '$first'; require '$fee'; require '$leaf'; require '$tax'", false)
+  end)
+
+  in_project("after an undo, which leaves the order of the requires as it was", function(p)
+    p.write("hooks", "return {}")
+    p.write("tax", "table.insert(require '$hooks', 'tax')")
+    p.write("leaf", "return {}")
+    p.behavior("till", "require '$tax'", "1")
+    for _, requires in ipairs { "require '$tax' -- edited", "require '$leaf'; require '$tax'" } do
+      p.behavior("till", requires, "1")
+      code.undo(take())
+      code.settle()
+      p.behavior("till", "require '$tax'; require '$leaf'", "2")
+      equal(code.read().report.modules, {})
+    end
   end)
 
   in_project("beside a module that stays loaded, with its globals", function(p)

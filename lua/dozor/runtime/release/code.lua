@@ -38,6 +38,7 @@ local M = {}
 ---@field copies table<string, dozor.runtime.Copy> of those behaviours
 ---@field get fun(name: string, path: string): any see `behaviors.get`
 ---@field taken? table<string, dozor.runtime.Revision> the revisions before `take`
+---@field old_positions? table<string, integer> see `sources.positions`
 ---@field old_snapshot? dozor.runtime.Snapshot from `take` until `undo`
 
 local MODULES = sources.MODULES
@@ -291,17 +292,44 @@ local function may_change_others(release, name)
   return false
 end
 
---- Returns the reason of a behaviour that has added or moved the `require` of such a module, if there is one.
-local function find_added_require(reading)
-  local is_running = {}
-  for _, input in ipairs(sources.inputs()) do
-    if not input.is_undone then is_running[input.key .. "\n" .. input.name] = true end
+--- Returns the modules that each behaviour has required while it loaded, in order.
+---@param inputs dozor.runtime.Input[]
+---@return table<string, string[]>
+local function require_orders(inputs)
+  local orders = {}
+  for _, input in ipairs(inputs) do
+    local position, name = input.name:match "^(%d+) (.*)$"
+    if input.kind == "position" then
+      orders[input.key] = orders[input.key] or {}
+      orders[input.key][tonumber(position)] = name
+    end
   end
+  return orders
+end
 
-  for _, input in ipairs(reading.release.inputs) do
-    local reason = input.kind == "position" and reading.reasons[input.key]
-    local is_new = reason and not is_running[input.key .. "\n" .. input.name]
-    if is_new and may_change_others(reading.release, input.name:match " (.*)") then return reason end
+--- Returns the position of each of these modules among those that the other list has too.
+local function shared_positions(names, others)
+  local is_shared, positions, count = util.set_of(others), {}, 0
+  for _, name in ipairs(names) do
+    if is_shared[name] then
+      count = count + 1
+      positions[name] = count
+    end
+  end
+  return positions
+end
+
+--- Returns the reason of a behaviour that has added the `require` of such a module, or has changed its order
+--- relative to the other `require`s, if there is one.
+local function find_added_require(reading)
+  local running, candidates = require_orders(sources.inputs()), require_orders(reading.release.inputs)
+  for _, key in ipairs(util.sorted_keys(candidates)) do
+    local old, new = running[key] or {}, candidates[key]
+    local old_positions, new_positions = shared_positions(old, new), shared_positions(new, old)
+    for _, name in ipairs(reading.reasons[key] and new or {}) do
+      local is_added_or_moved = not old_positions[name] or old_positions[name] ~= new_positions[name]
+      if is_added_or_moved and may_change_others(reading.release, name) then return reading.reasons[key] end
+    end
   end
 end
 
@@ -473,7 +501,7 @@ local function new_revisions(reading)
 end
 
 local function take(reading)
-  reading.old_snapshot = sources.snapshot()
+  reading.old_snapshot, reading.old_positions = sources.snapshot(), sources.positions()
   core.snapshot_use(reading.release.snapshot.handle)
   compare_files(reading) -- the node may have loaded more files since the reading
 
@@ -521,6 +549,7 @@ end
 
 --- Returns the revisions before `take`, and new ones for the code that has mixed the two releases.
 local function old_revisions(reading)
+  sources.restore_positions(reading.old_positions, reading.taken)
   local back = read_back(reading)
   local revisions = new_revisions(back)
   local loses_old_modules = back.reasons[MODULES] and not reading.reasons[MODULES]

@@ -20,6 +20,7 @@ local loaded = package.loaded
 local MODULE = "@module:"
 local MODULES = MODULE .. "*"
 local EVERY_WORKER = "@every_worker" -- the key of the functions of dozor.every_worker
+local NEVER_USED = -1 -- in place of the latest revision that has used an input
 
 M.MODULES = MODULES
 
@@ -325,7 +326,7 @@ end
 
 local function publish_input(key, kind, name, revision)
   local input = ("%s\n%s\n%s"):format(key, kind, name)
-  if (facts.inputs[input] or -1) < revision then M.publish("inputs", input, revision) end
+  if (facts.inputs[input] or NEVER_USED) < revision then M.publish("inputs", input, revision) end
 end
 
 --- Records that a file depends on something.
@@ -352,6 +353,26 @@ function M.inputs()
     end
   end
   return list
+end
+
+--- Returns the inputs of the kind "position", for `restore_positions`.
+---@return table<string, integer>
+function M.positions()
+  local positions = {}
+  for input, revision in pairs(M.facts().inputs) do
+    if input:find "^[^\n]*\nposition\n" then positions[input] = revision end
+  end
+  return positions
+end
+
+--- Takes back the positions that an undone release has recorded for these files. Unlike its other inputs,
+--- they would contradict those of the running code.
+---@param before table<string, integer>
+---@param keys table<string, any>
+function M.restore_positions(before, keys)
+  for _, input in ipairs(util.sorted_keys(M.positions())) do
+    if keys[input:match "^[^\n]*"] then M.publish("inputs", input, before[input] or NEVER_USED) end
+  end
 end
 
 --- Gives a new revision of the same code the inputs of the old one. The code may not run again to record

@@ -196,6 +196,29 @@ a_program_and_the_config_follow_the_link_to_a_new_release() {
   done
 }
 
+a_relative_search_path_follows_the_link_to_a_new_release() {
+  local number
+  begin
+  config "supervisors = { { name = 's', children = { child('x', 'till') } } }"
+  for number in 1 2; do
+    write "app/r$number/lib/price.lua" <<<"return 'price$number'"
+    write "app/r$number/behaviors/till.lua" <<'LUA'
+package.path = "./lib/?.lua;" .. package.path
+local price = require "price"
+return { init = function() return {} end, handle_call = function() return price end }
+LUA
+    cp cluster.lua "r$number"
+  done
+  ln -s r1 current && cd current || fail "no link"
+  start up "$dozor" up "$work/app/current/cluster.lua"
+  cd "$work/app" || fail "no directory"
+  await price1 call s/x 0
+
+  ln -sfn r2 current
+  run 0 "$dozor" reload
+  prints price2 call s/x 0 || fail "the module of the first release still runs"
+}
+
 the_default_store_is_refused_behind_the_link() {
   begin
   sed -i 's/{ init/{ durable = true, init/' behaviors/plain.lua
@@ -273,6 +296,7 @@ run_tests \
   a_reload_stops_if_its_undo_would_strand_a_workflow \
   an_undo_names_a_workflow_that_has_gone_on_since_the_check \
   a_program_and_the_config_follow_the_link_to_a_new_release \
+  a_relative_search_path_follows_the_link_to_a_new_release \
   the_default_store_is_refused_behind_the_link \
   a_node_that_started_during_an_undone_reload_gets_its_share \
   the_plan_warns_of_a_lowered_version \

@@ -34,12 +34,24 @@ end
 ---@return string
 function M.digest(text) return ("%.0f"):format(core.digest(text)) end
 
+--- The folder to which the relative templates of `package.path` lead, if that is not the working directory.
+---@type string?
+M.relative_base = nil
+
+local function search_path()
+  if not M.relative_base then return package.path end
+  local function absolute(template)
+    if not template:find "^/" then return M.relative_base .. "/" .. template:gsub("^%./", "") end
+  end
+  return (package.path:gsub("[^;]+", absolute))
+end
+
 --- Returns the files in which `package.path` looks for a module, in order.
 ---@param name string
 ---@return string[]
 function M.places_of(name)
   local stem, places = name:gsub("%.", "/"), {}
-  for template in package.path:gmatch "[^;]+" do
+  for template in search_path():gmatch "[^;]+" do
     places[#places + 1] = template:gsub("%?", { ["?"] = stem })
   end
   return places
@@ -92,7 +104,7 @@ function Snapshot:search(name)
   local known = self:get(MODULE .. name)
   if known then return known end
 
-  local on_disk, tried = package.searchpath(name, package.path)
+  local on_disk, tried = package.searchpath(name, search_path())
   for _, path in ipairs(M.places_of(name)) do
     if path == on_disk or self:get(path) then return path end
   end

@@ -76,7 +76,7 @@ local facts = {
   plugins = {}, ---@type table<string, number> likewise; see behaviors_note_plugin in core/vm/state/behavior.h
   scripts = {}, ---@type table<string, number> likewise
   others = {}, ---@type table<string, { digest: string, time: number }> see M.note_file
-  ---@type { current: table<string, dozor.runtime.Revision>, count: integer?, config_folder: string? }
+  ---@type { current: table<string, dozor.runtime.Revision>, count: integer?, [string]: string }
   reloads = { current = {} },
 }
 
@@ -154,7 +154,13 @@ end
 --- Takes the first snapshot of a node that has a config.
 ---@param config_path string
 function M.begin_project(config_path)
-  M.publish("reloads", "config_folder", config_path:match "^(.+)/" or ".")
+  local uv, folder = require "luv", config_path:match "^(.+)/" or "."
+  M.publish("reloads", "config_folder", folder)
+
+  -- If the path of the config has a link, the working directory stays behind when that link is switched.
+  local is_through_link = folder:find "^/" and folder ~= uv.cwd() and uv.fs_realpath(folder) == uv.cwd()
+  if is_through_link then M.publish("reloads", "relative_base", folder) end
+
   local _, warning = M.add_project(current.snapshot)
   if warning then core.log("warn", warning, {}, {}) end
 end
@@ -220,6 +226,7 @@ settings.on_code(function(name, value)
   local old = facts[kind][key]
   facts[kind][key] = value
   if kind == "reloads" and key == "current" then switch(old, value) end
+  if kind == "reloads" and key == "relative_base" then snapshots.relative_base = value end
   if kind == "once" then module_globals.forget(key) end
 end)
 

@@ -276,6 +276,8 @@ describe("reading", function()
     ["require('dozor').selectors.register('$near', print)"] = "registers the selector",
     ["require('dozor').behaviors.register('$inner', { init = print })"] = "registers the behaviour",
     ["require('dozor').register '$owner'"] = "registers the name",
+    ["rawset(package.preload, '$bundled', function() end)"] = "adds to package.preload",
+    ["table.insert(package.loaders, function() end)"] = "installs a searcher",
   } do
     in_project("refuses an edit to a file, or to its modules, if it " .. why, function(p)
       p.write("base", "return 1")
@@ -289,6 +291,23 @@ describe("reading", function()
       contains(obstacles[2].message, "has changed, but " .. why)
     end)
   end
+
+  in_project("refuses an edit to a file that a searcher has read, even for a handler", function(p)
+    local function searcher(name)
+      if name == p.name "$compiled" then return function() return dofile(p.file "other_language") end end
+    end
+    p.write("other_language", "return 100")
+    table.insert(package.loaders, searcher)
+    p.behavior("till", "", "require '$compiled'")
+    local price = dozor.behaviors.get(p.name "$till").handle_call()
+    table.remove(package.loaders)
+
+    p.write("other_language", "return 250")
+    local obstacles = code.read().report.obstacles
+    p.write("other_language", "return 100")
+    equal({ price, #obstacles, obstacles[1].subject }, { 100, 1, p.file "other_language" })
+    contains(obstacles[1].message, "has changed, but is loaded by a searcher")
+  end)
 
   in_project("accepts a file that declares only FFI functions", function(p)
     p.behavior("native", "local ffi = require 'ffi'; ffi.cdef 'int abs(int);'", "ffi.C.abs(-1)")

@@ -226,7 +226,9 @@ function compare.absence(reading, input)
 end
 
 function compare.file(reading, input)
-  local old, new = sources.snapshot():get(input.name), reading.release.snapshot:read_data(input.name)
+  local snapshot = reading.release.snapshot
+  local old, new = sources.snapshot():get(input.name), snapshot:read_data(input.name)
+  if not new and sources.facts().once[input.key] then new = snapshot:add(input.name, old) end -- as for a source
   if new ~= old then note_change(reading, input.key, input.name) end
 end
 

@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local loading = require "dozor.runtime.loading"
 local module_globals = require "dozor.runtime.release.module_globals"
+local settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
 local sources = require "dozor.runtime.release.sources"
 
@@ -58,6 +59,37 @@ local function record_globals(copy)
   end
 end
 
+--- Returns the functions of `package.preload` and `package.loaders`, with what adding each one means.
+local function list_hooks()
+  local hooks = {}
+  for _, loader in pairs(package.preload) do
+    hooks[loader] = "adds to package.preload"
+  end
+  for _, searcher in ipairs(package.loaders) do
+    hooks[searcher] = "installs a searcher"
+  end
+  return hooks
+end
+
+--- The hooks that have been attributed to a file, which is the innermost one that was loading.
+local is_attributed = setmetatable({}, { __mode = "k" })
+
+--- Runs the top level of a file, and returns its value. A file that adds a hook stays loaded, because the
+--- modules that come from the hook do too.
+---@param chunk function
+function M.run_file(chunk, ...)
+  local before = list_hooks()
+  local value = chunk(...)
+
+  for hook, effect in pairs(list_hooks()) do
+    if not (before[hook] or is_attributed[hook] or settings.is_own_hook[hook]) then
+      is_attributed[hook] = true
+      sources.note_once(effect)
+    end
+  end
+  return value
+end
+
 --- Runs a module without the globals of other releases. They come back afterwards, unless a module of the
 --- current release has replaced them.
 local function run(copy, chunk, name)
@@ -67,9 +99,9 @@ local function run(copy, chunk, name)
 
   local ok, value
   if copy.release or next(hidden) then
-    ok, value = pcall(chunk, name)
+    ok, value = pcall(M.run_file, chunk, name)
   else
-    ok, value = true, chunk(name) -- there is nothing to restore, so an error can keep its traceback
+    ok, value = true, M.run_file(chunk, name) -- there is nothing to restore, so an error can keep its traceback
   end
 
   record_globals(copy)
@@ -101,6 +133,23 @@ local function search(name, release)
 
   local chunk = setfenv(M.compile(name, source, path), environment_with(M.require_for(copy)))
   return sources.track(function() return run(copy, chunk, name) end, copy)
+end
+
+--- Calls a searcher that is not dozor's. What it and its loader read counts as the module's data.
+---@param searcher function
+---@return any found a loader, or the places that the searcher has tried
+function M.run_searcher(searcher, name)
+  local copy = sources.new_copy(sources.module_key(name))
+  local function as_module(fn)
+    local function call()
+      copy.is_from_searcher = true -- set here, because `track` needs a function that refers to the copy
+      return (fn(name))
+    end
+    return sources.track(call, copy)
+  end
+
+  local found = loading.run(as_module(searcher))
+  return type(found) == "function" and as_module(found) or found
 end
 
 -- ------------------------------------------------------------------------------------------------ require --
@@ -236,7 +285,14 @@ local function note_read(path)
   local copy = type(path) == "string" and not is_bypassed and sources.loading()
   if not copy or not select(2, sources.file_of(path)) then return nil end
   sources.note_input(copy, "file", path)
-  return (copy.release or sources.release()).snapshot:read_data(path)
+  local text = (copy.release or sources.release()).snapshot:read_data(path)
+
+  -- A reload cannot load such a module again, because it has no source that dozor could run.
+  if text and copy.is_from_searcher and not sources.facts().once[copy.key] then
+    sources.note_loaded(copy.key, path)
+    sources.note_once "is loaded by a searcher in package.loaders"
+  end
+  return text
 end
 
 --- Like `note_read`, but returns a temporary file with that text, and only if the disk has another text.
@@ -299,6 +355,10 @@ local function replace_searchers()
       sources.publish("natives", path, core.digest(snapshots.read(path) or ""))
     end
     return found
+  end
+
+  for _, searcher in ipairs(package.loaders) do
+    settings.is_own_hook[searcher] = true
   end
 end
 

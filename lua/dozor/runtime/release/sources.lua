@@ -39,6 +39,7 @@ M.MODULES = MODULES
 ---@field release? dozor.runtime.Release nil for the worker's current one, or for a module's that is gone
 ---@field require_count? integer of the modules that a behaviour has required while loading
 ---@field required table<string, true> the names of the modules that it has required
+---@field is_from_searcher? boolean stands for a module that a user's searcher finds
 ---@field is_call? boolean stands for a call of a function, and not for the top level of a file
 
 ---@class dozor.runtime.Release

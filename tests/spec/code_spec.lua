@@ -332,6 +332,14 @@ describe("reading", function()
     equal({ dozor.behaviors.get(p.name "$till").handle_call(), p.ask_new "till" }, { 3, 3 })
   end)
 
+  in_project("says that new code needs a restart if it uses its metatype while it loads", function(p)
+    till(p)
+    p.write("point", [[local ffi = require 'ffi'; ffi.cdef 'struct $point { int x; };'
+      return ffi.metatype('struct $point', { __index = { unit = 1 } })().unit]])
+    p.behavior("till", "require '$point'", "1")
+    contains(code.read().report.errors[1], p.name "'$point' needs a restart of the node")
+  end)
+
   in_project("accepts a changed module outside the project, on which the nodes need not agree", function(p)
     p.write("rock", "return 1")
     package.path = uv.fs_realpath(p.directory):gsub("^/", "//") .. "/?.lua"

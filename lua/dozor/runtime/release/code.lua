@@ -102,6 +102,17 @@ local function candidate(reading, name, path)
   return value
 end
 
+--- Adds the cause to an error that candidate code may have only because a check cannot set a metatype.
+local function explain(release, err)
+  local message = tostring(type(err) == "table" and err.message or err)
+  local is_about_c_type = message:find "'struct " or message:find "'union "
+  if not (release.lacks_metatype and is_about_c_type) then return err end
+
+  local text = "'%s' needs a restart of the node, because a reload cannot check code that uses a new FFI metatype "
+    .. "while it loads: %s"
+  return text:format(sources.module_of(release.lacks_metatype) or release.lacks_metatype, message)
+end
+
 --- Calls `fn`, and returns its first result. Meanwhile, this process gets the candidate code.
 ---@param reading dozor.runtime.Reading
 ---@param fn function
@@ -119,7 +130,7 @@ function M.evaluate(reading, fn, ...)
   module_globals.restore(hidden)
   module_globals.show(sources.release().globals)
   sources.readings[core.current()] = nil
-  if not ok then error(value, 0) end
+  if not ok then error(explain(release, value), 0) end
 
   for i = known_inputs + 1, #release.inputs do
     local input = release.inputs[i]

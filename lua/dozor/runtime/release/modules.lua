@@ -275,8 +275,12 @@ local function observe_ffi()
   end
 
   function ffi.metatype(ct, metatable)
-    if is_candidate_loading() then return ffi.typeof(ct) end
-    return metatype(ct, metatable)
+    if not is_candidate_loading() then return metatype(ct, metatable) end
+
+    -- A metatype cannot be set twice, so the check must run without it.
+    local copy = assert(sources.loading())
+    copy.release.lacks_metatype = copy.key
+    return ffi.typeof(ct)
   end
 end
 

@@ -48,6 +48,7 @@ M.MODULES = MODULES
 ---@field globals dozor.runtime.Globals
 ---@field inputs? dozor.runtime.Input[] those of candidate code, which no other worker may see yet
 ---@field copies? table<string, dozor.runtime.Copy> likewise by key, of the files that require anything
+---@field lacks_metatype? string the key of a candidate file whose `ffi.metatype` has had no effect
 ---@field loads? table see modules.lua
 
 ---Something that the file `key` depends on.

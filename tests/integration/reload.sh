@@ -414,6 +414,7 @@ files_that_nothing_has_used_are_taken_without_a_restart() {
   edit behaviors/helper.lua s/100/250/
   run 0 "$dozor" reload
   expect out "nothing has changed"
+  expect out "note: changed, but not used so far: behaviors/helper.lua, fee.lua" && expect out "dozor reload --all"
   edit fee.lua s/250/7/
   edit behaviors/helper.lua s/250/7/
   OLD=500 expect_untouched

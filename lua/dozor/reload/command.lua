@@ -555,6 +555,25 @@ local function carry_out(reload, steps)
   return 0
 end
 
+--- Names the changed Lua files that no node has used. A loader may have found them by listing a folder.
+local function print_unused(client, readings)
+  local is_unused = {}
+  for _, reply in ipairs(readings) do
+    util.merge(is_unused, util.set_of(reply.value.code.unused))
+  end
+  for _, reply in ipairs(readings) do
+    if reply.value.config_file then is_unused[reply.value.config_file] = nil end
+    for _, module in ipairs(reply.value.config_modules or {}) do
+      is_unused[module.file] = nil
+    end
+  end
+
+  local files = util.sorted_keys(is_unused)
+  if not files[1] then return end
+  client.out("note: changed, but not used so far: %s\n", plans.list_of(files))
+  client.out "  if your code finds such files by itself, load everything again: dozor reload --all\n"
+end
+
 --- Finishes a reload with an empty plan. Files that nothing has used yet may still have changed, and so may
 --- the config's file, in a way that affects no supervisor.
 local function take_quietly(reload)
@@ -592,6 +611,7 @@ local function run(reload)
     if not client.options["dry-run"] then take_quietly(reload) end
     plan.outcome = "unchanged"
     client.out "nothing has changed; no children were restarted\n"
+    print_unused(client, readings)
     return 0
   end
   if not client.options["dry-run"] then return carry_out(reload, steps) end

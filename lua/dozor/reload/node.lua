@@ -93,6 +93,7 @@ function handle.read(reload, is_all)
     errors = report.errors,
     digests = util.merge(util.merge({}, report.digests), read.digests),
     undo = { from = reading.release.snapshot.id, to = sources.snapshot().id },
+    config_file = core.configured_start and sources.file_of(core.unpack(core.configured_start).path),
     config_modules = read.config and read.config.modules,
     obstacles = read.obstacles,
     shared = read.shared,

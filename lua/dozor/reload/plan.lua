@@ -9,7 +9,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local SIGNS = { start = "+", stop = "-", restart = "~", apply = "~" }
-local MOST_SIBLINGS = 8 -- more are only counted
+local MOST_SIBLINGS, MOST_NAMED = 8, 8 -- more are only counted
 
 local RAISED = "the version of %s is raised from %d to %d, so this reload cannot be undone"
 local LOWERED = "the version of %s is lowered from %d to %d, so children with newer records cannot start"
@@ -138,6 +138,15 @@ function M.add_steps(plan, steps, outdated)
 end
 
 -- --------------------------------------------------------------------------------------------------- text --
+
+--- Joins the first few names, and counts the rest.
+---@param names string[]
+---@return string
+function M.list_of(names)
+  local shown = table.concat(names, ", ", 1, math.min(#names, MOST_NAMED))
+  if #names <= MOST_NAMED then return shown end
+  return ("%s and %s more"):format(shown, text.number(#names - MOST_NAMED))
+end
 
 local function causes_of(change)
   local causes = {}

@@ -20,6 +20,7 @@ local M = {}
 ---@field errors string[]
 ---@field digests table<string, string> by file, of its contents on the disk
 ---@field changed string[] the files that differ from the running code
+---@field unused string[] the Lua files that are new or differ, but that the running code has not used
 ---@field warning? string the snapshot is incomplete
 ---@field modules { name: string, file: string, reason: string }[] those that are loaded again
 ---@field kept { file: string, why: string }[] the files that stay loaded although the modules load again
@@ -257,6 +258,19 @@ local function compare_files(reading)
   table.sort(reading.report.changed)
 end
 
+--- Lists those of the project's files that differ from the running snapshot, but are not among the changes.
+local function list_unused(reading, paths)
+  local old, new, is_listed =
+    sources.snapshot(), reading.release.snapshot, util.set_of(reading.report.changed)
+  for _, path in ipairs(paths) do
+    local file = sources.file_of(path)
+    if not is_listed[file] and old:get(path) ~= new:get(path) then
+      table.insert(reading.report.unused, file)
+    end
+    is_listed[file] = true
+  end
+end
+
 local function compare_fixed_files(report, digests, what)
   for _, path in ipairs(util.sorted_keys(digests)) do
     local bytes = snapshots.read(path)
@@ -430,6 +444,7 @@ local function new_reading(snapshot)
   for _, list in ipairs {
     "errors",
     "changed",
+    "unused",
     "modules",
     "kept",
     "specs",
@@ -452,10 +467,11 @@ end
 function M.read(is_all)
   local reading = new_reading(snapshots.open())
   local report = reading.report
-  local _, warning = sources.add_project(reading.release.snapshot)
+  local paths, warning = sources.add_project(reading.release.snapshot)
   report.warning = warning
 
   compare_files(reading)
+  list_unused(reading, paths)
   compare_fixed_files(report, sources.facts().natives, "C module")
   compare_fixed_files(report, sources.facts().plugins, "plug-in")
   compare_fixed_files(report, sources.facts().scripts, "script")

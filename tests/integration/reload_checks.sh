@@ -256,6 +256,24 @@ a_node_that_started_during_an_undone_reload_gets_its_share() {
   expect out "nothing has changed"
 }
 
+the_plan_names_the_changed_module_and_counts_the_others() {
+  local number
+  begin
+  for number in 1 2 3 4; do write "app/m$number.lua" <<<"return $number"; done
+  sed -i '1i require "m1"; require "m2"; require "m3"; require "m4"' behaviors/plain.lua
+  config "supervisors = { { name = 's', children = { child('x', 'plain') } } }"
+  up a
+  await v1x call s/x 0
+
+  echo "return 20" >m2.lua
+  run 0 "$dozor" reload --dry-run
+  grep -q '^~ m2.lua  *is loaded again, and loses its state$' "$work/out.log" || fail "the changed module is not named"
+  grep -q '^~ 3 unchanged modules  *are loaded again' "$work/out.log" || fail "the other modules are not counted"
+  ! says out m3.lua || fail "an unchanged module is named"
+  run 0 "$dozor" reload --dry-run --json
+  expect out '"modules":["m1.lua","m2.lua","m3.lua","m4.lua"]'
+}
+
 the_plan_warns_of_a_lowered_version() {
   begin
   sed -i 's/{ init/{ durable = true, version = 2, upgrade = function() end, init/' behaviors/plain.lua
@@ -299,6 +317,7 @@ run_tests \
   a_relative_search_path_follows_the_link_to_a_new_release \
   the_default_store_is_refused_behind_the_link \
   a_node_that_started_during_an_undone_reload_gets_its_share \
+  the_plan_names_the_changed_module_and_counts_the_others \
   the_plan_warns_of_a_lowered_version \
   an_unreadable_behaviour_is_not_called_removed \
   a_supervisor_cannot_change_between_shared_and_ordinary

@@ -11,6 +11,7 @@ local M = {}
 local SIGNS = { start = "+", stop = "-", restart = "~", apply = "~" }
 local MOST_SIBLINGS, MOST_NAMED = 8, 8 -- more are only counted
 
+local LOSES_STATE = "is loaded again, and loses its state"
 local RAISED = "the version of %s is raised from %d to %d, so this reload cannot be undone"
 local LOWERED = "the version of %s is lowered from %d to %d, so children with newer records cannot start"
 local KEEP_THEIR_CODE = "scripts, temporary children and unsupervised processes "
@@ -20,6 +21,7 @@ local KEEP_THEIR_CODE = "scripts, temporary children and unsupervised processes 
 ---@field changes table[]
 ---@field files string[]
 ---@field modules string[]
+---@field kept { file: string, why: string }[]
 ---@field nodes { action: "add"|"remove", node: string }[]
 ---@field obstacles { subject: string, message: string }[]
 ---@field notes string[]
@@ -29,7 +31,7 @@ local KEEP_THEIR_CODE = "scripts, temporary children and unsupervised processes 
 ---@return dozor.reload.Plan
 function M.new()
   local plan = { is_reversible = true } ---@type table<string, any>
-  for _, name in ipairs { "changes", "files", "modules", "nodes", "obstacles", "notes", "down" } do
+  for _, name in ipairs { "changes", "files", "modules", "kept", "nodes", "obstacles", "notes", "down" } do
     plan[name] = json.list {}
   end
   return plan
@@ -46,6 +48,13 @@ local function add_obstacle(plan, subject, message)
   table.insert(plan.obstacles, { subject = subject, message = message })
 end
 
+local function add_kept(plan, kept)
+  for _, known in ipairs(plan.kept) do
+    if known.file == kept.file then return end
+  end
+  table.insert(plan.kept, kept)
+end
+
 --- Adds a node's reply to the request "read".
 ---@param plan dozor.reload.Plan
 ---@param notes dozor.reload.Remark[] those of the same node
@@ -58,8 +67,8 @@ function M.add_reading(plan, read, notes)
     add_once(plan.modules, module.file)
     add_once(plan.notes, KEEP_THEIR_CODE)
   end
-  for _, kept in ipairs(read.code.kept or {}) do
-    add_once(plan.notes, ("%s stays loaded, because it %s"):format(kept.file, kept.why))
+  for _, kept in ipairs(read.code.kept) do
+    add_kept(plan, kept)
   end
   for _, obstacle in ipairs(read.code.obstacles) do
     add_obstacle(plan, obstacle.subject, obstacle.message)
@@ -232,6 +241,35 @@ local function row_of(line, labels)
   return { SIGNS[change.action] .. " " .. path, table.concat(parts, "; ") }
 end
 
+--- Adds a row for each changed file, and one for all the other modules that are loaded again.
+local function add_file_rows(rows, plan)
+  local is_module, is_changed, others = util.set_of(plan.modules), util.set_of(plan.files), {}
+  for _, file in ipairs(plan.files) do
+    table.insert(rows, { "~ " .. file, is_module[file] and LOSES_STATE or "is loaded again" })
+  end
+
+  for _, file in ipairs(plan.modules) do
+    if not is_changed[file] then table.insert(others, file) end
+  end
+  if #others == 1 then table.insert(rows, { "~ " .. others[1], LOSES_STATE }) end
+  if #others > 1 then
+    table.insert(
+      rows,
+      { ("~ %s unchanged modules"):format(text.number(#others)), "are loaded again, and lose their state" }
+    )
+  end
+end
+
+--- Returns a note for each reason why files stay loaded.
+local function kept_notes(plan)
+  local notes = {}
+  for i, same in ipairs(util.group_by(plan.kept, function(kept) return kept.why end)) do
+    local subject = #same == 1 and same[1].file or ("each of %s files"):format(text.number(#same))
+    notes[i] = ("%s stays loaded, because it %s"):format(subject, same[1].why)
+  end
+  return notes
+end
+
 --- Returns the plan as lines of text, which are none if nothing has changed.
 ---@param plan dozor.reload.Plan
 ---@param labels table<string, string> replace the paths of root supervisors
@@ -241,13 +279,7 @@ function M.text(plan, labels)
   for i, line in ipairs(group(plan.changes)) do
     rows[i] = row_of(line, labels)
   end
-  local is_module = util.set_of(plan.modules)
-  for _, file in ipairs(plan.modules) do
-    rows[#rows + 1] = { "~ " .. file, "is loaded again, and loses its state" }
-  end
-  for _, file in ipairs(plan.files) do
-    if not is_module[file] then rows[#rows + 1] = { "~ " .. file, "is loaded again" } end
-  end
+  add_file_rows(rows, plan)
   for _, change in ipairs(plan.nodes) do
     local start = "unless it is running, start it with dozor up --node "
       .. text.short(change.node)
@@ -260,7 +292,7 @@ function M.text(plan, labels)
   end
 
   local lines = { text.columns(rows) }
-  for _, note in ipairs(plan.notes) do
+  for _, note in ipairs(util.append(kept_notes(plan), plan.notes)) do
     lines[#lines + 1] = text.format("note: %s\n", note)
   end
   return table.concat(lines)

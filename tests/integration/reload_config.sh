@@ -482,8 +482,8 @@ the_plan_names_a_changed_behaviour_that_no_child_runs() {
   up "started s"
   sed -i '$a -- a newer version' "$work"/behaviors/{handler,step}.lua
   reload
-  expect out "note: no child runs handler now, so the reload cannot try its init"
-  ! says out "no child runs step" || fail "a behaviour that restarts has the note"
+  expect out "note: the reload starts no process of handler, so it cannot try its init"
+  ! says out "starts no process of step" || fail "a behaviour that restarts has the note"
 }
 
 a_pool_restarts_for_the_code_of_its_members() {
@@ -498,7 +498,7 @@ LUA
   sed -i s/v1/v2/ "$work/behaviors/member.lua"
   reload
   grep -q '^~ s/pool *behaviors/member.lua has changed; restarts$' "$work/out.log" || fail "the plan lacks the pool"
-  ! says out "no child runs" || fail "the plan says that no child runs the members"
+  ! says out "starts no process" || fail "the plan says that no member is started"
   run 0 "$dozor" call s/pool 0 && expect out v2
 
   sed -i 's/v2/v3/; s/return {} end/error "no connection" end/' "$work/behaviors/member.lua"

@@ -254,7 +254,10 @@ local function note_untried(plan, readings, steps, outdated)
     local report = reply.value.code
     for _, name in ipairs(util.sorted_keys(report.behaviors)) do
       if not is_done[name] and not util.contains(report.specs, name) then
-        table.insert(plan.notes, ("no child runs %s now, so the reload cannot try its init"):format(name))
+        table.insert(
+          plan.notes,
+          ("the reload starts no process of %s, so it cannot try its init"):format(name)
+        )
       end
       is_done[name] = true
     end

@@ -5,6 +5,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -187,7 +188,9 @@ function M.define(kind, name, options)
     check.fail("name", expected:format(first.type, first_name, rule), name)
   end
   if signature(first) ~= signature(about) then
-    check.fail("the metric " .. name, signature(first) .. ", as it was first defined", kind)
+    local text =
+      "the metric %s is %s, and cannot become %s while the node runs; use another name, or restart the node"
+    errors.raise("bad_argument", text:format(name, signature(first), signature(about)), { argument = "name" })
   end
   local metric = {
     name = name,

@@ -56,8 +56,7 @@ function Cluster:write(project)
   local old = self.files
   self.files = files.render(project)
   for path in pairs(old) do
-    local is_read_from_disk = path:find "%.txt$" -- the old code needs it until a reload is applied
-    if not self.files[path] and not is_read_from_disk then assert(os.remove(self.folder .. "/project/" .. path)) end
+    if not self.files[path] then assert(os.remove(self.folder .. "/project/" .. path)) end
   end
   for path, text in pairs(self.files) do
     local file = assert(io.open(self.folder .. "/incomplete", "w"))

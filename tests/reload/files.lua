@@ -11,6 +11,13 @@ $mistake
 local function stamp() return "$name(" .. table.concat({ $version, lua_data, text_data, $stamps }, " ") .. ")" end
 ]]
 
+-- Penlight's hook on the global table loads `List` when a stamp first needs it.
+local PENLIGHT = [[
+require "pl"
+local tablex, own_stamp = require "pl.tablex", stamp
+local function stamp() return List(tablex.map(tostring, { own_stamp(), "pl" })):concat " " end
+]]
+
 -- The global grows if the module loads twice, or sees the value that its old version has set.
 local MODULE = [[
 GLOBAL_$name = (GLOBAL_$name or "") .. "+$version"
@@ -63,7 +70,7 @@ local sites = {}
 for id, arg in pairs { $sites } do sites[#sites + 1] = child(id, "$site_behavior", arg) end
 
 return {
-  host = { workers = 2, max_turn_ms = 0 },
+  host = { workers = 8, max_turn_ms = 0 },
   cluster = { suspect_after_ms = 300000, down_after_ms = 600000, reconnect_base_delay_ms = 50 },
   shared_supervisors = {
     { name = "accounts", child_template = child(nil, "account", $account_arg) },
@@ -123,7 +130,7 @@ end
 --- Returns the contents of the project's files, by path.
 function M.render(project)
   local files = { ["behaviors/probe.lua"] = PROBE, ["lib/hooks.lua"] = "return {}" }
-  for _, module in ipairs(project.modules) do add_code(files, "lib/", module, MODULE) end
+  for _, module in ipairs(project.modules) do add_code(files, "lib/", module, (module.position % 2 == 0 and PENLIGHT or "") .. MODULE) end
   for _, worker in ipairs(project.workers) do add_code(files, "behaviors/", worker, WORKER) end
   add_code(files, "behaviors/", project.account, ACCOUNT)
   add_code(files, "behaviors/", project.web, WEB)

@@ -129,11 +129,12 @@ local function run_seed(seed, folder)
 
     if outcome ~= "applied" then
       local attempt = model.copy(edited)
+      model.spoil_text_data(attempt)
       print(("  should be %s: %s"):format(outcome, outcome == "planned" and "dry run" or model.spoil(attempt, outcome)))
       reload(attempt, outcome)
       expect_no_work()
     else
-      model.edit_text_data(edited) -- only here, because io.lines reads the disk even if the reload is not applied
+      model.edit_text_data(edited)
     end
 
     -- Some edits are abandoned, so that later steps would show what the attempt has left behind.

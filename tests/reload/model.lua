@@ -159,6 +159,13 @@ end
 
 function M.edit_text_data(project) any_code(project).text_data = number() end
 
+--- Changes all text data, which no worker may see unless the reload is applied.
+function M.spoil_text_data(project)
+  for _, list in ipairs { { project.web, project.account }, project.workers, project.modules } do
+    for _, code in ipairs(list) do code.text_data = -code.text_data - 1 end
+  end
+end
+
 --- Adds a mistake that must give a reload this outcome, and returns its name.
 ---@param outcome "refused"|"undone"
 function M.spoil(project, outcome) return apply_any(MISTAKES[outcome], project) end

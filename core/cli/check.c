@@ -22,10 +22,10 @@
 #include "term/read.h"
 #include "vm/eval.h"
 
-/* The plug-ins of --plugin. */
 struct plugins {
-    struct string_list paths;
-    dz_host *host; /* has what they have registered; NULL if there are none */
+    struct string_list paths;     /* of --plugin */
+    struct string_list of_config; /* of the latest config that has more, until the next argument loads them */
+    dz_host *host;                /* has what they have registered; NULL if there are none */
 };
 
 static int good(const char *path, const char *what)
@@ -119,7 +119,7 @@ static int add_plugin(void *paths, const char *path, struct buf *why)
     return string_list_push(list, path, strlen(path));
 }
 
-static int check_config(const struct plugins *plugins, const char *path, const struct buf *value)
+static int check_config(struct plugins *plugins, const char *path, const struct buf *value)
 {
     struct up_settings up;
     int err = up_settings_check(&up, value->data, value->len, print_config_error, (void *)(uintptr_t)path);
@@ -132,6 +132,13 @@ static int check_config(const struct plugins *plugins, const char *path, const s
     code = code ? code : node_config_check(path, &up, NULL, SECRET_ADVISED);
     code |= check_config_supervisors(&(struct config_check){.path = path, .value = value, .up = &up});
     code |= cli_check_files(path, &up, NULL);
+
+    /* These plug-ins have just been loaded in a child process, so they cannot crash this one. */
+    if (!code && up.plugins.count > plugins->paths.count) {
+        struct string_list previous = plugins->of_config;
+        plugins->of_config = up.plugins;
+        up.plugins = previous;
+    }
     up_settings_fini(&up);
     return code ? code : good(path, "cluster config");
 }
@@ -199,8 +206,7 @@ static int check_spec_file(const struct plugins *plugins, const char *path, cons
     return is_valid ? good(path, "supervisor spec") : EXIT_FAILED;
 }
 
-static int check_kind(const struct plugins *plugins, const char *path, enum eval_kind kind,
-                      const struct buf *value)
+static int check_kind(struct plugins *plugins, const char *path, enum eval_kind kind, const struct buf *value)
 {
     switch (kind) {
     case EVAL_BEHAVIOR:
@@ -218,7 +224,7 @@ static int check_kind(const struct plugins *plugins, const char *path, enum eval
     }
 }
 
-static int check_file(const struct plugins *plugins, const char *path)
+static int check_file(struct plugins *plugins, const char *path)
 {
     struct buf value, message;
     enum eval_kind kind;
@@ -238,7 +244,7 @@ static int by_name(const FTSENT **a, const FTSENT **b)
 }
 
 /* Checks the .lua files in a directory and below it, apart from hidden ones and those of LuaRocks. */
-static int check_folder(const struct plugins *plugins, char *dir)
+static int check_folder(struct plugins *plugins, char *dir)
 {
     int code = 0, count = 0;
     FTS *tree = fts_open((char *[]){dir, NULL}, FTS_LOGICAL | FTS_NOCHDIR, by_name);
@@ -259,6 +265,19 @@ static int check_folder(const struct plugins *plugins, char *dir)
     return code || count ? code : cli_fail(EXIT_FAILED, "%s: no .lua files found", dir);
 }
 
+static int check_argument(struct plugins *plugins, char *path)
+{
+    int code = 0;
+    if (plugins->of_config.count > 0) {
+        host_free_at_exit(plugins->host);
+        plugins->host = NULL;
+        code = check_load_plugins(&plugins->host, NULL, &plugins->of_config);
+        string_list_fini(&plugins->of_config);
+        plugins->of_config = (struct string_list){0};
+    }
+    return code | (cli_is_directory(path) ? check_folder(plugins, path) : check_file(plugins, path));
+}
+
 static int check_main(int argc, char **argv)
 {
     struct plugins plugins = {0};
@@ -268,10 +287,10 @@ static int check_main(int argc, char **argv)
         code = check_load_plugins(&plugins.host, NULL, &plugins.paths);
     if (!code)
         for (int i = first; i < argc; i++)
-            code |=
-                cli_is_directory(argv[i]) ? check_folder(&plugins, argv[i]) : check_file(&plugins, argv[i]);
+            code |= check_argument(&plugins, argv[i]);
     host_free_at_exit(plugins.host);
     string_list_fini(&plugins.paths);
+    string_list_fini(&plugins.of_config);
     return code < 0 ? 0 : code;
 }
 

@@ -155,6 +155,8 @@ int dozor_plugin(dz_host *host) { return dz_host_register_function(host, "modbus
 
   config "'../crc.so'"
   quiet "$work/meters/cluster.lua"
+  quiet "$work/meters/cluster.lua" "$work/meters/behaviors"
+  quiet --plugin "$plugin" "$work/meters/cluster.lua" "$work/meters"
   DOZOR_PLUGIN="$work/crc.so:$plugin" quiet "$work/meters"
   sed -i s/handle_call/handle_cal/ "$work/meters/behaviors/meter.lua"
   run 1 "$dozor" check "$work/meters/cluster.lua"

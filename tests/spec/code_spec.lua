@@ -292,6 +292,24 @@ describe("reading", function()
     end)
   end
 
+  in_project("refuses an edit to a module that a function in package.preload has required", function(p)
+    p.write("prices", "return 100")
+    rawset(package.preload, p.name "$cost", function() return require(p.name "$prices") end)
+    equal(require(p.name "$cost"), 100)
+    p.write("prices", "return 250")
+    contains(code.read().report.obstacles[1].message, "is loaded by a function in package.preload")
+  end)
+
+  in_project("forgets the modules that an earlier check has bundled", function(p)
+    local bundle = "rawset(package.preload, '$cost', function() return %s end) return require '$cost'"
+    p.behavior("till", "", "1")
+    p.write("bundle", bundle:format "{}")
+    p.behavior("till", "local cost = require '$bundle' + 0", "cost")
+    contains(code.read().report.errors[1], "arithmetic")
+    p.write("bundle", bundle:format(250))
+    equal(code.read().report.errors, {})
+  end)
+
   in_project("refuses an edit to a file that a searcher has read, even for a handler", function(p)
     local function searcher(name)
       if name == p.name "$compiled" then return function() return dofile(p.file "other_language") end end
@@ -501,6 +519,49 @@ describe("a reload gives what a fresh start would", function()
     code.undo(reading)
     os.remove(p.file "data")
     equal(p.ask_new "till", "100")
+  end)
+
+  in_project("if data appears that it has missed, and an undo hides that again", function(p)
+    p.write("prices", ("local file = io.open(%q); return file and file:read '*n' or 100"):format(p.file "data"))
+    p.behavior("till", "local price = require '$prices'", "price")
+    equal(p.ask_new "till", 100)
+    p.write("data", "250")
+    equal(p.ask_new "till", 100)
+    local reading = take()
+    equal(p.ask_new "till", 250)
+    code.undo(reading)
+    equal(p.ask_new "till", 100)
+  end)
+
+  in_project("and reads back the files that it creates while it loads", function(p)
+    local source = [[
+      local written, made = %q, %q
+      local file = io.open(written, "w"); file:write(%d); file:close()
+      if not io.open(made) then
+        file = io.open(made .. ".new", "w"); file:write(1); file:close()
+        os.rename(made .. ".new", made)
+      end
+      return io.lines(written)() + io.lines(made)()]]
+    local written, made = p.directory .. "/written", p.directory .. "/made"
+    p.write("prices", source:format(written, made, 100))
+    p.behavior("till", "local price = require '$prices'", "price")
+    equal({ p.ask_new "till", p.ask_new "till" }, { 101, 101 })
+    p.write("prices", source:format(written, made, 250))
+    take()
+    equal(p.ask_new "till", 251)
+    os.remove(written)
+    os.remove(made)
+  end)
+
+  in_project("and an undo restores a module, even if its new code cannot load twice", function(p)
+    p.write("prices", "return 100")
+    p.behavior("till", "require '$prices'", "require '$prices'")
+    equal(require(p.name "$prices"), 100)
+    p.write("prices", "rawset(package.preload, '$vat', function() end) return 250")
+    local reading = take()
+    equal(require(p.name "$prices"), 250)
+    code.undo(reading)
+    equal(require(p.name "$prices"), 100)
   end)
 
   in_project("if a spec's function has read data", function(p)

@@ -40,6 +40,7 @@ local M = {}
 ---@field get fun(name: string, path: string): any see `behaviors.get`
 ---@field taken? table<string, dozor.runtime.Revision> the revisions before `take`
 ---@field old_positions? table<string, integer> see `sources.positions`
+---@field reloadable? string[] the keys of the loaded files that could load again before `take`
 ---@field old_snapshot? dozor.runtime.Snapshot from `take` until `undo`
 
 local MODULES = sources.MODULES
@@ -153,7 +154,7 @@ end
 local function mark(reading, key, reason)
   local facts, revision_key = sources.facts(), sources.revision_key(key)
   if facts.once[key] then
-    local file = sources.file_of(facts.paths[key])
+    local file = facts.paths[key] and sources.file_of(facts.paths[key]) or sources.module_of(key)
     local cause = reason == file and "has changed" or ("depends on %s, which has changed"):format(reason)
     add_obstacle(reading.report, file, ("%s, but %s, so it cannot load twice"):format(cause, facts.once[key]))
   end
@@ -534,6 +535,11 @@ local function take(reading)
   core.snapshot_use(reading.release.snapshot.handle)
   compare_files(reading) -- the node may have loaded more files since the reading
 
+  reading.reloadable = {}
+  for key in pairs(sources.facts().paths) do
+    if not sources.facts().once[key] then table.insert(reading.reloadable, key) end
+  end
+
   local revisions, before = new_revisions(reading), {}
   for key, revision in pairs(revisions) do
     local source, _, number = sources.find(key)
@@ -586,6 +592,9 @@ local function old_revisions(reading)
     revisions[key].source, revisions[key].is_undone = before.source, true
     if not loses_old_modules then revisions[key].number = before.number end
   end
+
+  -- A module returns to its old code even if the undone code has made it stay loaded from now on.
+  revisions[MODULES].returning = util.set_of(reading.reloadable)
 
   for _, key in ipairs(util.sorted_keys(revisions)) do
     local old = reading.taken[key] and reading.taken[key].number or sources.revision(key)

@@ -12,6 +12,7 @@ local sources = require "dozor.runtime.release.sources"
 local M = {}
 
 local GLOBALS = { __index = _G, __newindex = _G }
+local ENOENT = 2
 local LUA_SEARCHER, C_SEARCHER = 4, 5 -- after those of dozor's modules, the program's, and package.preload
 
 local loaded = package.loaded
@@ -135,21 +136,41 @@ local function search(name, release)
   return sources.track(function() return run(copy, chunk, name) end, copy)
 end
 
---- Calls a searcher that is not dozor's. What it and its loader read counts as the module's data.
+--- True if `package.preload` has a loader for the module, and that belongs to neither LuaJIT nor dozor.
+local function is_users_preload(name)
+  local loader = package.preload[name]
+  local is_from_script = settings.is_own_hook[loader] -- dozor's stand-in, which all workers get
+  return is_from_script or type(loader) == "function" and not debug.getinfo(loader, "S").source:find "^=%["
+end
+
+--- Returns a function that calls a user's searcher or loader. What that reads counts as the module's data.
+---@param why_once? string makes the module and what it requires stay loaded
+local function as_module(fn, name, why_once)
+  local copy = sources.new_copy(sources.module_key(name))
+  local function call()
+    copy.is_from_searcher = true -- set here, because `track` needs a function that refers to the copy
+    if why_once then sources.note_once(why_once) end
+    return (fn(name))
+  end
+  return sources.track(call, copy)
+end
+
+--- Calls one of `package.loaders`. A reload cannot repeat a user's loader, because dozor lacks its source.
 ---@param searcher function
 ---@return any found a loader, or the places that the searcher has tried
 function M.run_searcher(searcher, name)
-  local copy = sources.new_copy(sources.module_key(name))
-  local function as_module(fn)
-    local function call()
-      copy.is_from_searcher = true -- set here, because `track` needs a function that refers to the copy
-      return (fn(name))
-    end
-    return sources.track(call, copy)
+  local is_own = settings.is_own_hook[searcher]
+  local found
+  if is_own then
+    found = searcher(name)
+  else
+    found = loading.run(as_module(searcher, name))
   end
+  if type(found) ~= "function" then return found end
+  if not is_own then return as_module(found, name, "is loaded by a searcher in package.loaders") end
 
-  local found = loading.run(as_module(searcher))
-  return type(found) == "function" and as_module(found) or found
+  local is_preloaded = found == package.preload[name] and is_users_preload(name)
+  return is_preloaded and as_module(found, name, "is loaded by a function in package.preload") or found
 end
 
 -- ------------------------------------------------------------------------------------------------ require --
@@ -188,6 +209,10 @@ local function require_from(release, name)
 
   local value = release.loads.wait(name)
   if value ~= nil then return value end
+
+  -- A bundled module must not outlast a check in `package.loaded`, because it may be candidate code.
+  local is_new = release.inputs and loaded[name] == nil
+  if is_new and is_users_preload(name) then return load_privately(release, name, package.preload[name]) end
   if is_shared(name) then return require_current(name) end
 
   local loader = search(name, release)
@@ -284,25 +309,36 @@ local function observe_ffi()
   end
 end
 
+--- The files that loading code has opened for writing. They are its output, and no part of a release.
+local is_written = {}
+
+--- By path, the copy that has last missed the file. If that copy tries again, it has created the file.
+local missed_by = setmetatable({}, { __mode = "v" })
+
 --- If code is loading, records that it reads a file of the project, and returns its release's text of that.
+---@return string? text
+---@return string? error if only the disk has the file
 local function note_read(path)
   local copy = type(path) == "string" and not is_bypassed and sources.loading()
-  if not copy or not select(2, sources.file_of(path)) then return nil end
-  sources.note_input(copy, "file", path)
-  local text = (copy.release or sources.release()).snapshot:read_data(path)
+  if not copy or is_written[path] or not select(2, sources.file_of(path)) then return nil end
+  local snapshot, place = (copy.release or sources.release()).snapshot, snapshots.locate(path)
+  sources.note_input(copy, "file", place)
+  local text = snapshot:read_data(place)
 
-  -- A reload cannot load such a module again, because it has no source that dozor could run.
-  if text and copy.is_from_searcher and not sources.facts().once[copy.key] then
-    sources.note_loaded(copy.key, path)
-    sources.note_once "is loaded by a searcher in package.loaders"
+  if snapshot:lacks(place) and missed_by[path] ~= copy then
+    missed_by[path] = copy
+    if core.file_size(path) then return nil, path .. ": No such file or directory" end
   end
+
+  local is_source = text and copy.is_from_searcher and not sources.facts().paths[copy.key]
+  if is_source then sources.note_loaded(copy.key, place) end
   return text
 end
 
 --- Like `note_read`, but returns a temporary file with that text, and only if the disk has another text.
 local function open_released(path)
-  local text = note_read(path)
-  if not text or text == snapshots.read(path) then return nil end
+  local text, missing = note_read(path)
+  if not text or text == snapshots.read(path) then return nil, missing end
 
   local file, err = io.tmpfile()
   if file then err = select(2, file:write(text)) or select(2, file:seek "set") end
@@ -316,21 +352,28 @@ end
 local function observe_files()
   local loadfile, open, lines = loadfile, io.open, io.lines
   function _G.loadfile(path, ...)
-    local text = note_read(path)
+    local text, missing = note_read(path)
+    if missing then return nil, "cannot open " .. missing end
     if text then return load(text, "@" .. path, ...) end
     return loadfile(path, ...)
   end
 
   function _G.io.open(...)
     local path, mode = ...
-    local is_read = mode == nil or mode == "r" or mode == "rb"
-    local file = is_read and open_released(path)
+    if mode ~= nil and mode ~= "r" and mode ~= "rb" then
+      if type(path) == "string" and sources.loading() then is_written[path] = true end
+      return open(...)
+    end
+
+    local file, missing = open_released(path)
+    if missing then return nil, missing, ENOENT end
     if file then return file end
     return open(...)
   end
 
   function _G.io.lines(...)
-    local file = open_released((...))
+    local file, missing = open_released((...))
+    if missing then error(missing, 2) end
     if file then return file:lines(select(2, ...)) end
     return lines(...)
   end

@@ -10,6 +10,7 @@ local INCOMPLETE = "the project has over 5,000 Lua files and folders, or 16 MB o
   .. "a file beyond that is read from the disk when it is first used"
 local IS_SKIPPED = { node_modules = true, ["dozor-state"] = true }
 local MODULE = "/@module:" -- with a module's name, an entry whose text is the path of its file
+local ABSENT = "/@absent:" -- with a path, an entry that says that some code has not found that data file
 
 local open = io.open -- before modules.lua wraps it
 
@@ -34,17 +35,18 @@ end
 ---@return string
 function M.digest(text) return ("%.0f"):format(core.digest(text)) end
 
---- The folder to which the relative templates of `package.path` lead, if that is not the working directory.
+--- The folder to which relative paths lead while code loads, if that is not the working directory.
 ---@type string?
 M.relative_base = nil
 
-local function search_path()
-  if not M.relative_base then return package.path end
-  local function absolute(template)
-    if not template:find "^/" then return M.relative_base .. "/" .. template:gsub("^%./", "") end
-  end
-  return (package.path:gsub("[^;]+", absolute))
+--- Returns the path under which a release has a file.
+---@param path string
+function M.locate(path)
+  if not M.relative_base or path:find "^/" then return path end
+  return M.relative_base .. "/" .. path:gsub("^%./", "")
 end
+
+local function search_path() return M.relative_base and package.path:gsub("[^;]+", M.locate) or package.path end
 
 --- Returns the files in which `package.path` looks for a module, in order.
 ---@param name string
@@ -76,12 +78,16 @@ function Snapshot:add(path, text) return core.snapshot_text(self.handle, path, t
 ---@return string?
 function Snapshot:read(path) return self:get(path) or self:add(path, M.read(path)) end
 
---- Like `read`, but returns nil for a pipe, a device or a huge file.
+--- Like `read`, but returns nil for a pipe, a device or a huge file. A missing file stays missing.
 ---@return string?
 function Snapshot:read_data(path)
   local size = core.file_size(path)
-  return size and size <= MOST_BYTES and self:read(path) or self:get(path)
+  if not size then self:add(ABSENT .. path, "") end
+  return size and size <= MOST_BYTES and not self:lacks(path) and self:read(path) or self:get(path)
 end
+
+--- True if `read_data` has found no such regular file, whatever the disk has now.
+function Snapshot:lacks(path) return self:get(ABSENT .. path) ~= nil and not self:get(path) end
 
 --- Returns the path and the text of a module that has been added.
 ---@return string?, string?

@@ -31,6 +31,7 @@ M.MODULES = MODULES
 ---@field reason? string the changed file that has caused the revision
 ---@field time? number the `core.now()` at which the node has changed to it
 ---@field is_undone? boolean an undo has returned to it, and has not finished
+---@field returning? table<string, true> of MODULES: the keys that an undo replaces although they load only once
 ---@field previous? dozor.runtime.Revision until the reload is settled
 
 ---@class dozor.runtime.Copy
@@ -198,7 +199,8 @@ local function switch_modules(old, new)
   local known = exchange(MODULES, current, old, new) or { modules = {}, globals = {} }
   current = { snapshot = snapshots.open(new.snapshot), modules = {}, globals = known.globals }
   for name in pairs(M.file_modules) do
-    if not facts.once[MODULE .. name] then loaded[name] = known.modules[name] end
+    local stays = facts.once[MODULE .. name] and not (new.returning and new.returning[MODULE .. name])
+    if not stays then loaded[name] = known.modules[name] end
   end
   module_globals.show(current.globals)
 end

@@ -21,6 +21,7 @@ struct handover {
     uint64_t backlog_end_ms;  /* until then, it also handles those of them that were sent to its address */
     struct pid requester;     /* the process that waits for the reply, or PID_NONE */
     uint64_t ref;
+    struct ref saver; /* the pending request of the mode "save", which may overlap with any other */
     struct pid *group;
     uint32_t group_count;
     struct ref urgent;  /* the urgent call that is handled next; the ref is 0 if there is none */
@@ -63,6 +64,14 @@ static void reply_to_requester(struct thread *t, struct proc *p)
     struct pid requester = h->requester;
     h->requester = PID_NONE;
     reply_true(t, p, requester, h->ref);
+}
+
+static void reply_to_saver(struct thread *t, struct proc *p)
+{
+    struct ref saver = p->handover->saver;
+    p->handover->saver.num = 0;
+    if (saver.num != 0)
+        reply_true(t, p, saver.owner, saver.num);
 }
 
 static void restore(struct proc *p)
@@ -281,6 +290,8 @@ void handover_sift(struct thread *t, struct proc *p)
 {
     struct handover *h = p->handover;
     note_turn_ended(t, p);
+    if (!awaits_callback(p))
+        reply_to_saver(t, p);
 
     if ((p->flags & PROC_STOP_MAILED) && h->is_final) {
         h->state = HANDOVER_OPEN;
@@ -406,6 +417,7 @@ void handover_end(struct thread *t, struct proc *p)
     restore(p);
     deadline_excuse(p);
     reply_to_requester(t, p);
+    reply_to_saver(t, p);
     if (h->callback_ref != 0)
         msg_free(calls_remove(&p->calls, p->pid, h->callback_ref));
     if ((p->flags & PROC_EXITING) && names_wait(t->rt, h))
@@ -528,14 +540,7 @@ static int take_save_request(struct thread *t, struct proc *p, const struct msg 
 
     struct handover *h = p->handover;
     h->holds_timers |= read_field_is_true(m->data, m->len, "holds_timers");
-
-    /* Another operation is already saving the process, and must keep its mode and its reply. */
-    if (h->state != HANDOVER_OPEN || (p->flags & PROC_STOP_MAILED)) {
-        reply_true(t, p, m->from, m->ref);
-        return OK;
-    }
-    h->requester = m->from;
-    h->ref = m->ref;
+    h->saver = (struct ref){m->from, m->ref};
     return OK;
 }
 

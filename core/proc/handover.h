@@ -28,7 +28,8 @@
  *   "hold"     The same, but it takes no messages for its address. Use this if new calls keep arriving before
  *              the earlier ones are answered.
  *   "open"     The process takes all messages. The reply is true when `before_move` has replied.
- *   "save"     Like "open", for a stopping node and a process with live state. The reply comes between two turns.
+ *   "save"     Like "open", for a stopping node and a process with live state. The reply comes between two turns,
+ *              and a request of another mode does not replace it.
  *              With `holds_timers = true`, the process sets its own timers aside unless it owes a reply.
  *   "cancel"   The handover ends.
  *

@@ -105,7 +105,7 @@ function M.bounce(nodes, is_killed)
   return { ok = true, text = log }
 end
 
-local function has_lease(node) return dozor.call({ name = coordinator.NAME, node = node }, { "status" }).lease.state == "valid" end
+local function has_lease(node) return dozor.call(coordinator.pid(node), { "status" }).lease.state == "valid" end
 
 --- Makes the store unavailable to all nodes, or available again.
 function M.set_outage(has_outage)
@@ -114,7 +114,11 @@ end
 
 --- Makes the store unavailable to all nodes for a time. The result is ok if every node's lease has lapsed meanwhile.
 function M.without_store(duration_ms)
-  local nodes, result = { M.A, M.B, M.C }, { ok = true, text = "" }
+  local nodes, result = {}, { ok = true, text = "" }
+  for _, node in ipairs { M.A, M.B, M.C } do
+    if has_lease(node) then table.insert(nodes, node) end -- a node with only plain children needs none
+  end
+
   M.set_outage(true)
   dozor.sleep(duration_ms)
   for _, node in ipairs(nodes) do

@@ -8,7 +8,7 @@
 ---   is_indirect          its targets are siblings, so only a strategy can restart the subject
 ---   is_in_place          the worker restarts on its node, so the client also sends to its local name
 ---   spares               it leaves temporary children alone
----   max_starts           how often it may start a worker; default 1
+---   max_starts(case)     how often it may start a worker; by default once
 ---   is_crash, is_quiet   it is not planned; the client sends nothing meanwhile
 
 local cases = require "cases"
@@ -42,6 +42,11 @@ local function siblings(case)
 end
 
 local function stop_and_start_all() return cluster.bounce { B, C } end
+
+local function twice() return 2 end
+
+--- If C stops the worker just before B stops its supervisor, the strategy begins to restart the group.
+local function starts_if_all_stop(case) return case.shape == "outward" and case.strategy == "one_for_all" and 2 or 1 end
 
 return {
   { name = "nothing", targets = nothing, run = function() return DONE end },
@@ -131,11 +136,11 @@ return {
   },
   { name = "sigterm", targets = all_on_b, run = function() return cluster.bounce { B } end },
   {
-    name = "rolling", max_starts = 2, targets = everything,
+    name = "rolling", max_starts = twice, targets = everything,
     run = function() return { ok = true, text = cluster.bounce({ B }).text .. cluster.bounce({ C }).text } end,
   },
-  { name = "stop_start", is_quiet = true, targets = everything, run = stop_and_start_all },
-  { name = "stop_all", targets = everything, run = stop_and_start_all },
+  { name = "stop_start", is_quiet = true, max_starts = starts_if_all_stop, targets = everything, run = stop_and_start_all },
+  { name = "stop_all", max_starts = starts_if_all_stop, targets = everything, run = stop_and_start_all },
   { name = "store_away", targets = nothing, run = function() return cluster.without_store(OUTAGE_MS) end },
   {
     name = "update", is_in_place = true, spares = true,
@@ -165,7 +170,7 @@ return {
     end,
   },
   {
-    name = "undone_reload", is_in_place = true, spares = true, max_starts = 2, targets = lua_worker,
+    name = "undone_reload", is_in_place = true, spares = true, max_starts = twice, targets = lua_worker,
     run = function()
       local release = cluster.release
       dozor.supervisor.start { name = "last", children = { { id = "x", behavior = "plain", args = { "last/x" } } } }

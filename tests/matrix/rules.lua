@@ -132,6 +132,7 @@ end
 
 local function only_the_affected_restart(case, seen, broken)
   local starts, alive = seen.marks "init", seen.marks("alive")[1]
+  local max_starts = case.op.max_starts and case.op.max_starts(case) or 1
   -- An undo may come first, and a target that finishes in its handover is not restarted.
   local is_certain = case.op.name ~= "undone_reload" and (case.op.is_indirect or case.state ~= "finishing")
   for _, path in ipairs { case.worker, unpack(seen.siblings) } do
@@ -140,7 +141,7 @@ local function only_the_affected_restart(case, seen, broken)
     if has_started and not may_start and not is_rule_3 then broken("restarts needlessly", path) end
     local is_due = starts[1] or is_certain
     if may_start and is_due and not has_started and seen.marks("alive", path)[1] then broken("is not restarted", path) end
-    if #seen.marks("init", path) > (case.op.max_starts or 1) then broken("restarts too often", path) end
+    if #seen.marks("init", path) > max_starts then broken("restarts too often", path) end
   end
   if case.state == "finished" and is_repeated_by_group(case) and not starts[1] then broken "does not run again with its group" end
   if case.runs and case.restart == "temporary" and not seen.has_finished and not alive then broken "has ended" end

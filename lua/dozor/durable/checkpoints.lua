@@ -23,7 +23,7 @@ local PHASES = {
 }
 
 ---@class dozor.durable.Checkpoint
----@field phase "between_turns"|"plain"|"durable"|"exiting" only a state between two turns may be saved at an exit
+---@field phase "between_turns"|"plain"|"durable"|"exiting" an exit saves only between two turns
 ---@field due_at number|false when the postponed changes must be saved, on the clock of `core.now`
 ---@field version integer the version of the record that contains the latest encoded changes
 
@@ -40,7 +40,7 @@ end
 --- Notes that the state may have changed, and sets the time of the next checkpoint unless it has one.
 ---@param activation dozor.durable.Activation
 function M.schedule(activation)
-  local checkpoint, period_ms = activation.checkpoint, activation.class.behavior.checkpoint_ms
+  local checkpoint, period_ms = assert(activation.checkpoint), activation.class.behavior.checkpoint_ms
   if checkpoint.due_at or checkpoint.phase == "exiting" then return end
   checkpoint.due_at = now() + period_ms
   core.set_activation_timer(CHECKPOINT, period_ms)
@@ -77,7 +77,7 @@ end
 ---@param activation dozor.durable.Activation
 ---@param needs_save boolean
 function M.note_encoded(activation, needs_save)
-  local checkpoint = activation.checkpoint
+  local checkpoint = assert(activation.checkpoint)
   if not checkpoint.due_at then return end
 
   checkpoint.due_at = false

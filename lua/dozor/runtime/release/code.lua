@@ -110,8 +110,8 @@ local function explain(release, err)
   local is_about_c_type = message:find "'struct " or message:find "'union "
   if not (release.lacks_metatype and is_about_c_type) then return err end
 
-  local text = "'%s' needs a restart of the node, because a reload cannot check code that uses a new FFI metatype "
-    .. "while it loads: %s"
+  local text = "'%s' needs a restart of the node, because a reload cannot check code that uses a new "
+    .. "FFI metatype while it loads: %s"
   return text:format(sources.module_of(release.lacks_metatype) or release.lacks_metatype, message)
 end
 
@@ -241,7 +241,8 @@ end
 function compare.file(reading, input)
   local snapshot = reading.release.snapshot
   local old, new = sources.snapshot():get(input.name), snapshot:read_data(input.name)
-  if not new and sources.facts().once[input.key] then new = snapshot:add(input.name, old) end -- as for a source
+  local stays = sources.facts().once[input.key]
+  if not new and stays then new = snapshot:add(input.name, old) end -- a new worker may still have to read it
   if new ~= old then note_change(reading, input.key, input.name) end
 end
 
@@ -498,7 +499,7 @@ end
 --- Gives files other revisions, on all workers at once. Only the process "$reload" does so.
 local function publish(revisions)
   if not next(revisions) then return end
-  local current = util.merge({}, sources.facts().reloads.current)
+  local current = util.merge({}, sources.facts().reloads.current --[[@as table]])
   sources.publish("reloads", "current", util.merge(current, revisions))
   for key, revision in pairs(revisions) do
     if revision.source then core.behavior_replace(key, revision.source) end

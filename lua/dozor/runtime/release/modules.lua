@@ -102,7 +102,7 @@ local function run(copy, chunk, name)
   if copy.release or next(hidden) then
     ok, value = pcall(M.run_file, chunk, name)
   else
-    ok, value = true, M.run_file(chunk, name) -- there is nothing to restore, so an error can keep its traceback
+    ok, value = true, M.run_file(chunk, name) -- nothing needs restoring, so an error keeps its traceback
   end
 
   record_globals(copy)

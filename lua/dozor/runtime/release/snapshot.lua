@@ -6,8 +6,8 @@ local core = require "dozor.core"
 local M = {}
 
 local MOST_ENTRIES, MOST_BYTES = 5000, 16 * 2 ^ 20
-local INCOMPLETE = "the project has over 5,000 Lua files and folders, or 16 MB of Lua, so its snapshot ends in %s; "
-  .. "a file beyond that is read from the disk when it is first used"
+local INCOMPLETE = "the project has over 5,000 Lua files and folders, or 16 MB of Lua, so its "
+  .. "snapshot ends in %s; a file beyond that is read from the disk when it is first used"
 local IS_SKIPPED = { node_modules = true, ["dozor-state"] = true }
 local MODULE = "/@module:" -- with a module's name, an entry whose text is the path of its file
 local ABSENT = "/@absent:" -- with a path, an entry that says that some code has not found that data file
@@ -46,7 +46,10 @@ function M.locate(path)
   return M.relative_base .. "/" .. path:gsub("^%./", "")
 end
 
-local function search_path() return M.relative_base and package.path:gsub("[^;]+", M.locate) or package.path end
+local function search_path()
+  if not M.relative_base then return package.path end
+  return (package.path:gsub("[^;]+", M.locate))
+end
 
 --- Returns the files in which `package.path` looks for a module, in order.
 ---@param name string

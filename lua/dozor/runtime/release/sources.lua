@@ -31,7 +31,7 @@ M.MODULES = MODULES
 ---@field reason? string the changed file that has caused the revision
 ---@field time? number the `core.now()` at which the node has changed to it
 ---@field is_undone? boolean an undo has returned to it, and has not finished
----@field returning? table<string, true> of MODULES: the keys that an undo replaces although they load only once
+---@field returning? table<string, true> of MODULES: keys that an undo replaces even if they load only once
 ---@field previous? dozor.runtime.Revision until the reload is settled
 
 ---@class dozor.runtime.Copy

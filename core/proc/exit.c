@@ -33,7 +33,7 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
     table_set_ending(p->slot);
     if (!(p->flags & PROC_EXITING)) {
         p->was_leaving = false;
-        p->misses_save = is_kill && table_is_leaving(p->slot) && handover_has_live_state(p);
+        p->misses_save = is_kill && handover_is_cut_short(t->rt, p);
     }
     p->flags |= PROC_EXITING | (is_kill ? PROC_NO_TERMINATE : 0);
     if (p->role & ROLE_LEAVING)

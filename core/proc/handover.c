@@ -357,15 +357,31 @@ static bool exits_with(const struct proc *p, const char *reason)
     return reason_is(p->exit->data, p->exit->len, reason);
 }
 
+/* A kill without a stop was asked for, by `dozor kill` or `brutal_kill`. After a stop, it is a timeout. */
+static bool is_killed_by_timeout(const struct proc *p)
+{
+    return table_is_stopped(p->slot);
+}
+
+static bool is_leaving(const struct rt *rt, const struct proc *p)
+{
+    return table_is_asked(p->slot) || table_is_in_stopped_tree(&rt->table, p->pid);
+}
+
+bool handover_is_cut_short(const struct rt *rt, const struct proc *p)
+{
+    return handover_has_live_state(p) &&
+           (exits_with(p, "killed") ? is_killed_by_timeout(p) : is_leaving(rt, p));
+}
+
 /* True if the exit that is beginning loses live state that the handover was meant to save. */
 static bool misses_last_save(const struct proc *p)
 {
     if ((p->handover->is_saved && !p->handover->was_rejected) || !handover_has_live_state(p))
         return false;
 
-    /* A kill without a stop was asked for, by `dozor kill` or `brutal_kill`. After a stop, it is a timeout. */
     if (exits_with(p, "killed"))
-        return table_is_leaving(p->slot);
+        return is_killed_by_timeout(p);
 
     bool has_finished = exits_with(p, "normal") || exits_with(p, "shutdown") || exits_with(p, "idle");
     return p->was_told_to_exit || !has_finished;
@@ -375,7 +391,7 @@ void handover_report_missed_save(struct thread *t, const struct proc *p)
 {
     /* Any other exit is a crash or the loss of a lease, which has its own report. */
     bool is_stopped = p->was_told_to_exit && (exits_with(p, "shutdown") || exits_with(p, "killed"));
-    if (!p->was_leaving && !is_stopped && !table_is_leaving(p->slot))
+    if (!p->was_leaving && !is_stopped && !is_leaving(t->rt, p))
         return;
 
     char reason[256];
@@ -598,9 +614,7 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
 
 void handover_request(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (!(p->flags & (PROC_STOP_MAILED | PROC_EXITING))) /* from here on, p->handover tells */
-        table_set_leaving(p->slot, false);
-
+    table_set_asked(p->slot, false); /* from here on, p->handover tells */
     int err = take_request(t, p, m);
     if (err)
         proc_send_error(t, p->pid, m->from, m->ref, err, NULL);

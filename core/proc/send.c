@@ -138,8 +138,10 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
         /* The KILL may wait in an inbox. Meanwhile, a start that needs this process's name must already see
          * that the name will soon be free. */
         table_set_ending(slot);
-    } else if (m->kind == MSG_STOP || (m->kind == MSG_REQUEST && m->operation == REQ_HAND_OVER)) {
-        table_set_leaving(slot, true);
+    } else if (m->kind == MSG_STOP) {
+        table_set_stopped(slot);
+    } else if (m->kind == MSG_REQUEST && m->operation == REQ_HAND_OVER) {
+        table_set_asked(slot, true);
     }
     *take = NULL;
 

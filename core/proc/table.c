@@ -86,7 +86,8 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
     atomic_store_explicit(&s->rank, rank, memory_order_relaxed);
     atomic_store_explicit(&s->killed, 0, memory_order_relaxed);
     atomic_store_explicit(&s->ending, 0, memory_order_relaxed);
-    table_set_leaving(s, false);
+    atomic_store_explicit(&s->stopped, 0, memory_order_relaxed);
+    table_set_asked(s, false);
     atomic_store_explicit(&s->parent, 0, memory_order_relaxed);
     table_set_limits(s, 0, 0);
     /* release: pairs with proc_send_to_slot, whose caller may have looked up the slot's previous process. */
@@ -132,6 +133,16 @@ static struct pid find_branch(const struct table *t, struct pid pid, uint64_t ab
         pid = (struct pid){pid.node, (uint32_t)(parent >> 32), (uint32_t)parent};
     }
     return PID_NONE;
+}
+
+bool table_is_in_stopped_tree(const struct table *t, struct pid pid)
+{
+    const struct slot *s;
+    while ((s = table_find(t, pid)) != NULL && !table_is_stopped(s)) {
+        uint64_t parent = atomic_load_explicit(&s->parent, memory_order_relaxed);
+        pid = (struct pid){pid.node, (uint32_t)(parent >> 32), (uint32_t)parent};
+    }
+    return s != NULL;
 }
 
 struct pid table_branch(const struct table *t, struct pid pid, struct pid above)

@@ -50,7 +50,9 @@ struct slot {
     _Atomic uint32_t taken; /* counts the messages taken from other threads, and the process's own pauses */
     _Atomic uint32_t resumes_at; /* the value of `taken` from which senders pause again for a stuck process */
     _Atomic uint32_t awaited;    /* the slot that the process has called or is pausing for, or 0 */
-    _Atomic uint8_t leaving;     /* it has been sent a STOP, or a REQ_HAND_OVER that it has not taken yet */
+    /* A busy thread takes no message, so the senders note these two in the slot. */
+    _Atomic uint8_t stopped; /* it has been sent a STOP before it was ending */
+    _Atomic uint8_t asked;   /* it has been sent a REQ_HAND_OVER, and has not taken that yet */
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;
     /* See work.h. Both are zero in a free slot. */
@@ -123,14 +125,26 @@ static inline bool table_is_killed(const struct table *t, struct pid pid)
     return s && atomic_load_explicit(&s->killed, memory_order_relaxed);
 }
 
-/* A busy thread takes no message, so the sender of a STOP or a REQ_HAND_OVER notes it in the slot. Any thread. */
-static inline void table_set_leaving(struct slot *s, bool is_leaving)
+/* Records that a STOP is being sent. One that follows a KILL does not count. Any thread. */
+static inline void table_set_stopped(struct slot *s)
 {
-    atomic_store_explicit(&s->leaving, is_leaving, memory_order_relaxed);
+    if (!atomic_load_explicit(&s->ending, memory_order_relaxed))
+        atomic_store_explicit(&s->stopped, 1, memory_order_relaxed);
 }
-static inline bool table_is_leaving(const struct slot *s)
+static inline bool table_is_stopped(const struct slot *s)
 {
-    return atomic_load_explicit(&s->leaving, memory_order_relaxed);
+    return atomic_load_explicit(&s->stopped, memory_order_relaxed);
+}
+/* True if the process, or an ancestor on this node, has been sent a STOP. */
+bool table_is_in_stopped_tree(const struct table *t, struct pid pid);
+
+static inline void table_set_asked(struct slot *s, bool is_asked)
+{
+    atomic_store_explicit(&s->asked, is_asked, memory_order_relaxed);
+}
+static inline bool table_is_asked(const struct slot *s)
+{
+    return atomic_load_explicit(&s->asked, memory_order_relaxed);
 }
 
 /* Marks the process as ending: its names will soon be free. Any thread. */

@@ -94,12 +94,14 @@ local function define(style, kind, parent)
   end
 
   --- Starts the rooms on B. Each has answered one call, and has not saved it.
-  local function start(strategy, fields)
+  local function start(strategy, fields, parent_node)
     install "old"
     run(0, "reload") -- the first node keeps its code from one test to the next
     cluster.write("preferred", B)
     cluster.start(B)
-    S[kind](spec(strategy, fields))
+    local top = spec(strategy, fields)
+    if parent_node then top.children[1].node_selector = { node = parent_node } end
+    S[kind](top)
     cluster.start(C)
     dozor.sleep(1000) -- the new node connects to B and gets its lease
     test.equal(count_of(ask_all "add", 1), COUNT)
@@ -192,6 +194,13 @@ local function define(style, kind, parent)
     test.equal({ ask(1, "get"), ask(2, "get") }, { 0, 0 })
   end)
 
+  it("kill misses no save, although its restart also sends a stop", function()
+    start()
+    for i = 1, COUNT do
+      run(0, "kill", path(i))
+    end
+  end)
+
   it("a stopping node logs the child whose last save it has missed", function()
     start()
     dozor.cast(address(1), "hang")
@@ -258,6 +267,16 @@ local function define(style, kind, parent)
       dozor.cast(address(1), "crash")
       expect_loss(run(1, "stop", path(1)), 1)
     end)
+
+    if parent ~= "top" then
+      it("stop of a subtree fails if a child crashes before its own stop", function()
+        start(nil, nil, B)
+        test.expect_crash "a slow crash"
+        dozor.cast(address(COUNT), "hang") -- is stopped first, and delays the others
+        dozor.cast(address(1), "crash")
+        expect_loss(run(1, "stop", parent), 1)
+      end)
+    end
 
     it("stop saves, and fails if it cannot", function()
       start()

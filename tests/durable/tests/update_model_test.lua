@@ -202,11 +202,23 @@ local function inject_faults(world, round, before, note)
   return function() test.eventually(function() return pending == 0 end) end
 end
 
+--- True if a new supervisor has started a child on another node, after its first start had failed.
+local function has_started_elsewhere(round, failed, after)
+  local old, new = round.before, after
+  for id in failed.path:match("^(.*)/"):gmatch "/([^/]+)" do
+    old, new = old and (old.children[id] or {}).tree, new and (new.children[id] or {}).tree
+  end
+  local child = new and new.children[failed.path:match "[^/]+$"]
+  local is_new_supervisor = new and new.pid ~= (old and old.pid)
+  return is_new_supervisor and child and child.pid and dozor.node_of(child.pid) ~= dozor.node_of(failed.pid)
+end
+
 --- Returns whether the update had to fail or to succeed. A start that fails during other faults may belong to a
 --- usual restart, and a child that the update has started may be lost with its node.
-local function expected_outcome(round, failed_starts)
+local function expected_outcome(round, failed_starts, after)
   if round.is_lost_during then return "either" end
   if not failed_starts[1] then return "success" end
+  if has_started_elsewhere(round, failed_starts[1], after) then return "either" end
   return (round.lost_node or next(round.crashed)) and "either" or "error"
 end
 
@@ -244,7 +256,7 @@ local function play_round(world, note)
   note("the tree:" .. snapshot_text(after, "  "))
   ledger.lost_node = nil
 
-  oracle.check_outcome(is_refused and "error" or expected_outcome(round, ledger.failed_starts), err)
+  oracle.check_outcome(is_refused and "error" or expected_outcome(round, ledger.failed_starts, after), err)
   -- The first start that fails is part of the update, unless other faults have caused it. Later ones are crashes.
   local has_faults = round.lost_node or next(round.crashed)
   for i, process in ipairs(ledger.failed_starts) do

@@ -344,8 +344,9 @@ void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref, bo
 {
     if (ref == p->handover->callback_ref) {
         p->handover->was_rejected = has_failed;
-        msg_free(
-            calls_remove(&p->calls, p->pid, ref)); /* it is still pending if another process has replied */
+
+        /* The call is still pending if another process has replied. */
+        msg_free(calls_remove(&p->calls, p->pid, ref));
     }
     sift_if_idle(t, p);
 }

@@ -54,7 +54,7 @@ void handover_request(struct thread *t, struct proc *p, struct msg *m);
  * mailbox is empty, or begins with a message that the process must handle. */
 void handover_sift(struct thread *t, struct proc *p);
 /* Call when a pending call of a process with ROLE_LEAVING may have ended outside its turns: its caller has
- * stopped waiting, or the process has received the REPLY of its own `before_move`. */
+ * stopped waiting, or the process has received the REPLY of its own `before_move`, which may have failed. */
 void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref, bool has_failed);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);

@@ -481,6 +481,7 @@ test("a child of a moving tree can reach an earlier sibling from terminate, in o
   coordinator.call("unit", { "restart", { name = "rooms", id = false, to = b } })
   dozor.call(room "second", { heir = room "first" })
   shut_down(b)
+  test.eventually(function() return where "first" == dozor.node() end)
   test.equal(dozor.call(room "first", {}).n, 6)
 end)
 

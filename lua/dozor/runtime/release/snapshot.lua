@@ -120,12 +120,17 @@ function Snapshot:search(name)
   return nil, tried
 end
 
+--- Returns a folder's names and kinds. It reads them all, because an unfinished listing leaks in libuv.
+---@return [string, string][]
 local function entries_of(folder)
-  local uv = require "luv"
+  local uv, entries = require "luv", {}
   local listing = uv.fs_scandir(folder)
-  return function()
-    if listing then return uv.fs_scandir_next(listing) end
+  if not listing then return entries end
+
+  for name, kind in uv.fs_scandir_next, listing do
+    table.insert(entries, { name, kind })
   end
+  return entries
 end
 
 --- Adds the Lua files below the folders, the nearest first, until a limit is reached.
@@ -144,7 +149,8 @@ function Snapshot:add_folders(folders)
   end
 
   for _, folder in ipairs(queue) do
-    for name, kind in entries_of(folder) do
+    for _, entry in ipairs(entries_of(folder)) do
+      local name, kind = entry[1], entry[2]
       local path = folder .. "/" .. name
       local size = name:find "%.lua$" and core.file_size(path)
       bytes = bytes + (size or 0)

@@ -584,7 +584,11 @@ static enum restart_purpose purpose_of(const struct msg *m)
         return RESTART_DRY_RUN;
     if (read_field_is(m->data, m->len, "purpose", "kill"))
         return RESTART_AFTER_KILL;
-    return read_field_is(m->data, m->len, "purpose", "move") ? RESTART_TO_MOVE : RESTART_BY_PROGRAM;
+    if (read_field_is(m->data, m->len, "purpose", "reload"))
+        return RESTART_FOR_RELOAD;
+    if (read_field_is(m->data, m->len, "purpose", "update"))
+        return RESTART_FOR_UPDATE;
+    return read_field_is(m->data, m->len, "purpose", "undo") ? RESTART_FOR_UNDO : RESTART_BY_PROGRAM;
 }
 
 static void on_request(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)

@@ -21,8 +21,10 @@ local function check(event)
     truthy(event[key] ~= nil, event.type .. "." .. key)
     if kind ~= "any" then equal(type(event[key]), kind) end
   end
+  local is_planned = event.type == "child_restarted" and event.reason == "shutdown"
+  if is_planned then truthy(event.cause == "restart" or event.cause == "sibling", "child_restarted.cause") end
   for key in pairs(event) do
-    truthy(fields[key] or key == "type" or key == "timestamp" or key == "seq", event.type .. " without " .. key)
+    truthy(fields[key] or is_planned and key == "cause" or key == "type" or key == "timestamp" or key == "seq", event.type .. " without " .. key)
   end
   truthy(math.abs(event.timestamp - os.time() * 1000) < 5000, "timestamp")
   truthy(dozor.json.encode(event))

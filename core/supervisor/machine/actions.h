@@ -55,12 +55,15 @@ enum sup_how {
     SUP_IN_HANDOVER = 128, /* a planned operation was about to stop the child */
 };
 
-/* Why a child is restarted on request. The last two are only for a local supervisor. */
+/* Why a child is restarted on request. All but the first two are only for a local supervisor. */
 enum restart_purpose {
     RESTART_BY_PROGRAM,
     RESTART_DRY_RUN,    /* the reply only reports whether a node is available */
     RESTART_AFTER_KILL, /* "kill": only if it has not started since sup_kill_child */
-    RESTART_TO_MOVE,    /* "move": it does not start again if it finishes meanwhile */
+    /* With the following, the child does not start again if it finishes meanwhile. */
+    RESTART_FOR_RELOAD,
+    RESTART_FOR_UPDATE,
+    RESTART_FOR_UNDO,
 };
 
 enum sup_status {

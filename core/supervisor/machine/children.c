@@ -372,10 +372,34 @@ void children_stop(struct sup *s, struct sup_child *c)
     };
 }
 
+/* Returns the `cause` for the restart of a child that the current operation stops, or NULL. */
+static const char *cause_of_op(const struct sup *s, const struct sup_child *c)
+{
+    const struct sup_update *u = &s->update;
+    if (s->op.kind == OP_RESTART_CHILD)
+        return "restart";
+    if (s->op.kind != OP_UPDATE)
+        return s->op.kind == OP_RESTART_GROUP ? "sibling" : NULL;
+
+    switch (u->purpose) {
+    case UPDATE_TO_APPLY:
+        return u->reload != 0 && !u->is_public ? "reload" : "update";
+    case UPDATE_TO_UNDO:
+        return "undo";
+    case UPDATE_TO_MOVE:
+        return c->is_named ? "move" : "sibling";
+    default:
+        return c->is_named ? "restart" : "sibling";
+    }
+}
+
 bool children_stop_for_op(struct sup *s, struct sup_child *c)
 {
     if (!child_has_process(c))
         return false;
+    if (c->restart_cause == NULL) /* a kill has named itself */
+        c->restart_cause = cause_of_op(s, c);
+
     s->op.waiting = c;
     if (c->eviction == EVICTION_STOPPING)
         c->eviction = EVICTION_DUE; /* the operation takes over the stop in progress */

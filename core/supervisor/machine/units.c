@@ -166,6 +166,10 @@ void units_handle_terminate(struct sup *s, const struct sup_entry *e)
 
 void units_handle_restart(struct sup *s, const struct sup_entry *e)
 {
+    static const char *const causes[] = {[RESTART_BY_PROGRAM] = "restart",
+                                         [RESTART_FOR_RELOAD] = "reload",
+                                         [RESTART_FOR_UPDATE] = "update",
+                                         [RESTART_FOR_UNDO] = "undo"};
     struct sup_child *c = find_or_refuse(s, e);
     if (c == NULL)
         return;
@@ -179,8 +183,11 @@ void units_handle_restart(struct sup *s, const struct sup_entry *e)
     }
 
     c->unit->request =
-        e->purpose == RESTART_TO_MOVE ? SERVING_RESTART_UNLESS_FINISHED : SERVING_RESTART_CHILD;
+        e->purpose >= RESTART_FOR_RELOAD ? SERVING_RESTART_UNLESS_FINISHED : SERVING_RESTART_CHILD;
     c->unit->requester = e->requester;
+    if (child_has_process(c) && c->restart_cause == NULL)
+        c->restart_cause = causes[e->purpose];
+
     if (child_has_process(c))
         children_stop(s, c);
     else

@@ -945,8 +945,9 @@ function Flow.queue(supervisor, id) end
 ---A child has ended, and will not restart. Fields: `supervisor_id`, `child_id`, `reason`, `ended`.
 ---| "child_stopped"
 ---A child has restarted. Fields: `supervisor_id`, `child_id`, `node_id`, `attempt`, `reason`, `ended`, and
----`down_since`: when it last ended a run of at least a second, or else was added, in ms since 1970. After
----`dozor kill`, `cause` is "kill", and for a finished child that its group runs again it is "rerun".
+---`down_since`: when it last ended a run of at least a second, or else was added, in ms since 1970. If
+---dozor has ended the child, `cause` is "reload", "update", "undo", "restart", "move", "kill" or "sibling".
+---For a finished child that its group runs again, it is "rerun".
 ---| "child_restarted"
 ---A child has moved to another node. Fields: `supervisor_id`, `child_id`, `from_node`, `to_node`. If a shared
 ---tree has moved as a whole, `child_id` is its name.

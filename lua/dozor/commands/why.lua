@@ -41,18 +41,20 @@ local ENDS = { child_restarted = true, child_stopped = true }
 
 local function are_similar(a, b) return a == b or ENDS[a] and ENDS[b] end
 
---- Groups consecutive similar events into runs { type, reason, event, count, since }, newest first.
+--- Groups consecutive similar events into runs { type, reason, is_planned, event, count, since }, newest first.
 local function runs_of(events)
   local runs = {}
   for i = #events, 1, -1 do
     local event, run = events[i], runs[#runs]
-    local reason = text.reason(event.reason or event.cause)
+    local planned_cause = timeline.planned_cause(event)
+    local reason = planned_cause or text.reason(event.reason or event.cause)
     if run and run.reason == reason and are_similar(run.type, event.type) then
       run.count = run.count + 1
       run.since = event.timestamp
     elseif #runs < SHOWN then
       runs[#runs + 1] =
         { type = event.type, reason = reason, event = event, count = 1, since = event.timestamp }
+      runs[#runs].is_planned = planned_cause and true
     else
       break
     end
@@ -100,14 +102,16 @@ end
 local function print_past(out, runs, crashes, with_names)
   for i, run in ipairs(runs) do
     local event, crash = run.event, crashes[run.event.ended]
-    local what = WHAT[run.type] or ""
+    local what = run.is_planned and "restarted" or WHAT[run.type] or ""
     if run.type == "child_migrated" then
       what = timeline.move(event)
     elseif crash then
       what = "crashed in " .. crash["in"]
     end
     if with_names then what = event.child_id .. " " .. what end
-    if run.type ~= "child_migrated" then what = what .. "  " .. text.line(run.reason) end
+    if run.type ~= "child_migrated" then
+      what = what .. (run.is_planned and " " or "  ") .. text.line(run.reason)
+    end
     out("  %s  %s\n", text.clock(event.timestamp), what)
     if crash then print_crash(out, crash) end
     if crash and i == 1 then print_traceback(out, crash) end
@@ -155,7 +159,9 @@ local function print_last_exit(out, child, last)
   local has_code = last and type(child.last_exit) == "table" and child.last_exit.code == last.reason
   if child.last_exit == nil or child.status ~= "restarting" and not has_code then return end
   local reason = text.reason(child.last_exit)
-  if not last or last.reason ~= reason then out("  last exit: %s\n", text.line(reason)) end
+  if not last or last.reason ~= reason and not last.is_planned then
+    out("  last exit: %s\n", text.line(reason))
+  end
 end
 
 --- Warns if the child's node or worker is not responding. The supervisor still lists such a child as running.

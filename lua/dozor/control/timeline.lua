@@ -47,6 +47,27 @@ function M.move(event)
   return ("moved from %s to %s%s"):format(from, to, cause and " (" .. cause .. ")" or "")
 end
 
+local RESTARTS = {
+  reload = "for a reload",
+  update = "for a new spec",
+  undo = "to undo a reload or an update",
+  restart = "on request",
+  move = "for a move or a drain",
+  kill = "by dozor kill",
+  sibling = "with a sibling",
+}
+
+--- Returns why dozor has restarted a child, such as "for a reload", or nil if the child has exited by itself
+--- or has failed meanwhile.
+---@param event table
+---@return string?
+function M.planned_cause(event)
+  local is_as_planned = event.reason == "shutdown" or event.reason == "killed" and event.cause == "kill"
+  return is_as_planned and RESTARTS[event.cause] or nil
+end
+
+local function restart_reason(event) return M.planned_cause(event) or reason(event.reason) end
+
 --- For each event type, a function that returns the subject and the description.
 local FORMATS = {
   node_up = function(e)
@@ -66,7 +87,7 @@ local FORMATS = {
   child_started = function(e) return e.path, "started on " .. text.short(e.node_id) end,
   child_stopped = function(e) return e.path, "stopped: " .. reason(e.reason) end,
   child_restarted = function(e)
-    return e.path, ("restart %d on %s: %s"):format(e.attempt, text.short(e.node_id or "?"), reason(e.reason))
+    return e.path, ("restart %d on %s: %s"):format(e.attempt, text.short(e.node_id or "?"), restart_reason(e))
   end,
   child_migrated = function(e) return e.path, M.move(e) end,
   child_pending = function(e) return e.path, "is pending: " .. reason(e.cause) end,
@@ -117,7 +138,8 @@ local GROUPED_BY = {
 --- Returns the event's grouping key, if any. Consecutive events with the same key are shown as one row.
 local function group_of(event)
   local field = GROUPED_BY[event.type]
-  return field and ("%s %s %s"):format(event.type, event.supervisor_id, tostring(event[field]))
+  local value = field and (M.planned_cause(event) or tostring(event[field]))
+  return field and ("%s %s %s"):format(event.type, event.supervisor_id, value)
 end
 
 local function children_text(count) return text.plural(count, "child", "children") end
@@ -134,8 +156,8 @@ local MANY = {
     return above(e), ("%s are pending: %s"):format(children_text(count), reason(e.cause))
   end,
   child_restarted = function(e, count, children)
-    if children == 1 then return e.path, ("restarted %d times: %s"):format(count, reason(e.reason)) end
-    return above(e), ("%d restarts of %s: %s"):format(count, children_text(children), reason(e.reason))
+    if children == 1 then return e.path, ("restarted %d times: %s"):format(count, restart_reason(e)) end
+    return above(e), ("%d restarts of %s: %s"):format(count, children_text(children), restart_reason(e))
   end,
 }
 

@@ -270,11 +270,13 @@ end
 ---@field name string
 ---@field owner dozor.Pid the process that may undo the update
 ---@field is_undo? boolean
+---@field purpose "reload"|"update"
 ---@field starts_all? boolean start every listed unit
 
 ---@class dozor.coordinator.UpdateRun a reload still checks it after the step "close"
 ---@field share dozor.coordinator.Share
 ---@field is_undo? boolean go on after a failure
+---@field purpose "reload"|"update"
 ---@field watcher dozor.Pid
 ---@field owner dozor.Pid
 ---@field stale dozor.coordinator.Unit[]
@@ -392,7 +394,7 @@ local function restart(run, unit, stale_pid)
   local function is_due() return not (unit.pid and stale_pid) or unit.pid == stale_pid end
   if not mover.prepare_restart(unit, is_due) then return follow(run, unit) end
 
-  local ok, result = pcall(units.restart, unit, true) ---@type boolean, any
+  local ok, result = pcall(units.restart, unit, run.is_undo and "undo" or run.purpose) ---@type boolean, any
   if ok or IS_NOT_WANTED[result.code] or not claims.has_lease(unit) then
     units.end_operation(unit)
     return ok and result and watch(run, unit.id, result)
@@ -503,6 +505,7 @@ function M.open(args)
   share.crashed = {}
 
   local run = { share = share, is_undo = args.is_undo, owner = args.owner, started = {}, has_failed = {} }
+  run.purpose = args.purpose
   share.run, run.failed_before, run.stale = run, share.failed, {}
   run.watcher = spawn.hidden(function()
     watch_children(run)

@@ -129,6 +129,7 @@ local function target_of(context, starts_all)
     end
     local args =
       { name = context.name, owner = context.reload, is_undo = options.undo, starts_all = starts_all }
+    args.purpose = context.is_public and "update" or "reload"
     return util.append(coordinator.call("open_update", args), nested)
   end
 

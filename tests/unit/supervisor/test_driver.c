@@ -77,10 +77,9 @@ static void one_for_all_stops_the_others_first(void **state)
     tree_init(&w);
     tree_up(&w, THREE("one_for_all"));
     tree_crash(&w, "b");
-    tree_expect(
-        &w,
-        "end b crash;gone b;end c shutdown;gone c;end a shutdown;gone a;init a;+child_restarted a 1 shutdown;"
-        "init b;+child_restarted b 1 crash;init c;+child_restarted c 1 shutdown;");
+    tree_expect(&w, "end b crash;gone b;end c shutdown;gone c;end a shutdown;gone a;init a;+child_restarted "
+                    "a 1 shutdown sibling;"
+                    "init b;+child_restarted b 1 crash;init c;+child_restarted c 1 shutdown sibling;");
     tree_fini(&w);
 }
 

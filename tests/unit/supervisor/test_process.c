@@ -75,7 +75,7 @@ static void children_are_added_restarted_and_terminated(void **state)
     tree_ask(&w, REQ_START_CHILD, "{ id = \"b\", behavior = \"ok\" }");
     tree_expect(&w, "#3 !duplicate_child b ;");
     tree_ask(&w, REQ_RESTART_CHILD, "\"b\"");
-    tree_expect(&w, "end b shutdown;gone b;init b;+child_restarted b 1 shutdown;#4 <pid>;");
+    tree_expect(&w, "end b shutdown;gone b;init b;+child_restarted b 1 shutdown restart;#4 <pid>;");
     w.bad_inits = 1;
     tree_ask(&w, REQ_RESTART_CHILD, "\"b\"");
     tree_expect(&w, "end b shutdown;gone b;init b;gone b;#5 !child_start_failed b {code=error,message=boom};"

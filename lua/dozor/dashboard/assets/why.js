@@ -28,7 +28,8 @@ const restart = child => h('li', { key: child.path }, sign('child_restarted'), h
 
 function run(past, index) {
   const { event, crash } = past
-  const what = past.type === 'child_migrated' ? `moved from ${short(event.from_node)} to ${short(event.to_node)}` : crash ? `crashed in ${crash.in}` : WHAT[past.type] || past.type
+  const what = past.type === 'child_migrated' ? `moved from ${short(event.from_node)} to ${short(event.to_node)}` : crash ? `crashed in ${crash.in}`
+    : past.is_planned ? 'restarted' : WHAT[past.type] || past.type
   return h('li', { key: index }, sign(crash ? 'process_crashed' : past.type), h('div', {},
     h('p', {}, h('time', {}, clock(event.timestamp)), ' ', h('b', {}, past.child ? `${past.child} ${what}` : what)),
     past.type !== 'child_migrated' && h('p', { class: 'reason' }, past.reason),
@@ -99,7 +100,7 @@ const ORDERLY = new Set(['normal', 'shutdown', 'idle']) // IS_ORDERLY in inspect
 /** Renders a child's last crash, and its other exits and moves. Each is false if there is nothing to show. */
 export function pastOf(found) {
   const all = list(found.past), render = runs => runs.length > 0 && h('ol', { class: 'past' }, runs.map(run))
-  const last = all.find(past => past.crash || ['child_restarted', 'child_stopped'].includes(past.type) && !ORDERLY.has(past.reason))
+  const last = all.find(past => past.crash || ['child_restarted', 'child_stopped'].includes(past.type) && !past.is_planned && !ORDERLY.has(past.reason))
   return { lastCrash: render(last ? [last] : []), others: render(all.filter(past => past !== last)) }
 }
 

@@ -27,7 +27,8 @@ end
 function M.restarts(args)
   local events, list = common.history({ "child_restarted" }, core.wall_ms() - 3600000), {}
   for i, group in ipairs(util.group_by(events, function(event) return event.path end)) do
-    list[i] = { path = group[1].path, score = #group, reason = group[#group].reason }
+    local last = group[#group]
+    list[i] = { path = last.path, score = #group, reason = timeline.planned_cause(last) or last.reason }
   end
   list = util.top(list, "score", args.limit)
   return { count = #list, list = list, silent = 0 }
@@ -44,7 +45,8 @@ function M.last_restarts(args)
     local is_wanted = event.supervisor_id == args.supervisor and not (is_gone and IS_ORDERLY[event.reason])
     if is_wanted and not seen[event.path] and #list < args.limit then
       seen[event.path] = true
-      local entry = { path = event.path, id = event.child_id, at = event.timestamp, reason = event.reason }
+      local entry = { path = event.path, id = event.child_id, at = event.timestamp }
+      entry.reason = timeline.planned_cause(event) or event.reason
       entry.is_gone = is_gone
       table.insert(list, entry)
     end

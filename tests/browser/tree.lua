@@ -120,7 +120,7 @@ page:wait_until "/meter-2[^]*last crash .*no signal/.test(all('.long .child')[1]
 step "a supervisor shows its finished work"
 local crane = S.child("dock", "crane").pid
 for _ = 1, 3 do dozor.call(crane, "work") end
-page:wait_until "sup('dock').querySelector('.figures').innerText.startsWith('3 finished') && remarks('dock') === ''"
+page:wait_until "sup('dock').querySelector('.figures').innerText.startsWith('3 messages and jobs') && remarks('dock') === ''"
 
 step "shared supervisors are trees, directly below the problems, and only those of entities are in the table"
 S.start_shared { name = "pumps", children = { machine "pump" } }

@@ -60,7 +60,7 @@ const escape = id => id.replace(/%/g, '%25').replace(/\//g, '%2F')
 const pathIn = (tree, child) => `${tree.path}/${escape(child.id)}`
 
 const figures = ({ finished, rate }) => h('span', { class: 'figures', title: 'The messages, jobs and attempts that this subtree has finished, in total and per second' },
-  h('span', {}, `${number(finished)} finished`), h('b', {}, rate === undefined ? '–' : `${perSecond(rate)}/s`))
+  h('span', {}, `${number(finished)} ${finished === 1 ? 'message or job' : 'messages and jobs'}`), h('b', {}, rate === undefined ? '–' : `${perSecond(rate)}/s`))
 
 /** The counts of a supervisor that are not zero, other than that of its running children. */
 function counts({ by_status, shared, restarts, work }) {

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "proc/links.h"
 #include "proc/send.h"
+#include "proc/tap.h"
 #include "vm/lib/io.h"
 #include "vm/process/unsent.h"
 
@@ -338,7 +339,7 @@ int dz_context_call(dz_context *context, dz_process to, const dz_builder *messag
 
 /* --- addresses, shared supervisors and queries --- */
 
-static int through_gateway(dz_context *context, const struct gateway_request *request, uint64_t *number)
+static int through_gateway(dz_context *context, struct gateway_request *request, uint64_t *number)
 {
     struct msg *m;
     if (number)
@@ -350,6 +351,10 @@ static int through_gateway(dz_context *context, const struct gateway_request *re
     if (err)
         return err;
     enter_core(context);
+    struct rt *rt = context->t->rt;
+    const struct slot *self = tap_is_open(rt) ? rt_slot(rt, context->c->pid) : NULL;
+    if (self && request->operation < GATEWAY_CALL && request->to)
+        request->sender_note = tap_note_sender(context->t, self->proc, request->to);
     err = gateway_message(context->c->host, request, &m);
     if (err)
         return leave_core(context, err);
@@ -373,7 +378,7 @@ int dz_context_cast_address(dz_context *context, const char *address, const dz_b
 int dz_context_call_address(dz_context *context, const char *address, const dz_builder *message,
                             uint64_t timeout_ms, const dz_call_options *options, uint64_t *number)
 {
-    struct gateway_request request = {GATEWAY_CALL, address, message, timeout_ms, options};
+    struct gateway_request request = {GATEWAY_CALL, address, message, timeout_ms, options, 0};
     return through_gateway(context, &request, number);
 }
 
@@ -386,14 +391,14 @@ int dz_context_start_shared_supervisor(dz_context *context, const dz_builder *sp
 
 int dz_context_query(dz_context *context, const char *supervisor, const dz_builder *options, uint64_t *number)
 {
-    struct gateway_request request = {GATEWAY_QUERY, supervisor, options, TIME_FOREVER, NULL};
+    struct gateway_request request = {GATEWAY_QUERY, supervisor, options, TIME_FOREVER, NULL, 0};
     return through_gateway(context, &request, number);
 }
 
 int dz_context_count(dz_context *context, const char *supervisor, const dz_builder *where,
                      uint64_t timeout_ms, uint64_t *number)
 {
-    struct gateway_request request = {GATEWAY_COUNT, supervisor, where, timeout_ms, NULL};
+    struct gateway_request request = {GATEWAY_COUNT, supervisor, where, timeout_ms, NULL, 0};
     return through_gateway(context, &request, number);
 }
 

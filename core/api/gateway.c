@@ -179,13 +179,15 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
     };
     bool has_options = request->operation == GATEWAY_CALL || request->operation == GATEWAY_ENQUEUE ||
                        request->operation == GATEWAY_COUNT;
-    dz_builder_array(b, has_options ? 6 : 3);
+    dz_builder_array(b, has_options ? 6 : request->sender_note ? 4 : 3);
     dz_builder_string(b, names[request->operation]);
     dz_builder_string(b, request->to);
     if (request->value)
         build_raw(&b->build, request->value->buf.data, request->value->buf.len);
     else
         dz_builder_nil(b);
+    if (request->sender_note)
+        dz_builder_int(b, (int64_t)request->sender_note);
     if (!has_options)
         return;
     if (request->timeout_ms < LONGEST_TIMEOUT_MS)

@@ -154,7 +154,7 @@ int api_request_gateway(dz_host *host, const struct gateway_request *request, en
 int dz_host_call_address(dz_host *host, const char *address, const dz_builder *message, uint64_t timeout_ms,
                          const dz_call_options *options, dz_done done, void *ctx)
 {
-    struct gateway_request request = {GATEWAY_CALL, address, message, timeout_ms, options};
+    struct gateway_request request = {GATEWAY_CALL, address, message, timeout_ms, options, 0};
     return message ? api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx)
                    : api_request_refuse(done, ctx, ERR_NOMEM);
 }
@@ -163,7 +163,7 @@ int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *messag
                     const char *id, dz_done done, void *ctx)
 {
     dz_call_options options = {.size = sizeof options, .id = id};
-    struct gateway_request request = {GATEWAY_ENQUEUE, address, message, timeout_ms, &options};
+    struct gateway_request request = {GATEWAY_ENQUEUE, address, message, timeout_ms, &options, 0};
     int err = id && !api_is_name(id) ? ERR_ARGUMENT : gateway_check_enqueue(address, message);
     return err ? api_request_refuse(done, ctx, err)
                : api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
@@ -171,14 +171,14 @@ int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *messag
 
 int dz_host_query(dz_host *host, const char *supervisor, const dz_builder *options, dz_done done, void *ctx)
 {
-    struct gateway_request request = {GATEWAY_QUERY, supervisor, options, TIME_FOREVER, NULL};
+    struct gateway_request request = {GATEWAY_QUERY, supervisor, options, TIME_FOREVER, NULL, 0};
     return api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
 }
 
 int dz_host_count(dz_host *host, const char *supervisor, const dz_builder *where, uint64_t timeout_ms,
                   dz_done done, void *ctx)
 {
-    struct gateway_request request = {GATEWAY_COUNT, supervisor, where, timeout_ms, NULL};
+    struct gateway_request request = {GATEWAY_COUNT, supervisor, where, timeout_ms, NULL, 0};
     return api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
 }
 
@@ -188,7 +188,7 @@ int dz_host_stop_process(dz_host *host, dz_process process, const dz_builder *re
     struct pid pid;
     const char *name = gateway_supervisor_name(host, process);
     if (name) {
-        struct gateway_request request = {GATEWAY_STOP, name, reason, timeout_ms, NULL};
+        struct gateway_request request = {GATEWAY_STOP, name, reason, timeout_ms, NULL, 0};
         return api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
     }
     int err = api_request_check(host, reason, done, ctx);

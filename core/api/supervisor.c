@@ -59,7 +59,7 @@ static int request_supervisor(struct dz_host *host, dz_process supervisor, uint1
     enum api_reply_kind kind = code == REQ_START_CHILD ? API_REPLY_NEW_CHILD : API_REPLY_SUPERVISOR;
     const char *name = gateway_supervisor_name(host, supervisor);
     if (name) {
-        struct gateway_request request = {operation_of(code), name, value, TIME_FOREVER, NULL};
+        struct gateway_request request = {operation_of(code), name, value, TIME_FOREVER, NULL, 0};
         return api_request_gateway(host, &request, kind, done, ctx);
     }
     int err = api_request_check(host, value, done, ctx);
@@ -105,7 +105,7 @@ int dz_host_update_supervisor(dz_host *host, dz_process root, const dz_builder *
 
     char text[PID_TEXT_MAX];
     pid_format(&host->core.rt.nodes, pid, text);
-    struct gateway_request request = {GATEWAY_UPDATE, text, spec, TIME_FOREVER, NULL};
+    struct gateway_request request = {GATEWAY_UPDATE, text, spec, TIME_FOREVER, NULL, 0};
     return api_request_gateway(host, &request, API_REPLY_SUPERVISOR, done, ctx);
 }
 

@@ -549,7 +549,7 @@ local function with_global(info)
     info.global = ok and name
   end
   info.global = info.global or nil
-  info.pid, info.spawner, info.is_durable = nil, nil, nil
+  info.pid, info.spawner, info.is_durable, info.sender_name = nil, nil, nil, nil
   return info
 end
 

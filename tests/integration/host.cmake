@@ -68,6 +68,10 @@ if(NOT DOZOR_SANITIZE MATCHES "thread")
   dz_test(integration/runaway LABELS release_only COST 100 COMMAND bash ${here}/runaway.sh ${dozor} $<TARGET_FILE:stuck_plugin>)
 endif()
 
+add_library(relay_plugin MODULE ${here}/relay_plugin.c)
+target_include_directories(relay_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
+dz_test(integration/trace COST 30 COMMAND bash ${here}/trace.sh ${dozor} $<TARGET_FILE:relay_plugin>)
+
 add_library(accounts_plugin MODULE ${PROJECT_SOURCE_DIR}/examples/plugin/accounts.c)
 target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
 dz_test(integration/plugin LABELS first_tier COMMAND bash ${here}/plugin.sh ${dozor} $<TARGET_FILE:accounts_plugin>)

@@ -186,10 +186,11 @@ local function check_declarations(files)
 end
 
 --- main.c contains only main(), and test_vm.c checks the output of the build tool embed.c. assumptions.c is
---- itself a test, which every build runs. coverage.c and profile.c serve only a command each, which the
+--- itself a test, which every build runs. coverage.c, profile.c and tap.c serve only a command each, which the
 --- script of the same name in tests/integration runs.
 local UNTESTED = {
   ["cli/main"] = true, ["tools/embed"] = true, ["tools/assumptions"] = true, ["vm/hooks/coverage"] = true, ["vm/hooks/profile"] = true,
+  ["proc/tap"] = true, ["vm/lib/tap"] = true,
 }
 
 --- True if `word` occurs in the tests.cmake of a folder below tests/.

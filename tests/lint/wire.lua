@@ -34,6 +34,7 @@ local STRINGS = {
   { "process", "core/host/host.c", '#define %u+_NAME +"(%$.-)"' },
   { "process", "core/vm/hooks/activity.c", '"(%$starting[^"%% ]*)' },
   { "process", "lua/dozor/commands/profile.lua", 'node = node, name = "(.-)"' },
+  { "process", "lua/dozor/commands/trace.lua", 'node = node, name = "(.-)"' },
   { "process", "lua/dozor/reload/command.lua", 'node = node, name = "(.-)"' },
   { "process", "lua/dozor/groups.lua", 'local NAME = "(.-)"' },
   { "process", "lua/dozor/groups.lua", 'spawn%.unless_running%("(.-)"' },

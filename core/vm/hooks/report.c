@@ -262,7 +262,7 @@ static void report_error(struct vm *vm, struct proc *p, struct failure f, bool m
     if (atomic_load(&vm->shared->rt->is_stopping) && !(p->flags & PROC_TERMINATING) &&
         term_is_by_shutdown(f.reason->data, f.reason->len))
         return;
-    if (may_log && !(p->flags & PROC_SCRIPT) && admit(vm, p->kind_state ? p->kind_state : &vm->plain))
+    if (may_log && !pid_eq(p->pid, vm->script) && admit(vm, p->kind_state ? p->kind_state : &vm->plain))
         f.title = "process crashed";
     report(vm, p, &f);
 }

@@ -182,7 +182,7 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
     if (!holds && address_route(L, vm, 1, kind, &to)) {
         struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
         m->trace = trace_ref(trace_current(vm));
-        int err = address_post(vm, to, &m);
+        int err = address_post(vm, to, &m, address_note_sender(L, vm, 1));
         msg_free(m);
         /* A local error is a full mailbox, so the message is dropped. After a remote error, use the
          * router. */

@@ -58,7 +58,7 @@ bool address_route(lua_State *L, struct vm *vm, int idx, enum msg_kind kind, str
     return found;
 }
 
-int address_post(struct vm *vm, struct pid to, struct msg **take)
+int address_post(struct vm *vm, struct pid to, struct msg **take, uint64_t sender_note)
 {
     struct msg *m = *take;
     m->flags |= MSG_ADDRESSED;
@@ -66,6 +66,8 @@ int address_post(struct vm *vm, struct pid to, struct msg **take)
     m->to = to;
     m->ref = thread_next_ref(vm->thread);
     m->queued_ms = (uint32_t)env_now_ms(vm->shared->rt->env);
+    if (sender_note)
+        tap_copy_note(vm->shared->rt, sender_note, m->ref);
     return proc_send(vm->thread, take);
 }
 
@@ -107,6 +109,10 @@ struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind 
     lua_setfield(L, -2, "address");
     lua_pushboolean(L, kind == MSG_CAST);
     lua_setfield(L, -2, "is_cast");
+    if (tap_is_open(vm->shared->rt)) {
+        lua_pushnumber(L, (lua_Number)address_note_sender(L, vm, idx));
+        lua_setfield(L, -2, "number");
+    }
     struct msg *m = encode_message(L, vm->thread, lua_gettop(L), "message", 0, MSG_SEND);
     m->to = router;
     m->from = vm->current->pid;
@@ -192,18 +198,19 @@ static int has_taken_all(lua_State *L)
 }
 
 /* Takes ownership of the message, which may be NULL, and pushes the result of `post`. */
-static int post_to(lua_State *L, struct pid to, struct msg *m)
+static int post_to(lua_State *L, struct pid to, struct msg *m, uint64_t sender_note)
 {
     struct vm *vm = vm_state(L);
-    int err = m ? address_post(vm, to, &m) : ERR_NOMEM;
+    int err = m ? address_post(vm, to, &m, sender_note) : ERR_NOMEM;
     msg_free(m);
     lua_pushboolean(L, !err || (err == ERR_OVERLOADED && nodes_is_self(&vm->shared->rt->nodes, to.node)));
     return 1;
 }
 
-/* post(pid, is_cast, bytes, trace) -> false if the pid's node is not connected or its link is full, otherwise
+/* post(pid, is_cast, bytes, trace, number) -> false if the pid's node is not connected or its link is full, otherwise
  * true. Sends an encoded message without yielding. As with any cast, a full mailbox drops the message.
- * `trace` is the text form of the message's context, if it has one. */
+ * `trace` is the text form of the message's context, if it has one. `number` may be that of a note of its sender
+ * (tap.h). */
 static int post(lua_State *L)
 {
     struct pid to = vm_check_pid(L, 1);
@@ -212,7 +219,7 @@ static int post(lua_State *L)
     struct msg *m = msg_new_copy(lua_toboolean(L, 2) ? MSG_CAST : MSG_SEND, (const uint8_t *)bytes, len);
     if (m && lua_type(L, 4) == LUA_TSTRING)
         m->trace = trace_parse(lua_tostring(L, 4), lua_objlen(L, 4));
-    return post_to(L, to, m);
+    return post_to(L, to, m, tap_is_open(vm_rt(L)) ? (uint64_t)lua_tonumber(L, 5) : 0);
 }
 
 /* post_wakeup(address, pid) -> like post, for ACTIVATION_DELIVER. The default pid is the one in the host's table. */
@@ -227,7 +234,7 @@ static int post_wakeup(lua_State *L)
     (void)router_of(L, vm);
     struct msg *m = encode_message(L, vm->thread, 1, "address", 0, MSG_CAST);
     m->activation = ACTIVATION_DELIVER;
-    return post_to(L, target.pid, m);
+    return post_to(L, target.pid, m, 0);
 }
 
 /* post_marker(pid, worker) -> true if the marker was sent. `pid` is a process that has exited on `worker`.

@@ -1,6 +1,7 @@
 --- gateway.lua - the process through which C code uses addresses, shared supervisors and queries
 --- (core/api/gateway.c). A request is the list { operation, to, value }; `call`, `enqueue` and `count` also
---- have a deadline, an id and a retry flag.
+--- have a deadline, an id and a retry flag. During `dozor trace`, a send or cast also has the number of a note
+--- of its sender (core/proc/tap.h).
 ---
 --- The gateway sends casts itself, in their order of arrival. Each request that must wait runs in a new
 --- process on the same worker, so it uses the same router and cannot overtake an earlier cast.
@@ -65,6 +66,12 @@ local function serve(request, from, trace)
   if not ok then core.reply_error(from, errors.as_table(result)) end
 end
 
+local function send_one_way(operation, address, value, sender_note)
+  if not sender_note then return ONE_WAY[operation](address, value) end
+  local is_cast, bytes = operation == "cast", core.pack(value)
+  process.send(core.router(), { address = address, is_cast = is_cast, bytes = bytes, number = sender_note })
+end
+
 --- The body of the gateway's process.
 ---@param supervisor_api table `dozor.supervisor`, which belongs to a higher layer
 ---@param query_api table `dozor.query`, likewise
@@ -78,7 +85,7 @@ function M.run(supervisor_api, query_api)
       local ok, err = pcall(spawn.hidden, function() serve(message.message, message.from, trace) end)
       if not ok then core.reply_error(message.from, errors.as_table(err)) end
     else
-      local ok, err = pcall(ONE_WAY[message[1]], message[2], message[3])
+      local ok, err = pcall(send_one_way, unpack(message, 1, 4))
       if not ok then router.report_drop(message[2], 1, err) end
     end
   end

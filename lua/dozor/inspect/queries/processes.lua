@@ -37,7 +37,8 @@ local function rank(args, marks)
       found.count = found.count + reply.count
       found.marks[thread.index] = reply.marks
       for _, entry in ipairs(reply.list) do
-        entry.info.score, entry.info.spawner, entry.info.is_durable = entry.score, nil, nil
+        entry.info.score = entry.score
+        entry.info.spawner, entry.info.is_durable, entry.info.sender_name = nil, nil, nil
         found.list[#found.list + 1] = entry.info
       end
     else

@@ -613,6 +613,7 @@ function M.sleep(ms)
 end
 
 M.send_after = core.send_after
+M.send_interval = core.send_interval
 M.cancel_timer = core.cancel_timer
 M.now = core.now
 M.wall_ms = core.wall_ms

@@ -313,6 +313,75 @@ describe("timers", function()
   end)
 end)
 
+describe("send_interval", function()
+  it("ticks until cancel_timer, with the message as it was at the call", function()
+    local message = { n = 1 }
+    local timer = dozor.send_interval(2, message)
+    message.n = 2
+    for _ = 1, 3 do equal(expect_message(), { n = 1 }) end
+    equal({ dozor.cancel_timer(timer), dozor.cancel_timer(timer) }, { true, false })
+    dozor.receive(0) -- a tick may have been queued
+    expect_no_message(20)
+  end)
+
+  it("queues one tick of each interval for a process that takes none", function()
+    local a, b = dozor.send_interval(1, "a"), dozor.send_interval(2, "b")
+    dozor.sleep(30)
+    dozor.cancel_timer(a)
+    dozor.cancel_timer(b)
+    equal({ expect_message(), expect_message() }, { "a", "b" })
+    expect_no_message()
+  end)
+
+  it("ends with its process", function()
+    local timer
+    local pid = dozor.spawn(function() timer = dozor.send_interval(1, "tick") end)
+    wait_until(function() return not dozor.alive(pid) end)
+    dozor.sleep(5)
+    equal(dozor.cancel_timer(timer), false)
+  end)
+
+  if require("dozor.core").simulated then
+    --- Returns when a behaviour's first ticks began. Tick i takes `durations_ms[i]`.
+    local function times_of_ticks(period_ms, durations_ms)
+      local began, times = dozor.now(), {}
+      local pid = dozor.spawn {
+        init = function() dozor.send_interval(period_ms, "tick") end,
+        handle_info = function()
+          table.insert(times, dozor.now() - began)
+          dozor.sleep(durations_ms[#times] or "infinity")
+        end,
+      }
+      wait_until(function() return #times > #durations_ms end)
+      dozor.kill(pid)
+      return times
+    end
+
+    it("does not drift by the time that its handler takes", function()
+      equal(times_of_ticks(100, { 30, 70, 99 }), { 100, 200, 300, 400 })
+    end)
+
+    it("queues one tick during a slow handler, and then returns to its phase", function()
+      equal(times_of_ticks(100, { 450, 10, 10 }), { 100, 550, 600, 700 })
+    end)
+
+    it("continues after a full mailbox has dropped a tick", function()
+      local ticks = 0
+      local pid = dozor.spawn({
+        init = function() dozor.send_interval(100, "tick") end,
+        handle_cast = function(ms) dozor.sleep(ms) end,
+        handle_info = function() ticks = ticks + 1 end,
+      }, nil, { mailbox_limit = 1 })
+      dozor.cast(pid, 250)
+      dozor.sleep(1)
+      dozor.cast(pid, 0)
+      dozor.sleep(450)
+      dozor.kill(pid)
+      equal(ticks, 2)
+    end)
+  end
+end)
+
 describe("await", function()
   it("suspends until done is called and returns its arguments", function()
     local a, b, c = dozor.await(function(done)

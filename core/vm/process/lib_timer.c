@@ -17,6 +17,8 @@ struct send_timer {
     struct timer timer;
     struct list held; /* entry in output.timers while the timer is held back */
     uint64_t due_ns;
+    /* 0 if the timer fires once. Otherwise `msg` is never sent, and the ticks share its blob. */
+    uint64_t period_ns;
     struct map *owner;  /* the map that contains this timer: vm.timers or inherited_timers */
     struct map *counts; /* vm.own_timer_counts, if the timer is counted there under `count_key` */
     uint64_t count_key;
@@ -132,6 +134,43 @@ static bool is_void(const struct send_timer *timer, struct rt *rt)
     return timer->to.name_len == 0 && is_here(timer, rt) && !table_find(&rt->table, timer->msg->to);
 }
 
+/* True if a tick of the interval is in the mailbox of `p`, or has been set aside by a handover. The blob's
+ * references count the ticks that exist, so taking a message from a mailbox needs no test for ticks. */
+static bool has_queued_tick(const struct send_timer *timer, const struct proc *p)
+{
+    const struct blob *blob = timer->msg->blob;
+    const struct co *co = p->kind == &vm_kind ? p->kind_data : NULL;
+    bool is_handling_tick = co && co->msg && co->msg->blob == blob;
+
+    /* relaxed: only this thread has references. */
+    uint32_t ticks = atomic_load_explicit(&blob->refs, memory_order_relaxed) - 1;
+    return ticks > (is_handling_tick ? 1 : 0);
+}
+
+/* Sends a tick unless one is queued, and restarts the timer for the next multiple of its period. If the mailbox
+ * is full or memory runs out, only this tick is lost. */
+static void fire_interval(struct thread *t, struct timer *base)
+{
+    struct send_timer *timer = container_of(base, struct send_timer, timer);
+    struct slot *slot = table_find(&t->rt->table, timer->msg->to);
+    if (!slot || !slot->proc) {
+        delete (t, timer);
+        return;
+    }
+
+    uint64_t missed = (env_now_ns(t->rt->env) - timer->due_ns) / timer->period_ns;
+    timer->due_ns += (missed + 1) * timer->period_ns;
+    timer_start_must(t, base, timer->due_ns); /* the heap still has the room that this timer has just left */
+
+    struct msg *tick = has_queued_tick(timer, slot->proc) ? NULL : msg_new_blob(MSG_SEND, timer->msg->blob);
+    if (!tick)
+        return;
+    tick->from = tick->to = timer->msg->to;
+    tick->ref = SEND_BY_OWN_TIMER;
+    if (proc_send_to_slot(t, slot, &tick))
+        msg_free(tick);
+}
+
 /* Frees the timers of ended processes whenever the size of all timers may have doubled. An exit cannot free
  * them itself, because they may belong to any worker. */
 static void sweep(struct vm *vm, const struct send_timer *added)
@@ -160,7 +199,7 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
     sweep(vm, timer);
     timer->owner = &vm->timers;
     timer->num = rt_next_ref(rt);
-    timer_init(&timer->timer, fire);
+    timer_init(&timer->timer, timer->period_ns ? fire_interval : fire);
     list_init(&timer->held);
     timer->due_ns = delay == TIME_FOREVER ? TIME_FOREVER : env_now_ns(rt->env) + delay;
     if (map_put(&vm->timers, timer->num, timer) ||
@@ -193,6 +232,29 @@ static int send_after(lua_State *L)
     return begin(L, make(L, m, n), delay, co && co->holds_outgoing);
 }
 
+static int send_interval(lua_State *L)
+{
+    const struct co *co = vm_state(L)->running;
+    struct pid self = vm_self(L)->pid;
+    vm_check_count(L, "send_interval(ms, msg)", 2);
+    vm_check_effect(L, vm_state(L), "dozor.send_interval");
+    if (lua_type(L, 1) != LUA_TNUMBER || !(lua_tonumber(L, 1) >= 1))
+        return vm_raise_argument(L, "ms", "milliseconds (a number >= 1)", 1);
+    uint64_t period = vm_check_delay(L, 1, "ms");
+
+    lua_settop(L, 2);
+    struct blob *blob = encode_blob(L, 2, "message", 0);
+    struct msg *m = msg_new_blob(MSG_SEND, blob);
+    blob_unref(blob);
+    if (!m)
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    m->to = self;
+
+    struct send_timer *timer = make(L, m, (struct named_dest){0});
+    timer->period_ns = period;
+    return begin(L, timer, period, co && co->holds_outgoing);
+}
+
 /* check_delay(argument, ms): raises like send_after for an invalid delay */
 static int check_delay(lua_State *L)
 {
@@ -206,7 +268,7 @@ static int cancel_timer(lua_State *L)
     struct vm *vm = vm_state(L);
     struct ref ref;
     if (!vm_to_ref(L, 1, &ref))
-        return vm_raise_argument(L, "timer", "a timer returned by send_after", 1);
+        return vm_raise_argument(L, "timer", "a timer returned by send_after or send_interval", 1);
     struct send_timer *timer = map_get(&vm->timers, ref.num);
     lua_pushboolean(L, timer && !is_void(timer, vm->shared->rt));
     if (timer)
@@ -388,6 +450,7 @@ void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
 }
 
 const luaL_Reg lib_timer[] = {{"send_after", send_after},
+                              {"send_interval", send_interval},
                               {"check_delay", check_delay},
                               {"notify_activation", notify_activation},
                               {"set_activation_timer", set_activation_timer},

@@ -1,4 +1,4 @@
-/* lib_timer.h - messages that are sent later (dozor.send_after).
+/* lib_timer.h - messages that are sent later (dozor.send_after and dozor.send_interval).
  * Owns:    the timers. A timer belongs to the worker on which it was started. If that worker is lost, the
  *          system thread fires the timers whose destination is not one of the worker's processes.
  * Threads: the thread of the Lua state, except for vm_inherit_timers and vm_free_inherited_timers.

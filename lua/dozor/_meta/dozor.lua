@@ -496,7 +496,22 @@ function dozor.sleep(ms) end
 ---@return any timer a handle to pass to `cancel_timer`
 function dozor.send_after(ms, dest, msg) end
 
----Cancels a timer started by `send_after`. A timer can be cancelled only on the worker that started it.
+---**Experimental.**
+---Sends `msg` to the calling process every `ms` milliseconds, until `cancel_timer` or the end of the process.
+---Like OTP's `timer:send_interval/2`, it does not drift: the ticks are due `ms`, `2 * ms` and so on after
+---this call. Unlike in OTP, a tick is skipped while an earlier one is still in the mailbox, so a slow or
+---paused process has at most one tick queued. To measure time, use `now` instead of counting ticks.
+---
+---In other respects it is like `send_after` to the caller's own pid. In a durable handler, it starts once the
+---change is saved. It does not pass to a restarted or moved process, so start it in `init`. For a child that
+---goes to sleep, use `set_alarm`. Does not wait. Raises `bad_argument` and `bad_message`.
+---@param ms number at least 1, and may have a fraction
+---@param msg any copied once, by this call
+---@return any timer a handle to pass to `cancel_timer`
+function dozor.send_interval(ms, msg) end
+
+---Cancels a timer started by `send_after` or `send_interval`. A message that the timer has already sent stays
+---in the mailbox. A timer can be cancelled only on the worker that started it.
 ---@param timer any
 ---@return boolean was_pending
 function dozor.cancel_timer(timer) end

@@ -402,6 +402,7 @@ for name, effect in pairs {
   reply = function() dozor.reply(STOCK, "note") end,
   send = function() ("ab"):gsub(".", function() pcall(dozor.send, STOCK, "note") end) end,
   send_after = function() dozor.send_after(1, STOCK, "note") end,
+  send_interval = function() dozor.send_interval(1, "note") end,
   spawn = function() dozor.spawn(function() cast(STOCK, "note") end) end,
 } do
   test(("dozor.%s outside a step has no effect, and the workflow waits for new code"):format(name), function()

@@ -1,5 +1,5 @@
-/* test_lib_timer.c - the clocks and send_after: to pids, to names as they are when it fires, and to other
- * nodes. */
+/* test_lib_timer.c - the clocks, send_interval and send_after: to pids, to names as they are when it fires, and
+ * to other nodes. */
 #include "../machine.h"
 
 static void timers_fire_once_and_can_be_cancelled(void **state)
@@ -105,6 +105,19 @@ static void pending_timers_are_freed_with_their_lua_state(void **state)
     machine_delete(m);
 }
 
+/* The clock jumps as if the worker had been blocked. */
+static void late_interval_skips_ticks_and_keeps_its_phase(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, "TIMES = {} local began = dozor.now()\n"
+                   "dozor.spawn({ init = function() dozor.send_interval(100, 'tick') end,\n"
+                   "  handle_info = function() table.insert(TIMES, dozor.now() - began) end })");
+    m->now_ns += 350 * UINT64_C(1000000);
+    machine_run(m, "dozor.sleep(200) eq(TIMES, { 350, 400, 500 })");
+    machine_delete(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -113,6 +126,7 @@ int main(void)
         cmocka_unit_test(full_mailbox_drops_a_timer_message),
         cmocka_unit_test(timer_for_a_remote_name_sends_over_the_network),
         cmocka_unit_test(timer_falls_back_to_a_global_name),
+        cmocka_unit_test(late_interval_skips_ticks_and_keeps_its_phase),
         cmocka_unit_test(pending_timers_are_freed_with_their_lua_state),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -13,7 +13,7 @@ local M = {}
 local function read_celsius() return 60 + 10 * math.random() end
 
 function M.init(site, machines)
-  dozor.send_after(INTERVAL_MS, dozor.self(), "read")
+  dozor.send_interval(INTERVAL_MS, "read")
   return { site = site, machines = machines, sent = 0, dropped = 0 }
 end
 
@@ -24,7 +24,6 @@ function M.handle_info(_, state)
     local outcome = pcall(dozor.call, PARSER, line, DELIVERY) and "sent" or "dropped"
     state[outcome] = state[outcome] + 1
   end
-  dozor.send_after(INTERVAL_MS, dozor.self(), "read")
 end
 
 function M.handle_call(msg, state)

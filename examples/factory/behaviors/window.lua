@@ -7,7 +7,7 @@ local BATCH = dozor.address("pipeline", "batch")
 local M = {}
 
 function M.init(length_ms)
-  dozor.send_after(length_ms, dozor.self(), "close")
+  dozor.send_interval(length_ms, "close")
   return { length_ms = length_ms, readings = {} }
 end
 
@@ -16,7 +16,6 @@ function M.handle_cast(reading, state) table.insert(state.readings, reading) end
 function M.handle_info(_, state)
   dozor.cast(BATCH, state.readings)
   state.readings = {}
-  dozor.send_after(state.length_ms, dozor.self(), "close")
 end
 
 return M

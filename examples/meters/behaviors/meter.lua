@@ -13,13 +13,13 @@ local M = { durable = { "kwh", "paid" } } -- these fields survive the process an
 local READ_EVERY_MS = 1000
 
 function M.init(id)
-  dozor.send_after(math.random(READ_EVERY_MS), dozor.self(), "poll") -- a random delay spreads out the meters' readings
+  dozor.send_after(math.random(READ_EVERY_MS), dozor.self(), "first poll") -- a random delay spreads out the meters' readings
   return { id = id, kwh = 0, paid = 0 }
 end
 
-function M.handle_info(_, meter)
+function M.handle_info(msg, meter)
+  if msg == "first poll" then dozor.send_interval(READ_EVERY_MS, "poll") end
   meter.kwh = meter.kwh + math.random() * 0.002
-  dozor.send_after(READ_EVERY_MS, dozor.self(), "poll")
 end
 
 function M.handle_call(msg, meter)

@@ -84,7 +84,7 @@ function M.init(options)
     idle_ms = options.idle_ms or 60000,
     buckets = {},
   }
-  dozor.send_after(state.idle_ms, dozor.self(), { [OP] = "sweep" })
+  dozor.send_interval(state.idle_ms, { [OP] = "sweep" })
   return state
 end
 
@@ -135,7 +135,6 @@ function M.handle_info(msg, state)
         state.buckets[key] = nil
       end
     end
-    dozor.send_after(state.idle_ms, dozor.self(), { [OP] = "sweep" })
   end
 end
 

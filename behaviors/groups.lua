@@ -2,10 +2,12 @@
 --- members on its node and reports changes to the other nodes. When a node goes down, its members leave all
 --- groups.
 ---
----     call { op = "join", group = g, pid = p }    -> true; p must be on this node
----     call { op = "leave", group = g, pid = p }   -> true if p was a member
----     call { op = "members", group = g }          -> the members' pids, from all nodes
----     call { op = "ping" }                        -> true
+---     call { op = "join", group = g, pid = p }        -> true; p must be on this node
+---     call { op = "leave", group = g, pid = p }       -> true if p was a member
+---     call { op = "members", group = g }              -> the members' pids, from all nodes
+---     call { op = "monitor", group = g, pid = p }     -> the same, and p is sent the later changes
+---     call { op = "demonitor", group = g, pid = p }   -> true if p was monitoring the group
+---     call { op = "ping" }                            -> true
 ---
 --- Nodes send each other two kinds of cast. { op = "changed", group = g, pid = p, joined = bool, node = id }
 --- reports one change. { op = "all", groups = { [g] = pids }, node = id, needs_reply = bool } replaces all
@@ -17,11 +19,42 @@ local check = dozor.check
 local M = { version = 1 }
 
 local NAME = "dozor.groups"
-local EVENT = true -- marks a forwarded event; JSON has no boolean keys, so clients cannot forge one
+local EVENT = true -- marks an internal message; JSON has no boolean keys, so clients cannot forge one
 local FIRST_SYNC_MS = 1000 -- how long to wait at startup for the members of other nodes
+local BATCH_MS = 1 -- how long changes are collected before they are reported to monitors
+
+--- Notes a change for the group's monitors. Consecutive changes of one type share a report, so that a mass
+--- exit costs each monitor few messages.
+local function note_change(state, report_type, group, pid)
+  if not state.monitors[group] then return end
+  local reports = state.reports[group] or {}
+  state.reports[group] = reports
+  if #reports == 0 or reports[#reports].type ~= report_type then
+    table.insert(reports, { type = report_type, group = group, pids = {} })
+  end
+  table.insert(reports[#reports].pids, pid)
+
+  -- Unlike a single message, an interval tries again if this process's mailbox is full.
+  state.timer = state.timer or dozor.send_interval(BATCH_MS, { [EVENT] = "report" })
+end
+
+local function send_reports(state)
+  if not state.timer then return end
+  for group, reports in pairs(state.reports) do
+    for pid in pairs(state.monitors[group] or {}) do
+      for _, report in ipairs(reports) do
+        if not dozor.alive(pid) then break end -- encoding for exited monitors makes a mass exit quadratic
+        dozor.send(pid, report)
+      end
+    end
+  end
+  dozor.cancel_timer(state.timer)
+  state.reports, state.timer = {}, nil
+end
 
 local function add(state, group, pid, node)
   state.groups[group] = state.groups[group] or {}
+  if not state.groups[group][pid] then note_change(state, "group_join", group, pid) end
   state.groups[group][pid] = node
 end
 
@@ -29,6 +62,7 @@ local function remove(state, group, pid)
   local members = state.groups[group]
   if not members or members[pid] == nil then return false end
   members[pid] = nil
+  note_change(state, "group_leave", group, pid)
   if next(members) == nil then state.groups[group] = nil end
   return true
 end
@@ -57,10 +91,11 @@ local function send_members(state, node, needs_reply)
   notify(node, { op = "all", groups = groups, needs_reply = needs_reply })
 end
 
-local function forget_node(state, node)
+--- Removes a node's members, except those in `kept`, which has a set of pids for each group.
+local function forget_node(state, node, kept)
   for group, members in pairs(state.groups) do
     for pid, home in pairs(members) do
-      if home == node then remove(state, group, pid) end
+      if home == node and not (kept[group] and kept[group][pid]) then remove(state, group, pid) end
     end
   end
 end
@@ -101,7 +136,7 @@ function ops.ping() return true end
 
 function ops.members(state, msg, from)
   if state.deferred then
-    table.insert(state.deferred, { group = msg.group, from = from })
+    table.insert(state.deferred, { msg = msg, from = from })
     return dozor.NOREPLY
   end
   local list = {}
@@ -109,6 +144,29 @@ function ops.members(state, msg, from)
     list[#list + 1] = pid
   end
   return list
+end
+
+function ops.demonitor(state, msg)
+  local monitors = state.monitors[msg.group]
+  local watch = monitors and monitors[msg.pid]
+  if not watch then return false end
+  dozor.demonitor(watch)
+  monitors[msg.pid], state.monitor_requests[watch] = nil, nil
+  if next(monitors) == nil then state.monitors[msg.group] = nil end
+  return true
+end
+
+function ops.monitor(state, msg, from)
+  check.key("group", msg.group)
+  check.text("pid", msg.pid)
+  if state.deferred then return ops.members(state, msg, from) end
+  ops.demonitor(state, msg)
+  send_reports(state) -- the reply includes these changes, so the new monitor must not get them
+
+  local watch = dozor.monitor(msg.pid)
+  state.monitors[msg.group] = state.monitors[msg.group] or {}
+  state.monitors[msg.group][msg.pid], state.monitor_requests[watch] = watch, msg
+  return ops.members(state, msg)
 end
 
 local casts = {}
@@ -126,13 +184,16 @@ end
 function casts.all(state, msg)
   check.text("node", msg.node)
   if type(msg.groups) ~= "table" then check.fail("groups", "a table of lists", msg.groups) end
-  forget_node(state, msg.node)
+  local kept = {} -- a member that stays must not be reported as leaving and joining
   for group, pids in pairs(msg.groups) do
     if type(pids) ~= "table" then check.fail("groups", "a table of lists", pids) end
+    kept[group] = {}
     for _, pid in ipairs(pids) do
+      kept[group][pid] = true
       add(state, group, pid, msg.node)
     end
   end
+  forget_node(state, msg.node, kept)
   if msg.needs_reply then send_members(state, msg.node, false) end
 end
 
@@ -140,11 +201,11 @@ function casts.synced(state)
   local deferred = state.deferred or {}
   state.deferred = nil
   for _, call in ipairs(deferred) do
-    dozor.reply(call.from, ops.members(state, call))
+    dozor.reply(call.from, ops[call.msg.op](state, call.msg))
   end
 end
 
---- Requests the members of the other nodes. Until they have arrived, "members" calls wait in
+--- Requests the members of the other nodes. Until they have arrived, "members" and "monitor" calls wait in
 --- `state.deferred`. A node sends its members before it replies to the ping, so the replies mark the end of
 --- the exchange. A separate process waits for them, because two nodes may ping each other at the same time.
 local function request_members(state)
@@ -167,7 +228,13 @@ function M.init()
   local me = dozor.self()
   local function forward(event) dozor.send(me, { [EVENT] = event.type, node_id = event.node_id }) end
   dozor.on_event(forward, { types = { "node_up", "node_down" } })
-  local state = { groups = {}, here = {} } -- here: pid -> { groups, watch }
+  local state = {
+    groups = {}, -- group -> pid -> its node, or "here"
+    here = {}, -- pid -> { groups, watch }
+    monitors = {}, -- group -> pid -> watch
+    monitor_requests = {}, -- watch -> { group, pid }
+    reports = {}, -- group -> the messages that its monitors have yet to be sent
+  }
   request_members(state)
   return state
 end
@@ -191,7 +258,11 @@ function M.handle_info(msg, state)
   if msg[EVENT] == "node_up" then
     send_members(state, msg.node_id, true)
   elseif msg[EVENT] == "node_down" then
-    forget_node(state, msg.node_id)
+    forget_node(state, msg.node_id, {})
+  elseif msg[EVENT] == "report" then
+    send_reports(state)
+  elseif msg.type == "down" and state.monitor_requests[msg.ref] then
+    ops.demonitor(state, state.monitor_requests[msg.ref])
   elseif msg.type == "down" and state.here[msg.pid] and state.here[msg.pid].watch == msg.ref then
     for group in pairs(state.here[msg.pid].groups) do
       leave(state, msg.pid, group)

@@ -53,6 +53,31 @@ function M.leave(group, pid) return call_service("leave", group, pid) end
 ---@return dozor.Pid[]
 function M.members(group) return call_service("members", group) end
 
+--- Stops the reports of `monitor`, and removes those that are in the caller's mailbox.
+---@param group string
+---@return boolean was_monitoring
+function M.demonitor(group)
+  if not call_service("demonitor", group) then return false end
+
+  local function is_report(msg)
+    if type(msg) ~= "table" or msg.group ~= group then return false end
+    return msg.type == "group_join" or msg.type == "group_leave"
+  end
+  repeat
+    local report = request.without_flush(process.receive, 0, is_report)
+  until not report
+  return true
+end
+
+--- Returns the group's members, and sends the caller each later change. See _meta/dozor.lua.
+---@param group string
+---@return dozor.Pid[]
+function M.monitor(group, extra)
+  if extra ~= nil then check.fail("argument #2", "absent in groups.monitor(group)", extra) end
+  M.demonitor(group) -- the reports of an earlier monitor would repeat changes that are in the list
+  return call_service("monitor", group)
+end
+
 --- Sends a message to each member of the group, including the caller if it is a member. Unlike
 --- `dozor.send`, it never pauses for a slow member, which loses messages once its mailbox is full.
 ---@param group string

@@ -52,6 +52,7 @@ if(TARGET dozor-bin)
   dz_sim_test(lua_bank LABELS release_only PASS_REGULAR_EXPRESSION "no money is made and none is lost: [0-9]+ in 3 accounts"
     COMMAND dozor-bin sim --stop --runs 40 ${bank}/bank.lua)
   dz_sim_test(lua_ledgers LABELS release_only COMMAND dozor-bin sim --runs ${few} ${lua}/ledgers.lua)
+  dz_sim_test(lua_groups COMMAND dozor-bin sim --runs ${runs} --nodes 3 ${lua}/groups.lua)
   dz_sim_test(lua_rooms COMMAND dozor-bin sim --runs ${few} --nodes 2 ${lua}/rooms.lua)
   dz_sim_test(lua_transfers LABELS release_only
     COMMAND dozor-bin sim --runs ${few} --nodes 3 --time-ms 15000 --calm-ms 45000 ${lua}/transfers.lua)

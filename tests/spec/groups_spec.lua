@@ -87,6 +87,120 @@ describe("groups", function()
   end)
 end)
 
+describe("groups.monitor", function()
+  local function joined(group, ...) return { type = "group_join", group = group, pids = { ... } } end
+  local function left(group, ...) return { type = "group_leave", group = group, pids = { ... } } end
+
+  --- Waits until the caller's mailbox has every report of the changes so far.
+  local function await_reports()
+    groups.monitor "barrier"
+    groups.demonitor "barrier"
+  end
+
+  it("returns the members, and reports each join, leave and exit of that group once", function()
+    local a, b = dozor.spawn(probe()), dozor.spawn(probe())
+    groups.join("watched", a)
+    equal(groups.monitor "watched", { a })
+    groups.join("watched", a)
+    groups.join("unwatched", b)
+    groups.join("watched", b)
+    equal(expect_message(), joined("watched", b))
+    groups.leave("watched", a)
+    groups.join("watched", a)
+    equal({ expect_message(), expect_message() }, { left("watched", a), joined("watched", a) })
+    for _, pid in ipairs { b, a } do
+      dozor.kill(pid)
+      equal(expect_message(), left("watched", pid))
+    end
+    groups.demonitor "watched"
+  end)
+
+  it("does not report a change that is in the returned list", function()
+    local me = dozor.self()
+    local other = dozor.spawn(function()
+      groups.monitor "fresh"
+      dozor.send(me, "ready")
+      dozor.send(me, { forwarded = dozor.receive "infinity" })
+    end)
+    equal(expect_message(), "ready")
+    groups.join "fresh"
+    equal(groups.monitor "fresh", { me })
+    equal(expect_message(), { forwarded = joined("fresh", me) })
+    expect_no_message()
+    groups.demonitor "fresh"
+    groups.leave "fresh"
+    dozor.kill(other)
+  end)
+
+  it("starts afresh when it is repeated, and demonitor removes only that group's reports", function()
+    local me = dozor.self()
+    groups.monitor "first"
+    groups.monitor "second"
+    groups.join "first"
+    await_reports()
+    equal(groups.monitor "first", { me })
+    expect_no_message()
+
+    groups.leave "first"
+    groups.join "second"
+    await_reports()
+    equal({ groups.demonitor "first", groups.demonitor "first" }, { true, false })
+    groups.join "first"
+    equal(expect_message(), joined("second", me))
+    expect_no_message()
+    groups.demonitor "second"
+    groups.leave "first"
+    groups.leave "second"
+  end)
+
+  it("ends with its process", function()
+    local pid = dozor.spawn(function() groups.monitor "orphaned" end)
+    wait_until(function() return not dozor.alive(pid) end)
+    equal(dozor.call("dozor.groups", { op = "demonitor", group = "orphaned", pid = pid }), false)
+  end)
+
+  it("reports only the differences when a node sends all its members again", function()
+    local function announce(pids) dozor.cast("dozor.groups", { op = "all", node = "far", groups = { synced = pids } }) end
+    announce { "stays", "goes" }
+    equal(sorted(groups.monitor "synced"), { "goes", "stays" })
+    announce { "stays", "comes" }
+    equal({ expect_message(), expect_message() }, { joined("synced", "comes"), left("synced", "goes") })
+    groups.demonitor "synced"
+    announce {}
+  end)
+
+  it("names an invalid argument", function()
+    equal(raises("bad_argument", groups.monitor, 5).argument, "group")
+    equal(raises("bad_argument", groups.demonitor).argument, "group")
+    equal(raises("bad_argument", groups.monitor, "g", dozor.self()).argument, "argument #2")
+  end)
+
+  if require("dozor.core").simulated then
+    it("reports a mass exit of members that monitor their group in a few messages", function()
+      local members = {}
+      for i = 1, 3000 do
+        members[i] = dozor.spawn(function()
+          groups.monitor "stadium"
+          dozor.receive("infinity", function(msg) return msg == "end" end)
+        end)
+      end
+      dozor.sleep(10)
+      for _, pid in ipairs(members) do groups.join("stadium", pid) end
+      equal(#groups.monitor "stadium", #members)
+
+      for _, pid in ipairs(members) do dozor.send(pid, "end") end
+      local gone, report_count = {}, 0
+      while #gone < #members do
+        report_count = report_count + 1
+        for _, pid in ipairs(expect_message().pids) do table.insert(gone, pid) end
+      end
+      equal(sorted(gone), sorted(members))
+      truthy(report_count <= 10, report_count .. " reports")
+      groups.demonitor "stadium"
+    end)
+  end
+end)
+
 describe("call_all", function()
   it("returns replies and errors keyed by callee, within one deadline", function()
     local quick = dozor.spawn(server { handle_call = function(msg) return msg * 2 end })

@@ -930,6 +930,26 @@ function groups.leave(group, pid) end
 ---@return dozor.Pid[]
 function groups.members(group) end
 
+---**Experimental.**
+---Returns the members, like `members`, and then reports each join and leave to the caller, as OTP's
+---`pg:monitor` does. A report is the message `{ type = "group_join", group = group, pids = { pid, ... } }`,
+---or the same with the type `"group_leave"`. The reports are in order, and begin with the first change that
+---the returned list lacks. The members on a lost node leave, and join again if that node returns.
+---
+---The monitor lasts until `demonitor`, or the end of the caller, so start it in `init`. Monitoring the group
+---again first calls `demonitor`. Like any message, a report is dropped if the caller's mailbox is full.
+---Raises `bad_argument`. Waits.
+---@param group string
+---@return dozor.Pid[]
+function groups.monitor(group) end
+
+---**Experimental.**
+---Ends the caller's monitor of a group. Like OTP's `pg:demonitor`, it also removes the group's reports from
+---the caller's mailbox. Raises `bad_argument`. Waits.
+---@param group string
+---@return boolean was_monitoring
+function groups.demonitor(group) end
+
 ---Sends a message to every member. If the caller is a member, the caller also receives the message. Waits.
 ---Never pauses for a slow member, which loses messages once its mailbox is full.
 ---@param group string

@@ -4,17 +4,23 @@
 ---   command = { "postgres", "-D", "data" },   the program and its arguments; a string is run by sh
 ---   cwd = "/srv", env = { LANG = "C" },       env extends the host's environment; false removes a variable
 ---   ready = { line = "ready to accept" },     init waits for a line of output that matches this pattern,
----           { port = 5432 }                   a port that accepts connections on 127.0.0.1 (or host =),
----           { http = "http://127.0.0.1:8080/healthz" }   a URL that responds with a status below 400,
----           { exit = 0 }                      or the program's exit with this code;
----                                             by default init does not wait
----   alive = { http = "http://127.0.0.1:8080/healthz",    a liveness probe: the program fails after this many
----             interval_ms = 10000, timeout_ms = 5000,    consecutive requests without a status below 400
----             failures = 3 },
+---           { exit = 0 }                      the program's exit with this code,
+---           PROBE                             or a probe's first success; by default init does not wait
+---   alive = PROBE,                            the program fails after `failures` consecutive failed attempts
 ---   max_memory_mb = 512,                      the program fails above this many MiB; no limit by default
 ---   stop_signal = "sigterm",                  asks the program to stop
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
+---
+--- A PROBE has one of these three fields:
+---   { http = "http://127.0.0.1:8080/healthz" }   a GET must return a status below 400
+---   { port = 5432 }                              must accept a connection on 127.0.0.1 (or host =)
+---   { command = { "pg_isready" } }               must exit with 0; a string is run by sh
+--- It may also set interval_ms, the pause between attempts, and timeout_ms, the limit for one attempt. For
+--- alive, they are 10000 and 5000 by default, and failures is 3. For ready, the pause is 50, and only the
+--- start's own time limit applies. A probe's command gets the program's cwd and env. Its process group is
+--- killed after each attempt, and the last line of its output is reported as the cause of a failure.
+--- Experimental: a probe's command, alive.port, alive.host, ready.interval_ms and ready.timeout_ms.
 ---
 --- By default, cwd is the folder of the cluster config, or else of the script, and a relative cwd is relative
 --- to that folder. A program such as "./migrate" is relative to cwd.
@@ -66,12 +72,15 @@ ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 local M = { version = 1 }
 
 local KNOWN = { "command", "cwd", "env", "ready", "alive", "max_memory_mb", "stop_signal", "log_level" }
+KNOWN.ready = { "line", "exit", "http", "port", "host", "command", "interval_ms", "timeout_ms" }
+KNOWN.alive = { "http", "port", "host", "command", "interval_ms", "timeout_ms", "failures" }
 local MOVED_TO_SPEC = { ready_timeout_ms = "start_timeout_ms", stop_timeout_ms = "shutdown_timeout_ms" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local MAX_LINE_BYTES = 8192
 local READ_BYTES = 65536 -- the size of libuv's read buffer
 local LAST_READS = 8 -- enough reads to empty a pipe after the program has exited
 local RETRY_MS = 50
+local READY_DEFAULTS = { interval_ms = RETRY_MS, timeout_ms = "infinity" }
 local ALIVE_DEFAULTS = { interval_ms = 10000, timeout_ms = 5000, failures = 3 }
 local MEMORY_INTERVAL_MS = 2000
 local MIB = 2 ^ 20
@@ -91,6 +100,17 @@ exec "$@"]]
 
 -- ------------------------------------------------------------------------------------------------ options --
 
+--- Returns a new table with the fields of both. Those of `given` take precedence.
+local function with_defaults(given, defaults)
+  local all = {}
+  for _, fields in ipairs { defaults, given or {} } do
+    for name, value in pairs(fields) do
+      all[name] = value
+    end
+  end
+  return all
+end
+
 local function is_signal(name)
   return type(name) == "string" and name:find "^sig" and dozor.uv.constants[name:upper()] ~= nil
 end
@@ -108,34 +128,7 @@ local function check_names(options)
   check.options("options", options, KNOWN)
 end
 
-local function check_ready(ready)
-  check.options("ready", ready, { "line", "port", "host", "http", "exit" })
-  if ready.exit ~= nil then
-    local code = ready.exit
-    if type(code) ~= "number" or code % 1 ~= 0 or code < 0 or code > 255 then
-      check.fail("ready.exit", "an exit code from 0 to 255", code)
-    end
-    if ready.line or ready.port or ready.http then
-      check.fail("ready", "a table with only one of line, port, http and exit", ready)
-    end
-  elseif ready.line then
-    if type(ready.line) ~= "string" or not pcall(string.find, "", ready.line) then
-      check.fail("ready.line", "a Lua pattern", ready.line)
-    end
-  elseif ready.port then
-    local port = ready.port
-    if type(port) ~= "number" or port % 1 ~= 0 or port < 1 or port > 65535 then
-      check.fail("ready.port", "an integer from 1 to 65535", port)
-    end
-    if ready.host and not tostring(ready.host):find "^[%x.:]+$" then
-      check.fail("ready.host", "an IP address", ready.host)
-    end
-  elseif not ready.http then
-    check.fail("ready", "a table with line, port, http or exit", ready)
-  end
-end
-
---- Returns the host and the port of `ready` or `alive`, and the request if it has a URL.
+--- Returns the host and the port of a probe, and the request if it has a URL.
 local function address_of(argument, target)
   if target.port then return target.host or "127.0.0.1", target.port end
   local host, port, path = tostring(target.http):match "^http://(%d+%.%d+%.%d+%.%d+):?(%d*)(%S*)$"
@@ -161,15 +154,61 @@ local function check_count(argument, value, example)
   end
 end
 
+local function check_command(argument, command)
+  local is_list = type(command) == "table" and type(command[1]) == "string"
+  if type(command) ~= "string" and not is_list then
+    check.fail(argument, "a list that starts with the program name, or a shell command", command)
+  end
+end
+
+--- Returns the only one of `kinds` that is a field of the option `ready` or `alive`.
+local function kind_of(argument, option, kinds)
+  check.options(argument, option, KNOWN[argument])
+  local found = {}
+  for _, kind in ipairs(kinds) do
+    if option[kind] ~= nil then found[#found + 1] = kind end
+  end
+  if #found ~= 1 then
+    check.fail(argument, "a table with exactly one of " .. table.concat(kinds, ", "), option)
+  end
+  return found[1]
+end
+
+local function check_probe(argument, probe)
+  local kind, port = kind_of(argument, probe, { "http", "port", "command" }), probe.port
+  if kind == "command" then
+    check_command(argument .. ".command", probe.command)
+  elseif kind == "http" then
+    address_of(argument, probe)
+  elseif type(port) ~= "number" or port % 1 ~= 0 or port < 1 or port > 65535 then
+    check.fail(argument .. ".port", "an integer from 1 to 65535", port)
+  end
+  if probe.host and not (port and tostring(probe.host):find "^[%x.:]+$") then
+    check.fail(argument .. ".host", "an IP address, and only given with port", probe.host)
+  end
+  for name, default in pairs(ALIVE_DEFAULTS) do
+    check_count(argument .. "." .. name, probe[name], default)
+  end
+end
+
+local function check_ready(ready)
+  local kind = kind_of("ready", ready, { "line", "exit", "http", "port", "command" })
+  local value = ready[kind]
+  if kind == "line" then
+    local is_pattern = type(value) == "string" and pcall(string.find, "", value)
+    if not is_pattern then check.fail("ready.line", "a Lua pattern", value) end
+  elseif kind == "exit" then
+    local is_code = type(value) == "number" and value % 1 == 0 and value >= 0 and value <= 255
+    if not is_code then check.fail("ready.exit", "an exit code from 0 to 255", value) end
+  else
+    return check_probe("ready", ready)
+  end
+  check.options("ready", ready, { kind }) -- the other fields belong to probes
+end
+
 local function check_watches(o)
   check_count("max_memory_mb", o.max_memory_mb, "512")
-  if o.alive ~= nil then
-    check.options("alive", o.alive, { "http", "interval_ms", "timeout_ms", "failures" })
-    address_of("alive", o.alive)
-    for name, default in pairs(ALIVE_DEFAULTS) do
-      check_count("alive." .. name, o.alive[name], default)
-    end
-  end
+  if o.alive ~= nil then check_probe("alive", o.alive) end
   local name = o.alive and "alive" or "max_memory_mb"
   if o[name] and o.ready and o.ready.exit then
     check.fail(name, "absent with ready.exit, because it applies once the program is ready", o[name])
@@ -183,11 +222,7 @@ end
 
 --- Checks the options before anything is started.
 local function check_all(o)
-  local command = o.command
-  local is_list = type(command) == "table" and type(command[1]) == "string"
-  if type(command) ~= "string" and not is_list then
-    check.fail("command", "a list that starts with the program name, or a shell command", command)
-  end
+  check_command("command", o.command)
   local is_valid_cwd = type(o.cwd) == "string" and (IS_SIMULATED or is_directory(o.cwd))
   if not is_valid_cwd then check.fail("cwd", "an existing directory", o.cwd) end
   if o.env ~= nil and type(o.env) ~= "table" then
@@ -203,7 +238,6 @@ local function check_all(o)
     check.fail("log_level", '"debug", "info", "warn", "error" or false', o.log_level)
   end
   if o.ready ~= nil then check_ready(o.ready) end
-  if o.ready and o.ready.http then address_of("ready", o.ready) end
   check_watches(o)
 end
 
@@ -222,6 +256,16 @@ local function is_program(name, options)
     end
   end
   return found
+end
+
+--- Checks that the executables exist. After the start, the only symptom would be an exit code.
+local function check_executables(o)
+  for prefix, owner in pairs { [""] = o, ["ready."] = o.ready, ["alive."] = o.alive } do
+    local name = type(owner.command) == "table" and owner.command[1]
+    if name and not is_program(name, o) then
+      check.fail(prefix .. "command[1]", "an existing executable", name)
+    end
+  end
 end
 
 --- Replaces each quoted or escaped character of a shell command with "%", which has no meaning to sh. The
@@ -292,10 +336,6 @@ local function command_of(options)
   if type(command) == "string" then
     local script, name = script_of(command, options)
     return { "/bin/sh", "-c", script }, name
-  end
-  -- After the start, the only symptom of a missing program would be an exit code.
-  if not is_program(command[1], options) then
-    check.fail("command[1]", "an existing executable", command[1])
   end
   local list = {}
   for i, word in ipairs(command) do
@@ -487,7 +527,27 @@ local function reason_of(program)
   }
 end
 
--- ---------------------------------------------------------------------------------------------- readiness --
+--- Runs a command to its end, or for at most `timeout_ms`, and kills its process group. Returns its record,
+--- without `ended` after a timeout, or nil and the reason why it has not started. A process of its own runs
+--- the command, so that all handles are closed afterwards.
+local function run_command(options, timeout_ms)
+  local caller, run, failure = dozor.self(), nil, "its process was killed"
+  local _, ref = dozor.spawn(function()
+    dozor.monitor(caller)
+    local has_started, result = pcall(start, with_defaults({ log_level = false }, options))
+    if has_started then
+      dozor.receive(timeout_ms) -- "program_ended", or the caller's exit
+      kill_group(result)
+      run = result
+    else
+      failure = tostring(result)
+    end
+  end, {}, { monitor = true })
+  dozor.receive("infinity", function(msg) return type(msg) == "table" and msg.ref == ref end)
+  return run, failure
+end
+
+-- ------------------------------------------------------------------------------------------------- probes --
 
 --- Connects the socket, and calls `done(true)` or `done(false, cause)`. The result is nil if this host cannot
 --- even try, for example because it has no free file descriptor. The caller closes the socket.
@@ -511,72 +571,90 @@ local function send_request(socket, done, request)
   end)
 end
 
---- Waits until the program is ready. Raises an error if the program exits first. A program that has become
---- ready has started successfully, even if it has also exited by the time this process runs again.
-local function wait_until_ready(program, ready)
-  local host, port, request
-  if not ready.line and not ready.exit then
-    host, port, request = address_of("ready", ready)
+--- Connecting has a timeout of its own, because a blocked worker delays the request that follows, which is
+--- not the program's fault.
+local function probe_socket(socket, probe)
+  local host, port, request = address_of("probe", probe)
+  local function await(step)
+    local ok, result, cause = pcall(dozor.await, step, probe.timeout_ms)
+    if ok then return result, cause end
+    if result.code ~= "timeout" then error(result, 0) end
+    return false, ("no response within %d ms"):format(probe.timeout_ms)
   end
-  local is_ready = false
-  while not is_ready and not program.ended do
-    local socket = port and dozor.uv.new_tcp()
-    local ok, found = pcall(dozor.await, function(done)
-      program.on_end = function()
-        local has_finished = ready.exit ~= nil and program.ended.exit_code == ready.exit
-        done(has_finished)
-      end
-      if ready.line then
-        program.on_line = function(line)
-          if line:find(ready.line) then done(true) end
-        end
-      elseif port then
-        connect(socket, function(is_open)
-          if is_open and request then return send_request(socket, done, request) end
-          done(is_open)
-        end, host, port)
-      end
-    end, "infinity")
-    if socket then socket:close() end
-    is_ready = ok and found
-    if not is_ready and port and not program.ended then dozor.sleep(RETRY_MS) end
+
+  local is_open, cause = await(function(done) connect(socket, done, host, port) end)
+  if not (is_open and request) then return is_open, cause end
+  return await(function(done) send_request(socket, done, request) end)
+end
+
+local function probe_command(options, probe)
+  local run, failure = run_command(with_defaults({ command = probe.command }, options), probe.timeout_ms)
+  if not run then return nil, failure end
+  if not run.ended then return false, ("%s did not exit within %s ms"):format(run.name, probe.timeout_ms) end
+  return run.ended.exit_code == 0, describe_end(run)
+end
+
+--- Repeats a probe until `judge` returns a value, and returns that. `judge` gets true, or false and the
+--- cause, or nil and the cause if this host could not make the attempt.
+local function repeat_probe(options, probe, judge)
+  while true do
+    local socket, verdict = not probe.command and dozor.uv.new_tcp(), nil
+    if socket then
+      verdict = judge(probe_socket(socket, probe))
+    else
+      verdict = judge(probe_command(options, probe))
+    end
+    if verdict then return verdict end
+
+    -- Many servers log an error if they cannot finish their response, so that connection is closed later.
+    if probe.port then socket:close() end
+    dozor.sleep(probe.interval_ms)
+    if probe.http then socket:close() end
   end
-  program.on_end = nil
-  program.on_line = nil
-  if not is_ready then error("the program did not become ready: " .. describe_end(program), 0) end
 end
 
 -- ----------------------------------------------------------------------------------------------- watching --
 
---- Returns the outcome of one request. Connecting has a timeout of its own, because a blocked worker delays
---- the request that follows, which is not the program's fault.
-local function probe(socket, alive)
-  local host, port, request = address_of("alive", alive)
-  local function await(step)
-    local ok, result, cause = pcall(dozor.await, step, alive.timeout_ms)
-    if ok then return result, cause end
-    if result.code ~= "timeout" then error(result, 0) end
-    return false, ("no response within %d ms"):format(alive.timeout_ms)
+--- Runs a check in a process of its own, so that the program's process never waits for one.
+local function add_watcher(program, run)
+  local watcher = dozor.spawn(run, {}, { link = true })
+  table.insert(program.watchers, watcher)
+end
+
+--- Waits until the program is ready. Raises an error if the program exits first. A program that has become
+--- ready has started successfully, even if it has also exited by the time this process runs again.
+local function wait_until_ready(program, o)
+  local ready = with_defaults(o.ready, READY_DEFAULTS)
+  local function announce(is_ready, cause)
+    program.unready_cause = not is_ready and cause or nil
+    if is_ready then dozor.send(program.owner, "program_ready") end
+    return is_ready
+  end
+  if ready.line then
+    program.on_line = function(line)
+      if announce(line:find(ready.line)) then program.on_line = nil end
+    end
+  elseif ready.exit then
+    program.on_end = function() announce(program.ended.exit_code == ready.exit) end
+  else
+    add_watcher(program, function() repeat_probe(o, ready, announce) end)
   end
 
-  local is_open, cause = await(function(done) connect(socket, done, host, port) end)
-  if not is_open then return is_open, cause end
-  return await(function(done) send_request(socket, done, request) end)
+  local first = dozor.receive(
+    "infinity",
+    function(msg) return msg == "program_ready" or msg == "program_ended" end
+  )
+  if first == "program_ended" then error("the program did not become ready: " .. describe_end(program), 0) end
 end
 
 --- Probes the program until it has failed too often, and returns the exit reason. The program's process logs
 --- the warnings, so that they name the child.
-local function watch_liveness(program, options)
-  local alive, failures = setmetatable({}, { __index = ALIVE_DEFAULTS }), 0
-  for name, value in pairs(options) do
-    alive[name] = value
-  end
+local function watch_liveness(program, o)
+  local alive, failures = with_defaults(o.alive, ALIVE_DEFAULTS), 0
   local function warn(text, fields) dozor.send(program.owner, { warning = text, fields = fields }) end
 
   dozor.sleep(alive.interval_ms)
-  while true do
-    local socket = dozor.uv.new_tcp()
-    local is_alive, cause = probe(socket, alive)
+  return repeat_probe(o, alive, function(is_alive, cause)
     if is_alive then
       failures = 0
     elseif is_alive == nil then
@@ -591,9 +669,7 @@ local function watch_liveness(program, options)
       end
       warn("liveness probe failed", { program = program.name, cause = cause, failures = failures })
     end
-    dozor.sleep(alive.interval_ms)
-    socket:close() -- only now, because many servers log an error if they cannot finish their response
-  end
+  end)
 end
 
 --- Returns the set of the pids in the program's group, and of their descendants, which may have left it.
@@ -628,8 +704,8 @@ local function memory_of(program, is_exact)
 end
 
 --- Measures the program until it exceeds the limit, and returns the exit reason.
-local function watch_memory(program, limit_mb)
-  local limit = limit_mb * MIB
+local function watch_memory(program, o)
+  local limit = o.max_memory_mb * MIB
   while true do
     dozor.sleep(MEMORY_INTERVAL_MS)
     -- A process that forks or exits during a measurement can be counted twice, so a second one must agree.
@@ -637,7 +713,7 @@ local function watch_memory(program, limit_mb)
     local bytes = is_suspect and memory_of(program, true) or 0
     if bytes > limit then
       local text = "%s exceeded its memory limit: %.1f MiB of %.1f MiB"
-      return { code = "memory_limit_exceeded", message = text:format(program.name, bytes / MIB, limit_mb) }
+      return { code = "memory_limit_exceeded", message = text:format(program.name, bytes / MIB, limit / MIB) }
     end
   end
 end
@@ -653,14 +729,13 @@ local function shutdown_timeout_of(pid)
   return DEFAULT_SHUTDOWN_MS
 end
 
---- Runs each check in a process of its own, so that this one never waits for a check.
 local function start_watchers(program, o)
   for name, watch in pairs { alive = watch_liveness, max_memory_mb = watch_memory } do
     local function run()
-      local reason = watch(program, o[name])
+      local reason = watch(program, o)
       dozor.send(program.owner, { failed_check = reason, kill_after_ms = shutdown_timeout_of(program.owner) })
     end
-    if o[name] then table.insert(program.watchers, (dozor.spawn(run, {}, { link = true }))) end
+    if o[name] then add_watcher(program, run) end
   end
 end
 
@@ -689,18 +764,16 @@ end
 
 function M.init(options)
   check_names(options)
-  local o = { cwd = ".", stop_signal = "sigterm", log_level = "info" }
-  for name, value in pairs(options or {}) do
-    o[name] = value
-  end
+  local o = with_defaults(options, { cwd = ".", stop_signal = "sigterm", log_level = "info" })
   if type(o.cwd) == "string" and o.cwd ~= "" then o.cwd = dozor.resolve_path(o.cwd) end
   check_all(o)
   if IS_SIMULATED then return simulate(o.ready) end
 
+  check_executables(o)
   local program = start(o)
   if o.ready then
     dozor.set_early_state(program) -- so that `terminate` stops the program if the start is cancelled
-    local ok, err = pcall(wait_until_ready, program, o.ready)
+    local ok, err = pcall(wait_until_ready, program, o)
     if not ok then
       kill_group(program)
       error(err, 0)
@@ -775,6 +848,12 @@ end
 function M.terminate(_, program)
   for _, watcher in ipairs(program.watchers or {}) do
     dozor.stop(watcher)
+  end
+  if program.unready_cause then
+    dozor.log.warn(
+      "readiness probe has not succeeded",
+      { program = program.name, cause = program.unready_cause }
+    )
   end
   if not program.ended and not IS_SIMULATED then
     dozor.await(function(done)

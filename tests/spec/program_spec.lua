@@ -421,6 +421,69 @@ describe("a watched program", function()
     equal(cause { url = "http://127.0.0.1:1/" }, "ECONNREFUSED")
   end)
 
+  it("is probed by a port, until that closes", function()
+    local server = serve { 200 }
+    local probe = { port = tonumber(server.url:match ":(%d+)"), interval_ms = 1 }
+    local _, ref = start { command = { "sleep", "1000" }, ready = probe, alive = probe }
+    dozor.stop(server.pid)
+    equal(down(ref).message, "sleep failed its liveness probe: ECONNREFUSED")
+    equal(server.requests, 0)
+  end)
+
+  local function numbers_in(path)
+    local numbers = {}
+    for line in io.lines(path) do numbers[#numbers + 1] = tonumber(line) end
+    return numbers
+  end
+
+  --- Waits until the processes that a file lists have ended, and removes the file.
+  local function expect_ended(path)
+    for _, pid in ipairs(numbers_in(path)) do wait_until(function() return not is_running(pid) end) end
+    os.remove(path)
+  end
+
+  it("is probed by a command in its directory and environment, which leaves no process or descriptor", function()
+    local function descriptors()
+      local entries, count = dozor.uv.fs_scandir "/proc/self/fd", 0
+      while dozor.uv.fs_scandir_next(entries) do count = count + 1 end
+      return count
+    end
+    local path, before = os.tmpname(), descriptors()
+    local script = 'sleep 1000 & echo $! >> $LIST; n=$(wc -l < $LIST); echo "attempt $n in $PWD"; [ $n -ge 3 -a $n -le 30 ]'
+    local probe = { command = { "sh", "-c", script }, interval_ms = 1, timeout_ms = 3600000 }
+    local _, ref = start { command = { "sleep", "1000" }, cwd = "/", env = { LIST = path }, ready = probe, alive = probe }
+    truthy(#numbers_in(path) >= 3)
+    equal(down(ref).message, "sleep failed its liveness probe: sh exited with code 1: attempt 33 in /")
+    expect_ended(path)
+    wait_until(function() return descriptors() < before + 20 end) -- each worker opens a few at its first program
+  end)
+
+  it("kills a probe's command at its time limit, and tries again", function()
+    local path = os.tmpname()
+    local hangs = ("sleep 1000 & echo $! >> %s; wait"):format(path)
+    local ready = { command = ("[ -s %s ] || { %s; }"):format(path, hangs), timeout_ms = 200 }
+    local _, ref = start { command = { "sleep", "1000" }, ready = ready, alive = { command = hangs, interval_ms = 1, timeout_ms = 50 } }
+    equal(down(ref).message, "sleep failed its liveness probe: sh did not exit within 50 ms")
+    expect_ended(path)
+  end)
+
+  it("kills a probe's command when it is stopped or killed, or exits during its start", function()
+    local function hanging(path)
+      return { command = ("sleep 1000 & echo $! >> %s; wait"):format(path), interval_ms = 1, timeout_ms = 3600000 }
+    end
+    for _, stop in ipairs { dozor.stop, dozor.kill } do
+      local path = os.tmpname()
+      local pid = start { command = { "sleep", "1000" }, alive = hanging(path) }
+      wait_until(function() return numbers_in(path)[1] end)
+      stop(pid)
+      expect_ended(path)
+    end
+    local path = os.tmpname()
+    local options = { command = ("until [ -s %s ]; do sleep 0.01; done; exit 4"):format(path), ready = hanging(path) }
+    contains(raises("init_failed", start, options).reason.message, "did not become ready: sh exited with code 4")
+    expect_ended(path)
+  end)
+
   it("is not probed before it is ready", function()
     local server = serve { 500 }
     local child = { id = "p", behavior = "program", start_timeout_ms = 200,
@@ -515,9 +578,16 @@ describe("a watched program", function()
     for _, url in ipairs { "https://127.0.0.1/", "http://localhost/", "http://127.0.0.1:65536/", "http://127.0.0.1/a b", "http://300.0.0.1/" } do
       equal(wrong { alive = { http = url } }, "alive.http")
     end
-    equal(wrong { alive = {} }, "alive.http")
+    for _, name in ipairs { "ready", "alive" } do
+      equal(wrong { [name] = {} }, name)
+      equal(wrong { [name] = { port = 80, command = "true" } }, name)
+      equal(wrong { [name] = { port = 0 } }, name .. ".port")
+      equal(wrong { [name] = { command = "true", host = "127.0.0.1" } }, name .. ".host")
+      equal(wrong { [name] = { command = {} } }, name .. ".command")
+      equal(wrong { [name] = { command = { "no-such-program" } } }, name .. ".command[1]")
+      equal(wrong { [name] = { line = "up", timeout_ms = 1 } }, name)
+    end
     equal(wrong { alive = DEAD.http }, "alive")
-    equal(wrong { alive = { port = 80 } }, "alive")
     equal(wrong { alive = DEAD, ready = { exit = 0 } }, "alive")
     equal(wrong { max_memory_mb = 1, ready = { exit = 0 } }, "max_memory_mb")
   end)

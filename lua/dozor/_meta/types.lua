@@ -877,10 +877,10 @@ function Flow.queue(supervisor, id) end
 ---Added to the host's environment; false removes a variable. `PGPASSWORD`, `OTEL_EXPORTER_OTLP_*HEADERS` and
 ---`DOZOR_*` are not inherited.
 ---@field env? table<string, string|false>
----The readiness condition that `init` waits for: a line of output that matches a pattern, an open port, a URL
----that responds, or the program's exit with a given code. By default, `init` does not wait. The child's
+---The readiness condition that `init` waits for: a line of output that matches a pattern, the program's exit
+---with a given code, or the first success of a probe. By default, `init` does not wait. The child's
 ---`start_timeout_ms` limits the wait.
----@field ready? { line?: string, port?: integer, host?: string, http?: string, exit?: integer }
+---@field ready? { line?: string, port?: integer, host?: string, http?: string, exit?: integer }|dozor.Probe
 ---A liveness probe, which begins once the program is ready. If it fails, the program is stopped, and the
 ---process exits with `liveness_probe_failed`.
 ---@field alive? dozor.LivenessProbe
@@ -894,12 +894,25 @@ function Flow.queue(supervisor, id) end
 ---The level at which the program's output is logged; default "info". Use false to discard the output.
 ---@field log_level? "debug"|"info"|"warn"|"error"|false
 
+---**Experimental.**
+---A probe for the options `ready` and `alive` of the behaviour `program`. It has exactly one of `http`,
+---`port` and `command`. The fields that those options list themselves are stable.
+---@class dozor.Probe
+---@field http? string a URL with an IPv4 address; a GET must return a status below 400
+---@field port? integer must accept a TCP connection
+---@field host? string the IP address for `port`; default "127.0.0.1"
+---Must exit with 0; a string is run by sh. It runs like the program, with the same `cwd` and `env`.
+---Its process group is killed after each attempt.
+---@field command? string[]|string
+---@field interval_ms? integer the pause between attempts; for `ready`, the default is 50
+---@field timeout_ms? integer the limit for one attempt; for `ready`, only the start is limited by default
+
 ---The option `alive` of the behaviour `program`.
----@class dozor.LivenessProbe
----@field http string a URL with an IPv4 address; a GET must return a status below 400
----@field interval_ms? integer the pause before each request; default 10000
----@field timeout_ms? integer how long a request may take; default 5000
----@field failures? integer how many consecutive requests must fail; default 3
+---@class dozor.LivenessProbe : dozor.Probe
+---@field http? string a URL with an IPv4 address; a GET must return a status below 400
+---@field interval_ms? integer the pause before each attempt; default 10000
+---@field timeout_ms? integer how long an attempt may take; default 5000
+---@field failures? integer how many consecutive attempts must fail; default 3
 
 ---A *cluster config*: the table that a file for `dozor up` or `dozor sim` returns. The paths of its
 ---scripts, behaviours, plug-ins, store, secret and TLS files are relative to that file.

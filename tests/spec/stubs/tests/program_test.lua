@@ -10,7 +10,7 @@ end
 
 test("a program is ready at once, replies to calls and stops", function()
   local program = dozor.behaviors.get "program"
-  for _, ready in ipairs { { line = "up" }, { port = 1 }, { http = "http://127.0.0.1:1/" } } do
+  for _, ready in ipairs { { line = "up" }, { port = 1 }, { command = { "/no/such/probe" } }, { http = "http://127.0.0.1:1/" } } do
     local sup = dozor.supervisor.start { children = { child("server", ready) } }
     local pid = dozor.supervisor.child(sup, "server").pid
     test.equal(program.signal(pid, "sighup"), true)

@@ -3,6 +3,7 @@
 --- Args: init {
 ---   command = { "postgres", "-D", "data" },   the program and its arguments; a string is run by sh
 ---   cwd = "/srv", env = { LANG = "C" },       env extends the host's environment; false removes a variable
+---   user = "postgres",                        experimental: runs the program as this user
 ---   ready = { line = "ready to accept" },     init waits for a line of output that matches this pattern,
 ---           { exit = 0 }                      the program's exit with this code,
 ---           PROBE                             or a probe's first success; by default init does not wait
@@ -18,12 +19,18 @@
 ---   { command = { "pg_isready" } }               must exit with 0; a string is run by sh
 --- It may also set interval_ms, the pause between attempts, and timeout_ms, the limit for one attempt. For
 --- alive, they are 10000 and 5000 by default, and failures is 3. For ready, the pause is 50, and only the
---- start's own time limit applies. A probe's command gets the program's cwd and env. Its process group is
---- killed after each attempt, and the last line of its output is reported as the cause of a failure.
+--- start's own time limit applies. A probe's command gets the program's user, cwd and env. Its process group
+--- is killed after each attempt, and the last line of its output is reported as the cause of a failure.
 --- Experimental: a probe's command, alive.port, alive.host, ready.interval_ms and ready.timeout_ms.
 ---
 --- By default, cwd is the folder of the cluster config, or else of the script, and a relative cwd is relative
 --- to that folder. A program such as "./migrate" is relative to cwd.
+---
+--- With user, the program has that user's primary and supplementary groups, and none of the node's. HOME,
+--- USER, LOGNAME and SHELL are set as by systemd's User=, unless env gives them. The start fails with
+--- bad_argument if the user is unknown, or if the node is not root with CAP_SETUID, CAP_SETGID and CAP_KILL.
+--- The node's own user needs no privilege, and keeps the node's groups. The option uses /usr/bin/getent and
+--- util-linux's /usr/bin/setpriv.
 ---
 --- The dozor process ends when the external program exits. The process's exit reason is `normal` if the exit
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
@@ -71,7 +78,8 @@ ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 
 local M = { version = 1 }
 
-local KNOWN = { "command", "cwd", "env", "ready", "alive", "max_memory_mb", "stop_signal", "log_level" }
+local KNOWN =
+  { "command", "cwd", "env", "user", "ready", "alive", "max_memory_mb", "stop_signal", "log_level" }
 KNOWN.ready = { "line", "exit", "http", "port", "host", "command", "interval_ms", "timeout_ms" }
 KNOWN.alive = { "http", "port", "host", "command", "interval_ms", "timeout_ms", "failures" }
 local MOVED_TO_SPEC = { ready_timeout_ms = "start_timeout_ms", stop_timeout_ms = "shutdown_timeout_ms" }
@@ -85,12 +93,16 @@ local ALIVE_DEFAULTS = { interval_ms = 10000, timeout_ms = 5000, failures = 3 }
 local MEMORY_INTERVAL_MS = 2000
 local MIB = 2 ^ 20
 local DEFAULT_SHUTDOWN_MS = 5000
+local NOT_FOUND = 2 -- an exit code of getent(1)
+local KILL_SETGID_SETUID = 0xe0 -- a mask of capabilities(7)
+local WRITABLE_BY_ALL = tonumber("622", 8)
 local IS_SIMULATED = dozor.sim.seed() ~= nil
 
 --- A shell script that starts a guard and then execs the program. This process holds the other end of the
 --- guard's descriptor 3, and the guard kills the process group when that end closes. The program does not
 --- inherit the descriptor. The outer parentheses keep the guard from being a child of the program, which
 --- might wait for all of its children. The group gets time to stop only if the program is still running.
+--- The guard keeps the node's user, so a program of another user cannot end it.
 --- The signals are ignored before the guard is forked, because a stop may come before the guard has run.
 local GUARD = [[
 (trap '' TERM INT HUP QUIT USR1 USR2; (read -r _ <&3
@@ -233,6 +245,7 @@ local function check_all(o)
       check.fail("env", "a table of environment variables, { NAME = value }", name)
     end
   end
+  if o.user ~= nil then check.text("user", o.user) end
   check_signal("stop_signal", o.stop_signal)
   if o.log_level and not LEVELS[o.log_level] then
     check.fail("log_level", '"debug", "info", "warn", "error" or false', o.log_level)
@@ -320,12 +333,17 @@ local function text_of(value)
   return value % 1 == 0 and ("%.0f"):format(value) or dozor.json.encode(value)
 end
 
---- Returns an env(1) prefix for the command, if any variables have names that the shell would drop, such as
---- "discovery.type".
-local function env_prefix(changes)
+--- True if a variable is set only just before the program runs. The shell would drop a name such as
+--- "discovery.type". A search path must not make root load code that the program's user can write.
+local function is_set_late(name, options)
+  return not name:find "^[%a_][%w_]*$" or options.setpriv and (name:find "^LD_" or name:find "PATH$")
+end
+
+--- Returns an env(1) prefix for the command, if any variables are set late.
+local function env_prefix(options)
   local words = { "/usr/bin/env", "--" }
-  for name, value in pairs(changes or {}) do
-    if value and not name:find "^[%a_][%w_]*$" then words[#words + 1] = name .. "=" .. text_of(value) end
+  for name, value in pairs(options.env or {}) do
+    if value and is_set_late(name, options) then words[#words + 1] = name .. "=" .. text_of(value) end
   end
   return #words > 2 and words or {}
 end
@@ -348,13 +366,13 @@ local function is_private(name)
   return name == "PGPASSWORD" or name:find "^DOZOR_" or name:find "^OTEL_EXPORTER_OTLP_.*HEADERS$"
 end
 
-local function environment_of(changes)
+local function environment_of(options)
   local all, list = dozor.uv.os_environ(), {}
   for name in pairs(all) do
     if is_private(name) then all[name] = nil end
   end
-  for name, value in pairs(changes or {}) do
-    all[name] = value or nil
+  for name, value in pairs(options.env or {}) do
+    all[name] = not is_set_late(name, options) and value or nil
   end
   for name, value in pairs(all) do
     list[#list + 1] = name .. "=" .. text_of(value)
@@ -418,12 +436,13 @@ end
 -- -------------------------------------------------------------------------------------------------- start --
 
 --- Creates a pipe, and returns our end and the program's end. By default libuv would create a socket, which
---- the program could not open as /dev/stdout.
-local function output_pipe()
+--- the program could not open as /dev/stdout. Another user also needs the permission for that.
+local function output_pipe(options)
   local ends = assert(dozor.uv.pipe({ nonblock = true }, { nonblock = false }))
   local reader, writer = dozor.uv.new_pipe(false), dozor.uv.new_pipe(false)
   reader:open(ends.read)
   writer:open(ends.write)
+  if options.setpriv then assert(dozor.uv.fs_fchmod(ends.write, WRITABLE_BY_ALL)) end
   return reader, writer
 end
 
@@ -434,17 +453,17 @@ local function start(options)
     { name = (name or "sh"):gsub("^.*/", ""), started = dozor.now(), stop_signal = options.stop_signal }
   if not name then program.script = options.command end
   if options.log_level ~= false then program.log = dozor.log[options.log_level] end
-  local out, child_out = output_pipe()
-  local err, child_err = output_pipe()
+  local out, child_out = output_pipe(options)
+  local err, child_err = output_pipe(options)
   local guard = uv.new_pipe(false)
   local args = { "-c", GUARD, "sh" }
-  for _, words in ipairs { env_prefix(options.env), command } do
+  for _, words in ipairs { options.setpriv or {}, env_prefix(options), command } do
     table.move(words, 1, #words, #args + 1, args)
   end
   local handle, pid = uv.spawn("/bin/sh", {
     args = args,
     cwd = options.cwd,
-    env = environment_of(options.env),
+    env = environment_of(options),
     stdio = { nil, child_out, child_err, guard },
     detached = true,
   }, function(code, signal)
@@ -545,6 +564,47 @@ local function run_command(options, timeout_ms)
   end, {}, { monitor = true })
   dozor.receive("infinity", function(msg) return type(msg) == "table" and msg.ref == ref end)
   return run, failure
+end
+
+-- --------------------------------------------------------------------------------------------------- user --
+
+--- Returns the fields of a user's entry in passwd(5). A command reads it, because a lookup in a directory
+--- service would block the worker.
+local function look_up_user(user)
+  local run, failure = run_command({ command = { "/usr/bin/getent", "passwd", "--", user } }, "infinity")
+  local code = run and run.ended.exit_code
+  if code == NOT_FOUND then check.fail("user", "the name of an existing user", user) end
+  if code ~= 0 then
+    error(("cannot look up the user %s: %s"):format(user, run and describe_end(run) or failure), 0)
+  end
+  return run.last_line:match "^(.-):.-:(%d+):(%d+):.*:(.-):(.-)$"
+end
+
+--- Adds the user's variables to `o.env`, and sets `o.setpriv` to the words that change the user, if needed.
+--- libuv's own options would drop the supplementary groups. setpriv runs nothing if a change fails.
+local function apply_user(o)
+  local name, uid, gid, home, shell = look_up_user(o.user)
+  o.env = with_defaults(o.env, { HOME = home, USER = name, LOGNAME = name, SHELL = shell })
+  if tonumber(uid) == dozor.uv.getuid() then return end
+
+  -- Without CAP_KILL, the program would start but could not be stopped.
+  local capabilities =
+    tonumber(read_proc(dozor.uv.os_getpid(), "status"):match "\nCapEff:%s*%x*(%x%x)" or "0", 16)
+  if bit.band(capabilities, KILL_SETGID_SETUID) ~= KILL_SETGID_SETUID then
+    check.fail(
+      "user",
+      "the node's own user, unless the node is root with CAP_SETUID, CAP_SETGID and CAP_KILL",
+      o.user
+    )
+  end
+
+  -- A trial makes any other obstacle fail the start, which without `ready` does not wait for the program.
+  o.setpriv =
+    { "/usr/bin/setpriv", "--reuid=" .. name, "--regid=" .. gid, "--init-groups", "--inh-caps=-all", "--" }
+  local run, failure = run_command({ command = { "/bin/sh", "-c", ":" }, setpriv = o.setpriv }, "infinity")
+  if not run or run.ended.exit_code ~= 0 then
+    error(("cannot change to the user %s: %s"):format(name, run and describe_end(run) or failure), 0)
+  end
 end
 
 -- ------------------------------------------------------------------------------------------------- probes --
@@ -770,6 +830,7 @@ function M.init(options)
   if IS_SIMULATED then return simulate(o.ready) end
 
   check_executables(o)
+  if o.user then apply_user(o) end
   local program = start(o)
   if o.ready then
     dozor.set_early_state(program) -- so that `terminate` stops the program if the start is cancelled

@@ -72,6 +72,14 @@ says() { grep -sqF -- "$2" "$work/$1.log"; }
 expect() { says "$1" "$2" || fail "$1.log does not say: $2"; }
 gone() { ! kill -0 "$1" 2>/dev/null; }
 
+# have_ended PID...: each process is gone or a zombie.
+have_ended() {
+  local pid
+  for pid in "$@"; do
+    [ ! -e "/proc/$pid" ] || grep -q '^State:.Z' "/proc/$pid/status" 2>/dev/null || return 1
+  done
+}
+
 write() { mkdir -p "$(dirname "$work/$1")" && cat >"$work/$1"; }
 
 free_ports_script="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../free_ports")"

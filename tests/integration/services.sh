@@ -82,13 +82,6 @@ LUA
   expect err "did not exit within its shutdown_timeout_ms and was killed"
 }
 
-have_ended() {
-  local pid
-  for pid in "$@"; do
-    [ ! -e "/proc/$pid" ] || grep -q '^State:.Z' "/proc/$pid/status" 2>/dev/null || return 1
-  done
-}
-
 connections_of_a_lost_worker_are_closed_and_new_ones_are_served() {
   mkdir -p "$work/behaviors"
   write behaviors/link.lua <<'LUA'

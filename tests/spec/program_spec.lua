@@ -53,6 +53,13 @@ describe("program", function()
     os.remove(path)
   end)
 
+  it("fails to start as an unknown user", function()
+    for _, user in ipairs { "no-such-user", "--help" } do
+      local reason = raises("init_failed", start, { command = "sleep 1000", user = user }).reason
+      contains(reason.message, ('user must be the name of an existing user, got "%s"'):format(user))
+    end
+  end)
+
   it("gets long numbers and any variable, and can open /dev/stdout", function()
     local _, ref = start { command = { "printenv", "a.b", "missing" }, env = { ["a.b"] = 123456789012345 } }
     equal(down(ref).message, "printenv exited with code 1: 123456789012345")
@@ -193,7 +200,7 @@ describe("program", function()
     equal(wrong({}).argument, "command")
     equal(wrong({ comand = "true" }).argument, "options")
     for name, value in pairs {
-      cwd = "/no/such", env = "A=1", stop_signal = "sigfoo", stop_timeout_ms = 1000, ready_timeout_ms = 1000, log_level = "loud", ready = {},
+      cwd = "/no/such", env = "A=1", user = 0, stop_signal = "sigfoo", stop_timeout_ms = 1000, ready_timeout_ms = 1000, log_level = "loud", ready = {},
     } do
       equal(wrong({ command = "sleep 1000", [name] = value }).argument, name)
     end

@@ -877,6 +877,11 @@ function Flow.queue(supervisor, id) end
 ---Added to the host's environment; false removes a variable. `PGPASSWORD`, `OTEL_EXPORTER_OTLP_*HEADERS` and
 ---`DOZOR_*` are not inherited.
 ---@field env? table<string, string|false>
+---**Experimental.**
+---Runs the program as this user, with the user's primary and supplementary groups and none of the node's.
+---`HOME`, `USER`, `LOGNAME` and `SHELL` are set as by systemd's `User=`, unless `env` gives them. The start
+---fails if the user is unknown, or is not the node's own and the node is not root.
+---@field user? string
 ---The readiness condition that `init` waits for: a line of output that matches a pattern, the program's exit
 ---with a given code, or the first success of a probe. By default, `init` does not wait. The child's
 ---`start_timeout_ms` limits the wait.
@@ -901,7 +906,7 @@ function Flow.queue(supervisor, id) end
 ---@field http? string a URL with an IPv4 address; a GET must return a status below 400
 ---@field port? integer must accept a TCP connection
 ---@field host? string the IP address for `port`; default "127.0.0.1"
----Must exit with 0; a string is run by sh. It runs like the program, with the same `cwd` and `env`.
+---Must exit with 0; a string is run by sh. It runs like the program, with the same `user`, `cwd` and `env`.
 ---Its process group is killed after each attempt.
 ---@field command? string[]|string
 ---@field interval_ms? integer the pause between attempts; for `ready`, the default is 50

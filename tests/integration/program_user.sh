@@ -1,0 +1,123 @@
+#!/usr/bin/env bash
+# program_user.sh DOZOR - programs that run as another user. Needs root, or sudo without a password, and Debian's PostgreSQL.
+dozor="$1"
+bin="$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)"
+if [ ! -x "$bin/initdb" ]; then
+  echo "skipped: there is no PostgreSQL server (Debian: postgresql)"
+  exit 77
+fi
+if [ "$(id -u)" -ne 0 ]; then
+  sudo -n true 2>/dev/null && exec sudo -n env DOZOR_TEST_TIME_SCALE="${DOZOR_TEST_TIME_SCALE:-1}" ONLY="${ONLY:-}" bash "$0" "$@"
+  echo "skipped: changing the user needs root"
+  exit 77
+fi
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+cd "$work" || exit 1
+chmod 755 .
+install -d -m 1777 open
+
+# job.lua USER COMMAND: runs the command to its end, and exits with 1 if the start fails.
+write job.lua <<'LUA'
+local dozor = require "dozor"
+local env = { LOGNAME = "given", PATH = "/given:/usr/bin", LD_LIBRARY_PATH = "/given" }
+dozor.spawn("program", { { user = arg[1], command = arg[2], env = env } }, { monitor = true })
+assert(dozor.receive().reason == "normal")
+LUA
+chmod 644 job.lua
+
+program_has_the_groups_and_variables_of_its_user() {
+  [[ "$(id -G postgres)" == *" "* ]] || fail "the user postgres has no supplementary group"
+  # shellcheck disable=SC2016 # the program's shell expands these
+  run 0 setpriv --groups 0,4 "$dozor" run job.lua postgres \
+    'echo "[$(id -ru) $(id -u) $(id -G)] [$HOME $USER $LOGNAME $PATH $LD_LIBRARY_PATH]" >/dev/stdout'
+  expect err "[$(id -u postgres) $(id -u postgres) $(id -G postgres)]"
+  expect err "[$(echo ~postgres) postgres given /given:/usr/bin /given]"
+}
+
+# The dynamic loader reports each program that it starts with LD_DEBUG.
+loader_variables_apply_only_after_the_change_of_user() {
+  write loader.lua <<'LUA'
+require("dozor").spawn("program", { { user = "postgres", command = { "/bin/true" }, env = { LD_DEBUG = "libs" }, ready = { exit = 0 } } })
+LUA
+  run 0 "$dozor" run loader.lua
+  expect err "initialize program: /bin/true"
+  [ "$(grep -c 'initialize program' err.log)" = 1 ] || fail "a program of root has got the variable"
+}
+
+unknown_user_or_missing_privilege_fails_the_start() {
+  copy_program "$work/copy" # the build's folder may be closed to other users
+  local as_nobody=(setpriv --reuid nobody --regid nogroup --clear-groups env -u XDG_RUNTIME_DIR copy/bin/dozor) user
+  run 1 "$dozor" run job.lua no-such-user "touch open/ran"
+  expect err "user must be the name of an existing user"
+  for user in postgres root; do
+    run 1 "${as_nobody[@]}" run job.lua "$user" "touch open/ran"
+    expect err "user must be the node's own user, unless the node is root"
+  done
+  run 1 setpriv --bounding-set -kill --inh-caps -all "$dozor" run job.lua postgres "touch open/ran"
+  expect err CAP_KILL
+  if unshare --map-root-user true 2>/dev/null; then # there, root has every capability, but no other user exists
+    run 1 unshare --map-root-user copy/bin/dozor run job.lua postgres "touch open/ran"
+    expect err "cannot change to the user postgres"
+  fi
+  [ ! -e open/ran ] || fail "the program has run as $(stat -c %U open/ran)"
+
+  run 0 "${as_nobody[@]}" run job.lua nobody "touch open/ran"
+  [ "$(stat -c %U open/ran)" = nobody ] || fail "the node's own user is not accepted"
+}
+
+descendants_of() {
+  local pid
+  for pid in $(pgrep -P "$1"); do
+    echo "$pid"
+    descendants_of "$pid"
+  done
+}
+
+sql() { setpriv --reuid postgres --regid postgres --init-groups "$bin/psql" -XAt -h "$work/open" -p 5432 -U postgres -c "$1"; }
+is_running() { [ "$(sql "select count(*) from pg_stat_activity where query = '$1' and state = 'active'")" = 1 ]; }
+
+postgresql_runs_as_its_user_and_ends_with_a_killed_node() {
+  write database.lua <<'LUA'
+local dozor = require "dozor"
+local bin, folder = ...
+local function child(id, restart, options)
+  options.user, options.cwd, options.env = "postgres", folder, { PATH = bin .. ":/usr/bin", PGHOST = folder, PGPORT = 5432, LC_ALL = "C" }
+  return { id = id, behavior = "program", restart = restart, start_timeout_ms = 3600000, args = { options } }
+end
+dozor.supervisor.start { children = {
+  child("initdb", "transient", { command = { "initdb", "-D", "data", "-A", "peer", "--no-sync" }, ready = { exit = 0 } }),
+  child("server", "permanent", {
+    command = { "postgres", "-D", "data", "-k", folder, "-c", "listen_addresses=", "-c", "fsync=off" },
+    ready = { command = { "pg_isready" } },
+    alive = { command = "pg_isready && id -un >> probes", interval_ms = 100, timeout_ms = 3600000 },
+  }),
+} }
+print "it is ready"
+LUA
+  start node "$dozor" run database.lua "$bin" "$work/open"
+  local node="$started" postmaster pids query
+  wait_until 60 says node "it is ready" || fail "PostgreSQL did not start"
+  [ "$(sql 'select 1')" = 1 ] || fail "PostgreSQL is not ready"
+  read -r postmaster <open/data/postmaster.pid
+  [ "$(ps -o uid= -p "$postmaster")" -eq "$(id -u postgres)" ] || fail "PostgreSQL runs as another user"
+  wait_until grep -sqx postgres open/probes || fail "the probe does not run as postgres"
+
+  # A session keeps PostgreSQL from exiting at SIGTERM.
+  for query in "select pg_sleep(3600)"; do
+    start session sql "$query"
+    wait_until is_running "$query" || fail "the query does not run: $query"
+  done
+  mapfile -t pids < <(descendants_of "$node"; pgrep -g "$postmaster")
+  [ "$(pgrep -c -P "$postmaster")" -ge 3 ] || fail "PostgreSQL has no backends"
+  kill -KILL "$node"
+  wait_until have_ended "${pids[@]}" && return
+  ps -o pid,user,stat,args -p "${pids[*]}" >left.log
+  children+=("${pids[@]}")
+  fail "processes have outlived the node"
+}
+
+run_tests \
+  program_has_the_groups_and_variables_of_its_user \
+  loader_variables_apply_only_after_the_change_of_user \
+  unknown_user_or_missing_privilege_fails_the_start \
+  postgresql_runs_as_its_user_and_ends_with_a_killed_node

@@ -55,7 +55,8 @@
 ---
 --- The program runs in its own process group. The whole group is killed at once when the dozor process ends,
 --- for example at a time limit. If the host itself is killed, the group gets SIGTERM, and SIGKILL 4 s later.
---- A descendant that has left the group is not killed.
+--- That SIGKILL also goes to all descendants of a program that is still running. In any other case, a
+--- descendant that has left the group is not killed.
 ---
 --- The program does not inherit PGPASSWORD, OTEL_EXPORTER_OTLP_*HEADERS or DOZOR_*, which may contain the
 --- node's secrets; `env` can set them. A line of output is cut after 8192 bytes, and marked "[truncated]".
@@ -102,11 +103,18 @@ local IS_SIMULATED = dozor.sim.seed() ~= nil
 --- guard's descriptor 3, and the guard kills the process group when that end closes. The program does not
 --- inherit the descriptor. The outer parentheses keep the guard from being a child of the program, which
 --- might wait for all of its children. The group gets time to stop only if the program is still running.
+--- kill_tree reaches the descendants in other groups, such as PostgreSQL's backends. It stops each process
+--- before listing its children, so that the list stays complete.
 --- The guard keeps the node's user, so a program of another user cannot end it.
 --- The signals are ignored before the guard is forked, because a stop may come before the guard has run.
 local GUARD = [[
 (trap '' TERM INT HUP QUIT USR1 USR2; (read -r _ <&3
-   kill -0 $$ && kill -TERM 0 && command -p sleep 4; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
+   kill_tree() {
+      kill -STOP $1 && for child in $(command -p cat /proc/$1/task/*/children); do kill_tree $child; done
+      kill -KILL $1
+   }
+   kill -0 $$ && kill -TERM 0 && { command -p sleep 4; kill_tree $$; }
+   kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
 exec "$@"]]
 

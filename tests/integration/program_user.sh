@@ -102,8 +102,9 @@ LUA
   [ "$(ps -o uid= -p "$postmaster")" -eq "$(id -u postgres)" ] || fail "PostgreSQL runs as another user"
   wait_until grep -sqx postgres open/probes || fail "the probe does not run as postgres"
 
-  # A session keeps PostgreSQL from exiting at SIGTERM.
-  for query in "select pg_sleep(3600)"; do
+  # A session keeps PostgreSQL from exiting at SIGTERM. Each backend has a process group of its own, and one that is
+  # computing does not notice that its parent has died.
+  for query in "select pg_sleep(3600)" 'do $$ begin loop end loop; end $$'; do
     start session sql "$query"
     wait_until is_running "$query" || fail "the query does not run: $query"
   done

@@ -77,12 +77,13 @@ local ffi = require "ffi"
 
 ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 
-local M = { version = 1 }
-
 local KNOWN =
   { "command", "cwd", "env", "user", "ready", "alive", "max_memory_mb", "stop_signal", "log_level" }
 KNOWN.ready = { "line", "exit", "http", "port", "host", "command", "interval_ms", "timeout_ms" }
 KNOWN.alive = { "http", "port", "host", "command", "interval_ms", "timeout_ms", "failures" }
+
+local M = { version = 1, known_options = KNOWN } -- `dozor check` reads these; the field is not public
+
 local MOVED_TO_SPEC = { ready_timeout_ms = "start_timeout_ms", stop_timeout_ms = "shutdown_timeout_ms" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local MAX_LINE_BYTES = 8192

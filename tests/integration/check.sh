@@ -428,7 +428,36 @@ an_idle_timeout_for_subtrees_gets_a_warning() {
   ! says err warning || fail "a child that can sleep gets the warning"
 }
 
+an_unknown_option_of_a_program_is_reported() {
+  project
+  local child='behavior = "program", args = { { command = "x", usr = "app", alive = { port = 1, retries = 3 } } }'
+  write app/behaviors/tools.lua <<<"return { children = { { id = 'in', supervisor = { children = { { id = 'x', $child } } } } } }"
+  config "supervisors = { 'tools', one { $child } }"
+  local file
+  for file in app/behaviors/tools.lua app/cluster.lua; do
+    run 1 "$dozor" check "$file"
+    expect err "children[1].supervisor.children[1].args[1]: unknown key 'usr'; the valid keys are command, cwd, env, user,"
+    expect err "args[1].alive: unknown key 'retries'; the valid keys are http, port,"
+  done
+  expect err "supervisors[2]: children[1].args[1]: unknown key 'usr'"
+
+  # The executable and the user need to exist only on the node's machine.
+  config "supervisors = { one { behavior = 'program', args = { { command = { '/no/such' }, user = 'no-such', env = { A = 1 } } } } }"
+  accepted
+  local name
+  for name in cache groups http_server pool postgres tcp_server; do
+    config "supervisors = { one { behavior = '$name', args = { {} } } }"
+    accepted
+  done
+
+  write app/behaviors/program.lua <<<'return { init = function() return {} end }'
+  config "supervisors = { one { $child } }"
+  accepted
+  run 0 "$dozor" check app/behaviors/tools.lua
+}
+
 run_tests \
+  an_unknown_option_of_a_program_is_reported \
   an_idle_timeout_for_subtrees_gets_a_warning \
   a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning \
   a_similar_spelling_only_words_a_hint \

@@ -330,6 +330,10 @@ local function check_child(child, field, scope, hosts, is_placed)
     check_spec(value, use.field, inner, path)
   end)
 
+  if not request.is_start and not node_files.is_found(name) then
+    specs.find_unknown_options(child, field, function(at, text) report("child_error", at, text) end)
+  end
+
   -- In a reload, the behaviours that running code has registered are among the unchanged names.
   local is_new = key == "behavior" and not util.contains(request.unchanged, name)
   if is_new and node_files.is_users(name) then node_files.has_unseen_code = true end

@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
+local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -200,6 +201,29 @@ function M.each_child(spec, visit_child, get, parent)
     enter(child, ("children[%d]"):format(i), false)
   end
   enter(spec.child_template, "child_template", true)
+end
+
+--- `known` lists the valid keys, and has such a list under the name of each option that is a table itself.
+local function find_unknown_keys(options, known, field, report)
+  for key, value in pairs(type(options) == "table" and options or {}) do
+    if not util.contains(known, key) then
+      local name, text = tostring(key), "unknown key '%s'; the valid keys are %s%s"
+      report(field, text:format(name, table.concat(known, ", "), spelling.hint(name, known)))
+    elseif known[key] then
+      find_unknown_keys(value, known[key], field .. "." .. key, report)
+    end
+  end
+end
+
+--- Reports each unknown option of a child, if its behaviour is built in and has the field `known_options`.
+---@param child table
+---@param field string the child's place in its spec
+---@param report fun(field: string, text: string)
+function M.find_unknown_options(child, field, report)
+  if type(child.behavior) ~= "string" or type(child.args) ~= "table" then return end
+  local kind, _, path = core.behavior_find(child.behavior)
+  local known = kind == "file" and path:find "^=" and behaviors.get(child.behavior).known_options
+  if known then find_unknown_keys(child.args[1], known, field .. ".args[1]", report) end
 end
 
 -- ---------------------------------------------------------------------------------------------- preparing --

@@ -184,7 +184,7 @@ end
 
 --- Returns the only one of `kinds` that is a field of the option `ready` or `alive`.
 local function kind_of(argument, option, kinds)
-  check.options(argument, option, KNOWN[argument])
+  check.options(argument, option, KNOWN[argument] --[[@as string[] ]])
   local found = {}
   for _, kind in ipairs(kinds) do
     if option[kind] ~= nil then found[#found + 1] = kind end
@@ -555,24 +555,23 @@ local function reason_of(program)
   }
 end
 
---- Runs a command to its end, or for at most `timeout_ms`, and kills its process group. Returns its record,
---- without `ended` after a timeout, or nil and the reason why it has not started. A process of its own runs
---- the command, so that all handles are closed afterwards.
+--- Runs a command for at most `timeout_ms`, and kills its process group. Returns whether it has exited with
+--- 0, or nil if it has not started, a description of the outcome, and its record if it has ended. A process
+--- of its own runs the command, so that all handles are closed afterwards.
 local function run_command(options, timeout_ms)
-  local caller, run, failure = dozor.self(), nil, "its process was killed"
+  local caller, has_started, run = dozor.self(), false, nil ---@type dozor.Pid, boolean, any
   local _, ref = dozor.spawn(function()
     dozor.monitor(caller)
-    local has_started, result = pcall(start, with_defaults({ log_level = false }, options))
-    if has_started then
-      dozor.receive(timeout_ms) -- "program_ended", or the caller's exit
-      kill_group(result)
-      run = result
-    else
-      failure = tostring(result)
-    end
+    has_started, run = pcall(start, with_defaults({ log_level = false }, options))
+    if not has_started then return end
+    dozor.receive(timeout_ms) -- "program_ended", or the caller's exit
+    kill_group(run)
   end, {}, { monitor = true })
   dozor.receive("infinity", function(msg) return type(msg) == "table" and msg.ref == ref end)
-  return run, failure
+
+  if not has_started then return nil, tostring(run) end
+  if not run.ended then return false, ("%s did not exit within %s ms"):format(run.name, timeout_ms) end
+  return run.ended.exit_code == 0, describe_end(run), run
 end
 
 -- --------------------------------------------------------------------------------------------------- user --
@@ -580,12 +579,10 @@ end
 --- Returns the fields of a user's entry in passwd(5). A command reads it, because a lookup in a directory
 --- service would block the worker.
 local function look_up_user(user)
-  local run, failure = run_command({ command = { "/usr/bin/getent", "passwd", "--", user } }, "infinity")
-  local code = run and run.ended.exit_code
-  if code == NOT_FOUND then check.fail("user", "the name of an existing user", user) end
-  if code ~= 0 then
-    error(("cannot look up the user %s: %s"):format(user, run and describe_end(run) or failure), 0)
-  end
+  local ok, outcome, run = run_command({ command = { "/usr/bin/getent", "passwd", "--", user } }, "infinity")
+  local is_unknown = tonumber(user) or run and run.ended.exit_code == NOT_FOUND -- getent accepts a uid too
+  if is_unknown then check.fail("user", "the name of an existing user", user) end
+  if not (ok and run) then error(("cannot look up the user %s: %s"):format(user, outcome), 0) end
   return run.last_line:match "^(.-):.-:(%d+):(%d+):.*:(.-):(.-)$"
 end
 
@@ -597,23 +594,17 @@ local function apply_user(o)
   if tonumber(uid) == dozor.uv.getuid() then return end
 
   -- Without CAP_KILL, the program would start but could not be stopped.
-  local capabilities =
-    tonumber(read_proc(dozor.uv.os_getpid(), "status"):match "\nCapEff:%s*%x*(%x%x)" or "0", 16)
-  if bit.band(capabilities, KILL_SETGID_SETUID) ~= KILL_SETGID_SETUID then
-    check.fail(
-      "user",
-      "the node's own user, unless the node is root with CAP_SETUID, CAP_SETGID and CAP_KILL",
-      o.user
-    )
+  local mask = read_proc(dozor.uv.os_getpid(), "status"):match "\nCapEff:%s*%x*(%x%x)" or "0"
+  if bit.band(tonumber(mask, 16), KILL_SETGID_SETUID) ~= KILL_SETGID_SETUID then
+    local expected = "the node's own user, unless the node is root with CAP_SETUID, CAP_SETGID and CAP_KILL"
+    check.fail("user", expected, o.user)
   end
 
   -- A trial makes any other obstacle fail the start, which without `ready` does not wait for the program.
   o.setpriv =
     { "/usr/bin/setpriv", "--reuid=" .. name, "--regid=" .. gid, "--init-groups", "--inh-caps=-all", "--" }
-  local run, failure = run_command({ command = { "/bin/sh", "-c", ":" }, setpriv = o.setpriv }, "infinity")
-  if not run or run.ended.exit_code ~= 0 then
-    error(("cannot change to the user %s: %s"):format(name, run and describe_end(run) or failure), 0)
-  end
+  local ok, outcome = run_command({ command = { "/bin/sh", "-c", ":" }, setpriv = o.setpriv }, "infinity")
+  if not ok then error(("cannot change to the user %s: %s"):format(name, outcome), 0) end
 end
 
 -- ------------------------------------------------------------------------------------------------- probes --
@@ -656,22 +647,16 @@ local function probe_socket(socket, probe)
   return await(function(done) send_request(socket, done, request) end)
 end
 
-local function probe_command(options, probe)
-  local run, failure = run_command(with_defaults({ command = probe.command }, options), probe.timeout_ms)
-  if not run then return nil, failure end
-  if not run.ended then return false, ("%s did not exit within %s ms"):format(run.name, probe.timeout_ms) end
-  return run.ended.exit_code == 0, describe_end(run)
-end
-
 --- Repeats a probe until `judge` returns a value, and returns that. `judge` gets true, or false and the
 --- cause, or nil and the cause if this host could not make the attempt.
 local function repeat_probe(options, probe, judge)
   while true do
-    local socket, verdict = not probe.command and dozor.uv.new_tcp(), nil
-    if socket then
-      verdict = judge(probe_socket(socket, probe))
+    local socket, verdict ---@type any, any
+    if probe.command then
+      verdict = judge(run_command(with_defaults({ command = probe.command }, options), probe.timeout_ms))
     else
-      verdict = judge(probe_command(options, probe))
+      socket = dozor.uv.new_tcp()
+      verdict = judge(probe_socket(socket, probe))
     end
     if verdict then return verdict end
 
@@ -686,8 +671,7 @@ end
 
 --- Runs a check in a process of its own, so that the program's process never waits for one.
 local function add_watcher(program, run)
-  local watcher = dozor.spawn(run, {}, { link = true })
-  table.insert(program.watchers, watcher)
+  table.insert(program.watchers, (dozor.spawn(run, {}, { link = true })))
 end
 
 --- Waits until the program is ready. Raises an error if the program exits first. A program that has become
@@ -709,11 +693,9 @@ local function wait_until_ready(program, o)
     add_watcher(program, function() repeat_probe(o, ready, announce) end)
   end
 
-  local first = dozor.receive(
-    "infinity",
-    function(msg) return msg == "program_ready" or msg == "program_ended" end
-  )
-  if first == "program_ended" then error("the program did not become ready: " .. describe_end(program), 0) end
+  local function is_outcome(msg) return msg == "program_ready" or msg == "program_ended" end
+  if dozor.receive("infinity", is_outcome) == "program_ready" then return end
+  error("the program did not become ready: " .. describe_end(program), 0)
 end
 
 --- Probes the program until it has failed too often, and returns the exit reason. The program's process logs
@@ -919,12 +901,8 @@ function M.terminate(_, program)
   for _, watcher in ipairs(program.watchers or {}) do
     dozor.stop(watcher)
   end
-  if program.unready_cause then
-    dozor.log.warn(
-      "readiness probe has not succeeded",
-      { program = program.name, cause = program.unready_cause }
-    )
-  end
+  local cause = program.unready_cause
+  if cause then dozor.log.warn("readiness probe failed", { program = program.name, cause = cause }) end
   if not program.ended and not IS_SIMULATED then
     dozor.await(function(done)
       program.on_end = done

@@ -54,7 +54,7 @@ describe("program", function()
   end)
 
   it("fails to start as an unknown user", function()
-    for _, user in ipairs { "no-such-user", "--help" } do
+    for _, user in ipairs { "no-such-user", "--help", "0" } do
       local reason = raises("init_failed", start, { command = "sleep 1000", user = user }).reason
       contains(reason.message, ('user must be the name of an existing user, got "%s"'):format(user))
     end

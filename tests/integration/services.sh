@@ -349,7 +349,23 @@ LUA
   ! grep -q "liveness\|failed a check" "$work/stopping.log" || fail "the stop counted as a failure"
 }
 
+start_that_times_out_logs_why_the_probe_failed() {
+  write unready.lua <<'LUA'
+local options = { command = "exec sleep 1000", ready = { command = "echo >> attempts; echo no socket; exit 2" } }
+require("dozor").supervisor.start { children = { { id = "p", behavior = "program", start_timeout_ms = tonumber(arg[1]), args = { options } } } }
+LUA
+  local limit_ms=100
+  : >"$work/attempts"
+  until [ "$(wc -l <"$work/attempts")" -ge 2 ]; do # a busy machine needs longer to finish an attempt
+    : >"$work/attempts"
+    run 1 "$dozor" run "$work/unready.lua" $((limit_ms *= 2))
+  done
+  expect err "readiness probe failed"
+  expect err "sh exited with code 2: no socket"
+}
+
 run_tests \
+  start_that_times_out_logs_why_the_probe_failed \
   failed_probe_names_its_child_and_restarts_it_under_a_shared_supervisor \
   probe_does_not_interrupt_a_program_during_a_graceful_stop \
   host_exits_with_an_error_after_a_significant_child_has_failed \

@@ -63,18 +63,18 @@ function M.refuse_durable(stops, outages)
   outages = outages or M.by_node(used_nodes)
   if not next(outages) then return end
 
-  local durable_path, outage
+  local refusal
   tasks.each(members, function(member)
-    local own_outage = outages[core.node_of(member.pid)]
-    if outage or not own_outage then return end
+    local outage = outages[core.node_of(member.pid)]
+    if refusal or not outage then return end
     local ok, info = pcall(request.info, member.pid, INFO_MS) ---@type boolean, any
     if ok and info and info.is_durable then
-      durable_path, outage = member.path, own_outage
+      refusal = { "%s is durable, and cannot stop while %s", member.path, outage }
+    elseif not ok and info.code == "timeout" then
+      refusal = { "%s is not responding, so it may have state to save, but %s", member.path, outage }
     end
   end, INFOS_AT_ONCE)
-  if outage then
-    serve.refuse("nothing was changed; %s is durable, and cannot stop while %s", durable_path, outage)
-  end
+  if refusal then serve.refuse("nothing was changed; " .. refusal[1], refusal[2], refusal[3]) end
 end
 
 return M

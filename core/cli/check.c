@@ -133,7 +133,8 @@ static int check_config(struct plugins *plugins, const char *path, const struct 
     code |= check_config_supervisors(&(struct config_check){.path = path, .value = value, .up = &up});
     code |= cli_check_files(path, &up, NULL);
 
-    /* These plug-ins have just been loaded in a child process, so they cannot crash this one. */
+    /* The later arguments are checked with these plug-ins. They are loaded into this process only now that a
+     * child process has survived loading them. */
     if (!code && up.plugins.count > plugins->paths.count) {
         struct string_list previous = plugins->of_config;
         plugins->of_config = up.plugins;

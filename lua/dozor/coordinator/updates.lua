@@ -87,7 +87,9 @@ local function code_of(reason) return type(reason) == "table" and reason.code or
 --- Waits for a unit's start, and with `is_supervisor` also for its operation.
 local function await_start(unit, is_supervisor)
   if unit.state == "restarting" and unit.retry_at <= core.now() then tasks.wait(claims.changed(unit)) end
-  while unit.state == "starting" or is_supervisor and unit.operation and unit.state ~= "stopped" do
+
+  local function has_operation() return unit.operation and unit.state ~= "stopped" end
+  while unit.state == "starting" or (is_supervisor and has_operation()) do
     tasks.wait(claims.changed(unit))
   end
 end

@@ -86,7 +86,10 @@ function Snapshot:read(path) return self:get(path) or self:add(path, M.read(path
 function Snapshot:read_data(path)
   local size = core.file_size(path)
   if not size then self:add(ABSENT .. path, "") end
-  return size and size <= MOST_BYTES and not self:lacks(path) and self:read(path) or self:get(path)
+
+  local may_add = size and size <= MOST_BYTES and not self:lacks(path)
+  if may_add then return self:read(path) end
+  return self:get(path)
 end
 
 --- True if `read_data` has found no such regular file, whatever the disk has now.

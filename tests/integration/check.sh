@@ -456,7 +456,17 @@ an_unknown_option_of_a_program_is_reported() {
   run 0 "$dozor" check app/behaviors/tools.lua
 }
 
+a_module_may_forbid_new_globals() {
+  project
+  write app/behaviors/strict.lua <<<'setmetatable(_G, { __newindex = function(_, name) error("undeclared " .. name) end })
+    return { init = function() return {} end }'
+  config "supervisors = { one { behavior = 'strict' } }" "supervisors = { one { behavior = 'meter' } }"
+  sed -i '0,/name = "one"/s//name = "one" .. child.behavior/' app/cluster.lua
+  accepted
+}
+
 run_tests \
+  a_module_may_forbid_new_globals \
   an_unknown_option_of_a_program_is_reported \
   an_idle_timeout_for_subtrees_gets_a_warning \
   a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning \

@@ -29,8 +29,8 @@
 --- With user, the program has that user's primary and supplementary groups, and none of the node's. HOME,
 --- USER, LOGNAME and SHELL are set as by systemd's User=, unless env gives them. The start fails with
 --- bad_argument if the user is unknown, or if the node is not root with CAP_SETUID, CAP_SETGID and CAP_KILL.
---- The node's own user needs no privilege, and keeps the node's groups. The option uses /usr/bin/getent and
---- util-linux's /usr/bin/setpriv.
+--- The node's own user needs no privilege, and keeps the node's groups. Another user inherits none of the node's
+--- open files. The option uses /bin/bash, /usr/bin/getent and util-linux's /usr/bin/setpriv.
 ---
 --- The dozor process ends when the external program exits. The process's exit reason is `normal` if the exit
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
@@ -118,6 +118,12 @@ local GUARD = [[
    kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
 exec "$@"]]
+
+--- A bash script that runs a command as the user $1 with the group $2. It first closes the descriptors that
+--- root has opened without FD_CLOEXEC, as `io.open` does. sh cannot close one above 9.
+local CHANGE_USER = [[
+for fd in /proc/self/fd/*; do fd=${fd##*/}; ((fd <= 2)) || exec {fd}>&-; done
+exec /usr/bin/setpriv --reuid="$1" --regid="$2" --init-groups --inh-caps=-all -- "${@:3}"]]
 
 -- ------------------------------------------------------------------------------------------------ options --
 
@@ -342,19 +348,12 @@ local function text_of(value)
   return value % 1 == 0 and ("%.0f"):format(value) or dozor.json.encode(value)
 end
 
---- True if a variable is set only just before the program runs. The shell would drop a name such as
---- "discovery.type". A search path must not make root load code that the program's user can write.
-local function is_set_late(name, options)
-  return not name:find "^[%a_][%w_]*$" or options.setpriv and (name:find "^LD_" or name:find "PATH$")
-end
+--- False for a variable that the shell would drop, such as "discovery.type".
+local function is_shell_name(name) return name:find "^[%a_][%w_]*$" end
 
---- Returns an env(1) prefix for the command, if any variables are set late.
-local function env_prefix(options)
-  local words = { "/usr/bin/env", "--" }
-  for name, value in pairs(options.env or {}) do
-    if value and is_set_late(name, options) then words[#words + 1] = name .. "=" .. text_of(value) end
-  end
-  return #words > 2 and words or {}
+--- True for a variable that could make root load code which the program's user can write.
+local function is_search_path(name, options)
+  return options.setpriv and (name:find "^LD_" or name:find "PATH$")
 end
 
 --- Returns the words to run, and the program, which is nil if a shell may stay in front of it.
@@ -375,18 +374,21 @@ local function is_private(name)
   return name == "PGPASSWORD" or name:find "^DOZOR_" or name:find "^OTEL_EXPORTER_OTLP_.*HEADERS$"
 end
 
+--- Returns the environment of the shell that starts the program, and an env(1) prefix for the variables that
+--- are set late.
 local function environment_of(options)
-  local all, list = dozor.uv.os_environ(), {}
+  local all, early, late = dozor.uv.os_environ(), {}, { "/usr/bin/env", "--" }
   for name in pairs(all) do
     if is_private(name) then all[name] = nil end
   end
-  for name, value in pairs(options.env or {}) do
-    all[name] = not is_set_late(name, options) and value or nil
+
+  for name, value in pairs(with_defaults(options.env, all)) do
+    -- An inherited value may be a secret, which must not appear in a command line without need.
+    local is_given = options.env and options.env[name]
+    local is_late = is_search_path(name, options) or is_given and not is_shell_name(name)
+    if value then table.insert(is_late and late or early, name .. "=" .. text_of(value)) end
   end
-  for name, value in pairs(all) do
-    list[#list + 1] = name .. "=" .. text_of(value)
-  end
-  return list
+  return early, #late > 2 and late or {}
 end
 
 -- ------------------------------------------------------------------------------------------------- output --
@@ -465,14 +467,14 @@ local function start(options)
   local out, child_out = output_pipe(options)
   local err, child_err = output_pipe(options)
   local guard = uv.new_pipe(false)
-  local args = { "-c", GUARD, "sh" }
-  for _, words in ipairs { options.setpriv or {}, env_prefix(options), command } do
+  local args, env, env_prefix = { "-c", GUARD, "sh" }, environment_of(options)
+  for _, words in ipairs { options.setpriv or {}, env_prefix, command } do
     table.move(words, 1, #words, #args + 1, args)
   end
   local handle, pid = uv.spawn("/bin/sh", {
     args = args,
     cwd = options.cwd,
-    env = environment_of(options),
+    env = env,
     stdio = { nil, child_out, child_err, guard },
     detached = true,
   }, function(code, signal)
@@ -601,8 +603,7 @@ local function apply_user(o)
   end
 
   -- A trial makes any other obstacle fail the start, which without `ready` does not wait for the program.
-  o.setpriv =
-    { "/usr/bin/setpriv", "--reuid=" .. name, "--regid=" .. gid, "--init-groups", "--inh-caps=-all", "--" }
+  o.setpriv = { "/bin/bash", "-p", "-c", CHANGE_USER, "bash", name, gid }
   local ok, outcome = run_command({ command = { "/bin/sh", "-c", ":" }, setpriv = o.setpriv }, "infinity")
   if not ok then error(("cannot change to the user %s: %s"):format(name, outcome), 0) end
 end
@@ -612,7 +613,8 @@ end
 --- Connects the socket, and calls `done(true)` or `done(false, cause)`. The result is nil if this host cannot
 --- even try, for example because it has no free file descriptor. The caller closes the socket.
 local function connect(socket, done, host, port)
-  local is_trying, failure = socket:connect(host, port, function(err) done(not err, err) end)
+  local function on_connect(err) done(not err, err and ("%s on port %d"):format(err, port)) end
+  local is_trying, failure = socket:connect(host, port, on_connect)
   if not is_trying then done(nil, failure) end
 end
 

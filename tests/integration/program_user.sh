@@ -42,6 +42,26 @@ LUA
   run 0 "$dozor" run loader.lua
   expect err "initialize program: /bin/true"
   [ "$(grep -c 'initialize program' err.log)" = 1 ] || fail "a program of root has got the variable"
+
+  # So does a search path that the node has inherited, which may lead into the user's folder.
+  mkdir -p open/planted
+  echo "not a library" >open/planted/libcap-ng.so.0
+  write planted.lua <<'LUA'
+require("dozor").spawn("program", { { user = "postgres", cwd = "open/planted", command = { "/bin/true" }, ready = { exit = 0 } } })
+LUA
+  run 0 env LD_LIBRARY_PATH=. "$dozor" run planted.lua
+}
+
+program_inherits_no_open_file_of_the_node() {
+  write files.lua <<'LUA'
+local files = {}
+for i = 1, 20 do files[i] = assert(io.open("secret", "a")) end
+require("dozor").spawn("program", { { user = "postgres", command = { "ls", "-l", "/proc/self/fd/" }, ready = { exit = 0 } } })
+for _, file in ipairs(files) do file:close() end
+LUA
+  run 0 "$dozor" run files.lua
+  expect err "/dev/null"
+  ! says err secret || fail "the program has a file that root has opened"
 }
 
 unknown_user_or_missing_privilege_fails_the_start() {
@@ -120,5 +140,6 @@ LUA
 run_tests \
   program_has_the_groups_and_variables_of_its_user \
   loader_variables_apply_only_after_the_change_of_user \
+  program_inherits_no_open_file_of_the_node \
   unknown_user_or_missing_privilege_fails_the_start \
   postgresql_runs_as_its_user_and_ends_with_a_killed_node

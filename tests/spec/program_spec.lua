@@ -425,7 +425,7 @@ describe("a watched program", function()
     equal(cause(other), "no HTTP response")
     dozor.stop(silent.pid)
     dozor.stop(other.pid)
-    equal(cause { url = "http://127.0.0.1:1/" }, "ECONNREFUSED")
+    equal(cause { url = "http://127.0.0.1:1/" }, "ECONNREFUSED on port 1")
   end)
 
   it("is probed by a port, until that closes", function()
@@ -433,7 +433,7 @@ describe("a watched program", function()
     local probe = { port = tonumber(server.url:match ":(%d+)"), interval_ms = 1 }
     local _, ref = start { command = { "sleep", "1000" }, ready = probe, alive = probe }
     dozor.stop(server.pid)
-    equal(down(ref).message, "sleep failed its liveness probe: ECONNREFUSED")
+    equal(down(ref).message, "sleep failed its liveness probe: ECONNREFUSED on port " .. probe.port)
     equal(server.requests, 0)
   end)
 

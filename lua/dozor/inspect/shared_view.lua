@@ -204,7 +204,8 @@ function M.find(word, id)
   end, STORE_MS)
   for _, candidate in ipairs(candidates) do
     local entry = candidate.entry
-    if entry and (id or exists(entry)) then found[#found + 1] = entry end
+    local is_by_pid = entry and entry.child and candidate.id and entry.child.id ~= candidate.id
+    if entry and not is_by_pid and (id or exists(entry)) then found[#found + 1] = entry end
   end
   return found
 end

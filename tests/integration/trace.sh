@@ -24,7 +24,12 @@ function M.init() return {} end
 function M.handle_call(errand)
   local to = errand.to or "<@sites/north/meter>"
   if errand.by_pid then to = dozor.whereis(to) end
-  if errand.briefly then -- the sender has exited before the trace can ask about it
+  if errand.blocks then -- many senders, whose worker then does not reply to the trace
+    for i = 1, 100 do dozor.spawn(function() dozor.cast(to, i) dozor.sleep "infinity" end, {}, { link = true }) end
+    os.execute(("timeout 100 sh -c 'until [ -e %s ]; do sleep 0.1; done'"):format(errand.blocks))
+  elseif errand.linked then
+    dozor.spawn(function() dozor.cast(to, errand.value) end, {}, { link = true })
+  elseif errand.briefly then -- the sender has exited before the trace can ask about it
     dozor.spawn(function() dozor.cast(to, errand.value) end, {}, { name = errand.briefly })
   else
     for _ = 1, errand.times or 1 do dozor.cast(to, errand.value) end
@@ -100,6 +105,8 @@ names_the_senders_of_casts_to_an_address() {
   shows 'cast  1  from first <b@'
   call far/s2 '{ value = 2, briefly = "second", by_pid = true }'
   shows 'cast  2  from second <b@'
+  call far/s2 '{ value = 3, linked = true }'
+  shows 'cast  3  from far/s2$'
   call far/c relay
   shows 'cast  17  from far/c$'
 
@@ -159,6 +166,23 @@ shows_a_behaviour_in_c_and_a_call_that_times_out() {
   shows '#1 ended the caller has timed out  after'
 }
 
+blocked_senders_cost_no_event() {
+  start_cluster
+  run 0 "$dozor" move sites/north a
+  begin sites/north/meter --seconds 3600
+  start blocker "$dozor" call far/s2 "{ blocks = '$work/released', by_pid = true }"
+  shows "stopped by --count after 100 events"
+  touch "$work/released"
+}
+
+takes_the_pid_of_a_shared_child() {
+  start_cluster
+  call accounts/ann remind
+  run 0 "$dozor" shell <<<'print(dozor.whereis "<@accounts/ann>")'
+  begin "$(grep -o '<[ab]@[^>]*>' "$work/out.log")"
+  expect trace "tracing accounts/ann on 2 nodes"
+}
+
 ends_at_its_limits_and_with_its_client() {
   start_cluster
   begin sites/north/meter --count 2000
@@ -208,5 +232,7 @@ run_tests \
   names_the_senders_of_casts_to_an_address \
   follows_a_child_through_a_crash_moves_a_reload_and_a_new_node \
   shows_a_behaviour_in_c_and_a_call_that_times_out \
+  blocked_senders_cost_no_event \
+  takes_the_pid_of_a_shared_child \
   ends_at_its_limits_and_with_its_client \
   why_names_the_cause_of_a_planned_restart

@@ -19,6 +19,7 @@ local LOADS = {
   hot_once = { kind = "pay_once", accounts = 1, warm_up = 0.3, seconds = 2 },
   transfer = { kind = "transfer", warm_up = 1, seconds = 3 },
   transfer_once = { kind = "transfer_once", warm_up = 1, seconds = 3 },
+  transfer_confirmed = { kind = "transfer_confirmed", warm_up = 1, seconds = 3 },
   paced_write = { kind = "pay", rate = 500, warm_up = 0.3, seconds = 3 },
   paced_read = { kind = "read", rate = 500, warm_up = 0.3, seconds = 3 },
   workflow = { kind = "workflow", warm_up = 2, seconds = 3 },
@@ -47,7 +48,9 @@ function Session:run(load, seconds)
   local service = self.service
   local found = service.load(load.kind, load.accounts or self.accounts, seconds * self.scale, load.rate or 0)
   for name, total in pairs(self.totals) do self.totals[name] = total + found[name] end
-  if load.kind:find "^transfer" and service.is_settled then
+  if load.kind == "transfer_confirmed" and service.is_settled then
+    assert(service.is_settled(self.totals.added), "a transfer was confirmed before its credit was saved")
+  elseif load.kind:find "^transfer" and service.is_settled then
     local began = dozor.now()
     while not service.is_settled(self.totals.added) do
       assert(dozor.now() - began < 90000, "some credits were never saved")

@@ -81,6 +81,8 @@ M.sections = {
     row("service-transfer", "transfers, counted when the credit is saved", "transfer_per_s", "/s", PG),
     row("service-transfer-id", "the same with request ids", "transfer_once_per_s", "/s", PG,
       { trial = "service-transfer", short = "HTTP transfers with idempotency keys" }),
+    row("service-transfer-confirmed", "transfers, answered after the credit is saved", "transfer_confirmed_per_s", "/s", PG,
+      { trial = "service-transfer" }),
     accounts("service-write-latency", "500 writes a second: latency, median", "paced_write_p50_ms", "ms",
       "median latency at 500 HTTP writes a second"),
     accounts("service-write-latency", "500 writes a second: 99th percentile", "paced_write_p99_ms", "ms"),

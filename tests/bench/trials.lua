@@ -169,7 +169,7 @@ local function funded(accounts, names)
   end
 end
 
-M.transfers = funded(10000, { "transfer", "transfer_once" })
+M.transfers = funded(10000, { "transfer", "transfer_once", "transfer_confirmed" })
 
 --- This trial has fewer accounts, because workerd is slow to create them.
 M.rivals = funded(RIVAL_ACCOUNTS, { "write", "read", "once", "hot", "hot_once", "transfer" })

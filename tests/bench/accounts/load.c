@@ -3,8 +3,9 @@
  * With a RATE above 0, requests are instead due at even intervals, whether or not earlier ones have been
  * answered. A latency then counts from the time at which the request was due, even if it was sent later.
  * KIND is `read`, `pay`, or `transfer`, which moves one cent to another random account. `pay_once` and
- * `transfer_once` add an Idempotency-Key. `workflow` runs a workflow with a new key. `fund` pays into every
- * account once, and `sum` reads every account once, whatever SECONDS is.
+ * `transfer_once` add an Idempotency-Key, and `transfer_confirmed` asks for a reply after the credit.
+ * `workflow` runs a workflow with a new key. `fund` pays into every account once, and `sum` reads every
+ * account once, whatever SECONDS is.
  * The result `sum` adds up the responses, and `weighted` each response times the number of its account.
  * `added` and `added_weighted` are the amounts by which this load must have changed those results of `sum`.
  * With `restate`, each URL ends with the name of a handler, as Restate's ingress requires.
@@ -89,7 +90,8 @@ static void send_request(struct client *c, const char *kind, long account, doubl
         snprintf(key, sizeof key, "Idempotency-Key: %08lx%08lx%08lx\r\n", random(), random(), random());
     if (strncmp(kind, "transfer", 8) == 0) {
         long to = (account + 1 + random() % (accounts - 1)) % accounts;
-        snprintf(body, sizeof body, "{\"to\":\"%ld\",\"cents\":1}", to);
+        const char *confirm = strstr(kind, "_confirmed") ? ",\"confirm\":true" : "";
+        snprintf(body, sizeof body, "{\"to\":\"%ld\",\"cents\":1%s}", to, confirm);
         route = "/transfers";
         added_weighted += to - account;
     } else if (cents > 0) {

@@ -14,7 +14,10 @@ return {
       return { balance = account(request):pay(request.json.pay) }
     end,
     ["POST /accounts/:id/transfers"] = function(request)
-      return { balance = account(request):transfer { to = request.json.to, cents = request.json.cents } }
+      local order = { to = request.json.to, cents = request.json.cents, confirm_to = request.json.confirm and dozor.self() }
+      local balance = account(request):transfer(order)
+      if order.confirm_to then assert(dozor.receive(15000) == "credited") end
+      return { balance = balance }
     end,
     ["POST /jobs"] = function(request)
       local job = dozor.ref("jobs", request.headers["idempotency-key"])

@@ -147,11 +147,11 @@ function M.init(number)
   end
   local state = { me = core.self(), number = number, connections = {} }
   if core.simulated then -- a simulated host has only one worker
-    local pipe = require("dozor.store.simulated").start(number, function(value)
+    local write = require("dozor.store.simulated").start(number, function(value)
       on_frame(state, value)
       state.connection:on_frame(value)
     end)
-    state.connection = connection.new(pipe, location.service_name(number))
+    state.connection = connection.new(write, location.service_name(number))
     return state
   end
   local ok, err

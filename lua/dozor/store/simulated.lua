@@ -223,11 +223,11 @@ end
 --- Starts the agent, and links it to the calling process.
 ---@param number integer which of the host's connections the agent has
 ---@param on_frame fun(value: any) receives each value that the agent writes
----@return { write: fun(self: table, bytes: string) } pipe
+---@return fun(bytes: string) write
 function M.start(number, on_frame)
   local pid = assert(spawn.hidden(function() agent.serve(open(number), host_of(on_frame), buffer.new()) end))
   process.link(pid)
-  return { write = function(_, bytes) process.send(pid, bytes) end }
+  return function(bytes) process.send(pid, bytes) end
 end
 
 return M

@@ -195,6 +195,16 @@ dz_swarm_mutant(queue_no_scan "has not handled a message" crash,power,store ${qu
 dz_swarm_mutant(queue_overtaking "${repeated}" none ${queues})
 dz_swarm_mutant(queue_no_retry "has not handled a message" none ${queues})
 
+function(dz_offer_mutant mistake failing_test)
+  dz_sim_test(offer_mutant_${mistake} ENVIRONMENT MISTAKE=offer_${mistake} PASS_REGULAR_EXPRESSION "FAIL ${failing_test}"
+    COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/durable/tests/offer_test.lua)
+endfunction()
+dz_offer_mutant(no_probe "numbered messages stay in order")
+dz_offer_mutant(ignores_parked "a message does not overtake its sender's retry queue")
+dz_offer_mutant(after_read "a late offer is refused after a read")
+dz_offer_mutant(after_discard "the offer of a discarded message")
+dz_offer_mutant(to_successor "an offer is not for the successor")
+
 dz_swarm_mutant(alarm_overtaking "an alarm overtakes a message" none deadline)
 dz_swarm_mutant(needless_start "a forgotten state comes back" none forget)
 dz_swarm_mutant(repeated_start "a start runs init twice" none short_job)

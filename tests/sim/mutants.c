@@ -229,6 +229,19 @@ static const struct replacement {
     /* A stop saves the state of a handler that it has interrupted. */
     {"checkpoint_in_turn", "dozor.durable.checkpoints",
      " and activation.checkpoint.phase == \"between_turns\"", ""},
+    /* A message is offered although its receiver has earlier ones. */
+    {"offer_no_probe", "dozor.store.sqlite.engine", " and not query(self, \"any_message\", save.sent[1])[1]",
+     ""},
+    /* The probe overlooks the retry queues. */
+    {"offer_ignores_parked", "dozor.store.sqlite.sql", "is_parked IN (0, 1) AND receiver = ?1 LIMIT 1",
+     "is_parked = 0 AND receiver = ?1 LIMIT 1"},
+    /* An offer is taken after a read has found its message. */
+    {"offer_after_read", "dozor.durable.offers", " or seq <= (activation.seen_seq or 0)", ""},
+    /* An offer is taken after its message has been discarded. */
+    {"offer_after_discard", "dozor.durable.inbox", "activation.seen_seq = NEVER", ""},
+    /* An offer goes to the process that has the address after the save. */
+    {"offer_to_successor", "dozor.durable.record", "offers.send(receiver,",
+     "offers.send(offers.find_receiver(sent) or receiver,"},
     /* An automatic request id is not saved with its change. */
     {"auto_id_unsaved", "dozor.durable.request_ids", "needs_receipt = has_changed or", "needs_receipt ="},
     /* It is saved even by a read. */

@@ -623,6 +623,61 @@ describe("messages", function()
     equal({ call("count_messages", receiver.key), call("count_messages", sender.key) }, { 2, 0 })
   end)
 
+  describe("with a probe", function()
+    local function probe(sender, receiver, id) return sender.save { sent = { receiver.key, id, "body" }, probes = true } end
+
+    it("have their seq and time in the result, but not in that of a repeat or a rejected save", function()
+      local sender, receiver = new_owner(), new_owner()
+      equal(sender.save { sent = { receiver.key, "x", "" }, probes = true, token = 1 }, false)
+      local result = probe(sender, receiver, "a")
+      local message = receiver.read().ready[1]
+      equal(result, { message.seq, message.enqueued_at })
+      receiver.save { handled = { message.seq, "a" } }
+      equal({ sender.again(), receiver.read().ready }, { true, {} })
+    end)
+
+    it("are first only while the receiver has no ready, failed or postponed message", function()
+      local sender, other, receiver = new_owner(), new_owner(), new_owner()
+      local function is_first(id)
+        local result, ready = probe(sender, receiver, id), receiver.read().ready
+        receiver.save { handled = { ready[#ready].seq, id } }
+        return result ~= true
+      end
+
+      other.send(receiver, "a")
+      local a = receiver.read().ready[1]
+      equal(is_first "behind a ready one", false)
+      for _, retry_at in ipairs { core.wall_ms() + DAY_MS, require("dozor.store.common.operations").FOREVER_MS } do
+        equal(receiver.save { parked = { parking(a, 1, retry_at, "cause") } }, true)
+        equal(is_first "behind a parked one", false)
+      end
+      receiver.save { handled = { a.seq, "a" } }
+      equal(is_first "alone", true)
+    end)
+
+    it("each get their own result when many are saved at once", function()
+      local senders, receivers = {}, {}
+      for i = 1, 150 do
+        senders[i], receivers[i] = new_owner(), new_owner()
+        if i % 3 == 0 then senders[i].send(receivers[i], "earlier") end
+      end
+      local results = at_once(150, function(i)
+        if i % 5 == 0 then return senders[i].send(receivers[i], "without a probe") end
+        return probe(senders[i], receivers[i], "probed")
+      end)
+
+      local firsts = 0
+      for i, result in ipairs(results) do
+        local message = receivers[i].read().ready[1]
+        if result ~= true then
+          equal({ message.id, result }, { "probed", { message.seq, message.enqueued_at } })
+          firsts = firsts + 1
+        end
+      end
+      truthy(firsts >= 60, firsts .. " of 80") -- PostgreSQL makes only the first 100 probes of a statement
+    end)
+  end)
+
   it("are deleted by a save only if all of them still exist", function()
     local sender, receiver = new_owner(), new_owner()
     sender.send(receiver, "a", "b")

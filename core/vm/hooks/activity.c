@@ -63,7 +63,7 @@ const char *activity_callback(const struct co *co)
     case PHASE_CAST:
         if (co->msg && co->msg->activation == ACTIVATION_CHECKPOINT)
             return "a checkpoint";
-        if (co->msg && co->msg->activation && co->msg->activation != ACTIVATION_DELIVER)
+        if (co->msg && co->msg->activation && !msg_is_wakeup(co->msg))
             return co->msg->activation == ACTIVATION_LOAD ? "restoring its state" : "an alarm";
         return "handle_cast";
     case PHASE_INFO:

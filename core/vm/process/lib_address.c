@@ -222,19 +222,31 @@ static int post(lua_State *L)
     return post_to(L, to, m, tap_is_open(vm_rt(L)) ? (uint64_t)lua_tonumber(L, 5) : 0);
 }
 
+/* Sends the value at index 1 as a wakeup with this code, and pushes the result of `post`. */
+static int post_wakeup_to(lua_State *L, struct pid to, enum activation_code code)
+{
+    struct vm *vm = vm_state(L);
+    (void)router_of(L, vm);
+    struct msg *m = encode_message(L, vm->thread, 1, "wakeup", 0, MSG_CAST);
+    m->activation = code;
+    return post_to(L, to, m, 0);
+}
+
 /* post_wakeup(address, pid) -> like post, for ACTIVATION_DELIVER. The default pid is the one in the host's table. */
 static int post_wakeup(lua_State *L)
 {
-    struct vm *vm = vm_state(L);
     struct address_target target;
     if (!lua_isnoneornil(L, 2))
         target.pid = vm_check_pid(L, 2);
-    else if (!find_shared(L, vm, 1, &target))
+    else if (!find_shared(L, vm_state(L), 1, &target))
         return 0;
-    (void)router_of(L, vm);
-    struct msg *m = encode_message(L, vm->thread, 1, "address", 0, MSG_CAST);
-    m->activation = ACTIVATION_DELIVER;
-    return post_to(L, target.pid, m, 0);
+    return post_wakeup_to(L, target.pid, ACTIVATION_DELIVER);
+}
+
+/* post_offer(offer, pid) -> like post, for ACTIVATION_OFFER */
+static int post_offer(lua_State *L)
+{
+    return post_wakeup_to(L, vm_check_pid(L, 2), ACTIVATION_OFFER);
 }
 
 /* post_marker(pid, worker) -> true if the marker was sent. `pid` is a process that has exited on `worker`.
@@ -318,6 +330,7 @@ const luaL_Reg lib_address[] = {
     {"has_taken_all", has_taken_all},
     {"post", post},
     {"post_wakeup", post_wakeup},
+    {"post_offer", post_offer},
     {"post_marker", post_marker},
     {"is_connected", is_connected},
     {"abandon_calls", abandon_calls},

@@ -1,0 +1,65 @@
+--- offers.lua - an *offer* is a wakeup that carries a copy of a durable message, which spares the receiver a
+--- read. The message is saved and deleted like any other, so a lost or refused offer only costs that read.
+---
+--- A read returns the messages in order, and none that has been handled. Three rules keep that for offers:
+---
+---   1. The sender's save *probes* the store, and there is an offer only if the receiver has no other
+---      message, ready or parked. The sender's earlier messages were committed before that save, so they are
+---      gone, and the message is behind no retry queue. Its later messages find this one, and get no offer
+---      until it is gone too. Concurrent senders may each get an offer, but their messages have no order.
+---   2. An offer is only for the process that had the address before the save. No predecessor of that process
+---      can have handled the message. If the process has moved or exited, its router sends a plain wakeup.
+---   3. That process refuses the offer if one of its reads may have returned the message, if it has a page or
+---      must read one, or if it has ever edited its messages, which may have discarded this one.
+---
+--- A save that is repeated, because its agent was killed, has no result for a probe and so makes no offer.
+--- If the database is restored to a time before the message, the receiver's save finds no row to delete. It
+--- is rejected, as it would be after a read.
+
+local core = require "dozor.core"
+local operations = require "dozor.store.common.operations"
+
+local M = {}
+
+--- The receiver's address, and the message's seq, enqueued_at, sender, id and body.
+---@alias dozor.durable.Offer [dozor.Address, integer, integer, string, string, string]
+
+--- Returns the process that may get an offer for a save's messages, or nil. Call it before the save.
+---@param sent string[] see dozor.store.Save
+---@return dozor.Pid?
+function M.find_receiver(sent)
+  local is_one_small_message = #sent == 3 and #sent[3] <= operations.INLINE_BYTES
+  if is_one_small_message then return (core.find_route("<@" .. sent[1] .. ">")) end
+end
+
+--- Sends an offer. Never waits.
+---@param receiver dozor.Pid
+---@param sender string
+---@param sent string[]
+---@param first dozor.store.FirstMessage
+---@return boolean is_sent
+function M.send(receiver, sender, sent, first)
+  return core.post_offer({ "<@" .. sent[1] .. ">", first[1], first[2], sender, sent[2], sent[3] }, receiver)
+end
+
+--- Returns an offer's message as a read would, or nil if the activation must refuse it.
+---@param activation dozor.durable.Activation
+---@param offer dozor.durable.Offer
+---@return dozor.durable.Message?
+function M.take(activation, offer)
+  local _, seq, enqueued_at, sender, id, body = unpack(offer, 1, 6)
+  if activation.inbox or activation.interrupted_at or seq <= (activation.seen_seq or 0) then return nil end
+
+  local due_at = math.min(enqueued_at, core.wall_ms())
+  return {
+    seq = seq,
+    enqueued_at = enqueued_at,
+    due_at = due_at,
+    sender = sender,
+    id = id,
+    body = body,
+    attempts = 0,
+  }
+end
+
+return M

@@ -16,7 +16,7 @@
 #include "proc/handover.h"
 #include "proc/lease.h"
 #include "proc/links.h"
-#include "proc/crash_rate.h"
+#include "base/crash_rate.h"
 #include "proc/dependent.h"
 #include "proc/send.h"
 #include "proc/work.h"

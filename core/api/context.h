@@ -7,7 +7,7 @@
 
 #include "api/api.h"
 #include "base/buf.h"
-#include "proc/crash_rate.h"
+#include "base/crash_rate.h"
 #include "vm/state/shared.h"
 
 /* A registered C behaviour. */

@@ -5,7 +5,7 @@
 #ifndef SUP_SUPERVISOR_H
 #define SUP_SUPERVISOR_H
 
-#include "proc/crash_rate.h"
+#include "base/crash_rate.h"
 #include "proc/system_process.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/machine.h"

@@ -1,8 +1,8 @@
 /* test_crash_rate.c - the limit on crash reports per second, and the count of suppressed reports. */
-#include "../base/check.h"
+#include "check.h"
 #include <stdio.h>
 #include <string.h>
-#include "proc/crash_rate.h"
+#include "base/crash_rate.h"
 
 static void ten_crashes_per_second_are_reported_and_the_rest_counted(void **state)
 {

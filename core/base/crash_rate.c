@@ -1,4 +1,4 @@
-#include "proc/crash_rate.h"
+#include "base/crash_rate.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -2,8 +2,8 @@
  * number of suppressed reports, and a metric counts all crashes.
  * Threads: one at a time for each `struct crash_rate`.
  * Fails:   never. */
-#ifndef PROC_CRASH_RATE_H
-#define PROC_CRASH_RATE_H
+#ifndef BASE_CRASH_RATE_H
+#define BASE_CRASH_RATE_H
 
 #include <stdbool.h>
 #include <stdint.h>

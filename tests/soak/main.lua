@@ -69,11 +69,12 @@ local function set_release(file_name, release)
   write(path, source)
 end
 
---- Changes the config, a module and a behaviour. The first attempt has a module with which a child cannot start.
+--- Changes the config, a module and two behaviours. The first attempt has a module with which a child cannot start.
 local function reload()
   reloads = reloads + 1
   set_release("cluster.lua", reloads)
   set_release("behaviors/ledger.lua", reloads)
+  set_release("behaviors/room.lua", reloads)
 
   set_release("pricing.lua", -reloads)
   assert(a:command "reload" == 1, "a reload with a failing child was not undone")
@@ -138,6 +139,7 @@ local function check_work()
   end, PATIENTLY)
   local function total(key, expected) check(totals[key] == expected, "%s: %d, expected %d", key, totals[key], expected) end
   total("accounts", rounds)
+  total("visits", rounds)
   total("workflows", rounds)
   total("credits", rounds)
   total("cents", rounds * (rounds + 1) / 2)

@@ -3,7 +3,8 @@ local RELEASE = 0
 local WORKERS = 2
 
 local function node(name, port)
-  return { id = ("%s@127.0.0.1:%d"):format(name, port), script = "main.lua", args = { tostring(port + 1), tostring(WORKERS) } }
+  local args = { tostring(port + 1), tostring(WORKERS) }
+  return { id = ("%s@127.0.0.1:%d"):format(name, port), attributes = { name = name }, script = "main.lua", args = args }
 end
 
 local function entities(name)
@@ -21,8 +22,12 @@ local pipeline = {
 }
 
 local port = tonumber(os.getenv "SOAK_PORT")
+
+-- The rooms stay on a node that is never killed, so only reloads stop them, and they must lose nothing.
+local rooms = { name = "rooms", child_template = { behavior = "room", node_selector = { where = { name = "a" } } } }
+
 return {
   nodes = { node("a", port), node("b", port + 2), node("c", port + 4) },
   host = { workers = WORKERS, spin_us = 0, log_level = "warn", store = os.getenv "POSTGRES" },
-  shared_supervisors = { entities "account", entities "order", entities "ledger", pipeline },
+  shared_supervisors = { entities "account", entities "order", entities "ledger", rooms, pipeline },
 }

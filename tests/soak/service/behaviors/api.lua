@@ -4,6 +4,9 @@ local processes = require "processes"
 
 local TIMEOUT_MS = 90000 -- longer than a failover
 local RETRY = { retry = true, timeout_ms = TIMEOUT_MS }
+local ROOMS = 20
+
+local function call_room(number, message) return dozor.call(dozor.address("rooms", "r" .. number % ROOMS), message, TIMEOUT_MS) end
 
 --- Deposits one cent more than the round's number in a new account, and spends all but that cent on an order.
 local function round(request)
@@ -11,6 +14,7 @@ local function round(request)
   local id = tostring(number)
   processes(number, request.json.peer)
   dozor.ref("accounts", id, { id = "deposit", timeout_ms = TIMEOUT_MS }):add(number + 1)
+  call_room(number, "visit")
   local has_crashed = false
   if request.json.crash then
     local _, err = pcall(dozor.call, dozor.address("accounts", id), "crash")
@@ -24,7 +28,10 @@ end
 local function totals()
   local ledger = dozor.ref("ledgers", "main", RETRY):read()
   local stage = dozor.call(dozor.address("pipeline", "first"), "read", RETRY)
+  local visits = 0
+  for number = 1, ROOMS do visits = visits + call_room(number, "read") end
   return {
+    visits = visits,
     accounts = dozor.count("accounts", { { "balance", "=", 1 } }),
     workflows = dozor.count("orders", { { "workflow.status", "=", "done" } }),
     credits = ledger.orders,

@@ -29,8 +29,8 @@
 --- With user, the program has that user's primary and supplementary groups, and none of the node's. HOME,
 --- USER, LOGNAME and SHELL are set as by systemd's User=, unless env gives them. The start fails with
 --- bad_argument if the user is unknown, or if the node is not root with CAP_SETUID, CAP_SETGID and CAP_KILL.
---- The node's own user needs no privilege, and keeps the node's groups. Another user inherits none of the node's
---- open files. The option uses /bin/bash, /usr/bin/getent and util-linux's /usr/bin/setpriv.
+--- The node's own user needs no privilege, and keeps the node's groups. Another user inherits none of the
+--- node's open files. The option uses /bin/bash, /usr/bin/getent and util-linux's /usr/bin/setpriv.
 ---
 --- The dozor process ends when the external program exits. The process's exit reason is `normal` if the exit
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =

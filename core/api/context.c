@@ -354,7 +354,7 @@ static int through_gateway(dz_context *context, struct gateway_request *request,
     struct rt *rt = context->t->rt;
     const struct slot *self = tap_is_open(rt) ? rt_slot(rt, context->c->pid) : NULL;
     if (self && request->operation < GATEWAY_CALL && request->to)
-        request->sender_note = tap_note_sender(context->t, self->proc, request->to);
+        request->sender_note = links_note_sender(context->t, self->proc, request->to);
     err = gateway_message(context->c->host, request, &m);
     if (err)
         return leave_core(context, err);

@@ -35,7 +35,7 @@ struct gateway_request {
     const dz_builder *value; /* a fully built value, or NULL for nil */
     uint64_t timeout_ms;     /* ignored by GATEWAY_SEND and GATEWAY_CAST */
     const dz_call_options *options;
-    uint64_t sender_note; /* of GATEWAY_SEND and GATEWAY_CAST: see tap_note_sender; otherwise 0 */
+    uint64_t sender_note; /* of GATEWAY_SEND and GATEWAY_CAST: see links_note_sender; otherwise 0 */
 };
 
 /* Creates the message for a request, with `to` filled in. The message is a SEND for GATEWAY_SEND and

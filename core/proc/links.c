@@ -1,5 +1,6 @@
 #include "proc/links.h"
 
+#include <stdio.h>
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -169,6 +170,57 @@ struct pid links_spawner(const struct proc *p)
             return l->other;
     }
     return PID_NONE;
+}
+
+#define MAX_SPAWNERS 4
+
+/* Returns the name of the process itself, or NULL. */
+static const char *own_name(struct thread *t, struct proc *p, char registered[NAME_BYTES_MAX + 1])
+{
+    const char *behavior = NULL;
+    size_t memory = 0;
+    if (p->path || process_rank(p) != RANK_USER)
+        return p->path;
+    if (names_find_by_pid(&t->rt->names, p->pid, registered))
+        return registered;
+
+    p->kind->describe(t, p, &behavior, &memory);
+    return behavior;
+}
+
+/* Returns the process that has spawned `p` with a link, if it runs on this thread. */
+static struct proc *spawner_of(struct thread *t, const struct proc *p)
+{
+    const struct slot *slot = rt_slot(t->rt, links_spawner(p));
+    /* acquire: as in proc_send_to_slot */
+    return slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == t->index ? slot->proc : NULL;
+}
+
+struct tap_sender links_name_sender(struct thread *t, struct proc *p)
+{
+    char registered[NAME_BYTES_MAX + 1];
+    const char *name = NULL;
+    struct proc *owner = p;
+    for (int depth = 0; owner && depth < MAX_SPAWNERS && !(name = own_name(t, owner, registered)); depth++)
+        owner = spawner_of(t, owner);
+    if (!name)
+        name = process_rank(p) == RANK_USER ? "(function)" : "dozor";
+
+    /* Of a long path, the end identifies the child. */
+    struct tap_sender sender = {.pid = p->pid};
+    size_t len = strlen(name), room = TAP_NAME_BYTES - sizeof "...";
+    snprintf(sender.name, TAP_NAME_BYTES, "%s%s", len > room ? "..." : "",
+             len > room ? name + len - room : name);
+    return sender;
+}
+
+uint64_t links_note_sender(struct thread *t, struct proc *p, const char *address)
+{
+    if (!tap_wants_sender(t->rt, address))
+        return 0;
+
+    struct tap_sender sender = links_name_sender(t, p);
+    return tap_note_sender(t, &sender);
 }
 
 int process_link(struct thread *t, struct proc *p, struct pid other)

@@ -10,6 +10,7 @@
 #include "proc/message.h"
 #include "proc/pid_map.h"
 #include "proc/rt.h"
+#include "proc/tap.h"
 
 enum link_kind {
     LINK_MUTUAL,    /* a link; each of the two processes has a record of this kind */
@@ -53,6 +54,11 @@ struct proc_link *links_find(const struct proc *p, enum link_kind kind, struct p
 struct proc_link *links_find_monitor(const struct proc *p, uint64_t ref);
 /* Returns the process that has spawned p with a link that still exists, or PID_NONE. */
 struct pid links_spawner(const struct proc *p);
+/* Names a process for `dozor trace`: by its path, or else by its registered name or its behaviour. A linked
+ * function without any of these has the name of its spawner. */
+struct tap_sender links_name_sender(struct thread *t, struct proc *p);
+/* Notes in the tap that `p` sends to `address`, if that is the target's. Returns the note's number, or 0. */
+uint64_t links_note_sender(struct thread *t, struct proc *p, const char *address);
 /* Creates the record on this side, or returns the existing one unchanged. `out` may be NULL. */
 int links_add(struct thread *t, struct proc *p, enum link_kind kind, struct pid other, uint64_t ref,
               struct proc_link **out);

@@ -10,7 +10,7 @@
 #ifndef VM_PROCESS_LIB_ADDRESS_H
 #define VM_PROCESS_LIB_ADDRESS_H
 
-#include "proc/tap.h"
+#include "proc/links.h"
 #include "vm/state/state.h"
 
 /* True if the value at idx (a positive index) is an address. A reference is first replaced with its address
@@ -25,10 +25,10 @@ struct pid address_known_pid(lua_State *L, struct vm *vm, int idx);
 /* Sends a SEND or CAST to `to`. The message is flagged so that it returns to the router if no process handles
  * it. `sender_note` is a result of address_note_sender. Returns the same errors as proc_send. */
 int address_post(struct vm *vm, struct pid to, struct msg **take, uint64_t sender_note);
-/* Calls tap_note_sender for the running process and the address at idx. Returns 0 while no tap is open. */
+/* Calls links_note_sender for the running process and the address at idx. Returns 0 while no tap is open. */
 static inline uint64_t address_note_sender(lua_State *L, struct vm *vm, int idx)
 {
-    return tap_is_open(vm->shared->rt) ? tap_note_sender(vm->thread, vm->current, lua_tostring(L, idx)) : 0;
+    return tap_is_open(vm->shared->rt) ? links_note_sender(vm->thread, vm->current, lua_tostring(L, idx)) : 0;
 }
 /* Creates a message that asks the router to forward the value at idx + 1 to the address at idx. The forwarded
  * message has the type `kind`. */

@@ -230,7 +230,7 @@ end
 function M.attempt(node, fn)
   if not current or current.home ~= node.home then enter_home(node.home) end
   current, lacks_input, registry.needs_host = node, false, false
-  rawset(_G, "arg", node.script and { [0] = node.script, unpack(node.args) }) -- a module may have made _G strict
+  rawset(_G, "arg", node.script and { [0] = node.script, unpack(node.args) }) -- _G may be strict
 
   local limit_ms = node.max_turn_ms or DEFAULT_TURN_MS
   local deadline = os.clock() + limit_ms / 1000

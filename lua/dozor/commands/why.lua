@@ -41,7 +41,7 @@ local ENDS = { child_restarted = true, child_stopped = true }
 
 local function are_similar(a, b) return a == b or ENDS[a] and ENDS[b] end
 
---- Groups consecutive similar events into runs { type, reason, is_planned, event, count, since }, newest first.
+--- Groups adjacent similar events into runs { type, reason, is_planned, event, count, since }, newest first.
 local function runs_of(events)
   local runs = {}
   for i = #events, 1, -1 do

@@ -965,7 +965,7 @@ end
 --- Restarts the unit on this node, during an operation. If the restart fails, the record keeps its desired
 --- state.
 ---@param unit dozor.coordinator.Unit
----@param purpose? "reload"|"update"|"undo" with it, returns nil for a unit that finishes before it has stopped
+---@param purpose? "reload"|"update"|"undo" then returns nil for a unit that finishes before it has stopped
 ---@return dozor.Pid
 function M.restart(unit, purpose)
   return call_supervisor(unit, core_request.RESTART_CHILD, { id = child_id(unit), purpose = purpose })

@@ -63,7 +63,7 @@ extern "C" {
 #endif
 
 /* The version of this header. dz_version returns that of the library. */
-#define DZ_VERSION "1.0.0-rc.3"
+#define DZ_VERSION "1.0.0-rc.4"
 /* A timeout or a duration without a limit. */
 #define DZ_FOREVER UINT64_MAX
 

@@ -51,7 +51,8 @@ describe("no other process runs in", function()
       dozor.trap_exit(false)
       dozor.demonitor(dozor.monitor(other))
     end,
-    ["send_after and cancel_timer"] = function(other)
+    ["send_after, send_interval and cancel_timer"] = function(other)
+      dozor.cancel_timer(dozor.send_interval(1, "never"))
       dozor.send_after(0, other, "now")
       dozor.cancel_timer(dozor.send_after(1000, dozor.address("a", "b"), "never"))
     end,

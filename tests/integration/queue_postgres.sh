@@ -329,6 +329,31 @@ LUA
   ! says out snapshot || fail "a snapshot that has ended is reported"
 }
 
+# Otherwise each probe would pass all the deleted rows that an old snapshot keeps.
+the_probes_of_a_busy_receiver_raise_its_low_watermark() {
+  write postgres/probes.lua <<'LUA'
+local dozor = require "dozor"
+local admin = require("dozor.pg").new(arg[1])
+local engine = require("dozor.store.postgres.engine").open { url = arg[1], prefix = "busy" }
+local function run(operation) return engine:commit({ operation })[1] end
+admin:query "INSERT INTO busy_message (receiver, sender, id, body) SELECT 's/b', '', '', '' FROM generate_series(1, 1000)"
+admin:query "DELETE FROM busy_message WHERE seq < 1000"
+assert(run { "enter", 1, "holder", false })
+local token, version = run({ "claim", "s/a", 1, run({ "look_up", "s/a" }).token }).token, 0
+repeat
+  version = version + 1
+  local sent = { "s/b", "id" .. version, "" }
+  assert(run { "save", key = "s/a", lease = 1, token = token, version = version, sent = sent, at = 0, probes = true } == true)
+  assert(version < 1000, "the low watermark has not risen")
+  dozor.sleep(20)
+until engine.watermarks:get "s/b" == 999
+engine:close()
+admin:close()
+LUA
+  create_tables busy
+  run 0 "$dozor" run "$work/postgres/probes.lua" "$POSTGRES"
+}
+
 # Each sender draws its seqs, and commits them up to 150 ms later. Meanwhile the others' later seqs are read and handled.
 slowly_committing_senders_keep_their_order_and_lose_nothing() {
   write order.lua <<'LUA'
@@ -383,6 +408,7 @@ run_tests \
   an_expensive_scan_is_repeated_less_often \
   slowly_committing_senders_keep_their_order_and_lose_nothing \
   an_old_snapshot_is_reported_and_handled_messages_are_not_read_again \
+  the_probes_of_a_busy_receiver_raise_its_low_watermark \
   locked_request_ids_delay_only_their_own_messages \
   the_sql_function_writes_to_the_store_in_its_own_schema \
   a_save_that_commits_during_a_backlog_keeps_its_order \

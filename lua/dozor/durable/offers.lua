@@ -12,7 +12,9 @@
 ---   3. That process refuses the offer if one of its reads may have returned the message, if it has a page or
 ---      must read one, or if it has ever edited its messages, which may have discarded this one.
 ---
---- A save that is repeated, because its agent was killed, has no result for a probe and so makes no offer.
+--- The probe sees what a read would: it uses the same low watermarks, and finds a retry queue by its head.
+--- A save that is repeated after its commit, because its agent was killed, has no result for a probe and so
+--- makes no offer.
 --- If the database is restored to a time before the message, the receiver's save finds no row to delete. It
 --- is rejected, as it would be after a read.
 

@@ -209,8 +209,8 @@ struct tap_sender links_name_sender(struct thread *t, struct proc *p)
     /* Of a long path, the end identifies the child. */
     struct tap_sender sender = {.pid = p->pid};
     size_t len = strlen(name), room = TAP_NAME_BYTES - sizeof "...";
-    snprintf(sender.name, TAP_NAME_BYTES, "%s%s", len > room ? "..." : "",
-             len > room ? name + len - room : name);
+    size_t skipped = len > room ? len - room : 0;
+    snprintf(sender.name, TAP_NAME_BYTES, "%s%.*s", skipped ? "..." : "", (int)room, name + skipped);
     return sender;
 }
 

@@ -14,8 +14,12 @@ local BACKOFF = { first_ms = 5000, factor = 1 }
 
 dozor.behaviors.register("quitter", {
   init = function() return {} end,
-  handle_cast = function(reason)
-    if reason ~= "work" then dozor.exit(reason) end
+  handle_cast = function(reason, state)
+    state.hangs = reason == "hang in terminate"
+    if reason ~= "work" and not state.hangs then dozor.exit(reason) end
+  end,
+  terminate = function(_, state)
+    if state.hangs then dozor.sleep "infinity" end
   end,
 })
 
@@ -137,6 +141,20 @@ for _, kind in ipairs { { "start", "one_for_one" }, { "start_shared", "one_for_o
       test.equal(problems_of(name), { "child_flapping" .. subject })
     end)
   end
+
+  case("planned restarts are a problem only if the child keeps failing in them", { children = { quitter "a" } }, function(name)
+    local function restart_often(message)
+      for _ = 1, 6 do
+        cast(1, dozor.address(name, "a"), message)
+        S.restart_child(name, "a")
+      end
+    end
+
+    restart_often "work"
+    test.equal(problems_of(name), {})
+    restart_often "hang in terminate"
+    test.equal(problems_of(name), { "child_flapping/a" })
+  end)
 
   case("a flapping child does not hide other failures", { children = { quitter "a" }, restart_intensity = limit }, function(name)
     cast(5, dozor.address(name, "typo"))

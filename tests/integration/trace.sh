@@ -64,7 +64,7 @@ start_cluster() {
 local function tree(name, ...) return { name = name, strategy = "one_for_all", children = { ... } } end
 local function child(id, behavior) return { id = id, behavior = behavior } end
 return {
-  plugins = { "$plugin" }, host = { store = "store-$port" },
+  plugins = { "$plugin" }, host = { store = "store-$port", workers = 8 },
   nodes = {
     { id = "a@127.0.0.1:$port", supervisors = { tree("near", child("s1", "sensor"), child("m1", "meter")) } },
     { id = "b@127.0.0.1:$((port + 1))", supervisors = { tree("far", child("s2", "sensor"), child("c", "relay")) } },

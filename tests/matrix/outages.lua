@@ -190,6 +190,22 @@ local function define_commands(kind)
     test.equal(dozor.call(address("n", "room"), "get"), 1)
   end)
 
+  it("a trace goes on through an outage, and shows the late reply", function()
+    start_group()
+    local trace
+    dozor.spawn(function() trace = cluster.command("trace", "top/n/room") end)
+    dozor.sleep(1000)
+
+    during_outage(function()
+      dozor.sleep(LAPSE_MS)
+      dozor.spawn(function() dozor.call(address("n", "room"), "add", 60000) end, {}, { name = "patient" })
+      dozor.sleep(10000)
+    end)
+
+    cluster.wait_until(function() return trace end)
+    assert(trace.ok and trace.text:find 'call  "add"  from patient.*reply +2  after 1%d%d%d%d%.', trace.text)
+  end)
+
   it("kill works during an outage", function()
     local pid = start_group()
     during_outage(function()

@@ -204,8 +204,11 @@ function M.find(word, id)
   end, STORE_MS)
   for _, candidate in ipairs(candidates) do
     local entry = candidate.entry
-    local is_by_pid = entry and entry.child and candidate.id and entry.child.id ~= candidate.id
-    if entry and not is_by_pid and (id or exists(entry)) then found[#found + 1] = entry end
+    if entry and (id or exists(entry)) then
+      -- A supervisor also finds a child by its pid, but the entry's path is then wrong.
+      local is_by_pid = entry.child and candidate.id and entry.child.id ~= candidate.id
+      if not is_by_pid then found[#found + 1] = entry end
+    end
   end
   return found
 end

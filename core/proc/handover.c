@@ -615,7 +615,9 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
 
 void handover_request(struct thread *t, struct proc *p, struct msg *m)
 {
-    table_set_asked(p->slot, false); /* from here on, p->handover tells */
+    /* From here on, p->handover shows that the process is leaving, but "final" begins no handover. */
+    table_set_asked(p->slot, read_field_is(m->data, m->len, "mode", "final"));
+
     int err = take_request(t, p, m);
     if (err)
         proc_send_error(t, p->pid, m->from, m->ref, err, NULL);

@@ -37,7 +37,8 @@
  *
  *   "last"     `before_move` is the last turn, even if the process has started after the handover of its tree.
  *   "final"    The process gets no successor, so it handles what it has set aside. Any other request can say
- *              so with `is_final = true`.
+ *              so with `is_final = true`. This mode also shows that its tree is being stopped, which it
+ *              cannot otherwise see if its supervisor is on another node.
  * With `serves_names = true`, a busy process takes the calls to its names in every mode.
  *
  * With `limit_ms`, the handover cancels itself after that time, because the requester may have been killed or

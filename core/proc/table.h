@@ -52,7 +52,7 @@ struct slot {
     _Atomic uint32_t awaited;    /* the slot that the process has called or is pausing for, or 0 */
     /* A busy thread takes no message, so the senders note these two in the slot. */
     _Atomic uint8_t stopped; /* it has been sent a STOP before it was ending */
-    _Atomic uint8_t asked;   /* it has been sent a REQ_HAND_OVER, and has not taken that yet */
+    _Atomic uint8_t asked;   /* it has not yet taken a REQ_HAND_OVER, or the last one was "final" */
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;
     /* See work.h. Both are zero in a free slot. */

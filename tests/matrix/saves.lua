@@ -268,13 +268,27 @@ local function define(style, kind, parent)
       expect_loss(run(1, "stop", path(1)), 1)
     end)
 
-    if parent ~= "top" then
-      it("stop of a subtree fails if a child crashes before its own stop", function()
-        start(nil, nil, B)
+    local trees = parent == "top" and { { "top" }, { "top", nil, "one_for_all" } } or { { parent, B }, { parent, A }, { "top", A } }
+    for _, tree in ipairs(trees) do
+      local target, parent_node, strategy = unpack(tree, 1, 3)
+      local title = ("stop of %s (%s)"):format(target, parent_node or strategy or "one_for_one")
+
+      it(title .. " fails if a child crashes before its own stop", function()
+        start(strategy, nil, parent_node)
         test.expect_crash "a slow crash"
         dozor.cast(address(COUNT), "hang") -- is stopped first, and delays the others
         dozor.cast(address(1), "crash")
-        expect_loss(run(1, "stop", parent), 1)
+        expect_loss(run(1, "stop", target), 1)
+      end)
+
+      it(title .. " succeeds if all children save", function()
+        start(strategy, nil, parent_node)
+        run(0, "stop", target)
+      end)
+
+      it(title .. " misses no save with brutal_kill", function()
+        start(strategy, { shutdown_timeout_ms = "brutal_kill" }, parent_node)
+        run(0, "stop", target)
       end)
     end
 

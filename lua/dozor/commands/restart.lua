@@ -348,9 +348,22 @@ function M.restart(client)
   end)
 end
 
+--- Runs `stop`, after announcing it to the target's descendants.
+local function stop_announced(client, target, stop)
+  local supervisors = target.local_supervisors or { target.inner }
+  patiently(client, target.path, function()
+    tasks.each(supervisors, handover.announce_stop)
+    local ok, err = pcall(stop)
+    if ok then return end
+
+    tasks.each(supervisors, function(sup) handover.cancel { supervisor = sup } end)
+    error(err, 0)
+  end)
+end
+
 --- Stops a shared supervisor that has no record to mark as stopped. Every node forgets its spec.
 local function stop_everywhere(client, target)
-  patiently(client, target.path, function() supervisor.stop(paths.last(target.path)) end)
+  stop_announced(client, target, function() supervisor.stop(paths.last(target.path)) end)
   client.out("%s  stopped on all nodes\n", target.path)
   client.out "  it will start again when a node calls supervisor.start_shared, for example after a restart\n"
   print_messages(client, target)
@@ -362,7 +375,7 @@ function M.stop(client)
   local target = find.one(client.words[1], client.options.node)
   client.audit("stop", target.path)
   if target.local_supervisors then return stop_everywhere(client, target) end
-  patiently(client, target.path, function()
+  stop_announced(client, target, function()
     if target.child then
       shared_view.stop_child(target)
     elseif target.inner then

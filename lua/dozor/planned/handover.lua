@@ -234,6 +234,14 @@ function M.prepare_removal(supervisor)
   M.report(tree)
 end
 
+--- Tells a supervisor's descendants on all nodes that it is about to stop without a handover, so that a crash
+--- before their own stop counts as a missed save. The caller must then stop it, or `cancel`.
+---@param supervisor dozor.Pid
+function M.announce_stop(supervisor)
+  local tree = M.walk { supervisor = supervisor }
+  ask(tree, tree.members, "final", SERVE_MS)
+end
+
 --- Only runs `before_move`, and waits for its replies until the deadline. The children take all messages.
 ---@param handover dozor.planned.Handover
 function M.announce(handover)

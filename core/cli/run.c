@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -311,16 +312,32 @@ static void stop_host_after_delay(void *ctx)
     uv_timer_start(&run->delay, on_delay_passed, run->settings->shutdown_delay_ms, 0);
 }
 
-/* The launcher has closed its end of the pipe, either to request a stop or because it has exited. SIGALRM
- * terminates the program if the stop takes too long. */
+/* An error is ignored, because it means that the launcher no longer waits. */
+static void report_prepared(void *ctx)
+{
+    const struct run *run = ctx;
+    (void)send(run->settings->life_fd, "", 1, MSG_NOSIGNAL);
+}
+
+/* The launcher sends a byte before it stops the nodes that come before this one, and waits for a byte in reply.
+ * Its end of the pipe closes when it requests a stop, or exits. */
 static void on_launcher(uv_poll_t *poll, int status, int events)
 {
-    (void)status;
+    struct run *run = poll->data;
+    struct thread t;
+    char byte;
     (void)events;
+    if (status == 0 && read(run->settings->life_fd, &byte, 1) == 1) {
+        host_thread(&run->host->core, &t);
+        if (host_is_running(&run->host->core))
+            host_shutdown_prepare(&run->host->core.shutdown, &t, report_prepared, run);
+        return;
+    }
+
+    /* SIGALRM terminates the program if the stop takes too long. */
     uv_poll_stop(poll);
-    const struct run *run = poll->data;
     alarm((unsigned)(run->host->core.settings.shutdown_timeout_ms + LAUNCHER_SLACK_MS) / 1000);
-    stop_host(poll->data);
+    stop_host(run);
 }
 
 static void watch_launcher(struct run *run)

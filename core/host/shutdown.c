@@ -440,6 +440,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     if (!first)
         return false;
     log_debug(t->rt->log, "shutting down", NULL);
+    atomic_store(&t->rt->expects_stop, true);
     atomic_store(&t->rt->is_stopping, true);
     cluster_set_draining(s->cluster->cluster, t, true);
     thread_post_must(t, THREAD_SYSTEM, run_steps, s);
@@ -464,6 +465,39 @@ bool host_shutdown_abort(struct host_shutdown *s, struct thread *t)
     if (!is_over)
         thread_post_must(t, THREAD_SYSTEM, abort_steps, s);
     return !is_over;
+}
+
+/* --- preparing --- */
+
+static void on_prepared(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+{
+    struct host_shutdown *s = ctx;
+    (void)t, (void)err, (void)data, (void)len;
+    s->prepared(s->prepared_ctx);
+}
+
+static void request_saves(struct thread *t, void *arg)
+{
+    struct host_shutdown *s = arg;
+    uint64_t timeout_ms = s->timeout_ms * SHUTDOWN_PREPARE_PERCENT / 100;
+    struct build b = BUILD_EMPTY;
+    build_map(&b, 1);
+    build_kint(&b, "save_within_ms", (int64_t)timeout_ms);
+    struct msg *m = msg_from_build(MSG_CALL, &b);
+
+    /* A shutdown that has begun saves by itself. */
+    bool can_send = m && !host_shutdown_begun(s) && s->find_handover(s->ctx, &m->to) == OK;
+    if (!can_send || requests_send(s->requests, t, &m, timeout_ms, on_prepared, s) != OK)
+        s->prepared(s->prepared_ctx);
+    msg_free(m);
+}
+
+void host_shutdown_prepare(struct host_shutdown *s, struct thread *t, void (*prepared)(void *ctx), void *ctx)
+{
+    s->prepared = prepared;
+    s->prepared_ctx = ctx;
+    atomic_store(&t->rt->expects_stop, true);
+    thread_post_must(t, THREAD_SYSTEM, request_saves, s);
 }
 
 /* --- automatic shutdown --- */

@@ -1,8 +1,8 @@
 /* shutdown.h - the graceful shutdown of a host, in the steps of enum shutdown_step. Also decides when a host
  * whose script has returned stops by itself.
  * Owns:    the list of hooks and the list of processes being stopped.
- * Threads: host_shutdown_begin, _abort, _begun, _add_hook and _look on any thread; the steps run on the system
- *          thread.
+ * Threads: host_shutdown_prepare, _begin, _abort, _begun, _add_hook and _look on any thread; the steps run on
+ *          the system thread.
  * Fails:   never. A step that exceeds its share of `timeout_ms` is logged and abandoned. */
 #ifndef HOST_SHUTDOWN_H
 #define HOST_SHUTDOWN_H
@@ -20,6 +20,8 @@
 #define SHUTDOWN_PROCESS_MS 5000u
 #define SHUTDOWN_KILL_MS    1000u
 #define SHUTDOWN_HOOKS_MAX  1024u
+/* The time for host_shutdown_prepare, relative to the shutdown's. lua/dozor/cli/up.lua waits a little longer. */
+#define SHUTDOWN_PREPARE_PERCENT 20u
 /* If the host is still running this long after the script has returned, the reason is logged. */
 #define SHUTDOWN_WONDER_MS 1000u
 
@@ -72,6 +74,8 @@ struct host_shutdown {
     bool keep;
     /* Set by any thread if the shutdown will begin after a delay. Only makes /readyz fail. */
     atomic_bool is_announced;
+    void (*prepared)(void *ctx); /* see host_shutdown_prepare */
+    void *prepared_ctx;
 
     pthread_mutex_t lock;
     bool begun;                  /* guarded by `lock` */
@@ -100,6 +104,10 @@ struct host_shutdown {
 /* The caller must first set the members that precede `lock`. */
 void host_shutdown_init(struct host_shutdown *s);
 void host_shutdown_fini(struct host_shutdown *s);
+/* Prepares for a shutdown that will follow those of other nodes, whose processes this node's children may need.
+ * The children with live state save it, now and after each further call, and their own timers no longer fire.
+ * Calls `prepared` on the system thread when they have saved, or their time is up. Call it at most once. */
+void host_shutdown_prepare(struct host_shutdown *s, struct thread *t, void (*prepared)(void *ctx), void *ctx);
 /* Begins the shutdown, or returns false if it has already begun. The host exits with the first code that is
  * not 0, so an error during a shutdown replaces 0. */
 bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_code);

@@ -152,7 +152,7 @@ static void note_turn_ended(struct thread *t, struct proc *p)
         msg_free(calls_remove(&p->calls, p->pid, h->callback_ref));
 
     bool was_call = h->call_turn != 0 && p->handled == h->call_turn;
-    if (!was_call || h->has_last_turn || !atomic_load(&t->rt->is_stopping))
+    if (!was_call || h->has_last_turn || !atomic_load(&t->rt->expects_stop))
         return;
     if (handover_has_live_state(p) && !awaits_callback(p)) {
         queue_callback(t, p, false);

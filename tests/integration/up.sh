@@ -116,6 +116,79 @@ LUA
   none_left || fail "processes were left behind"
 }
 
+# The rooms on b get one more call while a stops, and then crash, as they would in a call to a process of a.
+ctrl_c_saves_live_state_before_the_first_node_stops() {
+  local port expected
+  port="$(free_port 2)"
+  write behaviors/checkpointed.lua <<'LUA'
+local M = { durable = { "count" }, checkpoint_ms = 3600000 }
+function M.init() return { count = 0 } end
+function M.handle_call(n, state)
+  state.count = state.count + n
+  return state.count
+end
+return M
+LUA
+  write behaviors/moving.lua <<'LUA'
+local M = { durable = { "saved" } }
+function M.init() return { saved = 0, count = 0 } end
+function M.restored(state) state.count = state.saved end
+function M.before_move(state) state.saved = state.count end
+function M.handle_call(n, state)
+  state.count = state.count + n
+  return state.count
+end
+return M
+LUA
+  write up.lua <<LUA
+local b = "b@127.0.0.1:$((port + 1))"
+local function rooms(name)
+  local children = {}
+  for _, id in ipairs { "checkpointed", "moving" } do
+    table.insert(children, { id = id, behavior = id, node_selector = { node = b } })
+  end
+  return { name = name, children = children }
+end
+return {
+  nodes = { { id = "a@127.0.0.1:$port", script = "main.lua" }, { id = b } },
+  supervisors = { rooms "ordinary" },
+  shared_supervisors = { rooms "shared" },
+  host = { store = "store-$port", workers = 8, shutdown_timeout_ms = 3600000 },
+}
+LUA
+  write behaviors/visitor.lua <<'LUA'
+local dozor = require "dozor"
+local function call_rooms(message)
+  local replies = {}
+  for _, path in ipairs { "ordinary/checkpointed", "ordinary/moving", "shared/checkpointed", "shared/moving" } do
+    table.insert(replies, (select(2, pcall(dozor.call, "<@" .. path .. ">", message, 60000))))
+  end
+  return replies
+end
+local M = { init = function() return {} end, handle_call = call_rooms }
+function M.terminate()
+  call_rooms(10)
+  call_rooms "not a number"
+end
+return M
+LUA
+  write main.lua <<'LUA'
+local dozor = require "dozor"
+io.stdout:setvbuf "line"
+dozor.supervisor.start { children = { { id = "v", name = "visitor", behavior = "visitor", shutdown_timeout_ms = 60000 } } }
+print("counts", unpack(dozor.call("visitor", 1, "infinity")))
+LUA
+
+  for expected in 1 12; do
+    start up "$dozor" up "$work/up.lua"
+    wait_until says up "[a] counts" || fail "it did not start"
+    kill -INT "$started"
+    wait "$started" || fail "exit code $?"
+    expect up "counts	$expected	$expected	$expected	$expected"
+    expect up "attempt to perform arithmetic"
+  done
+}
+
 every_node_stops_gracefully_when_the_launcher_is_killed() {
   config true
   write main.lua <<LUA
@@ -378,4 +451,5 @@ run_tests \
   a_node_that_leaves_does_not_log_its_peers_as_lost \
   a_node_that_dies_is_reported_and_started_again \
   ctrl_c_stops_all_nodes_gracefully \
+  ctrl_c_saves_live_state_before_the_first_node_stops \
   every_node_stops_gracefully_when_the_launcher_is_killed

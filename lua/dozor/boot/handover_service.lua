@@ -1,7 +1,7 @@
 --- handover_service.lua - the process "@handover", which runs handovers for the core, because the system
 --- thread runs no Lua. The host starts it on first use. A supervisor calls it on its own node before a
 --- restart or an update, and on a node that leaves before it evicts the children there. A host that shuts
---- down calls it before it stops each root supervisor.
+--- down calls it before it stops each root supervisor, and one that expects a shutdown to save live state.
 
 local core = require "dozor.core"
 local coordinator = require "dozor.routing.coordinator"
@@ -41,8 +41,14 @@ local function serve_supervisor(request)
   handover.report(handover.prepare(request))
 end
 
+local function dispatch(request)
+  if request.save_within_ms then return handover.save_node(core.now() + request.save_within_ms, true) end
+  if request.time_left_ms then return serve_shutdown(request) end
+  serve_supervisor(request)
+end
+
 local function serve(call)
-  local ok, err = pcall(call.message.time_left_ms and serve_shutdown or serve_supervisor, call.message)
+  local ok, err = pcall(dispatch, call.message)
   process.reply(call.from, true) -- the caller must go on in any case
   if not ok then error(err, 0) end
 end

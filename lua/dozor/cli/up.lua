@@ -21,6 +21,7 @@ local RESTART_MS, RESTART_MAX_MS = 200, 10000 -- the restart delay doubles while
 local YOUNG_MS = 5000
 local LINE_BYTES = 1024 * 1024 -- a longer line is split
 local READER_MS = 1000 -- after a signal, how long to wait for our remaining output to be read
+local PREPARE_FRACTION = 0.25 -- of a node's `stop_ms`; more than in core/host/shutdown.h
 local RETRY_MS = 10
 local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- the same values as in core/cli/signals.h
 local PIPE_BYTES = 4096 -- a writable pipe accepts this many bytes without blocking
@@ -33,7 +34,7 @@ local FAILED, INTERRUPTED, SIGHUP, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 13, 1, 2
 ---@field stop_ms integer the node is killed if it takes longer to stop
 ---@field evaluator? any a luv process handle, while the config is being evaluated for a restart
 ---@field process? any a luv process handle, while the node is running
----@field timer any a luv timer for the restart delay, the evaluation or the stop timeout
+---@field timer any a luv timer for the restart delay, or the time limit of an evaluation, a save or a stop
 ---@field streams? table[] the node's stdout and stderr
 ---@field delay_ms? integer
 
@@ -296,24 +297,49 @@ local function close_all()
   deadline:unref()
 end
 
---- Stops the nodes one after another. Called again each time a node has exited.
+--- Has a node save its live state, and then calls `stop_all`. Its children would otherwise lose that state if
+--- they crashed in a call to a node that has stopped before theirs.
+local function prepare_stop(node)
+  local function finish()
+    node.life:read_stop()
+    node.timer:stop()
+    stop_all()
+  end
+  node.timer:start(math.ceil(PREPARE_FRACTION * node.stop_ms), 0, finish)
+  node.life:read_start(finish)
+  node.life:try_write "\0"
+end
+
+local function stop(node)
+  request_stop(node)
+  node.timer:start(node.stop_ms, 0, function()
+    print_error("node %s did not stop in time and was killed", node.id)
+    node.process:kill "sigkill"
+  end)
+end
+
+--- Stops the nodes one after another, so that a supervisor on the first stops its remote children in order.
+--- Called again each time a node has saved its state or exited.
 function stop_all()
-  stopping = true
+  local running = {}
   for _, node in ipairs(nodes) do
+    if node.process then table.insert(running, node) end
     if not node.process then node.timer:stop() end
     if node.evaluator then node.evaluator:kill "sigkill" end
   end
-  for _, node in ipairs(nodes) do
-    if node.process then
-      if node.timer:is_active() then return end -- this node is already stopping
-      request_stop(node)
-      node.timer:start(node.stop_ms, 0, function()
-        print_error("node %s did not stop in time and was killed", node.id)
-        node.process:kill "sigkill"
-      end)
-      return
+
+  if not stopping then
+    stopping = true
+    for i = 2, #running do
+      prepare_stop(running[i])
     end
   end
+
+  for _, node in ipairs(running) do
+    if node.timer:is_active() then return end -- this node is still saving or stopping
+  end
+  if running[1] then return stop(running[1]) end
+
   if not handles.closed then
     handles.closed = true
     close_all()

@@ -56,7 +56,7 @@ end
 --- On a stopping node, the next handler may wait for a child that has gone, and never finish. Only a backlog
 --- of casts shares a save there, because it would otherwise outlast the stop.
 local function must_save_for_shutdown(activation)
-  if not core.is_stopping() then return false end
+  if not core.expects_stop() then return false end
   local has_replied = core.handled_from() or activation.turn and activation.turn.has_replied
   return has_replied or not core.has_mail()
 end

@@ -105,7 +105,8 @@ struct host_shutdown {
 void host_shutdown_init(struct host_shutdown *s);
 void host_shutdown_fini(struct host_shutdown *s);
 /* Prepares for a shutdown that will follow those of other nodes, whose processes this node's children may need.
- * The children with live state save it, now and after each further call, and their own timers no longer fire.
+ * The children with live state save it, now and after each further call. Their timers go on, because the other
+ * nodes' children may be waiting for them.
  * Calls `prepared` on the system thread when they have saved, or their time is up. Call it at most once. */
 void host_shutdown_prepare(struct host_shutdown *s, struct thread *t, void (*prepared)(void *ctx), void *ctx);
 /* Begins the shutdown, or returns false if it has already begun. The host exits with the first code that is

@@ -42,7 +42,7 @@ local function serve_supervisor(request)
 end
 
 local function dispatch(request)
-  if request.save_within_ms then return handover.save_node(core.now() + request.save_within_ms, true) end
+  if request.save_within_ms then return handover.save_node(core.now() + request.save_within_ms, false) end
   if request.time_left_ms then return serve_shutdown(request) end
   serve_supervisor(request)
 end

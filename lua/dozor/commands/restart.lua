@@ -73,17 +73,27 @@ function M.check_node(sup, id, node)
   request.call(sup, request.RESTART_CHILD, { id = id, node = node, dry_run = true })
 end
 
+--- Returns the children that stop with the target, without its siblings.
+---@param target dozor.inspect.Target
+---@return dozor.planned.Handover[]
+local function stops_of(target)
+  if target.child and not target.local_supervisors then
+    return { { supervisor = target.sup, ids = { target.child.id } } }
+  end
+
+  local stops = {}
+  for i, sup in ipairs(target.local_supervisors or { target.inner }) do
+    stops[i] = { supervisor = sup }
+  end
+  return stops
+end
+
 --- Refuses a restart or a move of the target that would stop a durable process during an outage.
 ---@param target dozor.inspect.Target
 function M.refuse_in_outage(target)
-  local stops = {}
-  if target.local_supervisors or not target.child then
-    for i, sup in ipairs(target.local_supervisors or { target.inner }) do
-      stops[i] = { supervisor = sup }
-    end
-  elseif target.unit or not M.RESTARTS_SIBLINGS[supervisor.stats(target.sup).strategy] then
-    stops[1] = { supervisor = target.sup, ids = { target.child.id } }
-  else
+  local stops = stops_of(target)
+  local has_siblings = target.child and not (target.unit or target.local_supervisors)
+  if has_siblings and M.RESTARTS_SIBLINGS[supervisor.stats(target.sup).strategy] then
     stops[1] = outage.with_siblings(target.sup, function(child) return child.id == target.child.id end)
   end
   outage.refuse_durable(stops)
@@ -350,13 +360,13 @@ end
 
 --- Runs `stop`, after announcing it to the target's descendants.
 local function stop_announced(client, target, stop)
-  local supervisors = target.local_supervisors or { target.inner }
+  local stops = target.inner and stops_of(target) or {}
   patiently(client, target.path, function()
-    tasks.each(supervisors, handover.announce_stop)
+    tasks.each(stops, handover.announce_stop)
     local ok, err = pcall(stop)
     if ok then return end
 
-    tasks.each(supervisors, function(sup) handover.cancel { supervisor = sup } end)
+    tasks.each(stops, handover.cancel)
     error(err, 0)
   end)
 end

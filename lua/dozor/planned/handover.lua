@@ -234,11 +234,11 @@ function M.prepare_removal(supervisor)
   M.report(tree)
 end
 
---- Tells a supervisor's descendants on all nodes that it is about to stop without a handover, so that a crash
---- before their own stop counts as a missed save. The caller must then stop it, or `cancel`.
----@param supervisor dozor.Pid
-function M.announce_stop(supervisor)
-  local tree = M.walk { supervisor = supervisor }
+--- Tells the processes on all nodes that their tree is about to stop without a handover, so that a crash
+--- before their own stop counts as a missed save. The caller must then stop them, or `cancel`.
+---@param stop dozor.planned.Handover
+function M.announce_stop(stop)
+  local tree = M.walk { supervisor = stop.supervisor, ids = stop.ids, is_brief = true } -- omits `brutal_kill`
   ask(tree, tree.members, "final", SERVE_MS)
 end
 

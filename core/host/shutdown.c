@@ -253,6 +253,12 @@ static void stop_supervisor(struct host_shutdown *s, struct thread *t)
 
 static void kill_supervisors(struct host_shutdown *s, struct thread *t)
 {
+    /* Mark all processes as stopped, so that those whose turn has not come report their missed saves. */
+    uint32_t index = 0;
+    struct pid pid;
+    while (table_next(&t->rt->table, &index, &pid))
+        table_set_stopped(table_slot(&t->rt->table, pid.slot));
+
     list_supervisors(s);
     for (size_t i = 0; i < s->pid_count; i++)
         kill_process(t, s->pids[i]);

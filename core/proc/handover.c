@@ -371,8 +371,9 @@ static bool is_leaving(const struct rt *rt, const struct proc *p)
 
 bool handover_is_cut_short(const struct rt *rt, const struct proc *p)
 {
-    return handover_has_live_state(p) &&
-           (exits_with(p, "killed") ? is_killed_by_timeout(p) : is_leaving(rt, p));
+    if (exits_with(p, "killed"))
+        return handover_has_live_state(p) && is_killed_by_timeout(p);
+    return (p->flags & PROC_NO_TERMINATE) && handover_has_live_state(p) && is_leaving(rt, p);
 }
 
 /* True if the exit that is beginning loses live state that the handover was meant to save. */
@@ -462,6 +463,7 @@ struct mailbox *handover_aside(const struct proc *p)
     return &p->handover->aside;
 }
 
+/* `request` may be NULL. */
 static int begin(struct thread *t, struct proc *p, const struct msg *request)
 {
     struct handover *h = mem_zalloc(1, sizeof *h);
@@ -472,7 +474,7 @@ static int begin(struct thread *t, struct proc *p, const struct msg *request)
     }
 
     int64_t backlog_ms;
-    if (read_find_int(request->data, request->len, "backlog_ms", &backlog_ms) && backlog_ms > 0)
+    if (request && read_find_int(request->data, request->len, "backlog_ms", &backlog_ms) && backlog_ms > 0)
         h->backlog_end_ms = env_now_ms(t->rt->env) + (uint64_t)backlog_ms;
 
     marker->operation = REQ_HAND_OVER;
@@ -559,6 +561,14 @@ static int take_save_request(struct thread *t, struct proc *p, const struct msg 
     h->holds_timers |= read_field_is_true(m->data, m->len, "holds_timers");
     h->saver = (struct ref){m->from, m->ref};
     return OK;
+}
+
+void handover_note_late_start(struct thread *t, struct proc *p)
+{
+    if (!handover_has_live_state(p) || p->handover || (p->flags & PROC_EXITING))
+        return;
+    if (begin(t, p, NULL))
+        warn(t, p, "out of memory: a child on a stopping node will not save its state after each call");
 }
 
 static int take_request(struct thread *t, struct proc *p, const struct msg *m)

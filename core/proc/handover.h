@@ -16,7 +16,7 @@
  *
  * A child has *live state* if only that call or a checkpoint saves it. If it exits during a handover, and another
  * turn has finished since that call, it has *missed its last save*. That is logged, and reported to the event hub.
- * So has one that is ended before it could take such a request, or that crashes while its tree is being stopped.
+ * So has one that is ended before it could take such a request, or that crashes while its tree or node stops.
  * A `terminate` that knows better may change proc.misses_save, also in a stop without a handover.
  * On a stopping node, `before_move` also runs after each further call to such a child.
  *
@@ -51,6 +51,8 @@
 
 /* Handles REQ_HAND_OVER. Takes ownership of the message. */
 void handover_request(struct thread *t, struct proc *p, struct msg *m);
+/* Call when a process has started on a node that expects its stop. It has missed the mode "save", and begins it now. */
+void handover_note_late_start(struct thread *t, struct proc *p);
 /* Call between two turns of a process that has ROLE_LEAVING, before reading its mailbox. Afterwards the
  * mailbox is empty, or begins with a message that the process must handle. */
 void handover_sift(struct thread *t, struct proc *p);
@@ -66,7 +68,8 @@ uint64_t handover_note_stop(struct thread *t, struct proc *p, uint64_t patience_
 /* Call before a STOP interrupts a process that has ROLE_LEAVING. Logs what it loses. */
 void handover_note_interrupt(struct thread *t, struct proc *p);
 bool handover_has_live_state(const struct proc *p);
-/* For an exit without `terminate`: true if it prevents the save of a handover or a stop that has been requested. */
+/* True if the exit that is beginning is a kill or has no `terminate`, and so prevents the save of a requested
+ * handover or stop. */
 bool handover_is_cut_short(const struct rt *rt, const struct proc *p);
 /* Call for a process with proc.misses_save, before its exit is announced. */
 void handover_report_missed_save(struct thread *t, const struct proc *p);

@@ -116,7 +116,7 @@ LUA
   none_left || fail "processes were left behind"
 }
 
-# The rooms on b get one more call while a stops, and then crash, as they would in a call to a process of a.
+# The rooms on b get further calls while a stops, and then crash, as they would in a call to a process of a.
 ctrl_c_saves_live_state_before_the_first_node_stops() {
   local port expected
   port="$(free_port 2)"
@@ -147,7 +147,7 @@ local function rooms(name)
   for _, id in ipairs { "checkpointed", "moving" } do
     table.insert(children, { id = id, behavior = id, node_selector = { node = b } })
   end
-  return { name = name, children = children }
+  return { name = name, children = children, restart_intensity = { max_restarts = 10 } }
 end
 return {
   nodes = { { id = "a@127.0.0.1:$port", script = "main.lua" }, { id = b } },
@@ -167,8 +167,10 @@ local function call_rooms(message)
 end
 local M = { init = function() return {} end, handle_call = call_rooms }
 function M.terminate()
-  call_rooms(10)
-  call_rooms "not a number"
+  for _ = 1, 2 do -- the second time, their processes have started during the stop
+    call_rooms(5)
+    call_rooms "not a number"
+  end
 end
 return M
 LUA

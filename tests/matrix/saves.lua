@@ -94,13 +94,14 @@ local function define(style, kind, parent)
   end
 
   --- Starts the rooms on B. Each has answered one call, and has not saved it.
-  local function start(strategy, fields, parent_node)
+  local function start(strategy, fields, parent_node, parent_timeout)
     install "old"
     run(0, "reload") -- the first node keeps its code from one test to the next
     cluster.write("preferred", B)
     cluster.start(B)
     local top = spec(strategy, fields)
     if parent_node then top.children[1].node_selector = { node = parent_node } end
+    if parent_timeout then top.children[1].shutdown_timeout_ms = parent_timeout end
     S[kind](top)
     cluster.start(C)
     dozor.sleep(1000) -- the new node connects to B and gets its lease
@@ -209,6 +210,17 @@ local function define(style, kind, parent)
     test.equal(count_of(ask_all "get", 1), COUNT - 1)
   end)
 
+  it("a stopping node that runs out of time logs every child that has lost state", function()
+    start("one_for_all", { shutdown_timeout_ms = 60000 }, parent ~= "top" and B or nil)
+    for i = 1, COUNT do
+      dozor.cast(address(i), "hang")
+    end
+    local log = cluster.bounce({ B }).text
+    for i = 1, COUNT do
+      expect_text(log, "has lost its unsaved state child=" .. path(i))
+    end
+  end)
+
   --- Starts the child that the rooms call in each tick. It can run only on B and C.
   local function start_board()
     local where = { where = { role = "work" } }
@@ -288,6 +300,13 @@ local function define(style, kind, parent)
 
       it(title .. " misses no save with brutal_kill", function()
         start(strategy, { shutdown_timeout_ms = "brutal_kill" }, parent_node)
+        run(0, "stop", target)
+      end)
+    end
+
+    for _, target in ipairs(parent ~= "top" and { "top", parent } or {}) do
+      it(("stop of %s misses no save below a supervisor with brutal_kill"):format(target), function()
+        start(nil, nil, A, "brutal_kill")
         run(0, "stop", target)
       end)
     end

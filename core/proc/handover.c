@@ -371,9 +371,11 @@ static bool is_leaving(const struct rt *rt, const struct proc *p)
 
 bool handover_is_cut_short(const struct rt *rt, const struct proc *p)
 {
+    if (!handover_has_live_state(p))
+        return false;
     if (exits_with(p, "killed"))
-        return handover_has_live_state(p) && is_killed_by_timeout(p);
-    return (p->flags & PROC_NO_TERMINATE) && handover_has_live_state(p) && is_leaving(rt, p);
+        return is_killed_by_timeout(p);
+    return (p->flags & PROC_NO_TERMINATE) && is_leaving(rt, p);
 }
 
 /* True if the exit that is beginning loses live state that the handover was meant to save. */

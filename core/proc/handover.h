@@ -16,7 +16,7 @@
  *
  * A child has *live state* if only that call or a checkpoint saves it. If it exits during a handover, and another
  * turn has finished since that call, it has *missed its last save*. That is logged, and reported to the event hub.
- * So has one that is ended before it could take such a request, or that crashes while its tree or node stops.
+ * So has one that is ended before it could take such a request, or that crashes while its tree is being stopped.
  * A `terminate` that knows better may change proc.misses_save, also in a stop without a handover.
  * On a stopping node, `before_move` also runs after each further call to such a child.
  *
@@ -51,7 +51,7 @@
 
 /* Handles REQ_HAND_OVER. Takes ownership of the message. */
 void handover_request(struct thread *t, struct proc *p, struct msg *m);
-/* Call when a process has started on a node that expects its stop. It has missed the mode "save", and begins it now. */
+/* Call when a process has started on a node that expects its stop. It begins the mode "save" now. */
 void handover_note_late_start(struct thread *t, struct proc *p);
 /* Call between two turns of a process that has ROLE_LEAVING, before reading its mailbox. Afterwards the
  * mailbox is empty, or begins with a message that the process must handle. */

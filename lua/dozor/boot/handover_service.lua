@@ -1,7 +1,7 @@
 --- handover_service.lua - the process "@handover", which runs handovers for the core, because the system
 --- thread runs no Lua. The host starts it on first use. A supervisor calls it on its own node before a
 --- restart or an update, and on a node that leaves before it evicts the children there. A host that shuts
---- down calls it before it stops each root supervisor, and one that expects a shutdown to save live state.
+--- down calls it before it stops each root supervisor. A host that expects a shutdown has it save live state.
 
 local core = require "dozor.core"
 local coordinator = require "dozor.routing.coordinator"

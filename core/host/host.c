@@ -227,7 +227,7 @@ static void on_service_failed(struct host *host, struct thread *t, const struct 
         snprintf(text, sizeof text, "stopping, because the essential process %s has failed: %s", name, cause);
         if (host_shutdown_abort(&host->shutdown, t))
             host_log_failure(host, text, "");
-    } else if (!atomic_load(&host->rt.is_stopping) &&
+    } else if (!rt_is_stopping(&host->rt) &&
                !read_field_is(reason->data, reason->len, "code",
                               "store_unavailable")) { /* the store logs that itself */
         log_error(host->rt.log, "an internal process has failed and will be restarted", "process", name,
@@ -843,14 +843,14 @@ static int start_resident(struct resident *r, struct thread *t);
 
 static void check_restart(struct thread *t, int err)
 {
-    if (err && !atomic_load(&t->rt->is_stopping))
+    if (err && !rt_is_stopping(t->rt))
         log_error(t->rt->log, "cannot restart an internal process", "cause", err_text(err), NULL);
 }
 
 static void restart_resident(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     (void)err, (void)data, (void)len;
-    if (!atomic_load(&t->rt->is_stopping))
+    if (!rt_is_stopping(t->rt))
         check_restart(t, start_resident(ctx, t));
 }
 

@@ -446,8 +446,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     if (!first)
         return false;
     log_debug(t->rt->log, "shutting down", NULL);
-    atomic_store(&t->rt->expects_stop, true);
-    atomic_store(&t->rt->is_stopping, true);
+    atomic_store(&t->rt->phase, RT_STOPPING);
     cluster_set_draining(s->cluster->cluster, t, true);
     thread_post_must(t, THREAD_SYSTEM, run_steps, s);
     return true;
@@ -502,7 +501,9 @@ void host_shutdown_prepare(struct host_shutdown *s, struct thread *t, void (*pre
 {
     s->prepared = prepared;
     s->prepared_ctx = ctx;
-    atomic_store(&t->rt->expects_stop, true);
+
+    enum rt_phase expected = RT_RUNNING; /* the shutdown may have begun already */
+    atomic_compare_exchange_strong(&t->rt->phase, &expected, RT_STOP_EXPECTED);
     thread_post_must(t, THREAD_SYSTEM, request_saves, s);
 }
 

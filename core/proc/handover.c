@@ -152,7 +152,7 @@ static void note_turn_ended(struct thread *t, struct proc *p)
         msg_free(calls_remove(&p->calls, p->pid, h->callback_ref));
 
     bool was_call = h->call_turn != 0 && p->handled == h->call_turn;
-    if (!was_call || h->has_last_turn || !atomic_load(&t->rt->expects_stop))
+    if (!was_call || h->has_last_turn || !rt_expects_stop(t->rt))
         return;
     if (handover_has_live_state(p) && !awaits_callback(p)) {
         queue_callback(t, p, false);
@@ -191,7 +191,7 @@ static bool is_from_group(const struct rt *rt, const struct handover *h, const s
 
 static bool names_wait(const struct rt *rt, const struct handover *h)
 {
-    return !h->is_final && !atomic_load(&rt->is_stopping);
+    return !h->is_final && !rt_is_stopping(rt);
 }
 
 /* A cast to a name is not left to the successor, because it would be lost if that ran on another node. */

@@ -716,7 +716,7 @@ static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m,
 static bool is_cluster_stopping(const struct supervisor *s)
 {
     struct selector_query q = {.excluded = SUP_NO_NODE};
-    if (!atomic_load(&s->driver->rt->is_stopping))
+    if (!rt_is_stopping(s->driver->rt))
         return false;
 
     q.count = s->driver->nodes.get(&s->driver->nodes, &q.nodes);

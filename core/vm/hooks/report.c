@@ -259,7 +259,7 @@ static void report_error(struct vm *vm, struct proc *p, struct failure f, bool m
 {
     /* While the host is shutting down, errors caused by other processes stopping are expected. They are
      * reported only if they occur in `terminate`. */
-    if (atomic_load(&vm->shared->rt->is_stopping) && !(p->flags & PROC_TERMINATING) &&
+    if (rt_is_stopping(vm->shared->rt) && !(p->flags & PROC_TERMINATING) &&
         term_is_by_shutdown(f.reason->data, f.reason->len))
         return;
     if (may_log && !pid_eq(p->pid, vm->script) && admit(vm, p->kind_state ? p->kind_state : &vm->plain))

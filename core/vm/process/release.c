@@ -91,7 +91,7 @@ bool release_is_done(struct vm *vm, const struct proc *p)
         return true;
 
     const struct rt *rt = vm->shared->rt;
-    bool is_closing = !vm->note_owner || atomic_load_explicit(&rt->is_stopping, memory_order_relaxed);
+    bool is_closing = !vm->note_owner || rt_is_stopping(rt);
     bool is_collected = state >= OWNER_COLLECTING && vm->collections >= state - OWNER_COLLECTING;
     if (!is_closing && !is_collected && p->exit_how != EXIT_IDLE) {
         const struct msg *stop = calls_find_kind(&p->calls, MSG_STOP);

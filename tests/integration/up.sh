@@ -191,6 +191,54 @@ LUA
   done
 }
 
+ctrl_c_keeps_the_timers_of_later_nodes_running() {
+  local port
+  port="$(free_port 2)"
+  write behaviors/ticker.lua <<'LUA'
+local dozor = require "dozor"
+local M = { durable = { "ticks" }, checkpoint_ms = 3600000 }
+function M.init()
+  dozor.send_interval(10, "tick")
+  return { ticks = 0 }
+end
+function M.handle_call(pid, state)
+  state.listener = pid
+  return true
+end
+function M.handle_info(_, state)
+  state.ticks = state.ticks + 1
+  if state.listener then dozor.send(state.listener, "tick") end
+end
+return M
+LUA
+  write up.lua <<LUA
+local b = "b@127.0.0.1:$((port + 1))"
+return {
+  nodes = { { id = "a@127.0.0.1:$port", script = "main.lua" }, { id = b } },
+  shared_supervisors = { { name = "far", children = { { id = "ticker", behavior = "ticker", node_selector = { node = b } } } } },
+  host = { store = "store-$port", shutdown_timeout_ms = 3600000 },
+}
+LUA
+  write main.lua <<'LUA'
+local dozor = require "dozor"
+io.stdout:setvbuf "line"
+local function await_tick()
+  dozor.call("<@far/ticker>", dozor.self(), 30000)
+  print("received", dozor.receive(30000))
+end
+local listener = { init = function() return {} end, terminate = await_tick }
+dozor.supervisor.start { children = { { id = "l", behavior = listener, shutdown_timeout_ms = 90000 } } }
+dozor.call("<@far/ticker>", false, 60000)
+print "ticking"
+LUA
+
+  start up "$dozor" up "$work/up.lua"
+  wait_until says up "[a] ticking" || fail "it did not start"
+  kill -INT "$started"
+  wait "$started" || fail "exit code $?"
+  expect up "received	tick"
+}
+
 every_node_stops_gracefully_when_the_launcher_is_killed() {
   config true
   write main.lua <<LUA
@@ -454,4 +502,5 @@ run_tests \
   a_node_that_dies_is_reported_and_started_again \
   ctrl_c_stops_all_nodes_gracefully \
   ctrl_c_saves_live_state_before_the_first_node_stops \
+  ctrl_c_keeps_the_timers_of_later_nodes_running \
   every_node_stops_gracefully_when_the_launcher_is_killed

@@ -122,6 +122,7 @@ const struct cli_command cli_up = {
         "name. Ctrl-C stops the nodes gracefully. If the first node has a script or runs the config's\n"
         "`supervisors`, the cluster stops when that node exits and is not restarted, with its exit code.\n"
         "Otherwise the command ends when all nodes have, with the exit code of the first one that failed.\n"
+        "It also fails if a node does not stop in time and has to be killed.\n"
         "With --node or DOZOR_NODE, runs only that node, as `dozor run` would. An option that is not given\n"
         "is then read from its environment variable, such as DOZOR_STORE, and both override the config.\n"
         "The options from --listen to --shutdown-delay-ms require --node.",

@@ -116,6 +116,37 @@ LUA
   none_left || fail "processes were left behind"
 }
 
+a_node_that_is_killed_during_the_stop_fails_the_command() {
+  local port code=0
+  port="$(free_port 2)"
+  write up.lua <<LUA
+return { nodes = { { id = "a@127.0.0.1:$port", script = "a.lua" }, { id = "b@127.0.0.1:$((port + 1))", script = "b.lua" } } }
+LUA
+  local prelude='local dozor, uv = require "dozor", require("dozor").uv io.stdout:setvbuf "line"'
+
+  # After Ctrl-C, b dies in its stop.
+  write a.lua <<<"$prelude print 'ready'"
+  write b.lua <<<"$prelude dozor.on_shutdown(function() uv.kill(uv.os_getpid(), 'sigkill') end) print 'ready'"
+  start up "$dozor" up "$work/up.lua"
+  wait_until says up "[a] ready" && wait_until says up "[b] ready" || fail "it did not start"
+  kill -INT "$started"
+  wait "$started" || code=$?
+  [ "$code" -eq 137 ] || fail "exit code $code"
+
+  # The first node ends the cluster while b is frozen.
+  write a.lua <<LUA
+$prelude
+local wait_until = require("support.wait").wait_until
+wait_until(function() return dozor.global.whereis "b" end)
+dozor.send(dozor.global.whereis "b", dozor.self())
+uv.kill(dozor.receive(), "sigstop")
+dozor.shutdown(0)
+LUA
+  write b.lua <<<"$prelude dozor.global.register('b', dozor.self()) dozor.send(dozor.receive(), uv.os_getpid())"
+  run 137 "$dozor" up --shutdown-timeout-ms 1000 "$work/up.lua"
+  expect err "did not stop in time and was killed"
+}
+
 # The rooms on b get further calls while a stops, and then crash, as they would in a call to a process of a.
 ctrl_c_saves_live_state_before_the_first_node_stops() {
   local port expected
@@ -501,6 +532,7 @@ run_tests \
   a_node_that_leaves_does_not_log_its_peers_as_lost \
   a_node_that_dies_is_reported_and_started_again \
   ctrl_c_stops_all_nodes_gracefully \
+  a_node_that_is_killed_during_the_stop_fails_the_command \
   ctrl_c_saves_live_state_before_the_first_node_stops \
   ctrl_c_keeps_the_timers_of_later_nodes_running \
   every_node_stops_gracefully_when_the_launcher_is_killed

@@ -641,6 +641,52 @@ describe("a module that overwrites what it shares with its old version", functio
   end
 end)
 
+describe("a process of an undone release", function()
+  --- Starts "till" on this worker with new code, and undoes that code.
+  local function start_and_undo(p, prices, reply)
+    p.write("prices", prices)
+    p.behavior("till", "local prices = require '$prices'", reply)
+    local reading = take()
+    local options = { worker = dozor.info(dozor.self()).worker }
+    local pid = require("dozor.runtime.spawn").start(p.name "$till", {}, options, 5000)
+    code.undo(reading)
+    return pid
+  end
+
+  in_project("keeps its globals, which its files share and the restored code does not see", function(p)
+    till(p)
+    p.write("late", "return function() return $PRICE end")
+    local prices = "$PRICE = 250 return { raise = function() $PRICE = $PRICE + 1 return $PRICE end }"
+    local pid = start_and_undo(p, prices, "{ prices.raise(), $PRICE, require '$late' () }")
+    equal(dozor.call(pid, 1), { 251, 251, 251 })
+    equal(rawget(_G, p.name "$PRICE"), nil)
+
+    code.settle()
+    equal(dozor.call(pid, 1), { 252, 252, 252 })
+    dozor.stop(pid)
+  end)
+
+  in_project("still has `_G` as its environment, and sees what it writes there", function(p)
+    till(p)
+    local prices = "$N = 1 return function() _G.$N = $N + 1 return { $N, getfenv(1) == _G } end"
+    local pid = start_and_undo(p, prices, "prices()")
+    equal(dozor.call(pid, 1), { 2, true })
+    dozor.stop(pid)
+  end)
+
+  in_project("keeps its additions to the standard libraries, whose methods end with the undo", function(p)
+    till(p)
+    local reply = "('a'):$twice() .. rawget(math, 'floor')(math.$tau)" -- `pairs` needs raw fields too
+    local pid = start_and_undo(p, "function string.$twice(s) return s .. s end math.$tau = 6.3", reply)
+    equal(dozor.call(pid, 1), "aa6")
+    equal({ string[p.name "$twice"], math[p.name "$tau"] }, {})
+    dozor.stop(pid)
+
+    code.settle()
+    equal(("a")[p.name "$twice"], nil)
+  end)
+end)
+
 describe("outdated processes", function()
   in_project("are the old ones after a take, and the new ones after an undo", function(p)
     till(p)

@@ -22,4 +22,16 @@ function M.capture()
   getmetatable("").__index = setmetatable(M.own.string, { __index = _G.string, __newindex = _G.string })
 end
 
+--- Makes strings ask `fallback` for the methods that `string` lacks. Without an argument, ends that.
+---@param fallback? fun(name: any): any
+function M.set_string_fallback(fallback)
+  local metatable = getmetatable(M.own.string)
+  local library = metatable.__newindex
+  if fallback then
+    function metatable.__index(_, name) return library[name] or fallback(name) end
+  else
+    metatable.__index = library
+  end
+end
+
 return M

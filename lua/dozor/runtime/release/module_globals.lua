@@ -2,6 +2,8 @@
 --- in the standard libraries. A worker has only one `_G`, so each release remembers its own values, and they
 --- are swapped in and out.
 
+local util = require "dozor.runtime.util"
+
 local M = {}
 
 ---@class dozor.runtime.Field
@@ -14,11 +16,13 @@ local M = {}
 ---A release's values, each in a list of one, because it may be nil.
 ---@alias dozor.runtime.Globals table<dozor.runtime.Field, any[]>
 
+local LIBRARIES = { string = string, table = table, math = math, os = os, io = io }
+
 local fields = {} ---@type table<dozor.runtime.Field, true>
 
 --- For each table: its fields by name, and its contents at the last call of `record`.
-local watched = {}
-for _, t in ipairs { _G, string, table, math, os, io } do
+local watched = { [_G] = { fields = {}, seen = {} } }
+for _, t in pairs(LIBRARIES) do
   watched[t] = { fields = {}, seen = {} }
 end
 
@@ -96,6 +100,38 @@ function M.hide(globals)
   for field in pairs(fields) do
     if field.owner == globals then give(field, {}) end
   end
+end
+
+--- Returns a release's values of the fields that `t` now lacks.
+local function missing_from(t, globals)
+  local values = {}
+  for name, field in pairs(watched[t].fields) do
+    if globals[field] and rawget(t, name) == nil then values[name] = globals[field][1] end
+  end
+  return values
+end
+
+--- Returns a metatable for the environments of a hidden release. It leads to `_G`, but supplies the release's
+--- own value wherever that or a standard library has none.
+---@param globals dozor.runtime.Globals
+---@return table metatable
+---@return table? string the release's copy of that library, if it needs one
+function M.fallback(globals)
+  local variables, libraries = missing_from(_G, globals), {}
+  for name, library in pairs(LIBRARIES) do
+    local own = missing_from(library, globals)
+    if next(own) then libraries[name] = setmetatable(util.merge(own, library), { __index = library }) end
+  end
+
+  local function table_with(name)
+    if libraries[name] then return libraries end
+    if variables[name] ~= nil and rawget(_G, name) == nil then return variables end
+    return _G
+  end
+  local metatable = { is_global_environment = true }
+  function metatable.__index(_, name) return table_with(name)[name] end
+  function metatable.__newindex(_, name, value) table_with(name)[name] = value end
+  return metatable, libraries.string
 end
 
 return M

@@ -11,7 +11,7 @@ local sources = require "dozor.runtime.release.sources"
 
 local M = {}
 
-local GLOBALS = { __index = _G, __newindex = _G }
+local GLOBALS = { __index = _G, __newindex = _G, is_global_environment = true }
 local ENOENT = 2
 local LUA_SEARCHER, C_SEARCHER = 4, 5 -- after those of dozor's modules, the program's, and package.preload
 
@@ -24,10 +24,11 @@ M.private_names = setmetatable({}, { __mode = "k" })
 
 -- --------------------------------------------------------------------------------------- running a module --
 
---- The environment of a module. It differs from `_G` only in which `require` the file sees.
----@param require function
-local function environment_with(require)
-  local environment = { require = require }
+--- The environment of a module. It differs from `_G` only in which `require` the file sees, until an undo.
+---@param copy dozor.runtime.Copy
+local function new_environment(copy)
+  local environment = { require = M.require_for(copy) }
+  copy.environment = environment
 
   -- `module` replaces its caller's environment, and `package.seeall` would lead past this one.
   function environment.module(...)
@@ -40,7 +41,7 @@ local function environment_with(require)
     if metatable and metatable.__index == _G then metatable.__index = environment end
     setfenv(2, getfenv(declare))
   end
-  return setmetatable(environment, GLOBALS)
+  return setmetatable(environment, copy.release and copy.release.fallback or GLOBALS)
 end
 
 --- Returns the chunk of a module, or raises the error that the standard `require` would.
@@ -132,7 +133,7 @@ local function search(name, release)
   end
   sources.note_input(copy, "source", name)
 
-  local chunk = setfenv(M.compile(name, source, path), environment_with(M.require_for(copy)))
+  local chunk = setfenv(M.compile(name, source, path), new_environment(copy))
   return sources.track(function() return run(copy, chunk, name) end, copy)
 end
 
@@ -386,7 +387,8 @@ local function hide_environments()
     what = what or 1
     local is_level = type(what) == "number" and what > 0
     local found = getfenv(is_level and what + 1 or what)
-    return getmetatable(found) == GLOBALS and _G or found
+    local metatable = debug.getmetatable(found)
+    return metatable and rawget(metatable, "is_global_environment") and _G or found
   end
 end
 ---@diagnostic enable: duplicate-set-field

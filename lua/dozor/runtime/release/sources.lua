@@ -7,6 +7,7 @@
 --- runs a source for itself, which gives it a copy of the file.
 
 local core = require "dozor.core"
+local globals = require "dozor.runtime.globals"
 local loading = require "dozor.runtime.loading"
 local module_globals = require "dozor.runtime.release.module_globals"
 local paths = require "dozor.runtime.path"
@@ -38,6 +39,7 @@ M.MODULES = MODULES
 ---@field key string
 ---@field revision? integer nil for candidate code, which only a reload's checks run
 ---@field release? dozor.runtime.Release nil for the worker's current one, or for a module's that is gone
+---@field environment? table of its functions
 ---@field require_count? integer of the modules that a behaviour has required while loading
 ---@field required table<string, true> the names of the modules that it has required
 ---@field is_from_searcher? boolean stands for a module that a user's searcher finds
@@ -47,6 +49,7 @@ M.MODULES = MODULES
 ---@field snapshot dozor.runtime.Snapshot
 ---@field modules table<string, any> by name; the current release has them in `package.loaded` instead
 ---@field globals dozor.runtime.Globals
+---@field fallback? table the metatable of the environments of its files, once it has been undone
 ---@field inputs? dozor.runtime.Input[] those of candidate code, which no other worker may see yet
 ---@field copies? table<string, dozor.runtime.Copy> likewise by key, of the files that require anything
 ---@field lacks_metatype? string the key of a candidate file whose `ffi.metatype` has had no effect
@@ -189,12 +192,30 @@ local function exchange(key, value, old, new)
   return own[new.number]
 end
 
+--- Lets the code of an undone release keep the globals that the restored one lacks. Its processes go on
+--- taking messages until the undo restarts them, and must then save their state.
+---@param undone dozor.runtime.Release
+local function keep_globals(undone)
+  local methods
+  undone.fallback, methods = module_globals.fallback(undone.globals)
+  for copy in pairs(live_copies) do
+    local environment = copy.release == undone and copy.environment
+    if environment then setmetatable(environment, undone.fallback) end
+  end
+
+  -- No environment can supply a method of strings, so all code has those until the undo has finished.
+  if not methods then return end
+  globals.set_string_fallback(function(name)
+    if methods[name] and M.facts().reloads.current[MODULES].is_undone then return methods[name] end
+  end)
+end
+
 local function switch_modules(old, new)
   for name in pairs(M.file_modules) do
     current.modules[name] = loaded[name]
   end
-  local is_undone = new.number < number_of(old)
-  if is_undone then module_globals.hide(current.globals) end
+  local undone = new.number < number_of(old) and current
+  if undone then module_globals.hide(undone.globals) end
 
   local known = exchange(MODULES, current, old, new) or { modules = {}, globals = {} }
   current = { snapshot = snapshots.open(new.snapshot), modules = {}, globals = known.globals }
@@ -202,7 +223,10 @@ local function switch_modules(old, new)
     local stays = facts.once[MODULE .. name] and not (new.returning and new.returning[MODULE .. name])
     if not stays then loaded[name] = known.modules[name] end
   end
+
   module_globals.show(current.globals)
+  if undone then keep_globals(undone) end
+  if not new.is_undone then globals.set_string_fallback() end
 end
 
 --- Makes this worker forget its replaced copies, or return to those that it had before a reload.

@@ -26,7 +26,7 @@ local RETRY_MS = 10
 local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- the same values as in core/cli/signals.h
 local PIPE_BYTES = 4096 -- a writable pipe accepts this many bytes without blocking
 local EINTR, EAGAIN, POLLOUT = 4, 11, 4
-local FAILED, INTERRUPTED, SIGHUP, SIGKILL, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 9, 13, 1, 2
+local FAILED, INTERRUPTED, SIGHUP, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 13, 1, 2
 
 ---@class dozor.Launched
 ---@field id string
@@ -42,7 +42,7 @@ local nodes, plan ---@type dozor.Launched[], dozor.cli.UpPlan
 local leader ---@type dozor.Launched? the first node, if the cluster ends with it
 local exit_code, stopping, signalled
 local first_failure ---@type integer? the first nonzero exit code of a node that was not restarted
-local fatal_signal ---@type integer? the signal that has kept a node from stopping gracefully
+local killed_code ---@type integer? the exit code of a node that a signal has ended during the stop
 local stop_all
 
 -- ------------------------------------------------------------------------------------------------- output --
@@ -251,7 +251,7 @@ local function on_end(node, pid, status, signal)
   if node.restarts and not is_done and not stopping then return start_again(node) end
   if node == leader then exit_code = exit_code or code end
   if code ~= 0 then first_failure = first_failure or code end
-  if signalled and signal ~= 0 then fatal_signal = signal end
+  if stopping and (signal ~= 0 or status == INTERRUPTED) then killed_code = code end
   if node == leader or stopping or not has_nodes_left() then stop_all() end
 end
 
@@ -316,7 +316,6 @@ local function stop(node)
   request_stop(node)
   node.timer:start(node.stop_ms, 0, function()
     print_error("node %s did not stop in time and was killed", node.id)
-    fatal_signal = SIGKILL
     node.process:kill "sigkill"
   end)
 end
@@ -410,7 +409,7 @@ function M.main(up_plan)
   uv.run()
 
   -- A killed node has lost its unsaved state, which the leader's success must not hide.
-  if exit_code == 0 and fatal_signal then return 128 + fatal_signal end
+  if exit_code == 0 and killed_code then return killed_code end
   return exit_code or first_failure or 0
 end
 

@@ -64,6 +64,11 @@ static void deliver(struct thread *t, struct proc *p, struct msg *m)
             finish(t, p);
         return;
     }
+
+    /* An exiting process drops the record too. After the loss of a node, `m` is the record's own notice, so
+     * links_break_all would have nothing to send. */
+    drop_record(p, m);
+
     if (p->flags & PROC_EXITING) {
         if (dependent_is_awaited(p) && m->kind == MSG_PARENT_EXIT)
             dependent_hurry(t, p);
@@ -73,7 +78,7 @@ static void deliver(struct thread *t, struct proc *p, struct msg *m)
             calls_add(&p->calls, m); /* process_finish replies if necessary */
         return;
     }
-    drop_record(p, m);
+
     if (m->kind == MSG_PARENT_EXIT)
         process_leaves(p, m);
     n->ops->handle(t, n, m);

@@ -1,5 +1,6 @@
 #include "proc/system_process.h"
 
+#include "proc/loss.h"
 #include "stepped_runtime.h"
 
 /* --- a system process that records the messages it receives --- */
@@ -198,6 +199,28 @@ static void broadcast_notice_reaches_every_system_process(void **state)
     stepped_fini(&runtime);
 }
 
+static void exiting_system_process_drops_its_links_to_a_lost_node(void **state)
+{
+    (void)state;
+    struct stepped_runtime runtime;
+    struct clerk c;
+    uint64_t ref;
+    stepped_init(&runtime);
+    hire(&runtime, &c);
+    struct thread *t = &runtime.threads[0];
+    struct pid remote = stepped_remote_pid(&runtime);
+    assert_int_equal(process_link(t, &c.n->proc, remote), 0);
+    assert_int_equal(process_monitor(t, &c.n->proc, remote, &ref), 0);
+
+    system_process_finish(t, c.n, runtime.rt.reasons[REASON_SHUTDOWN]);
+    loss_of_links(t, remote.node, false);
+    assert_null(c.n->proc.links);
+
+    stepped_turn(&runtime);
+    assert_null(table_find(&runtime.rt.table, c.pid));
+    stepped_fini(&runtime);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -209,6 +232,7 @@ int main(void)
         cmocka_unit_test(system_process_is_notified_of_a_lost_node_and_its_links),
         cmocka_unit_test(system_process_may_unlink_while_handling_lost_links),
         cmocka_unit_test(broadcast_notice_reaches_every_system_process),
+        cmocka_unit_test(exiting_system_process_drops_its_links_to_a_lost_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -306,18 +306,21 @@ void loss_handle(struct sup *s, struct sup_entry *e)
     uint64_t pause_ms = 0;
     if (crashed && !restart_count(s, e->child, &e->child->end, &pause_ms))
         return;
-    if (pause_ms > 0) {
+
+    /* An independent culprit pauses alone. Otherwise the pause delays the restart of the whole group. */
+    if (pause_ms > 0 && sup_has_independent_children(s)) {
         children_forget_plans(s, e->child);
         s->total_restarts++;
         restart_after(s, e->child, pause_ms);
         if (list_empty(&e->lost))
             return;
     }
+
     struct sup_child *first = child_at(e->lost.next);
     if (sup_has_independent_children(s)) {
         restart_all(s, &e->lost, node_loss);
         return;
     }
     s->total_restarts += !node_loss;
-    restart_group(s, first, 0);
+    restart_group(s, first, pause_ms);
 }

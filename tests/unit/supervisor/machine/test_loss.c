@@ -305,7 +305,8 @@ static void node_loss_during_a_group_restart_joins_that_restart(void **state)
     world_delete(w);
 }
 
-static void lose_worker(struct world *w, const char *running, const char *const *ids, size_t count)
+static void lose_worker_with(struct world *w, const char *reason_text, const char *running,
+                             const char *const *ids, size_t count)
 {
     struct pid pids[8], *culprit = NULL;
     for (size_t i = 0; i < count; i++) {
@@ -315,10 +316,15 @@ static void lose_worker(struct world *w, const char *running, const char *const 
         if (running && strcmp(ids[i], running) == 0)
             culprit = &pids[i];
     }
-    struct buf reason = literal("\"worker_stuck\"");
+    struct buf reason = literal(reason_text);
     sup_worker_lost(w->sup, w->now, pids, count, culprit, reason.data, reason.len);
     world_run(w);
     buf_fini(&reason);
+}
+
+static void lose_worker(struct world *w, const char *running, const char *const *ids, size_t count)
+{
+    lose_worker_with(w, "\"worker_stuck\"", running, ids, count);
 }
 
 static void worker_loss_counts_only_against_the_running_child(void **state)
@@ -366,6 +372,22 @@ static void worker_loss_causes_one_group_restart(void **state)
     world_delete(w);
 }
 
+static void worker_loss_beyond_the_limit_pauses_the_group_from_its_first_lost_child(void **state)
+{
+    (void)state;
+    static const char *const ids[] = {"a", "b"};
+    struct world *w =
+        world_started("{ strategy = \"rest_for_one\", restart_intensity = { max_restarts = 0 }, "
+                      "children = { " ON("a", "") ", " ON("b", "") ", " ON("c", "") " } }");
+    lose_worker_with(w, "\"out_of_memory\"", "b", ids, 2);
+    world_pass(w, 999);
+    world_expect_children(w, "a:restarting b:restarting c:restarting");
+
+    world_pass(w, 1);
+    world_expect_steps(w, "stop c 5000, start a@0, start b@0, start c@0");
+    world_delete(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -390,6 +412,7 @@ int main(void)
         cmocka_unit_test(worker_loss_counts_only_against_the_running_child),
         cmocka_unit_test(each_worker_loss_counts_as_one_crash),
         cmocka_unit_test(worker_loss_causes_one_group_restart),
+        cmocka_unit_test(worker_loss_beyond_the_limit_pauses_the_group_from_its_first_lost_child),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -47,6 +47,15 @@ void sup_reason_set(struct sup_blob *b, const uint8_t *data, size_t len)
         sup_reason_text(b, err_name(ERR_NOMEM));
 }
 
+/* True if load alone can end a correct child with this reason. inspect/recurrence.lua has the same list. */
+static bool is_load_reason(const uint8_t *reason, size_t len)
+{
+    return reason_is(reason, len, err_name(ERR_NOMEM)) ||
+           read_field_is(reason, len, "code", err_name(ERR_OVERLOADED)) ||
+           read_field_is(reason, len, "code", err_name(ERR_LIVENESS)) ||
+           read_field_is(reason, len, "code", err_name(ERR_MEMORYLIMIT));
+}
+
 bool sup_uses_own_limit(const struct sup *s, const struct sup_child *c, const struct sup_blob *cause)
 {
     /* A nested supervisor fails to start with the reason of its child. */
@@ -56,7 +65,7 @@ bool sup_uses_own_limit(const struct sup *s, const struct sup_child *c, const st
     while (cause == &c->failure && read_field_is(data, len, "code", err_name(ERR_CHILDSTART)) &&
            read_find(data, len, "cause", &inner))
         read_skip(&inner, &data, &len);
-    return sup_counts_alone(s, c) || reason_is(data, len, "out_of_memory");
+    return sup_counts_alone(s, c) || is_load_reason(data, len);
 }
 
 void sup_reason_failure(struct sup_blob *b, const struct sup_failure *failure)

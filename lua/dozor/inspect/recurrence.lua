@@ -5,9 +5,13 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local COUNT = 5 -- this many events make a recurrence
-local MEMORY_COUNT = 3 -- or this many, if the last is `out_of_memory`, for which no supervisor gives up
+local LOAD_COUNT = 3 -- or this many, if load can have caused the last one
 local QUIET_MS, QUIET_GAPS = 15000, 3 -- it ends after this long, and after this many of its longest gaps
 local MAX_SERIES = 100
+
+-- No supervisor gives up for these reasons (see sup_uses_own_limit), so they are reported sooner.
+local IS_LOAD_REASON =
+  util.set_of { "out_of_memory", "overloaded", "liveness_probe_failed", "memory_limit_exceeded" }
 
 ---@class dozor.health.Series the recent events about one subject
 ---@field subject string
@@ -66,7 +70,7 @@ end
 ---@param now number Unix ms
 ---@return boolean
 function M.is_ongoing(series, span_ms, now)
-  local count = series.reason == "out_of_memory" and MEMORY_COUNT or COUNT
+  local count = IS_LOAD_REASON[series.reason] and LOAD_COUNT or COUNT
   local times, quiet_ms = util.last(series.times, count), QUIET_MS
   if #times < count or times[count] - times[1] > span_ms then return false end
 

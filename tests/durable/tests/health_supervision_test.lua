@@ -67,6 +67,13 @@ for _, kind in ipairs { { "start", "one_for_one" }, { "start_shared", "one_for_o
     test.equal(problems_of(name), {})
   end)
 
+  case("a child is flapping after three failed liveness probes", { children = { quitter "a" } }, function(name)
+    for failures = 1, 3 do
+      cast(1, dozor.address(name, "a"), { code = "liveness_probe_failed", message = "jammed" }, 6000)
+      test.equal(problems_of(name), failures == 3 and { "child_flapping/a" } or {})
+    end
+  end)
+
   local function line(fields) return { id = "line", supervisor = util.merge({ children = { quitter "a" } }, fields or {}) } end
 
   case("casts to a misspelt child fail until they stop", { children = { line() } }, function(name)

@@ -35,3 +35,27 @@ for _, strategy in ipairs { "one_for_one", "one_for_all" } do
     test.equal({ S.child(sup, "a").status, S.child(sup, "a").pid }, { "running", dozor.global.whereis "billing" })
   end)
 end
+
+for _, start in ipairs { "start", "start_shared" } do
+  for _, code in ipairs { "overloaded", "liveness_probe_failed", "memory_limit_exceeded" } do
+    test(("under supervisor.%s, %s pauses only the child"):format(start, code), function()
+      test.expect_crash "too busy"
+      S[start] {
+        name = start .. "_" .. code,
+        strategy = "rest_for_one",
+        restart_intensity = { max_restarts = 0 },
+        children = { { id = "db", name = "db", behavior = "fragile" }, { id = "web", name = "web", behavior = "fragile" } },
+      }
+      dozor.sleep(1000)
+      local db = assert(dozor.whereis "db")
+
+      dozor.cast("web", { code = code, message = "too busy" })
+      dozor.sleep(500)
+      test.equal(dozor.whereis "web", nil)
+
+      dozor.sleep(1000)
+      assert(dozor.whereis "web")
+      test.equal(dozor.whereis "db", db)
+    end)
+  end
+end

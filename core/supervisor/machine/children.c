@@ -154,6 +154,7 @@ void children_free(struct sup_child *c)
     sup_blob_clear(&c->functions);
     sup_blob_clear(&c->end);
     sup_blob_clear(&c->failure);
+    sup_blob_clear(&c->failure_before_rerun);
     child_spec_delete(c->own_spec);
     mem_free(c->id);
     mem_free(c);

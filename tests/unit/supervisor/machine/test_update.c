@@ -648,6 +648,21 @@ static void a_removed_unit_keeps_its_spec_while_it_starts_and_runs(void **state)
     world_delete(w);
 }
 
+static void an_undo_restores_the_failure_of_a_child_that_it_stops_again(void **state)
+{
+    (void)state;
+    struct world *w = world_started(ONE(A "," B));
+    world_fail(w, "b", 1);
+    world_restart_child(w, 2, "b");
+    WORLD_UPDATE(w, REST(NEW("a") "," B), "reload = 1,");
+    world_expect_children(w, "a:running b:running");
+
+    world_request_update(w, "undo = true, reload = 1,", "");
+    world_expect_children(w, "a:running b:stopped");
+    assert_true(sup_blob_is(&children_find(w->sup, "b", 1)->failure, "no luck"));
+    world_delete(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -682,6 +697,7 @@ int main(void)
         cmocka_unit_test(functions_are_released_with_the_spec_that_is_dropped),
         cmocka_unit_test(an_old_template_is_kept_while_a_nested_supervisor_uses_its_functions),
         cmocka_unit_test(a_removed_unit_keeps_its_spec_while_it_starts_and_runs),
+        cmocka_unit_test(an_undo_restores_the_failure_of_a_child_that_it_stops_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -54,6 +54,11 @@ if(TARGET dozor-bin)
   dz_sim_test(lua_ledgers LABELS release_only COMMAND dozor-bin sim --runs ${few} ${lua}/ledgers.lua)
   dz_sim_test(lua_groups COMMAND dozor-bin sim --runs ${runs} --nodes 3 ${lua}/groups.lua)
   dz_sim_test(lua_rooms COMMAND dozor-bin sim --runs ${few} --nodes 2 ${lua}/rooms.lua)
+  set(commands --nodes 3 ${lua}/commands.lua)
+  dz_sim_test(lua_commands COMMAND dozor-bin sim --swarm --runs ${few} --jobs 1 ${commands})
+  foreach(seed 102 155) # in 1.0.0-rc.4, the loss of one node crashed another
+    dz_sim_test(lua_commands_${seed} COMMAND dozor-bin sim --swarm --seed ${seed} ${commands})
+  endforeach()
   dz_sim_test(lua_transfers LABELS release_only
     COMMAND dozor-bin sim --runs ${few} --nodes 3 --time-ms 15000 --calm-ms 45000 ${lua}/transfers.lua)
   set(progress --nodes 3 --time-ms 10000 --calm-ms 110000 ${lua}/progress.lua)

@@ -41,22 +41,37 @@ for _, case in ipairs {
 end
 
 it("during the collection, a kill changes no reason, and calls to the name wait", function()
+  local me = dozor.self()
+  local holder = {
+    init = function() return { assert(io.open "/dev/null") } end,
+    handle_cast = function(reason) dozor.exit(reason) end,
+    handle_call = dozor.self,
+    terminate = function(reason) if reason == "worn out" then dozor.send(me, "exiting") end end,
+  }
+  local sup = dozor.supervisor.start { children = { { id = "h", name = "holder", behavior = holder } } }
+  local old = dozor.whereis "holder"
+  dozor.monitor(old)
+  dozor.cast(old, "worn out")
+  equal(dozor.receive(HOUR_MS), "exiting")
+  dozor.spawn(function() dozor.kill(old) end)
+
+  truthy(dozor.call("holder", "pid", HOUR_MS) ~= old)
+  equal(expect_message(function(message) return message.type == "down" end, HOUR_MS).reason, "worn out")
+  dozor.supervisor.stop(sup)
+end, HOUR_MS)
+
+it("a crashed child's mailbox does not reach its replacement", function()
   local holder = {
     init = function() return { assert(io.open "/dev/null") } end,
     handle_cast = function(reason) dozor.exit(reason) end,
     handle_call = dozor.self,
   }
   local sup = dozor.supervisor.start { children = { { id = "h", name = "holder", behavior = holder } } }
-  local old = dozor.whereis "holder"
-  dozor.monitor(old)
-  dozor.cast(old, "worn out")
-  dozor.spawn(function()
-    dozor.sleep(0)
-    dozor.kill(old)
-  end)
+  for _ = 1, 2 do dozor.cast("holder", "worn out") end
 
-  truthy(dozor.call("holder", "pid", HOUR_MS) ~= old)
-  equal(expect_message(function(message) return message.type == "down" end, HOUR_MS).reason, "worn out")
+  local _, err = pcall(dozor.call, "holder", "pid", HOUR_MS)
+  equal(err.reason, "worn out")
+  truthy(dozor.call("holder", "pid", HOUR_MS))
   dozor.supervisor.stop(sup)
 end, HOUR_MS)
 

@@ -60,6 +60,14 @@ test("messages outlast a failed start, and reach the process of the undo", funct
   test.equal(dozor.call("n", "version"), 1)
 end)
 
+test("messages also outlast a failed start whose exit waits for a finaliser", function()
+  test.expect_crash "cannot start"
+  S.start(tree { version = 1 })
+  begin_update(tree { fails = true, opens = "/dev/null" })
+  await_vacancy()
+  test.equal(dozor.call("n", "version"), 1)
+end)
+
 test("a long poll in the handover makes no call to the name time out", function()
   local poller = { init = function() return {} end, handle_call = function(m) return m == "poll" and dozor.NOREPLY or m end }
   local function spec(version) return { name = "top", children = { { id = "n", name = "n", behavior = poller, args = { version } } } } end

@@ -13,6 +13,7 @@ end
 return {
   init = function(options)
     pause_and_call(options)
+    options.file = options.opens and assert(io.open(options.opens))
     assert(not options.fails, "cannot start")
     if options.alias then dozor.register(options.alias) end
     return options

@@ -240,7 +240,7 @@ int names_redirect(struct names *n, struct msg **take)
 
     pthread_mutex_lock(&n->lock);
     const struct name *name = map_get(&n->by_id, m->name_id);
-    if (!name || pid_eq(name->pid, m->to)) /* a live owner bounces calls during `terminate` */
+    if (!name || pid_eq(name->pid, m->to)) /* a live owner bounces calls in `init` or `terminate` */
         err = ERR_NOPROC;
     else if (name->vacancy)
         err = hold(name->vacancy, take, was_accepted);

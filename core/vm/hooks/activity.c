@@ -32,6 +32,11 @@ static bool is_calling(const struct co *co)
     return is_waiting(co) && co->wait.kind == WAIT_REPLY && co->wait.ref == co->call_ref;
 }
 
+bool activity_is_calling(const struct proc *p)
+{
+    return is_calling(p->kind_data);
+}
+
 static const char *wait_name(const struct co *co)
 {
     if (!is_waiting(co))

@@ -36,6 +36,8 @@ void activity_examine(struct vm *vm, const struct proc *p);
 void activity_started(struct vm *vm, struct proc *p);
 /* Replies to REQ_ACTIVITY and REQ_REFUSE_CALL; see `handle_at_once` in struct proc_kind. */
 void activity_reply(struct thread *t, struct proc *p, struct msg *request);
+/* Implements `is_calling` of struct proc_kind. */
+bool activity_is_calling(const struct proc *p);
 /* Returns the name of the callback that the coroutine is running, or NULL if it is not in a callback. */
 const char *activity_callback(const struct co *co);
 

@@ -87,6 +87,47 @@ test("calls from init and terminate do not wait", function()
   for _ = 1, 3 do test.equal(dozor.receive(0).code, "noproc") end
 end)
 
+--- Restarts "n", whose callback `during` applies `action` to "peer" after PAUSE_MS. "peer" is busy from the beginning
+--- of that callback, and calls "n" after `delay_ms`. Returns the result of that call.
+local function cross_calls(during, action, delay_ms, is_on_other_worker)
+  local behavior = is_on_other_worker and "calls_back" or require "behaviors.calls_back" -- a table runs on this worker
+  local function spec(callback)
+    local options = { to = dozor.self(), pause_ms = PAUSE_MS, during = callback == during and during, action = action }
+    options.args = action == "call" and { { 0 } } or {}
+    return { name = "top", children = { { id = "n", name = "n", behavior = behavior, own_worker = is_on_other_worker, args = { options } } } }
+  end
+  local peer = {
+    init = function() return {} end,
+    handle_call = function(request)
+      dozor.sleep(request[1])
+      return request[2] and select(2, pcall(dozor.call, request[2], "count")) or true
+    end,
+  }
+  dozor.spawn(peer, {}, { name = "peer" })
+  S.start(spec "terminate")
+  begin_update(spec "init")
+  test.equal(dozor.receive(1000), during)
+
+  local result = dozor.call("peer", { delay_ms, "n" }, 1000)
+  test.equal(dozor.receive(1000), true)
+  return result
+end
+
+for _, during in ipairs { "init", "terminate" } do
+  for _, order in ipairs { { "earlier", 0 }, { "later", 2 * PAUSE_MS } } do
+    for _, worker in ipairs { "the same", "another" } do
+      test(("a call from %s fails its callee's %s call to the name, on %s worker"):format(during, order[1], worker), function()
+        test.equal(cross_calls(during, "call", order[2], worker == "another").code, "noproc")
+        test.equal(dozor.call("n", "count"), 1)
+      end)
+    end
+  end
+
+  test("a call to the name goes on waiting if " .. during .. " only inspects the caller", function()
+    test.equal(cross_calls(during, "info", 0, true), 1)
+  end)
+end
+
 test("a call fails after five seconds if the child has moved to another node", function()
   test.start_node { attributes = { is_extra = true } }
   local spec = tree { version = 1 }

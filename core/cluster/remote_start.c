@@ -45,7 +45,7 @@ static int remember(struct remote_starts *r, const struct msg *m, struct pid can
         .from = m->from,
         .cancel = cancel,
         .ref = m->ref,
-        .deadline_ms = start_deadline(env_now_ms(r->rt->env), spawn.timeout_ms, START_GRACE_MS),
+        .deadline_ms = start_deadline(env_now_ms(r->rt->env), &spawn, START_GRACE_MS),
         .confirm = pid_is_none(spawn.parent),
     };
     pthread_mutex_lock(&r->lock);

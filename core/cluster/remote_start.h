@@ -7,7 +7,7 @@
  *          to error tables received from other nodes.
  *
  *     request -> SPAWN frame -> remote start_server.h -> REPLY to the requesting process -> CONFIRMED
- *     KILL or CALL_ENDED to the cancel pid -> CANCEL frame -> the start is killed, or its process is stopped
+ *     KILL or CALL_ENDED to the cancel pid -> CANCEL frame -> the start is ended, or its process is stopped
  *
  * Each start has its own ref. The lower half of the ref is the request number, which also appears in CANCEL
  * frames and in the cancel pid. */
@@ -65,10 +65,13 @@ void remote_starts_tick(struct remote_starts *r, uint64_t now_ms);
  * message for the code is used. */
 void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t ref, int err,
                        const char *message, const char *node_id);
-/* Returns the deadline of a start, or TIME_FOREVER if the start has no time limit. */
-static inline uint64_t start_deadline(uint64_t now_ms, uint64_t timeout_ms, uint64_t grace_ms)
+/* Returns the deadline of a start, or TIME_FOREVER if the start has no time limit. A supervisor cancels an
+ * overdue start itself, so its child's deadline includes the time for `terminate`. */
+static inline uint64_t start_deadline(uint64_t now_ms, const struct spawn *spawn, uint64_t grace_ms)
 {
-    return timeout_ms >= TIME_FOREVER / 4 ? TIME_FOREVER : now_ms + timeout_ms + grace_ms;
+    if (spawn->timeout_ms >= TIME_FOREVER / 4 || spawn->shutdown_ms >= TIME_FOREVER / 4)
+        return TIME_FOREVER;
+    return now_ms + spawn->timeout_ms + spawn->shutdown_ms + grace_ms;
 }
 
 #endif

@@ -26,6 +26,7 @@ struct served {
      * is removed. */
     uint64_t deadline_ms;
     bool replied;
+    bool is_cancelled; /* a cancellation has arrived before the reply */
     /* True once the caller has received the reply. Always true for a supervised child, which exits when its
      * supervisor is lost. */
     bool confirmed;
@@ -158,6 +159,17 @@ static void stop_unwanted(struct start_server *s, struct pid pid, enum reason re
 static void kill_start(struct thread *t, struct pid reserved)
 {
     proc_send_signal(t, MSG_KILL, PID_NONE, reserved, 0, NULL);
+}
+
+/* Cancels a start as a local caller does, so that a process with an early state runs `terminate`. A supervisor
+ * is killed instead, and its children then stop as orphans. */
+static void cancel_start(struct start_server *s, const struct served *r)
+{
+    const struct slot *slot = rt_slot(s->rt, r->reserved);
+    if (slot && slot_is_system(slot))
+        kill_start(s->system, r->reserved);
+    else
+        proc_send_signal(s->system, MSG_CALL_ENDED, r->caller.pid, r->reserved, r->caller.ref, NULL);
 }
 
 static void refuse(struct start_server *s, struct caller caller, int err, const char *message)
@@ -344,7 +356,7 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
     err = err ? err : check_place(s, &spawn, &older);
     if (!err) {
         pthread_mutex_lock(&s->lock);
-        r = add_record(s, node, caller, older ? m : NULL, start_deadline(now_ms(s), spawn.timeout_ms, 0));
+        r = add_record(s, node, caller, older ? m : NULL, start_deadline(now_ms(s), &spawn, 0));
         if (r)
             r->confirmed = !pid_is_none(spawn.parent);
         pthread_mutex_unlock(&s->lock);
@@ -447,6 +459,8 @@ void start_note_reply(struct start_server *s, const struct msg *msg)
     if (!(msg->ref & START_REF))
         return;
     uint64_t key = key_of(nodes_resolve(&s->rt->nodes, msg->to.node), msg->ref);
+    struct pid unwanted = PID_NONE;
+
     pthread_mutex_lock(&s->lock);
     struct served *r = map_get(&s->served, key);
     if (r && !r->replied && pid_eq(r->caller.pid, msg->to)) {
@@ -454,8 +468,12 @@ void start_note_reply(struct start_server *s, const struct msg *msg)
         r->pid = pid_in(s, msg);
         r->confirmed = r->confirmed || pid_is_none(r->pid);
         set_deadline(s, r, r->confirmed ? remembered_until(s) : TIME_FOREVER);
+        if (r->is_cancelled) /* `init` has returned before the cancellation reached the process */
+            unwanted = r->pid;
     }
     pthread_mutex_unlock(&s->lock);
+
+    stop_unwanted(s, unwanted, REASON_SHUTDOWN);
 }
 
 int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *data, size_t len)
@@ -475,12 +493,18 @@ int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *d
         r->confirmed = true;
         set_deadline(s, r, remembered_until(s));
     }
+    bool cancels = kind == MSG_CALL_ENDED && !was.replied;
+    if (cancels)
+        r->is_cancelled = true;
     pthread_mutex_unlock(&s->lock);
+
     if (kind == START_CONFIRMED)
         return 0;
     if (was.spawn) { /* the start was still waiting for older copies */
         remove_record(s, r);
         refuse(s, was.caller, ERR_INITFAILED, "the start was cancelled");
+    } else if (cancels) {
+        cancel_start(s, &was);
     } else if (!was.replied) {
         kill_start(s->system, was.reserved);
     } else if (kind == MSG_CALL_ENDED) { /* the process has started, but the caller stopped waiting */

@@ -53,6 +53,38 @@ static void start_cancelled_after_completion_is_stopped(void **state)
     world_fini(&w);
 }
 
+static struct actor *starting;
+
+static void noted_slow_init(struct thread *t, struct actor *a)
+{
+    starting = a;
+    slow_init(t, a);
+}
+
+static void start_that_completes_while_its_cancellation_is_in_the_inbox_is_stopped(void **state)
+{
+    struct world w;
+    struct spawn_options options = {0};
+    struct actor_role role = slow_role;
+    (void)state;
+    begin(&w, 2);
+    struct host *h = &w.hosts[1];
+    role.init = noted_slow_init;
+    h->runtime.born = &role;
+    struct pid cancel = spawn(&w, host_actor(&w, 0, 'A'), 1, &options);
+    world_run(&w, 20);
+
+    struct proc *p = &starting->proc;
+    uint32_t node = nodes_resolve(&h->runtime.rt.nodes, calls_find_kind(&p->calls, MSG_SPAWN)->from.node);
+    const uint8_t frame[] = {0x92, (uint8_t)cancel.gen, MSG_CALL_ENDED};
+    assert_int_equal(start_receive_cancel(&h->cluster->served, node, frame, sizeof frame), 0);
+    process_started(&h->runtime.threads[p->slot->thread], p);
+
+    world_run(&w, START_STOP_MS);
+    assert_int_equal(atomic_load(&h->runtime.rt.table.count), 0);
+    world_fini(&w);
+}
+
 static void start_that_times_out_is_ended_on_the_target_node(void **state)
 {
     struct world w;
@@ -407,6 +439,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_cancelled_start_is_killed_and_answered),
+        cmocka_unit_test(start_that_completes_while_its_cancellation_is_in_the_inbox_is_stopped),
         cmocka_unit_test(start_cancelled_after_completion_is_stopped),
         cmocka_unit_test(start_that_times_out_is_ended_on_the_target_node),
         cmocka_unit_test(starts_requested_by_a_lost_node_are_killed),

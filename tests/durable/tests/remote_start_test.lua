@@ -1,0 +1,28 @@
+--- remote_start_test.lua - a start on another node is cancelled like a local one.
+
+local dozor = require "dozor"
+local test = require "dozor.test"
+
+--- Starts a child on another node, and waits until that start has timed out.
+local function time_out(start_timeout_ms, terminate_ms)
+  test.start_node { attributes = { is_extra = true } }
+  test.raises("timeout", dozor.supervisor.start_child, dozor.supervisor.start { children = {} }, {
+    id = "slow",
+    behavior = "never_ready",
+    args = { dozor.self(), terminate_ms },
+    node_selector = { where = { is_extra = true } },
+    start_timeout_ms = start_timeout_ms,
+  })
+end
+
+for _, case in ipairs { { "the default timeout" }, { "its own timeout", 500 } } do
+  test("a remote start that exceeds " .. case[1] .. " fails only after its terminate", function()
+    time_out(case[2], 3000)
+    test.equal(dozor.receive(0), "terminated")
+  end)
+end
+
+test("the terminate of a cancelled remote start is killed at the shutdown timeout", function()
+  time_out(500, 6000)
+  test.equal(dozor.receive(10000), nil)
+end)

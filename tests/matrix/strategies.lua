@@ -173,6 +173,21 @@ local function define(kind, parent)
     test.equal({ count "before_move", count "terminate" }, { { younger = 1 }, { younger = 1 } })
   end)
 
+  it("a crash in another tree counts only after a kill has finished", function()
+    start("rest_for_one", { child "x", child("younger", "slow") })
+    local children = { child("caller", nil, { node_selector = { node = A } }) }
+    local other = S.start { children = children, restart_intensity = { max_restarts = 0 } }
+
+    local kill = begin("kill", X)
+    await("before_move", "younger")
+    dozor.kill(S.child(other, "caller").pid)
+    test.equal(kill(), 0)
+    expect_starts { x = 1, younger = 1, caller = 2 }
+
+    dozor.kill(S.child(other, "caller").pid)
+    await_exit(other)
+  end)
+
   for _, strategy in ipairs { "one_for_one", "one_for_all" } do
     it("kill ends its child at once during a reload, under " .. strategy, function()
       -- The process that replaces x may get only its last turn, which needs time too.
@@ -249,12 +264,12 @@ local function define(kind, parent)
       cluster.write("marks", "")
     end
 
-    it(("an independent child that %s cannot start stays stopped, unless it is shared"):format(words[1]), function()
+    it(("an independent child that %s cannot start stays stopped, unless it is shared or was killed"):format(words[1]), function()
       fail_under "one_for_one"
       dozor.sleep(SETTLE_MS)
       assert(pid "elder" and pid "younger")
       break_on()
-      if kind == "start_shared" then return cluster.wait_until(function() return pid "x" end) end
+      if kind == "start_shared" or words[1] == "kill" then return cluster.wait_until(function() return pid "x" end) end
 
       expect_starts {}
       run(0, "start", X)

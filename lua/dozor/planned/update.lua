@@ -311,6 +311,9 @@ end
 --- the children that have already stopped get their turns.
 ---@param command dozor.planned.Command
 local function direct_command(target, command)
+  -- A killed child stays down until its siblings have stopped, and its callers may crash all that time.
+  if command.purpose == "kill" then M.protect() end
+
   local turns, has_failed = target.open(command), false
   local saves = unless_gone(watch_saves, target.supervisor)
   local function take(turn)

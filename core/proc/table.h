@@ -51,7 +51,7 @@ struct slot {
     _Atomic uint32_t resumes_at; /* the value of `taken` from which senders pause again for a stuck process */
     _Atomic uint32_t awaited;    /* the slot that the process has called or is pausing for, or 0 */
     /* A busy thread takes no message, so the senders note these two in the slot. */
-    _Atomic uint8_t stopped; /* it has been sent a STOP before it was ending */
+    _Atomic uint8_t stopped; /* it has been sent a STOP, other than `superseded`, before it was ending */
     _Atomic uint8_t asked;   /* it has not yet taken a REQ_HAND_OVER, or the last one was "final" */
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;

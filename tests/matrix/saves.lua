@@ -202,6 +202,16 @@ local function define(style, kind, parent)
     end
   end)
 
+  if parent ~= "top" then
+    it("a killed subtree misses no save, although its successor supersedes its remote children", function()
+      start()
+      for _ = 1, 20 do -- the successor's start races with the old child's exit
+        run(0, "kill", parent)
+        test.equal(count_of(ask_all "add", 1), COUNT)
+      end
+    end)
+  end
+
   it("a stopping node logs the child whose last save it has missed", function()
     start()
     dozor.cast(address(1), "hang")

@@ -207,18 +207,27 @@ for _, kind in ipairs { "start", "start_shared" } do
     assert(waited_ms >= 2 * WATCH_MS and waited_ms < 4 * WATCH_MS, waited_ms)
   end)
 
-  test(kind .. ": the last watch undoes a reload for a child whose own update is over", function()
+  test(kind .. ": the last watch undoes a reload for a child whose own update is over, unless it is forced", function()
     test.expect_crash "bad release"
     set_up()
     S[kind] { name = "top", children = listed(2, { behavior = "slow" }) }
     cluster.wait_until(function() return seen.running == 2 end)
-    dozor.spawn(function()
+    local function crash_in_last_watch()
+      seen.starts.new = 0
       cluster.wait_until(function() return seen.starts.new == 2 end)
       dozor.send_after(WATCH_MS / 2, ask("c2").pid, "crash")
-    end)
+    end
     install "new"
-    test.equal(command("reload", "--force").code, 1)
+
+    dozor.spawn(crash_in_last_watch)
+    local result = command "reload"
+    assert(result.code == 1 and not result.text:find "new error", result.text)
     test.equal({ ask("c1").release, ask("c2").release }, { "old", "old" })
+
+    dozor.spawn(crash_in_last_watch)
+    result = command("reload", "--force")
+    assert(result.code == 0 and result.text:find "1 crash on", result.text)
+    test.equal({ ask("c1").release, ask("c2").release }, { "new", "new" })
   end)
 
   test(kind .. ": a call to a pid that a later step has restarted does not undo a reload", function()

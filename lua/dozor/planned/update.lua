@@ -82,6 +82,7 @@ local M = {}
 ---@field tried_at number the last start of a child that was not in `tried`
 ---@field started_at number the last start of any child
 ---@field roots? dozor.planned.Target[] only in a reload, which calls `watch_all` at its end
+---@field is_forced? boolean the reload has `--force`
 ---@field check? fun() raises to fail the update; it is called after each watch of first children
 ---@field saves? dozor.planned.SaveWatch only in a reload, unless it carries on after a missed save
 
@@ -293,10 +294,12 @@ function M.direct(root, options, kinds, watch)
   missed_saves.check(run.saves)
 end
 
---- Waits until a reload's last start on this node is WATCH_MS old. Raises the first crash in its updates.
+--- Waits until a reload's last start on this node is WATCH_MS old. Raises the first crash in its updates,
+--- unless the reload is forced: a later update may have caused that crash, and would do so at every attempt.
 ---@param watch dozor.planned.Watch
 function M.watch_all(watch)
   process.sleep(watch_left_ms(watch.started_at))
+  if watch.is_forced then return end
 
   for _, root in ipairs(watch.roots) do
     local run = {}

@@ -139,6 +139,7 @@ function handle.take(reload, scope)
   new_errors.note_take()
   code.take(reload.reading)
   reload.watch = util.merge(update.new_watch(), { roots = {}, started_at = core.now() })
+  reload.watch.is_forced = not scope
   reload.watch.check = scope and function() new_errors.check(scope) end
   reload.watch.saves = scope and missed_saves.watch()
   project.find_unstaged(reload.project)

@@ -25,6 +25,7 @@ return {
     assert(msg ~= "crash", "bad request")
     if RELEASE:find "^typo" then io.lines(RELEASE) end
     if type(msg) == "table" then dozor.call(msg.pid, "get") end
+    if msg == "alice" or msg == "bob" then dozor.call(dozor.address("top", msg), "get") end
     if msg == "work" then dozor.sleep(5000) end
     return { pid = dozor.self(), arg = state.arg, release = RELEASE }
   end,
@@ -167,6 +168,20 @@ for _, kind in ipairs { "start", "start_shared" } do
     install "new"
     assert(reload():find "1 crash on [^\n]*top/x: [^\n]*bad request")
     test.equal(ask("x").release, "new")
+  end)
+
+  test(kind .. ": one of dozor's own errors is not new if only the id in its message differs", function()
+    test.expect_crash "child_not_found"
+    set_up()
+    S[kind] { name = "top", children = { { id = "x", behavior = "entity" } } }
+    assert(not pcall(dozor.call, dozor.address("top", "x"), "alice"))
+    ask "x"
+    dozor.spawn(function()
+      cluster.wait_until(function() return seen.starts.new end)
+      assert(not pcall(dozor.call, dozor.address("top", "x"), "bob"))
+    end)
+    install "new"
+    assert(reload():find "1 crash on [^\n]*bob")
   end)
 
   test(kind .. ": a new error undoes a reload after its first child, each time, unless it is forced", function()

@@ -39,10 +39,17 @@ end
 
 --- Returns the keys that identify a crash's error. One is its text, without its position and its numbers.
 --- A message in `error` or `assert` may quote the request, so the line that raises it is another.
+--- dozor's own messages contain ids, so the second key of an error with a code is that code and the line.
 local function keys_of(crash)
   local keys = { crash.behavior .. " " .. crash.reason:gsub("^[^:]*:%d+: ", ""):gsub("%f[%w_]%d+", "") }
   local is_explicit = crash.source:find "%f[%w_]error[%s(]" or crash.source:find "%f[%w_]assert%(.*[\"']"
-  if is_explicit then keys[2] = crash.behavior .. " " .. crash.source end
+  local has_code = type(crash.code) == "string" and #crash.code > 0 and crash.code ~= "error"
+
+  if is_explicit then
+    keys[2] = crash.behavior .. " " .. crash.source
+  elseif has_code and crash.source ~= "" then
+    keys[2] = crash.behavior .. " " .. crash.code .. " " .. crash.source
+  end
   return keys
 end
 

@@ -18,9 +18,10 @@
 ---   { port = 5432 }                              must accept a connection on 127.0.0.1 (or host =)
 ---   { command = { "pg_isready" } }               must exit with 0; a string is run by sh
 --- It may also set interval_ms, the pause between attempts, and timeout_ms, the limit for one attempt. For
---- alive, they are 10000 and 5000 by default, and failures is 3. For ready, the pause is 50, and only the
---- start's own time limit applies. A probe's command gets the program's user, cwd and env. Its process group
---- is killed after each attempt, and the last line of its output is reported as the cause of a failure.
+--- alive, they are 10000 and 5000 by default, and failures is 3. For ready, the pause is 50, and the default
+--- limit begins at 4000 and doubles after each attempt that times out.
+--- A probe's command gets the program's user, cwd and env. Its process group is killed after each attempt,
+--- and the last line of its output is reported as the cause of a failure.
 --- Experimental: a probe's command, alive.port, alive.host, ready.interval_ms and ready.timeout_ms.
 ---
 --- By default, cwd is the folder of the cluster config, or else of the script, and a relative cwd is relative
@@ -90,7 +91,7 @@ local MAX_LINE_BYTES = 8192
 local READ_BYTES = 65536 -- the size of libuv's read buffer
 local LAST_READS = 8 -- enough reads to empty a pipe after the program has exited
 local RETRY_MS = 50
-local READY_DEFAULTS = { interval_ms = RETRY_MS, timeout_ms = "infinity" }
+local READY_DEFAULTS = { interval_ms = RETRY_MS, timeout_ms = 4000 } -- a retry fits into a default start
 local ALIVE_DEFAULTS = { interval_ms = 10000, timeout_ms = 5000, failures = 3 }
 local MEMORY_INTERVAL_MS = 2000
 local MIB = 2 ^ 20
@@ -641,21 +642,28 @@ local function probe_socket(socket, probe)
     local ok, result, cause = pcall(dozor.await, step, probe.timeout_ms)
     if ok then return result, cause end
     if result.code ~= "timeout" then error(result, 0) end
-    return false, ("no response within %d ms"):format(probe.timeout_ms)
+    return false, ("no response within %d ms"):format(probe.timeout_ms), true
   end
 
-  local is_open, cause = await(function(done) connect(socket, done, host, port) end)
-  if not (is_open and request) then return is_open, cause end
+  local is_open, cause, has_timed_out = await(function(done) connect(socket, done, host, port) end)
+  if not (is_open and request) then return is_open, cause, has_timed_out end
   return await(function(done) send_request(socket, done, request) end)
 end
 
+local function probe_command(options, probe)
+  local ok, cause, ended = run_command(with_defaults({ command = probe.command }, options), probe.timeout_ms)
+  local has_timed_out = ok == false and not ended
+  return ok, cause, has_timed_out
+end
+
 --- Repeats a probe until `judge` returns a value, and returns that. `judge` gets true, or false and the
---- cause, or nil and the cause if this host could not make the attempt.
+--- cause, or nil and the cause if this host could not make the attempt. Its third argument is true if the
+--- attempt has timed out.
 local function repeat_probe(options, probe, judge)
   while true do
     local socket, verdict ---@type any, any
     if probe.command then
-      verdict = judge(run_command(with_defaults({ command = probe.command }, options), probe.timeout_ms))
+      verdict = judge(probe_command(options, probe))
     else
       socket = dozor.uv.new_tcp()
       verdict = judge(probe_socket(socket, probe))
@@ -676,10 +684,20 @@ local function add_watcher(program, run)
   table.insert(program.watchers, (dozor.spawn(run, {}, { link = true })))
 end
 
+--- Probes the program until it is ready, and passes each result to `announce`. The default time limit doubles
+--- after each timeout, so that a probe which is merely slow succeeds eventually.
+local function watch_readiness(o, announce)
+  local probe = with_defaults(o.ready, READY_DEFAULTS)
+  repeat_probe(o, probe, function(is_ready, cause, has_timed_out)
+    if has_timed_out and not o.ready.timeout_ms then probe.timeout_ms = 2 * probe.timeout_ms end
+    return announce(is_ready, cause)
+  end)
+end
+
 --- Waits until the program is ready. Raises an error if the program exits first. A program that has become
 --- ready has started successfully, even if it has also exited by the time this process runs again.
 local function wait_until_ready(program, o)
-  local ready = with_defaults(o.ready, READY_DEFAULTS)
+  local ready = o.ready
   local function announce(is_ready, cause)
     program.unready_cause = not is_ready and cause or nil
     if is_ready then dozor.send(program.owner, "program_ready") end
@@ -692,7 +710,8 @@ local function wait_until_ready(program, o)
   elseif ready.exit then
     program.on_end = function() announce(program.ended.exit_code == ready.exit) end
   else
-    add_watcher(program, function() repeat_probe(o, ready, announce) end)
+    program.unready_cause = "its first attempt has not finished"
+    add_watcher(program, function() watch_readiness(o, announce) end)
   end
 
   local function is_outcome(msg) return msg == "program_ready" or msg == "program_ended" end

@@ -364,7 +364,20 @@ LUA
   expect err "sh exited with code 2: no socket"
 }
 
+start_that_times_out_logs_that_the_probe_hangs() {
+  write hanging.lua <<'LUA'
+local options = { command = "exec sleep 1000", ready = { command = "touch hangs; exec sleep 1000", timeout_ms = 3600000 } }
+require("dozor").supervisor.start { children = { { id = "p", behavior = "program", start_timeout_ms = tonumber(arg[1]), args = { options } } } }
+LUA
+  local limit_ms=100
+  until [ -e "$work/hangs" ]; do # a busy machine needs longer to begin an attempt
+    run 1 "$dozor" run "$work/hanging.lua" $((limit_ms *= 2))
+  done
+  expect err "its first attempt has not finished"
+}
+
 run_tests \
+  start_that_times_out_logs_that_the_probe_hangs \
   start_that_times_out_logs_why_the_probe_failed \
   failed_probe_names_its_child_and_restarts_it_under_a_shared_supervisor \
   probe_does_not_interrupt_a_program_during_a_graceful_stop \

@@ -474,6 +474,16 @@ describe("a watched program", function()
     expect_ended(path)
   end)
 
+  it("retries a readiness probe that hangs, with a longer time limit", function()
+    local path = os.tmpname()
+    local hangs_once_then_is_slow = ("rm %s && sleep 1000; sleep 4.1"):format(path)
+    local options = { command = { "sleep", "1000" }, ready = { command = hangs_once_then_is_slow } }
+    local child = { id = "p", behavior = "program", args = { options }, start_timeout_ms = 3600000 }
+    local sup = dozor.supervisor.start { children = { child } }
+    equal(dozor.supervisor.child(sup, "p").status, "running")
+    dozor.supervisor.stop(sup)
+  end)
+
   it("kills a probe's command when it is stopped or killed, or exits during its start", function()
     local function hanging(path)
       return { command = ("sleep 1000 & echo $! >> %s; wait"):format(path), interval_ms = 1, timeout_ms = 3600000 }

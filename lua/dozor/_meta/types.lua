@@ -910,7 +910,8 @@ function Flow.queue(supervisor, id) end
 ---Its process group is killed after each attempt.
 ---@field command? string[]|string
 ---@field interval_ms? integer the pause between attempts; for `ready`, the default is 50
----@field timeout_ms? integer the limit for one attempt; for `ready`, only the start is limited by default
+---The limit for one attempt. For `ready`, the default begins at 4000 and doubles after each timeout.
+---@field timeout_ms? integer
 
 ---The option `alive` of the behaviour `program`.
 ---@class dozor.LivenessProbe : dozor.Probe

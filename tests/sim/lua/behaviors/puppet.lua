@@ -11,7 +11,7 @@ function M.init(path, version)
   dozor.sim.note(("started %s, version %d"):format(path, version))
   dozor.groups.join(path) -- lets the check count this child's processes
 
-  -- A state with a userdata cannot be handed over.
+  -- A userdata makes the exit wait for a garbage collection.
   return { path = path, resource = math.random(4) == 1 and newproxy(true) }
 end
 

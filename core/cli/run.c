@@ -147,7 +147,7 @@ const struct cli_option run_common_options[] = {
      .take = parse_behaviors, .separator = ":"},
     {"--plugin", "FILE.so", "load a plug-in with C behaviours and selectors (may be repeated)",
      .take = parse_plugin, .separator = ":"},
-    {"--keep", NULL, "keep running after the last supervisor gives up, instead of exiting with code 1",
+    {"--keep", NULL, "never exit with code 1 because the last supervisor has given up",
      .offset = offsetof(struct run_settings, keep)},
     {"--watch", NULL, "restart when a .lua file under the directory of the script or config changes",
      .offset = offsetof(struct run_settings, watch)},
@@ -207,7 +207,7 @@ static int make_host(struct run *run, const char *script)
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->settings->keep;
-    /* Under `dozor up --node`, a node without a script also exits when its last supervisor gives up. */
+    /* Under `dozor up --node`, a node without a script can also exit by itself; see host_shutdown_look. */
     run->host->core.shutdown.script_done = !script && run->settings->launcher_fd < 0;
     boot_share(&run->boot, &run->host->core.vm_shared);
     err = add_dirs(run, script);

@@ -16,6 +16,7 @@
 #include "vm/hooks/report.h"
 
 #define NAMES_LOGGED 5u
+#define KEEPERS_NAME "$root_keepers" /* see lua/dozor/routing/root_keeper.lua */
 
 void host_shutdown_init(struct host_shutdown *s)
 {
@@ -519,6 +520,12 @@ static void process_gone(void *ctx, struct thread *t, struct pid pid, const uint
     check_work(ctx, t);
 }
 
+/* True on a node that has no script, and whose config has given it a root supervisor. */
+static bool restarts_its_roots(const struct host_shutdown *s, struct rt *rt)
+{
+    return !s->has_script && !pid_is_none(rt_whereis_local(rt, KEEPERS_NAME, strlen(KEEPERS_NAME)));
+}
+
 static void check_work(struct host_shutdown *s, struct thread *t)
 {
     uint32_t index = 0;
@@ -526,7 +533,7 @@ static void check_work(struct host_shutdown *s, struct thread *t)
     if (!s->script_done || host_shutdown_begun(s))
         return;
     if (driver_gave_up(s->driver)) {
-        if (!s->keep)
+        if (!s->keep && !restarts_its_roots(s, t->rt))
             host_shutdown_begin(s, t, 1);
         return;
     }

@@ -128,8 +128,8 @@ bool host_shutdown_script_runs(struct host_shutdown *s);
 /* Reports that the script's process has exited. Must be called from a requests.h callback. */
 void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const uint8_t *reason, size_t len);
 /* Stops the host if its script has returned and nothing is left that could do work. Also stops the host, with
- * exit code 1, if the last root supervisor has exceeded its restart limit and `keep` is not set. `shutdown`
- * points to a struct host_shutdown. */
+ * exit code 1, if the last root supervisor has exceeded its restart limit, unless `keep` is set or the
+ * node starts its roots again. `shutdown` points to a struct host_shutdown. */
 void host_shutdown_look(void *shutdown, struct thread *t);
 
 #endif

@@ -78,10 +78,10 @@ enum request {
                       * { counts = true, since } -> restarts and moves per minute;
                       * { missed_after = n } -> see history_build_missed_saves */
     REQ_ROOT_ENDED = 68,  /* NOTICE: [{ path, named, at, reason, gave_up, is_missed, again, is_dynamic },
-                      * spec or nil];
+                      * spec or nil]; a root's record also has `pid`, `was_stopped` and the count `forgotten`;
                       * a nested supervisor's record also has `parent` and `is_listed`: see info_report_nested;
                       * [{ path, named, at, is_running = true }, nil] removes the path's record;
-                      * from another node's hub: that record alone -> nil */
+                      * as a request: { path, at } -> nil, which removes the path's record if that is older */
     /* nil -> list of the records of ended root supervisors (host/ended_roots.h); path -> that root's spec, or
      * nil */
     REQ_ENDED_ROOTS = 69,

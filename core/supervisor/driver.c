@@ -47,6 +47,16 @@ void driver_fini(struct driver *d)
     buf_fini(&d->protectors);
 }
 
+static const struct system_process_ops supervisor_ops;
+
+/* The caller holds system_processes_lock, which keeps the supervisor alive. A supervisor's path never
+ * changes. */
+static struct supervisor *find(const struct rt *rt, struct pid pid)
+{
+    const struct system_process *n = system_process_find(rt, pid);
+    return n && n->ops == &supervisor_ops ? n->data : NULL;
+}
+
 /* --- startup and name registration --- */
 
 static void start_machine(struct thread *t, struct supervisor *s)
@@ -147,6 +157,17 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
 
 /* --- exit --- */
 
+/* Adds the count of forgotten children to that of a stopping parent on this node, so that a root which gives up
+ * can report them. */
+static void pass_on_forgotten(struct rt *rt, const struct supervisor *s)
+{
+    pthread_mutex_lock(&rt->system_processes_lock);
+    struct supervisor *parent = find(rt, s->process->proc.parent);
+    if (parent && parent->sup->phase == PHASE_STOPPING)
+        parent->forgotten_below += s->sup->forgotten + s->forgotten_below;
+    pthread_mutex_unlock(&rt->system_processes_lock);
+}
+
 static void end(struct thread *t, struct system_process *n)
 {
     struct supervisor *s = n->data;
@@ -156,6 +177,7 @@ static void end(struct thread *t, struct system_process *n)
     }
     s->phase = SUPERVISOR_ENDED;
     choice_fail_all(t, s);
+    pass_on_forgotten(t->rt, s);
     s->root = !supervisor_is_nested(s);
 }
 
@@ -188,7 +210,7 @@ static void gone(struct thread *t, struct pid pid, void *data)
         d->ports.root_gave_up(d->ports.root_ctx, t);
 }
 
-const struct system_process_ops supervisor_ops = {
+static const struct system_process_ops supervisor_ops = {
     .name = "supervisor", .handle = handle, .end = end, .gone = gone};
 
 /* --- creation --- */
@@ -409,14 +431,6 @@ bool driver_child_failed(const struct driver *d)
 bool driver_gave_up(struct driver *d)
 {
     return atomic_load_explicit(&d->gave_up, memory_order_acquire) && driver_list(d, true, NULL, 0) == 0;
-}
-
-/* The caller holds system_processes_lock, which keeps the supervisor alive. A supervisor's path never
- * changes. */
-static const struct supervisor *find(const struct rt *rt, struct pid pid)
-{
-    const struct system_process *n = system_process_find(rt, pid);
-    return n && n->ops == &supervisor_ops ? n->data : NULL;
 }
 
 bool driver_is_local_supervisor(struct rt *rt, struct pid pid)

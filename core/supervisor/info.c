@@ -340,8 +340,7 @@ static void put_losses(struct build *b, const struct sup *sup)
     build_key(b, "forgotten");
     build_array(b, sup->child_count);
     for (const struct sup_child *c = children_first(sup); c != NULL; c = children_next(sup, c)) {
-        bool was_added = c->own_spec != NULL || sup->spec->child_template != NULL;
-        build_cstring(b, has_losses && was_added && !c->has_finished ? c->id : "");
+        build_cstring(b, has_losses && sup_would_forget(sup, c) ? c->id : "");
     }
 
     build_key(b, "repeated");
@@ -641,7 +640,8 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     if (pid_is_none(t->rt->events) || !is_root || e->start_failed)
         return;
     build_array(&b, 2);
-    build_map(&b, 8);
+    build_map(&b, 11);
+    build_kpid(&b, "pid", &t->rt->nodes, supervisor_pid(s));
     build_kint(&b, "at", (int64_t)rt_wall_ms(t->rt));
     build_kbool(&b, "is_missed", is_missed(e));
     build_kbool(&b, "is_dynamic", s->is_dynamic);
@@ -649,6 +649,8 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     build_kbool(&b, "again", again);
     put_path(&b, &s->path, NULL);
     build_kbool(&b, "gave_up", e->gave_up);
+    build_kbool(&b, "was_stopped", s->was_stopped);
+    build_kint(&b, "forgotten", s->sup->forgotten + s->forgotten_below);
     build_kraw(&b, "reason", e->reason, e->len);
     if (again)
         build_raw(&b, spec->source, spec->source_len);

@@ -704,6 +704,7 @@ static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m,
     bool is_from_descendant = !pid_is_none(m->from) && !pid_is_none(branch_of(s, m->from));
     if (s->sup->phase != PHASE_STOPPING && !is_from_descendant)
         s->process->proc.was_told_to_exit = true;
+    s->was_stopped = true;
 
     if (m->ref && is_from_descendant) {
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);

@@ -44,9 +44,12 @@ struct supervisor {
     bool is_final;     /* no successor will get the messages that its children have set aside */
     bool has_prepared; /* it has had some of its own children handed over */
     bool ready;
-    bool gave_up;        /* the supervisor exceeded its restart intensity */
-    bool child_failed;   /* see struct sup_exit */
-    bool root;           /* the supervisor has exited, and was not nested */
+    bool gave_up;      /* the supervisor exceeded its restart intensity */
+    bool was_stopped;  /* it has received a STOP, even if it was already giving up */
+    bool child_failed; /* see struct sup_exit */
+    bool root;         /* the supervisor has exited, and was not nested */
+    uint32_t
+        forgotten_below; /* the sum of `sup.forgotten` of the subtrees that its shutdown has stopped here */
     uint64_t name_ref;   /* the ref of the request that registers the cluster-wide name */
     uint64_t leases_ref; /* the ref of the call to the coordinator that the starts are waiting for, or 0 */
     char *id;            /* the name, or sup_<n>@<node id> */

@@ -364,12 +364,21 @@ LUA
   expect err "--listen is an option of a single node and requires --node NAME"
 }
 
-one_node_without_a_script_exits_when_its_last_supervisor_gives_up() {
+one_node_exits_when_its_last_supervisor_gives_up_only_if_it_has_a_script() {
   write behaviors/crasher.lua <<<'local dozor = require "dozor"
     return { init = function() dozor.send(dozor.self(), "go") return {} end, handle_info = error }'
   write up.lua <<LUA
-return { nodes = { { id = "a@127.0.0.1:$(free_port)" } }, supervisors = { { children = { { id = "c", behavior = "crasher" } } } } }
+return {
+  nodes = { { id = "a@127.0.0.1:$(free_port)", script = os.getenv "SCRIPT" } },
+  supervisors = { { children = { { id = "c", behavior = "crasher" } } } },
+}
 LUA
+  start up "$dozor" up --node a "$work/up.lua"
+  wait_until says up "supervisor has started again" || fail "it did not start again"
+  stop "$started" 0
+
+  write empty.lua </dev/null
+  export SCRIPT=empty.lua
   run 1 "$dozor" up --node a "$work/up.lua"
   expect err "supervisor is giving up"
   start up "$dozor" up --node a --keep "$work/up.lua"
@@ -519,7 +528,7 @@ LUA
 
 run_tests \
   one_node_runs_in_this_process_with_the_options_of_run \
-  one_node_without_a_script_exits_when_its_last_supervisor_gives_up \
+  one_node_exits_when_its_last_supervisor_gives_up_only_if_it_has_a_script \
   one_node_refuses_an_address_of_another_machine \
   run_gives_its_node_attributes \
   restart_takes_only_the_supervisors_and_keeps_the_last_good_ones \

@@ -72,6 +72,7 @@ static void remove_child(struct sup *s, struct sup_child *c)
 
     children_forget_plans(s, c);
     if (c->stop_reason == STOP_OWN) {
+        s->forgotten += sup_would_forget(s, c);
         report_child_stopped(s, c);
         children_remove(s, c);
         return;

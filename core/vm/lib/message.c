@@ -601,6 +601,7 @@ static const struct {
     REQUEST(SUBSCRIBE, "request"),
     REQUEST(HISTORY, "request"),
     REQUEST(ENDED_ROOTS, "request"),
+    REQUEST(ROOT_ENDED, "request"),
     REQUEST(ACTIVITY, "request"),
     REQUEST(REFUSE_CALL, "request"),
 };

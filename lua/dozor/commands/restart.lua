@@ -15,6 +15,7 @@ local serve = require "dozor.control.serve"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local shared_view = require "dozor.inspect.shared_view"
 local spawn = require "dozor.runtime.spawn"
+local start_order = require "dozor.routing.start_order"
 local state = require "dozor.commands.state"
 local supervisor = require "dozor.supervisor"
 local tasks = require "dozor.runtime.tasks"
@@ -27,6 +28,7 @@ local M = {}
 local PATIENCE_MS = 1000
 local WALKS_AT_ONCE = 100
 local KILL_WALK_MS = 100 -- a kill does not wait for a slow node; the log names what its siblings lose
+local BY_HAND = { code = "shutdown", by_hand = true }
 M.RESTARTS_SIBLINGS = util.set_of { "rest_for_one", "one_for_all" }
 
 --- Returns the result of work(). Prints a progress note if work() takes long, for example because a node is
@@ -289,13 +291,19 @@ local function restart_fresh(client, target)
   return ok and 0 or 1
 end
 
+--- Returns the reply of the node on which a supervisor has last exited, or nil if no node remembers it.
+local function last_ended(path, only_node)
+  local last
+  for _, reply in ipairs((nodes.query("ended", path, only_node))) do
+    if reply.value and (not last or reply.value.at > last.value.at) then last = reply end
+  end
+  return last
+end
+
 --- Starts a supervisor that gave up or was stopped: a root on the node where it last ran, and a nested one
 --- under its parent. Returns false if no node remembers such a supervisor.
 local function start_ended(client, word)
-  local last
-  for _, reply in ipairs((nodes.query("ended", word))) do
-    if reply.value and (not last or reply.value.at > last.value.at) then last = reply end
-  end
+  local last = last_ended(word)
   if not last then return false end
   if not last.value.again then
     serve.refuse(
@@ -306,7 +314,19 @@ local function start_ended(client, word)
   end
   client.audit("start", word)
   local began = core.now()
-  print_running(client, word, nodes.query_one("start_ended", word, last.node), began)
+  local function start()
+    local retry = last.value.retry
+    if retry then return start_order.request_start(retry.keeper) end
+    return nodes.query_one("start_ended", word, last.node)
+  end
+  local ok, result = pcall(patiently, client, word, start) ---@type boolean, any
+  if not ok then
+    local child_id = not last.value.parent and result.child_id -- a parent's error names the supervisor itself
+    local subject = child_id and paths.join(word, child_id) or word
+    error({ message = ("%s failed to start: %s"):format(subject, text.line(text.cause(result))) }, 0)
+  end
+
+  print_running(client, word, result, began)
   return true
 end
 
@@ -329,6 +349,25 @@ end
 local function start_absent(client, word) return start_ended(client, word) or start_listed(client, word) end
 
 local function start_hint(target) return "; to start it again: dozor start " .. text.quoted(target.path) end
+
+--- Returns the keeper of the root at this path, if that root has given up and has not started again; see
+--- routing/root_keeper.lua.
+---@param target? dozor.inspect.Target what the path has matched; a retry's root is found while it is starting
+---@return dozor.Pid?
+local function retrying_keeper(path, target)
+  if paths.parent_of(path) then return nil end
+
+  -- If the root has a process, only that node is asked, so that a silent node cannot delay the command.
+  local node
+  if target and target.path == path then
+    if target.local_supervisors or not target.pid then return nil end
+    node = process.node_of(target.pid)
+  end
+
+  local last = last_ended(path, node)
+  local retry = last and last.value.retry
+  return retry and retry.keeper
+end
 
 local function print_at_rest(client, target)
   client.out("%s  is %s; the next message will start it\n", target.path, target.child.status)
@@ -380,16 +419,34 @@ local function stop_everywhere(client, target)
   return 0
 end
 
+--- Cancels the retries of a root that has given up, and aborts the one in progress.
+local function stop_retries(client, path, target, keeper)
+  client.audit("stop", path)
+  local last_path = patiently(client, path, function()
+    local starting = target and target.path == path and target.inner
+    if starting then update.unless_gone(supervisor.stop, starting, BY_HAND) end
+    return process.call(keeper, { "stop" }, "infinity")
+  end)
+
+  client.out("%s  stopped%s\n", path, start_hint { path = last_path })
+  return 0
+end
+
 ---@param client dozor.control.Client
 function M.stop(client)
-  local target = find.one(client.words[1], client.options.node)
+  local word = client.words[1]
+  local target = find.maybe(word, client.options.node)
+  local keeper = retrying_keeper(word, target)
+  if keeper then return stop_retries(client, word, target, keeper) end
+
+  target = target or find.one(word, client.options.node) -- raises the "not found" error
   client.audit("stop", target.path)
   if target.local_supervisors then return stop_everywhere(client, target) end
   stop_announced(client, target, function()
     if target.child then
       shared_view.stop_child(target)
     elseif target.inner then
-      supervisor.stop(target.inner, { code = "shutdown", by_hand = true })
+      supervisor.stop(target.inner, BY_HAND)
     else
       process.stop(target.pid, "shutdown")
     end
@@ -412,7 +469,8 @@ function M.start(client)
   if not target and start_absent(client, client.words[1]) then return 0 end
   target = target or find.one(client.words[1]) -- raises the "not found" error
   if not target.child or target.child.status == "running" then
-    if target.path ~= client.words[1] and start_ended(client, client.words[1]) then return 0 end
+    local may_have_ended = target.path ~= client.words[1] or retrying_keeper(target.path, target)
+    if may_have_ended and start_ended(client, client.words[1]) then return 0 end
     client.out("%s  is already running\n", target.path)
     return 0
   end

@@ -353,7 +353,7 @@ local function print_departed(client, word)
           ended.path,
           ended.gave_up and "gave up" or "exited",
           text.clock(ended.at),
-          text.line(text.reason(cause), 120),
+          text.line(text.reason(cause), 120) .. text.next_attempt(ended.retry),
           ended.again and "    dozor start " .. text.quoted(ended.path) or ""
         )
       else

@@ -188,4 +188,16 @@ function M.cause(reason)
   return M.reason(reason)
 end
 
+--- Returns a clause about the next start of a root that has given up, or "" if none is planned.
+---@param retry? table the field of an ended root; see inspect/queries/supervisors.lua
+function M.next_attempt(retry)
+  if not retry then return "" end
+  if retry.state == "cancelled" then return "; stopped manually at " .. M.clock(retry.at) end
+  if retry.state == "starting" then return "; it is starting again" end
+
+  local clause = "; next attempt in " .. M.duration(retry.in_ms)
+  if not retry.failure then return clause end
+  return ("%s; the last one failed: %s"):format(clause, M.line(M.cause(retry.failure), 80))
+end
+
 return M

@@ -78,18 +78,15 @@ end
 local function check_ended_root(add, node, root)
   local command = checks.command(root.again and "start" or "dismiss", root.path)
   if root.by_hand then
-    local cause = "stopped manually at " .. text.clock(root.at)
-    return add(
-      root.is_dynamic and "child_stopped" or "supervisor_stopped",
-      root.path,
-      cause,
-      command,
-      root.at
-    )
+    local code = root.is_dynamic and "child_stopped" or "supervisor_stopped"
+    local stopped_at = root.retry and root.retry.at or root.at
+    return add(code, root.path, "stopped manually at " .. text.clock(stopped_at), command, stopped_at)
   end
+
   local verb = root.gave_up and "gave up" or "exited"
   local cause = ("%s at %s: %s"):format(verb, text.clock(root.at), text.line(text.reason(root.reason), 80))
   if core.is_clustered() then cause = ("%s (on %s)"):format(cause, node) end
+  cause = cause .. text.next_attempt(root.retry)
   add(root.is_dynamic and "children_down" or "supervisor_failed", root.path, cause, command, root.at)
 end
 

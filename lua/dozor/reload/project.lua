@@ -283,9 +283,17 @@ local function state_of_absent(p, target, is_held_up)
   return is_held_up[list] and "waiting" or nil
 end
 
+--- True if the target has given up, and is waiting to start again.
+local function is_retried(target)
+  local retry = target.state == "ended" and start_order.retry(target.entry.key)
+  return retry and retry.state == "waiting"
+end
+
 local function note_absent(p, target)
   local note = "waits for a node, and will then start with its new spec"
-  if target.state == "ended" then
+  if is_retried(target) then
+    note = "has given up, so the reload leaves it untried; it will start again right after the reload"
+  elseif target.state == "ended" then
     local command = target.is_shared and "restart a node"
       or "run dozor start " .. text.quoted(path_of(target))
     note = "is not running; to start it with its new spec, " .. command
@@ -366,7 +374,7 @@ function M.join_peers(p, names)
         target.spec, target.spec_name = start_order.spec_of(target.entry.given)
       end
     end
-    if target.state and target.is_modified then note_absent(p, target) end
+    if (target.state and target.is_modified) or is_retried(target) then note_absent(p, target) end
   end
   return p.notes
 end
@@ -395,8 +403,9 @@ function M.read(reading, release)
   local p = { errors = {}, obstacles = {}, notes = {}, digests = {}, nodes = expected_nodes.listed() }
   p.outdated, p.targets, p.steps, p.entries, p.old_entries = {}, {}, {}, {}, start_order.entries()
   p.release, p.nested, p.known = release, {}, {}
-  if not start_order.pause(START_MS) then
-    p.errors[1] = ("the node is still starting %s; try again later"):format(start_order.first_unstarted())
+  local busy = start_order.pause(START_MS)
+  if busy then
+    p.errors[1] = ("the node is still starting %s; try again later"):format(busy)
     return p
   end
 
@@ -613,11 +622,15 @@ local function add(target, watch)
 end
 
 local function stop(target)
-  if not target.root then return target.path and supervisor_queries.dismiss_root(target.path) end
-  if target.is_shared then return unless_gone(shared_update.remove, target.root) end
+  if target.root and target.is_shared then return unless_gone(shared_update.remove, target.root) end
 
-  handover.prepare_removal(target.root)
-  unless_gone(supervisor.stop, target.root)
+  if target.root then
+    handover.prepare_removal(target.root)
+    unless_gone(supervisor.stop, target.root)
+  end
+
+  -- The root may have failed before the reload, or since its plan.
+  if target.path then supervisor_queries.dismiss_root(target.path) end
 end
 
 --- False if the step only restarts children with new code.
@@ -715,6 +728,10 @@ function M.commit(p)
     end
   end
   publish(p)
+
+  for _, target in ipairs(p.targets) do
+    if target.entry and not target.is_shared then start_order.note_reloaded(target.entry, target.root) end
+  end
   settings.set("removed_behaviors", p.removed)
   if p.config then reload_config.commit(p.config) end
 end

@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local common = require "dozor.inspect.queries.common"
+local ended_roots = require "dozor.routing.ended_roots"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.inspect.find"
 local last_id = require("dozor.runtime.path").last
@@ -133,14 +134,43 @@ local function is_wanted(nested)
   return ok and spec ~= nil
 end
 
+--- Adds `retry` to the record of a root that has given up, if its keeper starts it again or was told not to.
+local function add_retry(root)
+  local key = start_order.key_of(root.path)
+  local retry = key and start_order.retry(key)
+  if not (key and retry) then return end
+
+  root.retry = util.merge({}, retry)
+  if retry.state == "waiting" then root.retry.in_ms = math.max(retry.at - core.wall_ms(), 0) end
+  root.retry.keeper = core.whereis_dest(start_order.keeper_name(key))
+  root.again = true -- the config has its spec
+end
+
+local function is_running_again(root, registrations)
+  if not root.named then return false end
+
+  -- A retry takes the name before it starts the children, and may still fail.
+  if root.retry and root.retry.state == "starting" then return false end
+
+  local name = last_id(root.path)
+  return registrations[name] or core.global_whereis(name)
+end
+
+--- Returns true if an operator has stopped an ended root or its retries, and otherwise nil.
+local function is_stopped_manually(root)
+  if root.retry and root.retry.state == "cancelled" then return true end
+  if type(root.reason) == "table" then return root.reason.by_hand end
+end
+
 --- Lists this node's root supervisors that have exited and have not been started again on any node.
-local function ended_roots()
+local function absent_roots()
   local list, registrations = {}, nil
-  for _, root in ipairs(request.call(core.events(), request.ENDED_ROOTS)) do
+  for _, root in ipairs(ended_roots.list()) do
     registrations = registrations or shared_view.registrations()
-    local name = root.named and last_id(root.path)
-    local is_running = name and (registrations[name] or core.global_whereis(name))
-    if not is_running and (not root.parent or is_wanted(root)) then list[#list + 1] = root end
+    if root.gave_up and not root.is_dynamic then add_retry(root) end
+
+    local is_absent = not is_running_again(root, registrations)
+    if is_absent and (not root.parent or is_wanted(root)) then list[#list + 1] = root end
   end
   return list
 end
@@ -149,10 +179,10 @@ end
 --- dismissed. Only the last exit of a path counts.
 function M.missed_roots()
   local by_path = {}
-  for _, root in ipairs(ended_roots()) do
-    local reason = type(root.reason) == "table" and root.reason or {}
-    root.reason = reason.cause or root.reason
-    root.by_hand = reason.by_hand
+  for _, root in ipairs(absent_roots()) do
+    root.by_hand = is_stopped_manually(root)
+    root.reason = type(root.reason) == "table" and root.reason.cause or root.reason
+
     local is_reported = root.is_missed and settings.get("dismissed " .. root.path) ~= root.at
     by_path[root.path] = is_reported and root or nil
   end
@@ -193,9 +223,8 @@ function M.root_states(roots)
       stopped[child_path(stats.path, child.id)] = true
     end
   end)
-  for _, root in ipairs(ended_roots()) do
-    local is_by_hand = type(root.reason) == "table" and root.reason.by_hand
-    if roots[root.path] and is_by_hand then stopped[root.path] = true end
+  for _, root in ipairs(absent_roots()) do
+    if roots[root.path] and is_stopped_manually(root) then stopped[root.path] = true end
   end
   return { running = running, stopped = stopped }
 end
@@ -204,7 +233,7 @@ end
 ---@param path string
 function M.ended(path)
   local last
-  for _, root in ipairs(ended_roots()) do
+  for _, root in ipairs(absent_roots()) do
     if root.path == path then last = root end
   end
   return last
@@ -233,11 +262,19 @@ local function start_nested(nested, spec)
   return (supervisor.ensure_child(stats.is_local_supervisor and stats.id or nested.parent, id, child))
 end
 
+--- Starts a supervisor that has exited, and waits for its children. Returns its pid.
 ---@param path string
 function M.start_ended(path)
-  local ended, spec = M.ended(path), request.call(core.events(), request.ENDED_ROOTS, path)
+  local key = start_order.key_of(path)
+  if key then return start_order.request_start(start_order.keeper(key)) end
+
+  local ended, spec = M.ended(path), ended_roots.spec_of(path)
+  if not spec then error({ message = path .. " has been started meanwhile" }, 0) end
   if ended and ended.parent then return start_nested(ended, spec) end
-  return start_order.start_again(supervisor, path, spec)
+
+  local root = supervisor.start(spec)
+  ended_roots.note_restarted(path)
+  return root
 end
 
 return M

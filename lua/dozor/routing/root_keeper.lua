@@ -1,0 +1,221 @@
+--- root_keeper.lua - starts a config's root supervisor again after it has given up. Each entry of the config
+--- that is not shared has one process, its *keeper*. Retries and `dozor start` both go through the keeper,
+--- and a reload pauses it, so an entry never has two roots.
+---
+--- The keepers share the worker of the process "@root_keepers", which runs no user code, so they outlive
+--- whatever has made a root give up. They receive these messages:
+---   { type = "started", root = pid }   the entry has its first root
+---   { type = "reloaded", root = pid? } a reload has been committed
+---   a call { "pause", pid }            start nothing until that process has exited
+---   a call { "start" }                 start the root now, unless it is running
+---   a call { "stop" }                  cancel the retries
+
+local core = require "dozor.core"
+local ended_roots = require "dozor.routing.ended_roots"
+local errors = require "dozor.runtime.errors"
+local log = require "dozor.log"
+local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
+local start_order = require "dozor.routing.start_order"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
+local STABLE_MS = 60000 -- a run of this length resets the pause
+
+---@class dozor.routing.Keeper
+---@field key string that of its entry
+---@field state "running"|"waiting"|"ended" "waiting" for a retry, or "ended" until `dozor start`
+---@field root? dozor.Pid the current root, or the last one
+---@field started_at? number when that root started
+---@field pause_ms number the pause before the next retry that is scheduled
+---@field retry_at? number while it is waiting
+---@field paused_by? dozor.Pid the process of a reload
+
+-- ------------------------------------------------------------------------------------------------- states --
+
+---@param keeper dozor.routing.Keeper
+---@param retry? dozor.routing.Retry what the commands report about the new state
+local function enter(keeper, state, retry)
+  keeper.state = state
+  start_order.set_retry(keeper.key, retry)
+end
+
+local function watch(keeper, root)
+  if root == keeper.root then return end
+
+  keeper.root, keeper.started_at = root, core.now()
+  enter(keeper, "running")
+  process.monitor(root)
+end
+
+--- Schedules the next attempt, and doubles the pause for the one after it.
+---@param failure? any the error of the last attempt
+local function schedule_retry(keeper, path, failure)
+  local pause_ms = keeper.pause_ms
+  keeper.retry_at = core.now() + pause_ms
+  keeper.pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS)
+  enter(keeper, "waiting", { state = "waiting", at = core.wall_ms() + pause_ms, failure = failure })
+
+  local fields = { supervisor = path, pause_ms = pause_ms, cause = failure and errors.reason_text(failure) }
+  log.warn("supervisor will start again after a pause", fields)
+end
+
+local function cancel_retries(keeper) enter(keeper, "ended", { state = "cancelled", at = core.wall_ms() }) end
+
+local function on_root_exit(keeper)
+  if core.now() - keeper.started_at >= STABLE_MS then keeper.pause_ms = FIRST_PAUSE_MS end
+
+  -- A node with a script does not retry, because the script may have to run again to add its children.
+  local ended = ended_roots.find(keeper.root)
+  local may_retry = not (start_order.has_script() or core.is_stopping())
+  if not (ended and ended.gave_up and may_retry) then return enter(keeper, "ended") end
+
+  if ended.forgotten > 0 then
+    local fields = { supervisor = ended.path, children = ended.forgotten }
+    log.warn("supervisor has forgotten the children that were added at run time", fields)
+  end
+
+  -- A stop or a kill may have reached the root while it was giving up.
+  if ended.was_stopped then return cancel_retries(keeper) end
+  if ended.reason == "killed" then return enter(keeper, "ended") end
+  schedule_retry(keeper, ended.path)
+end
+
+-- ----------------------------------------------------------------------------------------------- starting --
+
+--- Replies with the results of `pcall`.
+local function reply_with(from, ok, result)
+  if ok then return process.reply(from, result) end
+  process.reply_error(from, util.merge({ code = "error" }, errors.as_table(result)))
+end
+
+--- Starts the entry's root from another worker, because a spec is user code. Raises the start's error.
+local function start_elsewhere(key, is_retry)
+  local options = { own_worker = not core.simulated, timeout_ms = "infinity" }
+  local starter = assert(spawn.hidden("@root_start", {}, options))
+  return process.call(starter, { key = key, is_retry = is_retry }, "infinity")
+end
+
+--- The body of the process "@root_start".
+---@param supervisor table the module `dozor.supervisor`, which is in a higher layer
+function M.run_start(supervisor)
+  local call = process.receive "infinity"
+  reply_with(call.from, pcall(start_order.start_again, supervisor, call.message.key, call.message.is_retry))
+end
+
+--- Tries to start the root, and returns the results of `pcall`. A root that was waiting waits again if that
+--- fails.
+local function attempt(keeper)
+  local is_retry = keeper.state == "waiting"
+  if is_retry then start_order.set_retry(keeper.key, { state = "starting", at = core.wall_ms() }) end
+
+  local ok, result = pcall(start_elsewhere, keeper.key, is_retry)
+  if ok then
+    watch(keeper, result)
+  elseif is_retry and not core.is_stopping() then
+    schedule_retry(keeper, start_order.started(keeper).path, result)
+  end
+  return ok, result
+end
+
+local function on_retry_due(keeper)
+  -- The record is gone if other code has started a supervisor with the root's name meanwhile.
+  if core.is_stopping() or not ended_roots.find(keeper.root) then return enter(keeper, "ended") end
+
+  if attempt(keeper) then
+    log.info("supervisor has started again", { supervisor = start_order.started(keeper).path })
+  end
+end
+
+-- ----------------------------------------------------------------------------------------------- messages --
+
+local function is_start(msg) return msg.type == "call" and msg.message[1] == "start" end
+local function is_allowed_in_reload(msg) return not is_start(msg) end
+
+--- Fails the calls of `dozor start` that a reload has held back.
+local function refuse_starts(message)
+  while true do
+    local call = process.receive(0, is_start)
+    if not call then return end
+    reply_with(call.from, false, message)
+  end
+end
+
+---@type table<string, fun(keeper: dozor.routing.Keeper, from: dozor.From, argument: any)>
+local calls = {}
+
+function calls.pause(keeper, from, reload)
+  keeper.paused_by = reload
+  process.monitor(reload)
+  process.reply(from, true)
+end
+
+function calls.start(keeper, from)
+  if keeper.state == "running" and core.alive_local(keeper.root) then
+    return process.reply(from, keeper.root)
+  end
+  reply_with(from, attempt(keeper))
+end
+
+--- Replies with the root's path. If the call has waited for a successful retry, that root is stopped.
+function calls.stop(keeper, from)
+  if keeper.state == "running" then
+    pcall(process.stop, keeper.root, { code = "shutdown", by_hand = true }, "infinity") -- it may have exited
+  end
+
+  cancel_retries(keeper)
+  refuse_starts "it has been stopped meanwhile"
+  process.reply(from, start_order.started(keeper).path)
+end
+
+local function handle(keeper, msg)
+  if msg.type == "call" then
+    calls[msg.message[1]](keeper, msg.from, msg.message[2])
+  elseif msg.type == "started" then
+    watch(keeper, msg.root)
+  elseif msg.type == "reloaded" then
+    keeper.retry_at = core.now()
+    if msg.root then watch(keeper, msg.root) end
+  elseif msg.pid == keeper.paused_by then
+    keeper.paused_by = nil
+  elseif msg.pid == keeper.root and keeper.state == "running" then
+    on_root_exit(keeper)
+  end
+end
+
+--- Waits for the next message. Returns nil when a retry is due.
+local function next_message(keeper)
+  if keeper.paused_by then return process.receive("infinity", is_allowed_in_reload) end
+  if keeper.state ~= "waiting" then return process.receive "infinity" end
+  return process.receive(math.max(keeper.retry_at - core.now(), 0))
+end
+
+--- The body of a keeper. It ends after a reload has removed its entry.
+local function keep(key)
+  local keeper = { key = key, state = "ended", pause_ms = FIRST_PAUSE_MS }
+  while start_order.entry(key) do
+    local msg = next_message(keeper)
+    if msg then
+      handle(keeper, msg)
+    else
+      on_retry_due(keeper)
+    end
+  end
+
+  start_order.set_retry(key, nil)
+  refuse_starts "a reload has removed it from the config"
+end
+
+--- The body of the process "@root_keepers". For each call with an entry's key, it starts a keeper.
+function M.run()
+  while true do
+    local call = process.receive "infinity"
+    local key = call.message
+    local options = { name = start_order.keeper_name(key), rank = "service", timeout_ms = "infinity" }
+    process.reply(call.from, spawn.unless_running(function() keep(key) end, nil, options))
+  end
+end
+
+return M

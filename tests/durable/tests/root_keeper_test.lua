@@ -1,0 +1,237 @@
+--- root_keeper_test.lua - a config's root supervisor starts again after it has given up, in simulated time.
+--- tests/integration/roots.sh has real nodes and reloads.
+
+local dozor = require "dozor"
+local monitor = require "dozor.health.monitor"
+local queries = require "dozor.inspect.queries"
+local serve = require "dozor.control.serve"
+local start_order = require "dozor.routing.start_order"
+local test = require "dozor.test"
+local text = require "dozor.control.text"
+
+local S = dozor.supervisor
+local HOUR_MS = 3600000
+
+local pump
+
+dozor.behaviors.register("pump", {
+  init = function()
+    table.insert(pump.starts, dozor.now())
+    dozor.sleep(pump.init_ms)
+    if pump.is_broken then dozor.exit "no water" end
+    pump.pid = dozor.self()
+    return {}
+  end,
+})
+
+dozor.behaviors.register("valve", {
+  init = function(stop_ms) return { stop_ms = stop_ms or 0 } end,
+  terminate = function(_, state) dozor.sleep(state.stop_ms) end,
+})
+
+--- Returns the spec of a root that gives up at the first crash of its pump.
+local function plant(name, sibling)
+  local children = { { id = "pump", behavior = "pump" }, sibling }
+  return { name = name, restart_intensity = { max_restarts = 0 }, children = children }
+end
+
+--- Starts a supervisor as a node starts one of its config. The tests share a node, so each has a new entry.
+local function boot(spec, has_script)
+  for _, root in ipairs(queries.missed_roots()) do
+    queries.dismiss_root(root.path)
+  end
+  pump = { starts = {}, init_ms = 0, is_broken = false }
+
+  local entries = start_order.entries_of { supervisors = { spec } }
+  entries[1].key = dozor.unique_id()
+  start_order.set_entries(entries)
+  assert(start_order.run(S, has_script or false))
+end
+
+local function give_up()
+  dozor.kill(pump.pid)
+  dozor.sleep(10)
+end
+
+--- Runs the node's side of a command. Returns its exit code and its output.
+local function command(name, path)
+  local client, output = { command = name, words = { path }, options = {}, audit = function() end }, {}
+  function client.out(...) table.insert(output, text.format(...)) end
+  client.err = client.out
+  return serve.run(client), table.concat(output)
+end
+
+local function problem()
+  for _, found in ipairs(monitor.unready_problems()) do
+    if found.code:find "^supervisor_" then return found end
+  end
+end
+
+local function expect_problem(pattern)
+  local cause = assert(problem(), "the node is ready").cause
+  assert(cause:find(pattern), cause)
+end
+
+local function seconds_until_start()
+  local count, began = #pump.starts, dozor.now()
+  test.eventually(function() return pump.starts[count + 1] or dozor.sleep(100) end, HOUR_MS)
+  return math.floor((pump.starts[count + 1] - began) / 1000 + 0.5)
+end
+
+local function expect_no_start()
+  local count = #pump.starts
+  dozor.sleep(HOUR_MS)
+  test.equal(#pump.starts, count)
+end
+
+test("the pause doubles up to a minute, and a minute of running resets it", function()
+  boot(plant "plant")
+  local pauses = {}
+  for i, run_ms in ipairs { 0, 0, 0, 0, 0, 0, 0, 59000, 61000, 0 } do
+    dozor.sleep(run_ms)
+    give_up()
+    pauses[i] = seconds_until_start()
+  end
+  test.equal(pauses, { 1, 2, 4, 8, 16, 32, 60, 60, 1, 2 })
+end)
+
+for kind, name in pairs { ["a named root"] = "plant", ["an unnamed root"] = false } do
+  name = name or nil
+
+  test(kind .. " keeps its node unready until a retry has succeeded", function()
+    test.expect_crash "no water"
+    boot(plant(name))
+    pump.is_broken, pump.init_ms = true, 1000
+    give_up()
+    expect_problem "^gave up at .*; next attempt in 1%.0 s$"
+    dozor.sleep(1500)
+    expect_problem "; it is starting again$"
+    dozor.sleep(1000)
+    expect_problem "; next attempt in 1%.5 s; the last one failed: .*no water"
+
+    pump.is_broken = false
+    dozor.sleep(3000)
+    test.equal({ #S.list(), problem() }, { 1 })
+  end)
+
+  for _, has_script in ipairs { false, true } do
+    test(("%s starts once for several `dozor start` (script: %s)"):format(kind, has_script), function()
+      boot(plant(name), has_script)
+      pump.init_ms = 2000
+      give_up()
+      local path = problem().subject
+      dozor.spawn(function() command("start", path) end)
+      test.equal((command("start", path)), 0)
+      pcall(command, "start", path) -- an unnamed root no longer has this path
+
+      expect_no_start()
+      test.equal({ #pump.starts, #S.list(), problem() }, { 2, 1 })
+    end)
+  end
+
+  test(kind .. " fails `dozor start` during a retry that fails, and waits again", function()
+    test.expect_crash "no water"
+    boot(plant(name))
+    pump.is_broken, pump.init_ms = true, 1000
+    give_up()
+    dozor.sleep(1500)
+    local _, err = pcall(command, "start", problem().subject)
+    assert(err.message:find "/pump failed to start: no water", err.message)
+    expect_problem "next attempt"
+  end)
+
+  for moment, delay_ms in pairs { ["its pause"] = 0, ["a retry"] = 1500 } do
+    test(("%s stays down after `dozor stop` during %s"):format(kind, moment), function()
+      boot(plant(name))
+      pump.init_ms = 1000
+      give_up()
+      dozor.sleep(delay_ms)
+      test.equal((command("stop", problem().subject)), 0)
+      test.equal(S.list(), {})
+      expect_no_start()
+      expect_problem "^stopped manually at"
+
+      test.equal((command("start", problem().subject)), 0)
+      test.equal({ #S.list(), problem() }, { 1 })
+    end)
+  end
+end
+
+for verb, finish in pairs { stopped = S.stop, killed = dozor.kill } do
+  test(("a root that is %s stays down"):format(verb), function()
+    boot(plant "plant")
+    finish(S.list()[1])
+    expect_no_start()
+  end)
+
+  test(("a root that is %s while it gives up stays down"):format(verb), function()
+    boot(plant("plant", { id = "valve", behavior = "valve", args = { 1000 } }))
+    give_up()
+    finish(S.list()[1])
+    expect_no_start()
+  end)
+end
+
+test("a node with a script does not retry", function()
+  boot(plant "plant", true)
+  give_up()
+  expect_no_start()
+  assert(not problem().cause:find "next attempt")
+end)
+
+test("a reload waits for a retry, and holds back retries and `dozor start`", function()
+  test.expect_crash "no water"
+  boot(plant "plant")
+  pump.is_broken, pump.init_ms = true, 1000
+  give_up()
+  dozor.sleep(1100)
+
+  local results = {}
+  local reload = dozor.spawn(function()
+    results = { start_order.pause(100), start_order.pause(5000) or "paused" }
+    dozor.sleep "infinity"
+  end)
+  test.eventually(function() return results[1] end)
+  test.equal(results, { "supervisors[1]", "paused" })
+
+  pump.is_broken = false
+  dozor.spawn(function() command("start", "plant") end)
+  expect_no_start()
+  dozor.kill(reload)
+  test.equal(seconds_until_start(), 0)
+end)
+
+test("`dozor stop` fails a `dozor start` that a reload has held back", function()
+  boot(plant "plant")
+  give_up()
+  dozor.spawn(function()
+    start_order.pause(5000)
+    dozor.sleep(5000)
+    command("stop", "plant")
+  end)
+  dozor.sleep(10)
+
+  local _, err = pcall(command, "start", "plant")
+  test.equal(err.message, "plant failed to start: it has been stopped meanwhile")
+  expect_no_start()
+end)
+
+test("a committed reload ends the pause", function()
+  boot(plant "plant")
+  give_up()
+  start_order.note_reloaded(start_order.entries()[1])
+  test.equal(seconds_until_start(), 0)
+end)
+
+test("a root counts the children that were added at run time, also in its subtrees", function()
+  boot(plant("plant", { id = "valves", supervisor = { child_template = { behavior = "valve" } } }))
+  S.start_child("plant", { id = "extra", behavior = "valve" })
+  for _ = 1, 3 do
+    S.start_child(S.child("plant", "valves").pid, {})
+  end
+
+  give_up()
+  test.equal(queries.ended("plant").forgotten, 4)
+  seconds_until_start()
+  test.equal(#S.children "plant", 2)
+end)

@@ -828,7 +828,8 @@ typedef struct dz_from {
 
 /* A result of the `call` callback: the reply will be sent later, with dz_context_reply. */
 #define DZ_NO_REPLY 1
-/* A result of the `call` callback: the caller gets unhandled_call, and the process keeps running. */
+/* A result of the `call` callback: the caller gets unhandled_call, and the process keeps running. If `cast`
+ * returns it for a durable message, the callback has failed, so the message is kept and tried again. */
 #define DZ_UNHANDLED 2
 
 /* A behaviour written in C. All callbacks except `init` may be NULL. Callbacks run on the process's worker
@@ -872,8 +873,9 @@ typedef struct dz_native_behavior {
     /* Builds the reply and returns 0, or returns DZ_NO_REPLY, DZ_UNHANDLED or an error. If the callback
      * returns 0 while `reply` is empty, incomplete or has another dz_builder_error, it has failed. */
     int (*call)(dz_context *context, void *state, dz_reader *message, dz_from from, dz_builder *reply);
-    /* Receives casts and durable messages; see dz_context_delivery_id. DZ_UNHANDLED means the same as 0, here
-     * and in `info`. Without this callback, casts are dropped with one warning, and durable messages are
+    /* Receives casts and durable messages; see dz_context_delivery_id. For a durable message, DZ_UNHANDLED is
+     * a failure: the process crashes, and the message is tried again. For a cast, and in `info`, it means the
+     * same as 0. Without this callback, casts are dropped with one warning, and durable messages are
      * postponed. */
     int (*cast)(dz_context *context, void *state, dz_reader *message);
     /* Receives ordinary messages, timer messages, and { type = "down" | "exit" | "reply" | "alarm" |
@@ -1042,8 +1044,8 @@ DZ_API int dz_context_enqueue(dz_context *context, const char *address, const dz
  * The string is valid until the callback returns. */
 DZ_API const char *dz_context_delivery_id(dz_context *context);
 /* Returns the number of this attempt to handle a durable message, or 0 if dz_context_delivery_id returns
- * NULL. The first attempt is 1. If the callback fails, the message is tried again, after the behaviour's
- * backoff. Any other result, including DZ_UNHANDLED, consumes the message. */
+ * NULL. The first attempt is 1. If the callback fails or returns DZ_UNHANDLED, the message is tried again,
+ * after the behaviour's backoff. Any other result consumes the message. */
 DZ_API uint64_t dz_context_delivery_attempt(dz_context *context);
 /* Returns when the durable message was saved, in milliseconds since 1970 by the database's clock, or 0 if
  * dz_context_delivery_id returns NULL. */

@@ -68,7 +68,12 @@ local function behavior_of(name, native, is_unit)
 
   local function one_way(step)
     return function(message, _, delivery)
-      run(step, message, token(), delivery)
+      local result = run(step, message, token(), delivery)
+      if delivery and result == C.NATIVE_UNHANDLED then -- a successful turn would delete the message
+        local text = ("'%s' has returned DZ_UNHANDLED for a durable message"):format(name)
+        error({ code = "error", message = text }, 0)
+      end
+
       return save()
     end
   end

@@ -101,6 +101,8 @@ static int post_cast(dz_context *context, void *state, dz_reader *message)
         snprintf(failed_id, sizeof failed_id, "%s", id);
         return dz_context_fail(context, -1, "asked to fail");
     }
+    if (attempt <= 1 && int_field(message, "unknown_at_first"))
+        return DZ_UNHANDLED;
     snprintf(text, sizeof text, "sum %d, attempt %d, %s", (int)((struct ledger *)state)->sum, (int)attempt,
              !id                     ? "no id"
              : strcmp(id, failed_id) ? "new id"
@@ -221,6 +223,16 @@ static void a_failed_delivery_is_repeated_with_the_same_id(void **state)
     struct hosted *f = *state;
     assert_int_equal(enqueue(f, B, "{ n = 3, fail_once = 1 }", NULL), 0);
     expect_report(f, 1, "\"sum 3, attempt 2, same id\"");
+}
+
+static void unhandled_fails_a_delivery_but_not_an_ordinary_cast(void **state)
+{
+    struct hosted *f = *state;
+    dz_host_cast_address(f->host, B, hosted_value(f, "{ n = 10, unknown_at_first = 1 }"));
+    assert_int_equal(call_number(f, B, "{}"), 10);
+
+    assert_int_equal(enqueue(f, B, "{ n = 3, unknown_at_first = 1 }", NULL), 0);
+    expect_report(f, 1, "\"sum 13, attempt 2, new id\"");
 }
 
 static void backoff_sets_the_delay_before_a_retry(void **state)
@@ -382,6 +394,7 @@ int main(void)
         POST_TEST(one_turn_can_enqueue_thousands_of_messages),
         POST_TEST(an_alarm_fires_after_the_messages_that_were_enqueued_before_it),
         POST_TEST(a_failed_delivery_is_repeated_with_the_same_id),
+        POST_TEST(unhandled_fails_a_delivery_but_not_an_ordinary_cast),
         POST_TEST(backoff_sets_the_delay_before_a_retry),
         POST_TEST(an_invalid_backoff_is_refused),
         POST_TEST(a_program_enqueues_once_for_each_id),

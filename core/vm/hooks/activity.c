@@ -57,6 +57,18 @@ static const char *wait_name(const struct co *co)
     }
 }
 
+/* Names the turn of a cast that dozor itself has sent to an activation. */
+static const char *internal_turn_name(const struct msg *m)
+{
+    if (m->activation == ACTIVATION_CHECKPOINT)
+        return "a checkpoint";
+    if (m->activation == ACTIVATION_LOAD)
+        return "restoring its state";
+
+    /* The timer also serves the idle timeout. Its message gets a blob when an alarm fires (describe_turn). */
+    return m->activation == ACTIVATION_TIMER && m->blob ? "an alarm" : "housekeeping";
+}
+
 const char *activity_callback(const struct co *co)
 {
     switch (co->phase) {
@@ -66,10 +78,8 @@ const char *activity_callback(const struct co *co)
     case PHASE_CALL: /* no other call comes from the process itself */
         return co->proc && pid_eq(co->from, co->proc->pid) ? "before_move" : "handle_call";
     case PHASE_CAST:
-        if (co->msg && co->msg->activation == ACTIVATION_CHECKPOINT)
-            return "a checkpoint";
         if (co->msg && co->msg->activation && !msg_is_wakeup(co->msg))
-            return co->msg->activation == ACTIVATION_LOAD ? "restoring its state" : "an alarm";
+            return internal_turn_name(co->msg);
         return "handle_cast";
     case PHASE_INFO:
         return "handle_info";

@@ -204,6 +204,20 @@ test("a state that cannot be saved fails at the next checkpoint", function()
   test.equal(call(), 7)
 end)
 
+test("a checkpoint that fails at the idle timeout is not reported as an alarm", function()
+  test.expect_crash "extra"
+  test.expect_crash "planned"
+  start(2000, 60000)
+  for _ = 1, 30 do call() end
+  call { spoil = true }
+  dozor.sleep(10000)
+  call { alarm = { crash = true } }
+  dozor.sleep(200)
+
+  local crashes = require("dozor.inspect.queries.common").history({ "process_crashed" }, 0)
+  test.equal({ crashes[#crashes - 1]["in"], crashes[#crashes]["in"] }, { "housekeeping", "an alarm" })
+end)
+
 test("the option needs durable, and excludes entities and histories", function()
   local register, init = dozor.behaviors.register, Room.init
   test.raises("bad_argument", register, "a", { init = init, checkpoint_ms = 1 })

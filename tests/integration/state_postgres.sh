@@ -349,7 +349,11 @@ while arg[1] == "late" do
   dozor.sleep(100)
 end
 LUA
-  local port
+  # The server hides its identity, so both nodes get a lease, as on a physical copy.
+  ask "CREATE ROLE driller LOGIN" && ask "CREATE DATABASE drills OWNER driller"
+  local port POSTGRES="${POSTGRES/\/postgres\?//drills?}"
+  ask "REVOKE EXECUTE ON FUNCTION pg_control_system() FROM PUBLIC"
+  POSTGRES="${POSTGRES/dozor@/driller@}"
   port="$(free_port 2)"
   ask "$("$dozor" state schema --store-prefix live) $("$dozor" state schema --store-prefix drill)
     UPDATE drill_store SET id = (SELECT id FROM live_store)" >/dev/null
@@ -469,6 +473,42 @@ a_peer_that_was_frozen_during_a_promotion_makes_a_node_leave_the_old_primary() {
   kill -QUIT "$promoted"
   wait "$promoted"
   returns 0 "SELECT count(*) FROM frozen_state" || fail "a has saved on the old primary"
+}
+
+# The dump is loaded on another server. In the end, the cluster moves there by the steps of docs/operate/backups.md.
+a_node_on_a_restored_dump_gets_no_lease_until_the_whole_cluster_has_moved() {
+  start_copy target 5439
+  local target="$started" restored="$POSTGRES&port=5439" port a b
+  port="$(free_port 2)"
+  start_on() { # start_on URL NAME PORT
+    start "$2" "$dozor" run --node "$2@127.0.0.1:$3" --seeds "a@127.0.0.1:$port" --store "$1" --store-prefix dumped "$work/accounts.lua"
+  }
+  deposit() { "$dozor" shell --node "$1" <<<"dozor.ref('accounts', 'ann', $2):deposit()" >"$work/out.log" 2>&1; } # NODE TIMEOUT_MS
+  restored_returns() { POSTGRES="$restored" returns "$@"; }
+
+  start_on "$POSTGRES" a "$port" && a="$started"
+  wait_until returns 1 "SELECT count(*) FROM dumped_lease WHERE beat > 3" 2>/dev/null && deposit a 20000 || fail "a does not save"
+  pg_dump --table 'dumped_*' "$POSTGRES" >"$work/dump.sql"
+  run 0 psql -q -v ON_ERROR_STOP=1 "$restored" -f "$work/dump.sql"
+
+  start_on "$restored" b $((port + 1)) && b="$started"
+  wait_until says b "different copies" || fail "b does not report the copy"
+  wait_until restored_returns 0 "SELECT count(*) FROM dumped_lease WHERE holder LIKE 'a@%'" || fail "the copied lease remains"
+  ! deposit b 1000 || fail "b has acknowledged a deposit"
+  restored_returns 0 "SELECT count(*) FROM dumped_lease" || fail "b has a lease"
+  expect b "one is a copy, such as a restored dump"
+  wait_until prints "does not use the same store as" status || fail "the status lacks the conflict"
+  deposit a 20000 && ! says a "lost its lease" || fail "a has yielded to the copy"
+
+  kill "$a" "$b"
+  wait "$a" "$b"
+  start_on "$restored" a "$port"
+  start_on "$restored" b $((port + 1))
+  wait_until restored_returns 2 "SELECT count(*) FROM dumped_lease WHERE beat > 3" || fail "a node has no lease after the move"
+  deposit a 20000 && deposit b 20000 || fail "a node does not save after the move"
+  restored_returns 3 "SELECT state ->> 'cents' FROM dumped_state" || fail "the account does not continue from the dump"
+  kill -QUIT "$target"
+  wait "$target"
 }
 
 # A trigger stands for logical replication.
@@ -981,6 +1021,7 @@ run_tests \
   a_peer_that_moves_to_a_physical_copy_gets_no_children_once_its_lease_has_ended \
   a_peer_that_was_frozen_during_a_promotion_makes_a_node_leave_the_old_primary \
   a_node_on_a_replica_neither_dials_its_holders_nor_takes_a_lease \
+  a_node_on_a_restored_dump_gets_no_lease_until_the_whole_cluster_has_moved \
   the_nodes_take_turns_to_probe \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \

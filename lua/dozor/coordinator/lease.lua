@@ -67,14 +67,17 @@ function M.new_holder(node, incarnation, run, identity)
   return ("%s %.0f %.0f"):format(node, incarnation, run) .. (identity and " " .. identity or "")
 end
 
-local function identity_of(holder) return holder and holder:match "^%S+ %S+ %S+ (%S+)" end
+--- Returns the identity of the holder's store, if it is known.
+---@param holder? string
+---@return string?
+function M.identity_of(holder) return holder and holder:match "^%S+ %S+ %S+ (%S+)" end
 
 --- Whether two holders are known to use stores with different identities.
 ---@param a? string
 ---@param b? string
 ---@return boolean
 function M.identities_differ(a, b)
-  local first, second = identity_of(a), identity_of(b)
+  local first, second = M.identity_of(a), M.identity_of(b)
   return first ~= nil and second ~= nil and first ~= second
 end
 

@@ -60,6 +60,9 @@ local STAND_IN_MS, STAND_IN_AFTER_MS = 5000, lease.RENEW_MS + 100
 local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
 local UNCONNECTED_HOLDER = "not connected to %s, which holds a lease in the same store"
 local COPIED_LEASE = "the lease of %s was copied from another database; stop any replication into this one"
+local OTHER_STORE = "this node and %s use different stores; restart this node with the other node's store"
+local OTHER_COPY = "this node and %s use different databases, and one is a copy, such as a restored dump; "
+  .. "restart the node whose store is wrong"
 
 local me = peers.me
 
@@ -87,7 +90,7 @@ local must_read = false -- a peer has reported the end of a lease since the last
 
 local identity -- of this node's store, if it has one
 local former_holder -- this node's holder before its node id changed
-local foreign_node -- a node that has used the cluster's store, if this node uses another store
+local foreign_peer -- the profile of a node that has used the cluster's store, if this node uses another
 
 local obstacle -- { text, since, is_logged }: why this node has no lease
 local outage -- { since, has_cost_the_lease }, while some connection for records does not work
@@ -202,46 +205,56 @@ end
 
 -- ------------------------------------------------------------------------------- reasons to hold no lease --
 
-local function holds_lease_in(profile, store)
-  return profile.store == store and profile.lease and peers.is_connected(profile)
+--- Whether two nodes are known to use different stores. A restored dump has the id of its original, but is
+--- another store.
+local function stores_differ(a, b)
+  if not a.store or not b.store then return false end
+  return a.store ~= b.store or lease.identities_differ(a.holder, b.holder)
 end
 
---- Returns how many connected nodes hold a lease in a store, and when the first of them opened that store.
-local function count_leases_in(store)
+local function is_connected_holder(profile)
+  return profile.store and profile.lease and peers.is_connected(profile)
+end
+
+--- Returns how many connected nodes hold a lease in a node's store, and when the first of them opened it.
+local function count_leases_in_store_of(profile)
   local count, since = 0, math.huge
-  for _, profile in ipairs(peers.list_with_me()) do
-    if holds_lease_in(profile, store) then
+  for _, other in ipairs(peers.list_with_me()) do
+    if is_connected_holder(other) and not stores_differ(other, profile) then
       count = count + 1
-      since = math.min(since, profile.store_since)
+      since = math.min(since, other.store_since)
     end
   end
   return count, since
 end
 
---- The cluster's store is the one in which most nodes hold leases, or else the one that was in use first.
-local function takes_precedence(store, other)
-  local count, since = count_leases_in(store)
-  local other_count, other_since = count_leases_in(other)
-  if count ~= other_count then return count > other_count end
-  if since ~= other_since then return since < other_since end
-  return store < other
+--- Whether a peer's store takes precedence over this node's, from which it differs. The cluster's store is
+--- the one in which most nodes hold leases, or else the one that was in use first.
+local function takes_precedence(peer)
+  local count, since = count_leases_in_store_of(peer)
+  local own_count, own_since = count_leases_in_store_of(me)
+  if count ~= own_count then return count > own_count end
+  if since ~= own_since then return since < own_since end
+  if peer.store ~= me.store then return peer.store < me.store end
+  return lease.identity_of(peer.holder) < identity
 end
 
 --- Returns why this node must not hold a lease, if the cluster uses another store. The conflict remains after
 --- the nodes of that store have left, because their children would start here without their records. It ends
 --- only when a peer holds a lease in this node's store.
 local function find_store_conflict()
-  if count_leases_in(me.store) > 0 then foreign_node = nil end
+  if count_leases_in_store_of(me) > 0 then foreign_peer = nil end
   for _, peer in ipairs(peers.list()) do
-    local has_other_store = peer.store and peer.store ~= me.store
-    if has_other_store and holds_lease_in(peer, peer.store) and takes_precedence(peer.store, me.store) then
-      foreign_node = peer.node
+    if stores_differ(peer, me) and is_connected_holder(peer) and takes_precedence(peer) then
+      foreign_peer = peer
       break
     end
   end
+  if not foreign_peer then return nil end
 
-  local text = "this node and %s use different stores; restart this node with the other node's store"
-  return foreign_node and text:format(foreign_node)
+  -- Neither node knows which of two copies is the original, so the operator must choose.
+  local text = foreign_peer.store == me.store and OTHER_COPY or OTHER_STORE
+  return text:format(foreign_peer.node)
 end
 
 --- Returns the latest known *timeline*, a number that PostgreSQL increases when it promotes a standby, and
@@ -668,8 +681,10 @@ local function choose_phase()
   local is_alone = client.is_exclusive() and not next(state.others)
   phase = is_alone and "exclusive" or "renewing"
 
-  -- A node that does not read the cluster's leases cannot verify its peers, and so must trust them.
-  if is_alone or foreign_node then
+  -- A node that does not read the cluster's leases cannot verify its peers, and so must trust them. That
+  -- excludes a conflict between copies: this node may have the original, and its calls must not go to a dump.
+  local has_unrelated_store = foreign_peer and foreign_peer.store ~= me.store
+  if is_alone or has_unrelated_store then
     peers.verified = nil
   else
     peers.verified = state.verified
@@ -795,13 +810,12 @@ end
 local function nodes_on_other_stores()
   local ids = {}
   for _, peer in ipairs(peers.list()) do
-    local has_other_id = me.store and peer.store and peer.store ~= me.store
     local is_copy = unverified[peer.holder] and unverified[peer.holder].is_logged
-    if has_other_id or is_copy then table.insert(ids, peer.node) end
+    if stores_differ(peer, me) or is_copy then table.insert(ids, peer.node) end
   end
 
-  if #ids > 0 then return ids end
-  return { foreign_node } -- the conflict outlasts the node; an empty list if there is none
+  if #ids == 0 and foreign_peer then return { foreign_peer.node } end -- the conflict outlasts the node
+  return ids
 end
 
 ---@class dozor.coordinator.LeaseStatus

@@ -29,6 +29,14 @@ local function report_server(timeline, identity)
   end
 end
 
+--- Keeps this node from acquiring a lease. If a dump had one while the real nodes restart, they would rightly yield to it.
+local function refuse_leases()
+  local lease = client.lease
+  function client.lease(name, ...)
+    if name ~= "enter" then return lease(name, ...) end
+  end
+end
+
 --- Gives this host private copies of the store and of the notes, because its workflows repeat the steps of the real ones.
 function M.switch_to_copy()
   dozor.sleep(math.random(8000))
@@ -42,6 +50,10 @@ function M.switch_to_copy()
     return true
   end
   report_server(TIMELINES[kind], kind == "dumped" and "dump" or "original")
+  if kind == "dumped" then
+    refuse_leases()
+    files.store = "" -- no node would finish the copied work, which the final checks would report
+  end
   test.expect_crash "the step 'poll' of the workflow" -- no client cancels it in the copy
 end
 

@@ -11,6 +11,7 @@ local turn = require "dozor.durable.turn"
 local M = {}
 
 local CHECKPOINT = core.constants().ACTIVATION_CHECKPOINT
+local UNTIL_EXIT = math.huge
 local now = core.now
 
 --- The kind of turn that each of an activation's callbacks runs.
@@ -26,9 +27,10 @@ local PHASES = {
 ---@field phase "between_turns"|"plain"|"durable"|"exiting" an exit saves only between two turns
 ---@field due_at number|false when the postponed changes must be saved, on the clock of `core.now`
 ---@field version integer the version of the record that contains the latest encoded changes
+---@field eager_until number|false until this time, the child saves before each reply
 
 ---@return dozor.durable.Checkpoint
-function M.new() return { phase = "between_turns", due_at = false, version = 0 } end
+function M.new() return { phase = "between_turns", due_at = false, version = 0, eager_until = false } end
 
 --- Whether the activation has `checkpoint_ms`, and is running a plain turn.
 ---@param activation dozor.durable.Activation
@@ -53,10 +55,12 @@ local function has_more_to_commit(activation)
     or record.has_effects(activation)
 end
 
---- On a stopping node, the next handler may wait for a child that has gone, and never finish. Only a backlog
---- of casts shares a save there, because it would otherwise outlast the stop.
-local function must_save_for_shutdown(activation)
-  if not core.expects_stop() then return false end
+--- Whether the turn must save because the next one may never finish. A backlog of casts still shares a save,
+--- because it would otherwise outlast a stop.
+local function must_save_eagerly(activation)
+  local eager_until = activation.checkpoint.eager_until
+  if not eager_until or now() >= eager_until then return false end
+
   local has_replied = core.handled_from() or activation.turn and activation.turn.has_replied
   return has_replied or not core.has_mail()
 end
@@ -66,7 +70,7 @@ end
 ---@return boolean
 function M.postpone(activation)
   if not M.is_plain_turn(activation) or turn.kind(activation) ~= "handler" then return false end
-  if has_more_to_commit(activation) or must_save_for_shutdown(activation) then return false end
+  if has_more_to_commit(activation) or must_save_eagerly(activation) then return false end
 
   -- The time is checked here too, because the timer's message may be far back in the mailbox.
   M.schedule(activation)
@@ -90,7 +94,8 @@ local function end_callback(checkpoint, ...)
   return ...
 end
 
---- Makes the callbacks note their phase, and save a checkpoint before each durable turn.
+--- Makes the callbacks note their phase, and save a checkpoint before each durable turn, and before the first
+--- turn after a request to stop.
 ---@param callbacks table
 ---@param save fun(activation: dozor.durable.Activation) commits the state, and waits for the store
 function M.wrap(callbacks, save)
@@ -99,7 +104,12 @@ function M.wrap(callbacks, save)
     callbacks[name] = callback
       and function(message, activation, from)
         local checkpoint = activation.checkpoint
-        if phase == "durable" and checkpoint.due_at then
+
+        -- During a stop, any handler may wait for a child that has gone, and be interrupted.
+        local begins_stop = core.expects_stop() and checkpoint.eager_until ~= UNTIL_EXIT
+        if begins_stop then checkpoint.eager_until = UNTIL_EXIT end
+
+        if (phase == "durable" or begins_stop) and checkpoint.due_at then
           local used_at = activation.used_at
           save(activation)
           activation.used_at = used_at -- a checkpoint does not keep a child awake

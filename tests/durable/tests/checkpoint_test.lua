@@ -161,6 +161,21 @@ test("a stop never saves half a turn", function()
   test.equal(saved(), 0)
 end)
 
+for calls = 0, 2, 2 do
+  test(("a stop that interrupts a queued turn keeps the earlier ones, with %d queued calls"):format(calls), function()
+    start(nil, 60000)
+    dozor.cast(room, { add = 1, sleep = 500 })
+    for _ = 1, calls do
+      dozor.spawn(function() call { add = 1 } end)
+    end
+    dozor.sleep(10)
+    dozor.cast(room, { add = 100, sleep = 600000 })
+    dozor.sleep(10)
+    dozor.stop(dozor.whereis(room), "shutdown", 2000)
+    test.equal(saved(), 8 + calls)
+  end)
+end
+
 test("a backlog does not delay the checkpoint", function()
   start()
   for _ = 1, 1000 do

@@ -108,9 +108,17 @@ local function define(style, kind, parent)
     test.equal(count_of(ask_all "add", 1), COUNT)
   end
 
+  --- Makes a room's state unsavable, after the first turns, which would notice that at once.
+  local function spoil_unnoticed(i)
+    for _ = 1, 20 do
+      ask(i, "get")
+    end
+    ask(i, "spoil")
+  end
+
   local function spoil(i)
     test.expect_crash "extra"
-    ask(i, "spoil")
+    spoil_unnoticed(i)
   end
 
   for _, words in ipairs { { "restart", path(1) }, { "move", path(1), C }, { "drain", B } } do
@@ -327,7 +335,7 @@ local function define(style, kind, parent)
       run(0, "start", path(2))
       test.equal(ask(2, "get"), 1)
 
-      ask(1, "spoil")
+      spoil_unnoticed(1)
       core.sim_logged()
       expect_loss(run(1, "stop", path(1)), 1)
       expect_text(core.sim_logged(), "extra")

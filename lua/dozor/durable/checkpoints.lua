@@ -11,6 +11,7 @@ local turn = require "dozor.durable.turn"
 local M = {}
 
 local CHECKPOINT = core.constants().ACTIVATION_CHECKPOINT
+local CHECKED_TURNS = 20
 local UNTIL_EXIT = math.huge
 local now = core.now
 
@@ -27,10 +28,19 @@ local PHASES = {
 ---@field phase "between_turns"|"plain"|"durable"|"exiting" an exit saves only between two turns
 ---@field due_at number|false when the postponed changes must be saved, on the clock of `core.now`
 ---@field version integer the version of the record that contains the latest encoded changes
+---@field checks_left integer how many more postponed turns check that the state can be saved
 ---@field eager_until number|false until this time, the child saves before each reply
 
 ---@return dozor.durable.Checkpoint
-function M.new() return { phase = "between_turns", due_at = false, version = 0, eager_until = false } end
+function M.new()
+  return {
+    phase = "between_turns",
+    due_at = false,
+    version = 0,
+    checks_left = CHECKED_TURNS,
+    eager_until = false,
+  }
+end
 
 --- Whether the activation has `checkpoint_ms`, and is running a plain turn.
 ---@param activation dozor.durable.Activation
@@ -71,6 +81,13 @@ end
 function M.postpone(activation)
   if not M.is_plain_turn(activation) or turn.kind(activation) ~= "handler" then return false end
   if has_more_to_commit(activation) or must_save_eagerly(activation) then return false end
+
+  -- The first turns encode the state, because a test or a reload may be over before the first checkpoint.
+  local checkpoint = assert(activation.checkpoint)
+  if checkpoint.checks_left > 0 then
+    checkpoint.checks_left = checkpoint.checks_left - 1
+    record.check_size(activation, record.encode(activation))
+  end
 
   -- The time is checked here too, because the timer's message may be far back in the mailbox.
   M.schedule(activation)

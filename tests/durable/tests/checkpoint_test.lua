@@ -17,6 +17,7 @@ local function handle(msg, s, from)
   if msg.alarm then dozor.set_alarm("a", 100, msg.alarm) end
   if msg.sleep then dozor.sleep(msg.sleep) end
   if msg.spoil then s.extra = print end
+  if msg.grow then s.extra = ("x"):rep(2 ^ 21) end
   if msg.answer then dozor.reply(s.waiting, s.x) end
   if msg.forget then dozor.forget() end
   if msg.crash then error "planned" end
@@ -210,9 +211,20 @@ test("a sibling's crash saves", function()
   test.equal({ saved "group/a", dozor.call(dozor.address("group", "a"), {}) }, { 7, 7 })
 end)
 
-test("a state that cannot be saved fails at the next checkpoint", function()
+for _, mistake in ipairs { "spoil", "grow" } do
+  test("a state that cannot be saved fails one of the first turns at once: " .. mistake, function()
+    test.expect_crash "extra"
+    start()
+    test.raises("call_failed", call, { [mistake] = true })
+  end)
+end
+
+test("after the first turns, a state that cannot be saved fails at the next checkpoint", function()
   test.expect_crash "extra"
   start()
+  for _ = 2, 20 do
+    call()
+  end
   dozor.sleep(1100)
   call { add = 1, spoil = true }
   dozor.sleep(1100)

@@ -65,6 +65,7 @@ local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
 local delivery = require "dozor.coordinator.delivery"
 local directory = require "dozor.coordinator.directory"
+local eager_saves = require "dozor.coordinator.eager_saves"
 local errors = require "dozor.runtime.errors"
 local events = require "dozor.events"
 local expiry = require "dozor.coordinator.expiry"
@@ -266,6 +267,7 @@ end
 
 immediate.watch_activation = process_claims.watch
 immediate.watch_supervisor = registrations.watch
+immediate.save_eagerly = eager_saves.add
 
 --- Handles the report of an activation that exits with alarms or messages to handle, or after `dozor.forget`.
 ---@param report dozor.durable.ExitReport
@@ -284,6 +286,7 @@ end
 ---@field generation? integer the lease's generation, for `core.guard`; nil for a unit
 ---@field idle_ms? number an on-demand unit's idle timeout, which may be infinite
 ---@field pause_ms? number how long the alarms and the durable messages must wait; see pauses.lua
+---@field eager_until? number see eager_saves.lua
 ---@field is_durable? boolean what a grant with the start has assumed
 
 --- Gives a unit's process its record, unless that has come with its start.

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
+local eager_saves = require "dozor.coordinator.eager_saves"
 local lease_driver = require "dozor.coordinator.lease_driver"
 local lifecycle = require "dozor.coordinator.lifecycle"
 local pauses = require "dozor.coordinator.pauses"
@@ -134,6 +135,7 @@ function M.grant(request)
   process.cast(me.pid, { "watch_activation", request.key })
   record.generation = core.lease_generation()
   record.pause_ms = pauses.before_work(request.key, record.follows_crash)
+  eager_saves.apply(record, request.key, request.supervisor)
   return record
 end
 

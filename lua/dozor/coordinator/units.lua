@@ -24,6 +24,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
 local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
+local eager_saves = require "dozor.coordinator.eager_saves"
 local errors = require "dozor.runtime.errors"
 local eviction = require "dozor.coordinator.eviction"
 local lease_driver = require "dozor.coordinator.lease_driver"
@@ -218,6 +219,7 @@ local function new_grant(unit, record, traits)
   if pause_ms then grant.pause_ms = pause_ms end
   if is_listed(unit) then grant.is_listed = true end
   if record.desired_state == "stopped" and unit.is_durable then grant.was_stopped = true end
+  eager_saves.apply(grant, unit.key, registration.supervisor)
   return grant
 end
 

@@ -3,8 +3,10 @@
 --- and begins with a checkpoint, so request ids, alarms and durable messages need no rules of their own.
 
 local core = require "dozor.core"
+local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
+local process = require "dozor.process"
 local record = require "dozor.durable.record"
 local turn = require "dozor.durable.turn"
 
@@ -12,8 +14,12 @@ local M = {}
 
 local CHECKPOINT = core.constants().ACTIVATION_CHECKPOINT
 local CHECKED_TURNS = 20
+local EAGER_PERIODS = 12 -- after a crash
 local UNTIL_EXIT = math.huge
 local now = core.now
+
+--- The abnormal exit reasons with which dozor itself ends a healthy process.
+local INTERRUPTIONS = { idle = true, fenced = true, superseded = true }
 
 --- The kind of turn that each of an activation's callbacks runs.
 local PHASES = {
@@ -40,6 +46,14 @@ function M.new()
     checks_left = CHECKED_TURNS,
     eager_until = false,
   }
+end
+
+--- Takes over the eager saves that a crashed predecessor has requested, unless a stop has begun already.
+---@param activation dozor.durable.Activation
+---@param grant dozor.coordinator.Grant
+function M.load(activation, grant)
+  local checkpoint = assert(activation.checkpoint)
+  checkpoint.eager_until = checkpoint.eager_until or grant.eager_until or false
 end
 
 --- Whether the activation has `checkpoint_ms`, and is running a plain turn.
@@ -153,6 +167,21 @@ function M.has_unsaved_turns(activation)
   return activation.checkpoint.due_at ~= false or activation.version < activation.checkpoint.version
 end
 
+--- Whether the exit is a crash that can lose finished turns. A durable turn has begun with a checkpoint.
+local function is_lossy_crash(activation, reason)
+  if not (activation.key and activation.is_loaded) then return false end
+  if errors.is_normal_exit(reason) or INTERRUPTIONS[reason] then return false end
+  return activation.checkpoint.phase ~= "durable"
+end
+
+--- Makes the child's next processes save before each reply for a while. Otherwise one bad message in every
+--- period would prevent all checkpoints.
+local function request_eager_saves(activation)
+  local ends_at = now() + EAGER_PERIODS * activation.class.behavior.checkpoint_ms
+  local entry = { key = activation.key, supervisor = core.own_info().supervisor, ends_at = ends_at }
+  process.cast(coordinator.NAME, { "save_eagerly", entry })
+end
+
 --- Saves the unsaved turns of an exiting process, if it was stopped gracefully between two turns. Waits for
 --- the store, and never raises.
 ---@param activation dozor.durable.Activation
@@ -160,6 +189,8 @@ end
 ---@param may_save boolean
 function M.on_exit(activation, reason, may_save)
   core.set_activation_timer(CHECKPOINT, nil)
+  if is_lossy_crash(activation, reason) then request_eager_saves(activation) end
+
   local is_graceful = errors.is_normal_exit(reason) and activation.checkpoint.phase == "between_turns"
   activation.checkpoint.phase = "exiting" -- luv callbacks still run, but are no longer part of the state
   if not (may_save and is_graceful and M.has_unsaved_turns(activation)) or core.is_fenced() then return end

@@ -87,6 +87,42 @@ test("a crash returns to the last checkpoint", function()
   test.equal(call(), 7)
 end)
 
+local LISTED = { { id = "1", behavior = "checkpointed" } }
+for _, case in ipairs {
+  { "an ordinary child", S.start, children = LISTED },
+  { "an always-on child", S.start_shared, children = LISTED },
+  { "an on-demand child", S.start_shared, template = { behavior = "checkpointed" } },
+  { "a temporary on-demand child", S.start_shared, template = { behavior = "checkpointed", restart = "temporary" } },
+} do
+  local function start_supervisor()
+    Room.checkpoint_ms = 1000
+    dozor.behaviors.register("checkpointed", Room)
+    case[2] { name = "rooms", children = case.children, child_template = case.template }
+  end
+
+  test(case[1] .. " saves before each reply for 12 periods after its last crash", function()
+    test.expect_crash "planned"
+    start_supervisor()
+    for crashes = 1, 2 do
+      test.raises("call_failed", call, { crash = true })
+      test.equal({ call { add = 1 }, saved() }, { 2 * crashes - 1, 2 * crashes - 1 })
+      dozor.sleep(11000)
+      test.equal({ call { add = 1 }, saved() }, { 2 * crashes, 2 * crashes })
+    end
+    dozor.sleep(1000)
+    test.equal({ call { add = 1 }, saved() }, { 5, 4 })
+  end)
+
+  test(case[1] .. " inherits no crash from an earlier supervisor", function()
+    test.expect_crash "planned"
+    start_supervisor()
+    test.raises("call_failed", call, { crash = true })
+    S.stop "rooms"
+    start_supervisor()
+    test.equal({ call { add = 1 }, saved() }, { 1, 0 })
+  end)
+end
+
 test("a refusal is not blamed for earlier turns", function()
   start()
   test.raises("no", call, { reject = true })

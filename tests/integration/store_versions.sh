@@ -173,7 +173,7 @@ a_backup_of_sqlite_is_restored_with_everything_but_only_once() {
   [ "$(records)" = "$before" ] || fail "the second restore has changed the store"
   host 0
   expect out "everything has survived"
-  ! grep "was behind" "$work/err" || fail "a sequence was not restored"
+  ! grep "was behind" "$work/err.log" || fail "a sequence was not restored"
 }
 
 a_restore_that_fails_halfway_leaves_no_store() {

@@ -16,6 +16,18 @@ local child_path = paths.join
 
 local function because(cause) return cause and ": " .. text.line(text.cause(cause), 80) or "" end
 
+--- Lists the shared supervisors that are not running, and the roots that are waiting to start again.
+local function absent_roots(trees, all_shared, replies)
+  local absent = {}
+  for _, all in ipairs(all_shared) do
+    if not trees[all.path] and not all.is_running then table.insert(absent, all.path) end
+  end
+  for _, ended in ipairs(nodes.concat_replies(replies, "ended")) do
+    if ended.retry and not trees[ended.path] then table.insert(absent, ended.path) end
+  end
+  return absent
+end
+
 --- Adds each nested supervisor that has given up, or ended with its node, to its parent's list `given_up`.
 local function add_given_up(trees, replies)
   for _, ended in ipairs(nodes.concat_replies(replies, "ended")) do
@@ -128,12 +140,13 @@ function M.tree(client)
     client.out("%s  %s%s\n", root.path, root.strategy, place_of(root))
     show(client.out, trees, root, "  ")
   end
-  for _, all in ipairs(only and {} or all_shared) do
-    if not trees[all.path] and not all.is_running then
-      client.out("%s  is not running    dozor why %s\n", all.path, text.quoted(all.path))
-    end
+  if only then return 0 end
+
+  local absent = absent_roots(trees, all_shared, replies)
+  for _, path in ipairs(absent) do
+    client.out("%s  is not running    dozor why %s\n", path, text.quoted(path))
   end
-  if #roots + #all_shared == 0 then client.out "no supervisors\n" end
+  if #roots + #all_shared + #absent == 0 then client.out "no supervisors\n" end
   return 0
 end
 

@@ -216,6 +216,13 @@ test("`dozor stop` fails a `dozor start` that a reload has held back", function(
   expect_no_start()
 end)
 
+test("`dozor tree` lists a waiting root", function()
+  boot(plant "plant")
+  give_up()
+  test.equal({ command "tree" }, { 0, "plant  is not running    dozor why plant\n" })
+  seconds_until_start()
+end)
+
 test("a committed reload ends the pause", function()
   boot(plant "plant")
   give_up()

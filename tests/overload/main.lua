@@ -46,7 +46,7 @@ local function bound_mb(run)
   local senders = run.load.senders * (run.load.abandoned + 1)
   local sent_mb = run.way.depth * (6 * run.load.points + run.load.padding) / 2 ^ 20
   local outside_mb = run.way.server and rows.INPUT_TOTAL_MB + senders * math.min(0.1, 2 * sent_mb) or senders * 0.004
-  return 64 + 1.5 * rows.WORKER_MEMORY_MB * (run.way.workers or 1) + outside_mb
+  return 64 + 1.5 * (rows.WORKER_MEMORY_MB + (run.way.excess_mb or 0)) * (run.way.workers or 1) + outside_mb
 end
 
 local function check_invariants(run)
@@ -84,7 +84,7 @@ local function send_wave(run, senders)
   run.sender_count = run.sender_count + senders
   if run.way.server then return clients.start(run.clients, run.port, run.way, run.load, names) end
 
-  control(run, run.way.places and "workflows" or "enqueue", { load = run.load, ids = names })
+  control(run, run.way.action or "enqueue", { load = run.load, ids = names })
   for _, id in ipairs(names) do table.insert(run.acknowledged, id) end
 end
 
@@ -121,9 +121,10 @@ end
 
 local function await_records(run)
   await(run, "every acknowledged message has been handled", function()
-    local counts = control(run, "counts")
+    local counts = control(run, run.way.audit or "counts")
     for _, id in ipairs(run.acknowledged) do
       if not counts[id] then return false end
+      assert(counts[id] > 0, id .. " was acknowledged, and then lost")
       assert(counts[id] == 1, id .. " was handled more than once")
     end
     return true
@@ -177,7 +178,7 @@ end
 allow_descriptors(4096)
 local played, failed = 0, 0
 for _, way in ipairs(rows.WAYS) do
-  for _, load in ipairs(rows.LOADS) do
+  for _, load in ipairs(way.loads or rows.LOADS) do
     local name = way.name .. "/" .. load.name
     if name:find(arg[1] or "") then
       played = played + 1

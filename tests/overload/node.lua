@@ -52,11 +52,42 @@ local function start_workflows(request)
   return {}
 end
 
+local room_ids = {}
+
+--- Returns the number of uploads in each room. It wakes only a few at a time.
+local function count_uploads()
+  local counts = {}
+  for first = 1, #room_ids, 20 do
+    local rooms = {}
+    for i = first, math.min(first + 19, #room_ids) do table.insert(rooms, dozor.address("rooms", room_ids[i])) end
+    local replies = dozor.call_all(rooms, {}, "infinity")
+    for i, room in ipairs(rooms) do counts[room_ids[first + i - 1]] = replies[room] end
+  end
+  return counts
+end
+
+local function fill_rooms(request)
+  local ids, padding = request.json.ids, rows.message(request.json.load).padding
+  receivers = receivers or dozor.supervisor.start_shared { name = "rooms", child_template = { behavior = "room" } }
+
+  local rooms = {}
+  for i, id in ipairs(ids) do rooms[i] = dozor.address("rooms", id) end
+  dozor.call_all(rooms, {}, "infinity") -- a room's first turn is saved at once
+
+  for i, id in ipairs(ids) do
+    dozor.call(rooms[i], { upload = id .. padding }, "infinity")
+    table.insert(room_ids, id)
+  end
+  return {}
+end
+
 dozor.behaviors.register("control", {
   init = function() return {} end,
   handle_call = dozor.http.routes {
     ["POST /enqueue"] = enqueue,
     ["POST /workflows"] = start_workflows,
+    ["POST /rooms"] = fill_rooms,
+    ["POST /room_counts"] = count_uploads,
     ["POST /open"] = function() return { dozor.call("gate", "open") } end,
     ["POST /counts"] = function() return dozor.ref("ledgers", "all"):get_counts() end,
     ["POST /status"] = function()

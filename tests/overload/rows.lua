@@ -18,7 +18,8 @@ local function websocket_header(bytes)
   return (high == 0 and "\x81\xfe" or "\x81\xff\0\0\0\0\0" .. string.char(high)) .. low .. "\0\0\0\0"
 end
 
---- Each sender sends `depth` messages without waiting for a reply. A way without a `server` enqueues them.
+--- Each sender sends `depth` messages without waiting for a reply. A way without a `server` uses an `action` of
+--- node.lua, by default "enqueue".
 M.WAYS = {
   { name = "http", server = "http_server", depth = 1, header = http_header },
   { name = "pool", server = "http_server", depth = 1, header = http_header, workers = 2 },
@@ -29,9 +30,15 @@ M.WAYS = {
   { name = "backlog", depth = 1, small = { senders = 700, points = 2400, padding = 0, abandoned = 0 } },
   -- Each workflow builds its message in a step. The default of max_steps_per_worker suits steps of up to 1 MB.
   {
-    name = "steps", depth = 1, places = M.WORKER_MEMORY_MB / 2,
+    name = "steps", action = "workflows", depth = 1, places = M.WORKER_MEMORY_MB / 2,
     small = { senders = 700, points = 2400, padding = 0, abandoned = 0 },
     large = { senders = 160, points = 4000, padding = 600000, abandoned = 0 },
+  },
+  -- Each sender calls its own child with `checkpoint_ms`, which keeps the message. The children must sleep to make room.
+  {
+    name = "checkpoints", action = "rooms", audit = "room_counts", depth = 1,
+    excess_mb = 32, -- calls between processes are never refused, so the worker may get halfway to its hard limit
+    loads = { { name = "rooms", senders = 440, points = 0, padding = 100000, abandoned = 0 } },
   },
 }
 

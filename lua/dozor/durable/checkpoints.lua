@@ -3,6 +3,7 @@
 --- and begins with a checkpoint, so request ids, alarms and durable messages need no rules of their own.
 
 local core = require "dozor.core"
+local client = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
@@ -142,6 +143,7 @@ function M.wrap(callbacks, save)
 
         if (phase == "durable" or begins_stop) and checkpoint.due_at then
           local used_at = activation.used_at
+          client.await_room()
           save(activation)
           activation.used_at = used_at -- a checkpoint does not keep a child awake
         end

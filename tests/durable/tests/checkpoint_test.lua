@@ -18,6 +18,7 @@ local function handle(msg, s, from)
   if msg.sleep then dozor.sleep(msg.sleep) end
   if msg.spoil then s.extra = print end
   if msg.grow then s.extra = ("x"):rep(2 ^ 21) end
+  if msg.extra then s.extra = msg.extra end
   if msg.answer then dozor.reply(s.waiting, s.x) end
   if msg.forget then dozor.forget() end
   if msg.crash then error "planned" end
@@ -67,6 +68,47 @@ test("many turns make one save, and reads make none", function()
     call()
   end
   test.equal({ saved(), saves }, { 107, 1 })
+end)
+
+--- Makes 100 checkpoints of 50 KB due while the store hangs. Returns the number of saves that have begun, and a function that ends the hang.
+local function crowd_hung_store()
+  start()
+  for i = 1, 100 do
+    dozor.call(dozor.address("rooms", "r" .. i), { add = 1, extra = ("x"):rep(50000) })
+  end
+
+  local connection = require "dozor.store.connection"
+  local bytes_of, run, saves = connection.bytes_of, store.run, 0
+  function connection.bytes_of(...)
+    while connection.bytes_of ~= bytes_of do dozor.sleep(10) end
+    return bytes_of(...)
+  end
+  function store.run(operation)
+    if operation[1] == "save" then saves = saves + 1 end
+    return run(operation)
+  end
+  dozor.sleep(2000)
+  return saves, function() connection.bytes_of, store.run = bytes_of, run end
+end
+
+test("checkpoints wait for room in the store's queue, and killed waiters block no others", function()
+  local saves, resume = crowd_hung_store()
+  for i = 1, 90 do dozor.kill(dozor.whereis(dozor.address("rooms", "r" .. i))) end
+  resume()
+  test.equal(saves, 43) -- the small room, and 2 MB
+
+  dozor.sleep(500)
+  for i = 91, 100 do test.equal(saved("rooms/r" .. i), 1) end
+end)
+
+test("a child that is stopped while it waits for room saves its checkpoint", function()
+  local _, resume = crowd_hung_store()
+  dozor.spawn(function()
+    dozor.sleep(100)
+    resume()
+  end)
+  dozor.stop(dozor.whereis(dozor.address("rooms", "r100")))
+  test.equal(saved "rooms/r100", 1)
 end)
 
 test("the period counts from the first unsaved turn", function()

@@ -402,6 +402,38 @@ records_in_the_private_store_of_another_node_are_listed_and_changed() {
   expect err "a@127.0.0.1:$port was lost"
 }
 
+every_checkpointed_child_that_is_killed_for_memory_is_reported() {
+  write behaviors/hoarder.lua <<'LUA'
+local M = { durable = { "count" }, checkpoint_ms = 600000 }
+function M.init() return { count = 0 } end
+function M.handle_call(_, s)
+  s.count = s.count + 1
+  return s.count
+end
+function M.handle_cast(_, s)
+  s.ballast = require "table.new"(2 ^ 20, 0) -- 8 MB
+  require("dozor").sleep(600000)
+end
+return M
+LUA
+  write hoard.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.start_shared { name = "rooms", child_template = { behavior = "hoarder" } }
+local pids = {}
+for i = 1, 10 do
+  dozor.call(dozor.address("rooms", "r" .. i), "add")
+  pids[i] = dozor.whereis(dozor.address("rooms", "r" .. i))
+  dozor.monitor(pids[i])
+end
+for _, pid in ipairs(pids) do dozor.cast(pid, "hoard") end
+dozor.receive()
+for _, pid in ipairs(pids) do dozor.kill(pid) end
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run --workers 1 --worker-memory-mb 32 --store memory "$work/hoard.lua"
+  expect err "largest processes of one behaviour: $(grep -c "process killed: out of memory" "$work/err.log")"
+}
+
 large_state_is_logged_once_with_its_largest_field() {
   write behaviors/logbook.lua <<'LUA'
 local M = { durable = { "count", "lines" } }
@@ -677,6 +709,7 @@ LUA
 run_tests \
   backup_of_a_cluster_without_a_shared_store_needs_a_node \
   backup_contains_acknowledged_changes_and_does_not_block_the_agent \
+  every_checkpointed_child_that_is_killed_for_memory_is_reported \
   large_state_is_logged_once_with_its_largest_field \
   store_flush_syncs_each_change_before_its_reply \
   shutdown_does_not_wait_for_an_unavailable_store \

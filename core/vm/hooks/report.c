@@ -337,3 +337,11 @@ void report_killed(lua_State *L, struct vm *vm, struct proc *p, enum reason reas
     report(vm, p, &f);
     lua_pop(L, 1);
 }
+
+void report_further_victim(struct vm *vm, struct proc *p)
+{
+    struct failure f = {.where = "", .reason = vm->shared->rt->reasons[REASON_OUT_OF_MEMORY]};
+    if (admit(vm, p->kind_state ? p->kind_state : &vm->plain))
+        f.title = "process killed: out of memory";
+    report(vm, p, &f);
+}

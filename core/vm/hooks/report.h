@@ -33,6 +33,8 @@ void report_to_test(struct vm *vm, struct proc *p, const char *where, const stru
 /* Reports, like a crash, that the hook on `L` has killed a process with REASON_RUNAWAY or
  * REASON_OUT_OF_MEMORY. */
 void report_killed(lua_State *L, struct vm *vm, struct proc *p, enum reason reason);
+/* Reports one of many processes that were killed for memory, within its behaviour's rate limit for crashes. */
+void report_further_victim(struct vm *vm, struct proc *p);
 /* Encodes a pending call from `from` whose request was passed on the stack, so that a crash report can show
  * the request. If memory runs out, the call's message stays empty. `p` may be NULL. */
 void report_keep_request(lua_State *L, struct vm *vm, const struct proc *p, struct pid from, uint64_t ref);

@@ -71,7 +71,7 @@ test("many turns make one save, and reads make none", function()
 end)
 
 --- Makes 100 checkpoints of 50 KB due while the store hangs. Returns the number of saves that have begun, and a function that ends the hang.
-local function crowd_hung_store()
+local function crowd_hung_store(hang_ms)
   start()
   for i = 1, 100 do
     dozor.call(dozor.address("rooms", "r" .. i), { add = 1, extra = ("x"):rep(50000) })
@@ -87,12 +87,12 @@ local function crowd_hung_store()
     if operation[1] == "save" then saves = saves + 1 end
     return run(operation)
   end
-  dozor.sleep(2000)
+  dozor.sleep(1000 + hang_ms)
   return saves, function() connection.bytes_of, store.run = bytes_of, run end
 end
 
 test("checkpoints wait for room in the store's queue, and killed waiters block no others", function()
-  local saves, resume = crowd_hung_store()
+  local saves, resume = crowd_hung_store(100)
   for i = 1, 90 do dozor.kill(dozor.whereis(dozor.address("rooms", "r" .. i))) end
   resume()
   test.equal(saves, 43) -- the small room, and 2 MB
@@ -101,8 +101,17 @@ test("checkpoints wait for room in the store's queue, and killed waiters block n
   for i = 91, 100 do test.equal(saved("rooms/r" .. i), 1) end
 end)
 
+test("in an outage, all checkpoints are queued, so that they outlive their children", function()
+  local _, resume = crowd_hung_store(3000)
+  dozor.kill(dozor.whereis(dozor.address("rooms", "r100")))
+  resume()
+
+  dozor.sleep(500)
+  test.equal(saved "rooms/r100", 1)
+end)
+
 test("a child that is stopped while it waits for room saves its checkpoint", function()
-  local _, resume = crowd_hung_store()
+  local _, resume = crowd_hung_store(100)
   dozor.spawn(function()
     dozor.sleep(100)
     resume()

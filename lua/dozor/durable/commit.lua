@@ -26,8 +26,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local retain_outgoing, flush_outgoing, has_backlog =
-  core.retain_outgoing, core.flush_outgoing, core.has_backlog
+local retain_outgoing, flush_outgoing = core.retain_outgoing, core.flush_outgoing
 local save = record.save
 
 local NOREPLY = core.NOREPLY
@@ -166,11 +165,15 @@ function M.commit_finished_turns(activation)
   if activation.group and not commit_group(activation) then core.exit_as "superseded" end
 end
 
+--- Whether more turns can join a group. A child with checkpoints goes on forming groups while it stops,
+--- because its backlog may be far too long for one save per call.
+local function has_backlog(activation) return core.has_backlog(activation.checkpoint ~= nil) end
+
 --- Commits the activation's group now, or after the messages in its mailbox if there are any.
 ---@param activation dozor.durable.Activation
 function M.commit_unless_backlog(activation)
   if not activation.group then return end
-  if not has_backlog() then return M.commit_finished_turns(activation) end
+  if not has_backlog(activation) then return M.commit_finished_turns(activation) end
   if not activation.is_commit_queued then core.mark_backlog() end
   activation.is_commit_queued = true
 end
@@ -286,7 +289,7 @@ end
 local function needs_group(activation, ended, must_save)
   if activation.group or ended.is_forgetting or COMMITS[ended.kind] == "after_slice" then return true end
   local is_durable = activation.layout and activation.key
-  return must_save and is_durable and COMMITS[ended.kind] == "after_backlog" and has_backlog()
+  return must_save and is_durable and COMMITS[ended.kind] == "after_backlog" and has_backlog(activation)
 end
 
 --- Commits the group that a turn has joined, or leaves it open. A process that has forgotten its state exits.

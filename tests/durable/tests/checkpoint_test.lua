@@ -264,6 +264,30 @@ for calls = 0, 2, 2 do
   end)
 end
 
+test("a backlog of calls shares its saves during a stop", function()
+  start(nil, 60000)
+  dozor.cast(room, { sleep = 500 })
+  local answered = 0
+  for _ = 1, 500 do
+    dozor.spawn(function()
+      call { add = 1 }
+      answered = answered + 1
+    end)
+  end
+  dozor.sleep(10)
+
+  local run, saves = store.run, 0
+  function store.run(operation)
+    if operation[1] == "save" then saves = saves + 1 end
+    return run(operation)
+  end
+  dozor.stop(dozor.whereis(room))
+  store.run = run
+
+  test.equal({ saved(), answered }, { 507, 500 })
+  assert(saves <= 3, saves)
+end)
+
 test("a backlog does not delay the checkpoint", function()
   start()
   for _ = 1, 1000 do

@@ -34,6 +34,8 @@ end
 
 function M.init(count) return { count = count } end
 
+local CENTS = { type = "integer", minimum = 1, maximum = 1e9 }
+
 local function meter_of(request, state)
   local number = tonumber(request.params.id:match "^c%-([1-9]%d*)$")
   return number and number <= state.count and dozor.address("meters", request.params.id) or nil
@@ -47,7 +49,8 @@ M.handle_call = dozor.http.routes {
   end,
   ["POST /meters/:id/pay/:cents"] = function(request, state)
     local meter, cents = meter_of(request, state), tonumber(request.params.cents:match "^%d+$")
-    return meter and cents and { paid = dozor.call(meter, { pay = cents }, { id = dozor.unique_id() }) }
+    if not (meter and dozor.validate(cents, CENTS)) then return nil end
+    return { paid = dozor.call(meter, { pay = cents }, { id = dozor.unique_id() }) }
   end,
   ["POST /unplug/:box"] = function(request)
     return M.unplug(request.params.box) and request.params.box .. " is gone\n" or nil

@@ -27,6 +27,13 @@ test("a payment that is sent twice counts once", function()
   for _ = 1, 2 do test.equal(dozor.call(meter "c-1", { pay = 100 }, { id = "receipt 7" }), 100) end
 end)
 
+test("an amount that is too large is refused", function()
+  dozor.supervisor.start_shared("meters", { 1 })
+  local function pay(cents) return test.request("totals", "POST /meters/c-1/pay/" .. cents, { args = { 1 } }) end
+  test.equal(pay(("9"):rep(400)).status, 404)
+  test.equal(pay(100).json, { paid = 100 })
+end)
+
 test("the meters of a lost box run on the others", function()
   local box = test.start_node()
   test.start_node()

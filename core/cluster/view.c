@@ -136,7 +136,7 @@ void view_count_placed(struct view *v, uint32_t node)
 
 /* --- records --- */
 
-void view_build_self(const struct view *v, struct build *b, uint64_t refused)
+void view_build_self(const struct view *v, struct build *b, const struct transport *transport)
 {
     struct node_record r = {
         .id = nodes_self_id(&v->rt->nodes),
@@ -145,7 +145,8 @@ void view_build_self(const struct view *v, struct build *b, uint64_t refused)
         .uptime_ms = env_now_ms(v->rt->env) - v->started_ms,
         .last_heartbeat_at = rt_wall_ms(v->rt),
         .incarnation = v->incarnation,
-        .refused = refused,
+        .refused = transport ? transport->turned_away : 0,
+        .cannot_check_users = transport && transport->cannot_check_users,
         .is_self = true,
         .attributes = v->attributes,
         .attributes_len = v->attributes_len,
@@ -158,14 +159,14 @@ static void build_peer(const struct view *v, struct build *b, const struct node 
     node_build(n, b, env_now_ms(v->rt->env), rt_wall_ms(v->rt));
 }
 
-void view_build(const struct view *v, struct build *b, uint64_t refused)
+void view_build(const struct view *v, struct build *b, const struct transport *transport)
 {
     const struct membership *m = v->membership;
     uint32_t count = 1;
     for (uint32_t i = 0; i < m->count; i++)
         count += node_is_met(m->nodes[i]);
     build_array(b, count);
-    view_build_self(v, b, refused);
+    view_build_self(v, b, transport);
     for (uint32_t i = 0; i < m->count; i++)
         if (node_is_met(m->nodes[i]))
             build_peer(v, b, m->nodes[i]);
@@ -174,7 +175,7 @@ void view_build(const struct view *v, struct build *b, uint64_t refused)
 bool view_build_node(const struct view *v, struct build *b, const char *id)
 {
     if (strcmp(id, nodes_self_id(&v->rt->nodes)) == 0) {
-        view_build_self(v, b, 0);
+        view_build_self(v, b, NULL);
         return true;
     }
     const struct node *n = membership_find(v->membership, id, strlen(id));

@@ -42,11 +42,10 @@ size_t view_candidates(const struct view *v, struct candidate *out, size_t cap);
 /* Counts a process that has been placed on the node, and that the node's own count does not include yet. */
 void view_count_placed(struct view *v, uint32_t node);
 
-/* Builds this host's record in the format of cluster.nodes(). `refused` is the number of connections that
- * this host has refused. */
-void view_build_self(const struct view *v, struct build *b, uint64_t refused);
+/* Builds this host's record in the format of cluster.nodes(). `transport` may be NULL. */
+void view_build_self(const struct view *v, struct build *b, const struct transport *transport);
 /* Builds the list of this host and all nodes that are up or suspect. */
-void view_build(const struct view *v, struct build *b, uint64_t refused);
+void view_build(const struct view *v, struct build *b, const struct transport *transport);
 /* Builds the record of this host, or of a node that is up or suspect. For any other id, writes nothing and
  * returns false. */
 bool view_build_node(const struct view *v, struct build *b, const char *id);

@@ -25,7 +25,7 @@ struct transport_uv_config {
     const char *tls_cert; /* file paths; set all three or none. Certificates are used instead of the secret */
     const char *tls_key;
     const char *tls_ca;
-    bool insecure; /* allows unencrypted connections to other machines */
+    bool insecure; /* allows unencrypted connections to other machines and users */
     uint64_t host_id;
     /* In each of the following fields, 0 selects the default shown. */
     uint32_t redial_base_ms;       /* 1,000 */

@@ -588,10 +588,27 @@ static enum refusal bad_proof(struct conn *conn)
                                                                           : REFUSAL_SECRET;
 }
 
+/* Fails the handshake and returns false unless the peer's user may connect. */
+static bool admit_user(struct conn *conn)
+{
+    const struct port *port = conn->hub->port;
+    enum refusal why = port->check_user ? port->check_user(conn) : REFUSAL_NONE;
+    if (!why)
+        return true;
+
+    /* A temporary failure is not sent, because the peer would record it as a lasting denial. */
+    handshake_fail(conn, why, refusal_is_lasting(why), 0);
+    return false;
+}
+
 void handshake_bytes(struct conn *conn, const uint8_t *data, size_t len)
 {
     struct frame frame;
+    bool is_first = !conn->has_received;
     conn->has_received = true;
+    if (is_first && !admit_user(conn))
+        return;
+
     int got = channel_feed(&conn->channel, data, len);
     if (got) {
         enum refusal why = got == ERR_AUTH ? bad_proof(conn) : REFUSAL_GARBAGE;

@@ -82,6 +82,9 @@ struct port {
     /* Returns the time since the remote machine last acknowledged data at the TCP level, or UINT64_MAX if
      * unknown. The machine acknowledges data even if its process is not responding. May be NULL. */
     uint64_t (*acknowledged_ms)(struct conn *conn);
+    /* Called before the first bytes of a connection are processed. Returns REFUSAL_NONE if the peer's user
+     * may connect; otherwise it also sets conn->detail. May be NULL. */
+    enum refusal (*check_user)(struct conn *conn);
     /* Schedules hub_tick in `ms`, replacing the previous schedule. UINT64_MAX cancels the timer. */
     void (*wake_in)(void *ctx, uint64_t ms);
     struct link_port link;

@@ -72,7 +72,7 @@ enum refusal {
     REFUSAL_WRONG_RECEIVER = 3, /* a different node is listening at that address */
     REFUSAL_STALE = 4,  /* the sender's incarnation is outdated, or was already used by another OS process */
     REFUSAL_SECRET = 5, /* the cluster secrets differ, or only one side has a secret or certificates */
-    REFUSAL_INSECURE = 6,     /* an unencrypted, non-loopback connection, and `insecure` is not set */
+    REFUSAL_INSECURE = 6,     /* unencrypted, beyond loopback or between users, without `insecure` */
     REFUSAL_BUSY = 7,         /* another connection to the node is in use or closing; no event is raised */
     REFUSAL_DENIED = 8,       /* refused by the owner's `admit` callback */
     REFUSAL_STOPPING = 9,     /* the node is stopping */
@@ -183,6 +183,9 @@ struct transport {
     /* Number of connections that were refused, or closed because of malformed bytes. Access it only from the
      * transport's own thread. */
     uint64_t turned_away;
+    /* True if only peers of this node's user should be accepted, but the system cannot identify them. Set
+     * when the listener opens. */
+    bool cannot_check_users;
 };
 
 #endif

@@ -17,6 +17,7 @@
 #include "base/err.h"
 #include "net/lookup.h"
 #include "net/operations.h"
+#include "net/socket_owner.h"
 
 #define BACKLOG         128
 #define ADDRESSES_MAX   8u           /* maximum number of addresses dialled for one host name */
@@ -25,6 +26,7 @@
 #define LOOPBACK_BUFFER (128 * 1024) /* size of each kernel socket buffer on loopback */
 #define UNSENT_BYTES    (256 * 1024) /* limit on unsent bytes in the kernel on other networks */
 #define READ_BYTES      65536u
+#define SECRET_ADVICE   "give all nodes a secret with --secret-file or cluster.secret_file"
 
 struct transport_uv {
     struct hub hub;
@@ -32,6 +34,7 @@ struct transport_uv {
     uv_loop_t *loop;
     uv_poll_t listener;
     int listen_fd;
+    int netlink_fd; /* looks up the users of peers; -1 if they are not checked */
     bool listening;
     struct deadline pause;
     uint64_t pause_logged_ms;
@@ -127,6 +130,50 @@ static int read_ends(const uv_tcp_t *tcp, struct ends *ends)
              (unsigned)ntohs(((const struct sockaddr_in *)&there)->sin_port));
     ends->is_loopback = is_loopback(&here) && is_loopback(&there);
     return 0;
+}
+
+/* --- the users of peers --- */
+
+/* Restricts a node without a secret or certificates to peers of its own user, if the system can identify
+ * them. Returns 0 or an errno value. */
+static int start_checking_users(struct transport_uv *t)
+{
+    if (t->hub.tls || t->hub.config.insecure)
+        return 0;
+
+    const char *why;
+    int err = socket_owner_open(&t->netlink_fd, t->listen_fd, &why);
+    if (err != ENOTSUP)
+        return err;
+
+    t->hub.base.cannot_check_users = true;
+    log_warn(t->hub.config.log, "any local user can join this node; " SECRET_ADVICE, "reason", why, NULL);
+    return 0;
+}
+
+static enum refusal port_check_user(struct conn *base)
+{
+    struct uv_conn *c = conn_of(base);
+    if (c->t->netlink_fd < 0)
+        return REFUSAL_NONE;
+
+    /* A failed lookup is not a lasting refusal, because the peer may be of this node's user. */
+    uid_t owner;
+    int err = socket_owner_of_peer(c->t->netlink_fd, c->fd, &owner);
+    if (err == ENOENT) {
+        snprintf(base->detail, sizeof(base->detail), "no local process has the peer's socket open");
+        return REFUSAL_CLOSED;
+    }
+    if (err) {
+        snprintf(base->detail, sizeof(base->detail), "cannot look up the peer's user: %s", strerror(err));
+        return REFUSAL_UNREACHABLE;
+    }
+
+    if (owner == geteuid())
+        return REFUSAL_NONE;
+    snprintf(base->detail, sizeof(base->detail),
+             "the nodes run as different users (%u and %u); " SECRET_ADVICE, geteuid(), owner);
+    return REFUSAL_INSECURE;
 }
 
 /* --- closing handles --- */
@@ -672,6 +719,14 @@ static void listen_at_one_of(struct transport_uv *t, const struct addrinfo *list
     }
     t->handles++;
     t->listening = true;
+
+    err = start_checking_users(t);
+    if (err) {
+        explain(t, strerror(err));
+        t->on_open(t->open_ctx, ERR_IO, 0);
+        return;
+    }
+
     uv_poll_start(&t->listener, UV_READABLE, on_connections);
     t->on_open(t->open_ctx, 0, ntohs(((const struct sockaddr_in *)&address)->sin_port));
 }
@@ -773,6 +828,7 @@ int transport_uv_new(struct transport_uv **out, const struct transport_uv_config
     if (!t)
         return ERR_NOMEM;
     t->loop = config->loop;
+    t->netlink_fd = -1;
     memcpy(t->listen_host, host, strlen(host) + 1);
     t->listen_port = config->listen_port;
     t->why = config->why;
@@ -786,6 +842,7 @@ int transport_uv_new(struct transport_uv **out, const struct transport_uv_config
                             .close = port_close,
                             .drain = port_drain,
                             .acknowledged_ms = port_acknowledged_ms,
+                            .check_user = port_check_user,
                             .wake_in = port_wake_in,
                             .link = {.try_write = port_try_write, .attention = port_attention},
                             .ctx = t};
@@ -854,6 +911,8 @@ void transport_uv_close(struct transport_uv *t, void (*closed)(void *ctx), void 
         uv_close((uv_handle_t *)&t->listener, on_handle_closed);
         close(t->listen_fd);
     }
+    if (t->netlink_fd >= 0)
+        close(t->netlink_fd);
     if (t->opened) {
         uv_close((uv_handle_t *)&t->async, on_handle_closed);
     } else {

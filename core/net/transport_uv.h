@@ -1,4 +1,4 @@
-/* transport_uv.h - sessions over TCP on a libuv loop. No other module of the transport uses sockets.
+/* transport_uv.h - sessions over TCP on a libuv loop. No other module of the transport uses TCP sockets.
  * Owns:    the listener, every connection, the timer and wake-up handles, and a copy of the settings.
  * Threads: the functions here run on the event loop's thread. See transport.h for the threading rules of
  *          transport_ops.

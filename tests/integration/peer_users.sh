@@ -1,0 +1,172 @@
+#!/usr/bin/env bash
+# peer_users.sh DOZOR - which users can join a node. Needs root, and the path of without_netlink in DOZOR_WITHOUT_NETLINK.
+dozor="$1"
+if [ "$(id -u)" -ne 0 ]; then
+  echo "skipped: changing the user needs root"
+  exit 77
+fi
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+cd "$work" || exit 1
+umask 022
+chmod 755 .
+copy_program "$work/copy" # the build's folder may be closed to other users
+export XDG_RUNTIME_DIR="$work"
+
+WARNING="any local user can join this node"
+as_nobody=(setpriv --reuid 65534 --regid 65534 --clear-groups)
+without_netlink="${DOZOR_WITHOUT_NETLINK:?}"
+hosts=(127.0.0.1)
+! grep -sq '^0*1 ' /proc/net/if_inet6 || hosts+=("[::1]")
+
+write node.lua <<'LUA'
+local dozor = require "dozor"
+local name, host, port = arg[1]:match "(.*)@(.*):(.*)"
+dozor.cluster.start {
+  node_name = name, host = host, port = tonumber(port), seeds = { arg[2] }, reconnect_max_delay_ms = 1000,
+  secret = os.getenv "WITH_SECRET", insecure = os.getenv "WITH_INSECURE" ~= nil,
+}
+io.stderr:write "is listening\n"
+while #dozor.cluster.nodes() < 2 do dozor.sleep(10) end
+io.stderr:write "has a peer\n"
+dozor.receive()
+LUA
+
+choose_ids() { # choose_ids HOST
+  port="$(free_port 2)"
+  a="a@$1:$port" b="b@$1:$((port + 1))"
+}
+
+# start_a [WRAPPER...] and start_b [WRAPPER...] start the nodes. b dials a.
+start_a() {
+  start a "$@" copy/bin/dozor run --store memory node.lua "$a"
+  await a "is listening"
+}
+start_b() { start b "$@" copy/bin/dozor run --store memory node.lua "$b" "$a"; }
+
+await() { wait_until says "$1" "$2" || fail "$1.log does not say: $2"; }
+expect_no() { ! says "$1" "$2" || fail "$1.log says: $2"; }
+
+stop_nodes() {
+  end_children 2>/dev/null
+  children=()
+}
+
+expect_refusal() {
+  await "$1" "the nodes run as different users"
+  expect "$1" --secret-file
+  expect_no "$1" "has a peer"
+}
+
+expect_cluster() { # expect_cluster [WRAPPER...]
+  choose_ids 127.0.0.1
+  start_a "$@"
+  start_b "$@"
+  await a "has a peer"
+  stop_nodes
+}
+
+# The intruder is `insecure` in these tests, so that only its victim checks.
+another_user_cannot_join() {
+  for host in "${hosts[@]}"; do
+    choose_ids "$host"
+    start_a
+    start_b "${as_nobody[@]}" env WITH_INSECURE=1
+    expect_refusal a
+    expect_refusal b
+    stop_nodes
+  done
+}
+
+another_user_cannot_pose_as_an_absent_node_which_joins_later() {
+  for host in "${hosts[@]}"; do
+    choose_ids "$host"
+    start_a "${as_nobody[@]}" env WITH_INSECURE=1
+    local impostor="$started"
+    start_b
+    expect_refusal b
+
+    kill "$impostor"
+    wait "$impostor"
+    start_a
+    await b "has a peer"
+    stop_nodes
+  done
+}
+
+is_suspended() { ! grep -h '^State:' "/proc/$1"/task/*/status | grep -qv stopped; }
+
+# The kernel may report a closed socket as root's. If the node parsed these bytes, it would log them as invalid.
+bytes_from_a_closed_socket_are_ignored() {
+  for host in "${hosts[@]}"; do
+    choose_ids "$host"
+    start_a
+    kill -STOP "$started"
+    wait_until is_suspended "$started" || fail "the node is still running"
+    local send="echo 'this is not a handshake' >/dev/tcp/${host//[][]/}/$port"
+    run 0 "${as_nobody[@]}" bash -c "$send"
+    run 0 bash -c "$send"
+    kill -CONT "$started"
+
+    start_b
+    await a "$b"
+    expect_no a "cannot establish a link"
+    stop_nodes
+  done
+}
+
+two_users_join_with_a_secret_or_insecure() {
+  for setting in WITH_SECRET=shared WITH_INSECURE=1; do
+    choose_ids 127.0.0.1
+    start_a env "$setting"
+    start_b "${as_nobody[@]}" env "$setting"
+    await a "has a peer"
+    stop_nodes
+  done
+}
+
+overflow_uid_disables_the_check_only_in_a_user_namespace() {
+  expect_cluster "${as_nobody[@]}"
+  expect_no a "$WARNING"
+
+  unshare --map-root-user true 2>/dev/null || { echo "  skipped: no user namespaces here" && return; }
+  expect_cluster unshare --map-root-user
+  expect_no a "$WARNING"
+  for mapping in --user --map-user=65534; do
+    expect_cluster unshare "$mapping"
+    expect a "$WARNING"
+  done
+}
+
+without_netlink_nodes_warn_and_join() {
+  expect_cluster "$without_netlink"
+  expect a "$WARNING"
+}
+
+without_netlink_a_listening_node_needs_a_secret_for_a_program_of_another_user() {
+  write job.lua <<'LUA'
+local dozor = require "dozor"
+dozor.spawn("program", { { user = arg[1], command = "true" } }, { monitor = true })
+assert(dozor.receive().reason == "normal")
+dozor.shutdown()
+LUA
+  (umask 077 && echo shared >secret)
+  choose_ids 127.0.0.1
+  local node=("$dozor" run --store memory --node "$a")
+  run 1 "$without_netlink" "${node[@]}" job.lua nobody
+  expect err "until it has a secret"
+
+  run 0 "${node[@]}" job.lua nobody
+  run 0 "$without_netlink" "${node[@]}" job.lua root
+  run 0 "$without_netlink" "$dozor" run job.lua nobody
+  run 0 "$without_netlink" "${node[@]}" --secret-file secret job.lua nobody
+  expect_no err "$WARNING"
+}
+
+run_tests \
+  another_user_cannot_join \
+  another_user_cannot_pose_as_an_absent_node_which_joins_later \
+  bytes_from_a_closed_socket_are_ignored \
+  two_users_join_with_a_secret_or_insecure \
+  overflow_uid_disables_the_check_only_in_a_user_namespace \
+  without_netlink_nodes_warn_and_join \
+  without_netlink_a_listening_node_needs_a_secret_for_a_program_of_another_user

@@ -30,8 +30,12 @@
 --- With user, the program has that user's primary and supplementary groups, and none of the node's. HOME,
 --- USER, LOGNAME and SHELL are set as by systemd's User=, unless env gives them. The start fails with
 --- bad_argument if the user is unknown, or if the node is not root with CAP_SETUID, CAP_SETGID and CAP_KILL.
---- The node's own user needs no privilege, and keeps the node's groups. Another user inherits none of the
---- node's open files. The option uses /bin/bash, /usr/bin/getent and util-linux's /usr/bin/setpriv.
+--- The node's own user needs no privilege, and keeps the node's groups and environment.
+---
+--- Another user inherits none of the node's open files, and of its environment only PATH, TZ, LANG, LANGUAGE
+--- and LC_*. cwd and env apply after the change of user. The start fails with bad_argument if that user
+--- cannot enter cwd or a folder above it. The option uses /bin/bash, /usr/bin/getent, util-linux's
+--- /usr/bin/setpriv, and /usr/bin/env of coreutils 8.30 or later.
 ---
 --- The dozor process ends when the external program exits. The process's exit reason is `normal` if the exit
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
@@ -87,6 +91,7 @@ local M = { version = 1, known_options = KNOWN } -- `dozor check` reads these; t
 
 local MOVED_TO_SPEC = { ready_timeout_ms = "start_timeout_ms", stop_timeout_ms = "shutdown_timeout_ms" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
+local PUBLIC_VARIABLES = { PATH = true, TZ = true, LANG = true, LANGUAGE = true }
 local MAX_LINE_BYTES = 8192
 local READ_BYTES = 65536 -- the size of libuv's read buffer
 local LAST_READS = 8 -- enough reads to empty a pipe after the program has exited
@@ -352,11 +357,6 @@ end
 --- False for a variable that the shell would drop, such as "discovery.type".
 local function is_shell_name(name) return name:find "^[%a_][%w_]*$" end
 
---- True for a variable that could make root load code which the program's user can write.
-local function is_search_path(name, options)
-  return options.setpriv and (name:find "^LD_" or name:find "PATH$")
-end
-
 --- Returns the words to run, and the program, which is nil if a shell may stay in front of it.
 local function command_of(options)
   local command = options.command
@@ -371,25 +371,52 @@ local function command_of(options)
   return list, list[1]
 end
 
-local function is_private(name)
-  return name == "PGPASSWORD" or name:find "^DOZOR_" or name:find "^OTEL_EXPORTER_OTLP_.*HEADERS$"
+--- True if the program gets this variable of the node's environment.
+local function is_inherited(name, options)
+  if options.setpriv then return PUBLIC_VARIABLES[name] or name:find "^LC_" end
+  return not (name == "PGPASSWORD" or name:find "^DOZOR_" or name:find "^OTEL_EXPORTER_OTLP_.*HEADERS$")
 end
 
---- Returns the environment of the shell that starts the program, and an env(1) prefix for the variables that
---- are set late.
+--- Returns the program's environment, as a table of strings by name.
 local function environment_of(options)
-  local all, early, late = dozor.uv.os_environ(), {}, { "/usr/bin/env", "--" }
-  for name in pairs(all) do
-    if is_private(name) then all[name] = nil end
+  local all = {}
+  for name, value in pairs(dozor.uv.os_environ()) do
+    if is_inherited(name, options) then all[name] = value end
   end
 
-  for name, value in pairs(with_defaults(options.env, all)) do
-    -- An inherited value may be a secret, which must not appear in a command line without need.
-    local is_given = options.env and options.env[name]
-    local is_late = is_search_path(name, options) or is_given and not is_shell_name(name)
-    if value then table.insert(is_late and late or early, name .. "=" .. text_of(value)) end
+  for name, value in pairs(options.env or {}) do
+    all[name] = value and text_of(value) or nil
   end
-  return early, #late > 2 and late or {}
+  return all
+end
+
+--- Returns the directory and the environment of the shell that starts the program, and an env(1) prefix for
+--- the variables that the shell would drop.
+local function prepare_for_own_user(options)
+  local early, late = {}, { "/usr/bin/env", "--" }
+  for name, value in pairs(environment_of(options)) do
+    -- An inherited value may be a secret, which must not appear in a command line without need.
+    local is_late = options.env and options.env[name] and not is_shell_name(name)
+    table.insert(is_late and late or early, name .. "=" .. value)
+  end
+  return options.cwd, early, #late > 2 and late or {}
+end
+
+--- Like prepare_for_own_user, but the prefix applies cwd and all variables, after the change of user. If root
+--- entered cwd, the program would get past a parent folder that is closed to its user.
+local function prepare_for_other_user(options)
+  local cwd = assert(dozor.uv.fs_realpath(options.cwd))
+
+  -- Wrap each assignment in a variable that means nothing to root's programs, unlike LD_PRELOAD. env(1)
+  -- expands the references itself, so no value appears in a command line, which every user can read.
+  local wrapped, references = {}, { "--" }
+  for name, value in pairs(with_defaults(environment_of(options), { PWD = cwd })) do
+    local wrapper = "ASSIGNMENT_" .. #wrapped
+    table.insert(wrapped, wrapper .. "=" .. name .. "=" .. value)
+    table.insert(references, "${" .. wrapper .. "}")
+  end
+
+  return "/", wrapped, { "/usr/bin/env", "-i", "-C", cwd, "-S", table.concat(references, " ") }
 end
 
 -- ------------------------------------------------------------------------------------------------- output --
@@ -461,6 +488,9 @@ end
 local function start(options)
   local uv = dozor.uv
   local command, name = command_of(options)
+  local prepare = options.setpriv and prepare_for_other_user or prepare_for_own_user
+  local cwd, env, env_prefix = prepare(options)
+
   local program =
     { name = (name or "sh"):gsub("^.*/", ""), started = dozor.now(), stop_signal = options.stop_signal }
   if not name then program.script = options.command end
@@ -468,13 +498,13 @@ local function start(options)
   local out, child_out = output_pipe(options)
   local err, child_err = output_pipe(options)
   local guard = uv.new_pipe(false)
-  local args, env, env_prefix = { "-c", GUARD, "sh" }, environment_of(options)
+  local args = { "-c", GUARD, "sh" }
   for _, words in ipairs { options.setpriv or {}, env_prefix, command } do
     table.move(words, 1, #words, #args + 1, args)
   end
   local handle, pid = uv.spawn("/bin/sh", {
     args = args,
-    cwd = options.cwd,
+    cwd = cwd,
     env = env,
     stdio = { nil, child_out, child_err, guard },
     detached = true,
@@ -589,6 +619,23 @@ local function look_up_user(user)
   return run.last_line:match "^(.-):.-:(%d+):(%d+):.*:(.-):(.-)$"
 end
 
+--- Runs an empty command as the other user, so that any obstacle fails the start, which without `ready` does
+--- not wait for the program.
+local function check_change_of_user(o)
+  local function try_in(cwd)
+    return run_command({ command = { "/bin/sh", "-c", ":" }, setpriv = o.setpriv, cwd = cwd }, "infinity")
+  end
+
+  local ok, outcome = try_in(o.cwd)
+  if ok then return end
+
+  if try_in "/" then
+    local expected = ("a directory that the user %s can reach and enter"):format(o.user)
+    check.fail("cwd", expected, dozor.uv.fs_realpath(o.cwd) or o.cwd)
+  end
+  error(("cannot change to the user %s: %s"):format(o.user, outcome), 0)
+end
+
 --- Adds the user's variables to `o.env`, and sets `o.setpriv` to the words that change the user, if needed.
 --- libuv's own options would drop the supplementary groups. setpriv runs nothing if a change fails.
 local function apply_user(o)
@@ -609,10 +656,8 @@ local function apply_user(o)
     check.fail("user", expected, o.user)
   end
 
-  -- A trial makes any other obstacle fail the start, which without `ready` does not wait for the program.
   o.setpriv = { "/bin/bash", "-p", "-c", CHANGE_USER, "bash", name, gid }
-  local ok, outcome = run_command({ command = { "/bin/sh", "-c", ":" }, setpriv = o.setpriv }, "infinity")
-  if not ok then error(("cannot change to the user %s: %s"):format(name, outcome), 0) end
+  check_change_of_user(o)
 end
 
 -- ------------------------------------------------------------------------------------------------- probes --

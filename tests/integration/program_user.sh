@@ -52,6 +52,59 @@ LUA
   run 0 env LD_LIBRARY_PATH=. "$dozor" run planted.lua
 }
 
+program_and_probe_inherit_only_path_locale_and_time_zone() {
+  write inherit.lua <<'LUA'
+require("dozor").spawn("program", { {
+  user = "postgres", cwd = "open", env = { LC_TIME = false },
+  command = "env >new; mv new program.env; exec sleep 1000", ready = { command = "env >probe.env; test -e program.env" },
+} })
+require("dozor").shutdown()
+LUA
+  run 0 env DATABASE_URL=secret PYTHONPATH=secret TZ=UTC LANG=C LC_NAME=C LC_TIME=C "$dozor" run inherit.lua
+  local file variable
+  for file in open/program.env open/probe.env; do
+    for variable in "PATH=$PATH" TZ=UTC LANG=C LC_NAME=C; do
+      grep -qxF "$variable" "$file" || fail "$file lacks $variable"
+    done
+    ! grep -E '=secret$|^LC_TIME=|^ASSIGNMENT_' "$file" || fail "$file has too many variables"
+  done
+}
+
+# The guard is a fork of root's shell, so it shows the command line and the environment with which the start began.
+env_reaches_the_program_unchanged_but_neither_root_nor_a_command_line() {
+  write values.lua <<'LUA'
+local dozor = require "dozor"
+local function read(pid, name) return "\0" .. assert(io.open(("/proc/%d/%s"):format(pid, name))):read "*a" end
+local env = { PLAIN = "hidden 'a' \"b\" \\c #\n${HOME}", ["-a.b"] = "hidden", PATH = "/hidden:/usr/bin", EMPTY = "" }
+local script = [[$| = 1; print map({ unpack("H*", "$_=$ENV{$_}") . " " } keys %ENV), "\n"; sleep]]
+local seen
+dozor.log.debug = function(line) seen = line end
+local program = dozor.spawn("program", { {
+  user = "postgres", env = env, command = { "perl", "-e", script }, ready = { line = "^%x+ %x+ " }, log_level = "debug",
+} })
+local guard = assert(io.popen("pgrep -u root -g " .. dozor.call(program, "status").pid):read "*n")
+
+assert(not read(guard, "cmdline"):find "hidden", "a value is on the command line")
+for name, value in pairs(env) do
+  assert(not read(guard, "environ"):find("\0" .. name .. "=", 1, true), "root has " .. name)
+  assert(seen:find(dozor.crypto.hex_encode(name .. "=" .. value) .. " ", 1, true), "the program lacks " .. name)
+end
+dozor.stop(program)
+LUA
+  run 0 "$dozor" run --workers 1 values.lua
+}
+
+cwd_below_a_closed_folder_fails_the_start() {
+  install -d -m 700 closed
+  install -d -m 755 closed/project
+  cp job.lua closed/project
+  run 1 "$dozor" run closed/project/job.lua postgres "cat job.lua"
+  expect err "cwd must be a directory that the user postgres can reach and enter"
+
+  # The node's own directory does not matter.
+  run 0 env -C closed "$dozor" run ../job.lua postgres "cat job.lua"
+}
+
 program_inherits_no_open_file_of_the_node() {
   write files.lua <<'LUA'
 local files = {}
@@ -140,6 +193,9 @@ LUA
 run_tests \
   program_has_the_groups_and_variables_of_its_user \
   loader_variables_apply_only_after_the_change_of_user \
+  program_and_probe_inherit_only_path_locale_and_time_zone \
+  env_reaches_the_program_unchanged_but_neither_root_nor_a_command_line \
+  cwd_below_a_closed_folder_fails_the_start \
   program_inherits_no_open_file_of_the_node \
   unknown_user_or_missing_privilege_fails_the_start \
   postgresql_runs_as_its_user_and_ends_with_a_killed_node

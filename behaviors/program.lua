@@ -405,7 +405,8 @@ end
 --- Like prepare_for_own_user, but the prefix applies cwd and all variables, after the change of user. If root
 --- entered cwd, the program would get past a parent folder that is closed to its user.
 local function prepare_for_other_user(options)
-  local cwd = assert(dozor.uv.fs_realpath(options.cwd))
+  local cwd, err = dozor.uv.fs_realpath(options.cwd)
+  if not cwd then error("cannot enter cwd: " .. err, 0) end
 
   -- Wrap each assignment in a variable that means nothing to root's programs, unlike LD_PRELOAD. env(1)
   -- expands the references itself, so no value appears in a command line, which every user can read.
@@ -630,8 +631,8 @@ local function check_change_of_user(o)
   if ok then return end
 
   if try_in "/" then
-    local expected = ("a directory that the user %s can reach and enter"):format(o.user)
-    check.fail("cwd", expected, dozor.uv.fs_realpath(o.cwd) or o.cwd)
+    local form = "a directory that the user %s can reach and enter (the default is the project's folder)"
+    check.fail("cwd", form:format(o.user), dozor.uv.fs_realpath(o.cwd) or o.cwd)
   end
   error(("cannot change to the user %s: %s"):format(o.user, outcome), 0)
 end

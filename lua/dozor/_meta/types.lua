@@ -605,7 +605,8 @@ function Flow.queue(supervisor, id) end
 ---@field reconnect_max_delay_ms? number the longest delay between attempts to reconnect; default 30000
 ---@field attributes? table plain data that other nodes see in this node's record
 ---@field tls? dozor.TlsFiles authenticates nodes with certificates instead of a secret
----@field insecure? boolean allows unencrypted connections beyond loopback, and between different users
+---Allows unencrypted connections beyond loopback and between users, so anyone who can connect can run code.
+---@field insecure? boolean
 
 ---An event is a plain table. The event's type determines which optional fields are present.
 ---@class dozor.Event

@@ -299,6 +299,11 @@ local function check_executables(o)
     if name and not is_program(name, o) then
       check.fail(prefix .. "command[1]", "an existing executable", name)
     end
+
+    -- env(1) would take such a path for a variable, and run the first argument instead.
+    if name and o.user and name:find "=" then
+      check.fail(prefix .. "command[1]", "a path without '=' if user is set", name)
+    end
   end
 end
 

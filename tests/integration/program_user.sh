@@ -105,6 +105,13 @@ cwd_below_a_closed_folder_fails_the_start() {
   run 0 env -C closed "$dozor" run ../job.lua postgres "cat job.lua"
 }
 
+path_that_looks_like_a_variable_fails_the_start() {
+  install -m 755 /bin/true open/v=1
+  write equals.lua <<<'require("dozor").spawn("program", { { user = "postgres", command = { "open/v=1", "true" } } })'
+  run 1 "$dozor" run equals.lua
+  expect err "a path without '='"
+}
+
 program_inherits_no_open_file_of_the_node() {
   write files.lua <<'LUA'
 local files = {}
@@ -196,6 +203,7 @@ run_tests \
   program_and_probe_inherit_only_path_locale_and_time_zone \
   env_reaches_the_program_unchanged_but_neither_root_nor_a_command_line \
   cwd_below_a_closed_folder_fails_the_start \
+  path_that_looks_like_a_variable_fails_the_start \
   program_inherits_no_open_file_of_the_node \
   unknown_user_or_missing_privilege_fails_the_start \
   postgresql_runs_as_its_user_and_ends_with_a_killed_node

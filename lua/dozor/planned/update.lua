@@ -17,9 +17,13 @@ local waves = require "dozor.planned.waves"
 
 local M = {}
 
+--- The children, at any depth, that restart as if their spec had changed: a list for each supervisor, or one
+--- list that every supervisor is sent.
+---@alias dozor.planned.Outdated table<dozor.Pid, dozor.Pid[]>|dozor.Pid[]
+
 ---@class dozor.planned.Update
 ---@field spec? table prepared by runtime/spec.lua; without it, the supervisor keeps its own
----@field outdated? dozor.Pid[] the children, at any depth, that restart as if their spec had changed
+---@field outdated? dozor.planned.Outdated
 ---@field dry_run? boolean only report the changes
 ---@field source? string instead of `spec`; see dozor.planned.Turn
 ---@field reload? any identifies a reload. The children of a changed template then restart too, and a
@@ -89,8 +93,21 @@ local M = {}
 local WATCH_MS = 500
 local START_MS = 10000 -- for a director on another node to start, and to get its request
 
+--- Returns the request without the outdated children of other supervisors.
+local function narrow_to(sup, value)
+  local outdated = value.outdated
+  local is_grouped = outdated and next(outdated) and not outdated[1]
+  if not is_grouped then return value end
+
+  -- With an empty list, a supervisor would not name its nested ones. Its own pid matches no child.
+  local narrowed = util.merge({}, value)
+  narrowed.outdated = outdated[sup] or { sup }
+  return narrowed
+end
+
 --- Sends one request to one supervisor.
 function M.send(sup, value)
+  value = narrow_to(sup, value)
   local ok, reply = pcall(request.call, sup, request.UPDATE, value, "infinity", true) ---@type boolean, any
   if ok then return reply end
   if reply.code ~= "noproc" and reply.code ~= "unhandled_call" then error(reply, 0) end

@@ -150,12 +150,28 @@ local function close_members(reload)
   try_all(reload, "close", nil, START_MS)
 end
 
+--- False if a node runs 1.0.0-rc.4, which needs the outdated pids as one list.
+local function all_accept_groups(readings)
+  for _, reply in ipairs(readings) do
+    if not reply.value.accepts_grouped_pids then return false end
+  end
+  return true
+end
+
 --- Returns the pids that the supervisors are to restart, and all outdated processes by pid. A child's own
 --- behaviour takes precedence over those of the processes that it has spawned.
-local function outdated_of(replies)
-  local pids, by_pid = {}, {}
+---@return dozor.planned.Outdated
+---@return table<dozor.Pid, dozor.inspect.Outdated>
+local function outdated_of(reload, replies)
+  local pids, by_pid, is_grouped = {}, {}, all_accept_groups(reload.readings)
+  local function add(entry)
+    if not is_grouped then return table.insert(pids, entry.pid) end
+    pids[entry.supervisor] = pids[entry.supervisor] or {}
+    table.insert(pids[entry.supervisor], entry.pid)
+  end
+
   for _, entry in ipairs(nodes.concat_replies(replies)) do
-    if not by_pid[entry.pid] and not entry.keeps then pids[#pids + 1] = entry.pid end
+    if not by_pid[entry.pid] and not entry.keeps then add(entry) end
     if not by_pid[entry.pid] or not entry.is_spawned then by_pid[entry.pid] = entry end
   end
   return pids, by_pid
@@ -289,7 +305,7 @@ local function make_plan(reload, readings)
   add_nodes(reload, readings)
 
   local listings = read_all(reload, "outdated", "plan")
-  local pids, outdated = outdated_of(listings)
+  local pids, outdated = outdated_of(reload, listings)
   local all_steps = nodes.concat_replies(read_all(reload, "plan", pids))
   for _, step in ipairs(all_steps) do
     reload.labels[step.path] = step.label
@@ -313,7 +329,7 @@ local function begin_activity(reload, activity)
   reload.client.out("  %s\n", activity)
 end
 
-local function outdated_now(reload) return (outdated_of(change_all(reload, "outdated", "apply"))) end
+local function outdated_now(reload) return (outdated_of(reload, change_all(reload, "outdated", "apply"))) end
 
 ---@return dozor.reload.Round
 local function request_for(round, pids, tried)
@@ -384,7 +400,7 @@ local function apply(reload, steps)
 
   -- A child may have started with the old code since the plan, under a supervisor without a step.
   local pids = outdated_now(reload)
-  if pids[1] then change_all(reload, "refresh", pids) end
+  if next(pids) then change_all(reload, "refresh", pids) end
   check_other_starts(reload, scope.behaviors, failed_before)
   if not is_forced then new_errors.check(scope) end
 end
@@ -402,10 +418,10 @@ local function undo(reload, steps)
   begin_activity(reload, "undoing the reload")
   ask "undo_code"
   for _, round in ipairs(rounds_of(steps, true)) do
-    local pids = round[1].action ~= "prepare" and outdated_of(ask("outdated", "apply")) or {}
+    local pids = round[1].action ~= "prepare" and outdated_of(reload, ask("outdated", "apply")) or {}
     ask("undo", request_for(round, pids))
   end
-  ask("refresh", (outdated_of(ask("outdated", "apply"))))
+  ask("refresh", (outdated_of(reload, ask("outdated", "apply"))))
   if not failures[1] then ask "settle" end
   return failures
 end
@@ -583,8 +599,8 @@ local function take_quietly(reload)
   read_all(reload, "take")
 
   -- A child may have first used such a file since the plan.
-  local pids = outdated_of(read_all(reload, "outdated", "apply"))
-  if pids[1] then read_all(reload, "refresh", pids) end
+  local pids = outdated_of(reload, read_all(reload, "outdated", "apply"))
+  if next(pids) then read_all(reload, "refresh", pids) end
 
   read_all(reload, "commit")
   read_all(reload, "settle")

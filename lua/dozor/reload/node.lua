@@ -41,7 +41,7 @@ local VALUE_BYTES = 400 -- of an old or a new value in the plan
 
 ---@class dozor.reload.Round the steps that the nodes run at the same time
 ---@field steps table<string, integer[]> their indexes, by node
----@field pids dozor.Pid[] the outdated processes of all nodes
+---@field pids dozor.planned.Outdated of all nodes
 ---@field tried table<string, true> see dozor.planned.Watch; of all nodes
 
 local function value_text(name, value)
@@ -100,6 +100,7 @@ function handle.read(reload, is_all)
     is_unfinished = process.whereis(PROTECTOR) ~= nil,
     listed_nodes = read.nodes,
     node_changes = read.config and read.config.node_changes or {},
+    accepts_grouped_pids = true, -- see dozor.planned.Outdated
   }
 end
 

@@ -45,6 +45,7 @@ local M = {}
 ---@field state? "waiting"|"ended" why it does not run, unless the reload starts it
 
 ---@class dozor.reload.Nested: dozor.reload.Target a nested supervisor whose named spec has changed
+---@field parent dozor.Pid
 ---@field given table the name of its spec, and the arguments
 ---@field keeps? "temporary" see inspect/outdated.lua
 ---@field failure? string why it cannot take the new spec
@@ -315,7 +316,7 @@ local function find_nested(p)
     if details then
       local given = table.move(details.args, 1, table.maxn(details.args), 2, { name })
       local keeps = lineage_of(target.root).is_temporary and "temporary" or nil
-      table.insert(found, { root = target.root, path = target.path, given = given, keeps = keeps })
+      table.insert(found, util.merge(target, { parent = parent, given = given, keeps = keeps }))
       p.known[target.root] = true
     end
   end
@@ -324,10 +325,13 @@ end
 
 local function note_outdated(p, nested)
   local name = nested.given[1]
-  table.insert(
-    p.outdated,
-    { pid = nested.root, behavior = name, file = p.changed_specs[name], keeps = nested.keeps }
-  )
+  table.insert(p.outdated, {
+    pid = nested.root,
+    supervisor = nested.parent,
+    behavior = name,
+    file = p.changed_specs[name],
+    keeps = nested.keeps,
+  })
 end
 
 --- Gives a nested supervisor the spec that it will take when its parent's update reaches it, as it would take
@@ -512,7 +516,7 @@ end
 
 --- Returns this node's steps, from dry runs. `review` must see them together with those of the other nodes.
 ---@param p dozor.reload.Project
----@param outdated dozor.Pid[] of all nodes
+---@param outdated dozor.planned.Outdated of all nodes
 ---@return dozor.reload.Step[]
 function M.plan(p, outdated)
   local steps, counts = {}, {}
@@ -644,7 +648,7 @@ end
 --- Applies one step, after `code.take`. Raises the supervisor's error; the step must then be undone too.
 ---@param p dozor.reload.Project
 ---@param index integer
----@param outdated dozor.Pid[]
+---@param outdated dozor.planned.Outdated
 ---@param watch dozor.planned.Watch
 function M.apply(p, index, outdated, watch)
   local step, target = p.steps[index].step, p.steps[index].target
@@ -676,7 +680,7 @@ end
 --- Undoes a step if its supervisor has changed, after `code.undo`. Raises if a child fails to start again.
 ---@param p dozor.reload.Project
 ---@param index integer
----@param outdated dozor.Pid[]
+---@param outdated dozor.planned.Outdated
 function M.undo(p, index, outdated)
   local step, target = p.steps[index].step, p.steps[index].target
   if not target.is_begun then return end
@@ -707,9 +711,9 @@ function M.find_unstaged(p)
 end
 
 --- Restarts the outdated children of all of this node's supervisors, which keep their specs.
----@param outdated dozor.Pid[]
+---@param outdated dozor.planned.Outdated
 function M.refresh(outdated)
-  for _, target in ipairs(outdated[1] and running_supervisors() or {}) do
+  for _, target in ipairs(next(outdated) and running_supervisors() or {}) do
     request(target, { outdated = outdated })
   end
 end

@@ -54,6 +54,7 @@ local M = {}
 ---@field because? string the id of the sibling whose change also restarts or stops this child
 ---@field moves? boolean the new spec excludes the child's node
 ---@field is_supervisor? boolean a running supervisor restarts
+---@field pid? dozor.Pid that supervisor; only in a dry run
 ---@field has_finished? boolean the child had finished, and runs again with its group
 ---@field reordered? boolean
 ---@field old_template? boolean the child was started from an older template
@@ -169,6 +170,7 @@ function M.plan(sup, options, kinds)
   local changes, nested = {}, {}
   for _, change in ipairs(M.send(sup, util.merge({ dry_run = true }, options))) do
     change.path = change.id and path.join(change.supervisor, change.id) or change.supervisor
+    if options.dry_run and change.is_supervisor then change.pid = pid_of(sup, change.id) end
     table.insert(change.action == "nested" and nested or changes, change)
   end
 

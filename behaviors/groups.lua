@@ -52,9 +52,20 @@ local function send_reports(state)
   state.reports, state.timer = {}, nil
 end
 
+--- Changes a group's count, and returns it. `next` is no substitute for a count: it scans the emptied part of
+--- a table, so calling it after each removal takes quadratic time.
+local function add_to_count(counts, group, change)
+  local count = (counts[group] or 0) + change
+  counts[group] = count > 0 and count or nil
+  return count
+end
+
 local function add(state, group, pid, node)
   state.groups[group] = state.groups[group] or {}
-  if not state.groups[group][pid] then note_change(state, "group_join", group, pid) end
+  if not state.groups[group][pid] then
+    add_to_count(state.member_counts, group, 1)
+    note_change(state, "group_join", group, pid)
+  end
   state.groups[group][pid] = node
 end
 
@@ -63,7 +74,7 @@ local function remove(state, group, pid)
   if not members or members[pid] == nil then return false end
   members[pid] = nil
   note_change(state, "group_leave", group, pid)
-  if next(members) == nil then state.groups[group] = nil end
+  if add_to_count(state.member_counts, group, -1) == 0 then state.groups[group] = nil end
   return true
 end
 
@@ -104,9 +115,10 @@ local function leave(state, pid, group)
   local member = state.here[pid]
   if not member or not member.groups[group] then return false end
   member.groups[group] = nil
+  member.group_count = member.group_count - 1
   remove(state, group, pid)
   notify_others { op = "changed", group = group, pid = pid, joined = false }
-  if next(member.groups) == nil then
+  if member.group_count == 0 then
     dozor.demonitor(member.watch)
     state.here[pid] = nil
   end
@@ -120,11 +132,12 @@ function ops.join(state, msg)
   check.text("pid", msg.pid)
   local member = state.here[msg.pid]
   if not member then
-    member = { groups = {}, watch = dozor.monitor(msg.pid) }
+    member = { groups = {}, group_count = 0, watch = dozor.monitor(msg.pid) }
     state.here[msg.pid] = member
   end
   if member.groups[msg.group] then return true end
   member.groups[msg.group] = true
+  member.group_count = member.group_count + 1
   add(state, msg.group, msg.pid, "here")
   notify_others { op = "changed", group = msg.group, pid = msg.pid, joined = true }
   return true
@@ -152,7 +165,7 @@ function ops.demonitor(state, msg)
   if not watch then return false end
   dozor.demonitor(watch)
   monitors[msg.pid], state.monitor_requests[watch] = nil, nil
-  if next(monitors) == nil then state.monitors[msg.group] = nil end
+  if add_to_count(state.monitor_counts, msg.group, -1) == 0 then state.monitors[msg.group] = nil end
   return true
 end
 
@@ -166,6 +179,7 @@ function ops.monitor(state, msg, from)
   local watch = dozor.monitor(msg.pid)
   state.monitors[msg.group] = state.monitors[msg.group] or {}
   state.monitors[msg.group][msg.pid], state.monitor_requests[watch] = watch, msg
+  add_to_count(state.monitor_counts, msg.group, 1)
   return ops.members(state, msg)
 end
 
@@ -230,8 +244,10 @@ function M.init()
   dozor.on_event(forward, { types = { "node_up", "node_down" } })
   local state = {
     groups = {}, -- group -> pid -> its node, or "here"
-    here = {}, -- pid -> { groups, watch }
+    member_counts = {}, -- group -> the number of its members
+    here = {}, -- pid -> { groups, group_count, watch }
     monitors = {}, -- group -> pid -> watch
+    monitor_counts = {}, -- group -> the number of its monitors
     monitor_requests = {}, -- watch -> { group, pid }
     reports = {}, -- group -> the messages that its monitors have yet to be sent
   }

@@ -20,6 +20,8 @@ int behaviors_init(struct behaviors *b)
     smap_init(&b->by_name);
     smap_init(&b->dirs);
     smap_init(&b->settings);
+    list_init(&b->settings_in_order);
+    map_init(&b->settings_by_number);
     return pthread_mutex_init(&b->lock, NULL) ? ERR_NOMEM : snapshots_init(&b->snapshots);
 }
 
@@ -45,6 +47,7 @@ void behaviors_fini(struct behaviors *b)
         mem_free(value);
     }
     smap_fini(&b->settings);
+    map_fini(&b->settings_by_number);
     snapshots_fini(&b->snapshots);
     pthread_mutex_destroy(&b->lock);
 }
@@ -317,25 +320,46 @@ int behaviors_register_table(struct behaviors *b, const char *name, size_t len, 
 
 /* --- settings --- */
 
+/* Adds a setting that has no value or number yet. Returns NULL if out of memory. */
+static struct setting *add_setting(struct behaviors *b, const char *name, size_t len)
+{
+    struct setting *s = mem_zalloc(1, sizeof *s + len + 1);
+    if (!s || smap_put(&b->settings, name, len, s)) {
+        mem_free(s);
+        return NULL;
+    }
+
+    memcpy(s->name, name, len);
+    list_init(&s->order);
+    return s;
+}
+
+/* Gives a setting the next number, which makes it the last in order. */
+static void renumber_setting(struct behaviors *b, struct setting *s)
+{
+    map_remove(&b->settings_by_number, s->number);
+    list_remove(&s->order);
+
+    /* relaxed: readers take the lock before they read the value. */
+    s->number = atomic_fetch_add_explicit(&b->last_setting, 1, memory_order_relaxed) + 1;
+    list_push_back(&b->settings_in_order, &s->order);
+    (void)map_put(&b->settings_by_number, s->number, s);
+}
+
 int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob *value)
 {
-    int err = 0;
     pthread_mutex_lock(&b->lock);
     struct setting *s = smap_get(&b->settings, name, len);
-    if (!s) {
-        s = mem_zalloc(1, sizeof *s);
-        err = s ? smap_put(&b->settings, name, len, s) : ERR_NOMEM;
-    }
-    if (err) {
-        mem_free(s);
-    } else {
+    if (!s)
+        s = add_setting(b, name, len);
+
+    if (s) {
         blob_unref(s->value);
         s->value = blob_ref(value);
-        /* relaxed: readers take the lock before they read the value. */
-        s->number = atomic_fetch_add_explicit(&b->last_setting, 1, memory_order_relaxed) + 1;
+        renumber_setting(b, s);
     }
     pthread_mutex_unlock(&b->lock);
-    return err;
+    return s ? 0 : ERR_NOMEM;
 }
 
 int behaviors_note_plugin(struct behaviors *b, const char *path)
@@ -362,27 +386,35 @@ int behaviors_note_plugin(struct behaviors *b, const char *path)
     return err;
 }
 
+/* Returns the setting with the lowest number above `number`, or NULL. */
+static struct setting *setting_after(struct behaviors *b, uint32_t number)
+{
+    struct list *head = &b->settings_in_order;
+    struct setting *last_read = map_get(&b->settings_by_number, number);
+
+    /* If no setting has that number, a search from the end passes only those that are still to be read. */
+    struct list *it = last_read ? &last_read->order : head->prev;
+    while (it != head && list_entry(it, struct setting, order)->number > number)
+        it = it->prev;
+
+    return it->next == head ? NULL : list_entry(it->next, struct setting, order);
+}
+
 struct blob *behaviors_next_setting(struct behaviors *b, uint32_t *number, const char **name)
 {
-    uint32_t it = 0;
-    const char *key;
-    void *value;
-    struct setting *next = NULL;
     if (!behaviors_has_setting_above(b, *number))
         return NULL;
+
+    struct blob *value = NULL;
     pthread_mutex_lock(&b->lock);
-    while (smap_next(&b->settings, &it, &key, &value)) {
-        struct setting *s = value;
-        if (s->number > *number && (!next || s->number < next->number)) {
-            next = s;
-            *name = key;
-        }
-    }
-    struct blob *found = next ? blob_ref(next->value) : NULL;
-    if (next)
+    const struct setting *next = setting_after(b, *number);
+    if (next) {
         *number = next->number;
+        *name = next->name;
+        value = blob_ref(next->value);
+    }
     pthread_mutex_unlock(&b->lock);
-    return found;
+    return value;
 }
 
 /* --- queries --- */

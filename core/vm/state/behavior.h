@@ -15,6 +15,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"
+#include "base/list.h"
 #include "base/map.h"
 #include "proc/message.h"
 #include "vm/state/snapshot.h"
@@ -44,6 +45,8 @@ struct behaviors {
     struct smap by_name;           /* name -> struct behavior; entries are never removed */
     struct smap dirs;              /* the directories, in search order */
     struct smap settings;          /* name -> struct setting; entries are never removed */
+    struct list settings_in_order; /* by ascending number */
+    struct map settings_by_number; /* only speeds up a search, so an entry may be missing */
     _Atomic uint32_t last_setting; /* the highest setting number assigned */
     struct snapshots snapshots;    /* a search prefers the current one to the disk */
 };
@@ -51,6 +54,8 @@ struct behaviors {
 struct setting {
     uint32_t number; /* increases with each change */
     struct blob *value;
+    struct list order; /* in settings_in_order */
+    char name[];
 };
 
 int behaviors_init(struct behaviors *b);

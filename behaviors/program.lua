@@ -801,6 +801,31 @@ local function watch_liveness(program, o)
   end)
 end
 
+--- Returns the pids of this machine by process group.
+local function scan_groups()
+  local groups = {}
+  for name in names_in "/proc" do
+    local pid = tonumber(name)
+    if pid then
+      local group = ffi.C.dozor_getpgid(pid)
+      groups[group] = groups[group] or {}
+      table.insert(groups[group], pid)
+    end
+  end
+  return groups
+end
+
+local last_scan = { groups = {}, at = -math.huge }
+
+--- Returns the pids that a process group has recently had. The programs of a worker share one scan of /proc,
+--- which is always newer than a program's start and than its previous check.
+local function recent_members(group)
+  if dozor.now() - last_scan.at >= MEMORY_INTERVAL_MS / 2 then
+    last_scan = { groups = scan_groups(), at = dozor.now() }
+  end
+  return last_scan.groups[group] or {}
+end
+
 --- Returns the set of the pids in the program's group, and of their descendants, which may have left it.
 local function family_of(program)
   local family = {}
@@ -813,9 +838,9 @@ local function family_of(program)
       end
     end
   end
-  for name in names_in "/proc" do
-    local pid = tonumber(name)
-    if pid and parent_of(pid, program.pid) then add(pid) end
+
+  for _, pid in ipairs(recent_members(program.pid)) do
+    if parent_of(pid, program.pid) then add(pid) end -- it may have exited since the scan
   end
   return family
 end

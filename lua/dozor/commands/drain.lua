@@ -202,13 +202,26 @@ local function drain_supervisors(client, supervisors, node, totals)
   end
 end
 
+--- Runs a query that lists supervisors on all nodes. Returns the whole list, and the silent nodes.
+local function list_supervisors(query, args)
+  local function list_on(node) return nodes.query_one(query, args, node, nodes.FULL_SEARCH_MS) end
+  local replies, silent = nodes.on_each(nil, nodes.FULL_SEARCH_MS, list_on)
+  return nodes.concat_replies(replies), silent
+end
+
 --- Refuses a command that would stop a durable process during an outage. `stop_of(sup)` returns the children
 --- of a supervisor that the command may stop, or nil. While the store is available, no supervisor is asked.
 local function refuse_in_outage(stop_of)
   local outages, stops = outage.by_node(), {}
   if not next(outages) then return end
 
-  for _, sup in ipairs(nodes.concat_replies((nodes.query("trees_of", { fold = 1 })))) do
+  local supervisors, silent = list_supervisors("trees_of", { fold = 1 })
+  if silent[1] then
+    local form = "nothing was changed; the store is unavailable, and %s, which may have durable children, %s"
+    serve.refuse(form, text.short(silent[1].node), silent[1].why)
+  end
+
+  for _, sup in ipairs(supervisors) do
     stops[#stops + 1] = stop_of(sup) or nil
   end
   outage.refuse_durable(stops, outages)
@@ -239,9 +252,9 @@ function M.drain(client)
   client.audit("drain", node.id)
   client.out("%s  no longer accepting new children\n", node.name)
   if pid then drain_units(client, pid, node, totals) end
-  local replies, silent = nodes.query("supervisors_of", node.id)
-  drain_supervisors(client, nodes.concat_replies(replies), node, totals)
-  for _, path in ipairs(nodes.query_one("roots_reaching_out", nil, node.id)) do
+  local supervisors, silent = list_supervisors("supervisors_of", node.id)
+  drain_supervisors(client, supervisors, node, totals)
+  for _, path in ipairs(nodes.query_one("roots_reaching_out", nil, node.id, nodes.FULL_SEARCH_MS)) do
     totals.left = totals.left + 1
     client.out("  %s  not moved: this root supervisor is not shared, and stops with %s\n", path, node.name)
   end

@@ -98,6 +98,18 @@ local function pending_tree(all)
   return { path = all.path, strategy = strategy, count = #children, children = children, shared = all }
 end
 
+--- Prints a warning for each node that has listed only some of its supervisors. Returns whether there is one.
+local function warn_of_partial(client, replies)
+  local is_partial = false
+  for _, reply in ipairs(replies) do
+    if reply.value.trees.is_partial then
+      client.err("dozor: %s cannot list all supervisors in time, so the results are incomplete\n", reply.node)
+      is_partial = true
+    end
+  end
+  return is_partial
+end
+
 ---@param client dozor.control.Client
 function M.tree(client)
   local target = client.words[1] and find.one(client.words[1], client.options.node)
@@ -125,6 +137,7 @@ function M.tree(client)
   end
   table.sort(roots, function(a, b) return a.path < b.path end)
   nodes.print_silent(client.err, silent)
+  local is_partial = warn_of_partial(client, replies)
   if client.options.json then
     for _, tree in pairs(trees) do
       tree.parts = tree.local_supervisors -- the key in the output of --json
@@ -140,7 +153,7 @@ function M.tree(client)
     client.out("%s  %s%s\n", root.path, root.strategy, place_of(root))
     show(client.out, trees, root, "  ")
   end
-  if only then return 0 end
+  if only or is_partial then return 0 end -- a root that a partial list lacks may be running
 
   local absent = absent_roots(trees, all_shared, replies)
   for _, path in ipairs(absent) do

@@ -16,6 +16,9 @@ local M = {}
 --- The timeout of a query. It is shorter than the 2 s within which a command should reply.
 M.LIMIT_MS = 1700
 
+--- The timeout of a query that must visit every supervisor of a node.
+M.FULL_SEARCH_MS = 20000
+
 --- Idle "@query" processes by node. They are reused, because starting one takes 20 ms.
 local idle_runners = {}
 

@@ -142,6 +142,19 @@ local PROMPT_MS = 400
 ---@return boolean?
 local function is_supervisor(pid) return (nodes.try(supervisor.is_running, pid, PROMPT_MS)) end
 
+--- Runs the query "find", and returns the replies and the silent nodes. A node that has had no time for all
+--- its supervisors is asked again, so only a responding node gets the long timeout. Raises if that fails.
+local function search(word, id)
+  local replies, silent = nodes.query("find", { word = word, id = id })
+  for _, reply in ipairs(replies) do
+    if reply.value.is_partial then
+      local args = { word = word, id = id, limit_ms = math.huge }
+      reply.value = nodes.query_one("find", args, reply.node, nodes.FULL_SEARCH_MS)
+    end
+  end
+  return replies, silent
+end
+
 --- Resolves a path such as "meters/inner/c-17" one level at a time. Returns nil if a level is missing.
 local function descend(path)
   local first, rest = path:match "^([^/]+)/(.+)$"
@@ -149,7 +162,7 @@ local function descend(path)
   local second, below = rest:match "^([^/]+)/?(.*)$"
   if not second then return end
   local sup, target
-  for _, found in ipairs(merge((nodes.query("find", { word = id_in(first), id = id_in(second) })))) do
+  for _, found in ipairs(merge((search(id_in(first), id_in(second))))) do
     if found.inner and found.path == first and not found.local_supervisors then sup = found.inner end
     if found.unit and found.path == first .. "/" .. second then target = found end
   end
@@ -191,7 +204,7 @@ end
 function M.maybe(word, node)
   local target = descend(word)
   if target then return target, {} end
-  local replies, silent = nodes.query("find", { word = word })
+  local replies, silent = search(word)
   local targets = merge(replies)
   if node and #targets > 1 then targets = prefer(targets, node) end
   if #targets <= 1 then return targets[1], silent end
@@ -211,7 +224,7 @@ end
 ---@return dozor.inspect.Target[]
 function M.all(word)
   local targets = { (descend(word)) }
-  for _, target in ipairs(merge((nodes.query("find", { word = word })))) do
+  for _, target in ipairs(merge((search(word)))) do
     if not targets[1] or target.path ~= targets[1].path then table.insert(targets, target) end
   end
   return targets

@@ -1,8 +1,10 @@
---- queries_test.lua - the commands' queries do no harm to a node that replies late.
+--- queries_test.lua - the commands' queries do no harm to a node that replies late, and omit nothing silently.
 
 local dozor = require "dozor"
 local nodes = require "dozor.control.nodes"
+local serve = require "dozor.control.serve"
 local test = require "dozor.test"
+local text = require "dozor.control.text"
 
 local function check_late_queries(node)
   dozor.stop(dozor.spawn("extra_query", {}, { node = node }))
@@ -42,4 +44,43 @@ test("queries that are not late run concurrently", function()
   end
   for i, call in ipairs { dozor.receive(1000), dozor.receive(1000) } do dozor.reply(call.from, i) end
   test.equal(dozor.receive(500) + dozor.receive(500), 3)
+end)
+
+local function start_slow_node(count, child_node)
+  dozor.spawn("slow_stats", { count, child_node }, { node = test.start_node() })
+end
+
+local function expect_command(name, word, exit_code, pattern)
+  local client, output = { command = name, words = { word }, options = {}, audit = function() end }, ""
+  function client.out(...) output = output .. text.format(...) end
+  client.err = client.out
+  assert(serve.run(client) == exit_code and output:find(pattern), output)
+end
+
+test("a drain moves the children of all supervisors of a node that lists them slowly", function()
+  local node = test.start_node()
+  start_slow_node(8, node)
+  expect_command("drain", node, 0, "is empty")
+  for i = 1, 8 do
+    assert(dozor.supervisor.child("s" .. i, "c" .. i).node_id ~= node, "a child was overlooked")
+  end
+end)
+
+test("a drain fails if a node does not list all its supervisors in time", function()
+  local node = test.start_node()
+  start_slow_node(100, node)
+  expect_command("drain", node, 1, "is not responding.*may still be running children")
+end)
+
+test("a command finds every child of a node that lists its supervisors slowly", function()
+  start_slow_node(8)
+  for i = 1, 8 do
+    expect_command("stop", "c" .. i, 0, "stopped")
+    expect_command("start", ("s%d/c%d"):format(i, i), 0, "running")
+  end
+end)
+
+test("a tree says that it is incomplete", function()
+  start_slow_node(8)
+  expect_command("tree", nil, 0, "the results are incomplete")
 end)

@@ -37,9 +37,10 @@ function M.cached(key, types, concerns, compute)
 end
 
 --- Calls visit(stats, pid) for each supervisor of this node, skipping any that exits meanwhile. Returns false
---- if not all were visited within QUERY_MS.
-function M.each_supervisor(visit)
-  local deadline = core.now() + M.QUERY_MS
+--- if not all were visited within `limit_ms`.
+---@param limit_ms? number no limit by default
+function M.each_supervisor(visit, limit_ms)
+  local deadline = core.now() + (limit_ms or math.huge)
   for _, pid in ipairs(supervisor.list()) do
     if core.now() > deadline then return false end
     local ok, err = pcall(function() visit(supervisor.stats(pid), pid) end) ---@type boolean, any

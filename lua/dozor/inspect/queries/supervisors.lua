@@ -28,10 +28,12 @@ local function cause_of(sup, id)
   return child and child.last_failure and text.cause(child.last_failure)
 end
 
---- Lists the supervisors of this node, each with at most `args.fold` of its children.
+--- Lists the supervisors of this node, each with at most `args.fold` of its children. The list has the
+--- field `is_partial` if `args.limit_ms` has cut it short.
+---@param args { fold: integer, limit_ms: number? }
 function M.trees_of(args)
   local trees = {}
-  common.each_supervisor(function(stats, pid)
+  local is_complete = common.each_supervisor(function(stats, pid)
     local tree = {
       path = stats.path,
       id = stats.id,
@@ -51,7 +53,9 @@ function M.trees_of(args)
       tree.children[#tree.children].cause = child.status == "pending" and cause_of(pid, child.id) or nil
     end
     trees[#trees + 1] = tree
-  end)
+  end, args.limit_ms)
+
+  if not is_complete then trees.is_partial = true end
   return trees
 end
 
@@ -59,12 +63,14 @@ end
 function M.shared() return { shared = shared_view.report(common.store_error()) } end
 
 function M.trees(args)
-  return { trees = M.trees_of(args), shared = M.shared().shared, ended = M.missed_roots() }
+  local trees = M.trees_of { fold = args.fold, limit_ms = common.QUERY_MS }
+  return { trees = trees, shared = M.shared().shared, ended = M.missed_roots() }
 end
 
 --- Finds this node's supervisors, children and registered processes that are named `word`. Also finds the
---- units with that name, unless `only_running` is set.
----@param args { word: string, id: string?, only_running: boolean? }
+--- units with that name, unless `only_running` is set. The list has the field `is_partial` if the search has
+--- reached `limit_ms`, which is QUERY_MS by default.
+---@param args { word: string, id: string?, only_running: boolean?, limit_ms: number? }
 function M.find(args)
   local word, known, pid = args.word, {}, nil
   local found = args.only_running and {} or shared_view.find(word, args.id)
@@ -73,7 +79,8 @@ function M.find(args)
   end
   local ok, named = pcall(core.whereis_dest, word)
   if ok and named and core.alive_local(named) then pid = named end
-  common.each_supervisor(function(stats, sup)
+
+  local is_complete = common.each_supervisor(function(stats, sup)
     if stats.path == word or stats.id == word or sup == pid then
       known[sup] = true
       found[#found + 1] = {
@@ -91,7 +98,9 @@ function M.find(args)
       found[#found].unit = stats.is_local_supervisor and { name = stats.id, id = child.id, kind = "units" }
         or nil
     end
-  end)
+  end, args.limit_ms or common.QUERY_MS)
+
+  if not is_complete then found.is_partial = true end
   if pid and not known[pid] then found[#found + 1] = { path = word, pid = pid } end
   return found
 end
@@ -215,14 +224,17 @@ function M.root_states(roots)
       stopped[root] = (records.read(root) or {}).desired_state == "stopped" or nil
     end
   end
-  common.each_supervisor(function(stats, pid)
+
+  local is_complete = common.each_supervisor(function(stats, pid)
     local root = root_of(stats.path)
     running[root] = roots[root]
     if not roots[root] or not stats.children_by_status.stopped then return end
     for _, child in ipairs(supervisor.children(pid, { status = "stopped", limit = MAX_STOPPED })) do
       stopped[child_path(stats.path, child.id)] = true
     end
-  end)
+  end, common.QUERY_MS)
+  if not is_complete then error({ code = "timeout", message = "cannot check all supervisors in time" }, 0) end
+
   for _, root in ipairs(absent_roots()) do
     if roots[root.path] and is_stopped_manually(root) then stopped[root.path] = true end
   end

@@ -60,7 +60,16 @@ static int unlink_(lua_State *L)
     struct vm *vm = vm_state(L);
     struct proc *p = vm_self(L);
     struct pid pid = vm_check_pid(L, 1);
-    process_unlink(vm->thread, p, pid);
+
+    /* Two cases need no search of the mailbox, which would make unlinking many processes quadratic. A link
+     * that still exists has delivered no exit message, and a message that is being handled is not queued. */
+    const struct msg *handled = vm->running ? vm->running->msg : NULL;
+    bool is_being_handled = handled && handled->kind == MSG_EXIT && pid_eq(handled->from, pid);
+    if (is_being_handled || links_find(p, LINK_MUTUAL, pid, 0)) {
+        process_unlink(vm->thread, p, pid);
+        return 0;
+    }
+
     struct msg *prev = NULL;
     for (struct msg *m = mailbox_peek(&p->mail); m; prev = m, m = msg_next(m)) {
         if (m->kind != MSG_EXIT || !pid_eq(m->from, pid))

@@ -6,6 +6,7 @@
 
 #define LOOP_EVERY_NS 1000000u /* how often a busy thread polls its event loop */
 #define CLOCK_EVERY   8u       /* inbox messages between two clock reads on the system thread */
+#define TIMER_MAX_NS  2000u    /* the most time that the processes get in return for one fired timer */
 
 /* --- turns --- */
 
@@ -77,6 +78,21 @@ static bool run_processes(struct worker *w)
     return any;
 }
 
+/* Runs processes for as long as the round has taken to fire its timers. Intervals become due however far
+ * their processes lag behind, and a due timer ends a slice, so an overloaded worker would otherwise do little
+ * but fire them. */
+static void make_up_for_timers(struct worker *w, uint64_t round_began_ns, unsigned fired)
+{
+    uint64_t now = worker_read_clock(w);
+    uint64_t spent_ns = now - round_began_ns;
+    uint64_t limit_ns = (uint64_t)fired * TIMER_MAX_NS; /* the thread may have been suspended meanwhile */
+    uint64_t end_ns = now + (spent_ns < limit_ns ? spent_ns : limit_ns);
+
+    /* The count ends the loop even if a simulated clock stands still. */
+    for (unsigned slices = 0; slices < fired && now < end_ns && run_processes(w); slices++)
+        now = worker_read_clock(w);
+}
+
 static void measure_load(struct worker *w)
 {
     uint32_t load = 0;
@@ -145,8 +161,15 @@ bool sched_step(struct worker *w)
     any |= drain_inbox(w);
     if (worker_is_system(w))
         hurry_watchdog(w, now);
-    any |= timers_run(&w->thread, now) > 0;
+
+    unsigned fired = timers_run(&w->thread, now);
+    if (fired > 0) {
+        any = true;
+        if (fired > SLICE_LOOKS && !worker_is_system(w))
+            make_up_for_timers(w, now, fired);
+    }
     any |= run_processes(w);
+
     look_at_loop(w);
     flush(w);
     return any;

@@ -175,6 +175,47 @@ static void system_thread_round_ends_with_slow_messages_still_queued(void **stat
     world_stop(&s.world);
 }
 
+#define WORK_NS 1000
+
+static void fire_and_repeat(struct thread *t, struct timer *timer)
+{
+    struct stepped *s = t->rt->env->ctx;
+    s->now_ns += WORK_NS;
+    timer_start_must(t, timer, s->now_ns);
+}
+
+static void work_briefly(struct thread *t, struct actor *a)
+{
+    struct stepped *s = a->data;
+    (void)t;
+    s->now_ns += WORK_NS;
+    s->turn_count++;
+}
+
+static void processes_get_as_much_time_as_timers_that_are_always_due(void **state)
+{
+    (void)state;
+    enum { TIMERS = 500 };
+    static const struct actor_role role = {.init = work_briefly};
+    struct timer timers[TIMERS];
+    struct stepped s = {.now_ns = 1000 * MS};
+    stepped_init(&s, 1);
+    struct worker *w = s.world.sched.workers[1];
+    for (int i = 0; i < 2 * TIMERS; i++)
+        actor_new(&w->thread, &role, 'a', &s);
+    for (int i = 0; i < TIMERS; i++) {
+        timer_init(&timers[i], fire_and_repeat);
+        timer_start_must(&w->thread, &timers[i], s.now_ns);
+    }
+
+    sched_step(w);
+    assert_in_range(s.turn_count, TIMERS, TIMERS + 2 * SLICE_LOOKS);
+
+    for (int i = 0; i < TIMERS; i++)
+        timer_stop(&w->thread, &timers[i]);
+    world_stop(&s.world);
+}
+
 static void next_process_can_be_selected_by_kind(void **state)
 {
     (void)state;
@@ -220,6 +261,7 @@ int main(void)
         cmocka_unit_test(each_batch_of_turns_has_a_unique_number),
         cmocka_unit_test(batch_of_turns_yields_to_the_inbox_and_to_timers),
         cmocka_unit_test(system_thread_round_ends_with_slow_messages_still_queued),
+        cmocka_unit_test(processes_get_as_much_time_as_timers_that_are_always_due),
         cmocka_unit_test(next_process_can_be_selected_by_kind),
         cmocka_unit_test(remaining_processes_can_be_iterated_after_stop),
     };

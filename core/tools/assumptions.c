@@ -118,14 +118,14 @@ static int is_owner(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct slot slot = {.index = 1};
-    struct proc p = {.slot = &slot};
+    struct proc p = {.slot = &slot, .pid = {.slot = slot.index, .gen = 1}};
     vm_set_current(vm, &p);
     int err = lua_pcall(L, 0, 0, 0);
     vm_set_current(vm, NULL);
     if (err)
         return lua_error(L);
 
-    lua_pushboolean(L, map_remove(&vm->owners, slot.index) != NULL);
+    lua_pushboolean(L, map_remove(&vm->owners, slot.index) || map_get(&vm->file_counts, table_key(p.pid)));
     return 1;
 }
 

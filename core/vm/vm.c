@@ -335,6 +335,7 @@ static int setup(lua_State *L)
     vm->globals = lua_topointer(L, LUA_GLOBALSINDEX);
     traceback_open(L);
     interrupt_wrap_libraries(L);
+    release_wrap_files(L);
     vm_add_searcher(L);
     boot(L, vm);
     release_init(L, vm);
@@ -362,6 +363,8 @@ static void init_fields(struct vm *vm, struct thread *t, struct vm_shared *share
     map_init(&vm->own_timer_counts);
     map_init(&vm->at_end);
     map_init(&vm->owners);
+    map_init(&vm->file_openers);
+    map_init(&vm->file_counts);
     slab_pool_init(&vm->blank);
     slab_init(&vm->procs, sizeof(struct proc), &vm->blank);
 }
@@ -443,6 +446,8 @@ void vm_free(struct vm *vm)
     lib_timer_free(vm);
     vm_exit_free_hooks(vm);
     map_fini(&vm->owners);
+    map_fini(&vm->file_openers);
+    map_fini(&vm->file_counts);
     handlers_free_all(vm);
     function_free_all(vm);
     vm->closing = true;

@@ -75,6 +75,30 @@ it("a crashed child's mailbox does not reach its replacement", function()
   dozor.supervisor.stop(sup)
 end, HOUR_MS)
 
+-- These precede the test of siblings, which can leave a cycle for the next stopped child to run.
+for _, case in ipairs {
+  { "has closed all its files needs no", closes = 2, collects = false },
+  { "has left one file open waits for a", closes = 1, collects = true },
+  { "has closed its files, but has a device, waits for a", closes = 2, has_device = true, collects = true },
+} do
+  it("a child that " .. case[1] .. " collection", function()
+    local holder = {
+      init = function()
+        return { assert(io.open "/dev/null"), assert(io.open "/dev/null"), case.has_device and newproxy(true) }
+      end,
+      terminate = function(_, files)
+        files[1]:close()
+        if case.closes == 2 then io.close(files[2]) end
+      end,
+    }
+    local sup = dozor.supervisor.start { children = { { id = "h", behavior = holder } } }
+
+    local before = core.collections()
+    dozor.supervisor.stop(sup)
+    equal(core.collections() > before, case.collects)
+  end, HOUR_MS)
+end
+
 it("siblings that stop in order share a collection, even if the last has created nothing", function()
   local finalised, children = 0, {}
   local holder = {

@@ -1,6 +1,7 @@
 #include "vm/process/release.h"
 
 #include <lj_gc.h>
+#include <lualib.h>
 #include <string.h>
 
 #include "vm/process/coroutine.h"
@@ -55,6 +56,62 @@ static bool set_owner_state(struct vm *vm, const struct proc *p, uintptr_t state
     return state == OWNER_NONE || map_put(&vm->owners, p->slot->index, (void *)state) == 0;
 }
 
+static uintptr_t open_file_count(const struct vm *vm, uint64_t opener)
+{
+    return vm->file_counts.count ? (uintptr_t)map_get(&vm->file_counts, opener) : 0;
+}
+
+/* Counts an open file for the current process. Returns false for other userdata, and when out of memory. */
+static bool count_file(struct vm *vm, const GCudata *u)
+{
+    if (u->udtype != UDTYPE_IO_FILE || !vm->current)
+        return false;
+
+    uint64_t opener = table_key(vm->current->pid);
+    return map_put(&vm->file_openers, (uintptr_t)(u + 1), (void *)(uintptr_t)opener) == 0 &&
+           map_put(&vm->file_counts, opener, (void *)(open_file_count(vm, opener) + 1)) == 0;
+}
+
+static void uncount_file(struct vm *vm, const void *file)
+{
+    uint64_t opener = (uintptr_t)map_remove(&vm->file_openers, (uintptr_t)file);
+    uintptr_t count = open_file_count(vm, opener);
+    if (count > 1)
+        (void)map_put(&vm->file_counts, opener, (void *)(count - 1)); /* a failure only costs a collection */
+    else
+        (void)map_remove(&vm->file_counts, opener);
+}
+
+/* Replaces io.close, file:close and a file's finaliser. The upvalue is the original function. A file that is
+ * closed in another way, as by io.lines, counts as open until it is finalised. */
+static int close_file(lua_State *L)
+{
+    struct vm *vm = G(L)->allocd; /* vm_state would raise an error during lua_close */
+    const void *file = lua_touserdata(L, 1);
+    int result_count = lua_tocfunction(L, lua_upvalueindex(1))(L);
+    if (vm->note_owner)
+        uncount_file(vm, file);
+    return result_count;
+}
+
+static void wrap_close(lua_State *L, const char *name)
+{
+    lua_getfield(L, -1, name);
+    lua_pushcclosure(L, close_file, 1);
+    lua_setfield(L, -2, name);
+}
+
+void release_wrap_files(lua_State *L)
+{
+    lua_getglobal(L, "io");
+    wrap_close(L, "close");
+
+    luaL_getmetatable(L, LUA_FILEHANDLE);
+    wrap_close(L, "close");
+    wrap_close(L, "__gc");
+    lua_pop(L, 2);
+}
+
 /* Examines the userdata before the marker, and then moves the marker to the front of the list. Remembering
  * the newest userdata would not do, because a later object may get its address. */
 static void note_owner(struct vm *vm)
@@ -62,8 +119,11 @@ static void note_owner(struct vm *vm)
     GCobj *marker = (GCobj *)(uintptr_t)vm->own_userdata;
     GCRef *link = &vm->L->nextgc;
     bool is_owner = vm->seen_userdata == 0;
-    for (GCobj *o; (o = gcref(*link)) != marker; link = &o->gch.nextgc)
-        is_owner = is_owner || !((o->gch.marked & LJ_GC_FINALIZED) || is_harmless(vm, &o->ud));
+    for (GCobj *o; (o = gcref(*link)) != marker; link = &o->gch.nextgc) {
+        bool holds_resource = !(o->gch.marked & LJ_GC_FINALIZED) && !is_harmless(vm, &o->ud);
+        if (holds_resource && !count_file(vm, &o->ud))
+            is_owner = true;
+    }
 
     /* A sweep in progress may now skip the marker or visit live objects twice. Both are harmless. */
     *link = marker->gch.nextgc;
@@ -85,9 +145,11 @@ static bool may_be_replaced(const struct proc *p)
 
 bool release_is_done(struct vm *vm, const struct proc *p)
 {
-    /* The instances of a C type with a finaliser cannot be traced, so any process may own one. */
     uintptr_t state = owner_state(vm, p);
-    if (state == OWNER_NONE && !vm->finalised_cdata && vm->collections >= vm->followed_at)
+    bool is_owner = state != OWNER_NONE || open_file_count(vm, table_key(p->pid)) > 0;
+
+    /* The instances of a C type with a finaliser cannot be traced, so any process may own one. */
+    if (!is_owner && !vm->finalised_cdata && vm->collections >= vm->followed_at)
         return true;
 
     const struct rt *rt = vm->shared->rt;

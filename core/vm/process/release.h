@@ -1,5 +1,6 @@
 /* release.h - releases the resources that an exiting process holds in C libraries. A file or a connection
  * is wrapped in a userdata or cdata with a finaliser, and the process that has created one is an "owner".
+ * A file of the io library counts only until it is closed.
  *
  * A replacement may start on any worker. So an owner that is a crashed or stopped child runs an
  * incremental garbage collection before its exit is announced. Other owners exit at once, and leave that to
@@ -12,6 +13,8 @@
 
 #include "vm/state/state.h"
 
+/* Makes the io library report the files that it closes. Call before any Lua code runs. */
+void release_wrap_files(lua_State *L);
 /* Call as the last step of creating the Lua state. */
 void release_init(lua_State *L, struct vm *vm);
 /* Call after opening luv. luv handles need no garbage collection, because they are closed with their

@@ -119,6 +119,8 @@ bool table_set_parent_of(struct table *t, struct pid pid, uint64_t parent)
     pthread_mutex_lock(&t->lock); /* prevents the slot from being reused meanwhile */
     struct slot *s = table_find(t, pid);
     bool done = !s || table_set_parent(s, parent);
+    /* release: pairs with the acquire in update_branches (supervisor/process.c). */
+    atomic_fetch_add_explicit(&t->adoptions, 1, memory_order_release);
     pthread_mutex_unlock(&t->lock);
     return done;
 }

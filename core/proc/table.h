@@ -74,7 +74,8 @@ struct table {
     uint32_t chunk_count;
     uint32_t first_free; /* free slots form a queue, so that a generation is reused as late as possible */
     uint32_t last_free;
-    _Atomic uint32_t count; /* number of processes that are not hidden */
+    _Atomic uint32_t count;     /* number of processes that are not hidden */
+    _Atomic uint64_t adoptions; /* calls of table_set_parent_of, which can change what table_branch returns */
 };
 
 int table_init(struct table *t);

@@ -185,6 +185,7 @@ static void supervisor_delete(struct supervisor *s)
 {
     starts_forget_early(s);
     map_fini(&s->choices);
+    pid_map_fini(&s->branches);
     if (s->sup)
         sup_delete(s->sup);
     buf_fini(&s->path);

@@ -18,6 +18,77 @@
 /* Space for a reply is reserved in advance, so that a completed request cannot fail for lack of memory. */
 #define REPLY_ROOM (PID_TEXT_MAX + FIELD_MAX_NAME + 16u)
 
+/* --- pending requests, by the branch of the tree that has sent them --- */
+
+/* Returns the child of this supervisor that is `pid` or an ancestor of `pid`, or PID_NONE. For a process on
+ * another node, only a direct child is recognized. */
+static struct pid branch_of(const struct supervisor *s, struct pid pid)
+{
+    struct rt *rt = s->driver->rt;
+    if (nodes_is_self(&rt->nodes, pid.node))
+        return table_branch(&rt->table, pid, supervisor_pid(s));
+    return children_by_pid(s->sup, pid) ? pid : PID_NONE;
+}
+
+/* A sender outside the tree is its own key, because a remote one may yet turn out to be a child. */
+static struct pid branch_key(const struct supervisor *s, const struct pending_request *q)
+{
+    struct pid child = branch_of(s, q->from);
+    return pid_is_none(child) ? q->from : child;
+}
+
+static struct pending_request *first_of_branch(const struct supervisor *s, struct pid key)
+{
+    struct pid_node *node = pid_map_find(&s->branches, key, 0);
+    return node ? container_of(node, struct pending_request, branch) : NULL;
+}
+
+static struct pending_request *next_of_branch(const struct pending_request *q)
+{
+    return list_entry(q->same_branch.next, struct pending_request, same_branch);
+}
+
+static void add_to_branch(struct supervisor *s, struct pending_request *q)
+{
+    q->branch.pid = branch_key(s, q);
+    list_init(&q->same_branch);
+
+    struct pending_request *first = first_of_branch(s, q->branch.pid);
+    if (first)
+        list_push_back(&first->same_branch, &q->same_branch);
+    else
+        pid_map_add(&s->branches, &q->branch, q->branch.pid, 0);
+}
+
+static void remove_from_branch(struct supervisor *s, struct pending_request *q)
+{
+    if (first_of_branch(s, q->branch.pid) == q) {
+        pid_map_remove(&s->branches, &q->branch);
+        if (next_of_branch(q) != q)
+            pid_map_add(&s->branches, &next_of_branch(q)->branch, q->branch.pid, 0);
+    }
+    list_remove(&q->same_branch);
+}
+
+/* Corrects the keys after an adoption, which may have brought a waiting sender into the tree. */
+static void update_branches(struct supervisor *s)
+{
+    /* acquire: pairs with the release in table_set_parent_of. */
+    uint64_t adoptions = atomic_load_explicit(&s->driver->rt->table.adoptions, memory_order_acquire);
+    if (adoptions == s->adoptions)
+        return;
+    s->adoptions = adoptions;
+
+    list_each(&s->requests, it)
+    {
+        struct pending_request *q = list_entry(it, struct pending_request, open);
+        if (!pid_eq(q->branch.pid, branch_key(s, q))) {
+            remove_from_branch(s, q);
+            add_to_branch(s, q);
+        }
+    }
+}
+
 /* --- replies --- */
 
 /* Copies the state machine's error table, and adds the pid of the child that the error refers to. */
@@ -81,6 +152,7 @@ static void reply(struct thread *t, struct supervisor *s, struct pid by, const s
     if (!q)
         return; /* there is no requester */
     list_remove(&q->open);
+    remove_from_branch(s, q);
     if (q->ref)
         send_reply(t, s->driver->rt, by, r, q);
     mem_free(q);
@@ -95,20 +167,11 @@ static uint64_t save_request(struct supervisor *s, const struct msg *m)
     q->from = m->from;
     q->ref = m->ref;
     q->code = m->kind == MSG_REQUEST ? m->operation : 0;
+    add_to_branch(s, q);
     return (uint64_t)(uintptr_t)q;
 }
 
 /* --- deadlocks: requests from processes that the supervisor waits for --- */
-
-/* Returns the child of this supervisor that is `pid` or an ancestor of `pid`, or PID_NONE. For a process on
- * another node, only a direct child is recognized. */
-static struct pid branch_of(const struct supervisor *s, struct pid pid)
-{
-    struct rt *rt = s->driver->rt;
-    if (nodes_is_self(&rt->nodes, pid.node))
-        return table_branch(&rt->table, pid, supervisor_pid(s));
-    return children_by_pid(s->sup, pid) ? pid : PID_NONE;
-}
 
 static void refuse_to_wait(struct thread *t, struct supervisor *s, struct pid to, uint64_t ref)
 {
@@ -120,19 +183,28 @@ static void refuse_to_wait(struct thread *t, struct supervisor *s, struct pid to
     proc_send_error(t, supervisor_pid(s), to, ref, ERR_CANNOTWAIT, why);
 }
 
+static void release_caller(struct thread *t, struct supervisor *s, struct pending_request *q)
+{
+    if (q->code == REQ_START_CHILD || q->code == REQ_RESTART_CHILD || q->code == REQ_UPDATE)
+        refuse_to_wait(t, s, q->from, q->ref);
+    else
+        proc_send_reply(t, supervisor_pid(s), q->from, q->ref, NULL, 0);
+    q->ref = 0;
+}
+
+/* Replies at once to the requests of a child that is about to be stopped, and to those of its descendants. */
 static void release_callers(struct thread *t, struct supervisor *s, struct pid child)
 {
-    list_each(&s->requests, it)
-    {
-        struct pending_request *q = list_entry(it, struct pending_request, open);
-        if (!q->ref || !pid_eq(branch_of(s, q->from), child))
-            continue;
-        if (q->code == REQ_START_CHILD || q->code == REQ_RESTART_CHILD || q->code == REQ_UPDATE)
-            refuse_to_wait(t, s, q->from, q->ref);
-        else
-            proc_send_reply(t, supervisor_pid(s), q->from, q->ref, NULL, 0);
-        q->ref = 0;
-    }
+    update_branches(s);
+    struct pending_request *first = first_of_branch(s, child), *q = first;
+    if (!first)
+        return;
+
+    do {
+        if (q->ref && pid_eq(branch_of(s, q->from), child))
+            release_caller(t, s, q);
+        q = next_of_branch(q);
+    } while (q != first);
 }
 
 static bool is_starting(const struct supervisor *s, struct pid pid)

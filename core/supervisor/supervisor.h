@@ -6,6 +6,7 @@
 #define SUP_SUPERVISOR_H
 
 #include "base/crash_rate.h"
+#include "proc/pid_map.h"
 #include "proc/system_process.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/machine/machine.h"
@@ -15,7 +16,9 @@
 /* A request to which the state machine replies later. The state machine identifies the request by the address
  * of this struct, which it receives as `requester`. `ref` is 0 once the reply has been sent. */
 struct pending_request {
-    struct list open; /* linked into supervisor.requests */
+    struct list open;        /* linked into supervisor.requests */
+    struct pid_node branch;  /* the key; in supervisor.branches if this is the first request with that key */
+    struct list same_branch; /* a ring of the requests with that key, without a head */
     struct pid from;
     uint64_t ref;
     uint16_t code;
@@ -56,11 +59,13 @@ struct supervisor {
     char *child_id;      /* the id under which the parent has started this supervisor, or NULL */
     struct buf path;
     struct buf epoch;
-    struct mailbox early; /* exit messages that arrived before the process's start reply (starts.c) */
-    struct list requests; /* struct pending_request */
-    struct map choices;   /* REQ_SELECT_NODE requests waiting for a selector function, by token */
-    uint64_t tick_ms;     /* when the state machine needs its next sup_tick */
-    uint64_t armed_ms;    /* when the next REQ_TICK is scheduled to arrive */
+    struct mailbox early;    /* exit messages that arrived before the process's start reply (starts.c) */
+    struct list requests;    /* struct pending_request */
+    struct pid_map branches; /* the same requests, by the child above the sender, or else by the sender */
+    uint64_t adoptions;      /* the value of table.adoptions when those keys were last checked */
+    struct map choices;      /* REQ_SELECT_NODE requests waiting for a selector function, by token */
+    uint64_t tick_ms;        /* when the state machine needs its next sup_tick */
+    uint64_t armed_ms;       /* when the next REQ_TICK is scheduled to arrive */
     struct crash_rate failed_restarts; /* rate-limits the log lines for failed restarts and pauses */
     /* The parts of sup.total_restarts and sup.node_failure_restarts that the host's metrics include. */
     uint64_t counted_restarts, counted_moves;

@@ -743,3 +743,40 @@ describe("selectors", function()
     end
   end)
 end)
+
+it("callers that are adopted while they wait get their replies before their subtree stops", function()
+  local me, hour_ms = dozor.self(), 3600000
+  local slow = {
+    init = function() return {} end,
+    terminate = function()
+      dozor.send(me, dozor.self())
+      dozor.receive(hour_ms)
+    end,
+  }
+  local root = supervisor.start { children = {
+    { id = "slow", behavior = slow, shutdown_timeout_ms = hour_ms },
+    { id = "subtree", supervisor = { children = {} } },
+  } }
+  local subtree = supervisor.child(root, "subtree").pid
+  dozor.spawn(function() supervisor.terminate_child(root, "slow") end)
+  local stopping = dozor.receive(hour_ms)
+
+  local caller = {
+    init = function() return {} end,
+    handle_cast = function()
+      dozor.send(me, "calling")
+      supervisor.terminate_child(root, "subtree")
+      dozor.send(me, "replied")
+    end,
+  }
+  for i = 1, 3 do
+    local pid = dozor.spawn(caller)
+    dozor.cast(pid, true)
+    equal(dozor.receive(hour_ms), "calling")
+    supervisor.start_child(subtree, { id = "c" .. i, start = function() return pid end })
+  end
+
+  dozor.send(stopping, "go")
+  for _ = 1, 3 do equal(dozor.receive(hour_ms), "replied") end
+  supervisor.stop(root)
+end)

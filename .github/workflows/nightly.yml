@@ -17,7 +17,7 @@ jobs:
       fail-fast: false
       matrix:
         job: [sim, swarm, workflows, scenarios, update, oracle, random, matrix, reload, mutants, inject,
-          sanitizers, bench, tsan, fuzz, tidy, cluster, upgrade, soak]
+          sanitizers, bench, growth, tsan, fuzz, tidy, cluster, upgrade, soak]
         include:
           - job: fuzz
             packages: clang libclang-rt-dev

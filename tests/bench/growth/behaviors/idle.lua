@@ -1,0 +1,2 @@
+-- A process whose code no row edits.
+return { init = function() return {} end }

@@ -268,7 +268,7 @@ static void exit_with_error(struct thread *t, struct c_process *c, const char *m
 }
 
 /* Begins the process's exit if the callback returned an error or called dz_context_exit. */
-static void after_callback(struct dz_context *context, int err)
+static void after_callback(struct dz_context *context, enum work_kind kind, int err)
 {
     struct c_process *c = container_of(context->c, struct c_process, instance);
     if (err && context->by_message && !(c->proc.flags & PROC_EXITING))
@@ -283,7 +283,7 @@ static void after_callback(struct dz_context *context, int err)
         context->exit = NULL;
     }
     if ((c->proc.flags & PROC_STARTED) && !(c->proc.flags & PROC_EXITING))
-        work_end(&c->proc);
+        work_end(&c->proc, kind);
 }
 
 static struct dz_context context_of(struct thread *t, struct c_process *c)
@@ -339,7 +339,7 @@ static void run_init(struct thread *t, struct c_process *c)
     dz_reader args = c->args ? reader_of(c, c->args, c->args_len) : reader_of(c, empty, sizeof empty);
     int err = enter_with(&context, CALL_INIT, &args);
     c->instance.initialised = err == 0;
-    after_callback(&context, context_check_result(&context, err, NULL));
+    after_callback(&context, WORK_OTHER, context_check_result(&context, err, NULL));
     if (!(c->proc.flags & PROC_EXITING))
         process_started(t, &c->proc);
 }
@@ -393,7 +393,7 @@ static void on_call(struct thread *t, struct c_process *c, struct msg *m)
         context_reply(&context, from, err == OK ? &reply : NULL);
     builder_fini(&reply);
     context.by_message = true;
-    after_callback(&context, failure_of(err));
+    after_callback(&context, WORK_CALL, failure_of(err));
 }
 
 /* Runs the `cast` or `info` callback, if the behaviour has it. */
@@ -406,7 +406,7 @@ static void on_one_way(struct thread *t, struct c_process *c, enum callback whic
     if (which == CALL_CAST ? !b->cast : !b->info)
         return;
     int result = enter_with(&context, which, &message);
-    after_callback(&context, failure_of(context_check_result(&context, result, NULL)));
+    after_callback(&context, WORK_OTHER, failure_of(context_check_result(&context, result, NULL)));
 }
 
 /* Converts a DOWN or EXIT signal to a map, and passes the map to the `info` callback. */

@@ -7,12 +7,17 @@
 
 #define STEP_MS (ACCOUNT_RECENT_MS / ACCOUNT_STEPS)
 
-uint64_t account_finished(const struct account *a)
+static uint64_t finished_of(const struct account *a, enum work_kind kind)
 {
     uint64_t sum = 0;
     for (const struct work_tally *tally = a->tallies; tally; tally = tally->next)
-        sum += atomic_load_explicit(&tally->finished, memory_order_relaxed);
+        sum += atomic_load_explicit(&tally->finished[kind], memory_order_relaxed);
     return sum;
+}
+
+uint64_t account_finished(const struct account *a)
+{
+    return finished_of(a, WORK_CALL) + finished_of(a, WORK_OTHER);
 }
 
 void account_free(void *account)
@@ -29,17 +34,27 @@ void account_free(void *account)
  * update is assumed to have been spread evenly. */
 static struct account_mark advance(struct account *a, uint64_t now_ms)
 {
-    uint64_t finished = account_finished(a), last = now_ms / STEP_MS;
+    uint64_t calls = finished_of(a, WORK_CALL), finished = account_finished(a), last = now_ms / STEP_MS;
     for (uint64_t step = last; step > a->seen_at_ms / STEP_MS && last - step < ACCOUNT_STEPS; step--) {
         double share = (double)(step * STEP_MS - a->seen_at_ms) / (double)(now_ms - a->seen_at_ms);
-        uint64_t added = (uint64_t)(share * (double)(finished - a->seen_finished));
-        a->marks[step % ACCOUNT_STEPS] = (struct account_mark){a->seen_finished + added, a->failed};
+        a->marks[step % ACCOUNT_STEPS] = (struct account_mark){
+            .finished = a->seen_finished + (uint64_t)(share * (double)(finished - a->seen_finished)),
+            .failed = a->failed,
+            .finished_calls = a->seen_calls + (uint64_t)(share * (double)(calls - a->seen_calls)),
+            .failed_calls = a->failed_calls,
+        };
     }
     a->seen_at_ms = now_ms;
     a->seen_finished = finished;
+    a->seen_calls = calls;
 
     struct account_mark oldest = a->marks[(last + 1) % ACCOUNT_STEPS];
-    return (struct account_mark){finished - oldest.finished, a->failed - oldest.failed};
+    return (struct account_mark){
+        .finished = finished - oldest.finished,
+        .failed = a->failed - oldest.failed,
+        .finished_calls = calls - oldest.finished_calls,
+        .failed_calls = a->failed_calls - oldest.failed_calls,
+    };
 }
 
 void account_fail(struct account *a, uint64_t now_ms, uint64_t count, const char *child, const char *reason)
@@ -54,6 +69,12 @@ void account_fail(struct account *a, uint64_t now_ms, uint64_t count, const char
     snprintf(a->reason, sizeof a->reason, "%s", reason);
 }
 
+void account_fail_call(struct account *a, uint64_t now_ms, const char *child, const char *reason)
+{
+    account_fail(a, now_ms, 1, child, reason);
+    a->failed_calls++;
+}
+
 void account_build_recent(struct build *b, struct account *a, uint64_t now_ms)
 {
     struct account_mark recent = advance(a, now_ms);
@@ -62,9 +83,11 @@ void account_build_recent(struct build *b, struct account *a, uint64_t now_ms)
         return;
     }
 
-    build_map(b, recent.failed ? 6 : 2);
+    build_map(b, recent.failed ? 8 : 4);
     build_kint(b, "finished", (int64_t)recent.finished);
     build_kint(b, "failed", (int64_t)recent.failed);
+    build_kint(b, "finished_calls", (int64_t)recent.finished_calls);
+    build_kint(b, "failed_calls", (int64_t)recent.failed_calls);
     if (!recent.failed)
         return;
     build_kint(b, "first_ms", (int64_t)(now_ms - a->failing_since_ms));

@@ -14,17 +14,21 @@
 #define ACCOUNT_STEPS        12u     /* the window of recent work moves in steps of 10 s */
 #define ACCOUNT_REASON_BYTES 160u
 
+/* Calls are counted separately, so that many timers or casts cannot hide that the calls are failing. */
+enum work_kind { WORK_OTHER, WORK_CALL, WORK_KINDS };
+
 /* The work that one thread has finished for one account. Only that thread writes `finished`. */
 struct work_tally {
-    _Atomic uint64_t finished;
+    _Atomic uint64_t finished[WORK_KINDS];
     struct work_tally *next;
     uint32_t thread;
-    char padding[44]; /* keeps the counters of two threads in different cache lines */
+    char padding[36]; /* keeps the counters of two threads in different cache lines */
 };
 
 /* An account's totals at the beginning of a step. */
 struct account_mark {
     uint64_t finished, failed;
+    uint64_t finished_calls, failed_calls; /* included in the two above */
 };
 
 struct account {
@@ -33,10 +37,12 @@ struct account {
     uint64_t kept_until_ms;
     struct work_tally *tallies;
     uint64_t failed;
-    uint64_t harmless; /* failures that are not in `failed`, because they are no problem */
+    uint64_t failed_calls; /* included in `failed` */
+    uint64_t harmless;     /* failures that are not in `failed`, because they are no problem */
     uint64_t former_finished, former_failed;  /* of a root: the totals of the freed accounts below it */
     struct account_mark marks[ACCOUNT_STEPS]; /* a ring */
-    uint64_t seen_at_ms, seen_finished;       /* when the marks were last updated, and the total then */
+    uint64_t seen_at_ms;                      /* when the marks were last updated */
+    uint64_t seen_finished, seen_calls;       /* the finished work and calls at that time */
     uint64_t failing_since_ms;
     char reason[ACCOUNT_REASON_BYTES], child[ACCOUNT_REASON_BYTES]; /* of the last failure */
     uint64_t child_failed; /* the consecutive failures of that child */
@@ -51,6 +57,8 @@ void account_free(void *account);
 uint64_t account_finished(const struct account *a);
 /* Counts failures of the child with this path, which may be "". A long path or reason is cut. */
 void account_fail(struct account *a, uint64_t now_ms, uint64_t count, const char *child, const char *reason);
+/* Like account_fail, for one failure that has also failed a call. */
+void account_fail_call(struct account *a, uint64_t now_ms, const char *child, const char *reason);
 /* Appends the field `recent` of dozor.inspect.Account (lua/dozor/inspect/work.lua), or nil. */
 void account_build_recent(struct build *b, struct account *a, uint64_t now_ms);
 

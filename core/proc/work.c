@@ -220,13 +220,28 @@ void work_set_backlog(struct proc *p, bool has_backlog)
 
 /* --- outcomes --- */
 
-static void add_failure(struct rt *rt, const struct slot *slot, const char *name, const char *reason)
+static void add_failure(struct rt *rt, const struct slot *slot, const char *name, enum work_kind kind,
+                        const char *reason)
 {
     struct account *a = account_of(rt, slot, name);
-    if (a && owner_of(slot) && owner_of(slot)->will_retry)
+    if (!a)
+        return;
+
+    const struct work_owner *o = owner_of(slot);
+    const char *child = o ? o->path : "";
+    if (o && o->will_retry)
         a->harmless++;
-    else if (a)
-        account_fail(a, now_ms(rt), 1, owner_of(slot) ? owner_of(slot)->path : "", reason);
+    else if (kind == WORK_CALL)
+        account_fail_call(a, now_ms(rt), child, reason);
+    else
+        account_fail(a, now_ms(rt), 1, child, reason);
+}
+
+/* A function's failures never count as calls, because its finished work does not either (work_receive). */
+static enum work_kind kind_of_failure(const struct proc *p)
+{
+    bool is_behavior = !(p->flags & PROC_PLAIN);
+    return is_behavior && calls_find_kind(&p->calls, MSG_CALL) ? WORK_CALL : WORK_OTHER;
 }
 
 void work_fail(struct thread *t, struct proc *p, const char *reason)
@@ -240,7 +255,7 @@ void work_fail(struct thread *t, struct proc *p, const char *reason)
     atomic_store_explicit(&p->slot->work_began_ns, 0, memory_order_relaxed);
 
     pthread_mutex_lock(&t->rt->work.lock);
-    add_failure(t->rt, p->slot, behavior ? behavior : "(function)", reason);
+    add_failure(t->rt, p->slot, behavior ? behavior : "(function)", kind_of_failure(p), reason);
     pthread_mutex_unlock(&t->rt->work.lock);
 }
 
@@ -255,7 +270,7 @@ void work_drop(struct rt *rt, struct pid pid)
         const struct work_owner *o = owner_of(slot);
         snprintf(reason, sizeof reason, "the full mailbox of %.110s has dropped a message",
                  o ? o->path : name);
-        add_failure(rt, slot, name, reason);
+        add_failure(rt, slot, name, WORK_OTHER, reason);
     }
     pthread_mutex_unlock(&rt->work.lock);
 }
@@ -300,10 +315,12 @@ static void count_exit(struct thread *t, struct proc *p, bool is_busy, bool is_j
 {
     char reason[ACCOUNT_REASON_BYTES];
     if (reason_is(p->exit->data, p->exit->len, "normal")) {
+        /* The handler's kind is unknown here. It counts as a call, or only the failed calls would be counted
+         * for children that reply and then exit. */
         if (is_busy)
-            work_count(p);
+            work_count(p, WORK_CALL);
         if (is_job && (p->flags & PROC_STARTED))
-            work_count(p);
+            work_count(p, WORK_OTHER);
     } else if (!is_interrupted(p, is_busy)) {
         term_error_text(p->exit->data, p->exit->len, reason, sizeof reason);
         work_fail(t, p, reason);

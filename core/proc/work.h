@@ -25,24 +25,24 @@ static inline void work_begin(const struct thread *t, struct proc *p)
 {
     atomic_store_explicit(&p->slot->work_began_ns, t->now_ns | 1, memory_order_relaxed);
 }
-static inline void work_count(struct proc *p)
+static inline void work_count(struct proc *p, enum work_kind kind)
 {
     if (!p->tally)
         return;
-    uint64_t finished = atomic_load_explicit(&p->tally->finished, memory_order_relaxed);
-    atomic_store_explicit(&p->tally->finished, finished + 1, memory_order_relaxed);
+    uint64_t finished = atomic_load_explicit(&p->tally->finished[kind], memory_order_relaxed);
+    atomic_store_explicit(&p->tally->finished[kind], finished + 1, memory_order_relaxed);
 }
 /* The handler has returned. If its process exits instead, work_leave counts the outcome. */
-static inline void work_end(struct proc *p)
+static inline void work_end(struct proc *p, enum work_kind kind)
 {
     atomic_store_explicit(&p->slot->work_began_ns, 0, memory_order_relaxed);
-    work_count(p);
+    work_count(p, kind);
 }
 /* A child that runs a function has no handler, so a message counts as finished when it is received. */
 static inline void work_receive(struct proc *p)
 {
     if (p->path && (p->flags & PROC_PLAIN))
-        work_count(p);
+        work_count(p, WORK_OTHER);
 }
 
 /* Begins a workflow's attempt in p, which is a part of that workflow. A `limit_ms` of 0 keeps the child's.
@@ -52,7 +52,7 @@ int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms, bool
 int work_begin_pool(struct thread *t, struct proc *p);
 /* States whether calls are queued in the pool p. They count like messages in its members' mailboxes. */
 void work_set_backlog(struct proc *p, bool has_backlog);
-/* Ends the work of p as failed. */
+/* Ends the work of p as failed. It counts as a failed call if p is a behaviour with an unanswered call. */
 void work_fail(struct thread *t, struct proc *p, const char *reason);
 /* Counts a message that the full mailbox of this process has dropped. */
 void work_drop(struct rt *rt, struct pid pid);

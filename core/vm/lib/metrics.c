@@ -179,7 +179,7 @@ static int end_work(lua_State *L)
     if (vm->current && failure)
         work_fail(vm->thread, vm->current, failure);
     else if (vm->current)
-        work_end(vm->current);
+        work_end(vm->current, WORK_OTHER);
     return 0;
 }
 

@@ -190,6 +190,8 @@ local function merge_work(replies)
       all.since = math.min(all.since or math.huge, work.since)
     end
     all.finished, all.failed = all.finished + work.finished, all.failed + work.failed
+    all.finished_calls = (all.finished_calls or 0) + (work.finished_calls or 0)
+    all.failed_calls = (all.failed_calls or 0) + (work.failed_calls or 0)
   end
   return totals
 end
@@ -243,12 +245,23 @@ local function check_flapping(add, replies, work)
   return has_flapping, has_flapped
 end
 
+local function is_failing(counts)
+  if counts.failed < MIN_FAILURES then return false end
+  return failed_share(counts) >= MIN_SHARE
+end
+
+--- Checks all work, and then the calls alone, because many timers or casts would hide their failures.
 ---@param work dozor.inspect.RecentWork without a supervisor, only its failures are counted
 local function check_work_failing(add, work)
-  if work.failed < MIN_FAILURES or failed_share(work) < MIN_SHARE then return end
-  local share = work.path and (" (%d %% of its work)"):format(100 * failed_share(work) + 0.5) or ""
+  local counts, noun = { finished = work.finished, failed = work.failed }, "work"
+  if not is_failing(counts) then
+    counts, noun = { finished = work.finished_calls, failed = work.failed_calls }, "calls"
+  end
+  if not is_failing(counts) then return end
+
+  local share = work.path and (" (%d %% of its %s)"):format(100 * failed_share(counts) + 0.5, noun) or ""
   local form = "%s recently%s; the last: %s"
-  local cause = form:format(text.plural(work.failed, "failure"), share, text.line(work.reason, 120))
+  local cause = form:format(text.plural(counts.failed, "failure"), share, text.line(work.reason, 120))
   local next_command = work.path and command("why", work.path)
   -- A dropped message has no child, so `why` would show nothing. The dashboard still needs the path.
   if next_command and work.child == "" then next_command.text = "dozor logs dropped" end

@@ -64,9 +64,9 @@ local function start_child(kind, name, id)
 end
 
 --- Returns the problems with the work of a supervisor, as "code subject".
-local function problems_of(name)
+local function problems_of(name, summary)
   local list = {}
-  for _, problem in ipairs(reports.build({ { node = core.node(), value = queries.summary() } }, {}).problems) do
+  for _, problem in ipairs(reports.build({ { node = core.node(), value = summary or queries.summary() } }, {}).problems) do
     local is_own = problem.subject == name or problem.subject:find("^" .. name .. "/")
     if is_own and problem.code:find "^work_" then table.insert(list, problem.code .. " " .. problem.subject) end
   end
@@ -113,6 +113,28 @@ for _, kind in ipairs { "start", "start_shared" } do
   case("a refusal is no problem", {}, function(name, child)
     for _ = 1, 10 do test.raises("sold_out", dozor.call, child, { refuses = true }) end
     expect_no_trouble(name)
+  end)
+
+  local function crash_five_calls(name)
+    test.expect_crash "out of order"
+    for i = 1, 5 do test.raises("out of order", dozor.call, start_child(kind, name, "f" .. i), { crashes = true }) end
+  end
+
+  case("many casts do not hide failing calls", {}, function(name, child)
+    for _ = 1, 200 do dozor.cast(child, {}) end
+    dozor.call(child, {})
+    crash_five_calls(name)
+    test.equal(problems_of(name), { "work_failing " .. name })
+
+    for _ = 1, 100 do dozor.call(child, {}) end
+    test.equal(problems_of(name), {})
+  end)
+
+  case("failing work is reported for an older node, which does not count calls", {}, function(name)
+    crash_five_calls(name)
+    local summary = queries.summary()
+    for _, work in ipairs(summary.recent_work) do work.finished_calls, work.failed_calls = nil, nil end
+    test.equal(problems_of(name, summary), { "work_failing " .. name })
   end)
 
   case("a cancelled job is no problem", { restart = "temporary" }, function(name)

@@ -2,6 +2,7 @@
 --- or cut off from each other, or whose code differs.
 
 local core = require "dozor.core"
+local expected_nodes = require "dozor.routing.expected_nodes"
 local nodes = require "dozor.control.nodes"
 local recurrence = require "dozor.inspect.recurrence"
 local root_label = require("dozor.runtime.path").root_label
@@ -137,9 +138,24 @@ local function check_partitions(add, replies)
   return is_apart
 end
 
+--- Returns how many of these nodes count towards `expected`. Any reply may have the config's list, but those
+--- of clients and of 1.0.0-rc.4 do not.
+---@param ids string[]
+---@param expected integer
+---@param replies { value: table }[]
+---@return integer
+function M.count_expected(ids, expected, replies)
+  local required
+  for _, reply in ipairs(replies) do
+    required = required or expected_nodes.required(reply.value.listed_nodes or {}, expected)
+  end
+  return expected_nodes.count_among(ids, required)
+end
+
 --- A node that has just left is not missing yet, because a rolling restart is about to bring it back.
 local function check_count(add, expected, left, replies)
-  local count, is_accounted_for = #nodes.responding(), util.merge(util.set_of(nodes.responding()), left)
+  local count = M.count_expected(nodes.responding(), expected, replies)
+  local is_accounted_for = util.merge(util.set_of(nodes.responding()), left)
   for _, reply in ipairs(replies) do
     -- A node that has left since this reply is not in `left` yet.
     local view = reply.value.membership
@@ -148,7 +164,7 @@ local function check_count(add, expected, left, replies)
     end
   end
 
-  if #util.sorted_keys(is_accounted_for) >= expected then return end
+  if M.count_expected(util.sorted_keys(is_accounted_for), expected, replies) >= expected then return end
   add("nodes_missing", "cluster", ("has %d of the %d expected nodes"):format(count, expected), "dozor nodes")
 end
 
@@ -176,7 +192,7 @@ local function check_unresponsive(add, seen, is_lost)
 end
 
 --- Returns the largest `expect_nodes` of the nodes that have replied, or 0 if none has that option.
-local function expected_nodes(replies)
+local function largest_expected(replies)
   local expected = 0
   for _, reply in ipairs(replies) do
     expected = math.max(expected, reply.value.expect_nodes)
@@ -207,8 +223,8 @@ end
 --- Returns the lost nodes that the cluster lacks. There are none if it has the expected number of nodes.
 ---@return dozor.inspect.Loss[]
 function M.losses(replies)
-  local expected, list = expected_nodes(replies), {}
-  if expected > 0 and #nodes.responding() >= expected then return list end
+  local expected, list = largest_expected(replies), {}
+  if expected > 0 and M.count_expected(nodes.responding(), expected, replies) >= expected then return list end
   for _, lost in ipairs(merge_losses(replies)) do
     if not lost.is_replaced then list[#list + 1] = lost end
   end
@@ -263,7 +279,7 @@ end
 ---@return table<string, true> absent
 ---@return integer size
 function M.check(add, replies, silent, unresponsive)
-  local absent, expected = {}, expected_nodes(replies)
+  local absent, expected = {}, largest_expected(replies)
   local losses, is_lost = M.losses(replies), {}
   for _, lost in ipairs(losses) do
     is_lost[lost.node] = lost
@@ -291,7 +307,10 @@ function M.check(add, replies, silent, unresponsive)
   for _, reply in ipairs(replies) do
     absent[reply.node] = nil
   end
-  if #nodes.responding() < expected then return absent, math.max(expected, #replies) end
+
+  local responding = nodes.responding()
+  local missing = expected - M.count_expected(responding, expected, replies)
+  if missing > 0 then return absent, math.max(#responding + missing, #replies) end
   return absent, #replies + #util.sorted_keys(absent)
 end
 

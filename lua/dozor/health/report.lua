@@ -112,20 +112,21 @@ local function has_problem(problems, code)
   end
 end
 
---- Counts replies and not members, because a node that has joined since the query has not been asked.
-local function count_ready(replies, problems)
-  local is_unready, count = {}, 0
+--- Lists the ready nodes. It uses replies and not members, because a node that has joined since the query has
+--- not been asked.
+local function ready_nodes(replies, problems)
+  local is_unready, ids = {}, {}
   for _, problem in ipairs(problems) do
     if problem.node and checks.BY_CODE[problem.code].is_unready then is_unready[problem.node] = true end
   end
   for _, reply in ipairs(replies) do
-    if not is_unready[reply.node] then count = count + 1 end
+    if not is_unready[reply.node] then table.insert(ids, reply.node) end
   end
-  return count
+  return ids
 end
 
 local function check_awaited(add, replies, problems, awaited)
-  local ready = count_ready(replies, problems)
+  local ready = membership.count_expected(ready_nodes(replies, problems), awaited, replies)
   if has_problem(problems, "node_starting") then
     add("nodes_missing", "cluster", "has a node that is still starting", "dozor logs")
   elseif has_problem(problems, "node_stopping") then

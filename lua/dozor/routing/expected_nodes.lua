@@ -32,6 +32,27 @@ function M.listed() return settings.get "listed_nodes" or configured end
 ---@return integer
 function M.count() return settings.get "expect_nodes" or core.expect_nodes end
 
+--- Returns a config's nodes as a set, if their number is the expected one. Only they then count towards it,
+--- so that a client cannot stand in for one of them. Returns nil if any node counts.
+---@param listed string[]
+---@param expected integer
+---@return table<string, true>?
+function M.required(listed, expected)
+  if expected > 1 and #listed == expected then return util.set_of(listed) end
+end
+
+--- Returns how many of these nodes count towards the expected number.
+---@param ids string[]
+---@param required? table<string, true> the result of `required`
+---@return integer
+function M.count_among(ids, required)
+  local count = 0
+  for _, id in ipairs(ids) do
+    if not required or required[id] then count = count + 1 end
+  end
+  return count
+end
+
 --- Replaces the config's list of nodes, after a reload.
 ---@param ids string[]
 ---@param count? integer the new value of `expect_nodes`

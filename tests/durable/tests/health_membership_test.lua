@@ -95,3 +95,31 @@ test("an awaited node counts only once it has replied that it is ready", functio
   replies[2].value.stated_readiness = { is_ready = false, has_been_ready = true, since = dozor.wall_ms() }
   test.equal(missing_of(replies), "has 1 of the 2 expected nodes ready")
 end)
+
+test("a client does not stand in for a node that the config lists", function()
+  local expected_nodes, queries = require "dozor.routing.expected_nodes", require "dozor.inspect.queries"
+  local function causes_of(report)
+    local causes = {}
+    for _, problem in ipairs(report.problems) do causes[problem.code] = problem.cause end
+    return causes
+  end
+
+  local listed = test.start_node()
+  test.start_node()
+  expected_nodes.set_listed({ dozor.node(), listed }, 2)
+  test.equal(queries.missing_nodes(2), 0)
+  local replies = nodes.query "summary"
+  for i = #replies, 1, -1 do
+    if replies[i].node == listed then table.remove(replies, i) end
+  end
+  test.equal(causes_of(reports.build(replies, {}, nil, 2)).nodes_missing, "has 1 of the 2 expected nodes ready")
+
+  test.crash_node(listed)
+  local report = reports.build(nodes.query "summary")
+  test.equal({ report.up, report.nodes, queries.missing_nodes(2) }, { 2, 3, 1 })
+  test.equal(causes_of(report).nodes_missing, "has 1 of the 2 expected nodes")
+  assert(causes_of(report).node_lost, "the loss is not reported")
+
+  expected_nodes.set_listed({}, 0)
+  require("dozor.runtime.settings").set("unlisted_nodes", {})
+end)

@@ -68,8 +68,10 @@ end
 --- has been replaced is listed for a day.
 function M.lost_nodes()
   local list = losses.find(common.history { "node_up", "node_down" }, is_forgotten)
+  local required = expected_nodes.required(expected_nodes.listed(), expected_nodes.count()) or {}
   local reported = {}
   for _, loss in ipairs(list) do
+    if required[loss.node] then loss.is_replaced = false end
     if not loss.is_replaced or loss.at > core.wall_ms() - common.DAY_MS then
       loss.moved, loss.moved_ms, loss.more = moved_from(loss)
       loss.roots = missing_roots(loss)
@@ -111,7 +113,11 @@ end
 ---@param expected integer the option `expect_nodes`, or 0
 ---@return integer
 function M.missing_nodes(expected)
-  if expected > 0 then return math.max(expected - #nodes.responding(), 0) end
+  if expected > 0 then
+    local required = expected_nodes.required(expected_nodes.listed(), expected)
+    return math.max(expected - expected_nodes.count_among(nodes.responding(), required), 0)
+  end
+
   local count = 0
   for _, loss in ipairs(M.lost_nodes()) do
     if not loss.is_replaced then count = count + 1 end

@@ -250,7 +250,7 @@ local function print_child(out, target, known)
 end
 
 local function last_restarts(target)
-  local args = { supervisor = supervisor.stats(target.inner).id, limit = SHOWN }
+  local args = { supervisor = supervisor.stats(target.inner).id, path = target.path, limit = SHOWN }
   local where = target.local_supervisors and target.nodes or process.node_of(target.inner)
   local list = nodes.concat_replies((nodes.query("last_restarts", args, where)))
   if target.local_supervisors then table.sort(list, function(a, b) return a.at > b.at end) end

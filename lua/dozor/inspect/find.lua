@@ -278,7 +278,7 @@ end
 ---@param sup_id string the id of the child's supervisor
 ---@param limit integer
 function M.past(target, sup_id, limit)
-  local args = { supervisor = sup_id, child = target.child.id, limit = limit }
+  local args = { supervisor = sup_id, child = target.child.id, path = target.path, limit = limit }
   local replies = nodes.query("past", args, target.nodes or process.node_of(target.sup))
   local events = nodes.concat_replies(replies)
   if #replies > 1 then table.sort(events, timeline.by_time) end

@@ -169,3 +169,22 @@ for _, kind in ipairs { { "start", "one_for_one" }, { "start_shared", "one_for_o
     test.equal(problems_of(name), { "child_flapping/a", "work_failing" })
   end)
 end
+
+for _, kind in ipairs { "start", "start_shared" } do
+  test(("under supervisor.%s, dozor why shows the exit that has brought a subtree down"):format(kind), function()
+    local function why(path)
+      local output = ""
+      local function out(form, ...) output = output .. (... and form:format(...) or form) end
+      require("dozor.commands.why").why { words = { path }, options = {}, out = out }
+      return output
+    end
+
+    local name = "office_" .. kind
+    local printing = { children = { quitter("printer", { name = "printer" }) }, restart_intensity = { max_restarts = 0, within_ms = 1000 } }
+    S[kind] { name = name, children = { { id = "printing", supervisor = printing } } }
+    cast(1, "printer", "out of paper", 5000)
+    for _, path in ipairs { name .. "/printing/printer", name .. "/printing" } do
+      assert(why(path):find "  running.*%d  [%l :]+out of paper", why(path))
+    end
+  end)
+end

@@ -36,13 +36,14 @@ end
 
 --- Returns the last restart of each of a supervisor's children, newest first. The crash of a child that is
 --- not restarted counts too, and has `is_gone`.
----@param args { supervisor: string, limit: integer }
+---@param args { supervisor: string, path?: string, limit: integer } see `past`; the path is the supervisor's
 function M.last_restarts(args)
   local events, seen, list = common.history { "child_restarted", "child_stopped" }, {}, {}
   for i = #events, 1, -1 do
     local event = events[i]
     local is_gone = event.type == "child_stopped" or nil
-    local is_wanted = event.supervisor_id == args.supervisor and not (is_gone and IS_ORDERLY[event.reason])
+    local is_own = event.supervisor_id == args.supervisor or args.path and parent_of(event.path) == args.path
+    local is_wanted = is_own and not (is_gone and IS_ORDERLY[event.reason])
     if is_wanted and not seen[event.path] and #list < args.limit then
       seen[event.path] = true
       local entry = { path = event.path, id = event.child_id, at = event.timestamp }
@@ -57,11 +58,16 @@ end
 local PAST_TYPES = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
 
 --- Returns the last `limit` events of a child whose supervisor or local supervisor runs on this node.
----@param args { supervisor: string, child: string, limit: integer }
+--- A nested supervisor gets a new id at each start, so only the path finds the events from before that.
+---@param args { supervisor: string, child: string, path?: string, limit: integer } 1.0.0-rc.4 sends no path
 function M.past(args)
   local sup, child = args.supervisor, args.child
-  local function is_about_child(event) return event.supervisor_id == sup and event.child_id == child end
-  return common.cached(args.limit .. " " .. child_path(sup, child), PAST_TYPES, is_about_child, function()
+  local function is_about_child(event)
+    return event.child_id == child and (event.supervisor_id == sup or event.path == args.path)
+  end
+
+  local key = table.concat({ args.limit, child_path(sup, child), args.path }, " ")
+  return common.cached(key, PAST_TYPES, is_about_child, function()
     local events = {}
     for _, event in ipairs(common.history(PAST_TYPES)) do
       if is_about_child(event) then events[#events + 1] = event end

@@ -38,6 +38,7 @@ function backlog({ path, messages, overdue, failing_alarms, has_more_alarms, wor
   return chips.length > 0 ? h('span', { class: 'chips' }, chips) : h('span', { class: 'dim' }, 'none')
 }
 
+const LATENCY_NOTE = 'Latencies exclude the wait in the mailbox and the commit, so callers may wait longer.'
 const latency = ms => ms === undefined ? '–' : ms < 1 ? '< 1 ms' : span(ms)
 const errors = rate => rate > 0 ? h('b', { class: 'failing' }, perSecond(rate)) : h('span', { class: 'dim' }, '0')
 const timingCells = timing => [perSecond(timing?.rate ?? 0), latency(timing?.p50_ms), latency(timing?.p99_ms), errors(timing?.error_rate)]
@@ -56,7 +57,7 @@ export function workTable(entries) {
   return [h('div', { class: 'scrolls' }, h('table', { class: 'work' },
     h('thead', {}, h('tr', {}, heads.map(head => h('th', {}, head)))),
     h('tbody', {}, entries.map(row)))),
-  h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts.')]
+  h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts. ', LATENCY_NOTE)]
 }
 
 // ---------------------------------------------------------------------------------------------------------- one supervisor --
@@ -77,10 +78,11 @@ const causeList = causes => causes.length > 0 && card('Causes', h('ul', { class:
   h('p', { class: 'error' }, h('code', {}, cause.text)),
   h('small', {}, `${causes.length > 1 ? `${plural(cause.count, 'workflow')} of a sample, such as` : 'for example'} `, whyLink(cause.example, idOf(cause.example)))))))
 
-function timingCard(title, rows) {
+function timingCard(title, rows, note) {
   return rows.length > 0 && card(title, h('table', { class: 'metrics small' },
     h('thead', {}, h('tr', {}, ['', '/s', 'median', 'p99', 'errors/s'].map(head => h('th', {}, head)))),
-    h('tbody', {}, rows.map(row => h('tr', { key: row.name }, h('td', { title: row.name }, h('b', {}, row.name)), timingCells(row).map(cell => h('td', {}, cell)))))))
+    h('tbody', {}, rows.map(row => h('tr', { key: row.name }, h('td', { title: row.name }, h('b', {}, row.name)), timingCells(row).map(cell => h('td', {}, cell)))))),
+  note && h('small', { class: 'legend' }, note))
 }
 
 const slowestCard = rows => rows.length > 0 && card('Slowest recently', h('ul', { class: 'rows' }, rows.map(row => h('li', {},
@@ -137,7 +139,7 @@ export function supervisorPage(route, running) {
       h('section', { class: 'stack' }, entry.workflows && statusTabs(route, counted), entityList(route, entry.workflows !== undefined)),
       h('div', { class: 'main' },
         causeList(causes.filter(cause => !route.status || cause.problem === route.status)),
-        timingCard('Operations', list(recent?.operation)), timingCard('Steps', list(recent?.step)), timingCard('Outgoing HTTP', list(recent?.http_client)),
+        timingCard('Operations', list(recent?.operation), LATENCY_NOTE), timingCard('Steps', list(recent?.step)), timingCard('Outgoing HTTP', list(recent?.http_client)),
         slowestCard(list(recent?.slowest)))),
     h('section', { class: 'below' }, h('h2', {}, 'Processes'), running(tree)))
 }

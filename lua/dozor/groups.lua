@@ -7,6 +7,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
@@ -58,6 +59,7 @@ function M.members(group) return call_service("members", group) end
 ---@return boolean was_monitoring
 function M.demonitor(group)
   if not call_service("demonitor", group) then return false end
+  ports.activation.note_group_monitor(group, false)
 
   local function is_report(msg)
     if type(msg) ~= "table" or msg.group ~= group then return false end
@@ -75,7 +77,10 @@ end
 function M.monitor(group, extra)
   if extra ~= nil then check.fail("argument #2", "absent in groups.monitor(group)", extra) end
   M.demonitor(group) -- the reports of an earlier monitor would repeat changes that are in the list
-  return call_service("monitor", group)
+
+  local members = call_service("monitor", group)
+  ports.activation.note_group_monitor(group, true)
+  return members
 end
 
 --- Sends a message to each member of the group, including the caller if it is a member. Unlike

@@ -938,6 +938,7 @@ function groups.members(group) end
 ---
 ---The monitor lasts until `demonitor`, or the end of the caller, so start it in `init`. Monitoring the group
 ---again first calls `demonitor`. Like any message, a report is dropped if the caller's mailbox is full.
+---An entity or another shared child does not sleep while it monitors a group, even to make room for others.
 ---Raises `bad_argument`. Waits.
 ---@param group string
 ---@return dozor.Pid[]

@@ -7,7 +7,8 @@
 ---     native       wrap(name, is_unit) returns the callbacks of a C behaviour that is durable or a unit
 ---     activation   check(what, behavior) validates a behaviour's `durable` field; wrap(name, behavior,
 ---                  is_unit) returns callbacks that load and save its record; alarms, enqueue, forget,
----                  the fencing token, note_deferred_reply() and commit_finished_turns()
+---                  the fencing token, note_deferred_reply(), note_group_monitor() and
+---                  commit_finished_turns()
 ---     queries      the functions that a node runs for a command on another node, by name
 ---     steps        describe_first() describes a workflow's failing step, for a simulation's failed check
 ---     stubs        the stubs that a test has installed with `test.stub` and `test.http`

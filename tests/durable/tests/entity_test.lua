@@ -631,3 +631,22 @@ test("an alarm from init does not count against the refusal of an entity without
   dozor.behaviors.register("ringing", dozor.entity({ refuse = function() return dozor.reject "no" end }, options))
   test.raises("no", dozor.call, dozor.spawn "ringing", "refuse")
 end)
+
+test("an entity stays awake until it has ended its last monitor of a group", function()
+  local class = { ignore = function(_, group) return dozor.groups.demonitor(group) end, pid = function() return dozor.self() end }
+  local function init()
+    for _, group in ipairs { "tea", "tea", "coffee" } do dozor.groups.monitor(group) end
+  end
+  dozor.behaviors.register("lounge", dozor.entity(class, { init = init }))
+  dozor.supervisor.start_shared { name = "lounges", child_template = { behavior = "lounge" } }
+
+  local lounge = dozor.ref("lounges", "a")
+  local pid = lounge:pid()
+  for _, group in ipairs { "tea", "coffee" } do
+    dozor.sleep(130000)
+    test.equal(dozor.alive(pid), true)
+    lounge:ignore(group)
+  end
+  dozor.sleep(130000)
+  test.equal(dozor.alive(pid), false)
+end)

@@ -7,6 +7,7 @@
 #include "proc/handover.h"
 #include "proc/request.h"
 #include "term/read.h"
+#include "term/term.h"
 #include "vm/codec/encode.h"
 #include "vm/codec/ident.h"
 #include "vm/state/lib.h"
@@ -290,13 +291,21 @@ static void build_wait(struct build *b, const struct nodes *nodes, const struct 
     build_kbool(b, "calls_address", is_calling(co) && co->calls_address);
 }
 
+static void build_exit_reason(struct build *b, const struct proc *p)
+{
+    char text[256];
+    if (p->exit)
+        term_error_text(p->exit->data, p->exit->len, text, sizeof text);
+    build_kstring(b, "exit_reason", p->exit ? text : NULL);
+}
+
 /* The fields are those of dozor.runtime.Activity in lua/dozor/runtime/deadlock.lua. */
 static void build_activity(struct build *b, struct rt *rt, struct proc *p, const struct msg *request)
 {
     const struct co *co = p->kind_data;
     const char *callback = co && !(p->flags & PROC_PLAIN) ? activity_callback(co) : NULL;
     struct ref call;
-    build_map(b, 11);
+    build_map(b, 12);
     build_kpid(b, "pid", &rt->nodes, p->pid);
     build_kstring(b, "path", p->path);
     build_kstring(b, "callback", callback);
@@ -307,6 +316,7 @@ static void build_activity(struct build *b, struct rt *rt, struct proc *p, const
         build_nil(b);
     build_kbool(b, "is_starting", !(p->flags & PROC_STARTED));
     build_kbool(b, "is_helper", p->role & ROLE_HELPER);
+    build_exit_reason(b, p);
     build_wait(b, &rt->nodes, co);
     build_kstring(b, "progress",
                   read_call(&rt->nodes, request, &call) ? progress_of(&rt->nodes, p, call) : NULL);

@@ -79,6 +79,7 @@ function M.of(pid)
     parts[1] = ("in %s for %s"):format(activity.callback, text.duration(activity.callback_ms))
   end
   if activity.waits_for then parts[#parts + 1] = wait_text(activity.waits_for, targets) end
+  if activity.exit_reason then parts[#parts + 1] = "exiting with " .. text.line(activity.exit_reason) end
   return {
     callback = activity.callback,
     callback_ms = activity.callback_ms,

@@ -27,6 +27,7 @@ local NAMED_MEMBERS = 20 -- the error message lists at most this many processes
 ---@field callback? string nil if the process is idle or runs a plain function
 ---@field callback_ms? integer how long the callback has been running
 ---@field is_starting boolean
+---@field exit_reason? string if the process is exiting
 ---@field is_helper boolean the process makes one of the calls of a `call_all` in another process's callback
 ---@field waits_for? "call"|"name"|"route"|"call_all"|"request"|"receive"|"sleep"|"await"|"link"|"socket"
 ---   |"network"|"store"

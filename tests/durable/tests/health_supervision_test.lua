@@ -188,3 +188,15 @@ for _, kind in ipairs { "start", "start_shared" } do
     end
   end)
 end
+
+test("the activity of a child that is still in terminate includes its exit reason", function()
+  dozor.behaviors.register("lingerer", {
+    init = function() return {} end,
+    handle_cast = function() dozor.exit { code = "liveness_probe_failed", message = "no answer" } end,
+    terminate = function() dozor.sleep(1000) end,
+  })
+  S.start { children = { { id = "lingerer", behavior = "lingerer", name = "lingerer" } } }
+  local pid = dozor.whereis "lingerer"
+  cast(1, pid)
+  test.equal(require("dozor.inspect.activity").of(pid).text:match "exiting with (.*)", "liveness_probe_failed: no answer")
+end)

@@ -248,6 +248,16 @@ row("process-intervals", { n = 10000 }, function(n)
   end)
 end)
 
+row("pool-members", { n = 2500 }, function(n)
+  measure(function()
+    local pool = dozor.spawn("pool", { { behavior = "worker", size = n } }, { timeout_ms = TIMEOUT_MS })
+    expect(dozor.call(pool, "version"), 1)
+    dozor.monitor(pool)
+    dozor.stop(pool, "normal", TIMEOUT_MS)
+    expect(receive().reason, "normal")
+  end)
+end)
+
 -- Workers start after n behaviours have been loaded, each of which requires the same modules.
 row("worker-start", { n = 100 }, function(n)
   local MODULES, WORKERS = 15, 5

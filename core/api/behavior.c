@@ -232,7 +232,7 @@ static int enter(struct dz_context *context, enum callback which, dz_reader *val
     if (value)
         value->conversions = &conversions;
     if (which == CALL_CALL || which == CALL_CAST || which == CALL_INFO)
-        work_begin(context->t, &c->proc);
+        work_begin(context->t, &c->proc, which == CALL_CALL ? WORK_CALL : WORK_OTHER);
     interrupt_c_begin(context->t->vm, &c->proc);
     if (which == CALL_INIT)
         err = b->init(context, value, &c->instance.state);

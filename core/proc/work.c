@@ -197,7 +197,7 @@ int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms, bool
     if (err)
         return err;
     owner_of(p->slot)->will_retry = will_retry;
-    work_begin(t, p);
+    work_begin(t, p, WORK_OTHER);
     return OK;
 }
 
@@ -235,6 +235,12 @@ static void add_failure(struct rt *rt, const struct slot *slot, const char *name
         account_fail_call(a, now_ms(rt), child, reason);
     else
         account_fail(a, now_ms(rt), 1, child, reason);
+}
+
+/* Returns the kind that a busy process has passed to work_begin. */
+static enum work_kind kind_in_progress(const struct proc *p)
+{
+    return atomic_load_explicit(&p->slot->work_began_ns, memory_order_relaxed) % 2 ? WORK_OTHER : WORK_CALL;
 }
 
 /* A function's failures never count as calls, because its finished work does not either (work_receive). */
@@ -315,10 +321,8 @@ static void count_exit(struct thread *t, struct proc *p, bool is_busy, bool is_j
 {
     char reason[ACCOUNT_REASON_BYTES];
     if (reason_is(p->exit->data, p->exit->len, "normal")) {
-        /* The handler's kind is unknown here. It counts as a call, or only the failed calls would be counted
-         * for children that reply and then exit. */
         if (is_busy)
-            work_count(p, WORK_CALL);
+            work_count(p, kind_in_progress(p));
         if (is_job && (p->flags & PROC_STARTED))
             work_count(p, WORK_OTHER);
     } else if (!is_interrupted(p, is_busy)) {

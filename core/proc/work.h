@@ -21,9 +21,11 @@ int work_inherit(struct thread *t, struct proc *p, struct pid spawner);
 void work_leave(struct thread *t, struct proc *p);
 
 /* A handler begins. relaxed, here and below: the readers only make statistics. */
-static inline void work_begin(const struct thread *t, struct proc *p)
+static inline void work_begin(const struct thread *t, struct proc *p, enum work_kind kind)
 {
-    atomic_store_explicit(&p->slot->work_began_ns, t->now_ns | 1, memory_order_relaxed);
+    /* The time is never 0, and it is even only for a call. */
+    uint64_t began_ns = (t->now_ns | 3) - (kind == WORK_CALL);
+    atomic_store_explicit(&p->slot->work_began_ns, began_ns, memory_order_relaxed);
 }
 static inline void work_count(struct proc *p, enum work_kind kind)
 {

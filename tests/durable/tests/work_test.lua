@@ -130,6 +130,17 @@ for _, kind in ipairs { "start", "start_shared" } do
     test.equal(problems_of(name), {})
   end)
 
+  case("children that exit normally in a cast do not hide failing calls", {}, function(name)
+    for i = 1, 120 do
+      local child = kind == "start" and S.start_child(name, {}) or dozor.address(name, "e" .. i)
+      dozor.cast(child, { exit = "normal" })
+    end
+    dozor.sleep(100)
+
+    crash_five_calls(name)
+    test.equal(problems_of(name), { "work_failing " .. name })
+  end)
+
   case("failing work is reported for an older node, which does not count calls", {}, function(name)
     crash_five_calls(name)
     local summary = queries.summary()

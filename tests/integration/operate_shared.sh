@@ -151,7 +151,7 @@ sleeping_child_can_be_inspected_woken_stopped_and_forgotten() {
   start_cluster
   run 0 "$dozor" why rooms/tea
   expect out "rooms/tea  absent"
-  expect out "it has no process and no saved state; the next message will start it"
+  expect out "it has no process, and no saved state of its own; the next message will start it"
   answers 2 rooms/tea 2
   answers true rooms/tea alarm
   sees "rooms/tea  sleeping" why tea

@@ -187,7 +187,7 @@ local function explain_unit(target)
     local saved = unit.has_record and "" or "it has no saved state; "
     return saved .. (unit.alarms and "the next message or alarm" or "the next message") .. " will wake it"
   elseif status == "absent" then
-    return "it has no process and no saved state; the next message will start it"
+    return "it has no process, and no saved state of its own; the next message will start it"
   elseif status == "failing" then
     return "it has no process, because it failed to start; the next message will try again"
   elseif status == "stopped" then

@@ -55,7 +55,6 @@ local function add_annotations(source)
       add("lua", type_name)
       if is_experimental then
         exclude("lua", type_name)
-        exclude("module", type_name)
       end
       is_experimental = false
       if tag == "alias" then add_type(type_name, rest) end
@@ -84,9 +83,9 @@ for _, name in ipairs(lua_files "lua/dozor/_meta") do
   if name ~= "core" then add_annotations(read("lua/dozor/_meta/" .. name .. ".lua")) end
 end
 
-for _, name in ipairs(lua_files "lua/dozor") do
-  if name ~= "init" then add("module", "dozor." .. name) end
-end
+-- Users reach every other module as a field of `dozor`, so its file may move.
+add("module", "dozor.test")
+exclude("behavior", "groups") -- implements dozor.groups
 
 for _, name in ipairs(lua_files "behaviors") do
   add("behavior", name)

@@ -552,7 +552,9 @@ function Flow.queue(supervisor, id) end
 ---@field max_restarts? integer from the restart intensity; nil if there is no limit
 ---@field within_ms? integer from the restart intensity; -1 stands for "infinity"
 ---@field per_child? boolean true if these limits apply to each child separately
----@field is_local_supervisor? boolean true if this supervisor is one node's share of a shared supervisor
+---**Experimental.**
+---True if this supervisor is one node's share of a shared supervisor.
+---@field is_local_supervisor? boolean
 ---@field restarts_left? integer how many more restarts the limit allows at this moment
 ---The number of automatic restarts, including `node_failure_restarts`. Siblings that restart together count
 ---once. For a shared supervisor, both counts include what this node last read from nodes that are now lost.

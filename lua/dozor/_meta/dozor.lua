@@ -496,7 +496,6 @@ function dozor.sleep(ms) end
 ---@return any timer a handle to pass to `cancel_timer`
 function dozor.send_after(ms, dest, msg) end
 
----**Experimental.**
 ---Sends `msg` to the calling process every `ms` milliseconds, until `cancel_timer` or the end of the process.
 ---Like OTP's `timer:send_interval/2`, it does not drift: the ticks are due `ms`, `2 * ms` and so on after
 ---this call. Unlike in OTP, a tick is skipped while an earlier one is still in the mailbox, so a slow or

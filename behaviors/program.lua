@@ -89,7 +89,6 @@ KNOWN.alive = { "http", "port", "host", "command", "interval_ms", "timeout_ms", 
 
 local M = { version = 1, known_options = KNOWN } -- `dozor check` reads these; the field is not public
 
-local MOVED_TO_SPEC = { ready_timeout_ms = "start_timeout_ms", stop_timeout_ms = "shutdown_timeout_ms" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local PUBLIC_VARIABLES = { PATH = true, TZ = true, LANG = true, LANGUAGE = true }
 local MAX_LINE_BYTES = 8192
@@ -150,15 +149,6 @@ end
 
 local function check_signal(argument, name)
   if not is_signal(name) then check.fail(argument, 'the name of a signal, such as "sigterm"', name) end
-end
-
-local function check_names(options)
-  for name, field in pairs(MOVED_TO_SPEC) do
-    if type(options) == "table" and options[name] ~= nil then
-      check.fail(name, ("absent (set %s in the child spec instead)"):format(field), options[name])
-    end
-  end
-  check.options("options", options, KNOWN)
 end
 
 --- Returns the host and the port of a probe, and the request if it has a URL.
@@ -917,7 +907,7 @@ local function simulate(ready)
 end
 
 function M.init(options)
-  check_names(options)
+  check.options("options", options, KNOWN)
   local o = with_defaults(options, { cwd = ".", stop_signal = "sigterm", log_level = "info" })
   if type(o.cwd) == "string" and o.cwd ~= "" then o.cwd = dozor.resolve_path(o.cwd) end
   check_all(o)

@@ -199,8 +199,9 @@ describe("program", function()
     equal(wrong({ command = { "/" } }).argument, "command[1]")
     equal(wrong({}).argument, "command")
     equal(wrong({ comand = "true" }).argument, "options")
+    equal(wrong({ command = "true", stop_timeout_ms = 1000 }).argument, "options")
     for name, value in pairs {
-      cwd = "/no/such", env = "A=1", user = 0, stop_signal = "sigfoo", stop_timeout_ms = 1000, ready_timeout_ms = 1000, log_level = "loud", ready = {},
+      cwd = "/no/such", env = "A=1", user = 0, stop_signal = "sigfoo", log_level = "loud", ready = {},
     } do
       equal(wrong({ command = "sleep 1000", [name] = value }).argument, name)
     end

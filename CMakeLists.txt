@@ -6,6 +6,13 @@ file(STRINGS core/include/dozor.h definition REGEX "^#define DZ_VERSION ")
 string(REGEX MATCH "([0-9.]+)[-a-z0-9.]*" DOZOR_VERSION "${definition}")
 project(dozor VERSION ${CMAKE_MATCH_1} LANGUAGES C DESCRIPTION "A Lua-scriptable supervision host")
 
+foreach(part MAJOR MINOR PATCH)
+  file(STRINGS core/include/dozor.h definition REGEX "^#define DZ_VERSION_${part} +${PROJECT_VERSION_${part}}$")
+  if(NOT definition)
+    message(FATAL_ERROR "DZ_VERSION_${part} in core/include/dozor.h does not agree with DZ_VERSION (${DOZOR_VERSION})")
+  endif()
+endforeach()
+
 if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "The type of build: Release, RelWithDebInfo, MinSizeRel or Debug" FORCE)
 endif()

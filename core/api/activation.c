@@ -12,6 +12,7 @@
 #include "vm/process/exit.h"
 #include "vm/hooks/interrupt.h"
 #include "vm/process/lib_trace.h"
+#include "vm/state/state.h"
 
 struct owned_instance {
     struct instance instance;
@@ -223,6 +224,12 @@ static int run_step(struct thread *t, struct instance *c, const struct vm_native
     struct dz_builder out;
     builder_init(&out);
     activation->token = call->token ? call->token : activation->token;
+
+    const struct vm *vm = t->vm;
+    const struct msg *handled = vm->running ? vm->running->msg : NULL;
+    if (handled && handled->kind == MSG_DOWN)
+        c->fired_monitor = handled->ref;
+
     int result = run_callback(&context, call, &out);
     buf_clear(call->value);
     int err = result < 0 ? buf_append(call->value, context.failure, strlen(context.failure))

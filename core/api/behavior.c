@@ -478,6 +478,9 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
         on_one_way(t, c, CALL_INFO, reader_of(c, m->data, m->len), m->flags & MSG_ADDRESSED);
         break;
     case MSG_DOWN:
+        c->instance.fired_monitor = m->ref;
+        on_signal(t, c, m);
+        break;
     case MSG_EXIT:
         on_signal(t, c, m);
         break;

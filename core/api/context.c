@@ -620,13 +620,40 @@ uint64_t dz_context_fencing_token(dz_context *context)
 
 int dz_context_monitor(dz_context *context, dz_process other)
 {
-    uint64_t ref;
+    return dz_context_start_monitor(context, other, NULL);
+}
+
+int dz_context_start_monitor(dz_context *context, dz_process other, uint64_t *monitor)
+{
+    uint64_t ref = 0;
     struct pid pid;
+    if (monitor)
+        *monitor = 0;
     if (!context)
         return ERR_ARGUMENT;
+
     enter_core(context);
     int err = process_resolve(context->c->host, other, &pid);
-    return leave_core(context, err ? err : process_monitor(context->t, context->c->proc, pid, &ref));
+    err = err ? err : process_monitor(context->t, context->c->proc, pid, &ref);
+    if (!err && monitor)
+        *monitor = ref;
+    return leave_core(context, err);
+}
+
+bool dz_context_cancel_monitor(dz_context *context, uint64_t monitor)
+{
+    /* The id 0 would match queued notices that belong to no monitor. */
+    if (!context || monitor == 0)
+        return false;
+
+    /* A `down` that is being handled is not queued. Searching for it would make a mass exit quadratic. */
+    if (monitor == context->c->fired_monitor)
+        return false;
+
+    enter_core(context);
+    bool was_active = process_demonitor(context->t, context->c->proc, monitor);
+    (void)leave_core(context, OK);
+    return was_active;
 }
 
 int dz_context_link(dz_context *context, dz_process other)

@@ -44,6 +44,7 @@ struct instance {
     void *state;
     struct map timers;             /* number -> struct later */
     struct list watches;           /* see vm/lib/io.h */
+    uint64_t fired_monitor;        /* the ref of the latest DOWN taken from the mailbox, or 0 */
     struct activation *activation; /* NULL in a plain C process */
 };
 

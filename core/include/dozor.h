@@ -1084,6 +1084,13 @@ DZ_API uint64_t dz_context_fencing_token(dz_context *context);
 /* Monitors a process: `info` receives { type = "down", ref = ..., pid = ..., reason = ... } once. Errors:
  * noproc (`other` is the null process id), bad_argument (`other` belongs to another host), out_of_memory. */
 DZ_API int dz_context_monitor(dz_context *context, dz_process other);
+/* Like dz_context_monitor, but the monitor can be cancelled. If `monitor` is not NULL, `*monitor` is set to a
+ * nonzero id for dz_context_cancel_monitor, or to 0 on failure. The id is valid only in this process, so do
+ * not save it. Errors: same as dz_context_monitor. */
+DZ_API int dz_context_start_monitor(dz_context *context, dz_process other, uint64_t *monitor);
+/* Cancels a monitor, and discards its `down` message if that is already in the mailbox. Returns false if the
+ * monitor has already fired or been cancelled, or if `monitor` is 0. */
+DZ_API bool dz_context_cancel_monitor(dz_context *context, uint64_t monitor);
 /* Links this process to another process. If either process ends abnormally, the other ends too. A process
  * that traps exits receives { type = "exit", pid = ..., reason = ... } in `info` instead. Errors: same as
  * dz_context_monitor. */

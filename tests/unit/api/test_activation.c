@@ -1,6 +1,8 @@
 /* test_activation.c - C behaviours that are durable or run as units. */
 #include "ledger.h"
 
+#include "api/context.h"
+
 #define A "<@ledgers/a>"
 
 static void crash(struct hosted *f, const char *address, const char *message, const char *expected)
@@ -356,6 +358,67 @@ static void a_history_omits_the_listed_operations_and_fields(void **state)
     assert_string_equal(f->heard.last, "{1, {n = 3}, 2}");
 }
 
+/* A watcher monitors `watched` four times, and cancels the first monitor at once. The `down` of the second
+ * cancels the third, so that only the fourth follows. */
+static dz_process watched;
+static uint64_t monitors[4];
+
+static int watcher_call(dz_context *context, void *state, dz_reader *message, dz_from from, dz_builder *reply)
+{
+    (void)state, (void)from;
+    dz_builder_int(reply, 0);
+    if (dz_reader_is(message, "watch")) {
+        for (int i = 0; i < 4; i++)
+            assert_int_equal(dz_context_start_monitor(context, watched, &monitors[i]), 0);
+        assert_true(dz_context_cancel_monitor(context, monitors[0]));
+        assert_false(dz_context_cancel_monitor(context, monitors[0]));
+        assert_false(dz_context_cancel_monitor(context, 0));
+    }
+    return 0;
+}
+
+static int watcher_info(dz_context *context, void *state, dz_reader *message)
+{
+    (void)state;
+    uint64_t fired = context->c->fired_monitor;
+    assert_true(fired == monitors[1] || fired == monitors[3]);
+    assert_false(dz_context_cancel_monitor(context, fired));
+    dz_context_cancel_monitor(context, monitors[2]);
+    seen_value(&hosted_of_recorder->heard, message);
+    return 0;
+}
+
+static void cancelled_monitor_delivers_no_down_in_any_kind_of_process(void **state)
+{
+    struct hosted *f = *state;
+    dz_process supervisor;
+    dz_native_behavior durable = ledger;
+    durable.call = watcher_call;
+    durable.info = watcher_info;
+    dz_native_behavior plain = {
+        .size = sizeof plain, .init = recorder_init, .call = watcher_call, .info = watcher_info};
+    assert_int_equal(dz_host_register_behavior(f->host, "durable", &durable), 0);
+    assert_int_equal(dz_host_register_behavior(f->host, "plain", &plain), 0);
+
+    assert_int_equal(hosted_supervise(f,
+                                      "{ name = \"p\", children = { { id = \"a\", behavior = \"plain\" } } }",
+                                      &supervisor),
+                     0);
+    assert_int_equal(start_shared(f, "{ name = \"s\", child_template = { behavior = \"plain\" } }", NULL), 0);
+    assert_int_equal(start_shared(f, "{ name = \"d\", child_template = { behavior = \"durable\" } }", NULL),
+                     0);
+
+    const char *addresses[] = {"<@p/a>", "<@s/a>", "<@d/a>"};
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(hosted_spawn(f, "recorder", "{}", NULL, &watched), 0);
+        call_number(f, addresses[i], "\"watch\"");
+        assert_int_equal(hosted_end(f, watched, "\"normal\""), 0);
+        seen_await(&f->heard, 2 * (i + 1));
+        call_number(f, addresses[i], "\"sync\"");
+        assert_int_equal(seen_count(&f->heard), 2 * (i + 1));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -380,6 +443,7 @@ int main(void)
         LEDGER_TEST(indexes_are_checked_and_copied),
         LEDGER_TEST(a_history_omits_the_listed_operations_and_fields),
         LEDGER_TEST(save_and_load_are_registered_together),
+        LEDGER_TEST(cancelled_monitor_delivers_no_down_in_any_kind_of_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

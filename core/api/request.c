@@ -39,14 +39,56 @@ static void finish(struct api_request *a, int err, const dz_reader *value)
     mem_free(a);
 }
 
-static void finish_without_supervisor(struct api_request *a)
+static void finish_with_error(struct api_request *a, int err)
 {
     struct build b = BUILD_EMPTY;
-    error_build(&b, ERR_NOSUPERVISOR, NULL);
+    error_build(&b, err, NULL);
     size_t len = build_done(&b) ? 0 : b.buf->len;
     dz_reader error = reader_over(b.buf->data, len, a->host, &a->conversions);
-    finish(a, ERR_NOSUPERVISOR, &error);
+    finish(a, err, &error);
     build_fini(&b);
+}
+
+/* Copies a reply to REQ_STATS, and writes an unlimited intensity as "infinity", like public_stats in
+ * runtime/request.lua. The reply omits an unlimited max_restarts, and has -1 for an unlimited within_ms. */
+static void build_public_stats(dz_builder *b, dz_reader reply)
+{
+    uint32_t count = 0;
+    bool is_unlimited = !dz_reader_find(&reply, "max_restarts", NULL);
+    dz_reader_map(&reply, &count);
+    dz_builder_map(b, count + is_unlimited);
+    if (is_unlimited)
+        build_kstring(&b->build, "max_restarts", "infinity");
+
+    for (uint32_t i = 0; i < count; i++) {
+        bool is_period = dz_reader_is(&reply, "within_ms");
+        dz_builder_copy(b, &reply);
+        dz_reader_skip(&reply);
+
+        dz_reader value = reply;
+        int64_t ms = 0;
+        if (is_period && dz_reader_int(&value, &ms) && ms == -1)
+            dz_builder_string(b, "infinity");
+        else
+            dz_builder_copy(b, &reply);
+        dz_reader_skip(&reply);
+    }
+}
+
+static void finish_with_stats(struct api_request *a, dz_reader reply)
+{
+    struct dz_builder b;
+    builder_init(&b);
+    build_public_stats(&b, reply);
+
+    int err = dz_builder_error(&b);
+    if (err) {
+        finish_with_error(a, err);
+    } else {
+        dz_reader stats = reader_over(b.buf.data, b.buf.len, a->host, &a->conversions);
+        finish(a, OK, &stats);
+    }
+    builder_fini(&b);
 }
 
 static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
@@ -56,7 +98,11 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
     if (err == ERR_TIMEOUT && !pid_is_none(a->target))
         proc_send_signal(t, MSG_KILL, PID_NONE, a->target, 0, t->rt->reasons[REASON_KILLED]);
     if (a->kind != API_REPLY_PLAIN && (err == ERR_NOPROC || err == ERR_UNHANDLED)) {
-        finish_without_supervisor(a);
+        finish_with_error(a, ERR_NOSUPERVISOR);
+        return;
+    }
+    if (!err && a->kind == API_REPLY_STATS) {
+        finish_with_stats(a, reader);
         return;
     }
     if (!err && a->kind == API_REPLY_NEW_CHILD)

@@ -13,6 +13,7 @@ enum api_reply_kind {
     API_REPLY_PLAIN,
     API_REPLY_SUPERVISOR, /* a process that does not handle the request is not a supervisor */
     API_REPLY_NEW_CHILD, /* as API_REPLY_SUPERVISOR, and the reply { pid, id } is split into its two values */
+    API_REPLY_STATS,     /* as API_REPLY_SUPERVISOR, and the reply is converted to its public form */
 };
 
 /* Validates the arguments of a request: checks the host and the reply callback, and checks that `value` was

@@ -66,6 +66,10 @@ static int request_supervisor(struct dz_host *host, dz_process supervisor, uint1
     err = err ? err : process_resolve(host, supervisor, &pid);
     if (err)
         return api_request_refuse(done, ctx, err == ERR_NOPROC ? ERR_NOSUPERVISOR : err);
+
+    /* Only a direct reply needs converting, because the gateway returns the result of the Lua API. */
+    if (code == REQ_STATS)
+        kind = API_REPLY_STATS;
     return api_request_send(host, pid, code, value, kind, done, ctx);
 }
 

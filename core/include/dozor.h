@@ -723,7 +723,8 @@ DZ_API int dz_host_children(dz_host *host, dz_process supervisor, dz_done done, 
 /* Looks up one child. The reply is its record, as in dz_host_children, or nil if there is no such child. */
 DZ_API int dz_host_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx);
 /* Requests a supervisor's statistics. The reply is a map with id, strategy, child_count, children_by_node,
- * total_restarts, node_failure_restarts, started_at (ms since 1970) and uptime_ms. */
+ * total_restarts, node_failure_restarts, started_at (ms since 1970) and uptime_ms. As in a spec,
+ * max_restarts and within_ms may be "infinity"; within_ms is absent unless max_restarts is a number. */
 DZ_API int dz_host_supervisor_stats(dz_host *host, dz_process supervisor, dz_done done, void *ctx);
 
 /* ---------------------------------------------------------------------- cluster, events and selectors --- */

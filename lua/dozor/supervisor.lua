@@ -518,7 +518,7 @@ function M.stats(sup)
   if shared and found then
     return shared.stats(found) or not_found(sup) --[[@as table]]
   end
-  return call_supervisor(sup, request.STATS)
+  return request.public_stats(call_supervisor(sup, request.STATS))
 end
 
 local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_failed = true }

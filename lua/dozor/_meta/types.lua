@@ -549,13 +549,13 @@ function Flow.queue(supervisor, id) end
 ---@field child_count integer all children, running or not
 ---@field children_by_node table<string, integer> the number of child processes on each node, by node id
 ---@field children_by_status table<string, integer>
----@field max_restarts? integer from the restart intensity; nil if there is no limit
----@field within_ms? integer from the restart intensity; -1 stands for "infinity"
+---@field max_restarts? integer|"infinity" as in the spec; nil while a shared tree waits for its restart
+---@field within_ms? integer|"infinity" as in the spec; nil unless `max_restarts` is a number
 ---@field per_child? boolean true if these limits apply to each child separately
 ---**Experimental.**
 ---True if this supervisor is one node's share of a shared supervisor.
 ---@field is_local_supervisor? boolean
----@field restarts_left? integer how many more restarts the limit allows at this moment
+---@field restarts_left? integer how many more restarts the limit allows at this moment; nil without a limit
 ---The number of automatic restarts, including `node_failure_restarts`. Siblings that restart together count
 ---once. For a shared supervisor, both counts include what this node last read from nodes that are now lost.
 ---@field total_restarts integer

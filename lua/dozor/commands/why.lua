@@ -28,9 +28,9 @@ local BUSY_MS = 250
 
 --- Describes the restart intensity, such as "supervisor `billing` allows 3 restarts in 5.0 s, 3 left".
 local function limit_of(stats)
-  if not stats.max_restarts then return ("supervisor `%s` never gives up"):format(stats.path) end
+  if not stats.restarts_left then return ("supervisor `%s` never gives up"):format(stats.path) end
   local limit = text.plural(stats.max_restarts, "restart")
-    .. (stats.within_ms >= 0 and " in " .. text.duration(stats.within_ms) or "")
+    .. (stats.within_ms ~= "infinity" and " in " .. text.duration(stats.within_ms) or "")
   if stats.per_child then return ("supervisor `%s` pauses a child after %s"):format(stats.path, limit) end
   return ("supervisor `%s` allows %s, %s left"):format(stats.path, limit, text.number(stats.restarts_left))
 end

@@ -396,7 +396,7 @@ end
 function M.stats(shared)
   local by_source = {}
   local function read(supervisor)
-    local stats = core_request.call(supervisor, core_request.STATS)
+    local stats = core_request.public_stats(core_request.call(supervisor, core_request.STATS))
     by_source[core.node_of(supervisor) .. (stats.is_local_supervisor and "" or " tree")] = stats
     return stats
   end

@@ -80,4 +80,14 @@ function M.info(pid, timeout_ms)
   )
 end
 
+--- Converts a reply to STATS, in place, to its public form, which has "infinity" as a spec does. The reply
+--- itself is part of the wire protocol. core/api/request.c does the same for C.
+---@param reply table
+---@return dozor.SupervisorStats
+function M.public_stats(reply)
+  if reply.max_restarts == nil then reply.max_restarts = "infinity" end
+  if reply.within_ms == -1 then reply.within_ms = "infinity" end
+  return reply
+end
+
 return M

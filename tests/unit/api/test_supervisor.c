@@ -113,6 +113,23 @@ static void supervisor_can_be_queried_and_modified(void **state)
     assert_true(dz_reader_nil(&value));
 }
 
+static void stats_report_an_unlimited_intensity_as_infinity(void **state)
+{
+    struct hosted *f = *state;
+    const char *fields[] = {"max_restarts", "within_ms"};
+    for (int i = 0; i < 2; i++) {
+        char text[128];
+        dz_process sup;
+        dz_reader stats;
+        snprintf(text, sizeof text, "{ restart_intensity = { %s = \"infinity\" }, children = {} }",
+                 fields[i]);
+        assert_int_equal(hosted_supervise(f, text, &sup), 0);
+        assert_int_equal(
+            hosted_wait(f, dz_host_supervisor_stats(f->host, sup, dz_future_done, f->future), &stats), 0);
+        assert_string_equal(hosted_text(f, &stats, fields[i]), "\"infinity\"");
+    }
+}
+
 static void dead_process_or_non_supervisor_is_not_found(void **state)
 {
     struct hosted *f = *state;
@@ -137,6 +154,7 @@ int main(void)
         TEST(supervisor_calls_the_c_selector_and_emits_events),
         TEST(invalid_spec_is_rejected_with_its_error),
         TEST(supervisor_can_be_queried_and_modified),
+        TEST(stats_report_an_unlimited_intensity_as_infinity),
         TEST(dead_process_or_non_supervisor_is_not_found),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -85,8 +85,8 @@ export function facts(found, info, others) {
   }
   const stats = found.stats
   if (stats && found.placement?.id !== false) {
-    const limit = stats.max_restarts === undefined ? 'never gives up' :
-      `${stats.per_child ? 'pauses a child after' : 'allows'} ${plural(stats.max_restarts, 'restart')}${stats.within_ms >= 0 ? ` in ${duration(stats.within_ms).replace(' ', '\u00a0')}` : ''}${stats.per_child ? '' : `, ${stats.restarts_left} left`}`
+    const limit = typeof stats.max_restarts !== 'number' ? 'never gives up' :
+      `${stats.per_child ? 'pauses a child after' : 'allows'} ${plural(stats.max_restarts, 'restart')}${stats.within_ms !== 'infinity' ? ` in ${duration(stats.within_ms).replace(' ', '\u00a0')}` : ''}${stats.per_child ? '' : `, ${stats.restarts_left} left`}`
     add('supervisor', whyLink(stats.path, stats.path), h('span', { class: 'dim' }, ` ${limit}`))
   }
   add('log', link({ log: found.path }, { class: 'why' }, 'related log lines'))

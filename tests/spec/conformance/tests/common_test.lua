@@ -267,6 +267,13 @@ H.both("a lost node is reported for a temporary child, but not without children"
   equal(H.pid "a", nil)
 end)
 
+for _, field in ipairs { "max_restarts", "within_ms" } do
+  in_both_shapes("the statistics report an unlimited " .. field .. " as a spec does", function(start)
+    start { restart_intensity = { [field] = "infinity" }, children = H.children "a" }
+    equal(supervisor.stats("sup")[field], "infinity")
+  end)
+end
+
 in_both_shapes("the statistics keep the restarts of a lost node", function(start, strategy)
   local nodes = H.three_nodes()
   start { children = H.children "a" }

@@ -4,11 +4,11 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local events = require "dozor.events"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 
 local M = {}
 
-local function call_host(code, value) return request.call(core.system(), code, value, "infinity") end
+local function call_host(code, value) return core_request.call(core.system(), code, value, "infinity") end
 
 --- Joins a cluster, or starts a new one. Returns after the first exchange with every seed that responds,
 --- within about 2 s, so that a supervisor that is started next sees those nodes.
@@ -16,16 +16,16 @@ local function call_host(code, value) return request.call(core.system(), code, v
 ---@return string node_id
 function M.start(config)
   if type(config) ~= "table" then check.fail("config", "a table", config) end
-  return call_host(request.CLUSTER_START, config)
+  return call_host(core_request.CLUSTER_START, config)
 end
 
 --- Leaves the cluster gracefully, so that peers see this node go down immediately. Does nothing if the host
 --- is not in a cluster.
-function M.stop() call_host(request.CLUSTER_STOP) end
+function M.stop() call_host(core_request.CLUSTER_STOP) end
 
 --- The nodes that are up or suspect. This node comes first, and the others are sorted by id.
 ---@return dozor.NodeRecord[]
-function M.nodes() return call_host(request.CLUSTER_NODES) end
+function M.nodes() return call_host(core_request.CLUSTER_NODES) end
 
 --- The record of a node, whatever its status; nil if this node has never seen it.
 ---@param id string
@@ -33,11 +33,11 @@ function M.nodes() return call_host(request.CLUSTER_NODES) end
 function M.node(id)
   check.text("id", id)
   if not core.is_node_id(id) then return nil end
-  return call_host(request.CLUSTER_NODE, id)
+  return call_host(core_request.CLUSTER_NODE, id)
 end
 
 ---@return "starting"|"running"|"stopping"|"stopped"
-function M.status() return call_host(request.CLUSTER_STATUS) end
+function M.status() return call_host(core_request.CLUSTER_STATUS) end
 
 --- Calls `fn(event)` for each `node_up` event. See `dozor.on_event` for the details of the subscription.
 ---@param fn fun(event: dozor.Event)

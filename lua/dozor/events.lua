@@ -6,8 +6,8 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local log = require "dozor.log"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
-local settings = require "dozor.runtime.settings"
+local core_request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
 
@@ -40,7 +40,7 @@ local function is_call(msg) return type(msg) == "table" and msg.type == "call" e
 --- The body of the hidden process. It ends with the subscriber, unless the subscriber is the script and
 --- returns normally. The unsubscribe function is in the same Lua state, and shares the table `sub`.
 local function run(sub, handler, filter)
-  request.call(core.events(), request.SUBSCRIBE, filter)
+  core_request.call(core.events(), core_request.SUBSCRIBE, filter)
   local watch = process.monitor(sub.subscriber)
   local call = process.receive("infinity", is_call)
   process.reply(call.from, true)
@@ -92,19 +92,19 @@ local script -- the script's pid, in its own Lua state
 
 --- Whether the script has run for long enough to count as ready, unless it states otherwise.
 ---@return boolean
-function M.is_assumed_ready() return core.now() >= (settings.get "assumed_ready_at" or math.huge) end
+function M.is_assumed_ready() return core.now() >= (runtime_settings.get "assumed_ready_at" or math.huge) end
 
 --- Changes when a script that has begun, and states nothing, first counts as ready.
 ---@param delay_ms? number by default ASSUMED_READY_MS
 function M.assume_ready(delay_ms)
-  if not settings.get "assumed_ready_at" or M.is_assumed_ready() then return end
-  settings.set("assumed_ready_at", core.now() + (delay_ms or ASSUMED_READY_MS))
+  if not runtime_settings.get "assumed_ready_at" or M.is_assumed_ready() then return end
+  runtime_settings.set("assumed_ready_at", core.now() + (delay_ms or ASSUMED_READY_MS))
 end
 
 --- Makes the calling process the script, which counts as ready after ASSUMED_READY_MS.
 function M.begin_script()
   script = core.self()
-  settings.set("assumed_ready_at", core.now() + ASSUMED_READY_MS)
+  runtime_settings.set("assumed_ready_at", core.now() + ASSUMED_READY_MS)
 end
 
 --- Like `pcall`, for `supervisor.start`. A script's time in it does not count towards ASSUMED_READY_MS.
@@ -112,7 +112,7 @@ end
 ---@return any result
 function M.pcall_as_starting(fn, ...)
   if core.self() ~= script then return pcall(fn, ...) end
-  local left_ms = math.min(settings.get "assumed_ready_at" - core.now(), ASSUMED_READY_MS)
+  local left_ms = math.min(runtime_settings.get "assumed_ready_at" - core.now(), ASSUMED_READY_MS)
   M.assume_ready(math.huge)
   local ok, result = pcall(fn, ...)
   M.assume_ready(left_ms)
@@ -125,11 +125,11 @@ end
 function M.set_ready(is_ready, reason)
   if type(is_ready) ~= "boolean" then check.fail("is_ready", "true or false", is_ready) end
   if reason ~= nil then check.text("reason", reason) end
-  local before = settings.get "readiness" or { has_been_ready = M.is_assumed_ready() }
+  local before = runtime_settings.get "readiness" or { has_been_ready = M.is_assumed_ready() }
   if before.is_ready == is_ready and before.reason == reason then return end
   local stated = { is_ready = is_ready, reason = reason, has_been_ready = is_ready or before.has_been_ready }
   stated.since = before.is_ready == is_ready and before.since or core.wall_ms()
-  settings.set("readiness", stated)
+  runtime_settings.set("readiness", stated)
   log.info(is_ready and "the service is ready" or "the service is not ready", { reason = reason })
 end
 
@@ -139,7 +139,7 @@ end
 function M.on_shutdown(fn)
   check.func("fn", fn)
   local hook = spawn.hidden(function()
-    request.call(core.system(), request.ON_SHUTDOWN, nil, "infinity")
+    core_request.call(core.system(), core_request.ON_SHUTDOWN, nil, "infinity")
     local call = process.receive("infinity", is_call)
     process.reply(call.from, true)
     process.receive("infinity", function(msg) return type(msg) == "table" and msg.type == "shutdown" end)

@@ -6,7 +6,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
 
@@ -14,7 +14,7 @@ local M = {}
 
 local REMOTE_MS = 10000
 
-local function call_host(code, value) return request.call(core.system(), code, value, "infinity") end
+local function call_host(code, value) return core_request.call(core.system(), code, value, "infinity") end
 
 --- Only a process's own node can register a name for it, so a helper process on that node makes the request.
 local function register_there(name, pid, node)
@@ -34,7 +34,7 @@ function M.register(name, pid)
   local node = process.node_of(pid)
   if node ~= core.node() then return register_there(name, pid, node) end
   core.mark_global(pid)
-  call_host(request.GLOBAL_REGISTER, { name = name, pid = pid })
+  call_host(core_request.GLOBAL_REGISTER, { name = name, pid = pid })
 end
 
 --- Releases the name, whichever process owns it.
@@ -42,7 +42,7 @@ end
 ---@return boolean had_owner
 function M.unregister(name)
   core.check_name(name, "name")
-  return call_host(request.GLOBAL_UNREGISTER, name)
+  return call_host(core_request.GLOBAL_UNREGISTER, name)
 end
 
 --- The owner of the name, as far as this node knows. Does not wait.
@@ -55,6 +55,6 @@ end
 
 --- All names, with their owners.
 ---@return table<string, dozor.Pid>
-function M.names() return call_host(request.GLOBAL_NAMES) end
+function M.names() return call_host(core_request.GLOBAL_NAMES) end
 
 return M

@@ -9,7 +9,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}
@@ -37,7 +37,7 @@ local function send_and_wait(op, group, pid)
   return process.call(service, msg)
 end
 
-local function call_service(op, group, pid) return request.without_flush(send_and_wait, op, group, pid) end
+local function call_service(op, group, pid) return core_request.without_flush(send_and_wait, op, group, pid) end
 
 --- Adds a process to a group. Joining again has no effect.
 ---@param group string
@@ -66,7 +66,7 @@ function M.demonitor(group)
     return msg.type == "group_join" or msg.type == "group_leave"
   end
   repeat
-    local report = request.without_flush(process.receive, 0, is_report)
+    local report = core_request.without_flush(process.receive, 0, is_report)
   until not report
   return true
 end

@@ -14,9 +14,9 @@ local io = require "dozor.runtime.io"
 local json = require "dozor.json"
 local libpq = require "dozor.store.postgres.libpq"
 local statements = require "dozor.pg.statements"
-local values = require "dozor.pg.values"
+local pg_values = require "dozor.pg.values"
 
-local M = { bytes = values.bytes }
+local M = { bytes = pg_values.bytes }
 
 local POLLING_FAILED, POLLING_READING, POLLING_OK = 0, 1, 3
 local EMPTY_QUERY, FATAL_ERROR, SINGLE_TUPLE = 0, 7, 9
@@ -296,9 +296,9 @@ local function type_of(self, oid, deadline)
   if row and row.base ~= 0 then
     self.types[oid] = type_of(self, row.base, deadline)
   elseif row and row.is_array then
-    self.types[oid] = values.array_of(type_of(self, row.element, deadline), row.delimiter)
+    self.types[oid] = pg_values.array_of(type_of(self, row.element, deadline), row.delimiter)
   else
-    self.types[oid] = values.TEXT
+    self.types[oid] = pg_values.TEXT
   end
   return self.types[oid]
 end
@@ -362,7 +362,7 @@ local function configure(self, sql, deadline)
 end
 
 local function set_up(self, deadline)
-  self.types = setmetatable({}, { __index = values.TYPES })
+  self.types = setmetatable({}, { __index = pg_values.TYPES })
   if self.keeps_settings then return end
   self.setup = SETUP .. CANCEL_ON_CLOSE
   if configure(self, self.setup, deadline) then return end
@@ -413,16 +413,16 @@ end
 local function encode_parameters(self, sql, parameters, count, deadline)
   local texts, lists = {}, {}
   for position = 1, count do
-    if values.is_list(parameters[position]) then
+    if pg_values.is_list(parameters[position]) then
       lists[#lists + 1] = position
     else
-      texts[position] = values.encode(position, parameters[position])
+      texts[position] = pg_values.encode(position, parameters[position])
     end
   end
   if #lists == 0 then return texts end
   local types = attempt(self, open_and_describe, sql, lists, deadline).types
   for _, position in ipairs(lists) do
-    texts[position] = values.encode(position, parameters[position], types[position])
+    texts[position] = pg_values.encode(position, parameters[position], types[position])
   end
   return texts
 end

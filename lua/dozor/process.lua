@@ -7,10 +7,10 @@ local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
 local gate = require "dozor.runtime.gate"
 local log = require "dozor.log"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local diagnostics = require "dozor.runtime.diagnostics"
 local ports = require "dozor.runtime.ports"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
@@ -139,7 +139,7 @@ M.cast = core.cast
 --- Replies to a call. Any process may send the reply.
 function M.reply(from, value, extra)
   if extra ~= nil then check.fail("argument #3", "absent in reply(from, value)", extra) end
-  local call = request.identified_calls[from]
+  local call = core_request.identified_calls[from]
   if call then call:on_reply(true, value) end
   local is_deferred = core.is_holding() and from ~= core.handled_from()
   if is_deferred and not (call and call.is_read) then ports.activation.note_deferred_reply() end
@@ -156,7 +156,7 @@ function M.reply_error(from, err, extra)
     check.fail("err", "a table with the string fields code and, optionally, message", err)
   end
   if not err.message then err = util.merge({ message = (err.code:gsub("_", " ")) }, err) end
-  local call = request.identified_calls[from]
+  local call = core_request.identified_calls[from]
   if call then call:on_reply(false, err) end
   core.reply_error(from, err)
   return core.NOREPLY
@@ -167,7 +167,7 @@ end
 ---@return any
 function M.reject(err)
   if core.is_holding() then return ports.activation.refuse(err) end
-  if request.replays[core.self()] or request.attempts[core.self()] then
+  if core_request.replays[core.self()] or core_request.attempts[core.self()] then
     local advice = "use flow.fail in run, and error { final = true } in a step"
     errors.raise("bad_argument", "a workflow has no caller for dozor.reject; " .. advice)
   end
@@ -180,12 +180,12 @@ end
 ---@param from dozor.From
 ---@return boolean
 function M.is_waiting(from)
-  local call = request.identified_calls[from]
+  local call = core_request.identified_calls[from]
   if call then return call:is_awaited() end
   return core.awaits(from)
 end
 
-local is_address, to_address = path.is_address, path.to_address
+local is_address, to_address = paths.is_address, paths.to_address
 local id_prefix, id_count = nil, 0
 
 --- Sends a call and waits for the reply. See `dozor.call` in _meta/dozor.lua.
@@ -207,7 +207,7 @@ function M.call(dest, msg, options, extra)
 end
 
 local function check_segment(argument, value)
-  if not path.is_id(value) then
+  if not paths.is_id(value) then
     check.fail(argument, "a string of 1 to 255 bytes with no NUL bytes", value)
   end
 end
@@ -215,16 +215,16 @@ end
 local function looks_like_pid(name) return name:sub(1, 1) == "<" end
 
 local function nested_address(ancestor, ...)
-  local child_path = path.of_address(ancestor)
+  local child_path = paths.of_address(ancestor)
   for i = 1, select("#", ...) do
     local id = select(i, ...)
     check_segment("argument #" .. i + 2, id)
-    child_path = path.join(child_path, id)
+    child_path = paths.join(child_path, id)
   end
 
   local address = "<@" .. child_path .. ">"
-  if #address > path.MAX_ADDRESS_BYTES then
-    local text = ("the address is %d bytes; the limit is %d"):format(#address, path.MAX_ADDRESS_BYTES)
+  if #address > paths.MAX_ADDRESS_BYTES then
+    local text = ("the address is %d bytes; the limit is %d"):format(#address, paths.MAX_ADDRESS_BYTES)
     errors.raise("bad_argument", text, { argument = "id" })
   end
   return address
@@ -239,7 +239,7 @@ function M.address(name, id, ...)
   check_segment("name", name)
   if looks_like_pid(name) then core.check_name(name, "name") end -- raises
   check_segment("id", id)
-  local address = path.address(name, id)
+  local address = paths.address(name, id)
   if select("#", ...) == 0 then return address end
   return nested_address(address, ...)
 end
@@ -263,7 +263,7 @@ function M.cancel_alarm(name) return ports.activation.cancel_alarm(name) end
 function M.enqueue(address, msg, options)
   core.check_effect "dozor.enqueue"
   ports.activation.enqueue(to_address(address), msg, options)
-  local attempt = next(request.attempts) and request.attempts[core.self()]
+  local attempt = next(core_request.attempts) and core_request.attempts[core.self()]
   if not attempt or options and options.id then return end
   local text = "the step '%s' enqueues a message in each attempt; use flow.queue, or give it { id = key }"
   diagnostics.report(text:format(attempt.name))
@@ -286,7 +286,7 @@ end
 ---@return string?
 function M.child_id()
   local own_path = core.own_path()
-  return own_path and path.last(own_path)
+  return own_path and paths.last(own_path)
 end
 
 ---@return integer
@@ -474,7 +474,7 @@ end
 
 --- Like `resolve`, but returns nil and "noconnection" if the node is unreachable.
 local function resolve_reachable(dest)
-  local ok, found = pcall(request.without_flush, resolve, dest)
+  local ok, found = pcall(core_request.without_flush, resolve, dest)
   if ok then return found end
   if found.code ~= "noconnection" then error(found, 0) end
   return nil, found.code
@@ -490,7 +490,7 @@ end
 
 --- True if the process is a supervisor. A supervisor replies immediately, even while it is stopping its
 --- children. `stop` gives a supervisor no default timeout, because each child has its own shutdown timeout.
-local function is_supervisor(pid) return (pcall(request.call, pid, request.IS_SUPERVISOR, nil, 500)) end
+local function is_supervisor(pid) return (pcall(core_request.call, pid, core_request.IS_SUPERVISOR, nil, 500)) end
 
 --- Stops a process gracefully: it handles the messages that were sent earlier, and then runs its `terminate`.
 --- Waits until the process has exited, and kills it after `timeout_ms`.
@@ -523,7 +523,7 @@ function M.kill(dest)
   if pid == nil then return end
   core.kill(pid)
   core.check_exiting()
-  if core.alive_local(pid) then pcall(request.without_flush, wait_for_stop, pid, "killed", 1000) end
+  if core.alive_local(pid) then pcall(core_request.without_flush, wait_for_stop, pid, "killed", 1000) end
 end
 
 -- -------------------------------------------------------------------------------------------- information --
@@ -535,7 +535,7 @@ end
 
 local function global_name(pid)
   local first
-  for name, owner in pairs(request.call(core.system(), request.GLOBAL_NAMES, nil, 5000)) do
+  for name, owner in pairs(core_request.call(core.system(), core_request.GLOBAL_NAMES, nil, 5000)) do
     if owner == pid and (not first or name < first) then first = name end
   end
   return first
@@ -558,7 +558,7 @@ end
 ---@return dozor.ProcessInfo?
 function M.info(dest)
   if dest == core.self() then return with_global(core.own_info()) end
-  local ok, info = pcall(request.without_flush, request_info, dest)
+  local ok, info = pcall(core_request.without_flush, request_info, dest)
   if ok then return with_global(info) end
   if info.code == "noproc" or info.code == "noconnection" then return nil end
   error(info, 0)

@@ -4,17 +4,17 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local crypto = require "dozor.crypto"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local history_pages = require "dozor.store.common.history_pages"
 local json = require "dozor.json"
-local operations = require "dozor.store.common.operations"
-local path = require "dozor.runtime.path"
+local store_operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
 local query_fields = require "dozor.routing.query_fields"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -91,14 +91,14 @@ local function new_query(supervisor, conditions, timeout_ms)
     check.fail("supervisor", "the name of a supervisor", supervisor)
   end
   if timeout_ms ~= nil then check.time("options.timeout_ms", timeout_ms) end
-  if core.is_clustered() and not client.shared() then
+  if core.is_clustered() and not store.shared() then
     local text =
       "in a cluster, a query requires a store that all nodes share, as supervisor.start_shared does"
     errors.raise("bad_argument", text, { call = "query" })
   end
   timeout_ms = timeout_ms == "infinity" and math.huge or timeout_ms or TIMEOUT_MS
   timeout_ms = math.max(1, math.ceil(math.min(timeout_ms, LONGEST_TIMEOUT_MS)))
-  return { supervisor = path.escape(supervisor), where = conditions, timeout_ms = timeout_ms }
+  return { supervisor = paths.escape(supervisor), where = conditions, timeout_ms = timeout_ms }
 end
 
 -- ------------------------------------------------------------------------------------------------ cursors --
@@ -120,7 +120,7 @@ local function position_of(cursor, order, query)
   if is_packed and type(list) == "table" and list[1] == order and type(list[2]) == "string" then
     local value = list[3]
     if value == nil or query.order_by and saved_state.is_comparable(value) then
-      return { key = path.join(query.supervisor, list[2]), value = value }
+      return { key = paths.join(query.supervisor, list[2]), value = value }
     end
   end
   check.fail("options.after", "a cursor from a query with the same order_by and descending", cursor)
@@ -132,7 +132,7 @@ local function is_known(name, query)
   if shared_specs.get(name) or core.whereis_dest(name) then return true end
   if require("dozor.routing.shared_supervisor").find(name) then return true end
   local any_record = { supervisor = query.supervisor, where = {}, limit = 1, timeout_ms = query.timeout_ms }
-  local page = client.query("query", any_record)
+  local page = store.query("query", any_record)
   return not page or page.rows[1] ~= nil
 end
 
@@ -149,7 +149,7 @@ local function run_now(operation, name, query)
   for _, condition in ipairs(query.where) do
     query_fields.check_status_values(condition, name)
   end
-  local result = client.query(operation, query)
+  local result = store.query(operation, query)
   if not result then
     local text = ("the query of %s has not finished within %d ms"):format(name, query.timeout_ms)
     errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
@@ -164,7 +164,7 @@ local function run_now(operation, name, query)
 end
 
 --- A query has no effects, so it does not release the messages that a durable handler is holding back.
-local function run(...) return request.without_flush(run_now, ...) end
+local function run(...) return core_request.without_flush(run_now, ...) end
 
 ---@param supervisor string
 ---@param options? dozor.QueryOptions
@@ -187,7 +187,7 @@ function M.query(supervisor, options)
   for i, row in ipairs(page.rows) do
     local is_valid, saved = pcall(saved_state.decode, row.value)
     if not is_valid then errors.raise("bad_format", ("the saved state of %s is damaged"):format(row.key)) end
-    rows[i] = { id = path.last(row.key), version = saved.version, state = saved.fields }
+    rows[i] = { id = paths.last(row.key), version = saved.version, state = saved.fields }
     local workflow = type(saved.fields) == "table" and saved.fields.workflow
     if type(workflow) == "table" then -- rows are often passed on to clients
       workflow.dozor_run = nil
@@ -208,11 +208,11 @@ function M.count(supervisor, where, options)
 end
 
 local function read_history(supervisor, id, query, options)
-  local key, deadline = path.join(query.supervisor, id), core.now() + query.timeout_ms
+  local key, deadline = paths.join(query.supervisor, id), core.now() + query.timeout_ms
   local function read(...)
-    local page = client.run_until({ "read_history", key, ... }, deadline)
+    local page = store.run_until({ "read_history", key, ... }, deadline)
     if page then return page end
-    local cause = client.current_error()
+    local cause = store.current_error()
     if cause then errors.raise("store_unavailable", cause) end
     local text = ("the history of %s was not read within %d ms"):format(key, query.timeout_ms)
     errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
@@ -233,14 +233,14 @@ function M.history(supervisor, id, options)
   local query = new_query(supervisor, {}, options.timeout_ms)
   if type(id) ~= "string" or #id < 1 or #id > 255 then check.fail("id", "a string of 1 to 255 bytes", id) end
   check_paging(options)
-  if options.after ~= nil and not util.is_integer(options.after, 0, operations.LAST_SEQ) then
+  if options.after ~= nil and not util.is_integer(options.after, 0, store_operations.LAST_SEQ) then
     check.fail("options.after", "the seq of a row", options.after)
   end
   if options.since ~= nil and (type(options.since) ~= "number" or options.since ~= options.since) then
     check.fail("options.since", "milliseconds since 1970", options.since)
   end
   options = util.merge({ limit = DEFAULT_LIMIT }, options)
-  return request.without_flush(read_history, supervisor, id, query, options)
+  return core_request.without_flush(read_history, supervisor, id, query, options)
 end
 
 return M

@@ -3,13 +3,13 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local events = require "dozor.events"
 local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
-local request = require "dozor.runtime.request"
-local settings = require "dozor.runtime.settings"
+local core_request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
@@ -61,7 +61,7 @@ end
 --- Sends a request to a supervisor, and waits for the reply without a timeout.
 local function call_supervisor(sup, code, value, functions)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
-  local ok, reply = pcall(request.call, sup, code, value, "infinity", functions)
+  local ok, reply = pcall(core_request.call, sup, code, value, "infinity", functions)
   if ok then return reply end
   if type(reply) == "table" and NOT_A_SUPERVISOR[reply.code] then not_found(sup) end
   raise(reply)
@@ -70,7 +70,7 @@ end
 --- True if the process is alive and is not a supervisor.
 local function is_other_process(dest)
   if type(dest) ~= "table" and core.whereis_dest(dest) == core.self() then return true end
-  local ok, reply = pcall(request.call, dest, request.IS_SUPERVISOR)
+  local ok, reply = pcall(core_request.call, dest, core_request.IS_SUPERVISOR)
   return not ok and type(reply) == "table" and reply.code == "unhandled_call"
 end
 
@@ -91,9 +91,9 @@ end
 --- first.
 local function as_shared(sup)
   if type(sup) ~= "string" or core.is_pid(sup) or core.whereis_dest(sup) then return end
-  local module = require "dozor.routing.shared_supervisor"
-  local found = module.find(sup)
-  if found and found.kind == "units" then return module, found end
+  local shared_supervisor = require "dozor.routing.shared_supervisor"
+  local found = shared_supervisor.find(sup)
+  if found and found.kind == "units" then return shared_supervisor, found end
 end
 
 --- Like `as_shared`, but also finds a shared tree.
@@ -101,9 +101,9 @@ end
 local function as_any_shared(sup)
   if type(sup) ~= "string" or core.is_pid(sup) then return end
   if core.whereis_dest(sup) and not core.whereis_dest "$coordinator" then return end
-  local module = require "dozor.routing.shared_supervisor"
-  local found = module.find(sup)
-  if found then return module, found end
+  local shared_supervisor = require "dozor.routing.shared_supervisor"
+  local found = shared_supervisor.find(sup)
+  if found then return shared_supervisor, found end
 end
 
 --- Like `call_supervisor`, for a query about children. For a shared tree that is waiting for its restart or
@@ -120,7 +120,9 @@ end
 
 --- Lets `dozor reload` report that it does not apply a change to this spec.
 local function note_script_spec(name)
-  if not settings.get("script_spec:" .. name) then settings.set("script_spec:" .. name, true) end
+  if not runtime_settings.get("script_spec:" .. name) then
+    runtime_settings.set("script_spec:" .. name, true)
+  end
 end
 
 local function spawn_root(spec)
@@ -223,7 +225,7 @@ function M.update(root, spec, args)
   end
 
   local options, here = { spec = specs.prepare(spec, name) }, root ~= nil and is_here(root)
-  local stats = call_supervisor(root, request.STATS)
+  local stats = call_supervisor(root, core_request.STATS)
   if stats.is_local_supervisor or stats.path:find "/" then
     errors.raise("bad_argument", "only a root supervisor can be updated; pass the root, with its whole spec")
   end
@@ -253,7 +255,7 @@ function M.start_child(sup, child)
   if is_child_spec(value) then value = specs.prepare_child(value) end
   local shared, found = as_shared(sup)
   if shared then return shared.start_child(found, value) end
-  local ok, reply = pcall(call_supervisor, sup, request.START_CHILD, value, here)
+  local ok, reply = pcall(call_supervisor, sup, core_request.START_CHILD, value, here)
   if ok then return reply[1], reply[2] end
   if not here and type(reply) == "table" and reply.code == "bad_message" then fail_not_sendable(reply) end
   error(reply, 0)
@@ -274,7 +276,7 @@ function M.terminate_child(sup, id)
   check_id(id)
   local shared, found = as_shared(sup)
   if shared then return shared.change_child(found, id, "terminate") end
-  call_supervisor(sup, request.TERMINATE_CHILD, id)
+  call_supervisor(sup, core_request.TERMINATE_CHILD, id)
 end
 
 --- Stops the child until `restart_child` is called. The store saves this status only for a shared child.
@@ -284,7 +286,7 @@ function M.stop_child(sup, id)
   check_id(id)
   local shared, found = as_shared(sup)
   if shared then return shared.change_child(found, id, "stop") end
-  call_supervisor(sup, request.STOP_CHILD, id)
+  call_supervisor(sup, core_request.STOP_CHILD, id)
 end
 
 --- Selects a node again, stops the child if it is running, and starts it on that node.
@@ -300,7 +302,7 @@ function M.restart_child(sup, id, node)
   if node ~= nil then check.text("node", node) end
   local shared, found = as_shared(sup)
   if shared then return shared.restart_child(found, id, node) end
-  return call_supervisor(sup, request.RESTART_CHILD, node and { id = id, node = node } or id)
+  return call_supervisor(sup, core_request.RESTART_CHILD, node and { id = id, node = node } or id)
 end
 
 -- ------------------------------------------------------------------------------------------- ensure_child --
@@ -327,7 +329,7 @@ local function check_record(sup, id, pid)
   local name = child and child.spec.behavior
   local behavior = type(name) == "string" and (core.describe_native(name) or behaviors.get(name))
   if type(behavior) ~= "table" or not behavior.durable then return end
-  local key = path.join(M.stats(sup).path, id)
+  local key = paths.join(M.stats(sup).path, id)
   local ok, refusal = pcall(require("dozor.durable.activation").refusal_of, pid, key, name, behavior)
   if ok and refusal then error(not_running(id, refusal), 0) end
 end
@@ -349,14 +351,14 @@ end
 ---@return boolean created
 function M.ensure_child(sup, id, child)
   check.text("id", id)
-  if not path.is_id(id) then check.fail("id", "a string of at most 255 bytes with no NUL bytes", id) end
+  if not paths.is_id(id) then check.fail("id", "a string of at most 255 bytes with no NUL bytes", id) end
   check_child(sup, child)
   local with = child and child_with_id(id, child)
   local shared, found = as_shared(sup)
   if shared then return shared.ensure_child(found, id, with) end
   local here = is_here(sup)
   local ok, reply =
-    pcall(call_supervisor, sup, request.START_CHILD, { ensure = id, with = with or { id } }, here)
+    pcall(call_supervisor, sup, core_request.START_CHILD, { ensure = id, with = with or { id } }, here)
   if ok then
     check_record(sup, id, reply[1])
     return reply[1], true
@@ -368,7 +370,7 @@ end
 
 --- Raises `cannot_wait` if the caller is the child or one of its descendants.
 local function check_caller_is_outside(supervisor_path, supervisor_id, id)
-  if not path.is_within(core.own_path(), path.join(supervisor_path, id)) then return end
+  if not paths.is_within(core.own_path(), paths.join(supervisor_path, id)) then return end
   local text = "forget_child waits for the child to exit, so call it from outside the child and its subtree; "
     .. "an entity can use dozor.forget()"
   errors.raise("cannot_wait", text, { supervisor_id = supervisor_id, child_id = id })
@@ -379,7 +381,7 @@ end
 local function terminate_and_erase(sup, id, child_path, node)
   local erase = require("dozor.routing.shared_supervisor").erase
   local function terminate()
-    local ok, err = pcall(call_supervisor, sup, request.TERMINATE_CHILD, id)
+    local ok, err = pcall(call_supervisor, sup, core_request.TERMINATE_CHILD, id)
     if not ok and err.code ~= "child_not_found" then error(err, 0) end
   end
 
@@ -414,12 +416,12 @@ function M.forget_child(sup, id)
   local shared, found = as_shared(sup)
   if shared then
     local name = assert(found).name
-    check_caller_is_outside(path.escape(name), name, id)
+    check_caller_is_outside(paths.escape(name), name, id)
     return shared.change_child(found, id, "forget")
   end
 
   local stats, child = M.stats(sup), M.child(sup, id)
-  if not path.is_named(stats.path) then
+  if not paths.is_named(stats.path) then
     local text = "name: a child can save state only if its root supervisor has a name"
     errors.raise("invalid_spec", text, { field = "name", supervisor_id = stats.id })
   end
@@ -431,7 +433,7 @@ function M.forget_child(sup, id)
     if not info then return not_found(sup) end
     node = info.node_id
   end
-  terminate_and_erase(sup, id, path.join(stats.path, id), node)
+  terminate_and_erase(sup, id, paths.join(stats.path, id), node)
 end
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
@@ -472,7 +474,7 @@ function M.children(sup, opts)
   repeat
     local limit = math.min(left, PAGE)
     local query = { after = after, limit = limit, status = opts.status }
-    local page, _, pending = query_children(sup, request.CHILDREN, query)
+    local page, _, pending = query_children(sup, core_request.CHILDREN, query)
     if not page then
       local listed = (opts.status or "pending") == "pending" and pending or {}
       page = table.move(listed, after + 1, math.min(#listed, after + limit), 1, {})
@@ -494,7 +496,7 @@ function M.child(sup, id)
   if shared then
     child = shared.child(found, id)
   else
-    child, pending = query_children(sup, request.CHILD, id)
+    child, pending = query_children(sup, core_request.CHILD, id)
     if pending then child = pending[id] end
   end
   return child
@@ -506,7 +508,7 @@ end
 function M.count_children(sup)
   local shared, found = as_shared(sup)
   if shared then return shared.count_children(found) end
-  return query_children(sup, request.COUNT_CHILDREN)
+  return query_children(sup, core_request.COUNT_CHILDREN)
     or { specs = 0, active = 0, supervisors = 0, workers = 0 }
 end
 
@@ -518,7 +520,7 @@ function M.stats(sup)
   if shared and found then
     return shared.stats(found) or not_found(sup) --[[@as table]]
   end
-  return request.public_stats(call_supervisor(sup, request.STATS))
+  return core_request.public_stats(call_supervisor(sup, core_request.STATS))
 end
 
 local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_failed = true }
@@ -528,7 +530,7 @@ local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_fai
 ---@return boolean
 function M.is_running(sup)
   if as_shared(sup) then return true end
-  local ok, reply = pcall(call_supervisor, sup, request.IS_SUPERVISOR)
+  local ok, reply = pcall(call_supervisor, sup, core_request.IS_SUPERVISOR)
   if ok then return reply == true end
   if type(reply) == "table" and NOT_RUNNING[reply.code] then return false end
   error(reply, 0)
@@ -536,6 +538,6 @@ end
 
 --- The pids of this node's supervisors, in the order they were started.
 ---@return dozor.Pid[]
-function M.list() return request.call(core.system(), request.SUPERVISORS) end
+function M.list() return core_request.call(core.system(), core_request.SUPERVISORS) end
 
 return M

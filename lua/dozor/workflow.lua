@@ -14,7 +14,7 @@ local machine = require "dozor.workflow.machine"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local activations = require "dozor.durable.activation"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local places = require "dozor.workflow.places"
 local process = require "dozor.process"
 local record = require "dozor.durable.record"
@@ -96,7 +96,7 @@ local function task_of_child(run, child)
   if not (step and step.supervisor) then return nil end
   local task = steps.find_task(step, step.items and tonumber(child:match "^.*%-(%d+)$") or 1)
   local address = task and process.address(step.supervisor, steps.key_of(run, task.index))
-  if address and path.of_address(address) == child then return task end
+  if address and paths.of_address(address) == child then return task end
 end
 
 function handle.outcome(turn, request)

@@ -2,6 +2,7 @@
 ---   - a cycle of modules;
 ---   - a module that requires one of a higher layer;
 ---   - a built-in behaviour, a template or an example that uses anything but the public API;
+---   - a module with two aliases, or an alias of two modules, in lua/ and behaviors/;
 ---   - a `require` of a computed name, which could hide these violations.
 
 local graph = require "graph"
@@ -112,11 +113,25 @@ local function check_module(path, module, text, problem)
   return edges
 end
 
+--- Checks each `local ALIAS = require "MODULE"` against those seen so far.
+local function check_aliases(path, text, seen, problem)
+  for alias, module in text:gmatch 'local ([%w_]+) = require "([^"]+)"%s' do
+    local first = seen.by_module[module] or seen.by_alias[alias] or { alias = alias, module = module, path = path }
+    if first.alias == alias and first.module == module then
+      seen.by_module[module], seen.by_alias[alias] = first, first
+    else
+      problem("%s: requires %s as %s, but %s requires %s as %s", path, module, alias, first.path, first.module, first.alias)
+    end
+  end
+end
+
 ---@param sources table<string, string> the text of each Lua file, by its path in the repository
 ---@param problem fun(format: string, ...)
 return function(sources, problem)
-  local edges = {}
+  local edges, aliases = {}, { by_module = {}, by_alias = {} }
   for path, text in pairs(sources) do
+    if path:find "^lua/" or path:find "^behaviors/" then check_aliases(path, text, aliases, problem) end
+
     if is_user_code(path) then
       check_user_code(path, text, problem)
     elseif path:find "^lua/dozor/" and not path:find "^lua/dozor/_meta/" then

@@ -2,7 +2,7 @@
 
 local append = require("dozor.runtime.util").append
 local ffi = require "ffi"
-local uv = require "luv"
+local luv = require "luv"
 local running = require "dozor.cli.running"
 
 ffi.cdef "int memfd_create(const char *, unsigned);"
@@ -37,7 +37,7 @@ local function print_silent(request, node)
   if node.stopping then return M.print_error("%s is stopping", node.name) end
   local process = node.process and ("its process " .. node.process) or "it"
   M.print_error("%s is not responding; %s is %s", node.name, process, running.state_of(node))
-  if request.command.name == "dump" and node.process and uv.kill(node.process, "sigquit") then
+  if request.command.name == "dump" and node.process and luv.kill(node.process, "sigquit") then
     M.print_error(
       "sent SIGQUIT; the node will write a thread dump to its standard error "
         .. "(the journal, or the terminal it runs in)"
@@ -50,7 +50,7 @@ local function print_all_silent(request, nodes)
     print_silent(request, node)
   end
   if #nodes == 0 then
-    local hint = uv.getuid() ~= 0 and " as this user; use sudo to reach a system service" or ""
+    local hint = luv.getuid() ~= 0 and " as this user; use sudo to reach a system service" or ""
     local directory = running.private_directory()
     local scope = directory and " with XDG_RUNTIME_DIR=" .. directory or ""
     M.print_error("no node is running on this machine%s%s", scope, hint)
@@ -146,7 +146,7 @@ end
 
 --- Passes the first Ctrl-C on to the command. Closing the handle lets a second one end the client.
 local function forward_interrupt(node)
-  local signal = assert(uv.new_signal())
+  local signal = assert(luv.new_signal())
   signal:start("sigint", function()
     signal:close()
     M.print_error "interrupting; press Ctrl-C again to let the nodes finish without this command"
@@ -176,7 +176,7 @@ local function send(request, node)
       local line = read_line(bytes)
       if line then
         node:write("l", line)
-      elseif uv.guess_handle(0) == "tty" then
+      elseif luv.guess_handle(0) == "tty" then
         return 0
       else
         node:write("z", "")
@@ -208,12 +208,12 @@ end
 
 --- Adds the user's name, which is recorded in events, and the terminal's size.
 local function add_user_and_terminal(options)
-  local known, user = pcall(uv.os_get_passwd)
+  local known, user = pcall(luv.os_get_passwd)
   -- In a container, the user may have no name.
   local name = known and user and user.username
   options.user = os.getenv "SUDO_USER" or name or "somebody"
-  if uv.guess_handle(1) == "tty" then
-    local terminal = uv.new_tty(1, false)
+  if luv.guess_handle(1) == "tty" then
+    local terminal = luv.new_tty(1, false)
     local columns, rows = terminal:get_winsize()
     if columns and columns > 0 then options.terminal = columns .. "x" .. rows end
     terminal:close()
@@ -245,14 +245,14 @@ end
 ---@return integer
 function M.shell_alone(shell, folder)
   local script = ffi.C.memfd_create("shell", 0)
-  uv.fs_write(script, "require('dozor').sleep 'infinity'", 0)
+  luv.fs_write(script, "require('dozor').sleep 'infinity'", 0)
   local ended = false
   local options = { args = { "run", "/proc/self/fd/" .. script }, stdio = { 0, 1, 2 } }
-  local host, process = uv.spawn("/proc/self/exe", options, function() ended = true end)
+  local host, process = luv.spawn("/proc/self/exe", options, function() ended = true end)
   local name = "local-" .. tostring(process)
-  local function listens() return ended or uv.fs_stat(("%s/%s.sock"):format(folder, name)) ~= nil end
-  local late = uv.hrtime() + START_MS * 1e6
-  while host and not listens() and uv.hrtime() < late do
+  local function listens() return ended or luv.fs_stat(("%s/%s.sock"):format(folder, name)) ~= nil end
+  local late = luv.hrtime() + START_MS * 1e6
+  while host and not listens() and luv.hrtime() < late do
     running.wait(listens, 10)
   end
   if not host or ended or not listens() then

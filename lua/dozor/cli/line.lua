@@ -1,7 +1,7 @@
 --- line.lua - reads lines of input. On a terminal it uses libedit, if installed, for history and completion.
 
 local ffi = require "ffi"
-local uv = require "luv"
+local luv = require "luv"
 
 -- The declarations of libedit's histedit.h that are used here.
 ffi.cdef [[
@@ -26,7 +26,7 @@ local HISTORY_LINES = 1000
 local function int(n) return ffi.cast("int", n) end
 
 local function read_plainly(prompt)
-  if uv.guess_handle(0) == "tty" then
+  if luv.guess_handle(0) == "tty" then
     io.write(prompt)
     io.flush()
   end
@@ -76,7 +76,7 @@ end
 ---@return fun(prompt: string): string?
 return function(complete)
   local found, lib = pcall(ffi.load, "libedit.so.2")
-  if not found or uv.guess_handle(0) ~= "tty" or uv.guess_handle(1) ~= "tty" then return read_plainly end
+  if not found or luv.guess_handle(0) ~= "tty" or luv.guess_handle(1) ~= "tty" then return read_plainly end
   local editor = lib.el_init("dozor", ffi.C.stdin, ffi.C.stdout, ffi.C.stderr)
   if editor == nil then return read_plainly end
   local shown, length = nil, ffi.new "int[1]"

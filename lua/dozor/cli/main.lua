@@ -1,9 +1,9 @@
 --- main.lua - the entry point of the commands that are written in Lua: finds the command and parses its
 --- options. It runs without a host, so it may use only the modules that need none.
 
-local uv = require "luv"
-local client = require "dozor.cli.client"
-local commands = require "dozor.control.commands"
+local luv = require "luv"
+local cli_client = require "dozor.cli.client"
+local control_commands = require "dozor.control.commands"
 
 local M = {}
 
@@ -114,7 +114,7 @@ end
 -- ----------------------------------------------------------------------------------------------- commands --
 
 local function list_commands()
-  for _, list in ipairs { LOCAL, commands } do
+  for _, list in ipairs { LOCAL, control_commands } do
     for _, command in ipairs(list) do
       if command.summary then print(("  dozor %-38s %s"):format(command.usage, command.summary)) end
     end
@@ -129,7 +129,7 @@ local function unknown_command(word, others)
     for other in others:gmatch "%S+" do
       names[#names + 1] = other
     end
-    for _, command in ipairs(commands) do
+    for _, command in ipairs(control_commands) do
       names[#names + 1] = command.name
     end
     for _, command in ipairs(LOCAL) do
@@ -161,7 +161,7 @@ local function run(command, typed, folder)
   if command.prepare then command.prepare(words, options) end
   local node = options.node
   options.node = nil
-  return client.run({ command = command, node = node, options = options, words = words }, folder)
+  return cli_client.run({ command = command, node = node, options = options, words = words }, folder)
 end
 
 --- Adds a traceback to any error except a usage error.
@@ -177,20 +177,20 @@ end
 ---@return integer
 function M.main(folder, others, name, ...)
   if name == "--help" then return list_commands() or 0 end
-  local command = name and (find(LOCAL, name) or find(commands, name))
+  local command = name and (find(LOCAL, name) or find(control_commands, name))
   local ok, result
   if not name then
-    ok, result = xpcall(client.shell_alone, trace, find(commands, "shell"), folder)
+    ok, result = xpcall(cli_client.shell_alone, trace, find(control_commands, "shell"), folder)
   elseif command then
     ok, result = xpcall(run, trace, command, { ... }, folder)
   else
     ok, result = xpcall(unknown_command, trace, name, others)
   end
-  uv.run "nowait" -- finish closing handles, so that luv can free them
+  luv.run "nowait" -- finish closing handles, so that luv can free them
   if ok then return result or 0 end
-  client.print_error("%s", type(result) == "table" and result.misuse or result)
+  cli_client.print_error("%s", type(result) == "table" and result.misuse or result)
   if type(result) ~= "table" then return FAILED end
-  return command and client.misuse_code(command) or MISUSE
+  return command and cli_client.misuse_code(command) or MISUSE
 end
 
 return M

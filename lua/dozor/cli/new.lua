@@ -2,7 +2,7 @@
 --- in lua/dozor/cli/new.
 
 local core = require "dozor.core"
-local uv = require "luv"
+local luv = require "luv"
 
 --- Each entry is a template's name, followed by its name in the project if that differs.
 local FILES = {
@@ -32,7 +32,7 @@ Created @NAME@. Next steps:
   curl 'localhost:8080/news?visitor=Ann']]
 
 --- Without /proc the program's path is unknown.
-local PROGRAM = uv.exepath() or "/usr/bin/dozor"
+local PROGRAM = luv.exepath() or "/usr/bin/dozor"
 
 local function refuse(text, ...)
   io.stderr:write("dozor: ", text:format(...), "\n")
@@ -54,8 +54,8 @@ local function label_of(name) return (name:lower():gsub("_", "-"):sub(1, 63):mat
 --- Returns the command that runs this program: "dozor" if PATH resolves to it, and otherwise its full path.
 local function typed()
   for dir in (os.getenv "PATH" or ""):gmatch "[^:]+" do
-    local found = uv.fs_realpath(dir .. "/dozor")
-    if found then return found == uv.fs_realpath(PROGRAM) and "dozor" or PROGRAM end
+    local found = luv.fs_realpath(dir .. "/dozor")
+    if found then return found == luv.fs_realpath(PROGRAM) and "dozor" or PROGRAM end
   end
   return PROGRAM
 end
@@ -76,9 +76,9 @@ return function(path)
   path = path:gsub("(.)/+$", "%1")
   local name = path:gsub("^.*/", "")
   check_name(name)
-  if uv.fs_lstat(path) then refuse("%s already exists; choose a name that is not in use", path) end
+  if luv.fs_lstat(path) then refuse("%s already exists; choose a name that is not in use", path) end
   for _, folder in ipairs(FOLDERS) do
-    local made, why = uv.fs_mkdir(path .. folder, FOLDER_MODE)
+    local made, why = luv.fs_mkdir(path .. folder, FOLDER_MODE)
     if not made then refuse("%s", why) end
   end
   local words = { NAME = name, LABEL = label_of(name) }

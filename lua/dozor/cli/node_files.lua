@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local dozor = require "dozor"
 local util = require "dozor.runtime.util"
-local uv = require "luv"
+local luv = require "luv"
 require "dozor.cli.config" -- makes the functions that need a host raise an error
 
 local M = {}
@@ -52,7 +52,7 @@ local function beside_config(path)
   return (request.path:match "^.*/" or "") .. path
 end
 
-local function exists(path) return uv.fs_stat(path) ~= nil end
+local function exists(path) return luv.fs_stat(path) ~= nil end
 
 --- Returns a node's directories in the order of core/cli/run.c, and whether its own ones are all present.
 local function directories_of(given, script, is_starting)
@@ -70,7 +70,7 @@ local function directories_of(given, script, is_starting)
 
   local distinct, seen = {}, {}
   for _, directory in ipairs(all) do
-    local real = uv.fs_realpath(directory) or directory:gsub("^%./", "")
+    local real = luv.fs_realpath(directory) or directory:gsub("^%./", "")
     if not seen[real] then distinct[#distinct + 1] = directory end
     seen[real] = true
   end
@@ -183,8 +183,8 @@ function M.names(nodes)
   local names = {}
   for _, node in ipairs(nodes) do
     for _, directory in ipairs(node.directories) do
-      local entries = uv.fs_scandir(directory)
-      for file in entries and uv.fs_scandir_next or next, entries or {} do
+      local entries = luv.fs_scandir(directory)
+      for file in entries and luv.fs_scandir_next or next, entries or {} do
         names[#names + 1] = file:gsub("%.lua$", "")
       end
     end

@@ -3,7 +3,7 @@
 
 local bit = require "bit"
 local ffi = require "ffi"
-local uv = require "luv"
+local luv = require "luv"
 local frames = require "dozor.control.frames"
 
 ffi.cdef [[
@@ -32,13 +32,13 @@ local STATES = {
 ---@param done fun(): any
 ---@param ms? integer
 function M.wait(done, ms)
-  local late, timer = false, ms and uv.new_timer()
+  local late, timer = false, ms and luv.new_timer()
   if timer then
-    uv.update_time()
+    luv.update_time()
     timer:start(ms, 0, function() late = true end)
   end
   while not done() and not late do
-    uv.run "once"
+    luv.run "once"
   end
   if timer then timer:close() end
   return done()
@@ -69,7 +69,7 @@ end
 --- accepts no connections, so its backlog may be full.
 local function connect(path)
   local node =
-    setmetatable({ name = path:match "/([^/]+)%.sock$", pipe = uv.new_pipe(false), text = "" }, Node)
+    setmetatable({ name = path:match "/([^/]+)%.sock$", pipe = luv.new_pipe(false), text = "" }, Node)
   node.pipe:connect(path, function(err)
     if err == "ECONNREFUSED" then os.remove(path) end
     if err then
@@ -142,9 +142,9 @@ end
 
 --- Returns the paths of a directory's entries, or an empty list if the directory cannot be read.
 function M.paths_in(folder)
-  local found, names = uv.fs_scandir(folder), {}
+  local found, names = luv.fs_scandir(folder), {}
   if not found then return names end
-  for name in uv.fs_scandir_next, found do
+  for name in luv.fs_scandir_next, found do
     names[#names + 1] = folder .. "/" .. name
   end
   return names
@@ -204,7 +204,7 @@ local function own_folders(folder)
   local uid, folders = ffi.C.geteuid(), { folder }
   local fallback = uid == 0 and "/run/dozor" or "/tmp/dozor-" .. uid
   for _, path in ipairs { "/run/user/" .. uid .. "/dozor", fallback } do
-    local stat = uv.fs_lstat(path)
+    local stat = luv.fs_lstat(path)
     local is_private = stat
       and stat.type == "directory"
       and stat.uid == uid

@@ -2,7 +2,7 @@
 --- core/cli/sim.c validates the options and the config first, and simulates one seed in each process.
 
 local ffi = require "ffi"
-local uv = require "luv"
+local luv = require "luv"
 
 local M = {}
 
@@ -63,7 +63,7 @@ end
 
 --- Starts one run, and calls done(passed, hash) when it has ended. A run writes its hash to descriptor 3.
 local function start(plan, seed, done)
-  local pipe, hash = uv.new_pipe(false), ""
+  local pipe, hash = luv.new_pipe(false), ""
   local process, failure, status, signal
   local function finish()
     if not status or not pipe:is_closing() then return end
@@ -73,7 +73,7 @@ local function start(plan, seed, done)
     done(passed, hash ~= "" and hash or NO_HASH)
   end
   local options = { args = { "sim", "--one", seed, unpack(plan.words) }, stdio = { 0, 1, 2, pipe } }
-  process, failure = uv.spawn("/proc/self/exe", options, function(...)
+  process, failure = luv.spawn("/proc/self/exe", options, function(...)
     status, signal = ...
     process:close()
     finish()
@@ -97,7 +97,7 @@ local function run_and_wait(plan)
   start(plan, plan.first, function(...)
     passed, hash = ...
   end)
-  uv.run()
+  luv.run()
   return passed, hash
 end
 
@@ -114,11 +114,11 @@ local function run_single(plan)
 end
 
 local function run_many(plan)
-  local began, started, failures = uv.hrtime(), 0, 0
+  local began, started, failures = luv.hrtime(), 0, 0
   local finished, reported_at = 0, began
   local function report_progress()
-    if uv.hrtime() - reported_at < PROGRESS_NS or finished == plan.runs then return end
-    reported_at = uv.hrtime()
+    if luv.hrtime() - reported_at < PROGRESS_NS or finished == plan.runs then return end
+    reported_at = luv.hrtime()
     print_line("seeds run: %d of %d; failed so far: %d", finished, plan.runs, failures)
   end
   local function start_next()
@@ -134,8 +134,8 @@ local function run_many(plan)
   for _ = 1, plan.jobs do
     start_next()
   end
-  uv.run()
-  local per_second = started / ((uv.hrtime() - began) / 1e9)
+  luv.run()
+  local per_second = started / ((luv.hrtime() - began) / 1e9)
   local text = "%d seeds, %d failed; %.0f schedules per minute, %.0f simulated seconds per second"
   print_line(text, started, failures, per_second * 60, per_second * plan.run_ms / 1000)
   return failures == 0

@@ -1,7 +1,7 @@
 --- store.lua - the subcommands of `dozor state` that work on a store while its hosts are stopped. Each
 --- function takes the command's words and options, and returns the exit code.
 
-local uv = require "luv"
+local luv = require "luv"
 local files = require "dozor.store.sqlite.files"
 local postgres = require "dozor.store.postgres.engine"
 local postgres_admin = require "dozor.store.postgres.admin"
@@ -51,11 +51,11 @@ local function prefix_of(options)
 end
 
 local function restore_to_postgres(file, options)
-  local backup, printed_ns = files.open_backup(file, prefix_of(options)), uv.hrtime()
+  local backup, printed_ns = files.open_backup(file, prefix_of(options)), luv.hrtime()
   local settings = { url = options.store, prefix = options.prefix or backup.prefix }
   local ok, err = pcall(postgres_admin.restore, settings, backup, function(name, done, total)
-    if done < total and uv.hrtime() - printed_ns < PROGRESS_NS then return end
-    printed_ns = uv.hrtime()
+    if done < total and luv.hrtime() - printed_ns < PROGRESS_NS then return end
+    printed_ns = luv.hrtime()
     io.stderr:write(("%s_%s: %d of %d rows\n"):format(settings.prefix, name, done, total))
   end)
   backup:close()
@@ -71,7 +71,7 @@ function M.restore(words, options)
     return 0
   end
   local path = file_of(options.store or "dozor-state")
-  uv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
+  luv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
   local aside = attempt("nothing was restored", files.restore, backup, path)
   print(("restored %s from %s"):format(path, backup))
   if aside then print("the previous records were saved in " .. aside) end

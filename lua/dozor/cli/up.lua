@@ -5,7 +5,7 @@
 local buffer = require "string.buffer"
 local evaluator = require "dozor.commands.evaluator"
 local ffi = require "ffi"
-local uv = require "luv"
+local luv = require "luv"
 
 ffi.cdef [[
 struct pollfd { int fd; short events; short revents; };
@@ -103,14 +103,14 @@ local function print_error(text, ...) put(sinks[STDERR], "dozor: ", text:format(
 
 --- If stdout and stderr are the same pipe or terminal (`2>&1`), uses one queue so that lines do not mix.
 local function share_reader()
-  local out, err = uv.fs_fstat(STDOUT), uv.fs_fstat(STDERR)
+  local out, err = luv.fs_fstat(STDOUT), luv.fs_fstat(STDERR)
   if not out or not err or out.type == "file" then return end
   if out.dev == err.dev and out.ino == err.ino then sinks[STDERR] = sinks[STDOUT] end
 end
 
 --- Creates a stream that copies one output of a node to `sink`, line by line, with the node's name as prefix.
 local function new_stream(node, sink)
-  local stream, pipe, rest = {}, uv.new_pipe(false), ""
+  local stream, pipe, rest = {}, luv.new_pipe(false), ""
   local prefix = ("[%s] "):format(node.id:match "^[^@]*")
   local open = true
   stream.pipe = pipe
@@ -153,7 +153,7 @@ local function new_stream(node, sink)
   --- started may hold the pipe open forever.
   function stream.finish()
     local fd = open and pipe:fileno()
-    local left = fd and uv.fs_read(fd, LINE_BYTES, -1)
+    local left = fd and luv.fs_read(fd, LINE_BYTES, -1)
     if left and left ~= "" then take(left) end
     close()
   end
@@ -169,20 +169,20 @@ local latest_config = "" -- the encoded value of the last good evaluation after 
 local function evaluate_again(node, done)
   local result, output = evaluator.anonymous_file "", new_stream(node, sinks[STDERR])
   local function finish(is_valid)
-    local size = uv.fs_fstat(result).size
+    local size = luv.fs_fstat(result).size
     output.finish()
     if is_valid and size > 0 then
-      latest_config = uv.fs_read(result, size, 0)
+      latest_config = luv.fs_read(result, size, 0)
     elseif not stopping then
       print_error("cannot use %s; node %s keeps the last good supervisors", plan.path, node.id)
     end
-    uv.fs_close(result)
+    luv.fs_close(result)
     if not stopping then done() end
   end
 
   local options = evaluator.spawn_options(plan.path, result, output.pipe)
   node.streams = { output }
-  node.evaluator = uv.spawn(plan.program, options, function(status, signal)
+  node.evaluator = luv.spawn(plan.program, options, function(status, signal)
     node.evaluator:close()
     node.evaluator = nil
     if not stopping then node.timer:stop() end
@@ -216,7 +216,7 @@ local function request_stop(node)
 end
 
 local function start_again(node)
-  local young = uv.now() - node.started_ms < YOUNG_MS
+  local young = luv.now() - node.started_ms < YOUNG_MS
   if young and node.delay_ms then
     node.delay_ms = math.min(node.delay_ms * 2, RESTART_MAX_MS)
   else
@@ -259,15 +259,15 @@ end
 function start(node)
   local message = evaluator.anonymous_file(plan.message .. latest_config)
   local args = { "up", "--launcher-fd", "3", "--node", node.id, "--", plan.path }
-  node.life = uv.new_pipe(false)
+  node.life = luv.new_pipe(false)
   node.streams = { new_stream(node, sinks[STDOUT]), new_stream(node, sinks[STDERR]) }
-  node.started_ms = uv.now()
+  node.started_ms = luv.now()
   local stdio = { nil, node.streams[1].pipe, node.streams[2].pipe, message, node.life }
   local process, pid
   local function on_exit(status, signal) on_end(node, pid, status, signal) end
-  process, pid = uv.spawn(plan.program, { args = args, stdio = stdio, detached = true }, on_exit)
+  process, pid = luv.spawn(plan.program, { args = args, stdio = stdio, detached = true }, on_exit)
   node.process = process
-  uv.fs_close(message)
+  luv.fs_close(message)
   if node.process then return resume_reading() end
   print_error("cannot start node %s: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
   exit_code = exit_code or FAILED
@@ -290,7 +290,7 @@ local function close_all()
     handle:close()
   end
   if not signalled then return end -- only a signal limits the wait for our output to be read
-  local deadline = uv.new_timer()
+  local deadline = luv.new_timer()
   deadline:start(READER_MS, 0, function()
     lose_reader(sinks[STDOUT])
     lose_reader(sinks[STDERR])
@@ -358,20 +358,20 @@ end
 --- The first signal starts a graceful stop, and a second one kills all nodes. A second signal within TWIN_MS
 --- may be a duplicate (see core/cli/signals.h), so it only sets a deadline for the graceful stop.
 local function watch_signals()
-  local first_ms, count, limit = nil, 0, uv.new_timer()
+  local first_ms, count, limit = nil, 0, luv.new_timer()
   handles[1] = limit
   local ignored = ffi.cast("void (*)(int)", 1)
   local hangs_up = ffi.C.signal(SIGHUP, ignored) ~= ignored -- false under nohup
   for _, name in ipairs { "sigint", "sigterm", hangs_up and "sighup" or nil } do
-    local signal = uv.new_signal()
+    local signal = luv.new_signal()
     handles[#handles + 1] = signal
     signal:start(name, function()
       count = count + 1
       if count == 1 then
-        signalled, first_ms = true, uv.now()
+        signalled, first_ms = true, luv.now()
         first_failure = nil -- the cluster has outlived the earlier failures
         stop_all()
-      elseif count == 2 and uv.now() - first_ms < TWIN_MS then
+      elseif count == 2 and luv.now() - first_ms < TWIN_MS then
         limit:start(TWIN_LIMIT_MS, 0, kill_all)
       else
         kill_all()
@@ -395,18 +395,22 @@ end
 function M.main(up_plan)
   nodes, plan = {}, up_plan
   for index, node in ipairs(plan.config.nodes) do
-    nodes[index] =
-      { id = node.id, restarts = node.restart == true, stop_ms = plan.stop_ms[index], timer = uv.new_timer() }
+    nodes[index] = {
+      id = node.id,
+      restarts = node.restart == true,
+      stop_ms = plan.stop_ms[index],
+      timer = luv.new_timer(),
+    }
   end
   if plan.config.nodes[1].script or next(plan.config.supervisors or {}) then leader = nodes[1] end
 
-  retry = uv.new_timer()
+  retry = luv.new_timer()
   share_reader()
   watch_signals()
   for _, node in ipairs(nodes) do
     if not stopping then start(node) end
   end
-  uv.run()
+  luv.run()
 
   -- A killed node has lost its unsaved state, which the leader's success must not hide.
   if exit_code == 0 and killed_code then return killed_code end

@@ -2,7 +2,7 @@
 --- changes. core/cli/run.c has already validated the options.
 
 local ffi = require "ffi"
-local uv = require "luv"
+local luv = require "luv"
 
 ffi.cdef "void (*signal(int, void (*)(int)))(int); int sighold(int);"
 
@@ -27,17 +27,17 @@ local function is_skipped(name) return SKIPPED[name] or name:find "^%." end
 ---@field problem? string why a directory is not being watched
 
 local function stamp_of(path)
-  local stat = uv.fs_stat(path)
+  local stat = luv.fs_stat(path)
   return stat and ("%d %d %d.%d"):format(stat.ino, stat.size, stat.ctime.sec, stat.ctime.nsec)
 end
 
-local function is_directory(path) return (uv.fs_lstat(path) or {}).type == "directory" end
+local function is_directory(path) return (luv.fs_lstat(path) or {}).type == "directory" end
 
 --- Adds a directory and its subdirectories to the snapshot, because inotify is not recursive. Each directory
 --- is watched before it is listed, so a new file is either listed or causes an event.
 ---@param snapshot dozor.cli.Snapshot
 local function scan(snapshot, directory, on_event)
-  local watcher = uv.new_fs_event()
+  local watcher = luv.new_fs_event()
   snapshot.watchers[directory] = watcher
   local ok, why, code = watcher:start(directory, {}, function(_, name)
     if not name or is_skipped(name) then return end
@@ -51,9 +51,9 @@ local function scan(snapshot, directory, on_event)
       is_limit and "a limit in fs.inotify has been reached" or why
     )
   end
-  local entries = ok and uv.fs_scandir(directory)
+  local entries = ok and luv.fs_scandir(directory)
   if not entries then return end
-  for name in uv.fs_scandir_next, entries do
+  for name in luv.fs_scandir_next, entries do
     local path = directory .. "/" .. name
     if not is_skipped(name) and is_directory(path) then
       scan(snapshot, path, on_event)
@@ -75,7 +75,7 @@ end
 
 --- Calls `on_change(path)` after each burst of changes to the Lua files under `root`.
 local function watch_files(root, on_change)
-  local timer = uv.new_timer()
+  local timer = luv.new_timer()
   local current ---@type dozor.cli.Snapshot?
   local rescan
   local function on_event() timer:start(QUIET_MS, 0, rescan) end
@@ -103,7 +103,7 @@ local exit_code
 
 local function quit(code)
   exit_code = exit_code or code
-  uv.stop()
+  luv.stop()
 end
 
 --- Closes the host's `life` pipe, which makes the host stop gracefully, within its shutdown timeout. The pipe
@@ -126,8 +126,8 @@ end
 
 --- Starts the host in this process group, so that it can use the terminal.
 function start()
-  local life = uv.new_pipe(false)
-  local process, why = uv.spawn(program, { args = args, stdio = { 0, 1, 2, life } }, on_exit)
+  local life = luv.new_pipe(false)
+  local process, why = luv.spawn(program, { args = args, stdio = { 0, 1, 2, life } }, on_exit)
   after_exit = "wait"
   if process then
     host = { process = process, life = life }
@@ -151,17 +151,17 @@ end
 local function watch_signals()
   local first_ms
   local function on_signal()
-    first_ms = first_ms or uv.now()
+    first_ms = first_ms or luv.now()
     after_exit = "quit"
     if not host then return quit(0) end
-    if uv.now() - first_ms < TWIN_MS then return request_stop() end
+    if luv.now() - first_ms < TWIN_MS then return request_stop() end
     exit_code = INTERRUPTED
     host.process:kill "sigkill"
   end
   local ignored = ffi.cast("void (*)(int)", 1)
   local hangs_up = ffi.C.signal(SIGHUP, ignored) ~= ignored -- false under nohup
   for _, name in ipairs { "sigint", "sigterm", hangs_up and "sighup" or nil } do
-    uv.new_signal():start(name, on_signal)
+    luv.new_signal():start(name, on_signal)
   end
 end
 
@@ -170,14 +170,14 @@ end
 ---@param plan { directory: string, command: "run"|"up", args: string[] } what to watch, and what to run
 ---@return integer exit_code
 function M.main(plan)
-  program = assert(uv.exepath())
+  program = assert(luv.exepath())
   args = { plan.command, "--watcher-fd", "3", unpack(plan.args) }
   watch_signals()
   watch_files(plan.directory, restart)
   start()
-  uv.run()
+  luv.run()
   -- Closing the event loop restores the default actions, and a late signal would then replace the exit code.
-  for _, number in ipairs { SIGHUP, uv.constants.SIGINT, uv.constants.SIGTERM } do
+  for _, number in ipairs { SIGHUP, luv.constants.SIGINT, luv.constants.SIGTERM } do
     ffi.C.sighold(number)
   end
   return exit_code

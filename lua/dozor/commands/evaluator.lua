@@ -2,7 +2,7 @@
 --- runs it before it restarts a node, and a node runs it for a reload.
 
 local ffi = require "ffi"
-local uv = require "luv"
+local luv = require "luv"
 
 ffi.cdef 'int dozor_memfd_create(const char *, unsigned) __asm__("memfd_create");'
 
@@ -17,7 +17,7 @@ M.TIMEOUT_MS = 10000
 ---@return integer
 function M.anonymous_file(bytes)
   local fd = ffi.C.dozor_memfd_create("config", MFD_CLOEXEC)
-  if fd >= 0 and uv.fs_write(fd, bytes, 0) == #bytes then return fd end
+  if fd >= 0 and luv.fs_write(fd, bytes, 0) == #bytes then return fd end
   error("cannot create a temporary file for the config", 0)
 end
 
@@ -31,7 +31,7 @@ function M.spawn_options(path, exchange_fd, errors)
 
   -- A working directory does not follow a link to the next release, and the old release may be deleted.
   local folder = path:match "^(/.*)/"
-  local cwd = folder and uv.fs_realpath(folder) ~= folder and folder or nil
+  local cwd = folder and luv.fs_realpath(folder) ~= folder and folder or nil
   return { args = args, cwd = cwd, stdio = { nil, nil, errors, exchange_fd }, detached = true }
 end
 

@@ -5,7 +5,7 @@ local escape = require("dozor.runtime.path").escape
 local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local since = require "dozor.control.since"
 local text = require "dozor.control.text"
 local timeline = require "dozor.control.timeline"
@@ -152,7 +152,7 @@ end
 local function follow_one(client, node)
   local me, hub = process.self(), nodes.query_one("event_hub", nil, node)
   local watch = process.monitor(hub)
-  request.call(hub, request.SUBSCRIBE, {})
+  core_request.call(hub, core_request.SUBSCRIBE, {})
   if node ~= core.node() then -- node_up and node_down are not forwarded between nodes
     require("dozor.events").on_event(
       function(event) process.send(me, event) end,

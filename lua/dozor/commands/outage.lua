@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local find = require "dozor.inspect.find"
 local handover = require "dozor.planned.handover"
 local nodes = require "dozor.control.nodes"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local serve = require "dozor.control.serve"
 local supervisor = require "dozor.supervisor"
 local tasks = require "dozor.runtime.tasks"
@@ -67,7 +67,7 @@ function M.refuse_durable(stops, outages)
   tasks.each(members, function(member)
     local outage = outages[core.node_of(member.pid)]
     if refusal or not outage then return end
-    local ok, info = pcall(request.info, member.pid, INFO_MS) ---@type boolean, any
+    local ok, info = pcall(core_request.info, member.pid, INFO_MS) ---@type boolean, any
     if ok and info and info.is_durable then
       refusal = { "%s is durable, and cannot stop while %s", member.path, outage }
     elseif not ok and info.code == "timeout" then

@@ -10,7 +10,7 @@ local paths = require "dozor.runtime.path"
 local nodes = require "dozor.control.nodes"
 local outage = require "dozor.commands.outage"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local serve = require "dozor.control.serve"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local shared_view = require "dozor.inspect.shared_view"
@@ -72,7 +72,7 @@ M.why_no_node = why_no_node
 ---@param id string
 ---@param node? string by default the selector chooses
 function M.check_node(sup, id, node)
-  request.call(sup, request.RESTART_CHILD, { id = id, node = node, dry_run = true })
+  core_request.call(sup, core_request.RESTART_CHILD, { id = id, node = node, dry_run = true })
 end
 
 --- Returns the children that stop with the target, without its siblings.
@@ -200,7 +200,8 @@ local function restart_unit(client, target, purpose, node)
   local losses = target.child.pid and handover.walk { supervisor = target.sup, ids = { id } }
   local pid
   if purpose == "kill" then
-    local ok, result = pcall(request.call, target.sup, request.RESTART_CHILD, { id = id, purpose = purpose })
+    local ok, result =
+      pcall(core_request.call, target.sup, core_request.RESTART_CHILD, { id = id, purpose = purpose })
     if not ok and result.code ~= "child_not_found" then error(result, 0) end
     pid = ok and result or nil -- or else it was being moved or stopped
   else
@@ -336,11 +337,11 @@ local function start_listed(client, path)
   local above = paths.parent_of(path)
   local parent = above and find.maybe(above, client.options.node)
   local sup, id = parent and not parent.local_supervisors and parent.inner, paths.last(path)
-  if not (sup and request.call(sup, request.LISTED_SPEC, id)) then return false end
+  if not (sup and core_request.call(sup, core_request.LISTED_SPEC, id)) then return false end
 
   client.audit("start", path)
   local began = core.now()
-  local ok, reply = pcall(request.call, sup, request.START_CHILD, { ensure = id })
+  local ok, reply = pcall(core_request.call, sup, core_request.START_CHILD, { ensure = id })
   if not (ok or reply.pid) then error(reply, 0) end -- a supervisor that was starting has started it by now
   print_running(client, path, reply.pid or reply[1], began)
   return true

@@ -12,13 +12,13 @@ local root_label = require("dozor.runtime.path").root_label
 local serve = require "dozor.control.serve"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local shared_view = require "dozor.inspect.shared_view"
-local sql = require "dozor.inspect.sql"
+local inspect_sql = require "dozor.inspect.sql"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
 local workflow_view = require "dozor.inspect.workflow_view"
 local timeline = require "dozor.control.timeline"
-local timings = require "dozor.inspect.timings"
+local inspect_timings = require "dozor.inspect.timings"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -234,8 +234,8 @@ local function print_child(out, target, known)
   local policy = is_tree and "a shared tree, which fails over as a whole" or limit_of(known.stats)
   out("%s  %s%s%s%s; %s\n", target.path, status, text.place(child), more or "", restarts, policy)
   if target.activity then out("  %s\n", target.activity.text) end
-  if target.sql then sql.print(out, target.sql) end
-  timings.print_child(out, target.timings or {}, target.path)
+  if target.sql then inspect_sql.print(out, target.sql) end
+  inspect_timings.print_child(out, target.timings or {}, target.path)
   if target.explanation then out("  %s\n", target.explanation) end
   for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
     out("  %s\n", text.alarm(alarm))
@@ -306,20 +306,21 @@ local function print_supervisor(out, target)
     local verb = child.is_gone and "ended" or "restarted"
     out("  %s  %s %s: %s    dozor why %s\n", at, child.id, verb, reason, text.quoted(child.path))
   end
-  timings.print(out, target.timings or {})
-  if target.neighbour then timings.print_neighbour(out, target.neighbour) end
+  inspect_timings.print(out, target.timings or {})
+  if target.neighbour then inspect_timings.print_neighbour(out, target.neighbour) end
 end
 
 --- Adds the recent timings of a child's root supervisor, or of a root supervisor itself.
 local function add_timings(target, node)
   local root, is_root = root_label(target.path), not target.path:find "/"
   if (target.inner ~= nil) ~= is_root then return end
-  local all = timings.merge(nodes.concat_replies((nodes.query("timings", not is_root and root or nil, node))))
+  local all =
+    inspect_timings.merge(nodes.concat_replies((nodes.query("timings", not is_root and root or nil, node))))
   target.timings = require("dozor.json").list {}
   for _, timing in ipairs(all) do
     if timing.supervisor == root then table.insert(target.timings, timing) end
   end
-  target.neighbour = timings.find_neighbour(all, root)
+  target.neighbour = inspect_timings.find_neighbour(all, root)
 end
 
 --- Describes a process without a supervisor.
@@ -330,7 +331,7 @@ local function print_process(out, target)
   local form = "%s  %s on %s, %s waiting, no supervisor\n"
   out(form, target.path, info.status, text.short(info.node_id), text.plural(info.mailbox, "message"))
   if target.activity then out("  %s\n", target.activity.text) end
-  if target.sql then sql.print(out, target.sql) end
+  if target.sql then inspect_sql.print(out, target.sql) end
 end
 
 --- Describes a child or supervisor that no longer exists. Returns false if no node remembers it.

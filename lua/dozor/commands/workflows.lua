@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local actions = require "dozor.commands.workflows_actions"
-local check = require "dozor.commands.workflows_check"
+local workflows_check = require "dozor.commands.workflows_check"
 local json = require "dozor.json"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.control.nodes"
@@ -224,7 +224,7 @@ function M.workflows(client)
       serve.refuse("--%s is valid only with retry, cancel, pause, resume and abort", name)
     end
   end
-  if subcommand then return check.command(client) end
+  if subcommand then return workflows_check.command(client) end
   return overview(client)
 end
 

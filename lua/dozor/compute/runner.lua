@@ -4,7 +4,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local sources = require "dozor.runtime.release.sources"
 local spelling = require "dozor.runtime.spelling"
 
@@ -70,7 +70,7 @@ end
 --- Loading the module is a part of the computation, so that it leaves no process on the compute thread
 --- either.
 local function run_computation(computation)
-  local is_set_up, raised = xpcall(settings.catch_up, with_traceback)
+  local is_set_up, raised = xpcall(runtime_settings.catch_up, with_traceback)
   if not is_set_up then return outcome_of(false, raised) end
 
   core.set_effect_hook(refuse_effect)

@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local frames = require "dozor.control.frames"
 local missed_saves = require "dozor.planned.missed_saves"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local format = require("dozor.control.text").format
 local json_line = require("dozor.control.text").json
 local mark_lines = require("dozor.control.text").lines
@@ -176,7 +176,7 @@ function M.audit(user, command, target, input)
   input = input and core.redact(input)
   if input and #input > INPUT_BYTES then input = input:sub(1, INPUT_BYTES) .. "..." end
   local event = { type = "operator", user = user, command = command, target = target, input = input }
-  request.call(core.events(), request.EVENT, event)
+  core_request.call(core.events(), core_request.EVENT, event)
 end
 
 --- Converts the result of pcall(M.run) to an exit code, and prints the error if there is one.

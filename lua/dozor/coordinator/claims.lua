@@ -5,7 +5,7 @@
 --- The operations on one record run one at a time, because a claim replaces the token that the others need.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local lifecycle = require "dozor.coordinator.lifecycle"
 local peers = require "dozor.coordinator.peers"
 local tasks = require "dozor.runtime.tasks"
@@ -154,14 +154,14 @@ local function while_writing(claim, operation, fn, ...)
 end
 
 local function write(claim, operation, ...)
-  return (while_writing(claim, operation, client.call, operation, claim.key, claim.lease, ...))
+  return (while_writing(claim, operation, store.call, operation, claim.key, claim.lease, ...))
 end
 
 --- Makes one claim, and returns the record or false.
 local function try_claim(claim, seen_token, was_released)
   local read_at, is_blind = core.wall_ms(), seen_token == "blind"
   local record =
-    client.call("claim", claim.key, claim.lease, is_blind and latest_token or seen_token, is_blind)
+    store.call("claim", claim.key, claim.lease, is_blind and latest_token or seen_token, is_blind)
   if not record then return false end
   latest_token = math.max(latest_token, record.token)
   record.read_at = read_at
@@ -178,7 +178,7 @@ local function compare_and_set(claim, seen_token, was_released)
       local record = try_claim(claim, seen_token, was_released)
       if record then return record end
     end
-    local seen = client.call("look_up", claim.key)
+    local seen = store.call("look_up", claim.key)
     if seen.lease ~= claim.lease and (seen.lease or is_blind) then return nil, seen end
     seen_token = seen.token
     was_released = is_blind or not seen.last_lease

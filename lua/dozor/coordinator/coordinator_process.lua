@@ -59,7 +59,7 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local cluster = require "dozor.cluster"
 local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
@@ -74,7 +74,7 @@ local lease_driver = require "dozor.coordinator.lease_driver"
 local log = require "dozor.log"
 local losses = require "dozor.coordinator.losses"
 local mover = require "dozor.coordinator.mover"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
@@ -172,7 +172,7 @@ end
 --- See router.lua for the reply.
 function waiting.route(route)
   local address, router = route[1], route[2]
-  local name, id, nested_ids = path.parse_any_address(address) ---@type any, any, any validated by the router
+  local name, id, nested_ids = paths.parse_any_address(address) ---@type any, any, any validated by the router
   await_greeting()
 
   local asked = { name = name, id = id, origin = me.node, only_for_work = route[3], needs_process = true }
@@ -260,7 +260,7 @@ waiting.await_lost_leases = lease_driver.await_lost_leases
 --- A child of another node's shared tree calls this before it starts, if this node has no lease yet.
 function waiting.hold_lease()
   await_greeting()
-  if client.shared() then process_claims.await_lease() end
+  if store.shared() then process_claims.await_lease() end
 end
 
 -- -------------------------------------------------------------------------------------------- activations --
@@ -301,7 +301,7 @@ end
 
 --- Returns a record's value without claiming the record.
 function waiting.peek(key)
-  local record = client.try("read", key)
+  local record = store.try("read", key)
   return record and record.value
 end
 

@@ -3,13 +3,13 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local directory = require "dozor.coordinator.directory"
 local log = require "dozor.log"
 local outbox = require "dozor.durable.outbox"
 local parking = require "dozor.durable.parking"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local process_claims = require "dozor.coordinator.process_claims"
 local spelling = require "dozor.runtime.spelling"
@@ -41,7 +41,7 @@ local function edit_record(key, record, edit)
     save.parked = change.parked
     save.discards = change.discards
     save.retries_now = change.retries_now
-    if not client.run(save) then fail_busy(key, "has been started meanwhile") end
+    if not store.run(save) then fail_busy(key, "has been started meanwhile") end
     if not has_more then break end
   end
   return true
@@ -82,7 +82,7 @@ end
 ---@param args { key: string, edit: dozor.durable.Edit }
 ---@return boolean has_changed
 function M.edit(args)
-  local lease = client.call("look_up", args.key).lease
+  local lease = store.call("look_up", args.key).lease
   if not lease or lease == peers.me.lease then return M.edit_here(args) end
   local holder = peers.holder_of(lease)
   local has_changed = holder and peers.call(holder, "edit_messages_here", args)
@@ -100,7 +100,7 @@ local has_warned = {} -- by hint, because there are only as many hints as superv
 --- and postpones nothing.
 local function without_supervisor(key)
   if coordinator.call "is_starting_shared" then return nil end
-  local name = path.split(key)[1]
+  local name = paths.split(key)[1]
   local is_valid, pid = pcall(core.whereis_dest, name) -- another program may have enqueued for any name
   if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outbox.UNFIT) end
   local hint = spelling.hint(name, util.sorted_keys(peers.kinds))

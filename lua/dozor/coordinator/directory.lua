@@ -19,14 +19,14 @@
 --- supervisor for them. If an address has further ids, `locate_nested` then asks each nested supervisor.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
 local failures = require "dozor.coordinator.failures"
 local first_placement = require "dozor.coordinator.first_placement"
 local losses = require "dozor.coordinator.losses"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local requests = require "dozor.coordinator.requests"
@@ -271,7 +271,7 @@ end
 
 --- Every claim changes the token, so the same token means that no node has claimed the record meanwhile.
 local function place_if_still_free(key, request)
-  if client.call("look_up", key).token ~= request.progress.token then return { kind = "retry_now" } end
+  if store.call("look_up", key).token ~= request.progress.token then return { kind = "retry_now" } end
   return place(request)
 end
 
@@ -355,7 +355,7 @@ end
 --- Gives the request the spec that `start_child` has saved in the record, unless the request has a spec.
 local function load_saved_spec(request)
   if not requests.with_of(request) then
-    local record = client.call("read", units.key(request.name, request.id))
+    local record = store.call("read", units.key(request.name, request.id))
     local args = record and record.args
     if args and not shared_specs.is_mark(args) then request.progress.saved_spec = core.unpack(args) end
   end
@@ -379,7 +379,7 @@ local function overrides_stop(request)
 
   -- A child that an update has removed is marked as stopped too, but returns with a spec that has it.
   if not (request.revives or requests.with_of(request)) then return false end
-  local record = client.call("read", units.key(request.name, request.id))
+  local record = store.call("read", units.key(request.name, request.id))
   return record and shared_specs.is_removed(record.args)
 end
 
@@ -457,7 +457,7 @@ local function locate_unit(operation, request)
     seen = outcome.seen
   end
 
-  seen = seen or client.call("look_up", units.key(request.name, request.id))
+  seen = seen or store.call("look_up", units.key(request.name, request.id))
   if could_claim_blindly then expects_released = not seen.last_lease and seen.desired_state ~= "stopped" end
 
   if seen.lease then return run_on_holder(seen.lease, operation, request) end
@@ -578,7 +578,7 @@ end
 local function fail_nested(request, depth, code, text)
   local ids, child_path = request.nested_ids, units.key(request.name, request.id)
   for i = 1, depth do
-    child_path = path.join(child_path, ids[i])
+    child_path = paths.join(child_path, ids[i])
   end
   local message, parent = child_path .. " " .. text, ids[depth - 1] or request.id
   error({ code = code, message = message, supervisor_id = parent, child_id = ids[depth] }, 0)
@@ -676,7 +676,7 @@ end
 
 --- Explains why no node has replied about a unit. Waits briefly for the store's service.
 local function describe_silence(request)
-  local store_error = client.current_error()
+  local store_error = store.current_error()
   if store_error then return "cannot be reached, because the store is unavailable: " .. store_error end
   if peers.nodes_with(request.name, peers.can_serve)[1] then
     return "is owned by a node that is not connected"

@@ -7,12 +7,12 @@
 --- progress is the reply of a request id, on a blank record whose claim lets one node work at a time.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local lease_driver = require "dozor.coordinator.lease_driver"
 local log = require "dozor.log"
-local operations = require "dozor.store.common.operations"
-local path = require "dozor.runtime.path"
+local store_operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local process_claims = require "dozor.coordinator.process_claims"
@@ -89,7 +89,7 @@ end
 
 --- Handles the records that follow a key. Returns the last one, the same key to try again, or nil at the end.
 local function handle_page(registration, keep_ms, after)
-  local rows = client.scan("list", after, path.escape(registration.name) .. "0") -- "0" follows "/"
+  local rows = store.scan("list", after, paths.escape(registration.name) .. "0") -- "0" follows "/"
   local left = #rows
   tasks.each(rows, function(row)
     if not is_running(registration) then return end
@@ -103,11 +103,11 @@ local function handle_page(registration, keep_ms, after)
 end
 
 --- Returns the key of the record with the progress. No supervisor's name begins with "<".
-local function key_of(name) return "<keep_ms>" .. path.escape(name) end
+local function key_of(name) return "<keep_ms>" .. paths.escape(name) end
 
 ---@return dozor.coordinator.ExpiryProgress
 local function read_progress(name)
-  local saved = client.call("find_request", key_of(name), "progress")
+  local saved = store.call("find_request", key_of(name), "progress")
   return saved and core.unpack(saved) or { keep_ms = huge }
 end
 
@@ -118,15 +118,15 @@ local function advance(registration, record)
   if not is_running(registration) then return end
   if keep_ms < math.max(progress.keep_ms, used_ms) then
     log.debug("keep_ms is being applied to the finished workflows", { supervisor = name, keep_ms = keep_ms })
-    progress.after = path.escape(name) .. "/"
+    progress.after = paths.escape(name) .. "/"
   end
   progress.keep_ms = keep_ms
   progress.after = keep_ms < huge and progress.after and handle_page(registration, keep_ms, progress.after)
     or nil
   local save = { "save", key = key_of(name), lease = record.lease, token = record.token, at = core.wall_ms() }
   save.version = record.version + 1
-  save.requests = { "progress", core.pack(progress), operations.FOREVER_MS }
-  if client.run(save) and longest_used[name] == used_ms then longest_used[name] = nil end
+  save.requests = { "progress", core.pack(progress), store_operations.FOREVER_MS }
+  if store.run(save) and longest_used[name] == used_ms then longest_used[name] = nil end
 end
 
 local function is_applied(name, progress)

@@ -4,7 +4,7 @@
 --- A start may succeed later on another node, so `report` checks each entry against the store.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local root_of = require("dozor.runtime.path").root_of
@@ -115,7 +115,7 @@ end
 --- that has been claimed again has either started, or has a newer entry on some node. One without a record
 --- may be a client's mistake, so its failure expires unless the start will be tried again.
 local function is_over(entry, is_running, will_retry)
-  local seen = client.try("look_up", entry.path)
+  local seen = store.try("look_up", entry.path)
   if not seen then return false end
   if seen.desired_state == "stopped" then return true end
   if seen.lease and is_running(entry.path) then return true end

@@ -3,10 +3,10 @@
 --- special record. No index is ever dropped here, because a node with other code may be using it.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local log = require "dozor.log"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local process_claims = require "dozor.coordinator.process_claims"
 local tasks = require "dozor.runtime.tasks"
@@ -20,7 +20,7 @@ local BUSY_MS, LONGEST_PAUSE_MS = 1000, 600000
 --- Returns the distinct indexes that the registration's behaviours declare.
 ---@return dozor.store.Index[]
 local function indexes_of(registration)
-  local by_name, supervisor = {}, path.escape(registration.name)
+  local by_name, supervisor = {}, paths.escape(registration.name)
   local function add(child)
     for _, names in ipairs(child and child.indexes or {}) do
       local index = { supervisor = supervisor, fields = {}, text = table.concat(names, ", ") }
@@ -38,13 +38,9 @@ local function indexes_of(registration)
   return util.sorted_values(by_name, "text")
 end
 
---- Returns the results of `client.build_index`, or false if another node is building an index.
+--- Returns the results of `store.build_index`, or false if another node is building an index.
 local function attempt(index)
-  local ok, results = pcall(
-    process_claims.edit,
-    LOCK_KEY,
-    function() return { client.build_index(index) } end
-  )
+  local ok, results = pcall(process_claims.edit, LOCK_KEY, function() return { store.build_index(index) } end)
   if not ok then return false end
   return results[1], results[2]
 end

@@ -21,15 +21,15 @@
 --- needs no renewals and never expires.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local clock = require "dozor.store.clock"
 local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
-local lease = require "dozor.coordinator.lease"
+local lease_rules = require "dozor.coordinator.lease"
 local log = require "dozor.log"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local peers = require "dozor.coordinator.peers"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
@@ -51,11 +51,11 @@ local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
 --- No event reports that a node has become suspect, so a node whose lease has lapsed checks its connections
 --- periodically, until the time at which its peers may revoke the lease.
 local ISOLATION_CHECK_MS = 100
-local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
+local ISOLATION_CHECKS = (lease_rules.EXPIRE_MS - lease_rules.VALID_MS) / ISOLATION_CHECK_MS
 
 --- Renewals go on for this long without the coordinator (store/auxiliary_agent.lua). The lease then lapses
 --- before any node that is still connected would end it, so a coordinator that is stuck keeps no children.
-local STAND_IN_MS, STAND_IN_AFTER_MS = 5000, lease.RENEW_MS + 100
+local STAND_IN_MS, STAND_IN_AFTER_MS = 5000, lease_rules.RENEW_MS + 100
 
 local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
 local UNCONNECTED_HOLDER = "not connected to %s, which holds a lease in the same store"
@@ -75,7 +75,7 @@ local me = peers.me
 
 ---@type dozor.coordinator.LeasePhase
 local phase = "unused"
-local state = lease.new()
+local state = lease_rules.new()
 
 local due = {} -- a condition that makes the driver act now
 local renewed = {} -- a condition that is signalled when the store has replied to a renewal
@@ -110,7 +110,7 @@ M.hooks = {}
 function M.is_exclusive() return phase == "exclusive" end
 
 --- Whether the holder is known to use a copy of this node's store, such as a logical replica.
-local function is_on_copy(holder) return lease.identities_differ(holder, me.holder) end
+local function is_on_copy(holder) return lease_rules.identities_differ(holder, me.holder) end
 
 --- Returns the connected peer that is this holder. A holder on a copy of the store does not count, because a
 --- connection to it says nothing about this store.
@@ -123,11 +123,11 @@ end
 local function is_connected(holder) return connected_peer(holder) ~= nil end
 
 --- Whether this node is connected to every other node that holds a lease.
-local function sees_all_holders() return #lease.unreachable(state, is_connected) == 0 end
+local function sees_all_holders() return #lease_rules.unreachable(state, is_connected) == 0 end
 
 --- Whether the peer has a store with the same id, which is not yet known to be the same store.
 local function needs_verification(peer)
-  return peer.store == me.store and peer.holder and not lease.is_verified(state, peer.holder)
+  return peer.store == me.store and peer.holder and not lease_rules.is_verified(state, peer.holder)
 end
 
 local function has_unverified_peer()
@@ -140,7 +140,7 @@ end
 --- Passes the lease's validity to the core, which pauses the activations after that time, and to the other
 --- nodes.
 local function publish()
-  lease.check(state)
+  lease_rules.check(state)
   local is_ready = M.is_exclusive() or state.valid_until > core.boot_ms()
   core.set_lease(M.is_exclusive() and "infinity" or state.valid_until)
   if is_ready then last_valid_at = core.wall_ms() end
@@ -158,7 +158,7 @@ local function give_up(reason)
   log.warn(message, { cause = reason })
 
   core.fence()
-  lease.dropped(state)
+  lease_rules.dropped(state)
   M.hooks.fence()
   publish()
   tasks.wake(due)
@@ -171,7 +171,7 @@ end
 
 local function report_ended(row)
   if row.holder == me.holder then return end
-  M.hooks.ended(row.id, lease.node_of(row.holder))
+  M.hooks.ended(row.id, lease_rules.node_of(row.holder))
   peers.notify()
 end
 
@@ -193,12 +193,12 @@ local function broadcast_end(id) peers.broadcast("lease_ended", { id = id }) end
 
 --- Ends a lease, unless it has been renewed since `row` was read, and reports that to all nodes.
 local function expire(row)
-  if not client.lease("expire", row.id, row.renewals) then return end
+  if not store.lease("expire", row.id, row.renewals) then return end
 
   if row.holder ~= me.holder then
-    log.warn("a node's lease has expired", { peer_node = lease.node_of(row.holder) })
+    log.warn("a node's lease has expired", { peer_node = lease_rules.node_of(row.holder) })
   end
-  lease.forget(state, row.id)
+  lease_rules.forget(state, row.id)
   report_ended(row)
   broadcast_end(row.id)
 end
@@ -209,7 +209,7 @@ end
 --- another store.
 local function stores_differ(a, b)
   if not a.store or not b.store then return false end
-  return a.store ~= b.store or lease.identities_differ(a.holder, b.holder)
+  return a.store ~= b.store or lease_rules.identities_differ(a.holder, b.holder)
 end
 
 local function is_connected_holder(profile)
@@ -236,7 +236,7 @@ local function takes_precedence(peer)
   if count ~= own_count then return count > own_count end
   if since ~= own_since then return since < own_since end
   if peer.store ~= me.store then return peer.store < me.store end
-  return lease.identity_of(peer.holder) < identity
+  return lease_rules.identity_of(peer.holder) < identity
 end
 
 --- Returns why this node must not hold a lease, if the cluster uses another store. The conflict remains after
@@ -262,14 +262,14 @@ end
 --- writes. A node that learns of a later timeline, from one of its own connections or from a peer that it has
 --- once verified, must stop using the old primary.
 local function follow_timeline()
-  local latest = math.max(client.timeline(), me.timeline or 0)
+  local latest = math.max(store.timeline(), me.timeline or 0)
   for _, peer in pairs(peers.others) do
-    if peer.timeline and lease.was_verified(state, peer.holder) then
+    if peer.timeline and lease_rules.was_verified(state, peer.holder) then
       latest = math.max(latest, peer.timeline)
     end
   end
 
-  client.require_timeline(latest)
+  store.require_timeline(latest)
   if state.id and me.timeline and me.timeline < latest then
     give_up(("the database has failed over from timeline %d to %d"):format(me.timeline, latest))
   end
@@ -290,10 +290,10 @@ end
 --- Looks for a later timeline on the servers of this node's own URL. A peer that has started on a promoted
 --- standby cannot report it, because that peer looks like one on a copy of the store.
 local function probe_servers()
-  local found = client.probe_servers()
+  local found = store.probe_servers()
   note_login(found.login_error)
   if me.timeline and found.timeline > me.timeline then
-    client.require_timeline(found.timeline)
+    store.require_timeline(found.timeline)
     follow_timeline()
   end
 end
@@ -303,7 +303,7 @@ end
 local function has_turn(round)
   local nodes = { core.node() }
   for _, peer in pairs(peers.others) do
-    local is_on_store = peer.holder and lease.is_verified(state, peer.holder)
+    local is_on_store = peer.holder and lease_rules.is_verified(state, peer.holder)
     if is_on_store and peer.is_ready and peers.is_connected(peer) then table.insert(nodes, peer.node) end
   end
 
@@ -353,7 +353,7 @@ function M.on_store_unavailable()
   peers.announce()
 
   tasks.start(function()
-    pcall(client.await_available)
+    pcall(store.await_available)
     outage = nil
     me.has_store_outage = nil
     peers.announce()
@@ -377,8 +377,8 @@ local function is_isolated()
   if next(missing) then return true end
 
   -- A node that leaves during an outage cannot delete its lease, but will never use it again.
-  local function is_accounted_for(holder) return is_connected(holder) or has_left[lease.node_of(holder)] end
-  return #lease.unreachable(state, is_accounted_for) > 0
+  local function is_accounted_for(holder) return is_connected(holder) or has_left[lease_rules.node_of(holder)] end
+  return #lease_rules.unreachable(state, is_accounted_for) > 0
 end
 
 --- Logs that the lease has lapsed, or that it has been renewed since. `give_up` logs the loss of a lease.
@@ -435,7 +435,11 @@ end
 local function dial(holder)
   local id, incarnation = holder:match "^(%S+) (%d+)"
   if id and tonumber(incarnation) > 0 then
-    request.call(core.system(), request.CLUSTER_DIAL, { id = id, incarnation = tonumber(incarnation) })
+    core_request.call(
+      core.system(),
+      core_request.CLUSTER_DIAL,
+      { id = id, incarnation = tonumber(incarnation) }
+    )
   end
 end
 
@@ -466,7 +470,7 @@ local function find_obstacle(unreachable)
   for _, row in ipairs(unreachable) do
     if row.holder ~= me.holder and state.others[row.id] then -- it may have expired since it was read
       local text = is_on_copy(row.holder) and COPIED_LEASE or UNCONNECTED_HOLDER
-      return text:format(lease.node_of(row.holder))
+      return text:format(lease_rules.node_of(row.holder))
     end
   end
   local silent_node = greet_holders()
@@ -474,9 +478,9 @@ local function find_obstacle(unreachable)
 
   -- A holder that is renewing will soon be verified. Waiting for that gives the first placement all nodes.
   for _, row in ipairs(util.sorted_values(state.others, "id")) do
-    local may_be_renewing = row.holder ~= me.holder and row.still_ms < lease.FRESH_MS
-    if may_be_renewing and not lease.is_verified(state, row.holder) then
-      return ("the lease of %s has not advanced yet"):format(lease.node_of(row.holder))
+    local may_be_renewing = row.holder ~= me.holder and row.still_ms < lease_rules.FRESH_MS
+    if may_be_renewing and not lease_rules.is_verified(state, row.holder) then
+      return ("the lease of %s has not advanced yet"):format(lease_rules.node_of(row.holder))
     end
   end
 end
@@ -487,23 +491,23 @@ local function try_to_acquire(unreachable)
   if text then return note_obstacle(text) end
 
   local id = core.random_id()
-  if not client.lease("enter", id, me.holder, false) then return end
+  if not store.lease("enter", id, me.holder, false) then return end
 
   if obstacle and obstacle.is_logged then log.info "this node has acquired a lease" end
   obstacle = nil
-  lease.entered(state, id)
+  lease_rules.entered(state, id)
   return true
 end
 
 --- Creates this node's holder, and replaces it if the node id has changed, as when the host joins a cluster.
 local function refresh_holder()
   local node = core.node()
-  if me.holder and lease.node_of(me.holder) == node then return end
+  if me.holder and lease_rules.node_of(me.holder) == node then return end
   if me.holder and state.id then give_up "the node id has changed" end
 
   former_holder = me.holder
   local incarnation = (cluster.node(node) or {}).incarnation or 0
-  me.holder = lease.new_holder(node, incarnation, core.random_id(), identity)
+  me.holder = lease_rules.new_holder(node, incarnation, core.random_id(), identity)
   peers.announce()
 end
 
@@ -514,10 +518,10 @@ local function send_renewal(sent)
   local terms = {
     generation = core.lease_generation(),
     after_ms = STAND_IN_AFTER_MS,
-    valid_ms = lease.VALID_MS,
+    valid_ms = lease_rules.VALID_MS,
     ends_at = sent.at + STAND_IN_MS,
   }
-  local reply, cause = client.lease("renew", sent.id, sent.holder, sent.unreachable, terms)
+  local reply, cause = store.lease("renew", sent.id, sent.holder, sent.unreachable, terms)
   if reply and reply.wall_ms then clock.follow(reply.wall_ms, sent.at) end
 
   if not reply or not reply.timeline then return reply, cause end -- only PostgreSQL has timelines
@@ -528,7 +532,9 @@ local function send_renewal(sent)
 
   -- A renewal on the old primary is worthless, so it counts as failed.
   local latest = follow_timeline()
-  if reply.timeline < latest then return nil, operations.describe_old_timeline(reply.timeline, latest) end
+  if reply.timeline < latest then
+    return nil, store_operations.describe_old_timeline(reply.timeline, latest)
+  end
   return reply
 end
 
@@ -578,7 +584,7 @@ local function apply(decision)
     local has_just_renewed = row.still_ms == 0
     if was_given_up_here then
       expire(row)
-    elseif has_just_renewed and lease.is_verified(state, row.holder) then
+    elseif has_just_renewed and lease_rules.is_verified(state, row.holder) then
       dial(row.holder) -- it is alive and uses this store, so it should be connected
     end
   end
@@ -598,22 +604,22 @@ local function renew()
   follow_timeline()
 
   must_read = false -- a report that arrives from now on needs another read
-  local unreachable = lease.unreachable(state, is_connected)
+  local unreachable = lease_rules.unreachable(state, is_connected)
   local sent = { id = state.id or false, holder = me.holder, unreachable = unreachable, at = core.boot_ms() }
   local reply, cause = send_renewal(sent)
   renewal_failure = cause
   if not reply then
-    lease.failed(state)
+    lease_rules.failed(state)
     -- The whole database is down, so this time does not count towards the tolerance of an outage.
     if outage then outage.since = core.now() end
     if not state.id then note_obstacle("the store is unavailable: " .. cause) end
     return publish()
   end
 
-  local conflict = operations.version_conflict(reply.oldest_version)
+  local conflict = store_operations.version_conflict(reply.oldest_version)
   if conflict then return leave_store(conflict) end
 
-  local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
+  local decision = lease_rules.step(state, sent, reply, core.boot_ms(), is_connected)
   apply(decision)
 
   -- The reply has shown the leases of the nodes that were lost before the renewal was sent.
@@ -637,7 +643,7 @@ local function time_to_next_renewal_ms(began)
     return math.min(math.max(math.floor(watched_ms / 2), SHORTEST_WATCH_MS), LONGEST_WATCH_MS)
   end
 
-  local until_renewal_ms = began + lease.RENEW_MS - core.now()
+  local until_renewal_ms = began + lease_rules.RENEW_MS - core.now()
   local until_decision_ms = math.ceil(state.decide_at - core.boot_ms())
   return math.min(until_renewal_ms, until_decision_ms)
 end
@@ -645,12 +651,12 @@ end
 --- Prepares for the first renewal, and starts the tasks that watch the lease.
 local function begin_renewing()
   core.set_lease(0) -- an exclusive lease was valid for ever, and this one is not until it has been renewed
-  me.store, identity = client.store_id()
+  me.store, identity = store.store_id()
   me.store_since = core.wall_ms()
   watched_since = core.now()
 
   tasks.start_essential(watch_for_isolation)
-  if client.has_timelines() then tasks.start_essential(watch_timelines) end
+  if store.has_timelines() then tasks.start_essential(watch_timelines) end
 end
 
 --- Makes one renewal, and waits until the next one is due.
@@ -666,19 +672,19 @@ end
 local function hold_exclusive_lease()
   if not state.id then
     local id = core.random_id()
-    if not client.lease("enter", id, core.node(), true) then return tasks.wait(due, lease.RENEW_MS) end
-    lease.entered(state, id)
+    if not store.lease("enter", id, core.node(), true) then return tasks.wait(due, lease_rules.RENEW_MS) end
+    lease_rules.entered(state, id)
   end
 
   publish()
   tasks.wake(renewed)
-  if client.is_exclusive() then tasks.wait(due) end
+  if store.is_exclusive() then tasks.wait(due) end
 end
 
 --- Chooses between an exclusive and a renewed lease. The choice changes only in the simulator, where
 --- a shared store is exclusive while its node is alone.
 local function choose_phase()
-  local is_alone = client.is_exclusive() and not next(state.others)
+  local is_alone = store.is_exclusive() and not next(state.others)
   phase = is_alone and "exclusive" or "renewing"
 
   -- A node that does not read the cluster's leases cannot verify its peers, and so must trust them. That
@@ -705,9 +711,9 @@ local function run()
   -- The driver is retiring. It stops trusting the lease before it removes the lease from the store.
   local id = state.id
   if not id then return end
-  lease.dropped(state)
+  lease_rules.dropped(state)
   publish()
-  if client.lease("leave", id) then broadcast_end(id) end
+  if store.lease("leave", id) then broadcast_end(id) end
 end
 
 -- ----------------------------------------------------------------------------- for the rest of the folder --
@@ -733,7 +739,7 @@ function M.stop()
   phase = "retiring"
   tasks.wake(due)
   peers.notify()
-  tasks.wait(retired, lease.RENEW_MS)
+  tasks.wait(retired, lease_rules.RENEW_MS)
 end
 
 --- Waits until the store shows that every other node with a lease is connected. A node that was lost before
@@ -770,7 +776,7 @@ function M.exists(id) return state.others[id] ~= nil end
 ---@return boolean
 function M.has_lease(node)
   for _, row in pairs(state.others) do
-    if lease.node_of(row.holder) == node then return true end
+    if lease_rules.node_of(row.holder) == node then return true end
   end
   return false
 end
@@ -830,7 +836,7 @@ end
 --- Returns the state of the lease, for operators.
 ---@return dozor.coordinator.LeaseStatus
 function M.status()
-  local status = { state = validity(), id = me.lease, is_shared = client.shared() }
+  local status = { state = validity(), id = me.lease, is_shared = store.shared() }
   status.last_valid_at = last_valid_at
   status.login_failure = login_failure
   status.other_stores = nodes_on_other_stores()

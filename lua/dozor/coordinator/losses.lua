@@ -6,10 +6,10 @@
 --- that still name the lease, and then asks the other nodes which records they have found in the meantime.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
-local operations = require "dozor.store.common.operations"
-local path = require "dozor.runtime.path"
+local store_operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
@@ -58,28 +58,28 @@ function M.found(loss)
   return holder.found[loss.name] or {}
 end
 
-local function names_lease(key, lease) return client.call("look_up", key).last_lease == lease end
+local function names_lease(key, lease) return store.call("look_up", key).last_lease == lease end
 
 --- Returns the set of the ids whose records still name the lease. The store has no index for the records of
 --- on-demand children. The id of a tree is its name.
 local function read_abandoned(registration, lease)
-  local root, ids = path.escape(registration.name), {}
+  local root, ids = paths.escape(registration.name), {}
   if registration.kind == "tree" then return { [registration.name] = names_lease(root, lease) or nil } end
   for _, id in ipairs(registration.order) do
     if registration.children[id].is_temporary then
-      ids[id] = names_lease(path.join(root, id), lease) or nil
+      ids[id] = names_lease(paths.join(root, id), lease) or nil
     end
   end
   local prefix = root .. "/"
   local after = prefix
   repeat
-    local rows = client.scan("due_always_on", core.wall_ms(), lease, after)
+    local rows = store.scan("due_always_on", core.wall_ms(), lease, after)
     for _, row in ipairs(rows) do
       if row.at ~= lease or row.key:sub(1, #prefix) ~= prefix then return ids end
-      ids[path.last(row.key)] = true
+      ids[paths.last(row.key)] = true
       after = row.key
     end
-  until #rows < operations.PAGE
+  until #rows < store_operations.PAGE
   return ids
 end
 
@@ -98,7 +98,7 @@ local function emit(registration, loss)
   if not next(ids) and not may_have_others then return end
   core_request.call(core.events(), core_request.EVENT, {
     type = "node_failure_detected",
-    path = path.escape(loss.name),
+    path = paths.escape(loss.name),
     supervisor_id = loss.name,
     node_id = loss.node,
     affected_children = is_tree and registration.order or util.sorted_keys(ids),

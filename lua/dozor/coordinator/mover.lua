@@ -32,7 +32,7 @@ local handover = require "dozor.planned.handover"
 local lifecycle = require "dozor.coordinator.lifecycle"
 local log = require "dozor.log"
 local missed_saves = require "dozor.planned.missed_saves"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local requests = require "dozor.coordinator.requests"
 local tasks = require "dozor.runtime.tasks"
@@ -483,7 +483,7 @@ local function move_units(list, options)
   local function run(unit, done)
     local ok, move = pcall(move_unit, unit, options) ---@type boolean, any
     if ok and move then
-      move.path, move.supervisor, move.from = unit.key, path.escape(unit.registration.name), core.node()
+      move.path, move.supervisor, move.from = unit.key, paths.escape(unit.registration.name), core.node()
       table.insert(moves, move)
     end
 

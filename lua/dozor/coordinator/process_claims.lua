@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local eager_saves = require "dozor.coordinator.eager_saves"
 local lease_driver = require "dozor.coordinator.lease_driver"
@@ -36,7 +36,7 @@ end
 local function fail(code, message) error({ code = code, message = message }, 0) end
 
 local function retry_when_store_works()
-  client.await_available()
+  store.await_available()
   while not me.is_ready do
     tasks.wait(peers.changed)
   end
@@ -57,8 +57,8 @@ end
 --- Waits on a condition for a short time. Raises `store_unavailable` if the store is known not to work.
 local function wait_for_store(condition)
   if tasks.wait(condition, STORE_CHECK_MS) then return end
-  local err = client.current_error()
-  if err and err ~= client.OPENING then fail_unavailable(err) end
+  local err = store.current_error()
+  if err and err ~= store.OPENING then fail_unavailable(err) end
 end
 
 --- Waits until this node has a valid lease, and returns it. Raises `store_unavailable`.
@@ -86,7 +86,7 @@ end
 
 --- Claims the record. A child that has just moved here may have to wait for its former node.
 local function acquire(claim)
-  local seen, err = client.try("look_up", claim.key)
+  local seen, err = store.try("look_up", claim.key)
   if not seen then return fail_unavailable(assert(err).message) end
   local is_free = not seen.lease or seen.lease == claim.lease
   local record, owned = claims.acquire(claim, is_free and seen.token or nil, not seen.last_lease)
@@ -170,7 +170,7 @@ end
 function M.erase_below(path, lease)
   local keys, after = {}, path .. "/"
   repeat
-    local rows = client.scan("list", after, path .. "0") -- "0" is the character after "/"
+    local rows = store.scan("list", after, path .. "0") -- "0" is the character after "/"
     for _, row in ipairs(rows) do
       table.insert(keys, row.key)
       after = row.key

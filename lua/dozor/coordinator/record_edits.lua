@@ -3,11 +3,11 @@
 --- owns the record.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local peers = require "dozor.coordinator.peers"
 local process_claims = require "dozor.coordinator.process_claims"
-local receipts = require "dozor.durable.receipts"
+local record_receipts = require "dozor.durable.receipts"
 local scan = require "dozor.coordinator.scan"
 local tasks = require "dozor.runtime.tasks"
 
@@ -27,9 +27,9 @@ local function edit(key, fn)
       save.alarm_at = new.alarm_at
       save.failing_alarms = new.failing_alarms
       save.history = history
-      if record.receipts and not new.value then receipts.move_to_rows(save, record.receipts) end
+      if record.receipts and not new.value then record_receipts.move_to_rows(save, record.receipts) end
       save.at = core.wall_ms()
-      if not client.run(save) then fail("fenced", "this node has lost its lease; %s was not changed", key) end
+      if not store.run(save) then fail("fenced", "this node has lost its lease; %s was not changed", key) end
     end)
   end)
 end

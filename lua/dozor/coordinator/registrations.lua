@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local directory = require "dozor.coordinator.directory"
 local errors = require "dozor.runtime.errors"
 local expiry = require "dozor.coordinator.expiry"
@@ -164,7 +164,7 @@ local function watch_stops(registration)
     if registration.checked_lease == lease then
       tasks.wait(peers.changed)
     else
-      check_stop(registration, stops.read(registration, client.call))
+      check_stop(registration, stops.read(registration, store.call))
       registration.checked_lease = lease
       peers.notify()
     end
@@ -179,7 +179,7 @@ function M.is_registered(name)
   local registration = me.registrations[name]
   if not registration or not registration.last_stop then return registration ~= nil end
 
-  local stop = stops.read(registration, client.try)
+  local stop = stops.read(registration, store.try)
   if stop then
     check_stop(registration, stop)
   else -- the store is down, so this start counts from when `watch_stops` can read it

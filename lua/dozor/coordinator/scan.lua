@@ -11,14 +11,14 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local delivery = require "dozor.coordinator.delivery"
 local directory = require "dozor.coordinator.directory"
 local errors = require "dozor.runtime.errors"
 local failures = require "dozor.coordinator.failures"
 local lease_driver = require "dozor.coordinator.lease_driver"
-local operations = require "dozor.store.common.operations"
-local path = require "dozor.runtime.path"
+local store_operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local requests = require "dozor.coordinator.requests"
@@ -102,11 +102,11 @@ local function is_ready(profile) return profile.is_ready and not profile.is_clos
 ---@return string|false? id
 local function unit_of(key)
   local slash = key:find("/", 1, true)
-  local name = path.unescape(slash and key:sub(1, slash - 1) or key)
+  local name = paths.unescape(slash and key:sub(1, slash - 1) or key)
   local kind = peers.kinds[name]
   if kind == "tree" and not slash then return name, false end
   local is_child = slash and not key:find("/", slash + 1, true)
-  if kind == "units" and is_child then return name, path.unescape(key:sub(slash + 1)) end
+  if kind == "units" and is_child then return name, paths.unescape(key:sub(slash + 1)) end
 end
 
 ---@return dozor.coordinator.Request
@@ -249,7 +249,7 @@ local function each_page(source, last, visit)
     local rows, took_ms = scan_outage.read { source.operation, now_ms, last.at, last.key }
     source.cost_ms = took_ms
     last = rows[#rows]
-  until visit(rows) or #rows < operations.PAGE
+  until visit(rows) or #rows < store_operations.PAGE
 end
 
 --- Returns the nodes whose profiles lack the field, or all of them if there are none.
@@ -397,7 +397,7 @@ function M.failing() return failures.report(is_running, backoffs) end
 local function purge_all(operation)
   local from = 0
   while from and is_ready(me) do
-    from = client.scan(operation, core.wall_ms(), from)
+    from = store.scan(operation, core.wall_ms(), from)
   end
 end
 
@@ -406,7 +406,7 @@ local function purge_histories() purge_all "purge_histories" end
 local function purge_store()
   purge_all "purge_requests"
   repeat
-  until not is_ready(me) or not client.scan("purge_records", core.wall_ms())
+  until not is_ready(me) or not store.scan("purge_records", core.wall_ms())
   purge_all "purge_rows"
 end
 
@@ -428,7 +428,7 @@ local function has_work_soon()
   for i, source in ipairs(SOURCES) do
     list[i] = { source.operation, core.wall_ms() + HORIZON_MS, -1, "" }
   end
-  local results = client.call_all(list)
+  local results = store.call_all(list)
   for i = 1, #list do
     if not results[i] or results[i][1] then return true end
   end
@@ -513,9 +513,9 @@ function M.missing()
     end
   end)
   tasks.each(util.sorted_keys(M.unstarted), function(key)
-    local seen = client.call("look_up", key)
+    local seen = store.call("look_up", key)
     if not seen.lease and not seen.desired_state then add(key) end
-  end, operations.PAGE)
+  end, store_operations.PAGE)
   return missing
 end
 

@@ -2,7 +2,7 @@
 --- node is then not ready, and the other nodes take its share of the work (scan.lua).
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local log = require "dozor.log"
 local peers = require "dozor.coordinator.peers"
 
@@ -28,13 +28,13 @@ local function end_outage(read)
   peers.announce()
 end
 
---- Reads one page of a source's work, and waits until that succeeds. See `client.scan`.
+--- Reads one page of a source's work, and waits until that succeeds. See `store.scan`.
 ---@param operation any[]
 ---@return table[] rows
 ---@return number? took_ms
 function M.read(operation)
   local began = core.now()
-  local rows, took_ms = client.scan_and_report(operation, function(cause)
+  local rows, took_ms = store.scan_and_report(operation, function(cause)
     if core.now() - began >= TOLERANCE_MS then begin_outage(operation, cause) end
   end)
   if failing[operation] then end_outage(operation) end

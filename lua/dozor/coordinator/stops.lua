@@ -6,9 +6,9 @@
 --- record, which no listing shows.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
-local operations = require "dozor.store.common.operations"
-local path = require "dozor.runtime.path"
+local store = require "dozor.store.client"
+local store_operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
 
 local M = {}
 
@@ -19,7 +19,7 @@ local NO_LEASE = 0
 ---@field name string the supervisor
 ---@field token number infinite for a stop that is not saved
 
-local function key_of(name) return "<stop>" .. path.escape(name) end -- no supervisor's name begins with "<"
+local function key_of(name) return "<stop>" .. paths.escape(name) end -- no supervisor's name begins with "<"
 
 --- Returns a stop that applies to any registration, but only on the nodes that it reaches.
 ---@param name string
@@ -33,21 +33,21 @@ function M.save(registration)
   if not registration.has_shared_store then return M.unsaved(registration.name) end
   local key = key_of(registration.name)
   while true do -- another node may be saving a stop as well
-    local record = client.call("claim", key, NO_LEASE, client.call("look_up", key).token, false)
+    local record = store.call("claim", key, NO_LEASE, store.call("look_up", key).token, false)
     if record then
       local token = math.max(record.token, (registration.last_stop or 0) + 1) -- a restore may lower tokens
       local save = { "save", key = key, lease = NO_LEASE, token = record.token, at = core.wall_ms() }
       save.version = record.version + 1
-      save.requests = { "token", core.pack(token), operations.FOREVER_MS }
-      if client.run(save) then return { name = registration.name, token = token } end
+      save.requests = { "token", core.pack(token), store_operations.FOREVER_MS }
+      if store.run(save) then return { name = registration.name, token = token } end
     end
   end
 end
 
 --- Returns the last saved stop, whose token is 0 if there is none. Waits for the store.
 ---@param registration dozor.coordinator.Registration
----@param run function `client.call` or `client.try`
----@return dozor.coordinator.Stop? stop nil if `client.try` has failed
+---@param run function `store.call` or `store.try`
+---@return dozor.coordinator.Stop? stop nil if `store.try` has failed
 function M.read(registration, run)
   if not registration.has_shared_store then return { name = registration.name, token = 0 } end
   local saved, err = run("find_request", key_of(registration.name), "token")

@@ -22,14 +22,14 @@ local core = require "dozor.core"
 local admission = require "dozor.coordinator.admission"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.coordinator.claims"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local eager_saves = require "dozor.coordinator.eager_saves"
 local errors = require "dozor.runtime.errors"
 local eviction = require "dozor.coordinator.eviction"
 local lease_driver = require "dozor.coordinator.lease_driver"
 local lifecycle = require "dozor.coordinator.lifecycle"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
@@ -77,8 +77,8 @@ local me = peers.me
 ---@param id string|false
 ---@return string
 function M.key(name, id)
-  if not id then return path.escape(name) end
-  return path.join(path.escape(name), id)
+  if not id then return paths.escape(name) end
+  return paths.join(paths.escape(name), id)
 end
 
 ---@return dozor.coordinator.Unit?
@@ -510,7 +510,7 @@ end
 --- Returns the outcome for a tree whose name is taken, although a tree takes its name over from any older
 --- copy. Raises the error if an unrelated process has the name and is still running.
 local function outcome_of_taken_name(unit, err)
-  local has_lost_record = client.call("look_up", unit.key).token ~= unit.token
+  local has_lost_record = store.call("look_up", unit.key).token ~= unit.token
   if has_lost_record then return { kind = "retry_now" } end -- a newer copy has the name
 
   -- The names of a node that is not connected are released when the node is declared down.

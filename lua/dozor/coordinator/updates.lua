@@ -6,7 +6,7 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local directory = require "dozor.coordinator.directory"
 local errors = require "dozor.runtime.errors"
@@ -114,7 +114,7 @@ function M.failed_starts(args)
       local info = registration.children[id] or { is_supervisor = not id }
       if info.is_supervisor or args.behaviors[info.behavior] then
         local key, unit = units.key(registration.name, id), units.find { name = registration.name, id = id }
-        if unit and args.waits and not client.current_error() then await_start(unit, true) end
+        if unit and args.waits and not store.current_error() then await_start(unit, true) end
 
         local cause = (scan.failure(key) or {}).cause
         failed[key] = code_of(cause) == "child_start_failed" and cause or nil
@@ -161,7 +161,7 @@ function M.check_added(args)
   table.sort(result.unstarted)
 
   tasks.each(args.ids, function(id)
-    local record = client.try("read", units.key(args.name, id))
+    local record = store.try("read", units.key(args.name, id))
     if record and record.args and not shared_specs.is_mark(record.args) then result.taken = id end
   end, AT_ONCE)
   return result
@@ -351,7 +351,7 @@ local function remove(run, id)
   local request = requests.new { name = run.share.registration.name, id = id, change = "remove" }
   local key = units.key(request.name, id)
   repeat
-    local seen = not units.find(request) and (client.try("look_up", key) or { token = 0 })
+    local seen = not units.find(request) and (store.try("look_up", key) or { token = 0 })
     local is_not_ours = seen and (seen.token == 0 or seen.lease and seen.lease ~= me.lease)
   until is_not_ours or units.change(request).kind ~= "retry_now"
   scan.unstarted[key] = nil

@@ -2,7 +2,7 @@
 --- child. Clients have chosen the values, so those are sent as text, and cut.
 
 local core = require "dozor.core"
-local commands = require "dozor.dashboard.commands"
+local dashboard_commands = require "dozor.dashboard.commands"
 local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
@@ -14,7 +14,7 @@ local state_where = require "dozor.commands.state_where"
 local store = require "dozor.store.client"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
-local values = require "dozor.inspect.values"
+local inspect_values = require "dozor.inspect.values"
 local workflow_records = require "dozor.inspect.workflow_records"
 
 local M = {}
@@ -70,7 +70,7 @@ end
 ---@param params { of: string? }
 function M.why(params)
   if not params.of then return end
-  local reply = commands.read("why", { params.of }, { json = true })
+  local reply = dashboard_commands.read("why", { params.of }, { json = true })
   local found = reply.values[1]
   if not found then return { text = reply.text } end
   shorten_lists(found)
@@ -100,9 +100,9 @@ M.history = or_text(history)
 --- Returns the body of a durable message.
 ---@param params { of: string?, id: string? }
 function M.message(params)
-  local reply = commands.read("queue", { "show", params.of or "", params.id }, { json = true })
+  local reply = dashboard_commands.read("queue", { "show", params.of or "", params.id }, { json = true })
   if not reply.values[1] then return { text = reply.text } end
-  local body, is_truncated = values.text(reply.values[1].body, TEXT_BYTES)
+  local body, is_truncated = inspect_values.text(reply.values[1].body, TEXT_BYTES)
   return { body = body, is_truncated = is_truncated }
 end
 
@@ -186,7 +186,7 @@ local function describe_row(supervisor, row, has_workflows)
     entry.began_at = workflow.began_at
     entry.ended_at = workflow.ended_at
   end
-  entry.state = text.line(values.text(row.state, ROW_BYTES), ROW_BYTES)
+  entry.state = text.line(inspect_values.text(row.state, ROW_BYTES), ROW_BYTES)
   return entry
 end
 

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
-local commands = require "dozor.dashboard.commands"
+local dashboard_commands = require "dozor.dashboard.commands"
 local contains_any = require("dozor.inspect.queries.log").contains_any
 local crashes = require "dozor.inspect.crashes"
 local entities = require "dozor.dashboard.entities"
@@ -22,7 +22,7 @@ local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
 local timeline = require "dozor.control.timeline"
 local util = require "dozor.runtime.util"
-local work = require "dozor.dashboard.work"
+local dashboard_work = require "dozor.dashboard.work"
 
 local M = {}
 
@@ -207,7 +207,7 @@ function M.now(period, selected)
   sum.nodes_known = sum.nodes
   sum.nodes = describe_nodes(summaries, silent)
 
-  local trees, figures = describe_supervisors(replies, notable), work.figures(summaries)
+  local trees, figures = describe_supervisors(replies, notable), dashboard_work.figures(summaries)
   add_restarted(trees, summaries)
   sum.inactive_roots = inactive_roots(trees, summaries)
   sum.supervisors = without_calm_subtrees(trees, sum.problems, selected)
@@ -216,7 +216,7 @@ function M.now(period, selected)
   end
   add_crashes(sum.supervisors, has_replied)
   sum.counts = nodes.concat_replies(replies, "counts")
-  sum.work = work.describe(sum, replies, summaries)
+  sum.work = dashboard_work.describe(sum, replies, summaries)
   return sum
 end
 
@@ -308,12 +308,16 @@ queries.history = entities.history
 queries.message = entities.message
 queries.search = entities.search
 queries.entities = entities.list
-queries.timings = work.timings
-queries.workflows = work.workflows
+queries.timings = dashboard_work.timings
+queries.workflows = dashboard_work.workflows
 
 function queries.processes(params)
   local by = params.by or "mailbox"
-  local reply = commands.read("ps", { tostring(count_of(params.count, 50, 1000)) }, { json = true, by = by })
+  local reply = dashboard_commands.read(
+    "ps",
+    { tostring(count_of(params.count, 50, 1000)) },
+    { json = true, by = by }
+  )
   return { by = by, list = reply.values[1] or {}, text = reply.text }
 end
 
@@ -321,7 +325,7 @@ end
 function queries.log(params)
   local wanted = params.of ~= "" and params.of or nil
   local words, all = logs.words_for(wanted), {}
-  for line in commands.read("logs", { wanted }, { json = true }).text:gmatch "[^\n]+" do
+  for line in dashboard_commands.read("logs", { wanted }, { json = true }).text:gmatch "[^\n]+" do
     local entry = line:sub(1, 1) == "{" and core.json_decode(line) -- skip warnings about silent nodes
     if entry and (not wanted or contains_any(redactor.clean(logs.readable(entry.line)), words)) then
       table.insert(all, entry)
@@ -343,7 +347,7 @@ local ACTIONS = { restart = true, stop = true, start = true, kill = true }
 ---@param target string
 function M.act(action, target)
   if not ACTIONS[action] or type(target) ~= "string" then return end
-  local reply = commands.change(action, { target })
+  local reply = dashboard_commands.change(action, { target })
   return { ok = reply.ok, text = reply.text }
 end
 
@@ -369,7 +373,7 @@ function M.act_on_workflows(action, params)
   local options = params.to:find "/" and {} or entities.filters_of { status = params.status, where = where }
   options["dry-run"] = params.dry_run ~= nil
   options.json = params.dry_run ~= nil
-  local reply = commands.change("workflows", { action, params.to }, options)
+  local reply = dashboard_commands.change("workflows", { action, params.to }, options)
   local outcome = reply.text:gsub("  [%d,]+ %a+ so far\n", "")
   local matched = reply.values[1] and reply.values[1].matched
   return { ok = reply.ok, text = outcome, matched = matched, bound = bound }

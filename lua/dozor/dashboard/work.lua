@@ -6,7 +6,7 @@ local messages = require "dozor.inspect.messages"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local text = require "dozor.control.text"
-local timings = require "dozor.inspect.timings"
+local inspect_timings = require "dozor.inspect.timings"
 local util = require "dozor.runtime.util"
 local workflows = require "dozor.commands.workflows"
 
@@ -56,7 +56,7 @@ end
 --- Returns each root supervisor's figures. The work of a workflow is its steps, but its crashes count too.
 local function totals_of(replies)
   local by_kind, totals = { operation = {}, step = {}, http_client = {} }, {}
-  for _, timing in ipairs(timings.merge(nodes.concat_replies(replies, "timings"), true)) do
+  for _, timing in ipairs(inspect_timings.merge(nodes.concat_replies(replies, "timings"), true)) do
     by_kind[timing.kind][timing.supervisor] = figures_of(timing)
   end
   util.merge(totals, by_kind.operation)
@@ -124,7 +124,8 @@ end
 --- Returns a supervisor's recent timings by kind, and the children that have had the slowest of that work.
 ---@param params { of: string? }
 function M.timings(params)
-  local merged = timings.merge(nodes.concat_replies((nodes.query("timings", params.of or "", nil, true))))
+  local merged =
+    inspect_timings.merge(nodes.concat_replies((nodes.query("timings", params.of or "", nil, true))))
   local result, all = { slowest = {} }, {}
   for _, timing in ipairs(merged) do
     result[timing.kind] = result[timing.kind] or {}

@@ -3,13 +3,13 @@
 --- and begins with a checkpoint, so request ids, alarms and durable messages need no rules of their own.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local record = require "dozor.durable.record"
-local turn = require "dozor.durable.turn"
+local turns = require "dozor.durable.turn"
 
 local M = {}
 
@@ -94,7 +94,7 @@ end
 ---@param activation dozor.durable.Activation
 ---@return boolean
 function M.postpone(activation)
-  if not M.is_plain_turn(activation) or turn.kind(activation) ~= "handler" then return false end
+  if not M.is_plain_turn(activation) or turns.kind(activation) ~= "handler" then return false end
   if has_more_to_commit(activation) or must_save_eagerly(activation) then return false end
 
   -- The first turns encode the state, because a test or a reload may be over before the first checkpoint.
@@ -143,7 +143,7 @@ function M.wrap(callbacks, save)
 
         if (phase == "durable" or begins_stop) and checkpoint.due_at then
           local used_at = activation.used_at
-          client.await_room()
+          store.await_room()
           save(activation)
           activation.used_at = used_at -- a checkpoint does not keep a child awake
         end

@@ -19,9 +19,9 @@ local checkpoints = require "dozor.durable.checkpoints"
 local history = require "dozor.durable.history"
 local history_rows = require "dozor.durable.history_rows"
 local parking = require "dozor.durable.parking"
-local receipts = require "dozor.durable.receipts"
+local record_receipts = require "dozor.durable.receipts"
 local record = require "dozor.durable.record"
-local turn = require "dozor.durable.turn"
+local turns = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -191,7 +191,7 @@ end
 ---@param activation dozor.durable.Activation
 ---@return boolean
 function M.on_exit(activation)
-  if not (activation.group or turn.is_retried(activation)) then return false end
+  if not (activation.group or turns.is_retried(activation)) then return false end
   local has_given_up = core.set_interruptible(false)
   local can_commit = not has_given_up and not core.is_fenced()
   if not activation.group then return can_commit end
@@ -241,8 +241,8 @@ end
 --- save. A skipped turn does not save the state that `init` has returned, which would create a record, or
 --- bring back a child that has been forgotten.
 local function apply_changes(activation, value)
-  if turn.kind(activation) == "skipped" and not activation.answered then return false end
-  if turn.is_forgetting(activation) then return record.forget(activation) end
+  if turns.kind(activation) == "skipped" and not activation.answered then return false end
+  if turns.is_forgetting(activation) then return record.forget(activation) end
   if activation.class.history and activation.key then
     value = value or record.encode(activation)
     history_rows.add(activation, value)
@@ -260,7 +260,7 @@ local function apply_or_postpone(activation, value)
   if checkpoints.postpone(activation) then return false end
 
   local needs_save = apply_changes(activation, value)
-  if turn.kind(activation) ~= "skipped" then checkpoints.note_encoded(activation, needs_save) end
+  if turns.kind(activation) ~= "skipped" then checkpoints.note_encoded(activation, needs_save) end
   return needs_save
 end
 
@@ -314,7 +314,7 @@ function M.end_turn(activation, reply, value, requests, receipt)
   local has_changed = apply(activation, value)
   local ended = close_turn(activation)
   if activation.answered then requests = add_late_requests(activation, requests, has_changed) end
-  if receipt and activation.key then receipts.add(activation, receipt) end
+  if receipt and activation.key then record_receipts.add(activation, receipt) end
   local must_save = has_changed or requests ~= nil or receipt ~= nil
   if not needs_group(activation, ended, must_save) then
     commit_alone(activation, must_save, ended.sent, requests)
@@ -329,7 +329,7 @@ end
 --- Runs an empty turn, which commits what has changed outside a handler. Waits for the store.
 ---@param activation dozor.durable.Activation
 function M.run_internal_turn(activation)
-  turn.of(activation).kind = "internal"
+  turns.of(activation).kind = "internal"
   M.end_turn(activation, NOREPLY)
 end
 

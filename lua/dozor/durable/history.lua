@@ -3,11 +3,11 @@
 --- them.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local process = require "dozor.process"
-local turn = require "dozor.durable.turn"
+local turns = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -30,13 +30,13 @@ end
 
 ---@return dozor.store.HistoryChange
 local function change_of(activation)
-  local running = turn.of(activation)
+  local running = turns.of(activation)
   running.history = running.history or { rows = {}, bytes = 0 }
   return running.history
 end
 
 local function encode(row)
-  local body = core.pack(row, "row", operations.ROW_HEAD)
+  local body = core.pack(row, "row", store_operations.ROW_HEAD)
   local bytes = core.stored_size(body)
   if bytes > MAX_ROW_BYTES then
     errors.raise(
@@ -95,7 +95,7 @@ end
 function M.expire(activation, through_seq, keep_ms)
   local change = change_of(activation)
   change.expiries = change.expiries or {}
-  change.expiries[through_seq] = keep_ms and math.ceil(math.min(keep_ms, operations.FOREVER_MS))
+  change.expiries[through_seq] = keep_ms and math.ceil(math.min(keep_ms, store_operations.FOREVER_MS))
 end
 
 -- ----------------------------------------------------------------------------------------- finished turns --
@@ -131,7 +131,7 @@ end
 
 --- Makes the activation's next save retire its history, and drops the rows that are not saved yet.
 ---@param activation dozor.durable.Activation that has a history
-function M.forget(activation) activation.history.unsaved = operations.retirement(activation.history.id) end
+function M.forget(activation) activation.history.unsaved = store_operations.retirement(activation.history.id) end
 
 -- ------------------------------------------------------------------------------------------------ reading --
 
@@ -146,7 +146,7 @@ function M.decode(body) return core.unpack(body, true)[4] end
 ---@return { seq: integer, at: integer, row: table }[] rows
 ---@return boolean has_more
 function M.read(key, after_seq)
-  local page, rows = client.call("read_history", key, after_seq, operations.PAGE, false), {}
+  local page, rows = store.call("read_history", key, after_seq, store_operations.PAGE, false), {}
   for i, saved in ipairs(page.rows) do
     rows[i] = { seq = saved.seq, at = saved.at, row = M.decode(saved.body) }
   end

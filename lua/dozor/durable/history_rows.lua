@@ -7,7 +7,7 @@ local history = require "dozor.durable.history"
 local operations = require "dozor.durable.operations"
 local redaction = require "dozor.runtime.redaction"
 local store_operations = require "dozor.store.common.operations"
-local turn = require "dozor.durable.turn"
+local turns = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -48,7 +48,7 @@ end
 ---@param sender? string
 function M.begin(activation, kind, message, sender)
   local is_packed, packed = pcall(core.pack, message) -- a local message may contain a function
-  turn.of(activation).cause = { type = kind, message = is_packed and packed or nil, sender = sender }
+  turns.of(activation).cause = { type = kind, message = is_packed and packed or nil, sender = sender }
 end
 
 -- ------------------------------------------------------------------------------------------------ changes --

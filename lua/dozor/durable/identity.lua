@@ -3,12 +3,12 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 
 local M = {}
 
@@ -22,13 +22,13 @@ end
 --- Pins a child to its node, if the child would always start there. That depends on its selector, and for a
 --- child that follows its supervisor, on the selectors above it. Returns false if the child could move.
 local function pin(sup, child_path)
-  local id = path.last(child_path)
-  local pinned_to = request.call(sup, request.PIN_OF, id)
+  local id = paths.last(child_path)
+  local pinned_to = core_request.call(sup, core_request.PIN_OF, id)
   if pinned_to == "none" then return false end
   local sup_path = child_path:match "^(.*)/"
   local follows_movable_supervisor = pinned_to == "supervisor" and sup_path:find "/"
   if follows_movable_supervisor and not pin(process.info(sup).supervisor, sup_path) then return false end
-  request.call(sup, request.PIN_CHILD, id)
+  core_request.call(sup, core_request.PIN_CHILD, id)
   return true
 end
 
@@ -51,11 +51,11 @@ function M.check_key(name, behavior, key, has_generated_id)
       .. 'supervisor.start_shared, with the strategy "one_for_one" or a child_template'
     invalid(name, "behavior", text)
   end
-  if not path.is_named(key) then invalid(name, "name", "the root supervisor must have a name") end
+  if not paths.is_named(key) then invalid(name, "name", "the root supervisor must have a name") end
   if has_generated_id then
     invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
   end
-  if client.shared() or not core.is_clustered() then return end
+  if store.shared() or not core.is_clustered() then return end
   if not pin(core.own_info().supervisor, key) then
     local text = "the child could start on %s without its saved state. Configure a shared store "
       .. "(postgresql://...), or pin the child with node_selector = { node = ... }"

@@ -7,7 +7,7 @@
 --- A full filter is replaced and read again, which also removes the ids that have expired.
 
 local core = require "dozor.core"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 
 local table_new = require "table.new"
 
@@ -96,7 +96,12 @@ end
 function M.next_read(activation)
   local filter = activation.known_ids
   if not filter or not filter.after or is_full(filter) then return nil end
-  return { "list_requests", activation.key, filter.after, math.min(filter.capacity / 2, operations.PAGE) }
+  return {
+    "list_requests",
+    activation.key,
+    filter.after,
+    math.min(filter.capacity / 2, store_operations.PAGE),
+  }
 end
 
 --- Takes the result of the operation from `next_read`.

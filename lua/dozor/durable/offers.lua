@@ -19,7 +19,7 @@
 --- is rejected, as it would be after a read.
 
 local core = require "dozor.core"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 
 local M = {}
 
@@ -30,7 +30,7 @@ local M = {}
 ---@param sent string[] see dozor.store.Save
 ---@return dozor.Pid?
 function M.find_receiver(sent)
-  local is_one_small_message = #sent == 3 and #sent[3] <= operations.INLINE_BYTES
+  local is_one_small_message = #sent == 3 and #sent[3] <= store_operations.INLINE_BYTES
   if is_one_small_message then return (core.find_route("<@" .. sent[1] .. ">")) end
 end
 

@@ -3,16 +3,16 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local message_body = require "dozor.store.common.message_body"
-local operations = require "dozor.store.common.operations"
-local path = require "dozor.runtime.path"
+local store_operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local router = require "dozor.routing.router"
-local turn = require "dozor.durable.turn"
+local turns = require "dozor.durable.turn"
 
 local table_new = require "table.new"
 
@@ -38,9 +38,9 @@ end
 
 --- Returns the receiver's key and the message's body. Raises `bad_argument`, `bad_message` and `too_large`.
 local function encode(address, message)
-  local name, id = path.parse_address(address)
-  if not name then check.fail("address", path.expected_address(address), address) end
-  local key = path.of_address(address)
+  local name, id = paths.parse_address(address)
+  if not name then check.fail("address", paths.expected_address(address), address) end
+  local key = paths.of_address(address)
   if is_unfit(name, id) then
     errors.raise(
       "bad_argument",
@@ -58,7 +58,7 @@ end
 M.encode = encode
 
 local function check_store()
-  if client.shared() or not core.is_clustered() then return end
+  if store.shared() or not core.is_clustered() then return end
   local text =
     "in a cluster, dozor.enqueue requires a store that all nodes share, as supervisor.start_shared does"
   errors.raise("bad_argument", text, { call = "enqueue" })
@@ -72,7 +72,7 @@ function M.add(activation, address, message, options)
   end
   if not activation.is_unit then check_store() end
   local key, body = encode(address, message)
-  local running = turn.of(activation)
+  local running = turns.of(activation)
   local sent = running.sent or table_new(3, 1)
   local bytes = (sent.bytes or 0) + #key + #body + OVERHEAD_BYTES
   if bytes > MAX_TURN_BYTES then
@@ -92,7 +92,7 @@ local expected_at = -math.huge
 --- Call before messages are saved. A host that has the store to itself does not scan it while nothing is due,
 --- but only the scan repeats a lost wakeup. Never waits, and is not held back.
 function M.before_save()
-  if core.now() - expected_at < EXPECT_EVERY_MS or not client.is_exclusive() then return end
+  if core.now() - expected_at < EXPECT_EVERY_MS or not store.is_exclusive() then return end
   local pid = core.whereis_dest(coordinator.NAME)
   if not pid then return end
   expected_at = core.now()
@@ -125,9 +125,9 @@ function M.send(address, message, options)
   M.before_save()
   local digest = request_id and core.digest(message) or false
   local operation = { "enqueue", key, id, body, request_id or id, core.wall_ms(), digest }
-  local result = client.enqueue(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
+  local result = store.enqueue(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
   if result == true then return router.wake { address } end
-  if result == operations.ID_CONFLICT then
+  if result == store_operations.ID_CONFLICT then
     local text = ("the request id %q was already used for a different message to %s"):format(request_id, key)
     errors.raise("id_conflict", text, { id = request_id })
   end

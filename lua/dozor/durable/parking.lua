@@ -5,9 +5,9 @@
 
 local core = require "dozor.core"
 local backoff = require "dozor.runtime.backoff"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -37,7 +37,7 @@ local function text_of(cause) return util.to_utf8(errors.reason_text(cause):sub(
 ---@param message dozor.store.Message
 ---@return boolean
 function M.is_interrupted(message)
-  return not message.cause and message.attempts > 0 and message.attempts < operations.MAX_INTERRUPTIONS
+  return not message.cause and message.attempts > 0 and message.attempts < store_operations.MAX_INTERRUPTIONS
 end
 
 --- Parks a message after a failed attempt.
@@ -109,7 +109,7 @@ local edits = {}
 
 --- Postpones the first due message of each sender, and parks the others behind it.
 function edits.postpone(key, edit)
-  local page = client.call("read_messages", key, core.wall_ms())
+  local page = store.call("read_messages", key, core.wall_ms())
   local parked, has_failed = {}, {}
   for _, list in ipairs { page.retries, page.ready } do
     for _, message in ipairs(list) do
@@ -121,14 +121,14 @@ function edits.postpone(key, edit)
       has_failed[message.sender] = true
     end
   end
-  local has_more = math.max(#page.ready, #page.retries) >= operations.MESSAGE_PAGE
+  local has_more = math.max(#page.ready, #page.retries) >= store_operations.MESSAGE_PAGE
   return parked[1] and { parked = parked }, has_more
 end
 
 function edits.retry() return { retries_now = true } end
 
 function edits.discard(key, edit)
-  local message = client.call("find_message", key, edit.seq)
+  local message = store.call("find_message", key, edit.seq)
   if not message or message.id ~= edit.id then return nil end
   local change = { handled = { message.seq, message.id }, discards = true }
   if message.retry_at and message.next_seq then

@@ -10,7 +10,7 @@ local identified_calls = require("dozor.runtime.request").identified_calls
 local log = require "dozor.log"
 local process = require "dozor.process"
 local record = require "dozor.durable.record"
-local turn = require "dozor.durable.turn"
+local turns = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -24,7 +24,7 @@ local last_reports = {}
 ---@param activation dozor.durable.Activation
 ---@param err { code: string, message: string }
 function M.note(activation, err)
-  local running = turn.of(activation)
+  local running = turns.of(activation)
   running.refusal = running.refusal or err
   if not core.exports_spans then return end
   local is_name = running.refusal.code:find "^[%a_][%w_]*$" -- any other text may quote a client's data
@@ -72,7 +72,7 @@ function M.take(activation)
 
   local value = record.encode(activation)
   if not record.has_changed(activation, value) then
-    if turn.kind(activation) ~= "alarm" then activation.turn.kind = "skipped" end -- an alarm saves its retry
+    if turns.kind(activation) ~= "alarm" then activation.turn.kind = "skipped" end -- an alarm saves its retry
     return err
   end
   local text = "a handler of '%s' refuses with '%s', but %s; a refusal must change nothing, so write "

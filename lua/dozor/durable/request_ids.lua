@@ -16,7 +16,7 @@
 
 local core = require "dozor.core"
 local automatic_id = require("dozor.runtime.request").automatic_id
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local commit = require "dozor.durable.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
 local known_ids = require "dozor.durable.known_ids"
@@ -26,7 +26,7 @@ local process = require "dozor.process"
 local record = require "dozor.durable.record"
 local record_receipts = require "dozor.durable.receipts"
 local refusals = require "dozor.durable.refusals"
-local turn = require "dozor.durable.turn"
+local turns = require "dozor.durable.turn"
 
 local M = {}
 
@@ -194,7 +194,7 @@ end
 local function look_up(activation, id)
   commit.commit_finished_turns(activation) -- so that the store has every id that this process has handled
   local ids, page = core.waiting_ids(LOOK_AHEAD), known_ids.next_read(activation)
-  if not ids and not page then return client.call("find_request", activation.key, id) end
+  if not ids and not page then return store.call("find_request", activation.key, id) end
   local reads, receipts = { page }, { [id] = false }
   for _, other in ipairs(ids or {}) do
     if receipts[other] == nil and not known_ids.is_new(activation, other) then
@@ -203,7 +203,7 @@ local function look_up(activation, id)
     receipts[other] = false
   end
   table.insert(reads, { "find_request", activation.key, id })
-  local results = client.call_all(reads)
+  local results = store.call_all(reads)
   if page and results[1] then known_ids.note_page(activation.known_ids, page, results[1]) end
   for i = page and 2 or 1, #reads do
     receipts[reads[i][3]] = results[i]
@@ -224,7 +224,7 @@ local function find_receipt(activation, id)
   if look_ahead.calls == 0 then activation.look_ahead = nil end
   if receipt ~= TOO_LARGE then return receipt end
   commit.commit_finished_turns(activation)
-  return client.call("find_request", activation.key, id)
+  return store.call("find_request", activation.key, id)
 end
 
 local function refuse_conflict(call)
@@ -300,7 +300,7 @@ end
 local function finish(call, request, ...)
   local activation = call.activation
   local reply, state = ...
-  if state ~= nil then turn.take_state(activation, state, "handle_call") end
+  if state ~= nil then turns.take_state(activation, state, "handle_call") end
   if activation.turn and activation.turn.refusal then return finish_refused(call, request) end
   if call.receipt then
     reply = NOREPLY
@@ -374,7 +374,7 @@ function M.handle_call(activation, request, from)
   else
     local is_answered, reply = answer_repeat(call, request)
     if is_answered then
-      turn.of(activation).kind = "skipped"
+      turns.of(activation).kind = "skipped"
       return commit.end_turn(activation, reply)
     end
   end

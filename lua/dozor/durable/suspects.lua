@@ -13,7 +13,7 @@
 local core = require "dozor.core"
 local commit = require "dozor.durable.commit"
 local errors = require "dozor.runtime.errors"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local parking = require "dozor.durable.parking"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
@@ -112,7 +112,7 @@ function M.take_turn(activation, message, if_taken, handle)
   end
 
   commit.commit_finished_turns(activation)
-  local limit_ms = message.attempts == operations.MAX_INTERRUPTIONS - 1 and LAST_CHANCE_MS or SLOT_MS
+  local limit_ms = message.attempts == store_operations.MAX_INTERRUPTIONS - 1 and LAST_CHANCE_MS or SLOT_MS
   local slot = call_server { pid = core.self(), limit_ms = limit_ms, must_wait = if_taken == "wait" }
   if not slot then return false end
 

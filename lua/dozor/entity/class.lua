@@ -13,12 +13,12 @@ local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local activations = require "dozor.durable.activation"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local redaction = require "dozor.runtime.redaction"
 local refusals = require "dozor.durable.refusals"
 local schema = require "dozor.runtime.schema"
 local spelling = require "dozor.runtime.spelling"
-local turn = require "dozor.durable.turn"
+local turns = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
 local refuse = activations.refuse
@@ -206,7 +206,7 @@ local function initializer(shape, init)
   local has_unsaved = next(shape.unsaved) ~= nil
   return function(...)
     local key = activations.current().key
-    local meta = { __index = get, __newindex = set, id = key and path.last(key) }
+    local meta = { __index = get, __newindex = set, id = key and paths.last(key) }
     if has_unsaved then meta.unsaved = copy(shape.unsaved, 0) end
     local self = setmetatable(copy(shape.saved, 0), meta)
     if init then init(self, ...) end
@@ -268,7 +268,7 @@ end
 local function refuse_unknown(entity, message)
   local current = activations.current()
   local text = operations.describe_unknown(entity, current.class.name, message)
-  local is_for_new_code = turn.is_retried(current) and core.sim_is_deploying()
+  local is_for_new_code = turns.is_retried(current) and core.sim_is_deploying()
   if not core.handled_from() and not is_for_new_code then diagnostics.report(text) end
   return refuse { code = "unhandled_call", message = text }
 end
@@ -295,7 +295,7 @@ end
 --- Any process can send a message that looks like an alarm, but only a real one may run an operation.
 local function is_alarm(message)
   if type(message) ~= "table" or message.type ~= "alarm" then return false end
-  return turn.kind(activations.current()) == "alarm"
+  return turns.kind(activations.current()) == "alarm"
 end
 
 local function info_handler(entity, handle_info)

@@ -8,10 +8,10 @@ local check = require "dozor.check"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.durable.operations"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 
 local M = {}
 
@@ -73,7 +73,7 @@ local function new_kind(kind)
 
   function meta.__newindex(_, name) fail(NO_ASSIGNMENT, tostring(name)) end
 
-  function meta.__tostring(self) return ("dozor.%s %s"):format(kind, path.of_address(self[1])) end
+  function meta.__tostring(self) return ("dozor.%s %s"):format(kind, paths.of_address(self[1])) end
 
   return meta
 end
@@ -85,7 +85,7 @@ local function repeatable_sender()
   if core.is_holding() then
     return ("a handler of '%s'"):format(ports.activation.find_current().class.name)
   end
-  local attempt = next(request.attempts) and request.attempts[core.self()]
+  local attempt = next(core_request.attempts) and core_request.attempts[core.self()]
   return attempt and ("the step '%s'"):format(attempt.name)
 end
 
@@ -122,7 +122,7 @@ end
 
 --- Raises if this node's code of the receiver would never accept the message.
 local function check_message(address, message)
-  local name, id = path.parse_address(address)
+  local name, id = paths.parse_address(address)
   local supervisor = shared_specs.get(assert(name))
   local child = supervisor and (supervisor.children[id] or supervisor.template)
   if not child then return end

@@ -9,9 +9,9 @@ local messages = require "dozor.inspect.messages"
 local node_checks = require "dozor.health.node"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
-local queries = require "dozor.inspect.queries.summary"
+local summary_queries = require "dozor.inspect.queries.summary"
 local reports = require "dozor.health.report"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local text = require "dozor.control.text"
 
@@ -31,9 +31,9 @@ local REPLY_MS, READY_POLL_MS = 500, 100
 --- Returns the problems that keep this node from serving.
 ---@return dozor.health.Problem[]
 function M.unready_problems()
-  local problems, facts = {}, queries.readiness()
+  local problems, facts = {}, summary_queries.readiness()
   node_checks.check_readiness(checks.adder(problems, core.node()), text.short(core.node()), facts)
-  if not problems[1] and not facts.has_been_ready then settings.set("has_been_ready", true) end
+  if not problems[1] and not facts.has_been_ready then runtime_settings.set("has_been_ready", true) end
 
   checks.sort(problems)
   for _, problem in ipairs(problems) do
@@ -139,14 +139,14 @@ end
 ---@return dozor.health.Report
 ---@return table facts
 function M.report(host)
-  local own, ok, gathered = queries.local_summary(host), pcall(read_gathered)
+  local own, ok, gathered = summary_queries.local_summary(host), pcall(read_gathered)
   local replies, silent = { { node = core.node(), value = own } }, {}
   if not ok then
     own.local_failure = "cannot check the store and the other nodes: " .. text.reason(gathered)
   end
   for _, reply in ipairs(ok and gathered.replies or {}) do
     if reply.node == core.node() then
-      queries.copy_stored(own, reply.value)
+      summary_queries.copy_stored(own, reply.value)
     else
       table.insert(replies, reply)
     end

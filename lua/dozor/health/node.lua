@@ -2,11 +2,11 @@
 
 local core = require "dozor.core"
 local checks = require "dozor.health.checks"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local parent_of = require("dozor.runtime.path").parent_of
 local shared_view = require "dozor.inspect.shared_view"
-local sql = require "dozor.inspect.sql"
+local inspect_sql = require "dozor.inspect.sql"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
 
@@ -57,7 +57,7 @@ local function check_store(add, node, facts)
   local lease, outage = facts.coordinator.lease, facts.coordinator.scan_outage
   local has_had_lease = lease and lease.last_valid_at
   local is_start = facts.uptime_ms < M.STARTING_MS and not has_had_lease
-  local has_failed = facts.store_error and facts.store_error ~= client.OPENING
+  local has_failed = facts.store_error and facts.store_error ~= store.OPENING
   if facts.store_error then
     local code = is_start and not has_failed and "node_starting" or "store_unavailable"
     local cause = "cannot save state: " .. text.line(facts.store_error, 240)
@@ -209,7 +209,7 @@ end
 ---@param slow dozor.inspect.SlowPool
 local function check_slow_pool(add, node, slow)
   local statement = slow.statements[1]
-  local cause = ("on %s, %s"):format(node, sql.statement_text(statement, 80))
+  local cause = ("on %s, %s"):format(node, inspect_sql.statement_text(statement, 80))
   if slow.queued > 0 then cause = ("%s; %s queued"):format(cause, text.plural(slow.queued, "call")) end
   local command = "dozor logs SQL"
   if slow.pid then

@@ -12,7 +12,7 @@ local shared_view = require "dozor.inspect.shared_view"
 local supervision = require "dozor.health.supervision"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
-local work = require "dozor.health.work"
+local health_work = require "dozor.health.work"
 
 local M = {}
 
@@ -48,7 +48,7 @@ end
 --- Adds up the durable messages of all stores. Returns nil if no store has been read.
 local function add_up_queues(replies)
   local sum
-  for _, totals in ipairs(work.totals_of(replies, "queue")) do
+  for _, totals in ipairs(health_work.totals_of(replies, "queue")) do
     sum = sum or { count = 0, failing = 0, oldest_ms = 0, is_partial = false }
     sum.count = sum.count + totals.count
     sum.failing = sum.failing + totals.failing
@@ -211,7 +211,7 @@ function M.build(replies, silent, unresponsive, awaited_nodes)
   local restart = not awaited_nodes and node_restart(replies, problems)
   local restarts = supervision.check(add, replies, notable, all_shared, restart)
   if awaited_nodes then check_awaited(add, replies, problems, awaited_nodes) end
-  work.check(add, replies)
+  health_work.check(add, replies)
   local report = add_up(replies, absent, all_shared)
   local covers_cluster = replies[1] and #replies + #silent >= #cluster.nodes()
   if covers_cluster then

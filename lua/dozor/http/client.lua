@@ -7,8 +7,8 @@ local errors = require "dozor.runtime.errors"
 local gate = require "dozor.runtime.gate"
 local http_json = require "dozor.runtime.http_json"
 local io = require "dozor.runtime.io"
-local requests = require "dozor.runtime.request"
-local settings = require "dozor.runtime.settings"
+local core_request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
 local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
 
@@ -343,7 +343,7 @@ end
 
 --- Clients choose the URLs of `public_only` requests, so those share one label.
 local function begin_measurement(request)
-  local attempt = requests.attempts[core.self()]
+  local attempt = core_request.attempts[core.self()]
   local child = attempt and attempt.workflow or core.own_path()
   local authority = request.origin:match "//(.*)"
   local label = request.public_only and "(public_only)" or authority
@@ -361,7 +361,7 @@ function M.send_unmeasured(options) return send(read_request(options)) end
 function M.request(options)
   core.check_effect "dozor.http.request"
   local request = read_request(options)
-  settings.catch_up()
+  runtime_settings.catch_up()
   if core.simulated and not M.handler then
     fail_unanswered(request, "tests and simulations have no network")
   end

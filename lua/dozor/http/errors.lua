@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -66,7 +66,7 @@ end
 --- Returns the path of a string within the value that is not a valid id, and that `err` describes.
 local function find_invalid_id(value, err)
   if type(value) == "string" then
-    if path.is_id(value) then return nil end
+    if paths.is_id(value) then return nil end
     local _, own_err = pcall(check.fail, "id", "", value) ---@type boolean, any
     return own_err.got == err.got and "" or nil
   end

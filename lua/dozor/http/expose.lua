@@ -6,7 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local crypto = require "dozor.crypto"
 local shared_specs = require "dozor.routing.shared_specs"
-local entities = require "dozor.entity.class"
+local entity_class = require "dozor.entity.class"
 local http_errors = require "dozor.http.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
@@ -248,7 +248,7 @@ function M.server(exposed, statuses)
     if ok then return 200, result end
     local has_failed = behavior[behaviors.WORKFLOW] and name == "result" and result.is_reply
     if has_failed then return workflow_failure(statuses, result.code) end
-    if not entities.is_refusal(result) or statuses[result.code] ~= nil then error(result, 0) end
+    if not entity_class.is_refusal(result) or statuses[result.code] ~= nil then error(result, 0) end
     local status, body = http_errors.describe({ [result.code] = M.REFUSAL_STATUS }, result, request)
     return assert(status), body
   end

@@ -3,7 +3,7 @@
 
 local deadlock = require "dozor.runtime.deadlock"
 local nodes = require "dozor.control.nodes"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local text = require "dozor.control.text"
 
@@ -44,7 +44,7 @@ end
 local function targets_of(activity)
   local waits_for, target = activity.waits_for, activity.target
   if not target then return {} end
-  if waits_for == "route" then return { path.of_address(target) } end
+  if waits_for == "route" then return { paths.of_address(target) } end
   if waits_for == "name" then return { ("%s on %s"):format(target.name, text.short(target.node)) } end
   if waits_for ~= "call_all" then return { query_all({ target }, name_of)[1] or target } end
   local names = {}

@@ -3,9 +3,9 @@
 
 local core = require "dozor.core"
 local alarm_failures = require "dozor.durable.alarm_failures"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local nodes = require "dozor.control.nodes"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local paths = require "dozor.runtime.path"
 local records = require "dozor.inspect.records"
 local shared_view = require "dozor.inspect.shared_view"
@@ -55,7 +55,7 @@ local function root_states(rows)
   end
   if not next(roots) then return all end
   local ids = { core.node() }
-  for _, node in ipairs(client.shared() and require("dozor.cluster").nodes() or {}) do
+  for _, node in ipairs(store.shared() and require("dozor.cluster").nodes() or {}) do
     if node.id ~= core.node() then ids[#ids + 1] = node.id end
   end
   local function states_of(id) return nodes.query_one("root_states", roots, id) end
@@ -92,7 +92,7 @@ local function add_examples(examples, row)
   local listed = 0
   for _, name in ipairs(util.sorted_keys(alarms)) do
     local alarm = alarms[name]
-    if alarm_failures.is_failing(alarm) and listed < operations.EXAMPLES then
+    if alarm_failures.is_failing(alarm) and listed < store_operations.EXAMPLES then
       local count = alarm_failures.count(alarm)
       local example = { path = row.key, name = name, count = count, cause = alarm.cause, since = alarm.since }
       table.insert(examples, example)
@@ -134,8 +134,8 @@ function M.totals()
   nodes.run_all(of_workflows, add_workflow)
 
   totals.overdue = group_overdue(overdue, states)
-  totals.is_partial = #overdue == operations.PAGE
-  totals.is_shared = client.shared()
+  totals.is_partial = #overdue == store_operations.PAGE
+  totals.is_shared = store.shared()
   return totals
 end
 

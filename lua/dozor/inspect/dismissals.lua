@@ -2,7 +2,7 @@
 --- monitor (health/monitor.lua) runs, removes those whose problem has gone, and copies the rest to new nodes.
 
 local core = require "dozor.core"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
 
@@ -27,10 +27,10 @@ end
 
 --- Returns the dismissals by key. The caller must not modify them.
 ---@return dozor.inspect.Dismissals
-function M.of_node() return settings.get "dismissals" or {} end
+function M.of_node() return runtime_settings.get "dismissals" or {} end
 
 ---@param dismissals dozor.inspect.Dismissals
-function M.replace(dismissals) settings.set("dismissals", dismissals) end
+function M.replace(dismissals) runtime_settings.set("dismissals", dismissals) end
 
 ---@param dismissals dozor.inspect.Dismissals
 function M.add(dismissals)

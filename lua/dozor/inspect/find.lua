@@ -7,7 +7,7 @@ local shared_specs = require "dozor.routing.shared_specs"
 local id_in = require("dozor.runtime.path").last
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local serve = require "dozor.control.serve"
 local shared_view = require "dozor.inspect.shared_view"
 local supervisor = require "dozor.supervisor"
@@ -174,7 +174,7 @@ local function descend(path)
     id, rest = rest:match "^([^/]+)/?(.*)$"
     if not id then return end
     if rest == "" then rest = nil end
-    local ok, child = pcall(request.call, sup, request.CHILD, id_in(id), nodes.LIMIT_MS)
+    local ok, child = pcall(core_request.call, sup, core_request.CHILD, id_in(id), nodes.LIMIT_MS)
     if not ok or not child then return end
     child = M.plain(child)
     target = { path = path, sup = sup, child = child, pid = child.pid }
@@ -322,10 +322,11 @@ function M.lineage_finder(timeout_ms)
   local known = {}
   local function lineage_of(pid)
     if known[pid] then return known[pid] end
-    local info = unless_gone(pcall(request.info, pid, timeout_ms))
+    local info = unless_gone(pcall(core_request.info, pid, timeout_ms))
     local parent = info and info.supervisor
     local above = parent and lineage_of(parent) or { nodes = {} }
-    local child = parent and unless_gone(pcall(request.call, parent, request.CHILD, pid, timeout_ms))
+    local child = parent
+      and unless_gone(pcall(core_request.call, parent, core_request.CHILD, pid, timeout_ms))
 
     known[pid] = child
         and {

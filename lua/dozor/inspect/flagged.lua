@@ -1,8 +1,8 @@
 --- flagged.lua - finds the failed workflows and the large records in this node's store. They are read through
 --- an index, so other records cost nothing.
 
-local client = require "dozor.store.client"
-local operations = require "dozor.store.common.operations"
+local store = require "dozor.store.client"
+local store_operations = require "dozor.store.common.operations"
 local records = require "dozor.inspect.records"
 local root_of = require("dozor.runtime.path").root_of
 local workflow_records = require "dozor.inspect.workflow_records"
@@ -30,7 +30,7 @@ local function first_group(rows)
     group.since = math.min(group.since, row.at)
     if row.at > newest.at then newest = row end
   end
-  group.is_partial = group.count == operations.FLAGGED_PAGE
+  group.is_partial = group.count == store_operations.FLAGGED_PAGE
   group.example = newest.key
   group.size = newest.size
   local workflow = group.flag ~= "large" and workflow_records.read(newest.key)
@@ -44,7 +44,7 @@ function M.totals()
   local groups, flag, after = {}, "", ""
   while true do
     local rows = records.inspect("list_flagged", flag, after)
-    if not rows[1] then return { groups = groups, is_shared = client.shared() } end
+    if not rows[1] then return { groups = groups, is_shared = store.shared() } end
     table.insert(groups, first_group(rows))
     flag, after = rows[1].flag, root_of(rows[1].key) .. "0" -- "0" is the byte after "/"
   end

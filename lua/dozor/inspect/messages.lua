@@ -2,9 +2,9 @@
 --- not open a store on a node that cannot have one.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local nodes = require "dozor.control.nodes"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local parking = require "dozor.durable.parking"
 local records = require "dozor.inspect.records"
 local text = require "dozor.control.text"
@@ -72,7 +72,7 @@ end
 --- Calls `visit(message)` for the parked or the ready messages, until it returns true or `max_pages` have
 --- been read. Returns true if it has reached their end.
 local function each(path, is_parked, max_pages, visit)
-  if not client.may_exist() then return true end
+  if not store.may_exist() then return true end
   local after, before = range_of(path)
   local after_seq = 0
   for _ = 1, max_pages do
@@ -80,7 +80,7 @@ local function each(path, is_parked, max_pages, visit)
     for _, row in ipairs(rows) do
       if visit(describe(row, is_parked)) then return false end
     end
-    if #rows < operations.PAGE then return true end
+    if #rows < store_operations.PAGE then return true end
     after = rows[#rows].key
     after_seq = rows[#rows].seq
   end
@@ -101,7 +101,7 @@ end
 ---@param max_pages? integer how many pages to read of the ready messages, and how many of the parked ones
 ---@return dozor.inspect.Backlog
 function M.backlog(path, max_pages)
-  max_pages = max_pages or operations.MAX_COUNTED / operations.PAGE
+  max_pages = max_pages or store_operations.MAX_COUNTED / store_operations.PAGE
   local by_status, is_seen = { failing = {}, blocked = {}, waiting = {} }, {}
   local backlog = { count = 0, failing = 0 }
   local function add(message)
@@ -127,7 +127,7 @@ end
 ---@param path string
 ---@return dozor.inspect.Backlog?
 function M.brief_backlog(path)
-  if not client.is_open() then return nil end
+  if not store.is_open() then return nil end
   local backlog = nodes.try(function() return M.backlog(path, BRIEF_PAGES) end, path, BRIEF_MS)
   if backlog and backlog.count > 0 then return backlog end
 end
@@ -135,7 +135,7 @@ end
 --- Returns the number of a child's messages.
 ---@param path string
 ---@return integer
-function M.count(path) return client.may_exist() and records.inspect("count_messages", path) or 0 end
+function M.count(path) return store.may_exist() and records.inspect("count_messages", path) or 0 end
 
 --- Returns a child's message with this id, or nil.
 ---@param path string
@@ -172,7 +172,7 @@ function M.parked_receivers(path)
     while rows[at] and rows[at].key == after do
       at = at + 1
     end
-    if not rows[at] and client.may_exist() then
+    if not rows[at] and store.may_exist() then
       rows = records.inspect("list_messages", core.wall_ms(), true, after, after_seq, before)
       at = 1
     end
@@ -187,15 +187,15 @@ end
 ---@return dozor.inspect.QueueTotals
 function M.totals()
   local totals = records.inspect("queue_totals", core.wall_ms())
-  totals.old_snapshot = client.old_snapshot()
-  totals.is_partial = totals.count >= operations.MAX_COUNTED
-  totals.is_shared = client.shared()
+  totals.old_snapshot = store.old_snapshot()
+  totals.is_partial = totals.count >= store_operations.MAX_COUNTED
+  totals.is_shared = store.shared()
   return totals
 end
 
 --- Returns this node's id if it can read the totals on behalf of all nodes.
 ---@return string?
-function M.reader() return client.shared() and client.is_open() and core.node() or nil end
+function M.reader() return store.shared() and store.is_open() and core.node() or nil end
 
 --- Returns "3 durable messages are waiting", or "at least 2,000 durable messages are waiting".
 ---@param count integer

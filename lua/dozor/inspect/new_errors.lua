@@ -6,7 +6,7 @@ local core = require "dozor.core"
 local common = require "dozor.inspect.queries.common"
 local errors = require "dozor.runtime.errors"
 local nodes = require "dozor.control.nodes"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -19,20 +19,20 @@ local QUERY_MS = 10000
 ---@field nodes string[] those that take part in it
 
 --- Notes that the processes which start on this node from now on have a reload's code.
-function M.note_take() settings.set("code_taken_at", core.wall_ms()) end
+function M.note_take() runtime_settings.set("code_taken_at", core.wall_ms()) end
 
 --- Notes that this node has returned to its old code. The crashes of the undone code then count for nothing,
 --- so that it does not pass at the second attempt.
 function M.note_undo()
-  local period = { from = settings.get "code_taken_at", to = core.wall_ms() }
-  settings.set(
+  local period = { from = runtime_settings.get "code_taken_at", to = core.wall_ms() }
+  runtime_settings.set(
     "undone_code",
-    util.append({ period }, util.first(settings.get "undone_code" or {}, MAX_UNDONE))
+    util.append({ period }, util.first(runtime_settings.get "undone_code" or {}, MAX_UNDONE))
   )
 end
 
 local function ran_undone_code(crash)
-  for _, period in ipairs(settings.get "undone_code" or {}) do
+  for _, period in ipairs(runtime_settings.get "undone_code" or {}) do
     if crash.started_at >= period.from and crash.started_at <= period.to then return true end
   end
 end
@@ -56,7 +56,7 @@ end
 --- The query "crashes_by_code". Returns the keys of the old code's errors, and the new code's crashes.
 ---@param behaviors table<string, any> the only ones to consider
 function M.of_node(behaviors)
-  local old, new, taken_at = {}, {}, settings.get "code_taken_at" or math.huge
+  local old, new, taken_at = {}, {}, runtime_settings.get "code_taken_at" or math.huge
   for _, crash in ipairs(common.history { "process_crashed" }) do
     local counts = behaviors[crash.behavior] and not errors.is_stale_pid(crash)
     if counts and crash.started_at >= taken_at then

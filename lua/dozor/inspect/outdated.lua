@@ -9,7 +9,7 @@ local errors = require "dozor.runtime.errors"
 local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local sources = require "dozor.runtime.release.sources"
 local util = require "dozor.runtime.util"
 
@@ -49,7 +49,7 @@ local function each_outdated(thread, revisions, timeout_ms, visit)
   local args = { thread = thread.index, by = "outdated", limit = 1, first_slot = 0 }
   args.marks = core.pack(revisions, "revisions")
   repeat
-    local page = request.call(core.system(), request.PROCESSES, args, timeout_ms)
+    local page = core_request.call(core.system(), core_request.PROCESSES, args, timeout_ms)
     for _, entry in ipairs(page.list) do
       visit(entry)
     end
@@ -57,14 +57,14 @@ local function each_outdated(thread, revisions, timeout_ms, visit)
   until page.next_slot == 0
 end
 
-local function threads() return request.call(core.system(), request.STATS_HOST).workers end
+local function threads() return core_request.call(core.system(), core_request.STATS_HOST).workers end
 
 --- Returns a function that replaces an entry's process with the child to which it belongs, if there is one.
 local function child_finder(timeout_ms)
   local infos = {}
   local function info_of(pid)
     if infos[pid] == nil then
-      local ok, info = pcall(request.info, pid, timeout_ms) ---@type boolean, any
+      local ok, info = pcall(core_request.info, pid, timeout_ms) ---@type boolean, any
       if not ok and info.code ~= "noproc" then error(info, 0) end
       infos[pid] = ok and info
     end
@@ -94,9 +94,10 @@ end
 --- Asks a handler's connection to replace it. Returns the entry's `keeps`, or nil for any other parent.
 local function ask_connection(pid, is_dry_run)
   local ok, result = pcall(function() ---@type boolean, any
-    local info = request.info(pid, WORKER_MS)
+    local info = core_request.info(pid, WORKER_MS)
     if not info or info.behavior ~= "connection" then return nil end
-    local is_replaced = request.call(pid, request.REPLACE_HANDLER, { dry_run = is_dry_run }, WORKER_MS)
+    local is_replaced =
+      core_request.call(pid, core_request.REPLACE_HANDLER, { dry_run = is_dry_run }, WORKER_MS)
     return is_replaced and "request" or "stream"
   end)
   if not ok and result.code == "timeout" then error(result, 0) end

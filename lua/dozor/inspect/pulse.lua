@@ -5,7 +5,7 @@
 local core = require "dozor.core"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}
@@ -38,10 +38,10 @@ end
 --- Requests each worker's longest mailbox, and times the reply, which a worker sends between two turns.
 --- Workers that run no application process are ignored.
 local function probe(rings)
-  nodes.at_once(request.call(core.system(), request.STATS_HOST).workers, function(worker)
+  nodes.at_once(core_request.call(core.system(), core_request.STATS_HOST).workers, function(worker)
     local began = core.now()
     local args = { thread = worker.index, by = "mailbox", limit = 1 }
-    local ok, reply = pcall(request.call, core.system(), request.PROCESSES, args, PROBE_MS)
+    local ok, reply = pcall(core_request.call, core.system(), core_request.PROCESSES, args, PROBE_MS)
     if ok and not reply.list[1] then return end
     M.note(rings, core.wall_ms(), ok and reply.list[1].score or 0, core.now() - began)
   end, "infinity")

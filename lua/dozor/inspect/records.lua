@@ -2,10 +2,10 @@
 --- a store on a node that cannot have one.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local history_pages = require "dozor.store.common.history_pages"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local redaction = require "dozor.runtime.redaction"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
@@ -43,14 +43,14 @@ local function must(result, err)
   return result
 end
 
-local function try(...) return must(client.try(...)) end
+local function try(...) return must(store.try(...)) end
 
---- Like `client.inspect`, but raises if the store is unavailable.
-function M.inspect(...) return must(client.inspect(...)) end
+--- Like `store.inspect`, but raises if the store is unavailable.
+function M.inspect(...) return must(store.inspect(...)) end
 
 --- Raises if this node's store is known to be unavailable.
 function M.must_be_available()
-  local err = client.current_error()
+  local err = store.current_error()
   if not err then return end
   error(("the store of %s is not responding: %s"):format(text.short(core.node()), text.line(err)), 0)
 end
@@ -92,7 +92,7 @@ end
 ---@param path string
 ---@return dozor.inspect.Record?
 function M.read(path)
-  local row = client.may_exist() and try("read", path)
+  local row = store.may_exist() and try("read", path)
   if not row or is_empty(row) then return end
   local record = describe(path, row, true)
   record.alarms = M.alarms(row.alarms)
@@ -107,14 +107,14 @@ function M.lease_of(path) return try("look_up", path).lease or nil end
 --- Returns one page of the rows with keys between `after` and `before`, and whether more may follow.
 function M.rows(after, before)
   local rows = M.inspect("list", after, before)
-  return rows, #rows == operations.PAGE or rows.is_truncated == true
+  return rows, #rows == store_operations.PAGE or rows.is_truncated == true
 end
 
 --- Returns one page of the records at and below `path`, or of all records. `after` is set if more may follow.
 ---@param args { path: string?, after: string? }
 ---@return { list: dozor.inspect.Record[], after: string? }
 function M.page(args)
-  if not client.may_exist() then return { list = {} } end
+  if not store.may_exist() then return { list = {} } end
   local path, list = args.path, {}
   local own = path and not args.after and try("read", path)
   if own and not is_empty(own) then list[1] = describe(path, own) end

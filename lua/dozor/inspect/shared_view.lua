@@ -3,7 +3,7 @@
 --- coordinator, and waits only briefly for the store.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local shared_specs = require "dozor.routing.shared_specs"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
@@ -11,7 +11,7 @@ local errors = require "dozor.runtime.errors"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local records = require "dozor.inspect.records"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
 local util = require "dozor.runtime.util"
@@ -49,7 +49,7 @@ local large_counts = {} -- the cached results of count_resting, by supervisor na
 local function is_removed(name, key)
   local spec = shared_specs.get(name)
   if not spec or spec.template or spec.children[paths.last(key)] then return false end
-  return shared_specs.is_removed((client.try("read", key) or {}).args)
+  return shared_specs.is_removed((store.try("read", key) or {}).args)
 end
 
 --- Whether a record that is marked as stopped belongs to a listed supervisor that has given up.
@@ -57,7 +57,7 @@ local function has_given_up(name, key)
   local spec = shared_specs.get(name)
   local child = spec and spec.children[paths.last(key)]
   if not child or child.behavior then return false end
-  return (client.try("read", key) or {}).args == shared_specs.GAVE_UP
+  return (store.try("read", key) or {}).args == shared_specs.GAVE_UP
 end
 
 --- Counts a supervisor's sleeping and stopped children in the store. Reads only the first page of records.
@@ -130,7 +130,8 @@ function M.report(store_error)
   if not status then return { registrations = {}, is_complete = not coordinator.runs() } end
   for name, registration in pairs(status.registrations) do
     if registration.kind ~= "units" then
-      local ok, tree = pcall(request.call, registration.supervisor, request.CHILD, name, COORDINATOR_MS)
+      local ok, tree =
+        pcall(core_request.call, registration.supervisor, core_request.CHILD, name, COORDINATOR_MS)
       if ok and tree then
         tree.spec = nil
         registration.tree = tree
@@ -196,7 +197,8 @@ function M.find(word, id)
     local path, holders = paths.escape(candidate.name), unit.holders
     if candidate.id then path = paths.join(path, candidate.id) end
     candidate.entry = { path = path, sup = candidate.supervisor, unit = unit }
-    candidate.entry.child = request.call(candidate.supervisor, request.CHILD, candidate.id or candidate.name)
+    candidate.entry.child =
+      core_request.call(candidate.supervisor, core_request.CHILD, candidate.id or candidate.name)
     unit.holders = nil
     unit.store_error = "the store is not responding"
     local ok, err = pcall(read_unit, unit, path, holders)

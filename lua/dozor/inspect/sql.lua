@@ -2,7 +2,7 @@
 --- `dozor status` and `dozor why`.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local locks = require "dozor.pg.locks"
 local nodes = require "dozor.control.nodes"
 local pool = require "dozor.pool"
@@ -67,7 +67,7 @@ end
 ---@param has_failed boolean
 ---@return dozor.pg.Blocker?
 function M.store_blocker(has_failed)
-  if client.may_be_locked(has_failed) then return locks.store_blocker() end
+  if store.may_be_locked(has_failed) then return locks.store_blocker() end
 end
 
 --- Describes a slow statement, as in "2 statements have been running for up to 12 s: SELECT 1".

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local metrics = require "dozor.runtime.metrics"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local text = require "dozor.control.text"
 local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
@@ -47,7 +47,7 @@ local SHOWN_ROWS, SHOWN_CHILDREN = 12, 3
 ---@param host? table the reply to STATS_HOST
 ---@return dozor.inspect.RecentSeries[]
 function M.of_node(supervisor, host)
-  local list, uptime_ms = {}, (host or request.call(core.system(), request.STATS_HOST)).uptime_ms
+  local list, uptime_ms = {}, (host or core_request.call(core.system(), core_request.STATS_HOST)).uptime_ms
   local function add(kind, labels)
     local series = core.metric_series(assert(timings.metric(kind)), table.concat(labels, "\0"))
     local cells, slowest, window_ms = core.recent_timings(series)

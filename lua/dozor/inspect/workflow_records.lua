@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local machine = require "dozor.workflow.machine"
@@ -77,7 +77,7 @@ local function run_query(operation, query)
   end
   query.where = where
   query.timeout_ms = math.max(math.ceil(query.timeout_ms), 1)
-  return client.query(operation, query)
+  return store.query(operation, query)
 end
 
 --- Returns a page of a supervisor's workflows, and the path after which the next page begins, if there is

@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local code = require "dozor.runtime.release.code"
 local definitions = require "dozor.workflow.definition"
 local saved_state = require "dozor.store.saved_state"
@@ -12,7 +12,7 @@ local journals = require "dozor.workflow.journal"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local replays = require "dozor.workflow.replay"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
 local sources = require "dozor.runtime.release.sources"
 local uv = require "dozor.uv"
@@ -91,7 +91,7 @@ local handle = {}
 ---@param args { directory: string?, is_reload: boolean?, undo: dozor.commands.Undo? }
 function handle.begin(args)
   require "dozor"
-  settings.catch_up()
+  runtime_settings.catch_up()
   local directory = args.directory
   if directory and not uv.fs_access(directory, "R") then
     error(("the check is made by the node %s, which cannot read %s"):format(core.node(), directory), 0)
@@ -123,7 +123,7 @@ end
 function handle.read(args)
   local page, files = {}, check.files
   check.page = page
-  if not client.may_exist() then return { paths = {}, files = files } end
+  if not store.may_exist() then return { paths = {}, files = files } end
   local options = { limit = PAGE, timeout_ms = QUERY_MS, after = args.after }
   local list, after = workflow_records.page(args.supervisor, { workflow_records.UNFINISHED }, options)
   if not list then error("the store is not responding", 0) end

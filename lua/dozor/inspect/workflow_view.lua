@@ -9,7 +9,7 @@ local key_of = require("dozor.workflow.steps").key_of
 local lost_children = require "dozor.inspect.lost_children"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.control.nodes"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local paths = require "dozor.runtime.path"
 local records = require "dozor.inspect.records"
 local text = require "dozor.control.text"
@@ -62,7 +62,7 @@ local function read_rows(path, run)
   local reversed, deadline = {}, core.now() + HISTORY_MS
   local extent = "complete"
   while #reversed < run.rows and extent == "complete" do
-    local limit = math.min(run.rows - #reversed, operations.PAGE)
+    local limit = math.min(run.rows - #reversed, store_operations.PAGE)
     local page = records.inspect("read_history", path, run.first_seq + run.rows - #reversed, limit, true)
     for _, saved in ipairs(page.rows) do
       if saved.seq >= run.first_seq then table.insert(reversed, history.decode(saved.body)) end

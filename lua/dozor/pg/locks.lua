@@ -3,7 +3,7 @@
 --- If the server does not reply in time, the result is the same as without a lock.
 
 local core = require "dozor.core"
-local excerpt = require "dozor.pg.excerpt"
+local pg_excerpt = require "dozor.pg.excerpt"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local pg = require "dozor.pg"
@@ -70,7 +70,7 @@ local function ask(...)
   local ok, rows = pcall(open_and_ask, ...)
   for _, row in ipairs(ok and rows or {}) do
     row.client = row.client and core.printable(row.client:gsub("%s", " "))
-    row.statement = row.statement and excerpt.of(row.statement)
+    row.statement = row.statement and pg_excerpt.of(row.statement)
   end
   return ok and rows or {}
 end

@@ -3,7 +3,7 @@
 --- `finish`, even if its process is killed.
 
 local core = require "dozor.core"
-local excerpt = require "dozor.pg.excerpt"
+local pg_excerpt = require "dozor.pg.excerpt"
 local io = require "dozor.runtime.io"
 local log = require "dozor.log"
 local metrics = require "dozor.runtime.metrics"
@@ -86,7 +86,7 @@ end
 ---@param statement dozor.pg.Statement
 ---@param session? integer the server's pid for the connection, if that is open
 function M.report_slow(statement, session)
-  local source, text = statement.source, excerpt.of(statement.sql)
+  local source, text = statement.source, pg_excerpt.of(statement.sql)
   statement.slow_at = nil
   slow:inc(1, source.labels)
   if log_slow(source.labels.pool, text) then statement.logged_text = text end

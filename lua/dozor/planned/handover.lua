@@ -10,7 +10,7 @@
 local core = require "dozor.core"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
@@ -72,7 +72,7 @@ local function add_children(tree, nested, parent, ids)
   local handover = tree.handover
   local timeout_ms = math.max((handover.deadline or 0) - core.now(), SERVE_MS)
   local query = { ids = ids, is_leaving = not ids and handover.deadline ~= nil }
-  local ok, reply = pcall(request.call, parent.pid, request.HAND_OVER, query, timeout_ms)
+  local ok, reply = pcall(core_request.call, parent.pid, core_request.HAND_OVER, query, timeout_ms)
   if not ok then return end
   add_paths(tree.forgotten, reply.path, reply.forgotten)
   add_paths(tree.repeated, reply.path, reply.repeated)
@@ -156,7 +156,7 @@ local function ask(tree, members, mode, round_ms)
     options.serves_names = round_ms > LONGEST_NAME_HOLD_MS
     options.backlog_ms = math.floor(BACKLOG_FRACTION * math.min(member.limit_ms, time_left(tree, member)))
     local timeout_ms = math.max(math.min(round_end - core.now(), time_left(tree, member)), LAST_ROUND_MS)
-    local ok, err = pcall(request.call, member.pid, request.HAND_OVER, options, timeout_ms)
+    local ok, err = pcall(core_request.call, member.pid, core_request.HAND_OVER, options, timeout_ms)
     member.is_ready = ok or err.code ~= "timeout" -- a process that has exited needs no more time
   end
   each(members, ask_one)
@@ -226,7 +226,7 @@ end
 ---@param supervisor dozor.Pid
 function M.prepare_removal(supervisor)
   -- The supervisor itself gives a last turn to the children that start too late for the handover.
-  pcall(request.call, supervisor, request.HAND_OVER, { mode = "final" }, SERVE_MS)
+  pcall(core_request.call, supervisor, core_request.HAND_OVER, { mode = "final" }, SERVE_MS)
 
   local deadline = core.now() + core.shutdown_timeout_ms
   local tree = M.prepare { supervisor = supervisor, deadline = deadline, is_final = true }
@@ -255,7 +255,7 @@ local function each_with_live_state(worker, deadline, fn)
   repeat
     local timeout_ms = math.max(deadline - core.now(), LAST_ROUND_MS)
     ---@type boolean, any
-    local ok, page = pcall(request.call, core.system(), request.PROCESSES, query, timeout_ms)
+    local ok, page = pcall(core_request.call, core.system(), core_request.PROCESSES, query, timeout_ms)
     if not ok then return end -- a long handler is blocking the worker
 
     each(page.list, fn)
@@ -271,10 +271,12 @@ function M.save_node(deadline, holds_timers)
   local options = { mode = "save", holds_timers = holds_timers }
   local function save(entry)
     local timeout_ms = deadline - core.now()
-    if timeout_ms > 0 then pcall(request.call, entry.pid, request.HAND_OVER, options, timeout_ms) end
+    if timeout_ms > 0 then
+      pcall(core_request.call, entry.pid, core_request.HAND_OVER, options, timeout_ms)
+    end
   end
 
-  local workers = request.call(core.system(), request.STATS_HOST).workers
+  local workers = core_request.call(core.system(), core_request.STATS_HOST).workers
   each(workers, function(worker) each_with_live_state(worker, deadline, save) end)
 end
 

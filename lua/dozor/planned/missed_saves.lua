@@ -5,8 +5,8 @@
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
-local path = require "dozor.runtime.path"
-local request = require "dozor.runtime.request"
+local paths = require "dozor.runtime.path"
+local core_request = require "dozor.runtime.request"
 local tasks = require "dozor.runtime.tasks"
 
 local M = {}
@@ -26,7 +26,7 @@ M.CAUSE = { code = "save_missed", message = "a child has missed its last save" }
 ---@field first? dozor.planned.MissedSave
 
 local function ask_hub(hub, after, timeout_ms)
-  return request.call(hub, request.HISTORY, { missed_after = after }, timeout_ms)
+  return core_request.call(hub, core_request.HISTORY, { missed_after = after }, timeout_ms)
 end
 
 --- Begins to watch for missed saves.
@@ -41,7 +41,7 @@ function M.watch(scope) return { count_before = ask_hub(core.events(), -1).count
 function M.list(watch)
   local reply, missed, is_listed = ask_hub(core.events(), watch.count_before), {}, {}
   for _, report in ipairs(reply.list) do
-    local is_watched = not watch.scope or path.is_within(report.child, watch.scope)
+    local is_watched = not watch.scope or paths.is_within(report.child, watch.scope)
     if is_watched and not is_listed[report.child] then table.insert(missed, report) end
     is_listed[report.child] = true
   end

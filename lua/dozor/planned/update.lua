@@ -8,9 +8,9 @@
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 local missed_saves = require "dozor.planned.missed_saves"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
 local waves = require "dozor.planned.waves"
@@ -109,13 +109,14 @@ end
 --- Sends one request to one supervisor.
 function M.send(sup, value)
   value = narrow_to(sup, value)
-  local ok, reply = pcall(request.call, sup, request.UPDATE, value, "infinity", true) ---@type boolean, any
+  ---@type boolean, any
+  local ok, reply = pcall(core_request.call, sup, core_request.UPDATE, value, "infinity", true)
   if ok then return reply end
   if reply.code ~= "noproc" and reply.code ~= "unhandled_call" then error(reply, 0) end
   errors.raise("supervisor_not_found", "no such supervisor: " .. tostring(sup), { supervisor = sup })
 end
 
-local function pid_of(sup, id) return (request.call(sup, request.CHILD, id) or {}).pid end
+local function pid_of(sup, id) return (core_request.call(sup, core_request.CHILD, id) or {}).pid end
 
 --- Like `fn(...)`, but returns nil if the supervisor has exited. It starts again with its parent's spec.
 local function unless_gone(fn, ...)
@@ -142,7 +143,7 @@ local function target_of(sup)
   function target.turn(turn) return M.send(sup, { step = "turn", id = turn.id }) end
   function target.close() M.send(sup, { step = "close" }) end
   function target.check(wait_ms)
-    if wait_ms > 0 then pcall(request.call, sup, request.UPDATE, { step = "watch" }, wait_ms) end
+    if wait_ms > 0 then pcall(core_request.call, sup, core_request.UPDATE, { step = "watch" }, wait_ms) end
     local pids = {}
     for _, child in ipairs(M.send(sup, { step = "check" })) do
       pids[#pids + 1] = pid_of(sup, child.id)
@@ -169,7 +170,7 @@ end
 function M.plan(sup, options, kinds)
   local changes, nested = {}, {}
   for _, change in ipairs(M.send(sup, util.merge({ dry_run = true }, options))) do
-    change.path = change.id and path.join(change.supervisor, change.id) or change.supervisor
+    change.path = change.id and paths.join(change.supervisor, change.id) or change.supervisor
     if options.dry_run and change.is_supervisor then change.pid = pid_of(sup, change.id) end
     table.insert(change.action == "nested" and nested or changes, change)
   end
@@ -227,14 +228,14 @@ local function note_start(watch, kind)
 end
 
 --- Begins to watch a supervisor's tree for missed saves.
-local function watch_saves(sup) return missed_saves.watch(request.call(sup, request.STATS).path) end
+local function watch_saves(sup) return missed_saves.watch(core_request.call(sup, core_request.STATS).path) end
 
 local update_nested
 
 --- Takes the turns of an open target. Returns true if that has started a process.
 local function take_turns(run, target, turns, options)
   for _, turn in ipairs(turns) do
-    if turn.is_nested then turn.kind = run.kinds[path.join(turn.supervisor, turn.id)] or "/" end
+    if turn.is_nested then turn.kind = run.kinds[paths.join(turn.supervisor, turn.id)] or "/" end
   end
 
   local has_started = false
@@ -428,7 +429,7 @@ end
 function M.check_caller(changes, own_path)
   for _, change in ipairs(own_path and changes or {}) do
     local stops = change.node and (change.action == "restart" or change.action == "stop")
-    if stops and path.is_within(own_path, change.path) then
+    if stops and paths.is_within(own_path, change.path) then
       local text = "the update would stop the child that calls it; call it from another process"
       errors.raise("cannot_wait", text, { supervisor_id = change.supervisor, child_id = change.id })
     end
@@ -437,6 +438,6 @@ end
 
 --- Keeps the supervisors of this node from giving up, until the calling process exits.
 --- Meanwhile no restart is counted, and a child that keeps failing is retried every second.
-function M.protect() request.call(core.system(), request.PROTECT_SUPERVISORS) end
+function M.protect() core_request.call(core.system(), core_request.PROTECT_SUPERVISORS) end
 
 return M

@@ -6,7 +6,7 @@
 --- one process on each node (node.lua).
 
 local core = require "dozor.core"
-local checks = require "dozor.reload.checks"
+local reload_checks = require "dozor.reload.checks"
 local find = require "dozor.inspect.find"
 local handover = require "dozor.planned.handover"
 local new_errors = require "dozor.inspect.new_errors"
@@ -23,7 +23,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local line_of, refuse, refuse_on = checks.line_of, checks.refuse, checks.refuse_on
+local line_of, refuse, refuse_on = reload_checks.line_of, reload_checks.refuse, reload_checks.refuse_on
 
 local START_MS = 5000 -- for a node's process to start, or to end
 local READ_MS = 30000 -- for a node to read its files, which runs the user's code
@@ -319,7 +319,7 @@ local function make_plan(reload, readings)
   end
   local steps, errors = project.review(all_steps)
   if errors[1] then refuse("%s", line_of(errors[1])) end
-  checks.refuse_unconfigured_shares(all_steps, function(...) return read_all(reload, ...) end)
+  reload_checks.refuse_unconfigured_shares(all_steps, function(...) return read_all(reload, ...) end)
   refuse_removed_files(readings, steps, outdated)
   plans.add_steps(reload.plan, steps, outdated)
   note_losses(reload.plan, steps)
@@ -435,12 +435,12 @@ end
 
 --- A workflow may have taken a step that only the new code has. Asks only the nodes that remain.
 local function undo_strands_workflows(reload, steps)
-  if not checks.changed_workflow(reload.readings) then return false end
-  local outage, readings = checks.outage_of((try_all(reload, "store_error", nil, READ_MS))), {}
+  if not reload_checks.changed_workflow(reload.readings) then return false end
+  local outage, readings = reload_checks.outage_of((try_all(reload, "store_error", nil, READ_MS))), {}
   for i, member in ipairs(reload.members) do
     if not member.lost then table.insert(readings, reload.readings[i]) end
   end
-  return checks.undo_strands_workflows(reload.client, readings, steps, outage)
+  return reload_checks.undo_strands_workflows(reload.client, readings, steps, outage)
 end
 
 --- A request with outdated code may crash the children that it calls. The supervisors stay protected as long
@@ -626,12 +626,16 @@ local function run(reload)
   refuse_different_files(readings)
   refuse_diverging_modules(readings)
 
-  local outage = checks.outage_of(read_all(reload, "store_error"))
+  local outage = reload_checks.outage_of(read_all(reload, "store_error"))
   local steps = make_plan(reload, readings)
   client.out(plans.text(plan, reload.labels))
   if plan.obstacles[1] then refuse "the changes that are marked with ! need a restart of the nodes" end
-  if outage then checks.refuse_store_users(outage, steps, function(...) return read_all(reload, ...) end) end
-  if not client.options.force and checks.strands_workflows(client, readings, steps, outage) then return 1 end
+  if outage then
+    reload_checks.refuse_store_users(outage, steps, function(...) return read_all(reload, ...) end)
+  end
+  if not client.options.force and reload_checks.strands_workflows(client, readings, steps, outage) then
+    return 1
+  end
 
   if #steps == 0 and #plan.files == 0 and #plan.modules == 0 and #plan.nodes == 0 then
     if not client.options["dry-run"] then take_quietly(reload) end

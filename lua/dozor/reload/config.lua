@@ -7,7 +7,7 @@ local expected_nodes = require "dozor.routing.expected_nodes"
 local printer = require "dozor.runtime.printer"
 local process = require "dozor.process"
 local redaction = require "dozor.runtime.redaction"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
 local sources = require "dozor.runtime.release.sources"
 local start_order = require "dozor.routing.start_order"
@@ -195,7 +195,7 @@ end
 
 --- Returns the running config, and this node's position in it if it is listed.
 local function running_config(origin)
-  local reloaded = settings.get "reloaded_config"
+  local reloaded = runtime_settings.get "reloaded_config"
   if reloaded then return reloaded.value, reloaded.index end
 
   -- When `dozor up` restarts a node, its supervisors are newer than the rest of its config.
@@ -290,7 +290,7 @@ end
 --- Makes the config the running one, apart from its supervisors.
 ---@param new dozor.reload.NewConfig
 function M.commit(new)
-  settings.set("reloaded_config", { value = new.value, index = new.index })
+  runtime_settings.set("reloaded_config", { value = new.value, index = new.index })
   expected_nodes.set_listed(new.nodes, new.expect_nodes)
   sources.note_file(new.file, new.digest)
 end

@@ -15,7 +15,7 @@ local handover = require "dozor.planned.handover"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local reload_config = require "dozor.reload.config"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local shared_update = require "dozor.routing.shared_update"
 local shared_view = require "dozor.inspect.shared_view"
@@ -426,7 +426,9 @@ function M.read(reading, release)
 
   -- Any spec may name a file that has gone since the last reload, so the check then covers all of them.
   p.removed = report.removed
-  if not reload_config.is_same(p.removed, settings.get "removed_behaviors" or {}) then unchanged = {} end
+  if not reload_config.is_same(p.removed, runtime_settings.get "removed_behaviors" or {}) then
+    unchanged = {}
+  end
   local ok, config = pcall(reload_config.read, unchanged, util.sorted_keys(p.removed)) ---@type boolean, any
   if not ok then
     p.errors = util.words(message_of(config), "[^\n]+")
@@ -443,7 +445,7 @@ function M.read(reading, release)
   end
   find_targets(p, reading)
   for _, name in ipairs(report.specs) do
-    if settings.get("script_spec:" .. name) then
+    if runtime_settings.get("script_spec:" .. name) then
       local note =
         "the spec has changed, but is not applied to the supervisors that a script has started with it"
       table.insert(p.notes, { subject = name, text = note })
@@ -736,7 +738,7 @@ function M.commit(p)
   for _, target in ipairs(p.targets) do
     if target.entry and not target.is_shared then start_order.note_reloaded(target.entry, target.root) end
   end
-  settings.set("removed_behaviors", p.removed)
+  runtime_settings.set("removed_behaviors", p.removed)
   if p.config then reload_config.commit(p.config) end
 end
 

@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local find = require "dozor.inspect.find"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 
 local M = {}
 
@@ -18,8 +18,8 @@ local function keep_if_it_stays(change)
   end
   for _, target in ipairs(find.all(change.path)) do
     local is_here = target.child.node == core.node()
-    if is_here and request.call(target.sup, request.PIN_OF, target.child.id) ~= "none" then
-      request.call(core.system(), request.KEEP_SOCKET, process.call(target.pid, "stats").address)
+    if is_here and core_request.call(target.sup, core_request.PIN_OF, target.child.id) ~= "none" then
+      core_request.call(core.system(), core_request.KEEP_SOCKET, process.call(target.pid, "stats").address)
     end
   end
 end
@@ -35,6 +35,6 @@ function M.keep(steps)
   end
 end
 
-function M.release() request.call(core.system(), request.KEEP_SOCKET) end
+function M.release() core_request.call(core.system(), core_request.KEEP_SOCKET) end
 
 return M

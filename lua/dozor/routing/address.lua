@@ -7,7 +7,7 @@ local check = require "dozor.check"
 local cluster = require "dozor.cluster"
 local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local times = require "dozor.runtime.times"
 
@@ -18,7 +18,7 @@ M.ID_MARGIN_MS = 600000 -- an automatic request id is kept this long after its c
 local UNLIMITED_ID_MS = 24 * 3600 * 1000 -- or this long, if the call has no timeout
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 20, 1000
 local OPTIONS = { "timeout_ms", "retry", "id", "first_sent_at" }
-local is_address = path.is_address
+local is_address = paths.is_address
 local call_with, result, now, huge = core.call_with, core.result, core.now, math.huge
 
 --- The callee's exit reasons after which a call may be retried. The call itself may have caused any other
@@ -313,7 +313,7 @@ end
 --- Implements `dozor.whereis` for an address.
 ---@return dozor.Pid?
 function M.whereis(address)
-  local name, id, nested_ids = path.parse_any_address(address)
+  local name, id, nested_ids = paths.parse_any_address(address)
   if not name then check.fail("name", "an address returned by dozor.address", address) end
   return coordinator.call("whereis", { name = name, id = id, nested_ids = nested_ids }, TIMEOUT_MS)
 end

@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
 local M = { NAME = "$coordinator" }
@@ -43,7 +43,7 @@ end
 ---@param timeout_ms? number|"infinity" default infinity
 ---@return any
 function M.call(operation, argument, timeout_ms)
-  return request.without_flush(send_and_wait, { operation, argument }, timeout_ms or "infinity")
+  return core_request.without_flush(send_and_wait, { operation, argument }, timeout_ms or "infinity")
 end
 
 return M

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local paths = require "dozor.runtime.path"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 
 local M = {}
 
@@ -11,7 +11,7 @@ local AFTER_ANY_EXIT = 2 ^ 52 -- in Unix ms
 
 --- Returns all records; see REQ_ROOT_ENDED in core/proc/request.h.
 ---@return table[]
-function M.list() return request.call(core.events(), request.ENDED_ROOTS) end
+function M.list() return core_request.call(core.events(), core_request.ENDED_ROOTS) end
 
 --- Returns the record of a process, or nil.
 ---@param pid dozor.Pid
@@ -25,14 +25,14 @@ end
 --- Returns the spec that a supervisor had when it exited, or nil if that was not kept.
 ---@param path string
 ---@return any
-function M.spec_of(path) return request.call(core.events(), request.ENDED_ROOTS, path) end
+function M.spec_of(path) return core_request.call(core.events(), core_request.ENDED_ROOTS, path) end
 
 --- Removes the record of a root that has started again. The hub does that itself for a named root, but an
 --- unnamed one has a new path at each start.
 ---@param path string
 function M.note_restarted(path)
   if paths.is_named(path) then return end
-  request.call(core.events(), request.ROOT_ENDED, { path = path, at = AFTER_ANY_EXIT })
+  core_request.call(core.events(), core_request.ROOT_ENDED, { path = path, at = AFTER_ANY_EXIT })
 end
 
 return M

@@ -8,8 +8,8 @@ local cluster = require "dozor.cluster"
 local events = require "dozor.events"
 local log = require "dozor.log"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
-local settings = require "dozor.runtime.settings"
+local core_request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
@@ -26,11 +26,11 @@ local timed_out_at = -math.huge
 
 --- Returns the ids of the nodes that the config lists. Does not wait.
 ---@return string[]
-function M.listed() return settings.get "listed_nodes" or configured end
+function M.listed() return runtime_settings.get "listed_nodes" or configured end
 
 --- Returns the host option `expect_nodes`, or 0. Under `dozor up --node`, it follows the config's list.
 ---@return integer
-function M.count() return settings.get "expect_nodes" or core.expect_nodes end
+function M.count() return runtime_settings.get "expect_nodes" or core.expect_nodes end
 
 --- Returns a config's nodes as a set, if their number is the expected one. Only they then count towards it,
 --- so that a client cannot stand in for one of them. Returns nil if any node counts.
@@ -57,28 +57,28 @@ end
 ---@param ids string[]
 ---@param count? integer the new value of `expect_nodes`
 function M.set_listed(ids, count)
-  local unlisted = util.merge(util.set_of(M.listed()), settings.get "unlisted_nodes" or {})
+  local unlisted = util.merge(util.set_of(M.listed()), runtime_settings.get "unlisted_nodes" or {})
   for _, id in ipairs(ids) do
     unlisted[id] = nil
   end
-  settings.set("unlisted_nodes", unlisted)
-  settings.set("listed_nodes", ids)
-  if count then settings.set("expect_nodes", count) end
+  runtime_settings.set("unlisted_nodes", unlisted)
+  runtime_settings.set("listed_nodes", ids)
+  if count then runtime_settings.set("expect_nodes", count) end
 end
 
 --- Whether a reload has removed the node from the config's list.
 ---@param id string
 ---@return boolean
-function M.is_removed(id) return (settings.get "unlisted_nodes" or {})[id] ~= nil end
+function M.is_removed(id) return (runtime_settings.get "unlisted_nodes" or {})[id] ~= nil end
 
 --- Makes this node expect the nodes that a test has started, from now on, or stops doing so.
 ---@param nodes string[]|false
 function M.set_for_test(nodes)
-  settings.set("expected_nodes", nodes and { nodes = nodes, deadline = core.now() + WAIT_MS })
+  runtime_settings.set("expected_nodes", nodes and { nodes = nodes, deadline = core.now() + WAIT_MS })
 end
 
 ---@return any
-local function of_test() return core.simulated and settings.get "expected_nodes" end
+local function of_test() return core.simulated and runtime_settings.get "expected_nodes" end
 
 local function expects_others()
   local count = math.max(#M.listed(), M.count())
@@ -100,7 +100,8 @@ end
 --- The first call waits for the host.
 ---@return number
 function M.start_deadline()
-  deadline = deadline or WAIT_MS - request.call(core.system(), request.STATS_HOST).uptime_ms + core.now()
+  deadline = deadline
+    or WAIT_MS - core_request.call(core.system(), core_request.STATS_HOST).uptime_ms + core.now()
   return deadline
 end
 
@@ -238,8 +239,8 @@ local function names_needed_on(node, spec)
 end
 
 local function is_script_starting()
-  if not request.call(core.system(), request.STATS_HOST).script_runs then return false end
-  local stated = settings.get "readiness"
+  if not core_request.call(core.system(), core_request.STATS_HOST).script_runs then return false end
+  local stated = runtime_settings.get "readiness"
   if stated then return not (stated.is_ready or stated.has_been_ready) end
   return not events.is_assumed_ready()
 end

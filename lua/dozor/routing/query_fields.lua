@@ -3,7 +3,7 @@
 --- fields. A field is therefore valid if any record has it.
 
 local behaviors = require "dozor.runtime.behaviors"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
@@ -107,7 +107,7 @@ local function last_state(query, order_by)
   local last =
     { supervisor = query.supervisor, where = {}, order_by = order_by, descending = true, limit = 1 }
   last.timeout_ms = query.timeout_ms
-  local has_run, page = pcall(client.query, "query", last)
+  local has_run, page = pcall(store.query, "query", last)
   if not has_run or not page then return false end
   if not page.rows[1] then return true end
   local is_valid, saved = pcall(saved_state.decode, page.rows[1].value)

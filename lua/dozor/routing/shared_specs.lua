@@ -3,8 +3,8 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local request = require "dozor.runtime.request"
-local settings = require "dozor.runtime.settings"
+local core_request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
 local spelling = require "dozor.runtime.spelling"
 
 local M = {}
@@ -56,25 +56,25 @@ function M.publish(registration)
   end
   spec.template = registration.template and summary_of(registration.template)
   spec.has_entities = spec.has_entities or spec.template and spec.template.is_entity
-  settings.set("shared:" .. registration.name, spec)
+  runtime_settings.set("shared:" .. registration.name, spec)
 end
 
 ---@param name string
-function M.withdraw(name) settings.set("shared:" .. name, false) end
+function M.withdraw(name) runtime_settings.set("shared:" .. name, false) end
 
 --- Whether this node has run the supervisor, and no longer does.
 ---@param name string
 ---@return boolean
-function M.is_withdrawn(name) return settings.get("shared:" .. name) == false end
+function M.is_withdrawn(name) return runtime_settings.get("shared:" .. name) == false end
 
 ---@param name string the supervisor
 ---@return dozor.routing.SharedSpec?
-function M.get(name) return settings.get("shared:" .. name) or nil end
+function M.get(name) return runtime_settings.get("shared:" .. name) or nil end
 
 --- Returns the end of an error about an unknown supervisor; see `spelling.hint`.
 ---@param name string
 ---@return string
-function M.hint(name) return spelling.hint(name, settings.names_after "shared:") end
+function M.hint(name) return spelling.hint(name, runtime_settings.names_after "shared:") end
 
 --- Returns this node's code of a child's Lua behaviour, or nil if this worker cannot load it.
 ---@param child? dozor.routing.SharedChild
@@ -82,7 +82,7 @@ function M.hint(name) return spelling.hint(name, settings.names_after "shared:")
 function M.behavior_of(child)
   local name = child and child.behavior
   if not name or core.c_behavior(name) then return nil end
-  local ok, behavior = pcall(request.without_flush, behaviors.get, name)
+  local ok, behavior = pcall(core_request.without_flush, behaviors.get, name)
   if ok and type(behavior) == "table" and not behaviors.is_spec(behavior) then return behavior end
 end
 

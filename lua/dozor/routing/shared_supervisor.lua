@@ -5,13 +5,13 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local log = require "dozor.log"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
@@ -236,7 +236,7 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   end
   ---@cast name string
   if coordinator.runs() and coordinator.call("is_registered", name) then return name end
-  if core.is_clustered() and not client.shared() then
+  if core.is_clustered() and not store.shared() then
     local text = "in a cluster, supervisor.start_shared requires a store that all nodes share: PostgreSQL "
       .. "(--store postgresql://...), or the SQLite file of dozor up. A directory under dozor run, and "
       .. "the memory store, are never shared. Without a shared store, use supervisor.start"
@@ -249,7 +249,7 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   M.warn_of_idle_timeout(spec)
   local registration = M.registration_of(spec)
   registration.supervisor = supervisor
-  registration.has_shared_store = client.shared()
+  registration.has_shared_store = store.shared()
   registration.since = core.wall_ms()
   registration.start_deadline = start_deadline
   local limit = start_deadline and expected_nodes.placement_deadline(start_deadline) or waits_until
@@ -369,8 +369,8 @@ end
 ---@return boolean
 function M.is_paused(shared)
   if shared.kind ~= "tree" then return false end
-  local key = path.escape(shared.name)
-  local seen = client.may_exist() and core_request.without_flush(client.try, "look_up", key)
+  local key = paths.escape(shared.name)
+  local seen = store.may_exist() and core_request.without_flush(store.try, "look_up", key)
   return not (seen and seen.desired_state == "stopped")
 end
 
@@ -421,7 +421,7 @@ local ID = "a string of 1 to 255 bytes with no NUL bytes"
 --- Runs an operation on a unit. The id is checked first, because it becomes part of a key, and an overlong
 --- key could make the database reject a whole batch.
 local function on_unit(operation, shared, id, request)
-  if id and not path.is_id(id) then check.fail("id", ID, id) end
+  if id and not paths.is_id(id) then check.fail("id", ID, id) end
   request.name = shared.name
   request.id = id
   return coordinator.call("unit", { operation, request })
@@ -451,7 +451,7 @@ end
 ---@return dozor.Pid pid
 ---@return string id
 function M.start_child(shared, child)
-  if not shared.has_template and not path.is_id(child.id) then
+  if not shared.has_template and not paths.is_id(child.id) then
     invalid("id", "a child spec must have an id: " .. ID)
   end
   local id = shared.has_template and ("child_%.0f"):format(core.random_id()) or child.id
@@ -465,12 +465,12 @@ end
 ---@param change "terminate"|"stop"|"forget"
 ---@return integer? messages how many durable messages will start the child again, unless it is only stopped
 function M.change_child(shared, id, change)
-  local child_path = path.escape(shared.name)
-  if id then child_path = path.join(child_path, id) end
+  local child_path = paths.escape(shared.name)
+  if id then child_path = paths.join(child_path, id) end
 
   on_unit("change", shared, id, { change = change })
   if change == "stop" then return nil end
-  return core_request.without_flush(client.call, "count_messages", child_path)
+  return core_request.without_flush(store.call, "count_messages", child_path)
 end
 
 ---@param id string|false the child's id, or false for the whole tree
@@ -484,8 +484,8 @@ end
 --- Deletes the records at and below the path of a child that is not a unit. Its processes must have exited.
 ---@param node string the node whose store has the records; ignored if the store is shared
 function M.erase(child_path, node)
-  if client.shared() or node == core.node() then
-    if client.may_exist() then coordinator.call("erase", { path = child_path }) end
+  if store.shared() or node == core.node() then
+    if store.may_exist() then coordinator.call("erase", { path = child_path }) end
   else
     process.call(coordinator.pid(node), { "erase", { path = child_path } }, "infinity")
   end

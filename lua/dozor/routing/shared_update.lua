@@ -10,7 +10,7 @@ local cluster = require "dozor.cluster"
 local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
 local expected_nodes = require "dozor.routing.expected_nodes"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local shared_supervisor = require "dozor.routing.shared_supervisor"
 local update = require "dozor.planned.update"
 local util = require "dozor.runtime.util"
@@ -60,7 +60,7 @@ end
 local function plan(context, kinds)
   local changes, added, removed = update.plan(context.supervisor, context, kinds), {}, {}
   for _, change in ipairs(changes) do
-    local is_unit = context.kind == "units" and change.supervisor == path.escape(context.name)
+    local is_unit = context.kind == "units" and change.supervisor == paths.escape(context.name)
     if is_unit and change.action == "start" then table.insert(added, change.id) end
     if is_unit and change.action == "stop" then removed[change.id] = true end
   end
@@ -71,8 +71,8 @@ local function plan(context, kinds)
     invalid("children", text:format(checked.taken))
   end
   for _, id in ipairs(checked.unstarted) do
-    local start = { action = "start", supervisor = path.escape(context.name), id = id, fields = {} }
-    start.path = path.join(start.supervisor, id)
+    local start = { action = "start", supervisor = paths.escape(context.name), id = id, fields = {} }
+    start.path = paths.join(start.supervisor, id)
     if not removed[id] then table.insert(changes, start) end
   end
   return changes

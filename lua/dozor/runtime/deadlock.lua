@@ -11,8 +11,8 @@
 --- the cycles that lead through it.
 
 local core = require "dozor.core"
-local path = require "dozor.runtime.path"
-local request = require "dozor.runtime.request"
+local paths = require "dozor.runtime.path"
+local core_request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}
@@ -44,7 +44,7 @@ local NAMED_MEMBERS = 20 -- the error message lists at most this many processes
 ---@return dozor.runtime.Activity?
 function M.activity(dest, call, timeout_ms)
   local ok, activity =
-    pcall(request.call, dest, request.ACTIVITY, { call = call }, timeout_ms or REQUEST_TIMEOUT_MS)
+    pcall(core_request.call, dest, core_request.ACTIVITY, { call = call }, timeout_ms or REQUEST_TIMEOUT_MS)
   return ok and activity or nil
 end
 
@@ -60,7 +60,7 @@ local function key_of(dest) return type(dest) == "table" and dest.node .. " " ..
 ---@return dozor.Dest[]
 function M.starting_dests(child_path)
   local dests, name = {}, core.starting_name(child_path)
-  for i, node in ipairs(request.call(core.system(), request.CLUSTER_NODES)) do
+  for i, node in ipairs(core_request.call(core.system(), core_request.CLUSTER_NODES)) do
     dests[i] = { name = name, node = node.id }
   end
   return dests
@@ -70,7 +70,7 @@ local function awaited_dests(activity)
   local waits_for = activity.waits_for
   if not activity.callback and not activity.is_helper then return {} end
   if waits_for == "call" or waits_for == "name" then return { activity.target } end
-  if waits_for == "route" then return M.starting_dests(path.of_address(activity.target)) end
+  if waits_for == "route" then return M.starting_dests(paths.of_address(activity.target)) end
   if waits_for == "call_all" then return activity.target end
   return {}
 end
@@ -119,7 +119,7 @@ local function check_wait(waiter, other)
   if not now or now.waits_for ~= other.waits_for or now.call ~= other.call then return "over" end
   if waiter.waits_for == "call_all" then return "held" end
   if waiter.waits_for == "route" then
-    local is_same_start = now.is_starting and now.path == path.of_address(waiter.target)
+    local is_same_start = now.is_starting and now.path == paths.of_address(waiter.target)
     return is_same_start and "queued" or "over"
   end
   if now.progress == "queued" then return "queued" end
@@ -153,7 +153,8 @@ local function refuse(cycle, i)
   local message = "the call was not handled, because it is part of a cycle of calls: " .. text
   local refusal = { call = victim.call, error = { code = "deadlock", message = message, cycle = names } }
   local holder = victim.waits_for == "route" and victim or after(cycle, i)
-  local ok, is_refused = pcall(request.call, holder.pid, request.REFUSE_CALL, refusal, REQUEST_TIMEOUT_MS)
+  local ok, is_refused =
+    pcall(core_request.call, holder.pid, core_request.REFUSE_CALL, refusal, REQUEST_TIMEOUT_MS)
   if ok and is_refused then
     core.log("warn", "a call was refused to break a deadlock", { "child", "cycle" }, { names[1], text })
   end

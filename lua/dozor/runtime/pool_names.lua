@@ -2,7 +2,7 @@
 
 local core = require "dozor.core"
 local deadlock = require "dozor.runtime.deadlock"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 
 local M = {}
 
@@ -26,7 +26,7 @@ function M.of(pid, info)
   local name = info and (info.name or info.global)
   if name then return name end
   local child = path_of(pid)
-  return child and path.last(child) or M.NONE
+  return child and paths.last(child) or M.NONE
 end
 
 return M

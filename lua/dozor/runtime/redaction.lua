@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local diagnostics = require "dozor.runtime.diagnostics"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
@@ -89,12 +89,12 @@ end
 ---@param names? string[]
 function M.publish_names(names)
   for _, name in ipairs(names or NOTHING) do
-    settings.set("redact:" .. name, true)
+    runtime_settings.set("redact:" .. name, true)
   end
 end
 
 ---@return string[]
-function M.published_names() return settings.names_after "redact:" end
+function M.published_names() return runtime_settings.names_after "redact:" end
 
 local function add_properties(known, schema, depth)
   if type(schema) ~= "table" or depth > MAX_DEPTH then return end

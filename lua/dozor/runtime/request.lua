@@ -1,5 +1,5 @@
 --- request.lua - requests to the core's own processes: the host, the event hub and supervisors. The module's
---- upper-case fields are the request codes of core/proc/request.h, such as `request.STATS_HOST`.
+--- upper-case fields are the request codes of core/proc/request.h, such as `core_request.STATS_HOST`.
 
 local core = require "dozor.core"
 

@@ -2,7 +2,7 @@
 --- (core/vm/process/lib_trace.c), and also makes a span of each measurement whose trace is sampled.
 
 local core = require "dozor.core"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 
 local M = {}
 
@@ -77,7 +77,7 @@ end
 ---@param label string
 ---@return boolean has_span
 function M.begin(kind, span_kind, child, label)
-  local supervisor = child and path.root_label(child):sub(1, LABEL_BYTES) or ""
+  local supervisor = child and paths.root_label(child):sub(1, LABEL_BYTES) or ""
   local key = supervisor .. "\0" .. label:sub(1, LABEL_BYTES):gsub("%z", "?")
   return core.begin_measurement(span_kind, M.metric(kind), key, child)
 end

@@ -10,7 +10,7 @@ local errors = require "dozor.runtime.errors"
 local redaction = require "dozor.runtime.redaction"
 local log = require "dozor.log"
 local metatables = require "dozor.store.metatables"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local spelling = require "dozor.runtime.spelling"
 local state_diagnostics = require "dozor.store.state_diagnostics"
 local util = require "dozor.runtime.util"
@@ -159,7 +159,7 @@ end
 function M.is_comparable(value)
   if type(value) == "number" then return value - value == 0 end
   if type(value) == "string" then
-    return #value <= operations.MAX_TEXT_BYTES and util.to_utf8(value) == value
+    return #value <= store_operations.MAX_TEXT_BYTES and util.to_utf8(value) == value
   end
   return type(value) == "boolean"
 end

@@ -10,14 +10,14 @@
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local connection = require "dozor.store.connection"
 local errors = require "dozor.runtime.errors"
 local frame = require "dozor.store.common.frame"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local runtime_settings = require "dozor.runtime.settings"
 
 local MAX_STARTS = 10 -- attempts to start an agent that keeps exiting before it has opened the store
@@ -87,7 +87,7 @@ end
 local function start_agent(state)
   local uv = require "dozor.uv"
   local settings = location.settings()
-  settings.is_replacement = client.is_open()
+  settings.is_replacement = store.is_open()
   if is_outdated(runtime_settings.get("records_timeline" .. state.number)) then
     settings.old_primary = runtime_settings.get("records_server" .. state.number)
   end
@@ -95,7 +95,7 @@ local function start_agent(state)
   local timer, silent_ms, has_hung = uv.new_timer(), 0, false
   timer:start(connection.SILENT_MS, connection.SILENT_MS, function()
     silent_ms = silent_ms + connection.SILENT_MS
-    if not state.cause then on_failure(state, { message = client.OPENING, silent_ms = silent_ms }) end
+    if not state.cause then on_failure(state, { message = store.OPENING, silent_ms = silent_ms }) end
     has_hung = is_silent_too_long(state, silent_ms)
     if has_hung then state.kill() end
   end)
@@ -128,7 +128,7 @@ local function start_agent(state)
   timer:close()
   if has_hung and phase ~= "open" then return start_agent(state) end
   if opened ~= true then error(opened, 0) end
-  if settings.is_replacement then client.identify() end
+  if settings.is_replacement then store.identify() end
 end
 
 -- -------------------------------------------------------------------------------------------- the process --
@@ -202,7 +202,7 @@ function M.handle_cast(cause, state)
     return on_silence(state, cause)
   end
   local event = { type = "store_unavailable", node_id = core.node(), cause = cause }
-  request.call(core.events(), request.EVENT, event)
+  core_request.call(core.events(), core_request.EVENT, event)
 end
 
 --- Handles the connection's timer. Only a simulated host has its connection in this process.
@@ -220,10 +220,10 @@ local function pass_connection(state, fd, pid)
   return state.cause or false
 end
 
---- Handles client.GET_ERROR, { connection = descriptor, pid = }, and the requests described in
+--- Handles store.GET_ERROR, { connection = descriptor, pid = }, and the requests described in
 --- connection.lua.
 function M.handle_call(message, state, from)
-  if message == client.GET_ERROR then return state.cause or false end
+  if message == store.GET_ERROR then return state.cause or false end
   if message.connection then return pass_connection(state, message.connection, message.pid) end
   if message.piece then return connection.piece(message) end
   if message.part then return connection.add_part(state.parts or state.connection.parts, message) end
@@ -258,7 +258,7 @@ function M.backup(file)
   if settings.url then
     return ("to back up a PostgreSQL store, use pg_dump --table '%s_*'"):format(settings.prefix or "dozor")
   end
-  client.open()
+  store.open()
   local pipe, input = location.start_agent { path = settings.path, backup = file }, buffer.new()
   process.await(function(done)
     pipe:read_start(function(_, part)

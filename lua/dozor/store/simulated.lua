@@ -6,7 +6,7 @@ local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
 local history_check = require "dozor.store.history_check"
 local location = require "dozor.store.location"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local process = require "dozor.process"
 local queue_check = require "dozor.store.queue_check"
 local sim_file = require "dozor.store.sim_file"
@@ -156,7 +156,7 @@ local function open_database()
     for id in pairs(read_leases().leases) do
       entry.leases[id] = true
     end
-    if not operations.only_reads(batch) then return file:add(entry, flush) end
+    if not store_operations.only_reads(batch) then return file:add(entry, flush) end
     return file:is_writable() and apply(entry)
   end
   return {

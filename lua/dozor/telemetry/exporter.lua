@@ -7,7 +7,7 @@ local http_client = require "dozor.http.client"
 local log = require "dozor.log"
 local metrics = require "dozor.runtime.metrics"
 local process = require "dozor.process"
-local requests = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
 
@@ -85,7 +85,7 @@ local function read_resource()
     or "unknown_service:dozor"
   resource["telemetry.sdk.name"] = "dozor"
   resource["telemetry.sdk.language"] = "lua"
-  resource["telemetry.sdk.version"] = requests.call(core.system(), requests.STATS_HOST).version
+  resource["telemetry.sdk.version"] = core_request.call(core.system(), core_request.STATS_HOST).version
   return resource
 end
 

@@ -6,7 +6,7 @@ local checks = require "dozor.health.checks"
 local expected_nodes = require "dozor.routing.expected_nodes"
 local monitor = require "dozor.health.monitor"
 local queries = require "dozor.inspect.queries"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local root_label = require("dozor.runtime.path").root_label
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
@@ -304,7 +304,7 @@ end
 ---@param plain? boolean use Prometheus' text format, in which a counter's family name ends in _total
 ---@return string
 function M.text(node_id, plain)
-  local host, out = request.call(core.system(), request.STATS_HOST), {}
+  local host, out = core_request.call(core.system(), core_request.STATS_HOST), {}
   local lua_bytes, nodes = 0, {}
   for _, worker in ipairs(host.workers) do
     lua_bytes = lua_bytes + worker.memory_bytes

@@ -2,10 +2,10 @@
 --- reads the store, because the workflow may be asleep or on another node.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local errors = require "dozor.runtime.errors"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local process = require "dozor.process"
 
 local M = {}
@@ -30,7 +30,7 @@ end
 local function list_failing()
   local found, after = {}, ""
   repeat
-    local page, has_workflow = client.call("list", after, "\255"), false
+    local page, has_workflow = store.call("list", after, "\255"), false
     for _, record in ipairs(page) do
       local workflow = workflow_of(record)
       has_workflow = has_workflow or workflow ~= nil
@@ -39,7 +39,7 @@ local function list_failing()
       end
       after = record.key
     end
-    local is_full, supervisor = #page == operations.PAGE, after:match "^(.*)/"
+    local is_full, supervisor = #page == store_operations.PAGE, after:match "^(.*)/"
     if is_full and supervisor and not has_workflow and supervisor == page[1].key:match "^(.*)/" then
       after = supervisor .. "0"
     end
@@ -60,7 +60,7 @@ end
 --- Describes one of the steps that are failing, if there are any. Waits for the store.
 ---@return string?
 function M.describe_first()
-  local entry = client.is_open() and list_failing()[1] or nil
+  local entry = store.is_open() and list_failing()[1] or nil
   return entry and describe(entry)
 end
 

@@ -6,7 +6,7 @@ local coordinator = require "dozor.routing.coordinator"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local store = require "dozor.store.client"
@@ -17,7 +17,7 @@ local M = {}
 local FIELDS = { "state", "nil_fields", "version", "alarms", "history", "wall_ms" }
 local TYPES = { nil_fields = "table", alarms = "table", history = "table", version = "number" }
 local ALARM_FIELDS = { "at", "cron", "zone", "message" }
-local HEADER = "[0,0,0]" -- operations.ROW_HEAD as JSON
+local HEADER = "[0,0,0]" -- store_operations.ROW_HEAD as JSON
 
 local restored = {} -- the keys of the records that the running test has restored
 
@@ -77,7 +77,7 @@ end
 local function history_of(rows)
   local history = { id = process.unique_id(), last_seq = #rows, rows = {} }
   for i, row in ipairs(rows) do
-    history.rows[i] = core.pack(row, "saved.history", operations.ROW_HEAD)
+    history.rows[i] = core.pack(row, "saved.history", store_operations.ROW_HEAD)
   end
   return history
 end

@@ -12,8 +12,8 @@ local compute_client = require "dozor.compute.client"
 local errors = require "dozor.runtime.errors"
 local http_client = require "dozor.http.client"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
-local settings = require "dozor.runtime.settings"
+local core_request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
 local sim_file = require "dozor.store.sim_file"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
@@ -243,8 +243,8 @@ end
 --- The body of "@stubs". Applies the published stubs on this worker or, with `all`, on all of this node's.
 ---@param all? boolean
 function M.refresh(all)
-  settings.catch_up()
-  for _, worker in ipairs(all and request.call(core.system(), request.STATS_HOST).workers or {}) do
+  runtime_settings.catch_up()
+  for _, worker in ipairs(all and core_request.call(core.system(), core_request.STATS_HOST).workers or {}) do
     pcall(spawn.hidden, "@stubs", {}, { worker = worker.index }) -- an extra worker may have exited
   end
 end

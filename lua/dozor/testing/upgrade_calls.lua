@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local address = require "dozor.routing.address"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local sim = require "dozor.sim"
 
 local M = {}
@@ -32,8 +32,8 @@ end
 
 local function observe(dest, ok, result)
   if ok then return result end
-  if path.parse_any_address(dest) and is_caused_by_deployment(result) then
-    local child = path.of_address(dest)
+  if paths.parse_any_address(dest) and is_caused_by_deployment(result) then
+    local child = paths.of_address(dest)
     core.sim_failed(core.sim_check "a call fails", ("%s: %s"):format(child, tostring(result)))
   end
   error(result, 0)

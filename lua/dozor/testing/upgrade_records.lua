@@ -3,12 +3,12 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local cluster = require "dozor.cluster"
-local operations = require "dozor.store.common.operations"
-local path = require "dozor.runtime.path"
+local store_operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
-local shared = require "dozor.routing.shared_supervisor"
+local shared_supervisor = require "dozor.routing.shared_supervisor"
 local sim = require "dozor.sim"
 
 local M = {}
@@ -23,12 +23,12 @@ end
 --- Returns the pid of the record's child, and wakes the child if it is asleep. Returns nil for the record of
 --- a whole tree or of a nested child, which has no address. Raises if the child cannot start.
 local function start(key)
-  local ids = path.split(key)
+  local ids = paths.split(key)
   if #ids ~= 2 then return nil end
-  local pid = process.whereis(path.address(ids[1], ids[2]))
+  local pid = process.whereis(paths.address(ids[1], ids[2]))
   if pid then return pid end
-  local supervisor = shared.find(ids[1])
-  if supervisor then return (shared.ensure_child(supervisor, ids[2])) end
+  local supervisor = shared_supervisor.find(ids[1])
+  if supervisor then return (shared_supervisor.ensure_child(supervisor, ids[2])) end
   error(core.make_error("supervisor_not_found", "no node has started " .. ids[1]), 0)
 end
 
@@ -57,7 +57,7 @@ end
 local function check_records()
   local after = ""
   repeat
-    local rows, monitors = client.call("list", after, "\255"), 0
+    local rows, monitors = store.call("list", after, "\255"), 0
     for _, row in ipairs(rows) do
       if row.desired_state ~= "stopped" and (row.value or row.alarm_at) then
         process.spawn(check_record, { row }, { monitor = true })
@@ -68,15 +68,15 @@ local function check_records()
     for _ = 1, monitors do
       process.receive()
     end
-  until #rows < operations.PAGE and not rows.is_truncated
+  until #rows < store_operations.PAGE and not rows.is_truncated
 end
 
 --- True if this node should check the store. A shared store is checked by the node with the lowest id.
 local function is_responsible()
-  for _, node in ipairs(client.shared() and cluster.nodes() or {}) do
+  for _, node in ipairs(store.shared() and cluster.nodes() or {}) do
     if node.id < core.node() then return false end
   end
-  return client.may_exist()
+  return store.may_exist()
 end
 
 --- Registers the check for this node.

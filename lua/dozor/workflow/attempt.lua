@@ -4,12 +4,12 @@
 
 local core = require "dozor.core"
 local address = require "dozor.routing.address"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local commands = require "dozor.workflow.commands"
 local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
@@ -105,7 +105,7 @@ local function run_with_timeout(attempt, ...)
 end
 
 local function run_function(attempt, ...)
-  request.attempts[attempt.pid] = attempt
+  core_request.attempts[attempt.pid] = attempt
   if attempt.command.timeout_ms then return run_with_timeout(attempt, ...) end
   return outcome_of_function(attempt, xpcall(attempt.command.fn, examine, ...))
 end
@@ -118,7 +118,7 @@ end
 local function has_left_no_trace(command, call, err, began_at)
   local is_crash = type(err.reason) == "table" and err.reason.traceback ~= nil
   if not is_crash or core.wall_ms() - began_at > PROBE_WITHIN_MS then return false end
-  return not client.call("find_request", command.to, call.id)
+  return not store.call("find_request", command.to, call.id)
 end
 
 --- Returns the earliest time at which the call may have had its effect, or nil if it has had none. A handler
@@ -191,7 +191,7 @@ function M.start(command, task, key)
     core.end_work(failure_of(attempt, attempt.outcome))
     core.end_measurement(error_type_of(attempt.outcome))
   end
-  attempt.pid = request.without_flush(process.spawn, body, nil, { link = true })
+  attempt.pid = core_request.without_flush(process.spawn, body, nil, { link = true })
   process.send(attempt.pid, "begin")
   return attempt
 end

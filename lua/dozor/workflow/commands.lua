@@ -15,7 +15,7 @@ local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local outbox = require "dozor.durable.outbox"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local times = require "dozor.runtime.times"
 local util = require "dozor.runtime.util"
@@ -136,10 +136,10 @@ end
 -- ----------------------------------------------------------------------------------------------- messages --
 
 local function identify_message(command)
-  local address = path.to_address(command.address)
-  if not path.parse_address(address) then check.fail("address", path.expected_address(address), address) end
+  local address = paths.to_address(command.address)
+  if not paths.parse_address(address) then check.fail("address", paths.expected_address(address), address) end
   command.address = address
-  command.to = path.of_address(address)
+  command.to = paths.of_address(address)
   command.hash = core.digest { address, command.message }
 end
 
@@ -165,7 +165,7 @@ end
 
 --- Returns the error with which the receiver would refuse the message before any of its code runs.
 local function refusal_of(command)
-  local behavior, child = receiver_of(path.parse_address(command.address))
+  local behavior, child = receiver_of(paths.parse_address(command.address))
   if child and child.is_durable == false then
     fail("%s is not durable, so a step cannot reach it", command.to)
   end
@@ -184,7 +184,7 @@ end
 ---@return boolean
 function M.fits_schema(command)
   local ok, err = pcall(refusal_of, command)
-  return ok and not err and receiver_of(path.parse_address(command.address)) ~= nil
+  return ok and not err and receiver_of(paths.parse_address(command.address)) ~= nil
 end
 
 -- ----------------------------------------------------------------------------------------------- children --

@@ -3,7 +3,7 @@
 local core = require "dozor.core"
 local backoff = require "dozor.runtime.backoff"
 local check = require "dozor.check"
-local class = require "dozor.entity.class"
+local entity_class = require "dozor.entity.class"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.durable.operations"
 local query_fields = require "dozor.routing.query_fields"
@@ -243,7 +243,7 @@ local function read_state(definition, state, input)
     if field == "workflow" then fail(argument, "this field belongs to dozor") end
     if definition.fields[field] then fail(argument, "the input already has this field") end
     definition.fields[field] = true
-    if value ~= class.none then definition.initial[field] = value end
+    if value ~= entity_class.none then definition.initial[field] = value end
   end
   local bytes, err = values.measure(definition.initial, "definition.state", values.LIMITS.result)
   if not bytes then fail("definition.state", "%s", err.message) end

@@ -20,12 +20,12 @@ local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
 local metrics = require "dozor.runtime.metrics"
 local activations = require "dozor.durable.activation"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local places = require "dozor.workflow.places"
 local process = require "dozor.process"
 local rehearsal = require "dozor.workflow.rehearsal"
 local replays = require "dozor.workflow.replay"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local retention = require "dozor.workflow.retention"
 local steps = require "dozor.workflow.steps"
 local timings = require "dozor.runtime.timings"
@@ -278,7 +278,7 @@ end
 ---@return dozor.workflow.Row[]?
 function M.read_rows(turn)
   local unsaved = util.last(turn.rows, turn.run.rows)
-  return request.without_flush(journals.read_rows, turn.activation.key, turn.run, unsaved)
+  return core_request.without_flush(journals.read_rows, turn.activation.key, turn.run, unsaved)
 end
 
 --- Makes sure that the turn has the journal. Returns false if the history is incomplete.
@@ -293,7 +293,7 @@ end
 
 local function begin_replay(turn)
   local runtime = turn.runtime
-  local workflow = { id = path.last(turn.activation.key), open_step = turn.run.step }
+  local workflow = { id = paths.last(turn.activation.key), open_step = turn.run.step }
   runtime.replay = replays.new(turn.definition, turn.journal, workflow)
   runtime.shadow = rehearsal.is_enabled() and replays.new(turn.definition, turn.journal, workflow) or nil
 end
@@ -351,7 +351,7 @@ local function next_command(turn)
   if not runtime.replay then begin_replay(turn) end
   local command
   repeat
-    command = request.without_flush(resume_in_helper, runtime)
+    command = core_request.without_flush(resume_in_helper, runtime)
   until command ~= replays.UNFINISHED
   turn.now = core.wall_ms()
   local err = command.kind ~= "bug" and M.set_state(turn, runtime.replay.state)
@@ -374,7 +374,7 @@ end
 --- Makes the run the root of a new trace.
 ---@param turn dozor.workflow.Turn
 function M.begin_trace(turn)
-  timings.begin_trace(path.root_label(turn.activation.key) .. " run")
+  timings.begin_trace(paths.root_label(turn.activation.key) .. " run")
   turn.run.trace = core.trace()
 end
 

@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local metrics = require "dozor.runtime.metrics"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
 
 local M = {}
@@ -92,7 +92,7 @@ function M.settle(ticket, running, is_waiting)
   if has_dispatcher(queue) then
     core.await_wake(queue.dispatcher, queue.token)
   elseif is_waiting then
-    request.without_flush(spawn.hidden, function() dispatch(queue) end)
+    core_request.without_flush(spawn.hidden, function() dispatch(queue) end)
   end
 end
 

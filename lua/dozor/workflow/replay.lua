@@ -10,7 +10,7 @@ local loading = require "dozor.runtime.loading"
 local operations = require "dozor.durable.operations"
 local process = require "dozor.process"
 local references = require "dozor.entity.references"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local steps = require "dozor.workflow.steps"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
@@ -59,7 +59,7 @@ end
 ---@param problem? string a more exact description of the mistake
 local function check_caller(replay, problem)
   if coroutine.running() == replay.thread then return end
-  local attempt = request.attempts[core.self()]
+  local attempt = core_request.attempts[core.self()]
   local text = "flow was used in another coroutine or process than that of run"
   if attempt then text = ("flow was used inside the step '%s'"):format(attempt.name) end
   local err = core.make_error("bad_argument", problem or text)
@@ -347,7 +347,7 @@ local EFFECT = "run calls %s outside a step, so every replay would repeat it; us
 --- at the top level of a module is exempt.
 local function refuse_effect(name)
   if loading.is_in_file() then return end
-  local replay = request.replays[core.self()]
+  local replay = core_request.replays[core.self()]
   if replay.bug then core.exit(replay.bug) end
   local err = core.make_error("not_deterministic", EFFECT:format(name))
   replay.bug = bug_of(err, debug.traceback(nil, 2)).value
@@ -359,11 +359,11 @@ end
 function Replay:resume()
   local me = core.self()
   self.slice_end_ms = core.now() + SLICE_MS
-  request.replays[me] = self
+  core_request.replays[me] = self
   core.set_effect_hook(refuse_effect)
   local ok, command = coroutine.resume(self.thread)
   core.set_effect_hook(nil)
-  request.replays[me] = nil
+  core_request.replays[me] = nil
   if self.bug then return { kind = "bug", value = self.bug } end
   if not ok then return bug_of(command, debug.traceback(self.thread)) end
   if type(command) == "table" and command.kind then return command end

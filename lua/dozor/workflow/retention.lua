@@ -1,13 +1,13 @@
 --- retention.lua - decides how long a workflow's record, its history and its children are kept.
 
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local history = require "dozor.durable.history"
 local machine = require "dozor.workflow.machine"
-local operations = require "dozor.store.common.operations"
-local path = require "dozor.runtime.path"
+local store_operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -91,7 +91,7 @@ function M.redact_page(turn)
   local run = turn.run
   local range = run.redacting
   if not range then return end
-  local page = request.without_flush(history.read, turn.activation.key, range.after)
+  local page = core_request.without_flush(history.read, turn.activation.key, range.after)
   for _, entry in ipairs(page) do
     local row = entry.seq <= range.through and redacted(entry.row, turn.definition.redact or {})
     if row then
@@ -114,18 +114,18 @@ local function forget_children(run)
   run.abandoned = nil
   local count = 0
   for _, supervisor in ipairs(util.sorted_keys(run.child_supervisors or {})) do
-    local prefix = path.of_address(process.address(supervisor, run.key))
+    local prefix = paths.of_address(process.address(supervisor, run.key))
     repeat
       if count >= FORGETS_IN_TURN then return false end
       local after = run.child_supervisors[supervisor]
       local page =
-        request.without_flush(client.call, "list", after > prefix and after or prefix, prefix .. ".")
+        core_request.without_flush(store.call, "list", after > prefix and after or prefix, prefix .. ".")
       for _, child in ipairs(page) do
         process.enqueue("<@" .. child.key .. ">", "forget")
         run.child_supervisors[supervisor] = child.key
       end
       count = count + #page
-    until #page < operations.PAGE and not page.is_truncated
+    until #page < store_operations.PAGE and not page.is_truncated
   end
   return true
 end
@@ -148,7 +148,7 @@ local function time_to_forget(turn)
   if keep_ms and has_just_ended then run.forget_at = run.forget_at or turn.now + keep_ms end
   local at = M.expires_at(workflow, keep_ms)
   if at > turn.now or turn.activation.is_listed or not turn.activation.is_unit then return at end
-  local supervisor = path.parse_address("<@" .. turn.activation.key .. ">")
+  local supervisor = paths.parse_address("<@" .. turn.activation.key .. ">")
   return M.expires_at(workflow, coordinator.call("keep_ms", supervisor))
 end
 

@@ -2,7 +2,7 @@
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 
@@ -13,7 +13,7 @@ M.DAY_MS = 24 * 3600 * 1000
 local STORE_MS = 5000 -- for the store to answer a read
 
 function M.history(types, since)
-  return request.call(core.events(), request.HISTORY, { types = types, since = since })
+  return core_request.call(core.events(), core_request.HISTORY, { types = types, since = since })
 end
 
 local CACHE_MS = 60000

@@ -6,7 +6,7 @@ local common = require "dozor.inspect.queries.common"
 local last_id = require("dozor.runtime.path").last
 local parent_of = require("dozor.runtime.path").parent_of
 local shared_specs = require "dozor.routing.shared_specs"
-local supervisors = require "dozor.inspect.queries.supervisors"
+local supervisor_queries = require "dozor.inspect.queries.supervisors"
 local timeline = require "dozor.control.timeline"
 local util = require "dozor.runtime.util"
 
@@ -84,12 +84,12 @@ function M.departed(args)
   local events, word = {}, args.word
   local root = word:match "^[^/]+" or word
   local ended, withdrawn =
-    supervisors.ended_above(word), shared_specs.is_withdrawn(last_id(root)) and root or nil
+    supervisor_queries.ended_above(word), shared_specs.is_withdrawn(last_id(root)) and root or nil
   for _, past in ipairs(common.history(PAST_TYPES)) do
     local is_below = past.supervisor_id == word or ended and ended.parent and parent_of(past.path) == word
     if past.child_id == word or past.path == word or is_below then events[#events + 1] = past end
   end
-  if not ended and #events > 0 then ended = supervisors.ended_above(events[#events].path) end
+  if not ended and #events > 0 then ended = supervisor_queries.ended_above(events[#events].path) end
   return { events = util.last(events, args.limit), ended = ended, withdrawn = withdrawn }
 end
 

@@ -2,7 +2,7 @@
 
 local core = require "dozor.core"
 local common = require "dozor.inspect.queries.common"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 
 local M = {}
 
@@ -61,7 +61,7 @@ end
 ---@param args { words: string[], after?: table<string, integer> }
 function M.log(args)
   local host = tostring(core.system())
-  local reply = request.call(core.system(), request.LOG_LINES, (args.after or {})[host] or 0)
+  local reply = core_request.call(core.system(), core_request.LOG_LINES, (args.after or {})[host] or 0)
   local all, lines, times = {}, {}, {}
   for line in reply.text:gmatch "[^\n]+" do
     all[#all + 1] = line

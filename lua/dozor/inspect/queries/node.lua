@@ -4,12 +4,12 @@ local core = require "dozor.core"
 local common = require "dozor.inspect.queries.common"
 local coordinator = require "dozor.routing.coordinator"
 local expected_nodes = require "dozor.routing.expected_nodes"
-local losses = require "dozor.inspect.losses"
+local inspect_losses = require "dozor.inspect.losses"
 local nodes = require "dozor.control.nodes"
-local path = require "dozor.runtime.path"
+local paths = require "dozor.runtime.path"
 local recurrence = require "dozor.inspect.recurrence"
-local request = require "dozor.runtime.request"
-local settings = require "dozor.runtime.settings"
+local core_request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
 local uv = require "dozor.uv"
 
@@ -51,7 +51,7 @@ end
 local function missing_roots(loss)
   local missing, registrations = {}, loss.roots and shared_view.registrations() or {}
   for _, root in ipairs(loss.roots or {}) do
-    local name = path.last(root)
+    local name = paths.last(root)
     local home = name:match "^sup_%d+@([^#]*)" -- the id of an unnamed supervisor includes its node
     local is_elsewhere = home and home ~= loss.node or registrations[name] or core.global_whereis(name)
     if not is_elsewhere then missing[#missing + 1] = root end
@@ -60,14 +60,14 @@ local function missing_roots(loss)
 end
 
 local function is_forgotten(event)
-  return settings.get("forgotten " .. event.node_id) == event.timestamp
+  return runtime_settings.get("forgotten " .. event.node_id) == event.timestamp
     or expected_nodes.is_removed(event.node_id)
 end
 
 --- Lists the nodes that this node has lost, and that have neither returned nor been forgotten. One that
 --- has been replaced is listed for a day.
 function M.lost_nodes()
-  local list = losses.find(common.history { "node_up", "node_down" }, is_forgotten)
+  local list = inspect_losses.find(common.history { "node_up", "node_down" }, is_forgotten)
   local required = expected_nodes.required(expected_nodes.listed(), expected_nodes.count()) or {}
   local reported = {}
   for _, loss in ipairs(list) do
@@ -132,7 +132,7 @@ function M.forget_node(word)
   local ids = {}
   for _, loss in ipairs(M.lost_nodes()) do
     if loss.node == word or loss.node:match "^[^@]*" == word then
-      settings.set("forgotten " .. loss.node, loss.at)
+      runtime_settings.set("forgotten " .. loss.node, loss.at)
       ids[#ids + 1] = loss.node
     end
   end
@@ -141,7 +141,7 @@ end
 
 --- Returns this node's data for `dozor nodes`.
 function M.node()
-  local host = request.call(core.system(), request.STATS_HOST)
+  local host = core_request.call(core.system(), core_request.STATS_HOST)
   return {
     os_pid = uv.os_getpid(),
     processes = host.processes,
@@ -176,7 +176,7 @@ function M.coordinator() return coordinator.runs() and coordinator.pid() or nil 
 --- coordinator that starts later reads the status itself.
 ---@param on boolean
 function M.drain(on)
-  request.call(core.system(), request.DRAIN, on)
+  core_request.call(core.system(), core_request.DRAIN, on)
   return M.coordinator()
 end
 

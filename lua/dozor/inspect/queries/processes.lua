@@ -6,9 +6,9 @@ local common = require "dozor.inspect.queries.common"
 local deadlock = require "dozor.runtime.deadlock"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
-local supervisors = require "dozor.inspect.queries.supervisors"
+local supervisor_queries = require "dozor.inspect.queries.supervisors"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -19,10 +19,10 @@ local NAME_MS = 300 -- the timeout for looking up the paths of processes in thei
 
 --- Sends a PROCESSES request to all threads in parallel. Returns the threads and their replies.
 local function scan_threads(by, limit, marks)
-  local threads = request.call(core.system(), request.STATS_HOST).workers
+  local threads = core_request.call(core.system(), core_request.STATS_HOST).workers
   local function scan(thread)
     local args = { thread = thread.index, by = by, limit = limit, marks = marks and marks[thread.index] }
-    return request.call(core.system(), request.PROCESSES, args, common.QUERY_MS / 2)
+    return core_request.call(core.system(), core_request.PROCESSES, args, common.QUERY_MS / 2)
   end
   return threads, nodes.try_all(threads, scan, common.QUERY_MS / 2 + 50)
 end
@@ -66,7 +66,7 @@ local function sample()
   local samples, seen = 0, {}
   local until_ms = core.now() + BUSY_MS
   while core.now() < until_ms do
-    for _, pid in ipairs(request.call(core.system(), request.RUNNING)) do
+    for _, pid in ipairs(core_request.call(core.system(), core_request.RUNNING)) do
       seen[pid] = (seen[pid] or 0) + 1
     end
     samples = samples + 1
@@ -97,11 +97,11 @@ local function name_children(list)
     local sup, pid = process_info.supervisor, process_info.pid
     if not sup then
       local found = process_info.status == LONG_TURN
-        and supervisors.find { word = tostring(pid), only_running = true }[1]
+        and supervisor_queries.find { word = tostring(pid), only_running = true }[1]
       process_info.child = found and found.path or nil
       return
     end
-    local child = request.call(sup, request.CHILD, pid, NAME_MS)
+    local child = core_request.call(sup, core_request.CHILD, pid, NAME_MS)
     if child then process_info.child = child_path(supervisor.stats(sup).path, child.id) end
   end, NAME_MS)
 end
@@ -152,7 +152,7 @@ local TRACE_MS = 300 -- how long to wait for the threads to report their traceba
 --- Returns the state of every thread, with tracebacks of the running turns.
 function M.dump()
   local began = core.wall_ms()
-  local found = { text = request.call(core.system(), request.DUMP), turns = {} }
+  local found = { text = core_request.call(core.system(), core_request.DUMP), turns = {} }
   process.sleep(TRACE_MS)
   for _, event in ipairs(common.history({ "long_turn" }, began)) do
     if event.pid ~= core.self() then

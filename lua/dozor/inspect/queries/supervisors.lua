@@ -11,9 +11,9 @@ local find = require "dozor.inspect.find"
 local last_id = require("dozor.runtime.path").last
 local parent_of = require("dozor.runtime.path").parent_of
 local records = require "dozor.inspect.records"
-local request = require "dozor.runtime.request"
+local core_request = require "dozor.runtime.request"
 local root_of = require("dozor.runtime.path").root_of
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.inspect.shared_view"
 local start_order = require "dozor.routing.start_order"
 local supervisor = require "dozor.supervisor"
@@ -90,8 +90,8 @@ function M.find(args)
         is_local_supervisor = stats.is_local_supervisor,
       }
     end
-    local child = request.call(sup, request.CHILD, word, "infinity")
-    if not child and pid then child = request.call(sup, request.CHILD, pid, "infinity") end
+    local child = core_request.call(sup, core_request.CHILD, word, "infinity")
+    if not child and pid then child = core_request.call(sup, core_request.CHILD, pid, "infinity") end
     if child then
       if child.pid then known[child.pid] = true end
       found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = find.plain(child) }
@@ -138,7 +138,7 @@ end
 --- Whether the parent of a nested supervisor still runs, and no update has removed the child from its spec.
 local function is_wanted(nested)
   if not nested.is_listed then return core.alive_local(nested.parent) end
-  local ok, spec = pcall(request.call, nested.parent, request.LISTED_SPEC, last_id(nested.path))
+  local ok, spec = pcall(core_request.call, nested.parent, core_request.LISTED_SPEC, last_id(nested.path))
   nested.again = type(spec) == "table" -- it starts with the current spec, unless that has functions
   return ok and spec ~= nil
 end
@@ -192,7 +192,7 @@ function M.missed_roots()
     root.by_hand = is_stopped_manually(root)
     root.reason = type(root.reason) == "table" and root.reason.cause or root.reason
 
-    local is_reported = root.is_missed and settings.get("dismissed " .. root.path) ~= root.at
+    local is_reported = root.is_missed and runtime_settings.get("dismissed " .. root.path) ~= root.at
     by_path[root.path] = is_reported and root or nil
   end
   return util.sorted_values(by_path, "path")
@@ -203,7 +203,7 @@ end
 function M.dismiss_root(path)
   for _, root in ipairs(M.missed_roots()) do
     if root.path == path then
-      settings.set("dismissed " .. path, root.at)
+      runtime_settings.set("dismissed " .. path, root.at)
       return true
     end
   end
@@ -263,11 +263,11 @@ local function start_nested(nested, spec)
   local id, child = last_id(nested.path), spec.child
   local stats = supervisor.stats(nested.parent)
   if nested.is_listed and not stats.is_local_supervisor then -- without a spec of its own, it stays listed
-    return request.call(nested.parent, request.START_CHILD, { ensure = id }, "infinity")[1]
+    return core_request.call(nested.parent, core_request.START_CHILD, { ensure = id }, "infinity")[1]
   end
 
   if nested.is_listed then
-    child = request.call(nested.parent, request.LISTED_SPEC, id)
+    child = core_request.call(nested.parent, core_request.LISTED_SPEC, id)
   elseif spec.args then -- they begin with those of the template
     child = { unpack(spec.args, table.maxn(child.args or {}) + 1, table.maxn(spec.args)) }
   end

@@ -8,7 +8,7 @@ local loading = require "dozor.runtime.loading"
 local module_globals = require "dozor.runtime.release.module_globals"
 local modules = require "dozor.runtime.release.modules"
 local ports = require "dozor.runtime.ports"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
 local sources = require "dozor.runtime.release.sources"
 local util = require "dozor.runtime.util"
@@ -200,7 +200,8 @@ local function compare_behavior(reading, name)
   add_digest(reading.report, path, new)
 
   -- A file that returns counts as changed, because it was not loaded again with its modules meanwhile.
-  local has_returned = (settings.get "removed_behaviors" or {})[name] and not sources.facts().once[name]
+  local has_returned = (runtime_settings.get "removed_behaviors" or {})[name]
+    and not sources.facts().once[name]
   if new ~= old or has_returned then note_change(reading, name, path) end
 end
 

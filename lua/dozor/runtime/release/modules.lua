@@ -5,7 +5,7 @@
 local core = require "dozor.core"
 local loading = require "dozor.runtime.loading"
 local module_globals = require "dozor.runtime.release.module_globals"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
 local sources = require "dozor.runtime.release.sources"
 
@@ -84,7 +84,7 @@ function M.run_file(chunk, ...)
   local value = chunk(...)
 
   for hook, effect in pairs(list_hooks()) do
-    if not (before[hook] or is_attributed[hook] or settings.is_own_hook[hook]) then
+    if not (before[hook] or is_attributed[hook] or runtime_settings.is_own_hook[hook]) then
       is_attributed[hook] = true
       sources.note_once(effect)
     end
@@ -140,7 +140,7 @@ end
 --- True if `package.preload` has a loader for the module, and that belongs to neither LuaJIT nor dozor.
 local function is_users_preload(name)
   local loader = package.preload[name]
-  local is_from_script = settings.is_own_hook[loader] -- dozor's stand-in, which all workers get
+  local is_from_script = runtime_settings.is_own_hook[loader] -- dozor's stand-in, which all workers get
   return is_from_script or type(loader) == "function" and not debug.getinfo(loader, "S").source:find "^=%["
 end
 
@@ -160,7 +160,7 @@ end
 ---@param searcher function
 ---@return any found a loader, or the places that the searcher has tried
 function M.run_searcher(searcher, name)
-  local is_own = settings.is_own_hook[searcher]
+  local is_own = runtime_settings.is_own_hook[searcher]
   local found
   if is_own then
     found = searcher(name)
@@ -407,7 +407,7 @@ local function replace_searchers()
   end
 
   for _, searcher in ipairs(package.loaders) do
-    settings.is_own_hook[searcher] = true
+    runtime_settings.is_own_hook[searcher] = true
   end
 end
 

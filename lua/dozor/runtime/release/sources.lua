@@ -11,7 +11,7 @@ local globals = require "dozor.runtime.globals"
 local loading = require "dozor.runtime.loading"
 local module_globals = require "dozor.runtime.release.module_globals"
 local paths = require "dozor.runtime.path"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
 local util = require "dozor.runtime.util"
 
@@ -142,7 +142,7 @@ function M.release() return current end
 
 --- The snapshot of the node's running release.
 function M.snapshot()
-  settings.apply_data()
+  runtime_settings.apply_data()
   return current.snapshot
 end
 
@@ -249,7 +249,7 @@ end
 
 -- -------------------------------------------------------------------------------------------------- facts --
 
-settings.on_code(function(name, value)
+runtime_settings.on_code(function(name, value)
   local kind, key = name:match "^(%a+):(.*)$"
   local old = facts[kind][key]
   facts[kind][key] = value
@@ -260,7 +260,7 @@ end)
 
 --- Returns the up-to-date facts, which the caller must not change. Does not wait.
 function M.facts()
-  settings.apply_data()
+  runtime_settings.apply_data()
   return facts
 end
 
@@ -270,7 +270,7 @@ end
 function M.publish(kind, key, value)
   if facts[kind][key] == value then return end
   core.set_everywhere(("code:%s:%s"):format(kind, key), value)
-  settings.apply_data()
+  runtime_settings.apply_data()
 end
 
 --- Records that a worker is loading a file.
@@ -340,7 +340,7 @@ function M.loading() return copies[loading.innermost()] end
 ---@param fn function
 function M.is_replaced(fn)
   if not copies[fn] then return false end
-  settings.apply_data()
+  runtime_settings.apply_data()
   return is_outdated(copies[fn])
 end
 
@@ -457,7 +457,7 @@ end
 
 -- No reload repeats the code of dozor.every_worker, so the modules that it sets up must stay.
 facts.once[EVERY_WORKER] = "is run by dozor.every_worker"
-settings.on_run(function(fn) M.call_for(EVERY_WORKER, fn) end)
+runtime_settings.on_run(function(fn) M.call_for(EVERY_WORKER, fn) end)
 
 --- Called before an effect that cannot be repeated. If a file is loading, marks it. Returns true if only a
 --- reload's check is loading it, which must have no such effect.

@@ -1,7 +1,7 @@
 --- history_pages.lua - reads a page of a history, for `dozor.history` and `dozor history`.
 
 local core = require "dozor.core"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 
 local M = {}
 
@@ -9,7 +9,7 @@ local M = {}
 
 --- Returns the seq after which the rows are no older than `since`. The time has no index, so this bisects.
 local function seq_before(read, since)
-  local last = read(operations.LAST_SEQ, 1, true).rows[1]
+  local last = read(store_operations.LAST_SEQ, 1, true).rows[1]
   local low, high = 0, last and last.seq or 0
   while low < high do
     local middle = math.floor((low + high) / 2)
@@ -38,7 +38,7 @@ function M.read(read, options)
   local is_descending, since = options.descending == true, options.since
   local after_seq = options.after
   if is_descending then
-    after_seq = after_seq or operations.LAST_SEQ
+    after_seq = after_seq or store_operations.LAST_SEQ
   elseif since and (after_seq or 0) == 0 then
     after_seq = seq_before(read, since)
   end

@@ -6,7 +6,7 @@
 --- for constants. Every string is written in hexadecimal, so none can end its literal.
 
 local core = require "dozor.core"
-local common = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 
 local M = {}
 
@@ -29,7 +29,7 @@ function M.expand(text, prefix, fragments)
   repeat
     text, count = text:gsub(
       "%$([%u_]+)",
-      function(name) return assert(fragments[name] or common[name], name) end
+      function(name) return assert(fragments[name] or store_operations[name], name) end
     )
   until count == 0
   return (text:gsub("dozor_", prefix .. "_"):gsub("%s+", " "))

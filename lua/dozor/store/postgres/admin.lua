@@ -1,7 +1,7 @@
 --- admin.lua - changes a PostgreSQL store that no node is using. Each change is one transaction, so
 --- an interrupted one leaves the database as it was. Every function raises { message =, fatal = }.
 
-local common = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local posix = require "dozor.store.common.posix"
 local postgres = require "dozor.store.postgres.engine"
 local session = require "dozor.store.postgres.session"
@@ -45,7 +45,7 @@ local function lock_unused_store(db)
   for _, lease in ipairs(db.run(LEASES)) do
     if lease.renewals ~= seen[lease.id] then fail("the store is in use by %s", lease.holder:match "^%S*") end
   end
-  db.run("LOCK dozor_store, dozor_lease, dozor_" .. table.concat(common.TABLES, ", dozor_"))
+  db.run("LOCK dozor_store, dozor_lease, dozor_" .. table.concat(store_operations.TABLES, ", dozor_"))
 end
 
 -- ------------------------------------------------------------------------------------------------ restore --
@@ -103,7 +103,7 @@ local function copy_table(db, backup, name, on_progress)
     for _, value in pairs(row) do
       if type(value) == "string" then bytes = bytes + #value end
     end
-    if #page < common.PAGE and bytes < PAGE_BYTES and done < total then return end
+    if #page < store_operations.PAGE and bytes < PAGE_BYTES and done < total then return end
     insert_page(db, name, page)
     on_progress(name, done, total)
     page = {}
@@ -117,16 +117,16 @@ end
 
 local function restore(db, backup, on_progress)
   if db.run("SELECT to_regclass('dozor_store') IS NULL AS is_new")[1].is_new then db.create_tables() end
-  common.check_format("PostgreSQL", store_row(db))
+  store_operations.check_format("PostgreSQL", store_row(db))
   lock_unused_store(db)
-  for _, name in ipairs(common.TABLES) do
+  for _, name in ipairs(store_operations.TABLES) do
     if db.run(("SELECT FROM dozor_%s LIMIT 1"):format(name))[1] then
       fail "the store is not empty; restore into a new database, or choose another --store-prefix"
     end
   end
   backup:rows "BEGIN"
   local store = backup:rows("SELECT token, seq FROM dozor_store")[1]
-  for _, name in ipairs(common.TABLES) do
+  for _, name in ipairs(store_operations.TABLES) do
     copy_table(db, backup, name, on_progress)
   end
   db.run(RAISE_SEQUENCES, session.integer(store.token), session.integer(store.seq))

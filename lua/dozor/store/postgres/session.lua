@@ -6,7 +6,7 @@
 local ffi = require "ffi"
 local buffer = require "string.buffer"
 local libpq = require "dozor.store.postgres.libpq"
-local new_table = require "table.new"
+local table_new = require "table.new"
 local posix = require "dozor.store.common.posix"
 local util = require "dozor.runtime.util"
 
@@ -106,9 +106,9 @@ end
 
 local function rows_of(result)
   local count, columns = lib.PQntuples(result), lib.PQnfields(result)
-  local rows = new_table(count, 0)
+  local rows = table_new(count, 0)
   for row = 1, count do
-    rows[row] = new_table(0, columns + 1) -- with room for a field of the caller
+    rows[row] = table_new(0, columns + 1) -- with room for a field of the caller
   end
   for column = 0, columns - 1 do
     local name, kind = ffi.string(lib.PQfname(result, column)), lib.PQftype(result, column)

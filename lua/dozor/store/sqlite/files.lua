@@ -11,11 +11,11 @@
 --- stamp.
 
 local ffi = require "ffi"
-local operations = require "dozor.store.common.operations"
+local store_operations = require "dozor.store.common.operations"
 local posix = require "dozor.store.common.posix"
 local sqlite = require "dozor.store.sqlite.engine"
 local users = require "dozor.store.sqlite.users"
-local uv = require "luv"
+local luv = require "luv"
 
 local C = ffi.C
 local M = {}
@@ -38,12 +38,12 @@ local function must(path, result, err)
   return result
 end
 
-local function open(path, flags) return must(path, uv.fs_open(path, flags, OWNER_ONLY)) end
+local function open(path, flags) return must(path, luv.fs_open(path, flags, OWNER_ONLY)) end
 
-local function create(path) return open(path, bit.bor(uv.constants.O_RDWR, uv.constants.O_CREAT)) end
+local function create(path) return open(path, bit.bor(luv.constants.O_RDWR, luv.constants.O_CREAT)) end
 
 local function size_of(path)
-  local stat = uv.fs_stat(path)
+  local stat = luv.fs_stat(path)
   return stat and stat.size
 end
 
@@ -53,8 +53,8 @@ local function directory_of(path) return path:match "^(.*)/" or "." end
 --- releases SQLite's locks on that file.
 local function flush(path)
   local fd = open(path, "r")
-  must(path, uv.fs_fsync(fd))
-  uv.fs_close(fd)
+  must(path, luv.fs_fsync(fd))
+  luv.fs_close(fd)
 end
 
 -- -------------------------------------------------------------------------------------------------- locks --
@@ -89,15 +89,15 @@ end
 -- ------------------------------------------------------------------------------------------------- stamps --
 
 local function noted_stamp(lock_fd)
-  return tonumber((uv.fs_read(lock_fd, 32, 0) or ""):match "%d+") or NO_STAMP
+  return tonumber((luv.fs_read(lock_fd, 32, 0) or ""):match "%d+") or NO_STAMP
 end
 
-local function note_stamp(lock_fd, stamp) uv.fs_write(lock_fd, ("opened %010d\n"):format(stamp), 0) end
+local function note_stamp(lock_fd, stamp) luv.fs_write(lock_fd, ("opened %010d\n"):format(stamp), 0) end
 
 --- Returns the stamp in the file's header (SQLite's user_version), or false if the file is not in WAL mode,
 --- as is the case for a backup.
 local function header_stamp(fd)
-  local header = uv.fs_read(fd, 64, 0) or ""
+  local header = luv.fs_read(fd, 64, 0) or ""
   if #header < 64 or header:byte(19) ~= 2 then return false end
   local a, b, c, d = header:byte(61, 64)
   return ((a * 256 + b) * 256 + c) * 256 + d
@@ -115,10 +115,10 @@ local function set_up(store, db)
   local noted = noted_stamp(store.lock)
   if noted ~= NO_STAMP and not (has_log and has_stamp(store.fd, noted)) then
     note_stamp(store.lock, NO_STAMP)
-    uv.fs_fdatasync(store.lock)
+    luv.fs_fdatasync(store.lock)
   end
   db:set_up()
-  if not has_log then db:set_stamp(uv.hrtime() % 0x7ffffffe + 1) end
+  if not has_log then db:set_stamp(luv.hrtime() % 0x7ffffffe + 1) end
   local stamp = db:stamp()
   note_stamp(store.lock, header_stamp(store.fd) == stamp and stamp or NO_STAMP)
 end
@@ -150,7 +150,7 @@ end
 --- succeed, but be lost.
 local function refuse_replaced(path, opened)
   refuse_deleted(path)
-  local now = uv.fs_stat(path)
+  local now = luv.fs_stat(path)
   if now and now.ino == opened.ino and now.dev == opened.dev then return end
   fail(true, "%s: the file was replaced while in use", path)
 end
@@ -194,7 +194,7 @@ local function check_files(store)
     store.log = open(store.path .. "-wal", "r+")
     for _, suffix in ipairs(SQLITE_SUFFIXES) do
       local path = store.path .. suffix
-      watch(store, path, must(path, uv.fs_stat(path)))
+      watch(store, path, must(path, luv.fs_stat(path)))
     end
   end
   for _, file in ipairs(store.watched) do
@@ -213,9 +213,9 @@ local function has_saved_state(path, prefix)
 end
 
 local function is_in_use(path)
-  local fd = uv.fs_open(path .. ".lock", "r", 0)
+  local fd = luv.fs_open(path .. ".lock", "r", 0)
   local is_locked = fd and C.flock(fd, LOCK_EX + LOCK_NB) ~= 0
-  if fd then uv.fs_close(fd) end
+  if fd then luv.fs_close(fd) end
   return is_locked
 end
 
@@ -223,7 +223,7 @@ end
 --- script is renamed.
 local function check_neighbours(settings)
   local directory = directory_of(settings.path)
-  for name in uv.fs_scandir_next, must(directory, uv.fs_scandir(directory)) do
+  for name in luv.fs_scandir_next, must(directory, luv.fs_scandir(directory)) do
     local other = directory .. "/" .. name
     if name:find "%.db$" and not is_in_use(other) and has_saved_state(other, settings.prefix) then
       local text = ("%s does not exist, but %s has saved state. "):format(settings.path, other)
@@ -271,7 +271,7 @@ local function open_records(store, settings)
   refuse_foreign_log(store)
   -- A replacement agent leaves the setup to its first commit, which is retried if the disk is full.
   if not settings.is_replacement then set_up(store, db) end
-  store.stat = uv.fs_fstat(store.fd)
+  store.stat = luv.fs_fstat(store.fd)
   store.stamp = noted_stamp(store.lock)
   return db
 end
@@ -284,9 +284,9 @@ function M.open(settings)
   local path = settings.path
   local store = { path = path, watched = {}, log_size = 0, checked_ms = -math.huge }
   store.lock = lock(path .. ".lock", settings.shared)
-  watch(store, path .. ".lock", uv.fs_fstat(store.lock))
+  watch(store, path .. ".lock", luv.fs_fstat(store.lock))
   local turn = settings.shared and create(path .. ".turn") or nil
-  if turn then watch(store, path .. ".turn", uv.fs_fstat(turn)) end
+  if turn then watch(store, path .. ".turn", luv.fs_fstat(turn)) end
   if settings.user then
     local refusal = users.add(
       create(path .. ".nodes"),
@@ -320,7 +320,7 @@ function M.open(settings)
   function engine.commit(_, batch)
     if store.log then check_if_due() end -- after a pause, another node may be using other files
     check_log_size(store)
-    local needs_turn = turn and not operations.only_reads(batch)
+    local needs_turn = turn and not store_operations.only_reads(batch)
     local ok, results = pcall(in_turn, needs_turn and turn, path, db.commit, db, batch)
     if not ok then
       check_records_file(store) -- may raise a more specific error than SQLite's
@@ -335,7 +335,7 @@ function M.open(settings)
   function engine.maintain()
     check()
     if settings.flush then return end
-    local ok, err = uv.fs_fdatasync(store.log)
+    local ok, err = luv.fs_fdatasync(store.log)
     if not ok then fail(false, "%s: %s", path, err) end
   end
 
@@ -347,11 +347,11 @@ end
 --- Copies the records to a temporary file beside `file`, flushes it, and calls finish(its path). Like the
 --- store, the copy is readable by its owner only. It is deleted after a failure.
 local function copy(db, file, finish)
-  local fd, partial = uv.fs_mkstemp(file .. ".partial-XXXXXX")
+  local fd, partial = luv.fs_mkstemp(file .. ".partial-XXXXXX")
   must(file, fd, partial)
   local ok, err = pcall(function()
     db:copy_to(partial)
-    must(file, uv.fs_fsync(fd))
+    must(file, luv.fs_fsync(fd))
     finish(partial)
     flush(directory_of(file))
   end)
@@ -374,7 +374,7 @@ function M.back_up(settings, is_cancelled)
     if (size_of(file) or 0) > 0 then
       fail(true, "%s: another process created the file during the backup", file)
     end
-    must(file, uv.fs_rename(partial, file))
+    must(file, luv.fs_rename(partial, file))
   end)
 end
 
@@ -387,8 +387,8 @@ local function set_aside(path)
     n = n + 1
     aside = ("%s.replaced-%d"):format(path, n)
   until not size_of(aside)
-  if not uv.fs_link(path, aside) then must(aside, uv.fs_copyfile(path, aside)) end
-  if size_of(path .. "-wal") then must(aside, uv.fs_rename(path .. "-wal", aside .. "-wal")) end
+  if not luv.fs_link(path, aside) then must(aside, luv.fs_copyfile(path, aside)) end
+  if size_of(path .. "-wal") then must(aside, luv.fs_rename(path .. "-wal", aside .. "-wal")) end
   return aside
 end
 
@@ -396,7 +396,7 @@ end
 ---@param path string
 ---@param prefix? string chooses among several stores in the file
 function M.open_backup(path, prefix)
-  must(path, uv.fs_stat(path))
+  must(path, luv.fs_stat(path))
   if is_in_use(path) then
     fail(
       true,
@@ -416,14 +416,14 @@ end
 ---@param path string the store's file; it need not exist
 ---@return string? aside the file that now contains the store's previous records
 function M.restore(backup, path)
-  local source = must(backup, uv.fs_stat(backup))
-  local owner = must(directory_of(path), uv.fs_stat(directory_of(path)))
-  local target, aside = uv.fs_stat(path), nil
+  local source = must(backup, luv.fs_stat(backup))
+  local owner = must(directory_of(path), luv.fs_stat(directory_of(path)))
+  local target, aside = luv.fs_stat(path), nil
   if target and target.ino == source.ino and target.dev == source.dev then
     fail(true, "%s: this file is the store itself, not a backup", backup)
   end
   local function give_to_owner(file) -- root may be restoring the store of a service account
-    if uv.getuid() == 0 then must(file, uv.fs_lchown(file, owner.uid, owner.gid)) end
+    if luv.getuid() == 0 then must(file, luv.fs_lchown(file, owner.uid, owner.gid)) end
   end
   local lock_fd = lock(path .. ".lock", false)
   give_to_owner(path .. ".lock")
@@ -434,7 +434,7 @@ function M.restore(backup, path)
       os.remove(path .. suffix)
     end
     note_stamp(lock_fd, NO_STAMP)
-    must(path, uv.fs_rename(partial, path))
+    must(path, luv.fs_rename(partial, path))
   end)
   return aside
 end

@@ -5,7 +5,7 @@
 
 local ffi = require "ffi"
 local posix = require "dozor.store.common.posix"
-local uv = require "luv"
+local luv = require "luv"
 
 ffi.cdef [[
 struct dozor_range_lock { short type, whence; int64_t start, len; int pid; };
@@ -33,7 +33,7 @@ local function is_locked(fd, offset)
   return ffi.C.dozor_lock_range(fd, F_OFD_GETLK, lock) == 0 and lock[0].type ~= F_UNLCK
 end
 
-local function contents_of(fd) return uv.fs_read(fd, uv.fs_fstat(fd).size, 0) or "" end
+local function contents_of(fd) return luv.fs_read(fd, luv.fs_fstat(fd).size, 0) or "" end
 
 local function has_word(text, word) return (" " .. text .. " "):find(" " .. word .. " ", 1, true) ~= nil end
 
@@ -58,11 +58,11 @@ local function refusal_after_waiting(path, find)
 end
 
 local function add_line(fd, line)
-  if not find_running(fd, function() return true end) then uv.fs_ftruncate(fd, 0) end
+  if not find_running(fd, function() return true end) then luv.fs_ftruncate(fd, 0) end
   local text = contents_of(fd)
   local offset = (("\n" .. text):find("\n" .. line, 1, true) or #text + 1) - 1
   -- The store must open on a full disk too. The node is then not listed, and refuses no launch.
-  if uv.fs_write(fd, line, offset) ~= #line then return uv.fs_ftruncate(fd, #text) end
+  if luv.fs_write(fd, line, offset) ~= #line then return luv.fs_ftruncate(fd, #text) end
   ffi.C.dozor_lock_range(fd, F_OFD_SETLK, range(F_RDLCK, offset))
 end
 
@@ -92,11 +92,11 @@ end
 ---@return integer exit_code
 function M.main(launch)
   local path, own = launch.path .. ".db", table.concat(launch.listed, " ")
-  local fd = uv.fs_open(path .. ".nodes", "r", 0)
+  local fd = luv.fs_open(path .. ".nodes", "r", 0)
   if not fd then return 0 end
   local function is_unlisted(id) return not has_word(own, id) end
   local refusal = refusal_after_waiting(path, function() return find_running(fd, is_unlisted) end)
-  uv.fs_close(fd)
+  luv.fs_close(fd)
   if refusal then io.stderr:write(("dozor: %s: %s\n"):format(launch.config, refusal)) end
   return refusal and 1 or 0
 end

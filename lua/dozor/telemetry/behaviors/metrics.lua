@@ -10,7 +10,7 @@
 
 local dozor = require "dozor"
 local core = require "dozor.core"
-local metrics = require "dozor.telemetry.metrics"
+local telemetry_metrics = require "dozor.telemetry.metrics"
 local monitor = require "dozor.health.monitor"
 local redaction = require "dozor.runtime.redaction"
 
@@ -39,7 +39,7 @@ function M.handle_call(request)
     local plain = accept and not accept:find "openmetrics"
     return dozor.http.response {
       headers = { ["content-type"] = plain and PLAIN or TYPE },
-      body = metrics.text(dozor.node(), plain),
+      body = telemetry_metrics.text(dozor.node(), plain),
     }
   end
   if request.path == "/healthz" then return "ok\n" end

@@ -8,7 +8,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local function shown(value)
+local function value_text(value)
   local kind = type(value)
   if kind == "number" or kind == "boolean" or kind == "string" and #value <= 64 then
     return printer.show(value)
@@ -26,14 +26,14 @@ end
 ---@param argument string the argument's name, as in the documentation
 ---@param expected string describes a valid value
 ---@param got any
-function M.fail(argument, expected, got) raise(argument, expected, shown(got)) end
+function M.fail(argument, expected, got) raise(argument, expected, value_text(got)) end
 
 --- Like `fail`, for a value that may contain a credential: the error never quotes a string.
 ---@param argument string
 ---@param expected string
 ---@param got any
 function M.fail_secret(argument, expected, got)
-  raise(argument, expected, type(got) == "string" and "a string (not shown)" or shown(got))
+  raise(argument, expected, type(got) == "string" and "a string (not shown)" or value_text(got))
 end
 
 ---@param argument string

@@ -13,7 +13,7 @@ local MAX_TABLE_BYTES = 8192 -- approximate; a larger table is truncated
 
 --- Returns a field's value as text, and whether that text is JSON. A table is shown as JSON, in which a
 --- circular reference is replaced by the name of its target.
-local function shown(name, value)
+local function field_text(name, value)
   local kind = type(value)
   if kind == "string" then return value, false end
   if kind == "cdata" then
@@ -43,7 +43,7 @@ local function write_line(level, text, fields)
   end
   table.sort(names)
   for i, name in ipairs(names) do
-    values[i], json[i] = shown(name, by_name[name])
+    values[i], json[i] = field_text(name, by_name[name])
   end
   write(level, tostring(text), names, values, json)
 end

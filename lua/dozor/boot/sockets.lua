@@ -60,7 +60,7 @@ local function new_state(sock)
 end
 
 --- Returns a socket's state before an operation. Raises `socket_busy` if a process is waiting on the socket.
-local function use(sock)
+local function idle_state_of(sock)
   local state = states[sock] or new_state(sock)
   if not state.waiter then return state end
   local message = "process %s is already waiting on this socket; give each process its own connection, "
@@ -105,7 +105,7 @@ end
 --- Calls a function that waits, and reserves the socket for this process meanwhile. If the process ends
 --- during the wait, the socket is closed, because its next user would receive the rest of this process's
 --- response.
-local function occupy(sock, state, fn, ...)
+local function run_as_waiter(sock, state, fn, ...)
   local pid = current()
   if not pid then return fn(...) end
   state.waiter = { pid = pid }
@@ -123,7 +123,7 @@ local calls = 0 -- the library calls since the last wait or yield
 local function yield_if_due(sock, state)
   if calls < CALLS_PER_TURN then return end
   calls = 0
-  if state then return occupy(sock, state, io.sleep, 0) end
+  if state then return run_as_waiter(sock, state, io.sleep, 0) end
   io.sleep(0)
 end
 
@@ -133,7 +133,7 @@ local function begin(sock)
   gate.pass()
   calls = calls + OPERATION_COST
   yield_if_due()
-  local state = use(sock)
+  local state = idle_state_of(sock)
   local has_timeout = state.block >= 0 or state.total >= 0
   return state, has_timeout and now() or 0
 end
@@ -148,7 +148,7 @@ local function wait(sock, state, events, began)
     state.is_watched = ffi.C.dozor_fcntl(fd, F_SETFD, FD_CLOEXEC) == 0
   end
   calls = 0
-  return occupy(sock, state, wait_for, state, fd, events, timeout_ms)
+  return run_as_waiter(sock, state, wait_for, state, fd, events, timeout_ms)
 end
 
 local function events_to_await(err, events) return err == "timeout" and events or WANTS[err] end
@@ -294,7 +294,7 @@ end
 --- is 0, because a lookup that has timed out cannot be resumed.
 local function resolve_for(sock, state, host, began)
   local timeout_ms = state.block == 0 and huge or math.max(0, time_left(state, began))
-  local addresses, err = occupy(sock, state, resolve, host, timeout_ms)
+  local addresses, err = run_as_waiter(sock, state, resolve, host, timeout_ms)
   if not addresses or #addresses < 2 or sock:getfd() < 0 then return addresses, err end
   local usable, family = {}, sock:getfamily() == "inet6" and "inet6" or "inet"
   for _, address in ipairs(addresses) do
@@ -306,7 +306,7 @@ end
 --- Wraps a method whose only blocking step is a name lookup: bind, and UDP's setpeername.
 local function resolving(method)
   return function(sock, host, port)
-    local addresses, err = resolve_for(sock, use(sock), host, now())
+    local addresses, err = resolve_for(sock, idle_state_of(sock), host, now())
     if not addresses then return nil, err end
     local ok
     for i = 1, math.max(#addresses, 1) do
@@ -385,10 +385,10 @@ end
 --- fixes a socket's address family, but a name such as "localhost" has addresses of both families.
 local function connect_by_trial(sock, state, address, port, began)
   local trial = adopt(new_tcp())
-  local trial_state = use(trial)
+  local trial_state = idle_state_of(trial)
   trial_state.block = state.block
   trial_state.total = state.total
-  local ok, err = occupy(sock, state, connect_to, trial, trial_state, address, port, began)
+  local ok, err = run_as_waiter(sock, state, connect_to, trial, trial_state, address, port, began)
   local methods = original(sock)
   if ok then
     ok, err = methods.bind(sock, family_of(address) == "inet" and "0.0.0.0" or "::", 0)
@@ -514,7 +514,7 @@ local function ready_list(objects, events, ready)
   return list
 end
 
---- Waits for several sockets, and reserves all of them meanwhile, as `occupy` does for one socket.
+--- Waits for several sockets, and reserves all of them meanwhile, as `run_as_waiter` does for one.
 local function wait_any(sockets, wanted_events, timeout_ms)
   local waiter = { pid = current() }
   local resources, owned = waiter.pid and io.resources() or {}, {}
@@ -544,7 +544,7 @@ local function select_sockets(readers, writers, seconds)
       for _, object in ipairs(objects) do
         local fd = descriptor_of(object)
         if fd >= 0 then wanted_events[fd] = bit.bor(wanted_events[fd] or 0, events) end
-        if fd >= 0 and original(object) then sockets[object] = use(object) end
+        if fd >= 0 and original(object) then sockets[object] = idle_state_of(object) end
       end
     end
     local ready = io.poll(wanted_events, 0)

@@ -133,7 +133,7 @@ local function completer(node)
 end
 
 --- Writes and flushes the bytes. Returns nil on success, and otherwise the exit code.
-local function put(stream, bytes)
+local function write_and_flush(stream, bytes)
   local ok, why, errno = stream:write(bytes)
   if ok then
     ok, why, errno = stream:flush()
@@ -169,7 +169,7 @@ local function send(request, node)
     if not kind and node.ended then M.print_error("%s has exited", node.name) end
     if not kind then return DOWN end
     if kind == "x" then return tonumber(bytes) end
-    local failed = streams[kind] and put(streams[kind], bytes)
+    local failed = streams[kind] and write_and_flush(streams[kind], bytes)
     if failed then return failed end
     if kind == "p" then
       read_line = read_line or require "dozor.cli.line"(completer(node))
@@ -250,12 +250,12 @@ function M.shell_alone(shell, folder)
   local options = { args = { "run", "/proc/self/fd/" .. script }, stdio = { 0, 1, 2 } }
   local host, process = luv.spawn("/proc/self/exe", options, function() ended = true end)
   local name = "local-" .. tostring(process)
-  local function listens() return ended or luv.fs_stat(("%s/%s.sock"):format(folder, name)) ~= nil end
+  local function is_up_or_ended() return ended or luv.fs_stat(("%s/%s.sock"):format(folder, name)) ~= nil end
   local late = luv.hrtime() + START_MS * 1e6
-  while host and not listens() and luv.hrtime() < late do
-    running.wait(listens, 10)
+  while host and not is_up_or_ended() and luv.hrtime() < late do
+    running.wait(is_up_or_ended, 10)
   end
-  if not host or ended or not listens() then
+  if not host or ended or not is_up_or_ended() then
     M.print_error "cannot start a host for the shell"
     return FAILED
   end

@@ -36,7 +36,7 @@ end
 --- Anchors libedit's callbacks. They must live as long as the editor, which lasts until the program exits.
 local kept = {}
 
-local function keep(type, value)
+local function anchored_cast(type, value)
   kept[#kept + 1] = ffi.cast(type, value)
   return kept[#kept]
 end
@@ -80,11 +80,11 @@ return function(complete)
   local editor = lib.el_init("dozor", ffi.C.stdin, ffi.C.stdout, ffi.C.stderr)
   if editor == nil then return read_plainly end
   local shown, length = nil, ffi.new "int[1]"
-  lib.el_set(editor, EL_PROMPT, keep("const char *(*)(void *)", function() return shown end))
+  lib.el_set(editor, EL_PROMPT, anchored_cast("const char *(*)(void *)", function() return shown end))
   lib.el_set(editor, EL_EDITOR, "emacs")
   lib.el_set(editor, EL_SIGNAL, int(1))
   local function bind(key, name, help, handler)
-    lib.el_set(editor, EL_ADDFN, name, help, keep("unsigned char (*)(void *, int)", handler))
+    lib.el_set(editor, EL_ADDFN, name, help, anchored_cast("unsigned char (*)(void *, int)", handler))
     lib.el_set(editor, EL_BIND, key, name, nil)
   end
   bind("^I", "dozor-complete", "complete a name", function()

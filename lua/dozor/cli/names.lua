@@ -95,16 +95,16 @@ local function find_node(wanted, field, can_wait)
   return found
 end
 
-local function shown(value) return type(value) == "string" and ("%q"):format(value) or tostring(value) end
+local function text_of(value) return type(value) == "string" and ("%q"):format(value) or tostring(value) end
 
 --- Describes what the nodes have for one entry of a `where`.
 local function describe_attribute(key, wanted)
   local keys, values = {}, {}
   for _, node in ipairs(nodes) do
     util.merge(keys, node.attributes)
-    if node.attributes[key] ~= nil then values[shown(node.attributes[key])] = node.attributes[key] end
+    if node.attributes[key] ~= nil then values[text_of(node.attributes[key])] = node.attributes[key] end
   end
-  if values[shown(wanted)] ~= nil then return "" end
+  if values[text_of(wanted)] ~= nil then return "" end
 
   local function is_text(value) return type(value) == "string" end
   if not next(values) then
@@ -131,7 +131,7 @@ local function match_nodes(where, field)
   table.sort(keys)
   local wanted, details = {}, ""
   for i, key in ipairs(keys) do
-    wanted[i] = key .. " = " .. shown(where[key])
+    wanted[i] = key .. " = " .. text_of(where[key])
     details = details .. describe_attribute(key, where[key])
   end
   local text = ("no node of the config has %s%s"):format(table.concat(wanted, " and "), details)
@@ -251,7 +251,7 @@ local function check_selector_keys(selector, field)
     local is_attribute = #filter(nodes, function(node) return node.attributes[key] ~= nil end) > 0
     local is_unknown = type(key) == "string" and not util.set_of(SELECTOR_KEYS)[key]
     if is_unknown and is_attribute then
-      report("error", field, text:format(key, key, shown(value)))
+      report("error", field, text:format(key, key, text_of(value)))
       selector[key] = nil -- the core would report it again, as a misspelt key
     end
   end

@@ -52,7 +52,7 @@ end
 local function label_of(name) return (name:lower():gsub("_", "-"):sub(1, 63):match "^.*%w") end
 
 --- Returns the command that runs this program: "dozor" if PATH resolves to it, and otherwise its full path.
-local function typed()
+local function program_command()
   for dir in (os.getenv "PATH" or ""):gmatch "[^:]+" do
     local found = luv.fs_realpath(dir .. "/dozor")
     if found then return found == luv.fs_realpath(PROGRAM) and "dozor" or PROGRAM end
@@ -90,6 +90,6 @@ return function(path)
     write(path .. "/dozor-types/" .. file, core.embedded("_meta/" .. file))
   end
   words.PATH = quoted(path)
-  words.DOZOR = quoted(typed())
+  words.DOZOR = quoted(program_command())
   print((NEXT:gsub("@(%u+)@", words)))
 end

@@ -54,7 +54,7 @@ local sinks =
 local retry
 
 --- Discards a sink's output from now on. Losing stdout stops all nodes gracefully, with SIGPIPE's exit code.
-local function lose_reader(sink)
+local function discard_output(sink)
   sink.gone = true
   sink.waiting:reset()
   if sink.fd == STDOUT and not stopping then
@@ -73,7 +73,7 @@ local function flush(sink)
     elseif ffi.errno() == EAGAIN then
       return -- another program has made the descriptor non-blocking
     elseif ffi.errno() ~= EINTR then
-      return lose_reader(sink)
+      return discard_output(sink)
     end
   end
 end
@@ -292,8 +292,8 @@ local function close_all()
   if not signalled then return end -- only a signal limits the wait for our output to be read
   local deadline = luv.new_timer()
   deadline:start(READER_MS, 0, function()
-    lose_reader(sinks[STDOUT])
-    lose_reader(sinks[STDERR])
+    discard_output(sinks[STDOUT])
+    discard_output(sinks[STDERR])
     resume_reading()
   end)
   deadline:unref()

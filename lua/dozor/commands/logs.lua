@@ -76,18 +76,18 @@ local function show_lines(client, entries, several)
 end
 
 --- Returns the strings to search for: the argument, its escaped form and, if it names a child, the path.
-local function words_for(given, node)
+local function search_terms(given, node)
   if not given then return {} end
   local words = { given, escape(given) }
   local ok, target = pcall(find.maybe, given, node)
   if ok and target and target.child then words[#words + 1] = target.path end
   return words
 end
-M.words_for = words_for
+M.words_for = search_terms
 
 ---@param client dozor.control.Client
 function M.logs(client)
-  local since_ms, words = since(client), words_for(client.words[1], client.options.node)
+  local since_ms, words = since(client), search_terms(client.words[1], client.options.node)
   local replies, silent = nodes.query("log", { words = words }, client.options.node)
   local several, after = #replies + #silent > 1, {}
   nodes.print_silent(client.err, silent)

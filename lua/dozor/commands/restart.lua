@@ -33,7 +33,7 @@ M.RESTARTS_SIBLINGS = util.set_of { "rest_for_one", "one_for_all" }
 
 --- Returns the result of work(). Prints a progress note if work() takes long, for example because a node is
 --- not responding or `terminate` is still running.
-local function patiently(client, path, work, hint)
+local function with_progress_note(client, path, work, hint)
   hint = hint or ("dozor why " .. text.quoted(path))
   local command = core.self()
   local printer = spawn.hidden(function()
@@ -46,7 +46,7 @@ local function patiently(client, path, work, hint)
   if not ok then error(result, 0) end
   return result
 end
-M.patiently = patiently
+M.patiently = with_progress_note
 
 --- Prints a line such as "meters/c-17  running on box-2 after 0.1 s".
 local function print_running(client, path, pid, began)
@@ -251,7 +251,7 @@ end
 --- Like `restart_child`, with a progress note. Returns the exit code.
 function M.run(client, target, purpose, node)
   local function work() return restart_child(client, target, purpose, node) end
-  return patiently(client, target.path, work) and 0 or 1
+  return with_progress_note(client, target.path, work) and 0 or 1
 end
 
 --- Restarts the children of a shared supervisor. They are listed first, because a restart may move them.
@@ -320,7 +320,7 @@ local function start_ended(client, word)
     if retry then return start_order.request_start(retry.keeper) end
     return nodes.query_one("start_ended", word, last.node)
   end
-  local ok, result = pcall(patiently, client, word, start) ---@type boolean, any
+  local ok, result = pcall(with_progress_note, client, word, start) ---@type boolean, any
   if not ok then
     local child_id = not last.value.parent and result.child_id -- a parent's error names the supervisor itself
     local subject = child_id and paths.join(word, child_id) or word
@@ -386,12 +386,12 @@ function M.restart(client)
   end
   M.refuse_in_outage(target)
   if client.options.fresh then
-    return patiently(client, target.path, function() return restart_fresh(client, target) end)
+    return with_progress_note(client, target.path, function() return restart_fresh(client, target) end)
   end
   if target.child and shared_view.is_at_rest(target.child) then return print_at_rest(client, target) end
   client.audit("restart", target.path)
   if target.child and not target.local_supervisors then return M.run(client, target, "restart") end
-  return patiently(client, target.path, function()
+  return with_progress_note(client, target.path, function()
     if target.local_supervisors then return restart_units(client, target) end
     local _, is_ok = M.run_command(client, target.inner, { purpose = "restart" })
     return is_ok and 0 or 1
@@ -401,7 +401,7 @@ end
 --- Runs `stop`, after announcing it to the target's descendants.
 local function stop_announced(client, target, stop)
   local stops = target.inner and stops_of(target) or {}
-  patiently(client, target.path, function()
+  with_progress_note(client, target.path, function()
     tasks.each(stops, handover.announce_stop)
     local ok, err = pcall(stop)
     if ok then return end
@@ -423,7 +423,7 @@ end
 --- Cancels the retries of a root that has given up, and aborts the one in progress.
 local function stop_retries(client, path, target, keeper)
   client.audit("stop", path)
-  local last_path = patiently(client, path, function()
+  local last_path = with_progress_note(client, path, function()
     local starting = target and target.path == path and target.inner
     if starting then update.unless_gone(supervisor.stop, starting, BY_HAND) end
     return process.call(keeper, { "stop" }, "infinity")

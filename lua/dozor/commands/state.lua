@@ -293,7 +293,7 @@ function actions.upgrade(client, path)
   return require("dozor.commands.state_upgrade").run(client, path, each_own_page)
 end
 
-local function must_share(folder, client_folder_id)
+local function check_same_folder(folder, client_folder_id)
   local own = uv.fs_stat(folder)
   if own and ("%d:%d"):format(own.dev, own.ino) == client_folder_id and uv.fs_access(folder, "W") then
     return
@@ -333,7 +333,7 @@ function actions.backup(client, file)
   if file:sub(1, 1) ~= "/" then
     serve.refuse("the backup path must be absolute, because the node writes the file")
   end
-  if client.options.folder then must_share(file:match "^.*/", client.options.folder) end
+  if client.options.folder then check_same_folder(file:match "^.*/", client.options.folder) end
   local there = uv.fs_lstat(file)
   if there and (there.size > 0 or there.type ~= "file") then
     serve.refuse("%s already exists; a backup never overwrites a file", file)

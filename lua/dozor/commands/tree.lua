@@ -14,7 +14,7 @@ local M = {}
 local FOLD = 50
 local child_path = paths.join
 
-local function because(cause) return cause and ": " .. text.line(text.cause(cause), 80) or "" end
+local function cause_suffix(cause) return cause and ": " .. text.line(text.cause(cause), 80) or "" end
 
 --- Lists the shared supervisors that are not running, and the roots that are waiting to start again.
 local function absent_roots(trees, all_shared, replies)
@@ -57,7 +57,15 @@ local function show(out, trees, tree, indent)
     local below = trees[child_path(tree.path, child.id)]
     local node = child.node ~= tree.node and text.place(child) or ""
     local restarts = child.restarts > 0 and ", restarted " .. text.plural(child.restarts, "time") or ""
-    out("%s%s  %s%s%s%s\n", indent, text.name(child.id), child.status, node, restarts, because(child.cause))
+    out(
+      "%s%s  %s%s%s%s\n",
+      indent,
+      text.name(child.id),
+      child.status,
+      node,
+      restarts,
+      cause_suffix(child.cause)
+    )
     if below then show(out, trees, below, indent .. "  ") end
   end
   if tree.count > #tree.children then
@@ -73,7 +81,8 @@ local function show(out, trees, tree, indent)
   local unnamed = all.stopped - #all.stopped_ids
   rest[#rest + 1] = unnamed > 0 and text.number(unnamed) .. " more stopped" or nil
   local cause = all.first_missing and all.first_missing.cause
-  rest[#rest + 1] = all.unlisted > 0 and shared_view.missing_text(all, all.unlisted) .. because(cause) or nil
+  rest[#rest + 1] = all.unlisted > 0 and shared_view.missing_text(all, all.unlisted) .. cause_suffix(cause)
+    or nil
   if #rest > 0 then out("%s... %s\n", indent, table.concat(rest, ", ")) end
 end
 

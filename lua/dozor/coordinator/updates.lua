@@ -415,7 +415,7 @@ local function move(run, unit)
 end
 
 --- Calls `fn(id, due)` for the removals or for the starts that are due, and forgets each as its turn comes.
-local function work_off(run, is_removal, fn)
+local function process_due(run, is_removal, fn)
   local entries = run.share.due
   tasks.each(util.sorted_keys(entries), function(id)
     local due = entries[id]
@@ -441,7 +441,7 @@ end
 
 local function remove_due(run)
   release_removed(run.share)
-  work_off(run, true, function(id) remove(run, id) end)
+  process_due(run, true, function(id) remove(run, id) end)
 end
 
 --- Tries the listed units that this node knows to be down, which the new spec may allow to start. They were
@@ -551,7 +551,7 @@ function steps.start_added(run)
   for _, unit in ipairs(run.is_undo and run.failed_before or {}) do
     if unit.mode == "always_on" then run.share.due[unit.id] = run.share.due[unit.id] or "restore" end
   end
-  work_off(run, false, function(id, due) start(run, id, due == "restore" and "undo" or true) end)
+  process_due(run, false, function(id, due) start(run, id, due == "restore" and "undo" or true) end)
   if run.is_undo or not run.failure then retry_down(run.share.registration, run.failed_before) end
   return #run.started > count
 end

@@ -47,7 +47,7 @@ local function add_alarms(by_path, totals)
 end
 
 ---@param timing dozor.inspect.Timing
-local function figures_of(timing)
+local function statistics_of(timing)
   local figures = { name = timing.name, rate = timing.rate, p50_ms = timing.p50_ms, p99_ms = timing.p99_ms }
   figures.error_rate = timing.rate * timing.failures / timing.count
   return figures
@@ -57,7 +57,7 @@ end
 local function totals_of(replies)
   local by_kind, totals = { operation = {}, step = {}, http_client = {} }, {}
   for _, timing in ipairs(inspect_timings.merge(nodes.concat_replies(replies, "timings"), true)) do
-    by_kind[timing.kind][timing.supervisor] = figures_of(timing)
+    by_kind[timing.kind][timing.supervisor] = statistics_of(timing)
   end
   util.merge(totals, by_kind.operation)
   for path, steps in pairs(by_kind.step) do
@@ -129,7 +129,7 @@ function M.timings(params)
   local result, all = { slowest = {} }, {}
   for _, timing in ipairs(merged) do
     result[timing.kind] = result[timing.kind] or {}
-    if #result[timing.kind] < TIMINGS then table.insert(result[timing.kind], figures_of(timing)) end
+    if #result[timing.kind] < TIMINGS then table.insert(result[timing.kind], statistics_of(timing)) end
     for _, slow in ipairs(timing.slowest) do
       table.insert(all, util.merge({ name = timing.name }, slow))
     end

@@ -256,7 +256,7 @@ end
 --- Answers a call that an earlier attempt may have made, or joins that attempt. Returns false if the handler
 --- must run, and otherwise true and the reply. The age is checked last, because the id may expire while the
 --- look-up waits.
-local function answer_repeat(call, request)
+local function reply_to_repeat(call, request)
   local activation, id = call.activation, call.id
   if activation.key and call.digest then known_ids.prepare(activation, call.keep_ms) end
   local receipt = not call.digest and record_receipts.find(activation, id)
@@ -372,7 +372,7 @@ function M.handle_call(activation, request, from)
   if request.slot then
     record_receipts.note_call(request.slot, request.number)
   else
-    local is_answered, reply = answer_repeat(call, request)
+    local is_answered, reply = reply_to_repeat(call, request)
     if is_answered then
       turns.of(activation).kind = "skipped"
       return commit.end_turn(activation, reply)

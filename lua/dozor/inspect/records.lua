@@ -38,15 +38,15 @@ local HISTORY_ROWS = 200 -- in a page
 ---@field node? string the node whose store contains the record
 
 --- Returns the result of a store operation that does not wait for an unavailable store, or raises its error.
-local function must(result, err)
+local function result_or_raise(result, err)
   if err then error(err, 0) end
   return result
 end
 
-local function try(...) return must(store.try(...)) end
+local function try(...) return result_or_raise(store.try(...)) end
 
 --- Like `store.inspect`, but raises if the store is unavailable.
-function M.inspect(...) return must(store.inspect(...)) end
+function M.inspect(...) return result_or_raise(store.inspect(...)) end
 
 --- Raises if this node's store is known to be unavailable.
 function M.must_be_available()

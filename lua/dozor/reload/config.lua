@@ -176,7 +176,7 @@ local function fixed_settings(config, node, origin)
   return fixed
 end
 
-local function shown(field, value)
+local function redacted_text(field, value)
   return printer.show((redaction.copy(field:match "^.*%.(.*)" or field, value, SHOWN_BYTES)))
 end
 
@@ -184,7 +184,7 @@ local function add_obstacles(obstacles, old, new)
   for _, field in ipairs(util.sorted_keys(util.merge(util.merge({}, old), new))) do
     local function or_empty(value) return value == nil and {} or value end
     if not is_same(or_empty(old[field]), or_empty(new[field])) then
-      local change = ("%s -> %s"):format(shown(field, old[field]), shown(field, new[field]))
+      local change = ("%s -> %s"):format(redacted_text(field, old[field]), redacted_text(field, new[field]))
       if field == "cluster.secret" then change = change .. SECRET_ADVICE end
       obstacles[#obstacles + 1] = { subject = field, text = change }
     end

@@ -193,7 +193,7 @@ local function next_message(keeper)
 end
 
 --- The body of a keeper. It ends after a reload has removed its entry.
-local function keep(key)
+local function run_keeper(key)
   local keeper = { key = key, state = "ended", pause_ms = FIRST_PAUSE_MS }
   while start_order.entry(key) do
     local msg = next_message(keeper)
@@ -214,7 +214,7 @@ function M.run()
     local call = process.receive "infinity"
     local key = call.message
     local options = { name = start_order.keeper_name(key), rank = "service", timeout_ms = "infinity" }
-    process.reply(call.from, spawn.unless_running(function() keep(key) end, nil, options))
+    process.reply(call.from, spawn.unless_running(function() run_keeper(key) end, nil, options))
   end
 end
 

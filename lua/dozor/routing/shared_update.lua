@@ -100,7 +100,7 @@ local function take(context, options)
 end
 
 --- Runs `fn` in a process of its own, after the earlier updates of this share.
-local function in_turn(context, fn)
+local function run_serialized(context, fn)
   local ok, result = pcall(update.apart, function()
     coordinator.call("begin_update", { name = context.name, updater = core.self() })
     local is_done, value = pcall(fn)
@@ -152,7 +152,7 @@ end
 function M.run(name, spec, spec_name)
   local context, own_path = new_context(name, { spec = spec, spec_name = spec_name }), core.own_path()
   context.is_public = true
-  in_turn(context, function()
+  run_serialized(context, function()
     context.reload = core.self()
     local kinds = {}
     update.check_caller(plan(context, kinds), own_path)
@@ -168,7 +168,7 @@ end
 ---@param spec_name? string
 function M.prepare(name, spec, spec_name)
   local context = new_context(name, { spec = spec, spec_name = spec_name })
-  in_turn(context, function()
+  run_serialized(context, function()
     take(context, context)
     coordinator.call("stop_removed", { name = name, owner = context.reload })
   end)
@@ -183,7 +183,7 @@ end
 function M.update(name, options, watch)
   local context = new_context(name, options)
   if options.dry_run then return plan(context, {}) end
-  in_turn(context, function()
+  run_serialized(context, function()
     local kinds = {}
     if options.undo then -- an undo is never refused
       pcall(update.plan, context.supervisor, context, kinds)
@@ -198,7 +198,7 @@ end
 ---@param name string
 function M.prepare_undo(name)
   local context = new_context(name, { undo = true })
-  in_turn(context, function() take(context, context) end)
+  run_serialized(context, function() take(context, context) end)
 end
 
 --- Like `supervisor.start_shared`, but raises if a listed child fails to start. The share then remains.
@@ -209,7 +209,7 @@ end
 function M.add(spec, spec_name, watch)
   local name = shared_supervisor.start_shared(spec, spec_name, nil, core.now() + PEERS_MS)
   local context = new_context(name, {})
-  in_turn(context, function() update.direct(target_of(context, true), context, {}, watch) end)
+  run_serialized(context, function() update.direct(target_of(context, true), context, {}, watch) end)
   return name
 end
 

@@ -183,11 +183,11 @@ end
 local problem_of
 local PROBLEM_BY_TYPE = {}
 
-local function counted(count, noun) return ("%d %s%s"):format(count, noun, count == 1 and "" or "s") end
+local function count_text(count, noun) return ("%d %s%s"):format(count, noun, count == 1 and "" or "s") end
 
 local function size_problem(size, min, max, noun)
-  if min and size < min then return "must have at least " .. counted(min, noun) end
-  if max and size > max then return "must have at most " .. counted(max, noun) end
+  if min and size < min then return "must have at least " .. count_text(min, noun) end
+  if max and size > max then return "must have at most " .. count_text(max, noun) end
 end
 
 function PROBLEM_BY_TYPE.number(rule, value)

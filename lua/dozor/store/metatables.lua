@@ -13,7 +13,7 @@ local LIST, ERROR = core.json_list, debug.getregistry()["dozor.error"]
 ---@field [integer] any a key and the shape of its value, for each such field
 
 --- A list or an error has the same contents without its metatable. The encoder does not count these either.
-local function matters(metatable) return metatable ~= nil and metatable ~= LIST and metatable ~= ERROR end
+local function is_custom(metatable) return metatable ~= nil and metatable ~= LIST and metatable ~= ERROR end
 
 local function shape_of(value, shapes)
   if shapes[value] ~= nil then return shapes[value] end
@@ -43,7 +43,7 @@ function M.shape_of(value) return type(value) == "table" and shape_of(value, {})
 ---@param value any
 function M.restore(shape, value)
   if type(value) ~= "table" then return end
-  if shape.metatable and not matters(metatable_of(value)) then set_metatable(value, shape.metatable) end
+  if shape.metatable and not is_custom(metatable_of(value)) then set_metatable(value, shape.metatable) end
   for i = 1, #shape, 2 do
     M.restore(shape[i + 1], rawget(value, shape[i]))
   end
@@ -58,7 +58,7 @@ local function maintain(shape, value)
   if type(value) ~= "table" then return 0 end
   local count, initial, metatable = 0, shape.metatable, metatable_of(value)
   if initial == LIST and not metatable then set_metatable(value, LIST) end
-  if rawequal(metatable, initial) and matters(metatable) then count = 1 end
+  if rawequal(metatable, initial) and is_custom(metatable) then count = 1 end
   for i = 1, #shape, 2 do
     count = count + maintain(shape[i + 1], rawget(value, shape[i]))
   end
@@ -99,7 +99,7 @@ function M.find_losses(shape, value, report)
     end
     first_places[current] = place
     local metatable = metatable_of(current)
-    if matters(metatable) and not (node and rawequal(node.metatable, metatable)) then report(place) end
+    if is_custom(metatable) and not (node and rawequal(node.metatable, metatable)) then report(place) end
     for key, inner in next, current do
       if type(inner) == "table" then
         visit(shape_at(node, key), inner, { path = path_to(place.path, key), field = place.field or key })

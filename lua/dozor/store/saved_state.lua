@@ -116,7 +116,7 @@ end
 ---@param what string names the behaviour in the message
 ---@param behavior table
 function M.check(what, behavior)
-  local function wrong(field, expected)
+  local function fail_wrong_type(field, expected)
     local got = type(behavior[field])
     local text = ("%s: %s must be %s, got a %s"):format(what, field, expected, got)
     errors.raise("bad_argument", text, { argument = field, expected = expected, got = got })
@@ -124,7 +124,7 @@ function M.check(what, behavior)
   if type(behavior.checkpoint_ms) == "number" then check_checkpoints(what .. ": checkpoint_ms", behavior) end
   local is_entity = behavior[behaviors.ENTITY] ~= nil -- which may have no saved field
   if not is_entity and behavior.durable ~= true and not is_list_of_names(behavior.durable) then
-    wrong("durable", "true or a list of the state's fields")
+    fail_wrong_type("durable", "true or a list of the state's fields")
   end
   if behavior.indexes ~= nil then check_indexes(what, behavior) end
   if behaviors.has_history(behavior) then
@@ -132,7 +132,9 @@ function M.check(what, behavior)
     redaction.publish_names(behavior.history.redact)
   end
   local version = behavior.version
-  if type(version) == "number" and version - version ~= 0 then wrong("version", "a finite number") end
+  if type(version) == "number" and version - version ~= 0 then
+    fail_wrong_type("version", "a finite number")
+  end
 end
 
 ---@class dozor.store.Saved

@@ -89,7 +89,7 @@ end
 local function draw(name, count) return core.digest { core.sim_seed() or 0, name } % count end
 
 --- Whether a fault hits this connection. It hits either one of the host's connections, or all of them.
-local function is_hit(number, fault)
+local function is_hit_by_fault(number, fault)
   local chosen = draw(fault, core.store_connections + 1)
   return chosen == number or chosen == 0
 end
@@ -97,7 +97,7 @@ end
 --- Whether a connection that was opened after this many hangs of its host has hung since.
 local function has_hung(number, hangs_at_open)
   for hang = hangs_at_open + 1, core.sim_hangs() do
-    if is_hit(number, hang) then return true end
+    if is_hit_by_fault(number, hang) then return true end
   end
   return false
 end
@@ -105,7 +105,7 @@ end
 --- Waits while even a new connection would hang. In half of the runs with several connections, it fails
 --- instead, and the result is false.
 local function reach_database(number)
-  while select(2, core.sim_hangs()) and is_hit(number, "new connections") do
+  while select(2, core.sim_hangs()) and is_hit_by_fault(number, "new connections") do
     if core.store_connections > 1 and draw("refusal", 2) == 0 then return false end
     process.sleep(HUNG_STEP_MS)
   end

@@ -47,7 +47,7 @@ end
 -- ---------------------------------------------------------------------------------------------- functions --
 
 --- Notes whether the code has raised the error on purpose, or Lua or dozor has found it wrong.
-local function examine(raised)
+local function classify_error(raised)
   local failure, raiser = { error = values.error_of(raised) }, debug.getinfo(2, "fS")
   if type(raised) ~= "string" then
     failure.is_bug = MISUSES[failure.error.code] and getmetatable(raised) == errors.META
@@ -97,7 +97,7 @@ local function run_with_timeout(attempt, ...)
     process.kill(attempt.pid)
   end
   local timer = process.spawn(expire, nil, { link = true })
-  local ok, result, err = xpcall(attempt.command.fn, examine, ...)
+  local ok, result, err = xpcall(attempt.command.fn, classify_error, ...)
   process.unlink(timer)
   process.kill(timer)
   if core.now() - began > timeout_ms then return timed_out() end
@@ -107,7 +107,7 @@ end
 local function run_function(attempt, ...)
   core_request.attempts[attempt.pid] = attempt
   if attempt.command.timeout_ms then return run_with_timeout(attempt, ...) end
-  return outcome_of_function(attempt, xpcall(attempt.command.fn, examine, ...))
+  return outcome_of_function(attempt, xpcall(attempt.command.fn, classify_error, ...))
 end
 
 -- -------------------------------------------------------------------------------------------------- calls --

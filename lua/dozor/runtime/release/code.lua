@@ -564,20 +564,22 @@ local function read_back(reading)
   local old, new = reading.old_snapshot, reading.release.snapshot
   local back = new_reading(old)
   util.merge(back.reasons, reading.reasons)
-  local function carry_back(key, path, text)
+  local function add_to_old_snapshot(key, path, text)
     if old:add(path, text) ~= text then note_change(back, key, path) end
   end
 
   for _, name in ipairs(file_behaviors()) do
     local source, path = sources.find(name)
-    if not reading.reasons[name] then carry_back(name, path, source) end
+    if not reading.reasons[name] then add_to_old_snapshot(name, path, source) end
   end
   for _, input in ipairs(sources.inputs()) do
     local is_spared = not reading.reasons[sources.revision_key(input.key)]
     local path, source = new:get_module(input.name)
-    if is_spared and input.kind == "file" then carry_back(input.key, input.name, new:get(input.name)) end
+    if is_spared and input.kind == "file" then
+      add_to_old_snapshot(input.key, input.name, new:get(input.name))
+    end
     if is_spared and input.kind == "source" and path then
-      carry_back(input.key, old:add_module(input.name, path, source), source)
+      add_to_old_snapshot(input.key, old:add_module(input.name, path, source), source)
     end
   end
   mark_users(back)

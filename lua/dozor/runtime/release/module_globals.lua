@@ -27,7 +27,7 @@ for _, t in pairs(LIBRARIES) do
 end
 
 --- Gives a field the value that it has in a release, or else its original one.
-local function give(field, globals)
+local function switch_field(field, globals)
   if field.owner == globals then return end
   if field.owner[field] then field.owner[field] = { rawget(field.table, field.name) } end
 
@@ -71,7 +71,7 @@ end
 ---@param globals dozor.runtime.Globals
 function M.show(globals)
   for field in pairs(fields) do
-    if globals[field] then give(field, globals) end
+    if globals[field] then switch_field(field, globals) end
   end
 end
 
@@ -82,7 +82,7 @@ function M.show_only(globals)
   local hidden = {}
   for field in pairs(fields) do
     if field.owner ~= globals then hidden[field] = field.owner end
-    give(field, globals)
+    switch_field(field, globals)
   end
   return hidden
 end
@@ -90,7 +90,7 @@ end
 --- Undoes `show_only`.
 function M.restore(hidden)
   for field, owner in pairs(hidden) do
-    if fields[field] then give(field, owner) end
+    if fields[field] then switch_field(field, owner) end
   end
 end
 
@@ -98,7 +98,7 @@ end
 ---@param globals dozor.runtime.Globals
 function M.hide(globals)
   for field in pairs(fields) do
-    if field.owner == globals then give(field, {}) end
+    if field.owner == globals then switch_field(field, {}) end
   end
 end
 

@@ -225,12 +225,12 @@ local function require_from(release, name)
   return require_current(name)
 end
 
-local function is_dozors(name) return name == "dozor" or name:sub(1, 6) == "dozor." end
+local function is_dozor_module(name) return name == "dozor" or name:sub(1, 6) == "dozor." end
 
 --- Requires a module from the release of a copy, and records that.
 ---@param copy dozor.runtime.Copy
 local function require_as(copy, name, is_loading)
-  if is_dozors(name) then return require_current(name) end
+  if is_dozor_module(name) then return require_current(name) end
   if not copy.required[name] and not sources.module_of(copy.key) then
     sources.note_input(copy, is_loading and "module" or "lazy", name)
     if is_loading then
@@ -250,7 +250,7 @@ end
 --- Requires a module for a copy, or else for the file that is loading.
 ---@param caller? dozor.runtime.Copy
 local function require_by(caller, name)
-  if type(name) ~= "string" or loaded[name] and is_dozors(name) then return require_current(name) end
+  if type(name) ~= "string" or loaded[name] and is_dozor_module(name) then return require_current(name) end
   local outer = sources.loading()
   if not outer then
     if caller then return require_as(caller, name, false) end

@@ -114,7 +114,7 @@ function M.module_of(key) return key:sub(1, #MODULE) == MODULE and key:sub(#MODU
 ---@param key string
 function M.revision_key(key) return M.module_of(key) and MODULES or key end
 
-local function below(directory, path)
+local function relative_path(directory, path)
   local prefix = directory and directory:gsub("/$", "") .. "/"
   return prefix and path:sub(1, #prefix) == prefix and path:sub(#prefix + 1) or nil
 end
@@ -123,9 +123,9 @@ end
 ---@param path string
 ---@return string, boolean
 function M.file_of(path)
-  local file = below(core.script_dir, path)
+  local file = relative_path(core.script_dir, path)
   for _, directory in ipairs(file and {} or core.behavior_directories()) do
-    local rest = below(directory, path)
+    local rest = relative_path(directory, path)
     file = file or rest and paths.last((directory:gsub("/$", ""))) .. "/" .. rest
   end
   file = (file or path):gsub("^%./", "")

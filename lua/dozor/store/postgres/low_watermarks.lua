@@ -77,7 +77,7 @@ end
 
 local function watermark_below(self, seq) return math.min(self.settled, (seq or math.huge) - 1) end
 
-local function start_over(self)
+local function reset(self)
   self.settled = 0
   self.pending = nil -- { drawn, writers }: a seq that is settled when those transactions have ended
   self.highest_seen = 0
@@ -100,7 +100,7 @@ function M.new(session, expand)
   local self = setmetatable({ session = session }, M)
   self.progress_sql = expand(PROGRESS)
   self.first_ready_sql = expand(FIRST_READY)
-  start_over(self)
+  reset(self)
   return self
 end
 
@@ -108,7 +108,7 @@ local function settle(self)
   local progress = query(self, { self.progress_sql, integer(self.witness) }, true)
   local has_gone_back = progress.drawn and progress.drawn < self.settled
   if progress.era ~= self.era or has_gone_back then
-    start_over(self)
+    reset(self)
     return false
   end
   take_progress(self, progress)

@@ -33,12 +33,12 @@ local LOG_MAGIC = "\x37\x7f\x06" -- how a log begins in either byte order (SQLit
 local function fail(fatal, text, ...) error({ message = text:format(...), fatal = fatal }, 0) end
 
 --- Returns the result of a function of luv, or raises its error.
-local function must(path, result, err)
+local function result_or_raise(path, result, err)
   if not result then fail(true, "%s: %s", path, (err:gsub(": /.*", ""))) end
   return result
 end
 
-local function open(path, flags) return must(path, luv.fs_open(path, flags, OWNER_ONLY)) end
+local function open(path, flags) return result_or_raise(path, luv.fs_open(path, flags, OWNER_ONLY)) end
 
 local function create(path) return open(path, bit.bor(luv.constants.O_RDWR, luv.constants.O_CREAT)) end
 
@@ -53,7 +53,7 @@ local function directory_of(path) return path:match "^(.*)/" or "." end
 --- releases SQLite's locks on that file.
 local function flush(path)
   local fd = open(path, "r")
-  must(path, luv.fs_fsync(fd))
+  result_or_raise(path, luv.fs_fsync(fd))
   luv.fs_close(fd)
 end
 
@@ -75,7 +75,7 @@ end
 --- Calls `fn` while holding the write lock of a shared file. Waiting for flock() is faster than SQLite's own
 --- locking, which sleeps and retries.
 ---@param turn integer? the descriptor to lock; nil if the file is not shared
-local function in_turn(turn, path, fn, ...)
+local function with_file_lock(turn, path, fn, ...)
   if not turn then return fn(...) end
   while C.flock(turn, LOCK_EX) ~= 0 do
     if ffi.errno() ~= posix.EINTR then fail(false, "%s: %s", path, posix.error_text()) end
@@ -194,7 +194,7 @@ local function check_files(store)
     store.log = open(store.path .. "-wal", "r+")
     for _, suffix in ipairs(SQLITE_SUFFIXES) do
       local path = store.path .. suffix
-      watch(store, path, must(path, luv.fs_stat(path)))
+      watch(store, path, result_or_raise(path, luv.fs_stat(path)))
     end
   end
   for _, file in ipairs(store.watched) do
@@ -223,7 +223,7 @@ end
 --- script is renamed.
 local function check_neighbours(settings)
   local directory = directory_of(settings.path)
-  for name in luv.fs_scandir_next, must(directory, luv.fs_scandir(directory)) do
+  for name in luv.fs_scandir_next, result_or_raise(directory, luv.fs_scandir(directory)) do
     local other = directory .. "/" .. name
     if name:find "%.db$" and not is_in_use(other) and has_saved_state(other, settings.prefix) then
       local text = ("%s does not exist, but %s has saved state. "):format(settings.path, other)
@@ -242,7 +242,9 @@ end
 --- Takes the write lock only to create the file, so that a stuck save does not block a new lease agent.
 local function open_leases(settings)
   local path, db = settings.path, sqlite.open(settings)
-  if (size_of(path .. "-leases") or 0) == 0 then in_turn(create(path .. ".turn"), path, db.set_up, db) end
+  if (size_of(path .. "-leases") or 0) == 0 then
+    with_file_lock(create(path .. ".turn"), path, db.set_up, db)
+  end
   return db
 end
 
@@ -291,11 +293,11 @@ function M.open(settings)
     local refusal = users.add(
       create(path .. ".nodes"),
       settings,
-      function(fn) return in_turn(turn, path, fn) end
+      function(fn) return with_file_lock(turn, path, fn) end
     )
     if refusal then fail(true, "%s", refusal) end
   end
-  local db = in_turn(turn, path, open_records, store, settings)
+  local db = with_file_lock(turn, path, open_records, store, settings)
   local engine, is_open = {}, true
 
   --- Closing checkpoints the log into the database, so it is skipped if either file has been tampered with.
@@ -321,7 +323,7 @@ function M.open(settings)
     if store.log then check_if_due() end -- after a pause, another node may be using other files
     check_log_size(store)
     local needs_turn = turn and not store_operations.only_reads(batch)
-    local ok, results = pcall(in_turn, needs_turn and turn, path, db.commit, db, batch)
+    local ok, results = pcall(with_file_lock, needs_turn and turn, path, db.commit, db, batch)
     if not ok then
       check_records_file(store) -- may raise a more specific error than SQLite's
       error(results, 0)
@@ -348,10 +350,10 @@ end
 --- store, the copy is readable by its owner only. It is deleted after a failure.
 local function copy(db, file, finish)
   local fd, partial = luv.fs_mkstemp(file .. ".partial-XXXXXX")
-  must(file, fd, partial)
+  result_or_raise(file, fd, partial)
   local ok, err = pcall(function()
     db:copy_to(partial)
-    must(file, luv.fs_fsync(fd))
+    result_or_raise(file, luv.fs_fsync(fd))
     finish(partial)
     flush(directory_of(file))
   end)
@@ -374,7 +376,7 @@ function M.back_up(settings, is_cancelled)
     if (size_of(file) or 0) > 0 then
       fail(true, "%s: another process created the file during the backup", file)
     end
-    must(file, luv.fs_rename(partial, file))
+    result_or_raise(file, luv.fs_rename(partial, file))
   end)
 end
 
@@ -387,8 +389,8 @@ local function set_aside(path)
     n = n + 1
     aside = ("%s.replaced-%d"):format(path, n)
   until not size_of(aside)
-  if not luv.fs_link(path, aside) then must(aside, luv.fs_copyfile(path, aside)) end
-  if size_of(path .. "-wal") then must(aside, luv.fs_rename(path .. "-wal", aside .. "-wal")) end
+  if not luv.fs_link(path, aside) then result_or_raise(aside, luv.fs_copyfile(path, aside)) end
+  if size_of(path .. "-wal") then result_or_raise(aside, luv.fs_rename(path .. "-wal", aside .. "-wal")) end
   return aside
 end
 
@@ -396,7 +398,7 @@ end
 ---@param path string
 ---@param prefix? string chooses among several stores in the file
 function M.open_backup(path, prefix)
-  must(path, luv.fs_stat(path))
+  result_or_raise(path, luv.fs_stat(path))
   if is_in_use(path) then
     fail(
       true,
@@ -416,14 +418,14 @@ end
 ---@param path string the store's file; it need not exist
 ---@return string? aside the file that now contains the store's previous records
 function M.restore(backup, path)
-  local source = must(backup, luv.fs_stat(backup))
-  local owner = must(directory_of(path), luv.fs_stat(directory_of(path)))
+  local source = result_or_raise(backup, luv.fs_stat(backup))
+  local owner = result_or_raise(directory_of(path), luv.fs_stat(directory_of(path)))
   local target, aside = luv.fs_stat(path), nil
   if target and target.ino == source.ino and target.dev == source.dev then
     fail(true, "%s: this file is the store itself, not a backup", backup)
   end
   local function give_to_owner(file) -- root may be restoring the store of a service account
-    if luv.getuid() == 0 then must(file, luv.fs_lchown(file, owner.uid, owner.gid)) end
+    if luv.getuid() == 0 then result_or_raise(file, luv.fs_lchown(file, owner.uid, owner.gid)) end
   end
   local lock_fd = lock(path .. ".lock", false)
   give_to_owner(path .. ".lock")
@@ -434,7 +436,7 @@ function M.restore(backup, path)
       os.remove(path .. suffix)
     end
     note_stamp(lock_fd, NO_STAMP)
-    must(path, luv.fs_rename(partial, path))
+    result_or_raise(path, luv.fs_rename(partial, path))
   end)
   return aside
 end

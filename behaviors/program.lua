@@ -866,9 +866,11 @@ end
 local function shutdown_timeout_of(pid)
   local sup = (dozor.info(pid) or {}).supervisor
   local ok, children = pcall(dozor.supervisor.children, sup) -- fails without a supervisor
-  for _, child in ipairs(ok and children or {}) do
-    local limit = child.pid == pid and child.spec and child.spec.shutdown_timeout_ms
-    if limit then return limit == "brutal_kill" and 0 or limit end
+  if ok then
+    for _, child in ipairs(children) do
+      local limit = child.pid == pid and child.spec and child.spec.shutdown_timeout_ms
+      if limit then return limit == "brutal_kill" and 0 or limit end
+    end
   end
   return DEFAULT_SHUTDOWN_MS
 end

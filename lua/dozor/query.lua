@@ -155,9 +155,11 @@ local function run_now(operation, name, query)
     errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
   end
   local is_empty = result.count == 0 or result.rows and not result.rows[1]
-  if is_empty then check_known(name, query) end
-  for _, condition in ipairs(is_empty and query.where or {}) do -- a match proves that the fields are saved
-    query_fields.check("the field of a condition", condition.field, name, query)
+  if is_empty then -- a match proves that the fields are saved
+    check_known(name, query)
+    for _, condition in ipairs(query.where or {}) do
+      query_fields.check("the field of a condition", condition.field, name, query)
+    end
   end
   if query.order_by then query_fields.check("options.order_by", query.order_by, name, query) end
   return result

@@ -184,8 +184,10 @@ function M.names(nodes)
   for _, node in ipairs(nodes) do
     for _, directory in ipairs(node.directories) do
       local entries = luv.fs_scandir(directory)
-      for file in entries and luv.fs_scandir_next or next, entries or {} do
-        names[#names + 1] = file:gsub("%.lua$", "")
+      if entries then
+        for file in luv.fs_scandir_next, entries do
+          names[#names + 1] = file:gsub("%.lua$", "")
+        end
       end
     end
   end
@@ -217,7 +219,8 @@ local function enter_home(home)
   require("dozor.runtime.release.modules").bypass()
   local patterns = ("%s/?.lua;%s/?/init.lua"):format(home, home)
   package.path = patterns .. ";" .. package.path
-  for name in pairs(current and package.loaded or {}) do
+  if not current then return end
+  for name in pairs(package.loaded) do
     if package.searchpath(name, patterns) then package.loaded[name] = nil end
   end
 end

@@ -148,8 +148,10 @@ end
 
 --- Moves children in one update, and notes the outcomes in `moves`. Returns the update's turns by id.
 local function move_children(client, sup, node, moves, totals)
-  for _, move in ipairs(missed_saves.first(client.saves) and moves or {}) do
-    note_left(move, missed_saves.CAUSE)
+  if missed_saves.first(client.saves) then
+    for _, move in ipairs(moves) do
+      note_left(move, missed_saves.CAUSE)
+    end
   end
 
   local command = { purpose = "move", from = node.id, ids = possible_moves(sup, moves) }

@@ -89,8 +89,10 @@ end
 --- Returns " on a", ", shared by a, b", or both.
 local function place_of(root)
   local names = {}
-  for i, node in ipairs(root.shared and root.shared.nodes or {}) do
-    names[i] = text.short(node)
+  if root.shared then
+    for i, node in ipairs(root.shared.nodes or {}) do
+      names[i] = text.short(node)
+    end
   end
   return (root.node and " on " .. text.short(root.node) or "")
     .. (#names > 0 and ", shared by " .. table.concat(names, ", ") or "")

@@ -237,8 +237,10 @@ local function print_child(out, target, known)
   if target.sql then inspect_sql.print(out, target.sql) end
   inspect_timings.print_child(out, target.timings or {}, target.path)
   if target.explanation then out("  %s\n", target.explanation) end
-  for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
-    out("  %s\n", text.alarm(alarm))
+  if target.unit then
+    for _, alarm in ipairs(target.unit.alarms or {}) do
+      out("  %s\n", text.alarm(alarm))
+    end
   end
   if target.workflow then workflow_view.print(out, target.path, target.workflow) end
   if target.queue then print_messages(out, target.path, target.queue) end

@@ -87,8 +87,10 @@ local function causes_of(problem, list)
     end
   end
   local causes = util.first(util.ranked(by_text, "count", "text"), CAUSES)
-  for _, cause in ipairs(problem == "stuck" and causes or {}) do
-    cause.since = failing_since(cause.example)
+  if problem == "stuck" then
+    for _, cause in ipairs(causes) do
+      cause.since = failing_since(cause.example)
+    end
   end
   return causes
 end

@@ -25,8 +25,10 @@ local function find_function(computation)
   if type(fn) == "function" then return fn end
 
   local names = {}
-  for name, value in pairs(type(module) == "table" and module or {}) do
-    if type(name) == "string" and type(value) == "function" then names[#names + 1] = name end
+  if type(module) == "table" then
+    for name, value in pairs(module) do
+      if type(name) == "string" and type(value) == "function" then names[#names + 1] = name end
+    end
   end
   local near = spelling.meant(computation.name, names)
   local expected = ("the name of a function in the module '%s'"):format(computation.module)

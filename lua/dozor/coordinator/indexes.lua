@@ -22,13 +22,15 @@ local BUSY_MS, LONGEST_PAUSE_MS = 1000, 600000
 local function indexes_of(registration)
   local by_name, supervisor = {}, paths.escape(registration.name)
   local function add(child)
-    for _, names in ipairs(child and child.indexes or {}) do
-      local index = { supervisor = supervisor, fields = {}, text = table.concat(names, ", ") }
-      for i, name in ipairs(names) do
-        index.fields[i] = saved_state.parse_field("indexes", name)
+    if child then
+      for _, names in ipairs(child.indexes or {}) do
+        local index = { supervisor = supervisor, fields = {}, text = table.concat(names, ", ") }
+        for i, name in ipairs(names) do
+          index.fields[i] = saved_state.parse_field("indexes", name)
+        end
+        index.name = ("%014x"):format(core.digest(supervisor .. "\0" .. index.text))
+        by_name[index.name] = index
       end
-      index.name = ("%014x"):format(core.digest(supervisor .. "\0" .. index.text))
-      by_name[index.name] = index
     end
   end
   add(registration.template)

@@ -500,9 +500,11 @@ function M.open(args)
   end
 
   -- An undo does not leave a crashed child to wait for its next attempt.
-  for _, id in ipairs(args.is_undo and share.crashed or {}) do
-    local unit = share.due[id] ~= "remove" and units.find { name = args.name, id = id }
-    if unit and not unit.pid then share.stale[unit] = share.stale[unit] or {} end
+  if args.is_undo then
+    for _, id in ipairs(share.crashed or {}) do
+      local unit = share.due[id] ~= "remove" and units.find { name = args.name, id = id }
+      if unit and not unit.pid then share.stale[unit] = share.stale[unit] or {} end
+    end
   end
   share.crashed = {}
 
@@ -548,8 +550,10 @@ function steps.start_added(run)
   local count = #run.started
 
   -- An undo must start the units that its update has failed to restart, or else name them.
-  for _, unit in ipairs(run.is_undo and run.failed_before or {}) do
-    if unit.mode == "always_on" then run.share.due[unit.id] = run.share.due[unit.id] or "restore" end
+  if run.is_undo then
+    for _, unit in ipairs(run.failed_before or {}) do
+      if unit.mode == "always_on" then run.share.due[unit.id] = run.share.due[unit.id] or "restore" end
+    end
   end
   process_due(run, false, function(id, due) start(run, id, due == "restore" and "undo" or true) end)
   if run.is_undo or not run.failure then retry_down(run.share.registration, run.failed_before) end

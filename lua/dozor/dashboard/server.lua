@@ -94,15 +94,17 @@ local function describe_supervisors(replies, entries)
     tree.pid = tree.pid or table.concat(tree.local_supervisors, " ")
     tree.unhealthy = {}
     for _, state in ipairs { "pending", "restarting", "stopped" } do
-      for _, child in ipairs(entry[state] and entry[state].children or {}) do
-        local cause = child.failure or child.exit
-        tree.unhealthy[#tree.unhealthy + 1] = {
-          id = child.id,
-          status = state,
-          is_stopped_manually = child.is_stopped_manually,
-          retry_in_ms = child.retry_in_ms,
-          cause = cause ~= nil and text.line(text.reason(cause), 200) or nil,
-        }
+      if entry[state] then
+        for _, child in ipairs(entry[state].children or {}) do
+          local cause = child.failure or child.exit
+          tree.unhealthy[#tree.unhealthy + 1] = {
+            id = child.id,
+            status = state,
+            is_stopped_manually = child.is_stopped_manually,
+            retry_in_ms = child.retry_in_ms,
+            cause = cause ~= nil and text.line(text.reason(cause), 200) or nil,
+          }
+        end
       end
     end
     if tree.count > #tree.children then tree.children = {} end

@@ -220,10 +220,12 @@ local function checked_upgrade(shape, upgrade)
     local old_names = type(fields) == "table" and util.merge({}, fields) or {}
     local upgraded = upgrade(fields, version)
     local result = upgraded == nil and fields or upgraded
-    for name in pairs(type(result) == "table" and result or {}) do
-      if shape.saved[name] == nil and old_names[name] == nil then
-        local hint = advice(tostring(name), util.sorted_keys(shape.saved), "saved fields")
-        error(("upgrade sets '%s', which is not a saved field; %s"):format(tostring(name), hint), 0)
+    if type(result) == "table" then
+      for name in pairs(result) do
+        if shape.saved[name] == nil and old_names[name] == nil then
+          local hint = advice(tostring(name), util.sorted_keys(shape.saved), "saved fields")
+          error(("upgrade sets '%s', which is not a saved field; %s"):format(tostring(name), hint), 0)
+        end
       end
     end
     return upgraded

@@ -159,8 +159,10 @@ local function check_count(add, expected, left, replies)
   for _, reply in ipairs(replies) do
     -- A node that has left since this reply is not in `left` yet.
     local view = reply.value.membership
-    for id in pairs(reply.node == core.node() and view.members or {}) do
-      if reaches(view, id) then is_accounted_for[id] = true end
+    if reply.node == core.node() then
+      for id in pairs(view.members or {}) do
+        if reaches(view, id) then is_accounted_for[id] = true end
+      end
     end
   end
 

@@ -143,19 +143,20 @@ function M.report(host)
   local replies, silent = { { node = core.node(), value = own } }, {}
   if not ok then
     own.local_failure = "cannot check the store and the other nodes: " .. text.reason(gathered)
-  end
-  for _, reply in ipairs(ok and gathered.replies or {}) do
-    if reply.node == core.node() then
-      summary_queries.copy_stored(own, reply.value)
-    else
-      table.insert(replies, reply)
+  else
+    for _, reply in ipairs(gathered.replies) do
+      if reply.node == core.node() then
+        summary_queries.copy_stored(own, reply.value)
+      else
+        table.insert(replies, reply)
+      end
     end
-  end
-  for _, node in ipairs(ok and gathered.silent or {}) do
-    if node.node ~= core.node() then
-      table.insert(silent, node)
-    else
-      own.read_failure = "cannot check the store: the node " .. node.why
+    for _, node in ipairs(gathered.silent) do
+      if node.node ~= core.node() then
+        table.insert(silent, node)
+      else
+        own.read_failure = "cannot check the store: the node " .. node.why
+      end
     end
   end
   return reports.build(replies, silent), own

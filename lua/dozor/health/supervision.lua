@@ -59,7 +59,8 @@ local function check_group(add, sup, status, group)
 end
 
 local function check_stopped(add, sup)
-  for _, child in ipairs(sup.stopped and sup.stopped.children or {}) do
+  if not sup.stopped then return end
+  for _, child in ipairs(sup.stopped.children or {}) do
     local path = child_path(sup.path, child.id)
     if child.is_stopped_manually then
       add("child_stopped", path, "stopped manually", command("start", path), child.since)

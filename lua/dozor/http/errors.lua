@@ -70,7 +70,8 @@ local function find_invalid_id(value, err)
     local _, own_err = pcall(check.fail, "id", "", value) ---@type boolean, any
     return own_err.got == err.got and "" or nil
   end
-  for _, key in ipairs(type(value) == "table" and util.sorted_keys(value) or {}) do
+  if type(value) ~= "table" then return end
+  for _, key in ipairs(util.sorted_keys(value)) do
     local rest = find_invalid_id(value[key], err)
     if rest then return (type(key) == "number" and ("[%d]"):format(key - 1) or "." .. key) .. rest end
   end

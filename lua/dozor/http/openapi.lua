@@ -78,8 +78,10 @@ local function exposed_operation(target, statuses)
   local causes = { unauthenticated = 401, ["a content type other than application/json"] = 415 }
   causes["any other refusal by the operation"] = expose.REFUSAL_STATUS
   util.merge(causes, statuses)
-  for _, code in ipairs(target.behavior[behaviors.WORKFLOW] and {} or WORKFLOW_CODES) do
-    causes[code] = nil
+  if not target.behavior[behaviors.WORKFLOW] then
+    for _, code in ipairs(WORKFLOW_CODES) do
+      causes[code] = nil
+    end
   end
   local responses = error_responses(causes)
   responses["200"] = { description = "the operation's reply", content = json_content {} }

@@ -47,16 +47,20 @@ local function root_states(rows)
   for _, row in ipairs(rows) do
     roots[paths.root_of(row.key)] = true
   end
-  for name, registration in pairs(rows[1] and shared_view.registrations() or {}) do
-    if registration.kind == "units" then -- the usual case, for which no node has to be asked
-      all.running[paths.escape(name)] = true
-      roots[paths.escape(name)] = nil
+  if rows[1] then
+    for name, registration in pairs(shared_view.registrations() or {}) do
+      if registration.kind == "units" then -- the usual case, for which no node has to be asked
+        all.running[paths.escape(name)] = true
+        roots[paths.escape(name)] = nil
+      end
     end
   end
   if not next(roots) then return all end
   local ids = { core.node() }
-  for _, node in ipairs(store.shared() and require("dozor.cluster").nodes() or {}) do
-    if node.id ~= core.node() then ids[#ids + 1] = node.id end
+  if store.shared() then
+    for _, node in ipairs(require("dozor.cluster").nodes()) do
+      if node.id ~= core.node() then ids[#ids + 1] = node.id end
+    end
   end
   local function states_of(id) return nodes.query_one("root_states", roots, id) end
   local replies = nodes.try_all(ids, states_of, NODES_MS)

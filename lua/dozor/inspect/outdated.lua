@@ -112,8 +112,10 @@ end
 ---@return dozor.inspect.Outdated[]
 function M.list(reading, replaces_handlers)
   local list, revisions, files = {}, wanted_revisions(reading)
-  for _, thread in ipairs(next(revisions) and threads() or {}) do
-    each_outdated(thread, revisions, WORKER_MS, function(entry) list[#list + 1] = entry end)
+  if next(revisions) then
+    for _, thread in ipairs(threads() or {}) do
+      each_outdated(thread, revisions, WORKER_MS, function(entry) list[#list + 1] = entry end)
+    end
   end
 
   local parents, is_parent, find_child = {}, {}, child_finder(WORKER_MS)

@@ -59,8 +59,10 @@ function M.of_node(supervisor, host)
     table.insert(list, recent)
   end
   for _, metric in ipairs(metrics.read()) do
-    for _, series in ipairs(metric.type == "timings" and metric.series or {}) do
-      if not supervisor or series.labels[1] == supervisor then add(metric.kind, series.labels) end
+    if metric.type == "timings" then
+      for _, series in ipairs(metric.series or {}) do
+        if not supervisor or series.labels[1] == supervisor then add(metric.kind, series.labels) end
+      end
     end
   end
   return list

@@ -152,9 +152,11 @@ local function unusable_data(replay, command)
   local definition, journal = replay.definition, replay.journal
   local bytes, state_error = values.measure(replay.state, "state", values.LIMITS.state)
   if not bytes then return state_error end
-  for _, name in ipairs(command.kind == "wait" and (command.names or { command.name }) or {}) do
-    local err = definitions.unknown_signal(definition, name)
-    if err then return err end
+  if command.kind == "wait" then
+    for _, name in ipairs(command.names or { command.name }) do
+      local err = definitions.unknown_signal(definition, name)
+      if err then return err end
+    end
   end
   for _, signal in ipairs(journal.waiting) do
     if definitions.unknown_signal(definition, signal.name) then

@@ -106,10 +106,12 @@ local function open_step(run, failed_items)
   local step = new_step(open, failed_items, key_of(run))
   step.status = "waiting"
   step.wake_at = open.deadline
-  for _, task in ipairs(open.supervisor and {} or open.tasks) do
-    if not open.items then step.attempts = task.attempts end
-    if task.state == "running" then step.status = "running" end
-    step.wake_at = math.min(step.wake_at or math.huge, task.wake_at)
+  if not open.supervisor then
+    for _, task in ipairs(open.tasks) do
+      if not open.items then step.attempts = task.attempts end
+      if task.state == "running" then step.status = "running" end
+      step.wake_at = math.min(step.wake_at or math.huge, task.wake_at)
+    end
   end
   if step.status == "running" then step.wake_at = nil end
   if open.items then step.items = util.merge({ running = #open.tasks }, open.items) end

@@ -68,9 +68,11 @@ end
 ---@return table[]
 local function ask(...)
   local ok, rows = pcall(open_and_ask, ...)
-  for _, row in ipairs(ok and rows or {}) do
-    row.client = row.client and core.printable(row.client:gsub("%s", " "))
-    row.statement = row.statement and pg_excerpt.of(row.statement)
+  if ok then
+    for _, row in ipairs(rows or {}) do
+      row.client = row.client and core.printable(row.client:gsub("%s", " "))
+      row.statement = row.statement and pg_excerpt.of(row.statement)
+    end
   end
   return ok and rows or {}
 end

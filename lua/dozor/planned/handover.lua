@@ -104,7 +104,8 @@ local function complete_group(tree)
   for _, member in ipairs(tree.members) do
     is_spread = is_spread or core.node_of(member.pid) ~= core.node_of(tree.group[1])
   end
-  for _, member in ipairs(is_spread and tree.members or {}) do
+  if not is_spread then return end
+  for _, member in ipairs(tree.members) do
     table.insert(tree.group, member.pid)
   end
 end

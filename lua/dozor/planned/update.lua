@@ -355,8 +355,10 @@ local function direct_command(target, command)
     return turn.pid
   end
 
-  for _, turn in ipairs(command.purpose == "restart" and turns or {}) do
-    turn.kind = turn.id -- one at a time
+  if command.purpose == "restart" then
+    for _, turn in ipairs(turns) do
+      turn.kind = turn.id -- one at a time
+    end
   end
   waves.run(turns, take, function() end)
   unless_gone(target.close)
@@ -427,7 +429,8 @@ end
 ---@param changes dozor.planned.Change[]
 ---@param own_path? string the caller's path, if it has a supervisor
 function M.check_caller(changes, own_path)
-  for _, change in ipairs(own_path and changes or {}) do
+  if not own_path then return end
+  for _, change in ipairs(changes) do
     local stops = change.node and (change.action == "restart" or change.action == "stop")
     if stops and paths.is_within(own_path, change.path) then
       local text = "the update would stop the child that calls it; call it from another process"

@@ -197,8 +197,10 @@ end
 ---@param args { behaviors: table<string, any>, waits: boolean? }
 function handle.failed_starts(_, args)
   local deadline = core.now() + RESTART_MS
-  for _, sup in ipairs(args.waits and supervisor.list() or {}) do
-    update.unless_gone(await_restarts, sup, deadline)
+  if args.waits then
+    for _, sup in ipairs(supervisor.list()) do
+      update.unless_gone(await_restarts, sup, deadline)
+    end
   end
 
   local failed = coordinator.runs() and coordinator.call("failed_starts", args) or {}

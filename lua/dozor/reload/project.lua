@@ -153,12 +153,14 @@ end
 local function match_by(targets, free, key_of)
   for _, target in ipairs(targets) do
     local key = not target.old and key_of(target.entry, target.name) or nil
-    for i, old in ipairs(key and free or {}) do
-      local is_same_kind = is_shared(old.entry) == is_shared(target.entry)
-      if is_same_kind and reload_config.is_same(key, key_of(old.entry, old.name)) then
-        target.old, target.name = old.entry, target.name or old.name
-        table.remove(free, i)
-        break
+    if key then
+      for i, old in ipairs(free) do
+        local is_same_kind = is_shared(old.entry) == is_shared(target.entry)
+        if is_same_kind and reload_config.is_same(key, key_of(old.entry, old.name)) then
+          target.old, target.name = old.entry, target.name or old.name
+          table.remove(free, i)
+          break
+        end
       end
     end
   end
@@ -306,18 +308,20 @@ end
 ---@return dozor.reload.Nested[]
 local function find_nested(p)
   local found, lineage_of = {}, find.lineage_finder(START_MS)
-  for _, target in ipairs(next(p.changed_specs) and select(2, running_supervisors()) or {}) do
-    local id = paths.last(target.path)
-    local parent = not p.known[target.root] and (process.info(target.root) or {}).supervisor
-    local child = parent and unless_gone(supervisor.child, parent, id)
-    local name = child and (child.spec.supervisor or child.spec.behavior)
-    local details = p.changed_specs[name]
-      and unless_gone(core_request.call, parent, core_request.CHILD_DETAILS, id)
-    if details then
-      local given = table.move(details.args, 1, table.maxn(details.args), 2, { name })
-      local keeps = lineage_of(target.root).is_temporary and "temporary" or nil
-      table.insert(found, util.merge(target, { parent = parent, given = given, keeps = keeps }))
-      p.known[target.root] = true
+  if next(p.changed_specs) then
+    for _, target in ipairs(select(2, running_supervisors()) or {}) do
+      local id = paths.last(target.path)
+      local parent = not p.known[target.root] and (process.info(target.root) or {}).supervisor
+      local child = parent and unless_gone(supervisor.child, parent, id)
+      local name = child and (child.spec.supervisor or child.spec.behavior)
+      local details = p.changed_specs[name]
+        and unless_gone(core_request.call, parent, core_request.CHILD_DETAILS, id)
+      if details then
+        local given = table.move(details.args, 1, table.maxn(details.args), 2, { name })
+        local keeps = lineage_of(target.root).is_temporary and "temporary" or nil
+        table.insert(found, util.merge(target, { parent = parent, given = given, keeps = keeps }))
+        p.known[target.root] = true
+      end
     end
   end
   return found
@@ -493,11 +497,13 @@ end
 
 local function stops_of(path, root)
   local changes = { change_of("stop", path) }
-  for _, child in ipairs(root and unless_gone(supervisor.children, root) or {}) do
-    local change, spec = change_of("stop", path, child.id), child.spec or {}
-    change.node, change.behavior = child.pid and child.node_id, spec.behavior
-    change.is_job = child.pid and spec.restart == "temporary" or nil
-    changes[#changes + 1] = change
+  if root then
+    for _, child in ipairs(unless_gone(supervisor.children, root) or {}) do
+      local change, spec = change_of("stop", path, child.id), child.spec or {}
+      change.node, change.behavior = child.pid and child.node_id, spec.behavior
+      change.is_job = child.pid and spec.restart == "temporary" or nil
+      changes[#changes + 1] = change
+    end
   end
   return changes
 end
@@ -715,7 +721,8 @@ end
 --- Restarts the outdated children of all of this node's supervisors, which keep their specs.
 ---@param outdated dozor.planned.Outdated
 function M.refresh(outdated)
-  for _, target in ipairs(next(outdated) and running_supervisors() or {}) do
+  if not next(outdated) then return end
+  for _, target in ipairs(running_supervisors() or {}) do
     request(target, { outdated = outdated })
   end
 end

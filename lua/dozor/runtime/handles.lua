@@ -109,8 +109,10 @@ end
 
 local function spawn(path, options, on_exit)
   local stdio = type(options) == "table" and options.stdio
-  for _, stream in pairs(type(stdio) == "table" and stdio or {}) do
-    if is_closed(stream) then return nil, "EINVAL: a handle in stdio is closed", "EINVAL" end
+  if type(stdio) == "table" then
+    for _, stream in pairs(stdio) do
+      if is_closed(stream) then return nil, "EINVAL: a handle in stdio is closed", "EINVAL" end
+    end
   end
 
   -- Let luv raise the error for an invalid callback.

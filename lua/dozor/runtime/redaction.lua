@@ -98,9 +98,11 @@ function M.published_names() return runtime_settings.names_after "redact:" end
 
 local function add_properties(known, schema, depth)
   if type(schema) ~= "table" or depth > MAX_DEPTH then return end
-  for name, inner in pairs(type(schema.properties) == "table" and schema.properties or NOTHING) do
-    known[name] = true
-    add_properties(known, inner, depth + 1)
+  if type(schema.properties) == "table" then
+    for name, inner in pairs(schema.properties) do
+      known[name] = true
+      add_properties(known, inner, depth + 1)
+    end
   end
   add_properties(known, schema.items, depth + 1)
 end
@@ -112,8 +114,10 @@ end
 ---@param schemas table<any, any> whose properties are declared too
 function M.check_names(names, declared, schemas)
   local known, is_listed = util.set_of(declared), util.set_of(names or NOTHING)
-  for _, schema in pairs(names and schemas or NOTHING) do
-    add_properties(known, schema, 0)
+  if names then
+    for _, schema in pairs(schemas or NOTHING) do
+      add_properties(known, schema, 0)
+    end
   end
   for _, name in ipairs(names or NOTHING) do
     local meant = not known[name] and spelling.meant(name, util.sorted_keys(known))

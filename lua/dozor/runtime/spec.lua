@@ -197,15 +197,18 @@ function M.each_child(spec, visit_child, get, parent)
       M.each_child(inner --[[@as table]], visit_child, get, entry)
     end
   end
-  for i, child in ipairs(type(spec.children) == "table" and spec.children or {}) do
-    enter(child, ("children[%d]"):format(i), false)
+  if type(spec.children) == "table" then
+    for i, child in ipairs(spec.children) do
+      enter(child, ("children[%d]"):format(i), false)
+    end
   end
   enter(spec.child_template, "child_template", true)
 end
 
 --- `known` lists the valid keys, and has such a list under the name of each option that is a table itself.
 local function find_unknown_keys(options, known, field, report)
-  for key, value in pairs(type(options) == "table" and options or {}) do
+  if type(options) ~= "table" then return end
+  for key, value in pairs(options) do
     if not util.contains(known, key) then
       local name, text = tostring(key), "unknown key '%s'; the valid keys are %s%s"
       report(field, text:format(name, table.concat(known, ", "), spelling.hint(name, known)))

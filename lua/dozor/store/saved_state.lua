@@ -336,12 +336,14 @@ local function restore_whole(name, behavior, layout, state, saved)
   local known, is_complete = saved and saved.known or {}, true
   local is_known = util.set_of(known)
   local merges = type(state) == "table" and (not saved or type(saved.fields) == "table")
-  for field in pairs(merges and state or {}) do
-    if saved and is_known[field] then
-      state[field] = nil
-    elseif not is_known[field] then
-      known[#known + 1] = field
-      is_complete = is_complete and saved ~= nil and saved.fields[field] ~= nil
+  if merges then
+    for field in pairs(state) do
+      if saved and is_known[field] then
+        state[field] = nil
+      elseif not is_known[field] then
+        known[#known + 1] = field
+        is_complete = is_complete and saved ~= nil and saved.fields[field] ~= nil
+      end
     end
   end
   if saved and merges then util.merge(state, saved.fields) end
@@ -362,10 +364,12 @@ local function restore_fields(name, behavior, layout, state, saved)
     end
   end
   local known, picked = { unpack(layout.names) }, {}
-  for _, field in ipairs(not saved.is_upgraded and saved.known or {}) do
-    if not is_durable[field] then
-      known[#known + 1] = field
-      picked[field] = fields[field]
+  if not saved.is_upgraded then
+    for _, field in ipairs(saved.known or {}) do
+      if not is_durable[field] then
+        known[#known + 1] = field
+        picked[field] = fields[field]
+      end
     end
   end
   if #known == #layout.names then return state, layout, is_complete end

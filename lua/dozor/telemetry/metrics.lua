@@ -162,8 +162,10 @@ local function restart_families(add, running, recorded)
     count(name, 0, 0)
   end
   for _, metric in ipairs(recorded) do
-    for _, series in ipairs(metric.type == "restarts" and metric.series or {}) do
-      if series.cells[1] > 0 then count(series.labels[1], unpack(series.cells)) end
+    if metric.type == "restarts" then
+      for _, series in ipairs(metric.series or {}) do
+        if series.cells[1] > 0 then count(series.labels[1], unpack(series.cells)) end
+      end
     end
   end
   add("dozor_restarts", "counter", "Child restarts, including moves to another node.", restarts)

@@ -256,7 +256,8 @@ end
 
 --- Returns a failure if the test has left a durable message that nothing would ever handle.
 local function find_misdirected_message()
-  for _, is_parked in ipairs(store.is_open() and { true, false } or {}) do
+  if not store.is_open() then return end
+  for _, is_parked in ipairs { true, false } do
     local after = ""
     repeat
       local rows = store.call("list_messages", 0, is_parked, after, 2 ^ 53 - 1, "\255")

@@ -52,8 +52,10 @@ end
 
 local function value_of(saved, behavior, version)
   local known = util.append({}, saved.nil_fields or {})
-  for field in pairs(type(saved.state) == "table" and saved.state or {}) do
-    known[#known + 1] = field
+  if type(saved.state) == "table" then
+    for field in pairs(saved.state) do
+      known[#known + 1] = field
+    end
   end
   version = saved.version or version
   return saved_state.encode { behavior = behavior, version = version, known = known, fields = saved.state }
@@ -112,8 +114,12 @@ end
 
 local function failure_of(key)
   local record = store.call("read", key)
-  for name, alarm in pairs(record and record.alarms and core.unpack(record.alarms) or {}) do
-    if alarm.cause then return ("the alarm %s of %s is still failing: %s"):format(name, key, alarm.cause) end
+  if record and record.alarms then
+    for name, alarm in pairs(core.unpack(record.alarms) or {}) do
+      if alarm.cause then
+        return ("the alarm %s of %s is still failing: %s"):format(name, key, alarm.cause)
+      end
+    end
   end
   for _, message in ipairs(store.call("list_messages", core.wall_ms(), true, key, 0, key .. "\0")) do
     if message.cause then return ("a message for %s is still failing: %s"):format(key, message.cause) end

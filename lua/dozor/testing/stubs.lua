@@ -244,7 +244,8 @@ end
 ---@param all? boolean
 function M.refresh(all)
   runtime_settings.catch_up()
-  for _, worker in ipairs(all and core_request.call(core.system(), core_request.STATS_HOST).workers or {}) do
+  if not all then return end
+  for _, worker in ipairs(core_request.call(core.system(), core_request.STATS_HOST).workers or {}) do
     pcall(spawn.hidden, "@stubs", {}, { worker = worker.index }) -- an extra worker may have exited
   end
 end
@@ -265,7 +266,8 @@ local function publish(entry)
     core.set_everywhere(("stub:%s %d"):format(core.self(), published), entry)
   end
   M.refresh(true)
-  for _, node in ipairs(package.loaded["dozor.testing.runner"] and cluster.nodes() or {}) do
+  if not package.loaded["dozor.testing.runner"] then return end
+  for _, node in ipairs(cluster.nodes()) do
     if node.id ~= core.node() then pcall(refresh_node, node.id) end
   end
 end

@@ -73,8 +73,10 @@ end
 
 --- True if this node should check the store. A shared store is checked by the node with the lowest id.
 local function is_responsible()
-  for _, node in ipairs(store.shared() and cluster.nodes() or {}) do
-    if node.id < core.node() then return false end
+  if store.shared() then
+    for _, node in ipairs(cluster.nodes()) do
+      if node.id < core.node() then return false end
+    end
   end
   return store.may_exist()
 end

@@ -267,9 +267,12 @@ end
 
 --- store/saved_state.lua checks everything else about the indexes.
 local function check_indexes(indexes)
-  for _, names in pairs(type(indexes) == "table" and indexes or {}) do
-    for _, name in pairs(type(names) == "table" and names or {}) do
-      query_fields.check_status_field("definition.indexes", name)
+  if type(indexes) ~= "table" then return end
+  for _, names in pairs(indexes) do
+    if type(names) == "table" then
+      for _, name in pairs(names) do
+        query_fields.check_status_field("definition.indexes", name)
+      end
     end
   end
 end

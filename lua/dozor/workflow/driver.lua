@@ -197,8 +197,10 @@ function perform.warn(_, text, step, err) log.warn(text, { step = step, cause = 
 
 function perform.warn_of_signals(turn, text)
   local names = {}
-  for _, signal in ipairs(turn.journal and turn.journal.waiting or {}) do
-    names[signal.name] = true
+  if turn.journal then
+    for _, signal in ipairs(turn.journal.waiting or {}) do
+      names[signal.name] = true
+    end
   end
   local listed = table.concat(util.first(util.sorted_keys(names), 10), ", ")
   log.warn(text, { count = turn.run.signals, signals = listed })

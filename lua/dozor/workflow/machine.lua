@@ -388,13 +388,15 @@ local function progress_of(workflow, now, awaits_place)
   local progress = { wake_at = math.huge, is_running = false, failures = 0 }
   local is_active = M.is_active(workflow)
   local function wake_by(at) progress.wake_at = math.min(progress.wake_at, at) end
-  for _, task in ipairs(step and not step.supervisor and step.tasks or {}) do
-    progress.failures = math.max(progress.failures, task.failures)
-    if task.state == "running" then
-      progress.is_running = true
-      wake_by(watch_at(task.attempted_at, now))
-    elseif not run.is_paused and not run.bug and not (awaits_place and task.wake_at <= now) then
-      wake_by(task.wake_at)
+  if step and not step.supervisor then
+    for _, task in ipairs(step.tasks or {}) do
+      progress.failures = math.max(progress.failures, task.failures)
+      if task.state == "running" then
+        progress.is_running = true
+        wake_by(watch_at(task.attempted_at, now))
+      elseif not run.is_paused and not run.bug and not (awaits_place and task.wake_at <= now) then
+        wake_by(task.wake_at)
+      end
     end
   end
   if awaits_place then

@@ -75,12 +75,14 @@ function M.retry_error(turn, rows)
   if not rows or turn.has_expired then
     return { code = "already_finished", message = "the workflow has ended, and its history has expired" }
   end
-  for _, row in ipairs(names and turn.run.redacting and rows or {}) do
-    if redacted(row, names) then
-      return {
-        code = "already_finished",
-        message = "the workflow has ended, and its history is being redacted",
-      }
+  if names and turn.run.redacting then
+    for _, row in ipairs(rows) do
+      if redacted(row, names) then
+        return {
+          code = "already_finished",
+          message = "the workflow has ended, and its history is being redacted",
+        }
+      end
     end
   end
 end
@@ -108,8 +110,10 @@ end
 --- Enqueues "forget" for the children of all runs, whose ids begin with the workflow's key. Returns false if
 --- there are too many for one turn. A child that an abort has left behind may have no record yet.
 local function forget_children(run)
-  for _, id in ipairs(run.abandoned and run.abandoned.ids or {}) do
-    process.enqueue(process.address(run.abandoned.supervisor, id), "forget")
+  if run.abandoned then
+    for _, id in ipairs(run.abandoned.ids or {}) do
+      process.enqueue(process.address(run.abandoned.supervisor, id), "forget")
+    end
   end
   run.abandoned = nil
   local count = 0

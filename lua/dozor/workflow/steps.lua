@@ -133,7 +133,8 @@ end
 ---@return dozor.workflow.Task?
 ---@return integer? position
 function M.find_task(step, index)
-  for position, task in ipairs(step and step.tasks or {}) do
+  if not step then return end
+  for position, task in ipairs(step.tasks or {}) do
     if task.index == index then return task, position end
   end
 end

@@ -28,8 +28,10 @@ function M.cached(key, types, concerns, compute)
   end
   local known = cache[key]
   local valid = known and known.at <= now
-  for _, event in ipairs(valid and M.history(types, known.at) or {}) do
-    valid = valid and not concerns(event)
+  if valid then
+    for _, event in ipairs(M.history(types, known.at) or {}) do
+      valid = valid and not concerns(event)
+    end
   end
   local value = valid and known.value or compute()
   cache[key] = { at = now, value = value }

@@ -316,8 +316,10 @@ end
 --- True if a candidate module requires, and so may change, another one that loads again with it.
 local function may_change_others(release, name)
   local copy = release.copies[sources.module_key(name)]
-  for other in pairs(copy and copy.required or {}) do
-    if uses_modules({ kind = "module", name = other }, release.snapshot) then return true end
+  if copy then
+    for other in pairs(copy.required or {}) do
+      if uses_modules({ kind = "module", name = other }, release.snapshot) then return true end
+    end
   end
   return false
 end
@@ -356,9 +358,11 @@ local function find_added_require(reading)
   for _, key in ipairs(util.sorted_keys(candidates)) do
     local old, new = running[key] or {}, candidates[key]
     local old_positions, new_positions = shared_positions(old, new), shared_positions(new, old)
-    for _, name in ipairs(reading.reasons[key] and new or {}) do
-      local is_added_or_moved = not old_positions[name] or old_positions[name] ~= new_positions[name]
-      if is_added_or_moved and may_change_others(reading.release, name) then return reading.reasons[key] end
+    if reading.reasons[key] then
+      for _, name in ipairs(new) do
+        local is_added_or_moved = not old_positions[name] or old_positions[name] ~= new_positions[name]
+        if is_added_or_moved and may_change_others(reading.release, name) then return reading.reasons[key] end
+      end
     end
   end
 end

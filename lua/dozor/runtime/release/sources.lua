@@ -124,9 +124,11 @@ end
 ---@return string, boolean
 function M.file_of(path)
   local file = relative_path(core.script_dir, path)
-  for _, directory in ipairs(file and {} or core.behavior_directories()) do
-    local rest = relative_path(directory, path)
-    file = file or rest and paths.last((directory:gsub("/$", ""))) .. "/" .. rest
+  if not file then
+    for _, directory in ipairs(core.behavior_directories()) do
+      local rest = relative_path(directory, path)
+      file = file or rest and paths.last((directory:gsub("/$", ""))) .. "/" .. rest
+    end
   end
   file = (file or path):gsub("^%./", "")
   return file, not (file:find "^/" or file:find "^%.%./" or file:find "%f[^/%z]lua_modules/")

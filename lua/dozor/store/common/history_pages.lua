@@ -51,8 +51,10 @@ function M.read(read, options)
       row.seq = saved.seq
       row.at = saved.at
       rename_flag(row)
-      for _, change in pairs(row.is_truncated and row.changes or {}) do
-        rename_flag(change)
+      if row.is_truncated then
+        for _, change in pairs(row.changes or {}) do
+          rename_flag(change)
+        end
       end
       rows[#rows + 1] = row
     end

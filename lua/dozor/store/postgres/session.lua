@@ -222,8 +222,10 @@ end
 function M:servers_except(excluded)
   local options = {}
   for _, server in ipairs(servers_of(self.url_settings)) do
-    for name, value in pairs(is_same_server(server, excluded) and {} or server) do
-      options[name] = options[name] and options[name] .. "," .. value or value
+    if not is_same_server(server, excluded) then
+      for name, value in pairs(server) do
+        options[name] = options[name] and options[name] .. "," .. value or value
+      end
     end
   end
   return next(options) and options
@@ -385,8 +387,10 @@ end
 
 local function prepare_all(self, transactions)
   for _, transaction in ipairs(transactions) do
-    for _, statement in ipairs(transaction.is_frequent and transaction or {}) do
-      if not self.prepared[statement[1]] then prepare(self, statement[1]) end
+    if transaction.is_frequent then
+      for _, statement in ipairs(transaction) do
+        if not self.prepared[statement[1]] then prepare(self, statement[1]) end
+      end
     end
   end
 end

@@ -37,7 +37,10 @@ local function send_and_wait(op, group, pid)
   return process.call(service, msg)
 end
 
-local function call_service(op, group, pid) return core_request.without_flush(send_and_wait, op, group, pid) end
+local function call_service(op, group, pid)
+  local without_flush = core_request.without_flush
+  return without_flush(send_and_wait, op, group, pid)
+end
 
 --- Adds a process to a group. Joining again has no effect.
 ---@param group string

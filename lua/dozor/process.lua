@@ -490,7 +490,10 @@ end
 
 --- True if the process is a supervisor. A supervisor replies immediately, even while it is stopping its
 --- children. `stop` gives a supervisor no default timeout, because each child has its own shutdown timeout.
-local function is_supervisor(pid) return (pcall(core_request.call, pid, core_request.IS_SUPERVISOR, nil, 500)) end
+local function is_supervisor(pid)
+  local ok = pcall(core_request.call, pid, core_request.IS_SUPERVISOR, nil, 500)
+  return ok
+end
 
 --- Stops a process gracefully: it handles the messages that were sent earlier, and then runs its `terminate`.
 --- Waits until the process has exited, and kills it after `timeout_ms`.

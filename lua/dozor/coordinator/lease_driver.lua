@@ -377,7 +377,7 @@ local function is_isolated()
   if next(missing) then return true end
 
   -- A node that leaves during an outage cannot delete its lease, but will never use it again.
-  local function is_accounted_for(holder) return is_connected(holder) or has_left[lease_rules.node_of(holder)] end
+  local function is_accounted_for(id) return is_connected(id) or has_left[lease_rules.node_of(id)] end
   return #lease_rules.unreachable(state, is_accounted_for) > 0
 end
 

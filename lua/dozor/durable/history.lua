@@ -131,7 +131,10 @@ end
 
 --- Makes the activation's next save retire its history, and drops the rows that are not saved yet.
 ---@param activation dozor.durable.Activation that has a history
-function M.forget(activation) activation.history.unsaved = store_operations.retirement(activation.history.id) end
+function M.forget(activation)
+  local history = activation.history
+  history.unsaved = store_operations.retirement(history.id)
+end
 
 -- ------------------------------------------------------------------------------------------------ reading --
 

@@ -233,7 +233,7 @@ static bool all_known(const char *const *types, size_t count)
 static struct msg *subscribe_message(const char *const *types, size_t count, bool cluster)
 {
     struct build b = BUILD_EMPTY;
-    build_map(&b, count ? 3 : 2);
+    size_t map = build_open_map(&b);
     build_kbool(&b, "cluster", cluster);
     build_kbool(&b, "counted", true);
     if (count) {
@@ -242,6 +242,7 @@ static struct msg *subscribe_message(const char *const *types, size_t count, boo
     }
     for (size_t i = 0; i < count; i++)
         build_cstring(&b, types[i]);
+    build_close_map(&b, map);
     return msg_from_build(MSG_REQUEST, &b);
 }
 

@@ -92,7 +92,7 @@ static const char *read_definition(struct dz_metric *m, const char *name, const 
 static void build_about(dz_builder *about, const struct dz_metric *m, const dz_metric_options *options)
 {
     struct build *b = &about->build;
-    build_map(b, options->help ? 4 : 3);
+    size_t map = build_open_map(b);
     build_kstring(b, "type", type_names[m->type]);
     if (options->help)
         build_kstring(b, "help", options->help);
@@ -104,6 +104,7 @@ static void build_about(dz_builder *about, const struct dz_metric *m, const dz_m
     build_array(b, m->bucket_count);
     for (uint32_t i = 0; i < m->bucket_count; i++)
         build_number(b, m->buckets[i]);
+    build_close_map(b, map);
 }
 
 static uint64_t digest_of_field(const dz_builder *about, const char *key)

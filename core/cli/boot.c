@@ -68,7 +68,7 @@ static void write_paths(struct build *b, const char *path)
 static void write_start(struct build *b, const struct up_settings *up, size_t node, const struct buf *origin)
 {
     build_key(b, "start");
-    build_map(b, (up->path ? 6 : 4) + (origin != NULL));
+    size_t map = build_open_map(b);
     if (up->path)
         write_paths(b, up->path);
     build_kint(b, "index", (int64_t)node + 1);
@@ -79,6 +79,7 @@ static void write_start(struct build *b, const struct up_settings *up, size_t no
         build_key(b, "origin");
         build_string(b, (const char *)origin->data, origin->len);
     }
+    build_close_map(b, map);
 }
 
 int boot_write(struct buf *out, const struct up_settings *up, size_t node, const struct buf *origin)

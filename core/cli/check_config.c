@@ -108,7 +108,7 @@ static int check_names(const struct config_check *check, dz_host *host)
 {
     struct build b = BUILD_EMPTY;
     struct buf result, message;
-    build_map(&b, 9 + 2 * (check->only != NULL));
+    size_t map = build_open_map(&b);
     build_kstring(&b, "path", check->path);
     build_kraw(&b, "config", check->value->data, check->value->len);
     build_kbool(&b, "is_start", check->is_start);
@@ -124,6 +124,7 @@ static int check_names(const struct config_check *check, dz_host *host)
     string_list_write(&b, &check->removed);
     write_names(&b, "c_behaviors", NULL, 0, &host->behaviors);
     write_names(&b, "selectors", selector_builtins, SELECTOR_BUILTINS, &host->core.driver.selectors.by_name);
+    build_close_map(&b, map);
 
     buf_init(&result);
     buf_init(&message);

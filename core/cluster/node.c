@@ -73,7 +73,7 @@ void node_record_build(const struct node_record *r, struct build *b)
     size_t name_len = 0, host_len = 0;
     uint16_t port = 0;
     (void)node_id_parse(r->id, strlen(r->id), &name_len, &host_len, &port, NULL); /* already validated */
-    build_map(b, 10u + r->is_self + r->cannot_check_users);
+    size_t map = build_open_map(b);
     build_kstring(b, "id", r->id);
     build_key(b, "name");
     build_string(b, r->id, name_len);
@@ -94,6 +94,7 @@ void node_record_build(const struct node_record *r, struct build *b)
         build_kint(b, "refused", (int64_t)r->refused);
     if (r->cannot_check_users) /* not part of the API; only behaviors/program.lua reads it */
         build_kbool(b, "_cannot_check_users", true);
+    build_close_map(b, map);
 }
 
 void node_build(const struct node *n, struct build *b, uint64_t now_ms, uint64_t wall_ms)

@@ -172,12 +172,13 @@ void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t 
 {
     struct build b = BUILD_EMPTY;
     bool draining = err == ERR_NONODE;
-    build_map(&b, draining ? 4 : 3);
+    size_t map = build_open_map(&b);
     build_kstring(&b, "code", err_name(err));
     build_kstring(&b, "message", message ? message : err_text(err));
     build_kstring(&b, "node", node_id);
     if (draining)
         build_kstring(&b, "cause", SPAWN_DRAINING);
+    build_close_map(&b, map);
     if (build_done(&b))
         proc_send_error(t, by, to, ref, err, message);
     else

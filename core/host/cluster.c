@@ -56,11 +56,12 @@ static void reply_error(struct thread *t, const struct msg *m, int code, const c
                         const char *message)
 {
     struct build b = BUILD_EMPTY;
-    build_map(&b, field && *field ? 3 : 2);
+    size_t map = build_open_map(&b);
     build_kstring(&b, "code", err_name(code));
     build_kstring(&b, "message", message);
     if (field && *field)
         build_kstring(&b, "field", field);
+    build_close_map(&b, map);
     proc_send_built_error(t, m->to, m->from, m->ref, code, &b);
 }
 

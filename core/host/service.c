@@ -331,7 +331,7 @@ static int stats(struct service_parts *host, struct service_request *q)
     struct rlimit files = {0};
     uv_resident_set_memory(&rss);
     (void)getrlimit(RLIMIT_NOFILE, &files);
-    build_map(b, 13);
+    size_t map = build_open_map(b);
     build_kstring(b, "version", DZ_VERSION);
     build_kint(b, "expect_nodes", (int64_t)host->expect_nodes);
     build_kbool(b, "script_runs", host_shutdown_script_runs(host->shutdown));
@@ -346,6 +346,7 @@ static int stats(struct service_parts *host, struct service_request *q)
     build_cluster_stats(host, b);
     build_key(b, "servers");
     listeners_build(host->listeners, b);
+    build_close_map(b, map);
     return OK;
 }
 

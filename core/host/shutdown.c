@@ -143,10 +143,11 @@ static void on_hook_ended(void *ctx, struct thread *t, struct pid pid, const uin
 static void run_hook(struct host_shutdown *s, struct thread *t, struct pid pid)
 {
     struct build b = BUILD_EMPTY;
-    build_map(&b, s->step == SHUTDOWN_HOOKS ? 1 : 2);
+    size_t map = build_open_map(&b);
     build_kstring(&b, "type", "shutdown");
     if (s->step != SHUTDOWN_HOOKS)
         build_kint(&b, "time_left_ms", (int64_t)time_left_ms(s, t));
+    build_close_map(&b, map);
     struct msg *m = msg_from_build(MSG_SEND, &b);
     if (!m)
         return;

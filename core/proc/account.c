@@ -83,15 +83,16 @@ void account_build_recent(struct build *b, struct account *a, uint64_t now_ms)
         return;
     }
 
-    build_map(b, recent.failed ? 8 : 4);
+    size_t map = build_open_map(b);
     build_kint(b, "finished", (int64_t)recent.finished);
     build_kint(b, "failed", (int64_t)recent.failed);
     build_kint(b, "finished_calls", (int64_t)recent.finished_calls);
     build_kint(b, "failed_calls", (int64_t)recent.failed_calls);
-    if (!recent.failed)
-        return;
-    build_kint(b, "first_ms", (int64_t)(now_ms - a->failing_since_ms));
-    build_kstring(b, "reason", a->reason);
-    build_kstring(b, "child", a->child);
-    build_kbool(b, "is_one_child", a->child_failed >= recent.failed);
+    if (recent.failed) {
+        build_kint(b, "first_ms", (int64_t)(now_ms - a->failing_since_ms));
+        build_kstring(b, "reason", a->reason);
+        build_kstring(b, "child", a->child);
+        build_kbool(b, "is_one_child", a->child_failed >= recent.failed);
+    }
+    build_close_map(b, map);
 }

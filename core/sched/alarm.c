@@ -29,10 +29,9 @@ bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_NAME_MAX])
     return is_child;
 }
 
-static void build_head(struct build *b, struct thread *t, uint32_t fields, const char *type, uint32_t worker,
-                       struct pid pid, const char *name)
+static void build_head(struct build *b, struct thread *t, const char *type, uint32_t worker, struct pid pid,
+                       const char *name)
 {
-    build_map(b, fields + (*name != '\0'));
     if (*name)
         build_kstring(b, "process_name", name);
     build_kstring(b, "type", type);
@@ -46,9 +45,11 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     struct build b = BUILD_EMPTY;
     char text[PID_TEXT_MAX], age[24], name[ALARM_NAME_MAX];
     const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
-    build_head(&b, t, 5, "long_turn", worker, pid, name);
+    size_t map = build_open_map(&b);
+    build_head(&b, t, "long_turn", worker, pid, name);
     build_kint(&b, "turn_ms", (int64_t)age_ms);
     build_kstring(&b, "traceback", traceback);
+    build_close_map(&b, map);
     proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
@@ -105,9 +106,11 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     char text[PID_TEXT_MAX], processes[16], name[ALARM_NAME_MAX];
     const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
     const struct blob *why = t->rt->reasons[reason];
-    build_head(&b, t, 5, "worker_stuck", worker, pid, name);
+    size_t map = build_open_map(&b);
+    build_head(&b, t, "worker_stuck", worker, pid, name);
     build_kraw(&b, "reason", why->data, why->len);
     build_kint(&b, "processes", count);
+    build_close_map(&b, map);
     proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
     format(t, pid, text);
     snprintf(processes, sizeof processes, "%u", count);

@@ -686,12 +686,13 @@ void listeners_release(struct listeners *all)
 static void build_one(const struct listener *l, struct build *b)
 {
     int err = atomic_load_explicit(&l->accept_error, memory_order_relaxed);
-    build_map(b, err ? 4 : 3);
+    size_t map = build_open_map(b);
     build_kstring(b, "address", l->options->address);
     build_kint(b, "connections", atomic_load_explicit(&l->connection_count, memory_order_relaxed));
     build_kint(b, "max_connections", (int64_t)l->options->max_connections);
     if (err)
         build_kstring(b, "accept_error", strerror(err));
+    build_close_map(b, map);
 }
 
 void listeners_build(struct listeners *all, struct build *b)

@@ -64,13 +64,6 @@ static void put_epoch(struct build *b, const struct supervisor *s, uint64_t root
 
 /* --- queries --- */
 
-/* Returns the number of fields that put_history writes. */
-static uint32_t count_history(const struct sup_child *c)
-{
-    return (c->phase == IS_HELD) + (c->end.data != NULL) + (c->failure.data != NULL) +
-           (child_retry_ms(c) > 0) + !child_has_process(c);
-}
-
 static void put_history(struct build *b, const struct supervisor *s, const struct sup_child *c)
 {
     uint64_t now = supervisor_now(s), retry_ms = child_retry_ms(c);
@@ -89,7 +82,7 @@ static void put_history(struct build *b, const struct supervisor *s, const struc
 static void put_child(struct build *b, const struct supervisor *s, const struct sup_child *c, bool history)
 {
     struct read r;
-    build_map(b, 8 + (history ? count_history(c) : 0));
+    size_t map = build_open_map(b);
     build_kstring(b, "id", c->id);
     build_kpid(b, "pid", &s->driver->rt->nodes, child_pid(c));
     build_kstring(b, "node_id", node_text(s, c->at.node));
@@ -103,6 +96,7 @@ static void put_child(struct build *b, const struct supervisor *s, const struct 
     put_epoch(b, s, c->unit ? c->unit->root_epoch : 0, c->epoch);
     if (history)
         put_history(b, s, c);
+    build_close_map(b, map);
 }
 
 /* Returns the status with this name, or CHILD_STATUSES if there is none. */
@@ -265,8 +259,7 @@ static void put_stats(struct build *b, const struct supervisor *s)
     uint64_t wall = env_wall_ms(s->driver->rt->env);
     bool selects = spec->selector_at > 0;
     bool per_child = spec->per_child == PER_CHILD_ALWAYS;
-    build_map(b, 10 + selects + per_child + sup_is_local_supervisor(sup) +
-                     (spec->max_restarts == INTENSITY_UNLIMITED ? 0 : 3));
+    size_t map = build_open_map(b);
     if (per_child)
         build_kbool(b, "per_child", true);
     if (sup_is_local_supervisor(sup))
@@ -289,6 +282,7 @@ static void put_stats(struct build *b, const struct supervisor *s)
     build_kint(b, "node_failure_restarts", (int64_t)sup->node_failure_restarts);
     build_kint(b, "started_at", (int64_t)sup->born_wall_ms);
     build_kint(b, "uptime_ms", wall > sup->born_wall_ms ? (int64_t)(wall - sup->born_wall_ms) : 0);
+    build_close_map(b, map);
 }
 
 static void put_listed_spec(struct build *b, const struct sup_spec *spec, const struct msg *m)
@@ -678,11 +672,12 @@ static void report_nested_end(struct thread *t, struct supervisor *s, const stru
     build_kbool(&b, "gave_up", !c->lost);
     build_kraw(&b, "reason", c->end.data, c->end.len);
 
-    build_map(&b, again ? 1u + has_args : 0);
+    size_t map = build_open_map(&b);
     if (again)
         build_kraw(&b, "child", spec->source, spec->source_len);
     if (again && has_args)
         build_kraw(&b, "args", c->args.data, c->args.len);
+    build_close_map(&b, map);
     notify_hub(t, s, REQ_ROOT_ENDED, &b, EVENT_KEEP);
 }
 

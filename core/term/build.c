@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "term/read.h"
 
 #define MAX_EXACT 9007199254740992.0 /* 2^53 */
 
@@ -229,6 +230,56 @@ void build_array(struct build *b, uint32_t count)
 void build_map(struct build *b, uint32_t count)
 {
     head_of(b, count, 0x80, 0xde);
+}
+
+size_t build_open_map(struct build *b)
+{
+    return b->buf->len;
+}
+
+/* Counts the key-value pairs from `start` to the end of the buffer. It does not use read_skip, which limits
+ * the depth of a value. */
+static int count_entries(const struct buf *buf, size_t start, uint32_t *count)
+{
+    *count = 0;
+    if (start == buf->len)
+        return OK;
+
+    struct read r;
+    read_init(&r, buf->data + start, buf->len - start);
+    for (; !read_at_end(&r); ++*count) {
+        for (uint64_t unread = 2; unread > 0; unread--) {
+            struct value v;
+            if (read_next(&r, &v) != OK)
+                return ERR_FORMAT;
+            if (v.type == TERM_ARRAY)
+                unread += v.as.count;
+            else if (v.type == TERM_MAP)
+                unread += 2 * (uint64_t)v.as.count;
+        }
+    }
+    return OK;
+}
+
+void build_close_map(struct build *b, size_t start)
+{
+    if (b->err)
+        return;
+
+    uint32_t count;
+    size_t len = b->buf->len - start;
+    b->err = count_entries(b->buf, start, &count);
+    build_map(b, count);
+    if (b->err)
+        return;
+
+    /* The header has been appended, and belongs before the entries. */
+    uint8_t header[5];
+    uint8_t *entries = b->buf->data + start;
+    size_t header_len = b->buf->len - start - len;
+    memcpy(header, entries + len, header_len);
+    memmove(entries + header_len, entries, len);
+    memcpy(entries, header, header_len);
 }
 
 static uint8_t fixext_tag(size_t len)

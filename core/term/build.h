@@ -38,6 +38,10 @@ void build_string(struct build *b, const char *s, size_t len);
 void build_cstring(struct build *b, const char *s); /* writes nil for NULL */
 void build_array(struct build *b, uint32_t count);
 void build_map(struct build *b, uint32_t count);
+/* A map that counts its own entries: write them between these two calls. Closing reads them again, so
+ * frequent messages use build_map. The bytes are the same. An incomplete entry is ERR_FORMAT. */
+size_t build_open_map(struct build *b);
+void build_close_map(struct build *b, size_t start);
 void build_ext(struct build *b, enum term_ext type, const void *data, size_t len);
 void build_pid(struct build *b, const char *text, size_t len);
 void build_ref(struct build *b, const char *text, size_t len);

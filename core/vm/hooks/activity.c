@@ -305,7 +305,7 @@ static void build_activity(struct build *b, struct rt *rt, struct proc *p, const
     const struct co *co = p->kind_data;
     const char *callback = co && !(p->flags & PROC_PLAIN) ? activity_callback(co) : NULL;
     struct ref call;
-    build_map(b, 12);
+    size_t map = build_open_map(b);
     build_kpid(b, "pid", &rt->nodes, p->pid);
     build_kstring(b, "path", p->path);
     build_kstring(b, "callback", callback);
@@ -320,6 +320,7 @@ static void build_activity(struct build *b, struct rt *rt, struct proc *p, const
     build_wait(b, &rt->nodes, co);
     build_kstring(b, "progress",
                   read_call(&rt->nodes, request, &call) ? progress_of(&rt->nodes, p, call) : NULL);
+    build_close_map(b, map);
 }
 
 /* Replies with an error to a call that no handler has started on. The call is either in the mailbox of `p`,

@@ -185,7 +185,7 @@ static void store_event(struct vm *vm, const struct proc *p, const struct blob *
     struct build b = BUILD_EMPTY;
     if (pid_is_none(rt->events))
         return;
-    build_map(&b, 6 + (uint32_t)count);
+    size_t map = build_open_map(&b);
     build_kstring(&b, "type", "process_crashed");
     build_kint(&b, "handled", p->handled);
     build_kint(&b, "started_at", (int64_t)p->started_ms);
@@ -198,6 +198,7 @@ static void store_event(struct vm *vm, const struct proc *p, const struct blob *
         else
             build_kstring(&b, fields[i].name, fields[i].is_json ? NULL : fields[i].value);
     }
+    build_close_map(&b, map);
     proc_send_event(vm->thread, &b, EVENT_KEEP);
 }
 

@@ -174,6 +174,46 @@ static void map_entries_have_helpers(void **state)
     buf_fini(&f.buf);
 }
 
+static void a_map_that_counts_itself_has_the_same_bytes(void **state)
+{
+    (void)state;
+    static const uint32_t counts[] = {0, 1, 15, 16, 65536};
+    for (size_t i = 0; i < sizeof counts / sizeof counts[0]; i++) {
+        struct fixture by_hand, f;
+        begin(&by_hand);
+        begin(&f);
+        build_array(&by_hand.b, 1);
+        build_array(&f.b, 1);
+
+        build_map(&by_hand.b, counts[i]);
+        size_t map = build_open_map(&f.b);
+        for (uint32_t n = 0; n < counts[i]; n++) {
+            static const uint8_t nested[] = {0x81, 1, 0x92, 2, 3};
+            build_kraw(&by_hand.b, "k", nested, sizeof nested);
+            build_kraw(&f.b, "k", nested, sizeof nested);
+        }
+        build_close_map(&f.b, map);
+
+        assert_int_equal(build_done(&f.b), OK);
+        assert_int_equal(f.buf.len, by_hand.buf.len);
+        assert_memory_equal(f.buf.data, by_hand.buf.data, f.buf.len);
+        buf_fini(&by_hand.buf);
+        buf_fini(&f.buf);
+    }
+}
+
+static void closing_a_map_after_a_key_fails(void **state)
+{
+    (void)state;
+    struct fixture f;
+    begin(&f);
+    size_t map = build_open_map(&f.b);
+    build_key(&f.b, "k");
+    build_close_map(&f.b, map);
+    assert_int_equal(build_done(&f.b), ERR_FORMAT);
+    buf_fini(&f.buf);
+}
+
 static void first_error_persists(void **state)
 {
     (void)state;
@@ -218,6 +258,8 @@ int main(void)
         cmocka_unit_test(header_size_grows_with_the_length),
         cmocka_unit_test(ext_values_carry_type_and_bytes),
         cmocka_unit_test(map_entries_have_helpers),
+        cmocka_unit_test(a_map_that_counts_itself_has_the_same_bytes),
+        cmocka_unit_test(closing_a_map_after_a_key_fails),
         cmocka_unit_test(first_error_persists),
         cmocka_unit_test(a_value_fits_a_buffer_of_exactly_its_size),
     };

@@ -378,6 +378,7 @@ static uint64_t time_left_ms(const struct host_shutdown *s, const struct thread 
 static void end_step(struct host_shutdown *s)
 {
     requests_cancel(s->requests, s->step_limit);
+    requests_cancel(s->requests, s->slow_timer);
     s->rounds = s->waiting = s->next = 0;
     pthread_mutex_lock(&s->lock);
     s->step++;
@@ -398,14 +399,32 @@ static void on_step_too_slow(void *ctx, struct thread *t, int err, const uint8_t
     advance(s, t);
 }
 
-/* Logs the current step and starts its timer. Called the first time that the step has to wait. */
+static void log_slow_step(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+{
+    const struct shutdown_token *token = ctx;
+    (void)data, (void)len;
+    if (err == ERR_TIMEOUT)
+        log_info(t->rt->log, "still shutting down", "step", steps[token->step].name, NULL);
+}
+
+/* Logs the current step and starts its timers. Called the first time that the step has to wait. */
 static void begin_waiting(struct host_shutdown *s, struct thread *t)
 {
-    enum log_level level = s->by_signal ? LOG_INFO : LOG_DEBUG;
-    log_fields(t->rt->log, level, "shutting down", "step", steps[s->step].name, NULL);
+    log_debug(t->rt->log, "shutting down", "step", steps[s->step].name, NULL);
+
+    /* A failure to start this timer is ignored, because it only costs a line in the log. */
+    if (s->by_signal)
+        (void)requests_open(s->requests, t, SHUTDOWN_SLOW_STEP_MS, log_slow_step, &s->tokens[s->step],
+                            &s->slow_timer);
+
     if (steps[s->step].abandon && requests_open(s->requests, t, time_left_ms(s, t), on_step_too_slow,
                                                 &s->tokens[s->step], &s->step_limit))
         log_error(t->rt->log, "out of memory: cannot set a time limit for this shutdown step", NULL);
+}
+
+static void log_progress(const struct host_shutdown *s, struct thread *t, const char *text)
+{
+    log_fields(t->rt->log, s->by_signal ? LOG_INFO : LOG_DEBUG, text, NULL);
 }
 
 static bool is_skipped(const struct host_shutdown *s)
@@ -427,12 +446,15 @@ static void advance(struct host_shutdown *s, struct thread *t)
             begin_waiting(s, t);
         return;
     }
+
+    log_progress(s, t, "shutdown complete");
     s->finished(s->ctx, exit_code_of(s));
 }
 
 static void run_steps(struct thread *t, void *arg)
 {
     struct host_shutdown *s = arg;
+    log_progress(s, t, "shutting down");
     s->begun_ns = env_now_ns(t->rt->env);
     advance(s, t);
 }
@@ -447,7 +469,6 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     pthread_mutex_unlock(&s->lock);
     if (!first)
         return false;
-    log_debug(t->rt->log, "shutting down", NULL);
     atomic_store(&t->rt->phase, RT_STOPPING);
     cluster_set_draining(s->cluster->cluster, t, true);
     thread_post_must(t, THREAD_SYSTEM, run_steps, s);

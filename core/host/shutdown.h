@@ -24,6 +24,8 @@
 #define SHUTDOWN_PREPARE_PERCENT 20u
 /* If the host is still running this long after the script has returned, the reason is logged. */
 #define SHUTDOWN_WONDER_MS 1000u
+/* After a signal, a step is logged at info level once it has taken this long. */
+#define SHUTDOWN_SLOW_STEP_MS 1000u
 
 struct driver;
 struct host_cluster;
@@ -86,11 +88,12 @@ struct host_shutdown {
     bool script_done;            /* writes are guarded by `lock` */
     enum shutdown_step step;     /* writes are guarded by `lock` */
     /* Only the system thread uses the remaining fields. */
-    bool by_signal;  /* if true, the steps are logged at info level instead of debug */
+    bool by_signal;  /* if true, the beginning, the end and slow steps are logged at info level */
     bool is_aborted; /* see host_shutdown_abort */
     uint64_t begun_ns;
     struct shutdown_token tokens[SHUTDOWN_DONE];
     uint64_t step_limit; /* the timer request for the current step's deadline */
+    uint64_t slow_timer; /* the timer request that logs the current step as slow */
     size_t rounds;       /* how many times the current step has waited */
     size_t waiting;      /* the number of outstanding replies */
     struct pid *pids;    /* processes that the current step is stopping */

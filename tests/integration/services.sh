@@ -226,7 +226,7 @@ LUA
 }
 
 sigterm_fails_readyz_and_answers_requests_before_the_supervisors_stop() {
-  start_slow_server
+  start_slow_server --log-level debug
   wait_until 20 answers "$((port + 1))/readyz" 200 || fail "it is not ready"
   start reply curl -si "127.0.0.1:$port/1500"
   wait_until 20 says slow "request taken" || fail "no request"
@@ -282,7 +282,8 @@ shutdown_begins_after_the_delay_even_if_the_signal_arrives_twice() {
   wait_until 20 have_ended "$node" || fail "it is still running"
   wait "$node" || fail "exit code $?"
   [ $(($(date +%s%3N) - signalled_ms)) -ge 2290 ] || fail "it has not waited"
-  expect shop "draining the servers"
+  expect shop "shutdown complete"
+  ! says shop "info  shutting down step" || fail "it logs every step"
 }
 
 exceeded_limits_and_an_unmarked_response_table_are_logged_once() {

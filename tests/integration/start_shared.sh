@@ -95,7 +95,7 @@ LUA
 
 a_node_that_leaves_reports_every_child_that_it_has_moved() {
   port="$(free_port 2)"
-  node a "$meters" --store "$POSTGRES" --store-prefix leaves
+  node a "$meters" --store "$POSTGRES" --store-prefix leaves --log-level debug
   local a="$started"
   has_shared a
   yields a "(function() for i = 1, 20 do dozor.supervisor.ensure_child('site', 'm' .. i) end return 20 end)()" 20 || fail "no meters"

@@ -466,7 +466,6 @@ waiting.save_live_state = shutdown_saves.save_here
 
 --- The shutdown step that moves this node's units to other nodes, and stops those that none accepts.
 local function evacuate(deadline)
-  local level = next(peers.others) and log.info or log.debug
   local closing_peers = shutdown_saves.save_before_closing(deadline)
   waiting.flush()
   me.is_stopping = true
@@ -478,13 +477,13 @@ local function evacuate(deadline)
   local moves = mover.evacuate(deadline, closing_peers)
   if count > 0 then
     local fields = { ended = count, moved = #moves, ms = core.now() - began }
-    level("shutdown: stopped this node's children of shared supervisors", fields)
+    log.debug("shutdown: stopped this node's children of shared supervisors", fields)
   end
 
   waiting.flush()
   if me.lease then
     tasks.each(peers.list(), function(peer) peers.call(peer, "flush", me.lease) end, nil, FLUSH_MS)
-    level "shutdown: no more messages are in flight to this node"
+    log.debug "shutdown: no more messages are in flight to this node"
   end
 end
 

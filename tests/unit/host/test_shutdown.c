@@ -113,6 +113,21 @@ static void internal_hooks_run_before_and_after_the_supervisors(void **state)
     assert_string_equal(f->heard.all, "hook user;hook units;end b;end a;hook last;end alone;");
 }
 
+static void a_slow_step_is_logged_after_a_signal(void **state)
+{
+    struct hosted *f = *state;
+    assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_UNITS), 0);
+    f->host->core.shutdown.by_signal = true;
+    dz_host_shutdown(f->host, 0);
+    seen_await(&f->heard, 1);
+    assert_null(strstr(hosted_log(f), "still shutting down"));
+
+    hosted_skip(f, 20001);
+    assert_int_equal(dz_host_wait(f->host), 0);
+    expect_text(hosted_log(f), "still shutting down");
+    expect_text(hosted_log(f), "shutdown complete");
+}
+
 static void a_step_that_hangs_leaves_time_for_the_later_ones(void **state)
 {
     struct hosted *f = *state;
@@ -278,6 +293,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(internal_hooks_run_before_and_after_the_supervisors),
+        TEST(a_slow_step_is_logged_after_a_signal),
         TEST(a_step_that_hangs_leaves_time_for_the_later_ones),
         TEST(shutdown_runs_hooks_then_stops_supervisors_in_reverse_then_other_processes),
         TEST(hook_of_a_dead_process_does_not_delay_the_others),

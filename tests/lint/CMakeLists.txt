@@ -11,6 +11,8 @@ if(TARGET dozor-bin)
   dz_lint(error_codes COMMAND dozor-bin run ${PROJECT_SOURCE_DIR}/scripts/error_codes.lua --check)
   dz_lint(core COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/core.lua ${PROJECT_SOURCE_DIR})
   dz_lint(public_names COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/public_names.lua ${PROJECT_SOURCE_DIR})
+  dz_lint(supervisor_lists LABELS first_tier
+          COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/supervisor_lists.lua ${PROJECT_SOURCE_DIR})
   dz_lint(wire LABELS first_tier COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/wire.lua ${PROJECT_SOURCE_DIR})
 endif()
 

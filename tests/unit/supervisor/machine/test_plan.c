@@ -64,6 +64,9 @@ static void each_field_either_restarts_the_child_or_applies(void **state)
     EXPECT(w, ONE(", mailbox_limit = 5"), "restart a mailbox_limit; ");
     EXPECT(w, ONE(", mailbox_limit = { bytes = 5 }"), "restart a mailbox_limit; ");
     EXPECT(w, SUP("one_for_one", "{ id = \"a\", behavior = \"v\" }"), "restart a behavior; ");
+    EXPECT(w, SUP("one_for_one", "{ id = \"a\", supervisor = {} }"), "restart a behavior supervisor; ");
+    EXPECT(w, ONE(", max_work_ms = 5"), "restart a max_work_ms; ");
+    EXPECT(w, ONE(", significant = false"), "apply a significant; ");
     EXPECT(w, ONE(", restart = \"transient\", backoff = { first_ms = 1 }"), "apply a restart backoff; ");
     EXPECT(w, ONE(", start_timeout_ms = 1, shutdown_timeout_ms = 1"),
            "apply a start_timeout_ms shutdown_timeout_ms; ");

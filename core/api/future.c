@@ -119,7 +119,7 @@ static bool wait_until(dz_future *f, const struct timespec *due)
     return f->is_ready;
 }
 
-static struct timespec after(uint64_t timeout_ms)
+static struct timespec deadline_after(uint64_t timeout_ms)
 {
     struct timespec due;
     clock_gettime(CLOCK_MONOTONIC, &due);
@@ -133,7 +133,7 @@ static struct timespec after(uint64_t timeout_ms)
 int dz_future_wait_for(dz_future *future, uint64_t timeout_ms, dz_reader *value)
 {
     static const uint64_t century_ms = UINT64_C(100) * 366 * 86400 * 1000;
-    struct timespec due = after(timeout_ms < century_ms ? timeout_ms : century_ms);
+    struct timespec due = deadline_after(timeout_ms < century_ms ? timeout_ms : century_ms);
     if (value)
         *value = (dz_reader){.at = NULL};
     if (!future)

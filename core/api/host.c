@@ -68,7 +68,7 @@ void dz_host_options_init_sized(dz_host_options *options, size_t size)
     memcpy(options, &defaults, size < sizeof defaults ? size : sizeof defaults);
 }
 
-static int wrong(struct field_error *error, const char *field, const char *what)
+static int fail_field(struct field_error *error, const char *field, const char *what)
 {
     struct fields x;
     fields_init(&x, error, ERR_CONFIG, field);
@@ -92,17 +92,17 @@ static int read_common(struct host_settings *s, const dz_host_options *o, struct
     s->store_flush = o->store_flush;
     int len = o->agent ? snprintf(s->agent, sizeof s->agent, "%s", o->agent) : 0;
     if (!err && len >= (int)sizeof s->agent)
-        err = wrong(error, "agent", "expected a path shorter than 1024 bytes");
+        err = fail_field(error, "agent", "expected a path shorter than 1024 bytes");
     return err;
 }
 
 static int check_behaviors(const dz_host_options *o, struct field_error *error)
 {
     if (o->behavior_count && !o->behaviors)
-        return wrong(error, "behaviors", "expected an array of behavior_count directories, got NULL");
+        return fail_field(error, "behaviors", "expected an array of behavior_count directories, got NULL");
     for (size_t i = 0; i < o->behavior_count; i++)
         if (!o->behaviors[i])
-            return wrong(error, "behaviors", "expected directory names, but one element is NULL");
+            return fail_field(error, "behaviors", "expected directory names, but one element is NULL");
     return OK;
 }
 
@@ -111,7 +111,7 @@ static int read_settings(struct host_settings *s, const dz_host_options *o, stru
     host_settings_init(s);
     int err = read_common(s, o, error);
     if (!err && !o->log && fcntl(o->log_fd, F_GETFD) < 0)
-        err = wrong(error, "log_fd", "expected an open file descriptor");
+        err = fail_field(error, "log_fd", "expected an open file descriptor");
     return err ? err : check_behaviors(o, error);
 }
 
@@ -120,7 +120,7 @@ static int copy_options(dz_host_options *out, const dz_host_options *options, st
     dz_host_options_init(out);
     if (api_copy_struct(out, sizeof *out, options))
         return OK;
-    (void)wrong(error, "size", "call dz_host_options_init; " API_SIZE_RULE(dz_host_options));
+    (void)fail_field(error, "size", "call dz_host_options_init; " API_SIZE_RULE(dz_host_options));
     return ERR_ARGUMENT;
 }
 
@@ -232,7 +232,7 @@ int dz_host_new(dz_host **out, const dz_host_options *options)
 }
 
 /* Stops the host and its threads, and makes the last calls to the program. The host stays valid. */
-static void stop_for_good(struct dz_host *host)
+static void stop_and_join(struct dz_host *host)
 {
     host_stop(&host->core, 0);
     dz_host_wait(host);
@@ -249,7 +249,7 @@ void dz_host_free(dz_host *host)
                   "dz_host_free was called on one of the host's own threads, so nothing was freed", NULL);
         return;
     }
-    stop_for_good(host);
+    stop_and_join(host);
     events_free_subscriptions(host);
     if (host->core.has_abandoned_thread)
         return;
@@ -266,7 +266,7 @@ void host_free_at_exit(dz_host *host)
         dz_host_free(host);
         return;
     }
-    stop_for_good(host);
+    stop_and_join(host);
     host_flush_log(&host->core);
     if (__lsan_ignore_object)
         __lsan_ignore_object(host);

@@ -28,7 +28,7 @@ struct plugins {
     dz_host *host;                /* has what they have registered; NULL if there are none */
 };
 
-static int good(const char *path, const char *what)
+static int print_ok(const char *path, const char *what)
 {
     printf("%s: ok (%s)\n", path, what);
     return 0;
@@ -43,7 +43,7 @@ static int check_behavior(const char *path, const struct buf *problems)
     size_t len;
     read_init(&r, problems->data, problems->len);
     if (read_array(&r, &count) || count == 0)
-        return good(path, "behaviour");
+        return print_ok(path, "behaviour");
     while (count-- > 0 && read_string(&r, &text, &len) == OK)
         cli_fail(0, "%.*s", (int)len, text);
     return EXIT_FAILED;
@@ -141,7 +141,7 @@ static int check_config(struct plugins *plugins, const char *path, const struct 
         up.plugins = previous;
     }
     up_settings_fini(&up);
-    return code ? code : good(path, "cluster config");
+    return code ? code : print_ok(path, "cluster config");
 }
 
 struct spec_file {
@@ -204,7 +204,7 @@ static int check_spec_file(const struct plugins *plugins, const char *path, cons
                     !sup_spec_check_as(role, &selectors, value->data, value->len, print_config_error,
                                        (void *)(uintptr_t)path);
     smap_fini(&file.warned);
-    return is_valid ? good(path, "supervisor spec") : EXIT_FAILED;
+    return is_valid ? print_ok(path, "supervisor spec") : EXIT_FAILED;
 }
 
 static int check_kind(struct plugins *plugins, const char *path, enum eval_kind kind, const struct buf *value)
@@ -215,9 +215,9 @@ static int check_kind(struct plugins *plugins, const char *path, enum eval_kind 
     case EVAL_CONFIG:
         return check_config(plugins, path, value);
     case EVAL_FUNCTION:
-        return good(path, "function; not called, so a supervisor spec that it returns is not checked");
+        return print_ok(path, "function; not called, so a supervisor spec that it returns is not checked");
     case EVAL_SCRIPT:
-        return good(path, "script; compiled but not run");
+        return print_ok(path, "script; compiled but not run");
     case EVAL_MODULE:
         return describe_module(path, value);
     default:

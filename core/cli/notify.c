@@ -113,7 +113,7 @@ static void send_stopping(struct notify *n)
     n->stopping = true;
 }
 
-static void look(uv_timer_t *timer)
+static void on_timer(uv_timer_t *timer)
 {
     struct notify *n = timer->data;
     struct host_shutdown *shutdown = &n->host->core.shutdown;
@@ -138,7 +138,7 @@ void notify_open(struct notify *n, dz_host *host, uv_loop_t *loop)
     uv_update_time(loop);
     uv_timer_init(loop, &n->timer);
     n->timer.data = n;
-    uv_timer_start(&n->timer, look, LOOK_MS, LOOK_MS);
+    uv_timer_start(&n->timer, on_timer, LOOK_MS, LOOK_MS);
 }
 
 void notify_close(struct notify *n)

@@ -695,7 +695,7 @@ static bool is_over(const struct sim_run *run)
     return over || run->failed;
 }
 
-static void go_on(struct sim_run *run, enum sim_phase phase, uint64_t ms)
+static void run_phase(struct sim_run *run, enum sim_phase phase, uint64_t ms)
 {
     uint64_t end_ns = run->now_ns + ms * SIM_MS;
     run->phase = phase;
@@ -758,7 +758,7 @@ static void replace_code(struct sim_run *run, int host, const struct sim_code *c
             sim_run_fail(run, "%s did not shut down for the %s", n->config->id, run->deployment);
         } else {
             sim_faults_stop(&run->faults, host);
-            go_on(run, SIM_STORM, ROLL_STEP_MS);
+            run_phase(run, SIM_STORM, ROLL_STEP_MS);
         }
     }
 }
@@ -769,7 +769,7 @@ static void deploy(struct sim_run *run, const char *name, const struct sim_code 
     run->crashes.has_faults = true; /* calls to processes on a stopping node are expected to fail */
     for (size_t i = 0; i < run->options.up->node_count; i++) {
         replace_code(run, (int)i, code);
-        go_on(run, SIM_STORM, pause_ms);
+        run_phase(run, SIM_STORM, pause_ms);
     }
 }
 
@@ -781,7 +781,7 @@ static void upgrade_and_roll_back(struct sim_run *run)
     /* An old node declines a record of a newer version, and a new node then starts the child. */
     if (run->options.skips_rollback)
         crashes_expect(&run->crashes, "saved_by_newer");
-    go_on(run, SIM_STORM, pause_ms);
+    run_phase(run, SIM_STORM, pause_ms);
     deploy(run, "upgrade", run->options.new_code, pause_ms);
     if (!run->options.skips_rollback)
         deploy(run, "rollback", run->options.old_code, pause_ms);
@@ -798,13 +798,13 @@ static void play(struct sim_run *run)
     if (run->options.old_code)
         upgrade_and_roll_back(run);
     else
-        go_on(run, SIM_STORM, run->options.storm_ms);
+        run_phase(run, SIM_STORM, run->options.storm_ms);
     sim_trace_note(&run->trace, "calm");
     sim_faults_heal(&run->faults);
-    go_on(run, SIM_CALM, run->options.calm_ms);
+    run_phase(run, SIM_CALM, run->options.calm_ms);
     sim_trace_note(&run->trace, "settled");
     run->crashes.has_faults = false;
-    go_on(run, SIM_SETTLED, SETTLED_MS);
+    run_phase(run, SIM_SETTLED, SETTLED_MS);
     if (!run->failed)
         check_all_looked_at(run);
     if (run->failed)
@@ -812,7 +812,7 @@ static void play(struct sim_run *run)
     run->phase = SIM_END;
     run->crashes.has_faults = true; /* each node sees the other nodes go down */
     stop_all(run);
-    go_on(run, SIM_END, END_MS);
+    run_phase(run, SIM_END, END_MS);
     check_all_stopped(run);
 }
 
@@ -854,7 +854,7 @@ int sim_run_alone(const struct sim_options *options)
     run.phase = SIM_ALONE;
     buf_init(&run.log);
     run.nodes[0] = sim_node_new(&run, 0);
-    go_on(&run, SIM_ALONE, FOREVER_MS);
+    run_phase(&run, SIM_ALONE, FOREVER_MS);
     string_list_fini(&run.plugins);
     for (size_t i = 0; i < SIM_HOSTS_MAX; i++)
         mem_free(run.attributes[i].data);

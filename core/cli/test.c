@@ -135,7 +135,7 @@ static int add(struct tests *t, const char *path)
 /* --- running --- */
 
 /* Any other exit code, even 0, means that a test stopped the host before the remaining tests could run. */
-static int judge(int code)
+static int exit_code_of(int code)
 {
     if (code == TESTS_PASSED)
         return 0;
@@ -165,7 +165,7 @@ static int run_simulated(const struct tests *t)
                                   .coverage = t->coverage};
     int code = sim_run_alone(&options);
     fflush(stdout);
-    _exit(judge(code)); /* crashed hosts cannot be shut down, so skip all cleanup */
+    _exit(exit_code_of(code)); /* crashed hosts cannot be shut down, so skip all cleanup */
 }
 
 static int run_real(const struct tests *t)
@@ -188,7 +188,7 @@ static int run_real(const struct tests *t)
     err = err ? err
               : dz_host_run_code(host, "test", run_tests, sizeof run_tests - 1, (int)t->args.count,
                                  (const char *const *)t->args.items);
-    int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : judge(dz_host_wait(host));
+    int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : exit_code_of(dz_host_wait(host));
     host_free_at_exit(host);
     crashes_fini(&crashes);
     return code;

@@ -60,33 +60,34 @@ bool detector_is_unreachable(const struct detector *d, const struct detector_set
     return d->suspect && d->reached_ms >= d->adjusted_ms + s->suspect_ms;
 }
 
-static uint64_t moved(uint64_t at_ms, uint64_t by_ms, uint64_t now_ms)
+static uint64_t shift_time(uint64_t at_ms, uint64_t by_ms, uint64_t now_ms)
 {
     return at_ms + by_ms < now_ms ? at_ms + by_ms : now_ms;
 }
 
 void detector_stalled(struct detector *d, uint64_t stall_ms, uint64_t now_ms)
 {
-    d->adjusted_ms = moved(d->adjusted_ms, stall_ms, now_ms);
+    d->adjusted_ms = shift_time(d->adjusted_ms, stall_ms, now_ms);
     if (d->reached_ms)
-        d->reached_ms = moved(d->reached_ms, stall_ms, now_ms);
+        d->reached_ms = shift_time(d->reached_ms, stall_ms, now_ms);
 }
 
-static uint64_t last_sign(const struct detector *d)
+static uint64_t last_contact_ms(const struct detector *d)
 {
     return d->reached_ms > d->adjusted_ms ? d->reached_ms : d->adjusted_ms;
 }
 
-static bool older(uint64_t at_ms, uint64_t than_ms, uint64_t now_ms)
+static bool is_older(uint64_t at_ms, uint64_t than_ms, uint64_t now_ms)
 {
     return now_ms >= at_ms && now_ms - at_ms >= than_ms;
 }
 
-static enum detector_verdict judge(struct detector *d, const struct detector_settings *s, uint64_t now_ms)
+static enum detector_verdict next_verdict(struct detector *d, const struct detector_settings *s,
+                                          uint64_t now_ms)
 {
-    if (older(last_sign(d), s->down_ms, now_ms))
+    if (is_older(last_contact_ms(d), s->down_ms, now_ms))
         return DETECTOR_DOWN;
-    if (older(d->adjusted_ms, s->unreachable_ms, now_ms) && s->unreachable_ms > s->down_ms)
+    if (is_older(d->adjusted_ms, s->unreachable_ms, now_ms) && s->unreachable_ms > s->down_ms)
         return DETECTOR_UNREACHABLE;
     if (now_ms < d->probe_ms)
         return DETECTOR_NOTHING;
@@ -98,9 +99,9 @@ enum detector_verdict detector_tick(struct detector *d, const struct detector_se
 {
     if (d->refused)
         return DETECTOR_REFUSED;
-    bool silent = d->closed || older(d->adjusted_ms, s->suspect_ms, now_ms);
+    bool silent = d->closed || is_older(d->adjusted_ms, s->suspect_ms, now_ms);
     if (silent == d->suspect)
-        return silent ? judge(d, s, now_ms) : DETECTOR_NOTHING;
+        return silent ? next_verdict(d, s, now_ms) : DETECTOR_NOTHING;
     d->suspect = silent;
     if (silent)
         d->probe_ms = now_ms;
@@ -115,7 +116,7 @@ uint64_t detector_next(const struct detector *d, const struct detector_settings 
         return 0;
     if (!d->suspect)
         return d->adjusted_ms + s->suspect_ms;
-    uint64_t next = last_sign(d) + s->down_ms;
+    uint64_t next = last_contact_ms(d) + s->down_ms;
     if (s->unreachable_ms > s->down_ms && d->adjusted_ms + s->unreachable_ms < next)
         next = d->adjusted_ms + s->unreachable_ms;
     return d->probe_ms < next ? d->probe_ms : next;

@@ -43,7 +43,7 @@ static bool has_deadline_field(uint32_t kind, uint32_t flags)
 
 /* --- encode --- */
 
-static uint32_t called_now(const struct envelope_ends *ends, uint32_t host)
+static uint32_t current_name_of(const struct envelope_ends *ends, uint32_t host)
 {
     return atomic_load_explicit(&nodes_get(ends->nodes, host)->named, memory_order_relaxed);
 }
@@ -54,9 +54,9 @@ static enum whose whose_is(const struct envelope_ends *ends, uint32_t node)
         return WHOSE_SENDER_FIRST_NAME;
     if (node == ends->peer)
         return WHOSE_RECEIVER_FIRST_NAME;
-    if (node == called_now(ends, 0))
+    if (node == current_name_of(ends, 0))
         return WHOSE_SENDER;
-    return node == called_now(ends, ends->peer) ? WHOSE_RECEIVER : WHOSE_TEXT;
+    return node == current_name_of(ends, ends->peer) ? WHOSE_RECEIVER : WHOSE_TEXT;
 }
 
 static int put_pid(struct buf *out, const struct envelope_ends *ends, struct pid pid)
@@ -140,11 +140,11 @@ static int get_pid(struct wire *w, const struct envelope_ends *ends, uint8_t who
     if (whose > WHOSE_RECEIVER_FIRST_NAME || w->bad || pid->slot == 0)
         return ERR_FORMAT;
     if (whose == WHOSE_SENDER)
-        pid->node = called_now(ends, ends->peer);
+        pid->node = current_name_of(ends, ends->peer);
     else if (whose == WHOSE_SENDER_FIRST_NAME)
         pid->node = ends->peer;
     else if (whose == WHOSE_RECEIVER)
-        pid->node = called_now(ends, 0);
+        pid->node = current_name_of(ends, 0);
     return 0;
 }
 

@@ -84,8 +84,8 @@ static bool replaces(const struct registrations *t, const struct registration *a
 }
 
 /* True if the entry's owner is alive and no other live entry replaces the entry. */
-static bool stands(const struct registrations *t, const struct registration_entry *first,
-                   const struct registration_entry *e)
+static bool is_eligible(const struct registrations *t, const struct registration_entry *first,
+                        const struct registration_entry *e)
 {
     if (!registrations_is_alive(t, e->registration.pid))
         return false;
@@ -110,7 +110,7 @@ static struct registration_entry *winner_of(const struct registrations *t, struc
 {
     struct registration_entry *best = NULL;
     for (struct registration_entry *e = first; e; e = e->rival)
-        if (stands(t, first, e) && (!best || is_better(t, &e->registration, &best->registration)))
+        if (is_eligible(t, first, e) && (!best || is_better(t, &e->registration, &best->registration)))
             best = e;
     return best ? best : first;
 }

@@ -216,7 +216,7 @@ static bool reports_an_exit(const struct msg *m)
 }
 
 /* Discards a message for a full mailbox; proc_send has already counted it. A call gets an error reply. */
-static void turned_away(struct router *r, struct msg *m, int err)
+static void discard_for_full_mailbox(struct router *r, struct msg *m, int err)
 {
     if (m->kind == MSG_CALL)
         proc_send_error(r->system, m->to, m->from, m->ref, err, NULL);
@@ -235,7 +235,7 @@ static void deliver(struct router *r, struct msg *m)
         m = remote_start_receive_reply(r->remote_starts, m);
     int err = m ? proc_send(r->system, &m) : 0;
     if (err)
-        turned_away(r, m, err);
+        discard_for_full_mailbox(r, m, err);
 }
 
 /* Handles a message whose payload was rejected with `err`. A reply becomes an error, and an exit signal gets
@@ -281,6 +281,6 @@ int router_receive(struct router *r, const struct envelope_ends *ends, const uin
     }
     err = send_named_local(r, r->system, e.name, e.name_len, &e.msg);
     if (err)
-        turned_away(r, e.msg, err);
+        discard_for_full_mailbox(r, e.msg, err);
     return 0;
 }

@@ -96,7 +96,7 @@ static void barrier_passed(struct sessions *s, struct barrier *b)
 }
 
 /* Runs on the system thread, once for each thread that has processed the loss. */
-static void thread_is_through(struct thread *t, void *arg)
+static void on_thread_passed(struct thread *t, void *arg)
 {
     struct barrier *b = arg;
     (void)t;
@@ -113,9 +113,9 @@ static void thread_is_through(struct thread *t, void *arg)
 static void pass_barrier(struct thread *t, void *arg)
 {
     if (t->index == THREAD_SYSTEM)
-        thread_is_through(t, arg);
+        on_thread_passed(t, arg);
     else
-        thread_post_must(t, THREAD_SYSTEM, thread_is_through, arg);
+        thread_post_must(t, THREAD_SYSTEM, on_thread_passed, arg);
 }
 
 void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)

@@ -301,7 +301,7 @@ static void drain_end(struct drain *d, struct thread *t)
         thread_post_must(t, THREAD_SYSTEM, d->done, d->arg);
 }
 
-static void one_less(struct drain *d, struct thread *t)
+static void drain_count_down(struct drain *d, struct thread *t)
 {
     /* acq_rel: the last caller must see the value of `limit`. */
     if (atomic_fetch_sub_explicit(&d->left, 1, memory_order_acq_rel) > 1)
@@ -316,15 +316,15 @@ static void on_child_gone(void *ctx, struct thread *t, struct pid pid, const uin
     (void)pid;
     (void)reason;
     (void)len;
-    one_less(ctx, t);
+    drain_count_down(ctx, t);
 }
 
-static void too_slow(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len);
+static void on_drain_timeout(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len);
 
 static int set_limit(struct drain *d, struct thread *t, uint64_t ms)
 {
     uint64_t limit;
-    int err = requests_open(d->cluster->requests, t, ms, too_slow, d, &limit);
+    int err = requests_open(d->cluster->requests, t, ms, on_drain_timeout, d, &limit);
     if (!err)
         atomic_store_explicit(&d->limit, limit, memory_order_relaxed);
     return err;
@@ -349,7 +349,7 @@ static void log_if_alive(struct drain *d, struct pid pid, const char *message)
 
 /* In DRAIN_STOPPING, the deadline kills the remaining children. Any other deadline ends the wait. The calls
  * never overlap, so `stage` needs no lock. */
-static void too_slow(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+static void on_drain_timeout(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct drain *d = ctx;
     (void)data;
@@ -371,7 +371,7 @@ static void await_child(struct drain *d, struct thread *t, struct pid pid)
     atomic_fetch_add_explicit(&d->users, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&d->left, 1, memory_order_relaxed);
     if (requests_monitor(d->cluster->requests, t, pid, on_child_gone, drain_unref, d, NULL)) {
-        one_less(d, t);
+        drain_count_down(d, t);
         drain_unref(d);
     }
 }
@@ -391,7 +391,7 @@ static void end_adopted(struct thread *t, void *arg)
 {
     struct drain *d = arg;
     links_each_adopted(t, end_child, d);
-    one_less(d, t);
+    drain_count_down(d, t);
     drain_unref(d);
 }
 
@@ -421,13 +421,13 @@ static void drain_children(struct drain *d, struct thread *t, uint64_t limit_ms)
     }
     for (uint32_t i = 0; i < threads; i++) {
         if (rt_thread_computes(t->rt, i)) { /* it has no children, and a computation would delay it */
-            one_less(d, t);
+            drain_count_down(d, t);
             drain_unref(d);
         } else {
             thread_post_must(t, i, end_adopted, d);
         }
     }
-    one_less(d, t);
+    drain_count_down(d, t);
     drain_unref(d);
 }
 

@@ -613,7 +613,7 @@ static void fini_base(struct host *host)
         pthread_key_delete(host->inside);
 }
 
-static void be_driven(struct host *host, const struct host_drive *drive)
+static void use_drive(struct host *host, const struct host_drive *drive)
 {
     host->driven = true;
     host->env = drive->env;
@@ -640,7 +640,7 @@ int host_init(struct host *host, const struct host_setup *setup)
     host->cluster.network = &network_sockets;
     env_system(&host->env);
     if (setup->drive)
-        be_driven(host, setup->drive);
+        use_drive(host, setup->drive);
     else if (pthread_key_create(&host->inside, NULL))
         return ERR_NOMEM;
     host->started_ns = env_now_ns(&host->env);

@@ -51,7 +51,7 @@ static uint32_t handshakes_of_host(const struct hub *hub, const struct conn *of)
 
 /* Finds the host with the most handshakes in progress, and returns its oldest one. Returns NULL unless that
  * host has more handshakes than the newcomer's host would have. */
-static struct conn *oldest_of_crowd(struct hub *hub, const struct conn *newcomer)
+static struct conn *oldest_of_busiest_host(struct hub *hub, const struct conn *newcomer)
 {
     struct conn *found = NULL;
     uint32_t most = handshakes_of_host(hub, newcomer) + 1;
@@ -67,7 +67,7 @@ static struct conn *oldest_of_crowd(struct hub *hub, const struct conn *newcomer
     return found;
 }
 
-static void turn_away(struct conn *conn)
+static void reject_connection(struct conn *conn)
 {
     conn->hub->base.turned_away++;
     conn_close(conn);
@@ -87,13 +87,13 @@ static void make_room(struct hub *hub, const struct conn *newcomer)
     while (is_full(hub) && (conn = oldest_handshake(hub, is_mute)) != NULL) {
         hub->port->drain(conn);
         if (conn->counted && is_mute(conn))
-            turn_away(conn);
+            reject_connection(conn);
     }
     if (is_full(hub) && (conn = oldest_handshake(hub, is_refused)) != NULL)
         conn_close(conn);
-    else if (is_full(hub) && ((conn = oldest_of_crowd(hub, newcomer)) != NULL ||
+    else if (is_full(hub) && ((conn = oldest_of_busiest_host(hub, newcomer)) != NULL ||
                               (conn = oldest_handshake(hub, is_slow)) != NULL))
-        turn_away(conn);
+        reject_connection(conn);
 }
 
 void conn_accepted(struct hub *hub, struct conn *conn, const char *address, bool loopback)
@@ -103,7 +103,7 @@ void conn_accepted(struct hub *hub, struct conn *conn, const char *address, bool
     conn->since_ms = env_now_ms(hub->config.env);
     make_room(hub, conn);
     if (hub->closed || is_full(hub) || !hub->self.id[0] || channel_init(&conn->channel, hub->tls, true)) {
-        turn_away(conn);
+        reject_connection(conn);
         return;
     }
     conn->phase = CONN_HANDSHAKE;

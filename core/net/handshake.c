@@ -255,7 +255,7 @@ static struct peer_info info_of(const struct conn *conn, const struct hello *hel
 }
 
 /* Checks whether the sender of the hello may connect. */
-static enum refusal judge(struct conn *conn, const struct hello *hello, uint64_t *known)
+static enum refusal check_sender(struct conn *conn, const struct hello *hello, uint64_t *known)
 {
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
@@ -338,7 +338,7 @@ static enum refusal check_receiver(struct conn *conn, const struct hello *hello)
 
 /* Returns the refusal for an error from read_hello. If `err` is 0, the hello was well-formed but belongs to
  * another handshake. */
-static enum refusal why_unread(int err)
+static enum refusal refusal_of_error(int err)
 {
     if (err == ERR_VERSION)
         return REFUSAL_VERSION;
@@ -354,7 +354,7 @@ static void describe_versions(struct conn *conn, struct version_range theirs)
 
 /* Resolves simultaneous dials between two nodes. Returns true if the incoming connection is kept, in which
  * case any other handshake with the node is closed. */
-static bool crosses_well(struct conn *conn, const struct hello *hello)
+static bool resolve_crossing(struct conn *conn, const struct hello *hello)
 {
     struct link *link = conn->link;
     const struct conn *up = link->conn, *dialled = link->dialling;
@@ -414,7 +414,7 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
     uint64_t known = 0;
     int err = read_hello(conn, frame, &hello);
     if (err) {
-        handshake_fail(conn, why_unread(err), err == ERR_VERSION, 0);
+        handshake_fail(conn, refusal_of_error(err), err == ERR_VERSION, 0);
         return;
     }
     enum refusal why = check_receiver(conn, &hello);
@@ -424,11 +424,11 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
         char id[NET_MAX_NODE_ID + 1];
         memcpy(id, hello.id, hello.id_len);
         id[hello.id_len] = '\0';
-        why = hub_link(hub, id, &conn->link) ? REFUSAL_LIMIT : judge(conn, &hello, &known);
+        why = hub_link(hub, id, &conn->link) ? REFUSAL_LIMIT : check_sender(conn, &hello, &known);
     }
     if (conn->phase != CONN_HANDSHAKE)
         return; /* the `admit` handler has stopped the transport */
-    if (!why && !crosses_well(conn, &hello))
+    if (!why && !resolve_crossing(conn, &hello))
         why = REFUSAL_BUSY;
     if (why) {
         handshake_fail(conn, why, true, known);
@@ -476,14 +476,14 @@ static void receive_hello_ack(struct conn *conn, const struct frame *frame)
     uint64_t known = 0;
     int err = read_hello(conn, frame, &hello);
     if (err || hello.session == 0 || hello.dial != conn->dial) {
-        handshake_fail(conn, why_unread(err), err == ERR_VERSION, 0);
+        handshake_fail(conn, refusal_of_error(err), err == ERR_VERSION, 0);
         return;
     }
     enum refusal why = check_receiver(conn, &hello);
     if (!why && !ascii_equals(hello.id, hello.id_len, link->peer.id))
         why = REFUSAL_WRONG_RECEIVER;
     if (!why)
-        why = judge(conn, &hello, &known);
+        why = check_sender(conn, &hello, &known);
     if (conn->phase != CONN_HANDSHAKE)
         return;
     if (why) {

@@ -17,14 +17,14 @@ void reassembly_fini(struct reassembly *r)
     buf_fini(&r->done);
 }
 
-static size_t have(const struct reassembly_lane *lane)
+static size_t received_bytes(const struct reassembly_lane *lane)
 {
     return lane->total ? lane->bytes.len - NET_HEADROOM : 0;
 }
 
 static bool fits(const struct reassembly *r, const struct reassembly_lane *lane, const struct frame *f)
 {
-    if (f->total > NET_MAX_MESSAGE || have(lane) + f->len > f->total || r->held + f->len > r->limit)
+    if (f->total > NET_MAX_MESSAGE || received_bytes(lane) + f->len > f->total || r->held + f->len > r->limit)
         return false;
     return lane->total == 0 || (f->total == lane->total && f->key == lane->key);
 }
@@ -34,7 +34,7 @@ static bool fits(const struct reassembly *r, const struct reassembly_lane *lane,
 static int append(struct reassembly_lane *lane, const struct frame *f)
 {
     struct buf *b = &lane->bytes;
-    size_t come = have(lane) + f->len;
+    size_t come = received_bytes(lane) + f->len;
     b->limit = NET_HEADROOM + f->total;
     int err = buf_reserve(b, (come >= f->total / 16 ? b->limit : NET_HEADROOM + come) - b->len);
     if (err)
@@ -61,7 +61,7 @@ int reassembly_add(struct reassembly *r, const struct frame *fragment, const uin
     lane->total = fragment->total;
     lane->key = fragment->key;
     r->held += fragment->len;
-    if (have(lane) < lane->total)
+    if (received_bytes(lane) < lane->total)
         return 0;
     r->held -= lane->total;
     r->done = lane->bytes;

@@ -500,7 +500,7 @@ void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struc
 }
 
 /* A buffer that has grown beyond VM_SCRATCH_MAX is freed, so that one large value does not pin memory. */
-static struct buf *emptied(struct buf *b)
+static struct buf *reset_scratch(struct buf *b)
 {
     if (b->cap > VM_SCRATCH_MAX) {
         buf_fini(b);
@@ -515,7 +515,7 @@ struct encode_losses encode_state(lua_State *L, int idx, struct buf *out)
     struct encode_losses losses = {0};
     struct encoder e = begin(L, "state", ENCODE_ITEM | ENCODE_RECORD, out);
     e.losses = &losses;
-    emptied(&e.vm->met);
+    reset_scratch(&e.vm->met);
     value(&e, stack_get(L, idx), NULL);
     pause(&e);
     losses.has_repeated_table = has_repeated_table(&e);
@@ -548,7 +548,7 @@ void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct
 
 struct buf *encode_scratch(struct vm *vm)
 {
-    return emptied(&vm->scratch);
+    return reset_scratch(&vm->scratch);
 }
 
 size_t encode_scalar(tvalue v, uint8_t out[ENCODE_SCALAR])

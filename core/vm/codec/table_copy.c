@@ -17,7 +17,7 @@ struct copying {
 
 static GCtab *copy(struct copying *c, const GCtab *t, int depth);
 
-static bool weighs(struct copying *c, size_t bytes)
+static bool charge_bytes(struct copying *c, size_t bytes)
 {
     c->bytes_left -= (int64_t)bytes;
     return c->bytes_left >= 0;
@@ -31,7 +31,7 @@ static inline bool copy_value(struct copying *c, TValue *v, int depth)
         return true;
     if (type == T_STRING) {
         uint32_t len = ((const GCstr *)tvalue_address(v->u64))->len;
-        return len <= COPY_STRING && weighs(c, len);
+        return len <= COPY_STRING && charge_bytes(c, len);
     }
     GCtab *inner = type == T_TABLE ? copy(c, tvalue_address(v->u64), depth + 1) : NULL;
     v->u64 = tvalue_of_table(inner);
@@ -43,7 +43,7 @@ static inline bool accepts_key(struct copying *c, tvalue key, uint32_t items)
 {
     uint32_t type = tvalue_type(key);
     if (type == T_STRING)
-        return weighs(c, ((const GCstr *)tvalue_address(key))->len);
+        return charge_bytes(c, ((const GCstr *)tvalue_address(key))->len);
     if (type <= T_NUMBER_MAX)
         return items == 0 && tvalue_number(key) != 1;
     return type == T_TRUE || type == T_FALSE;
@@ -62,7 +62,7 @@ static bool is_sequence(const GCtab *t)
 static GCtab *copy(struct copying *c, const GCtab *t, int depth)
 {
     uint32_t nodes = t->hmask ? t->hmask + 1 : 0;
-    if (depth > MAX_DEPTH || !weighs(c, sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node)))
+    if (depth > MAX_DEPTH || !charge_bytes(c, sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node)))
         return NULL;
     GCtab *duplicate = lj_tab_dup(c->L, t);
     if (gcrefu(t->metatable) && vm_is_list(vm_state(c->L), t) && is_sequence(t))

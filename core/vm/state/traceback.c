@@ -12,7 +12,7 @@ bool traceback_is_ours(const lua_Debug *ar)
     return strncmp(ar->source, "=[dozor]", 8) == 0;
 }
 
-static bool look(lua_State *L, int level, lua_Debug *ar)
+static bool get_frame(lua_State *L, int level, lua_Debug *ar)
 {
     return lua_getstack(L, level, ar) && lua_getinfo(L, "Snl", ar);
 }
@@ -54,11 +54,11 @@ void traceback_push(lua_State *L, lua_State *L1, const char *message, int level)
     int lines = 0;
     luaL_checkstack(L, 6, "traceback");
     lua_pushfstring(L, message ? "%s\nstack traceback:" : "%sstack traceback:", message ? message : "");
-    bool more = look(L1, level, &ar);
+    bool more = get_frame(L1, level, &ar);
     if (more)
         find_line(L1, &ar);
     for (; more; ar = caller) {
-        more = look(L1, ++level, &caller);
+        more = get_frame(L1, ++level, &caller);
         bool called_by_user = more && !traceback_is_ours(&caller);
         if (!called_by_user && (*ar.what == 'C' || traceback_is_ours(&ar)))
             continue;
@@ -69,7 +69,7 @@ void traceback_push(lua_State *L, lua_State *L1, const char *message, int level)
         if (ar.i_ci - LAST_LEVELS <= level)
             continue;
         level = ar.i_ci - LAST_LEVELS;
-        more = look(L1, level, &caller);
+        more = get_frame(L1, level, &caller);
         lua_pushliteral(L, "\n\t...");
         lua_concat(L, 2);
     }

@@ -35,9 +35,9 @@ static const char *check_progress(const struct sup *s, const struct sup_child *c
     INVARIANT(c->phase != IS_ENDED || is_queued || c->queued != NULL || s->op.kind == OP_RESTART_GROUP);
     INVARIANT(c->phase != IS_RETRYING || is_queued);
     INVARIANT((c->phase != IS_DELAYED && c->phase != IS_UNPLACED) || heap_holds(&c->timer) || is_queued);
-    INVARIANT(c->turn != TURN_BUSY || is_busy);
-    INVARIANT(c->turn != TURN_HANDOVER || map_get(&s->preparations, c->turn_token) != NULL);
-    INVARIANT(c->turn != TURN_READY || (s->update.is_suspended && s->op.kind != OP_NONE));
+    INVARIANT(c->visit != VISIT_BUSY || is_busy);
+    INVARIANT(c->visit != VISIT_HANDOVER || map_get(&s->preparations, c->visit_token) != NULL);
+    INVARIANT(c->visit != VISIT_READY || (s->update.is_suspended && s->op.kind != OP_NONE));
     INVARIANT(c->stop_reason == STOP_OWN || is_busy);
     if (c->unit == NULL) {
         INVARIANT(s->op.kind != OP_NONE || !is_busy || c->eviction == EVICTION_STOPPING);

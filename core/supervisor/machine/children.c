@@ -96,8 +96,8 @@ void children_remove(struct sup *s, struct sup_child *c)
 {
     ASSERT(!child_has_process(c) && !child_is_starting(c) && c->queued == NULL);
     children_set_status(s, c, CHILD_STOPPED);
-    if (c->turn != TURN_NONE)
-        report_ok(s, c->turn_requester);
+    if (c->visit != VISIT_NONE)
+        report_ok(s, c->visit_requester);
     smap_remove(&s->by_id, c->id, strlen(c->id));
     heap_remove(&s->timers, &c->timer);
     list_remove(&c->group);

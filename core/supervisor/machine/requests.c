@@ -463,8 +463,8 @@ bool requests_is_retried(const struct sup *s, const struct sup_child *c, enum su
         return false;
 
     /* The failure may be that of a reload's new code. The reload must see it, and its undo must start the child. */
-    bool awaits_turn = s->update.is_suspended && c->update.change >= CHANGE_RESTART_IN_TURN;
-    if (outcome == OUTCOME_FAILED && (s->is_protected || awaits_turn))
+    bool awaits_visit = s->update.is_suspended && c->update.change >= CHANGE_RESTART_ON_VISIT;
+    if (outcome == OUTCOME_FAILED && (s->is_protected || awaits_visit))
         return true;
 
     /* A problem with the new node or with the store must not stop the child permanently. Either of them can

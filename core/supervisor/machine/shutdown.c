@@ -219,8 +219,8 @@ static void abort_update(struct sup *s)
 
     struct list *node;
     while ((node = list_pop_front(&u->wave)) != NULL) {
-        wave_member(node)->turn = TURN_NONE;
-        report_error(s, wave_member(node)->turn_requester, ERR_NOSUPERVISOR, NULL);
+        wave_member(node)->visit = VISIT_NONE;
+        report_error(s, wave_member(node)->visit_requester, ERR_NOSUPERVISOR, NULL);
     }
 }
 

@@ -3,8 +3,9 @@
  *
  * A process, the *director* (lua/dozor/planned/update.lua), sends these requests:
  *  1. One without a `step` *opens* the update. It hands over and stops the removed and the dependent children,
- *     and takes the spec. The reply lists the children that need a turn. A dry run only lists the changes.
- *  2. "turn" starts the child `id`, after its handover and its stop if it still runs. The reply is its pid.
+ *     and takes the spec. The reply lists the children that need a visit. A dry run only lists the changes.
+ *  2. A visit starts the child `id`, after its handover and its stop if it still runs. The reply is its pid.
+ *     In messages, including those to a coordinator, this step is named "turn".
  *  3. "check" fails if a child that the update has started has crashed since. It also works after "close".
  *     "watch" only waits for such a crash, or for the next request.
  *  4. "close" ends the update, as the director's exit does. "revert" opens it again, towards the old spec.
@@ -12,8 +13,8 @@
  * ends, so that messages to its address wait.
  *
  * `dozor restart`, `move`, `drain` and `kill` are updates that keep the spec, and name children. Such a *command*
- * watches nothing, and is not reverted. A failed start fails only that turn. After a failed start on a named
- * node, a second turn starts the child on its old node.
+ * watches nothing, and is not reverted. A failed start fails only that visit. After a failed start on a named
+ * node, a second visit starts the child on its old node.
  *
  * The parent does not know a nested spec that it has only named. A reload therefore *stages* the new one in the
  * nested supervisor, which then treats it as if it had come with the parent's requests.

@@ -146,7 +146,7 @@ local function note_unmoved(sup, move, err)
   end
 end
 
---- Moves children in one update, and notes the outcomes in `moves`. Returns the update's turns by id.
+--- Moves children in one update, and notes the outcomes in `moves`. Returns the update's visits by id.
 local function move_children(client, sup, node, moves, totals)
   if missed_saves.first(client.saves) then
     for _, move in ipairs(moves) do
@@ -160,10 +160,10 @@ local function move_children(client, sup, node, moves, totals)
   local ok, result, are_siblings_ok = pcall(restart.run_command, client, sup.pid, command)
   if ok and not are_siblings_ok then totals.left = totals.left + 1 end
   for _, move in ipairs(moves) do
-    local turn = { error = result }
-    if ok then turn = result[move.id] or {} end
-    local has_moved = turn.pid and core.node_of(turn.pid) ~= node.id
-    if not (move.cause or has_moved) then note_unmoved(sup, move, turn.error) end
+    local visit = { error = result }
+    if ok then visit = result[move.id] or {} end
+    local has_moved = visit.pid and core.node_of(visit.pid) ~= node.id
+    if not (move.cause or has_moved) then note_unmoved(sup, move, visit.error) end
   end
   return ok and result or {}
 end
@@ -182,13 +182,13 @@ local function drain_children(client, sup, node, is_temporary, totals)
     table.insert(move.cause and spared or moves, move)
   end)
 
-  local turns = restart.patiently(
+  local visits = restart.patiently(
     client,
     sup.path,
     function() return move_children(client, sup, node, moves, totals) end
   )
   for _, move in ipairs(spared) do
-    if not turns[move.id] then table.insert(moves, move) end
+    if not visits[move.id] then table.insert(moves, move) end
   end
   print_drained(client, moves, began, totals)
 end

@@ -139,18 +139,18 @@ function M.print_losses(client, restarts)
 end
 
 --- Prints the children that a command has restarted without naming them. Returns false if one has failed.
-local function print_others(client, sup, turns, ids, began)
+local function print_others(client, sup, visits, ids, began)
   local is_named, is_ok = util.set_of(ids), true
-  for _, turn in ipairs(turns) do
-    local path = not is_named[turn.id] and paths.join(turn.supervisor, turn.id)
-    if path and turn.error then
-      report_failure(client, { path = path, sup = sup, child = turn }, turn.error)
+  for _, visit in ipairs(visits) do
+    local path = not is_named[visit.id] and paths.join(visit.supervisor, visit.id)
+    if path and visit.error then
+      report_failure(client, { path = path, sup = sup, child = visit }, visit.error)
       is_ok = false
     elseif path and ids[1] then
-      local fate = turn.is_job and "is temporary, and ends" or "is waiting to restart"
-      client.out("  %s  %s with %s\n", path, turn.pid and "restarts" or fate, ids[1])
-    elseif path and turn.pid then
-      print_running(client, path, turn.pid, began)
+      local fate = visit.is_job and "is temporary, and ends" or "is waiting to restart"
+      client.out("  %s  %s with %s\n", path, visit.pid and "restarts" or fate, ids[1])
+    elseif path and visit.pid then
+      print_running(client, path, visit.pid, began)
     end
   end
   return is_ok
@@ -159,7 +159,7 @@ end
 --- Runs a command in a supervisor process, and prints its effects on the other children. Raises like
 --- `update.command`.
 ---@param command dozor.planned.Command
----@return table<string, dozor.planned.Turn> turns by id
+---@return table<string, dozor.planned.Visit> visits by id
 ---@return boolean are_siblings_ok
 function M.run_command(client, sup, command)
   local ids, losses, began = command.ids or { command.id }, {}, core.now()
@@ -172,20 +172,20 @@ function M.run_command(client, sup, command)
   local function walk(id) losses[id] = handover.walk { supervisor = sup, ids = { id } } end
   tasks.each(candidates, walk, WALKS_AT_ONCE, command.purpose == "kill" and KILL_WALK_MS or nil)
 
-  local turns, by_id = update.command(sup, command), {} ---@type table[]
-  for _, turn in ipairs(turns) do
-    by_id[turn.id], turn.losses = turn, turn.pid and losses[turn.id]
+  local visits, by_id = update.command(sup, command), {} ---@type table[]
+  for _, visit in ipairs(visits) do
+    by_id[visit.id], visit.losses = visit, visit.pid and losses[visit.id]
   end
-  local is_ok = print_others(client, sup, turns, ids, began)
-  M.print_losses(client, turns)
+  local is_ok = print_others(client, sup, visits, ids, began)
+  M.print_losses(client, visits)
   return by_id, is_ok
 end
 
 --- Returns a named child's process after its command, or nil if it has finished. Raises if it has neither.
----@param turn? dozor.planned.Turn nil if there was nothing left to do
-local function pid_after(sup, id, turn)
-  if turn and turn.error then error(turn.error, 0) end
-  if turn and turn.pid then return turn.pid end
+---@param visit? dozor.planned.Visit nil if there was nothing left to do
+local function pid_after(sup, id, visit)
+  if visit and visit.error then error(visit.error, 0) end
+  if visit and visit.pid then return visit.pid end
 
   local child = supervisor.child(sup, id) or { status = "stopped" }
   if child.is_stopped_manually then error({ message = "it has been stopped meanwhile" }, 0) end
@@ -220,8 +220,8 @@ local function replace(client, target, purpose, node)
   if purpose == "start" then return supervisor.restart_child(sup, id), true end
 
   if purpose ~= "kill" then M.check_node(sup, id, node) end
-  local turns, are_siblings_ok = M.run_command(client, sup, { purpose = purpose, id = id, to = node })
-  return pid_after(sup, id, turns[id]), are_siblings_ok
+  local visits, are_siblings_ok = M.run_command(client, sup, { purpose = purpose, id = id, to = node })
+  return pid_after(sup, id, visits[id]), are_siblings_ok
 end
 
 --- Restarts the child, or moves it to `node`, and prints the outcome. Returns false if that has failed.

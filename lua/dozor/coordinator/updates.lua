@@ -228,7 +228,7 @@ end
 --- Takes the reply of the local supervisor. Does not wait. `owner` is the process that may undo the update.
 --- Returns the running units that are supervisors and need an update of their own.
 ---@param args { name: string, owner: dozor.Pid, fields: table?, is_undo: boolean?, changes: table[] }
----@return dozor.planned.Turn[]
+---@return dozor.planned.Visit[]
 function M.take(args)
   local share = share_of(args.name)
   local registration = share.registration
@@ -259,8 +259,8 @@ function M.take(args)
       local moves = change.moves or (share.stale[unit] or {}).moves
       share.stale[unit] = { pid = unit.pid, behavior = change.behavior, moves = moves }
     elseif unit and change.action == "nested" and unit.pid then
-      local turn = { pid = unit.pid, is_nested = true, is_root = not unit.id, may_wait = true }
-      table.insert(nested, util.merge(turn, change))
+      local visit = { pid = unit.pid, is_nested = true, is_root = not unit.id, may_wait = true }
+      table.insert(nested, util.merge(visit, change))
     end
   end
   return nested
@@ -486,9 +486,9 @@ function M.stop_removed(args)
   if share.removed[1] then hold_failed(share, args.owner) end
 end
 
---- Stops the removed units, and returns the turns of the stale ones.
+--- Stops the removed units, and returns the visits of the stale ones.
 ---@param args dozor.coordinator.ApplyArgs
----@return dozor.planned.Turn[]
+---@return dozor.planned.Visit[]
 function M.open(args)
   local share = share_of(args.name)
   local registration = share.registration
@@ -528,11 +528,11 @@ function M.open(args)
   end
   table.sort(run.stale, function(a, b) return a.key < b.key end)
 
-  local turns = {}
+  local visits = {}
   for i, unit in ipairs(run.stale) do
-    turns[i] = { index = i, kind = share.stale[unit].behavior or "", may_wait = true }
+    visits[i] = { index = i, kind = share.stale[unit].behavior or "", may_wait = true }
   end
-  return turns
+  return visits
 end
 
 local steps = {} -- see dozor.planned.Target

@@ -25,7 +25,7 @@ local M = {}
 ---@field spec? table prepared by runtime/spec.lua; without it, the supervisor keeps its own
 ---@field outdated? dozor.planned.Outdated
 ---@field dry_run? boolean only report the changes
----@field source? string instead of `spec`; see dozor.planned.Turn
+---@field source? string instead of `spec`; see dozor.planned.Visit
 ---@field reload? any identifies a reload. The children of a changed template then restart too, and a
 ---   failure is not rolled back, but left to `undo`.
 ---@field release? any identifies a reload on all nodes. Nested supervisors take the specs staged for it.
@@ -61,7 +61,7 @@ local M = {}
 ---@field is_job? boolean a running temporary child, which either stops for good or keeps its code
 ---@field pending? string why no node can run the child
 
----@class dozor.planned.Turn a child that an open update has yet to start, restart or enter
+---@class dozor.planned.Visit a child that an open update has yet to start, restart or enter
 ---@field supervisor string the path of its supervisor
 ---@field id string
 ---@field kind string the behaviours that it runs
@@ -75,11 +75,11 @@ local M = {}
 
 ---@class dozor.planned.Target
 ---@field supervisor dozor.Dest
----@field open fun(options: table): dozor.planned.Turn[] takes the spec; a second call reverts the first
----@field turn fun(turn: dozor.planned.Turn): dozor.Pid? returns the new process, or the nested supervisor
+---@field open fun(options: table): dozor.planned.Visit[] takes the spec; a second call reverts the first
+---@field visit fun(visit: dozor.planned.Visit): dozor.Pid? returns the new process, or the nested supervisor
 ---@field check fun(wait_ms: number): dozor.Pid[] raises the first crash; returns the supervisors to check too
 ---@field close fun(has_failed: boolean)
----@field start_added? fun(): boolean only for a share, whose added children have no turns
+---@field start_added? fun(): boolean only for a share, whose added children have no visits
 
 ---@class dozor.planned.Watch what one update, or all updates of a reload on one node, have started
 ---@field tried table<string, true> by `scope` and kind: one such child has started, and has been watched
@@ -136,11 +136,11 @@ end
 local function target_of(sup)
   local target, is_open = { supervisor = sup }, false
   function target.open(options)
-    local turns = M.send(sup, is_open and { step = "revert" } or options)
+    local visits = M.send(sup, is_open and { step = "revert" } or options)
     is_open = true
-    return turns
+    return visits
   end
-  function target.turn(turn) return M.send(sup, { step = "turn", id = turn.id }) end
+  function target.visit(visit) return M.send(sup, { step = "turn", id = visit.id }) end
   function target.close() M.send(sup, { step = "close" }) end
   function target.check(wait_ms)
     if wait_ms > 0 then pcall(core_request.call, sup, core_request.UPDATE, { step = "watch" }, wait_ms) end
@@ -232,25 +232,25 @@ local function watch_saves(sup) return missed_saves.watch(core_request.call(sup,
 
 local update_nested
 
---- Takes the turns of an open target. Returns true if that has started a process.
-local function take_turns(run, target, turns, options)
-  for _, turn in ipairs(turns) do
-    if turn.is_nested then turn.kind = run.kinds[paths.join(turn.supervisor, turn.id)] or "/" end
+--- Makes the visits of an open target. Returns true if that has started a process.
+local function make_visits(run, target, visits, options)
+  for _, visit in ipairs(visits) do
+    if visit.is_nested then visit.kind = run.kinds[paths.join(visit.supervisor, visit.id)] or "/" end
   end
 
   local has_started = false
-  local function take(turn, step)
+  local function take(visit, step)
     if run.failure and not options.undo then return false end
 
     -- After a missed save, nothing more is stopped. The children that have been stopped still start.
-    local would_stop = turn.may_wait or turn.is_nested
+    local would_stop = visit.may_wait or visit.is_nested
     if would_stop and not options.undo and missed_saves.first(run.saves) then return false end
 
-    local started = try_on(run, target, step or target.turn, turn)
-    if started and turn.is_nested then
-      started = update_nested(run, started, turn, options)
+    local started = try_on(run, target, step or target.visit, visit)
+    if started and visit.is_nested then
+      started = update_nested(run, started, visit, options)
     elseif started then
-      note_start(run.watch, turn.kind)
+      note_start(run.watch, visit.kind)
     end
     has_started = has_started or started
     return started
@@ -260,20 +260,20 @@ local function take_turns(run, target, turns, options)
   end
 
   local is_share = target.start_added ~= nil -- a process serves other requests only between two waves
-  waves.run(turns, take, watch, is_share)
+  waves.run(visits, take, watch, is_share)
   if is_share then take({ kind = "+" }, target.start_added) end
   return has_started
 end
 
 --- Closes a nested supervisor at once, because a later sibling may need it in order to start.
-function update_nested(run, pid, turn, options)
+function update_nested(run, pid, visit, options)
   local is_still_open = run.tree and run.tree.supervisor == pid
   local target = is_still_open and run.tree or target_of(pid)
-  local turns = try_on(run, target, target.open, options_below(options, turn.source))
-  if not turns then return false end
+  local visits = try_on(run, target, target.open, options_below(options, visit.source))
+  if not visits then return false end
 
-  local has_started = take_turns(run, target, turns, options)
-  if turn.is_root then
+  local has_started = make_visits(run, target, visits, options)
+  if visit.is_root then
     run.tree = target
   else
     try_on(run, target, target.close)
@@ -292,7 +292,7 @@ function M.direct(root, options, kinds, watch)
   local is_reload = options.reload and not options.is_public
   run.saves = watch and watch.saves
   if not is_reload then run.saves = watch_saves(root.supervisor) end
-  take_turns(run, root, root.open(options), options)
+  make_visits(run, root, root.open(options), options)
 
   if watch then
     table.insert(watch.roots, root)
@@ -305,7 +305,7 @@ function M.direct(root, options, kinds, watch)
   -- A reload undoes its failure itself, after every node has returned to the old code.
   if run.failure and not is_reload then
     local back = { undo = true, reload = options.reload, is_public = options.is_public }
-    take_turns(run, root, try(run, root.open, back) or {}, back)
+    make_visits(run, root, try(run, root.open, back) or {}, back)
   end
 
   if run.tree then try_on(run, run.tree, run.tree.close) end
@@ -330,39 +330,39 @@ function M.watch_all(watch)
   end
 end
 
---- Takes the turns of a command, and returns them with their results. After a failure or a missed save, only
---- the children that have already stopped get their turns.
+--- Makes the visits of a command, and returns them with their results. After a failure or a missed save, only
+--- the children that have already stopped get their visits.
 ---@param command dozor.planned.Command
 local function direct_command(target, command)
   -- A killed child stays down until its siblings have stopped, and its callers may crash all that time.
   if command.purpose == "kill" then M.protect() end
 
-  local turns, has_failed = target.open(command), false
+  local visits, has_failed = target.open(command), false
   local saves = unless_gone(watch_saves, target.supervisor)
-  local function take(turn)
+  local function take(visit)
     local is_known, is_alive = pcall(process.alive, command.caller)
     local is_wanted = is_known and is_alive and not has_failed
-    if turn.may_wait and (not is_wanted or missed_saves.first(saves)) then return false end
+    if visit.may_wait and (not is_wanted or missed_saves.first(saves)) then return false end
 
-    local ok, result = pcall(target.turn, turn) ---@type boolean, any
+    local ok, result = pcall(target.visit, visit) ---@type boolean, any
     if not ok then
-      turn.error, has_failed = result, true
-      if command.to and turn.id == command.id then -- the second turn is for its old node
-        ok, result = pcall(target.turn, turn)
+      visit.error, has_failed = result, true
+      if command.to and visit.id == command.id then -- the second visit is for its old node
+        ok, result = pcall(target.visit, visit)
       end
     end
-    turn.pid = ok and result or nil
-    return turn.pid
+    visit.pid = ok and result or nil
+    return visit.pid
   end
 
   if command.purpose == "restart" then
-    for _, turn in ipairs(turns) do
-      turn.kind = turn.id -- one at a time
+    for _, visit in ipairs(visits) do
+      visit.kind = visit.id -- one at a time
     end
   end
-  waves.run(turns, take, function() end)
+  waves.run(visits, take, function() end)
   unless_gone(target.close)
-  return turns
+  return visits
 end
 
 --- Runs `fn` in a process of its own, so that it is finished even if the caller exits. Returns its result.
@@ -415,11 +415,11 @@ function M.request(sup, options, watch)
   return changes
 end
 
---- Runs a command after the supervisor's earlier updates, and waits for it. Returns the turns, which include
+--- Runs a command after the supervisor's earlier updates, and waits for it. Returns the visits, which include
 --- the siblings. Raises, with nothing stopped, if a member of the group has no node.
 ---@param sup dozor.Pid not a local supervisor
 ---@param command dozor.planned.Command
----@return dozor.planned.Turn[]
+---@return dozor.planned.Visit[]
 function M.command(sup, command)
   command.caller = core.self()
   return direct_on_its_node(sup, command)

@@ -133,10 +133,10 @@ local function target_of(context, starts_all)
     return util.append(coordinator.call("open_update", args), nested)
   end
 
-  function target.turn(turn)
-    if not turn.is_nested then return ask("turn", turn.index) end
-    table.insert(entered, turn.pid)
-    return turn.pid
+  function target.visit(visit)
+    if not visit.is_nested then return ask("turn", visit.index) end
+    table.insert(entered, visit.pid)
+    return visit.pid
   end
 
   function target.start_added() return ask "start_added" end

@@ -117,7 +117,7 @@ test("a reload watches the first child of a template before the others restart",
   test.eventually(function() return outcome.ok end)
 end)
 
-for _, moment in ipairs { { "plan", 0 }, { "turn", 100 }, { "watch", 400 } } do
+for _, moment in ipairs { { "plan", 0 }, { "visit", 100 }, { "watch", 400 } } do
   local step, after_ms = unpack(moment)
   test("the loss of a nested supervisor's node during the " .. step .. " is no failure", function()
     local node = test.start_node()

@@ -71,12 +71,12 @@ static void open_nested(struct world *w, const char *spec, bool is_undo)
     buf_fini(&source);
 }
 
-/* Compares the last list of turns in the form "n is_nested source; b may_wait; ". */
-static void expect_turns(struct world *w, const char *expected)
+/* Compares the last list of visits in the form "n is_nested source; b may_wait; ". */
+static void expect_visits(struct world *w, const char *expected)
 {
     struct buf text;
     struct read list;
-    const uint8_t *turn;
+    const uint8_t *visit;
     const char *id;
     size_t len, id_len;
     uint32_t count;
@@ -84,12 +84,12 @@ static void expect_turns(struct world *w, const char *expected)
     read_init(&list, w->value.data, w->value.len);
     assert_int_equal(read_array(&list, &count), OK);
 
-    while (count-- > 0 && read_skip(&list, &turn, &len) == OK) {
-        assert_true(read_find_string(turn, len, "id", &id, &id_len));
+    while (count-- > 0 && read_skip(&list, &visit, &len) == OK) {
+        assert_true(read_find_string(visit, len, "id", &id, &id_len));
         buf_printf(&text, "%.*s%s%s%s; ", (int)id_len, id,
-                   read_field_is_true(turn, len, "may_wait") ? " may_wait" : "",
-                   read_field_is_true(turn, len, "is_nested") ? " is_nested" : "",
-                   read_find(turn, len, "source", &(struct read){0}) ? " source" : "");
+                   read_field_is_true(visit, len, "may_wait") ? " may_wait" : "",
+                   read_field_is_true(visit, len, "is_nested") ? " is_nested" : "",
+                   read_find(visit, len, "source", &(struct read){0}) ? " source" : "");
     }
     buf_append_u8(&text, 0);
     assert_string_equal((const char *)text.data, expected);
@@ -430,13 +430,13 @@ static void a_nested_supervisor_is_left_to_the_director(void **state)
     (void)state;
     struct world *w = world_started(ONE(NESTED(A) "," B));
     OPEN(w, ONE(NESTED(NEW("a")) "," NEW("b") "," C));
-    expect_turns(w, "n may_wait is_nested source; b may_wait; c; ");
+    expect_visits(w, "n may_wait is_nested source; b may_wait; c; ");
     take_step(w, "turn", "n");
     world_expect_steps(w, "reply 1 ok, reply 1 ok n");
 
     take_step(w, "turn", "b");
     take_step(w, "check", NULL);
-    expect_turns(w, "n may_wait is_nested source; ");
+    expect_visits(w, "n may_wait is_nested source; ");
     take_step(w, "revert", NULL);
     take_step(w, "turn", "n");
     take_step(w, "turn", "b");
@@ -479,7 +479,7 @@ static void a_closed_supervisor_keeps_a_crash_for_the_director_and_does_not_coun
     world_delete(w);
 }
 
-static void no_turn_waits_for_the_stop_of_another(void **state)
+static void no_visit_waits_for_the_stop_of_another(void **state)
 {
     (void)state;
     struct world *w = world_started(ONE(A "," B));
@@ -689,7 +689,7 @@ int main(void)
         cmocka_unit_test(a_nested_supervisor_is_left_to_the_director),
         cmocka_unit_test(the_loss_of_a_nested_supervisor_is_no_failure),
         cmocka_unit_test(a_closed_supervisor_keeps_a_crash_for_the_director_and_does_not_count_it),
-        cmocka_unit_test(no_turn_waits_for_the_stop_of_another),
+        cmocka_unit_test(no_visit_waits_for_the_stop_of_another),
         cmocka_unit_test(the_exit_of_the_director_ends_the_update_at_every_step),
         cmocka_unit_test(the_next_update_restarts_the_children_that_an_exited_director_has_left),
         cmocka_unit_test(a_crash_counts_again_after_the_exit_of_the_director),

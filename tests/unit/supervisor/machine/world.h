@@ -59,15 +59,15 @@ struct world_start {
     bool cancelled;
 };
 
-/* A small director (update.h). It takes one turn at a time, and does not enter nested supervisors. The trace
+/* A small director (update.h). It makes one visit at a time, and does not enter nested supervisors. The trace
  * shows only its outcome, as a reply to requester 1. */
 struct world_director {
-    enum { DIRECTOR_GONE, DIRECTOR_OPEN, DIRECTOR_TURN, DIRECTOR_CHECK, DIRECTOR_CLOSE } last_step;
+    enum { DIRECTOR_GONE, DIRECTOR_OPEN, DIRECTOR_VISIT, DIRECTOR_CHECK, DIRECTOR_CLOSE } last_step;
     bool awaits_reply;
     bool reverts; /* after a failure; a reload leaves that to its undo */
     bool is_undo, is_command;
-    char turns[16][32];
-    uint32_t turn_count, turn_next;
+    char visits[16][32];
+    uint32_t visit_count, visit_next;
     char failure[320]; /* the first one, as in the trace */
 };
 
@@ -102,7 +102,7 @@ struct world {
     bool hold_probes;
     bool hold_starts;
     bool hold_stops;
-    bool hold_checks; /* directors wait after their last turn, as they do to watch for crashes */
+    bool hold_checks; /* directors wait after their last visit, as they do to watch for crashes */
     struct world_director directors[WORLD_DIRECTORS];
     uint64_t deadline; /* when the next restart is due */
     bool ready;
@@ -186,21 +186,21 @@ static inline void world_error_text(const struct sup_reply *r, char *out, size_t
     snprintf(out, size, "%s%s", err_name(r->code), cause);
 }
 
-static inline void world_read_turns(struct world_director *d, const struct sup_reply *r)
+static inline void world_read_visits(struct world_director *d, const struct sup_reply *r)
 {
     struct read list;
     read_init(&list, r->value, r->value_len);
-    assert_int_equal(read_array(&list, &d->turn_count), OK);
-    assert_in_range(d->turn_count, 0, sizeof d->turns / sizeof d->turns[0]);
-    d->turn_next = 0;
+    assert_int_equal(read_array(&list, &d->visit_count), OK);
+    assert_in_range(d->visit_count, 0, sizeof d->visits / sizeof d->visits[0]);
+    d->visit_next = 0;
 
-    for (uint32_t i = 0; i < d->turn_count; i++) {
-        const uint8_t *turn;
+    for (uint32_t i = 0; i < d->visit_count; i++) {
+        const uint8_t *visit;
         const char *id;
         size_t len, id_len;
-        assert_int_equal(read_skip(&list, &turn, &len), OK);
-        assert_true(read_find_string(turn, len, "id", &id, &id_len));
-        snprintf(d->turns[i], sizeof d->turns[i], "%.*s", (int)id_len, id);
+        assert_int_equal(read_skip(&list, &visit, &len), OK);
+        assert_true(read_find_string(visit, len, "id", &id, &id_len));
+        snprintf(d->visits[i], sizeof d->visits[i], "%.*s", (int)id_len, id);
     }
 }
 
@@ -213,7 +213,7 @@ static inline void world_reply_to_director(struct world *w, const struct sup_rep
         world_error_text(r, d->failure, sizeof d->failure);
 
     if (d->last_step == DIRECTOR_OPEN && r->code == OK) {
-        world_read_turns(d, r);
+        world_read_visits(d, r);
     } else if (d->last_step == DIRECTOR_OPEN || d->last_step == DIRECTOR_CLOSE) {
         d->last_step = DIRECTOR_CLOSE; /* a refused update needs no "close" */
         w->replies++;
@@ -446,7 +446,7 @@ static inline struct pid world_pid_of(uint32_t requester)
     return (struct pid){0, requester, 9};
 }
 
-/* Sends one step of an open update. `id` is NULL unless the step is a turn. */
+/* Sends one step of an open update. `id` is NULL unless the step is a visit. */
 static inline void world_send_step(struct world *w, uint32_t who, const char *step, const char *id)
 {
     char text[96];
@@ -475,8 +475,8 @@ static inline bool world_direct(struct world *w, uint32_t who)
     if (must_stop && d->reverts) {
         d->last_step = DIRECTOR_OPEN;
         d->is_undo = true;
-    } else if (!must_stop && d->turn_next < d->turn_count) {
-        d->last_step = DIRECTOR_TURN;
+    } else if (!must_stop && d->visit_next < d->visit_count) {
+        d->last_step = DIRECTOR_VISIT;
     } else if (must_stop || d->is_undo || d->is_command || d->last_step == DIRECTOR_CHECK) {
         d->last_step = DIRECTOR_CLOSE;
     } else if (w->hold_checks) {
@@ -486,12 +486,12 @@ static inline bool world_direct(struct world *w, uint32_t who)
     }
 
     static const char *const steps[] = {[DIRECTOR_OPEN] = "revert",
-                                        [DIRECTOR_TURN] = "turn",
+                                        [DIRECTOR_VISIT] = "turn",
                                         [DIRECTOR_CHECK] = "check",
                                         [DIRECTOR_CLOSE] = "close"};
     d->awaits_reply = true;
     world_send_step(w, who, steps[d->last_step],
-                    d->last_step == DIRECTOR_TURN ? d->turns[d->turn_next++] : NULL);
+                    d->last_step == DIRECTOR_VISIT ? d->visits[d->visit_next++] : NULL);
     return true;
 }
 

@@ -19,7 +19,7 @@ struct copy {
     struct pid pid;
     uint32_t supervisor_node;
     bool tentative; /* the copy is a named root that has not registered its name yet */
-    bool has_token; /* the copy is a root that a local supervisor started with a fencing token */
+    bool has_token; /* the copy is a root that a share started with a fencing token */
     uint32_t epoch_len;
     char epoch[];
 };
@@ -511,7 +511,7 @@ int placement_add(struct placement *p, const struct place_key *key, struct pid p
     pthread_mutex_lock(&p->lock);
     int err = add_copy(p, key, pid, supervisor_node);
 
-    /* Only a local supervisor starts a root in this way. Any other root is recorded by placement_note. */
+    /* Only a share starts a root in this way. Any other root is recorded by placement_note. */
     if (!err && is_root(key))
         copy_of(p, pid)->has_token = true;
     pthread_mutex_unlock(&p->lock);

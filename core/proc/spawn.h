@@ -96,7 +96,7 @@ struct spawn {
     uint64_t shutdown_ms; /* time a child has to exit once its supervisor is gone; 0: unknown */
     uint64_t max_work_ms; /* after this time, the child's work is stalled (work.h); 0: default */
     bool is_job;          /* the child, or a supervisor's subtree, is work of its parent (work.h) */
-    /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a local supervisor, which runs a
+    /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a share, which runs a
      * shared supervisor's units on this node and reports to this process. */
     struct pid coordinator;
     /* On this host only: the path of the child whose start function spawns the process, or absent. */

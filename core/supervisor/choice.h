@@ -5,8 +5,8 @@
  *
  * The request is a table with the fields `id` (the child id), `with` (the child spec; optional), `nodes` (a
  * list of node ids) and `origin` (a node id; optional). Every listed node is eligible, even a draining one.
- * "local_first" chooses `origin` if that node is listed, and otherwise behaves like "hash". The local
- * supervisor of a tree runs the tree's selector for `id`, or the first child's if the tree has none.
+ * "local_first" chooses `origin` if that node is listed, and otherwise behaves like "hash". The share
+ * of a tree runs the tree's selector for `id`, or the first child's if the tree has none.
  * `failed` lists node ids as in selector_query, and `by_hash = true` replaces the selector with "hash". */
 #ifndef SUP_CHOICE_H
 #define SUP_CHOICE_H

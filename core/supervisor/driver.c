@@ -97,7 +97,7 @@ static bool apply_spawn(struct thread *t, struct supervisor *s, const struct spa
         fail_name_taken(t, s, spawn->local_name, owner);
         return false;
     }
-    if (!err && !sup_is_local_supervisor(s->sup))
+    if (!err && !sup_is_share(s->sup))
         err = ports->placed(ports->ctx, (const char *)s->path.data, s->path.len, (const char *)s->epoch.data,
                             s->epoch.len, p->pid);
     if (err)
@@ -110,7 +110,7 @@ static void begin(struct thread *t, struct supervisor *s, const struct spawn *sp
     const char *name = s->sup->spec->name;
     if (!apply_spawn(t, s, spawn))
         return;
-    if (!name || sup_is_local_supervisor(s->sup)) {
+    if (!name || sup_is_share(s->sup)) {
         start_machine(t, s);
         return;
     }
@@ -434,13 +434,13 @@ bool driver_gave_up(struct driver *d)
     return atomic_load_explicit(&d->gave_up, memory_order_acquire) && driver_list(d, true, NULL, 0) == 0;
 }
 
-bool driver_is_local_supervisor(struct rt *rt, struct pid pid)
+bool driver_is_share(struct rt *rt, struct pid pid)
 {
     pthread_mutex_lock(&rt->system_processes_lock);
     const struct supervisor *s = find(rt, pid);
-    bool is_local_supervisor = s && !pid_is_none(s->coordinator);
+    bool is_share = s && !pid_is_none(s->coordinator);
     pthread_mutex_unlock(&rt->system_processes_lock);
-    return is_local_supervisor;
+    return is_share;
 }
 
 /* True if `above` is a prefix of `path`. A path includes ancestors on other nodes, up to the nearest adopted

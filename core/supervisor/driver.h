@@ -27,8 +27,8 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
  * If `roots` is true, lists only supervisors that have no parent supervisor. A ROLE_TREE_UNIT supervisor
  * (supervisor/machine/spec.h) is listed only if `roots` is true. Any thread. */
 size_t driver_list(struct driver *d, bool roots, struct pid *out, size_t cap);
-/* True if `pid` is a running local supervisor on this host (see supervisor/machine/units.h). Any thread. */
-bool driver_is_local_supervisor(struct rt *rt, struct pid pid);
+/* True if `pid` is a running share on this host (see supervisor/machine/units.h). Any thread. */
+bool driver_is_share(struct rt *rt, struct pid pid);
 /* True if no root supervisor remains and the last root to exit gave up. That root's children will not be
  * restarted. Any thread. */
 bool driver_gave_up(struct driver *d);

@@ -262,7 +262,7 @@ static void put_stats(struct build *b, const struct supervisor *s)
     size_t map = build_open_map(b);
     if (per_child)
         build_kbool(b, "per_child", true);
-    if (sup_is_local_supervisor(sup))
+    if (sup_is_share(sup))
         build_kbool(b, "is_local_supervisor", true);
     if (selects) {
         read_init(&selector, spec->source + spec->selector_at, spec->source_len - spec->selector_at);
@@ -330,7 +330,7 @@ static void put_named_members(struct build *b, const struct supervisor *s, struc
  * list does not concern gets an empty string. */
 static void put_losses(struct build *b, const struct sup *sup)
 {
-    bool has_losses = sup->phase == PHASE_READY && !sup_is_local_supervisor(sup);
+    bool has_losses = sup->phase == PHASE_READY && !sup_is_share(sup);
     build_key(b, "forgotten");
     build_array(b, sup->child_count);
     for (const struct sup_child *c = children_first(sup); c != NULL; c = children_next(sup, c)) {
@@ -574,7 +574,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
 {
     struct build b = BUILD_EMPTY;
     enum event_use use = use_of(event);
-    /* A shared tree emits its own events, but only its local supervisor knows that it has moved. */
+    /* A shared tree emits its own events, but only its share knows that it has moved. */
     bool is_duplicate = s->sup->spec->role == ROLE_TREE_UNIT && event->type != EVENT_CHILD_MIGRATED;
     if (pid_is_none(t->rt->events) || is_duplicate ||
         (use == EVENT_PUBLISH && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
@@ -629,7 +629,7 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     bool again = !spec->function_at && spec->source_len <= ENDED_SPEC_BYTES;
     struct build b = BUILD_EMPTY;
 
-    bool is_root = !supervisor_is_nested(s) && !sup_is_local_supervisor(s->sup);
+    bool is_root = !supervisor_is_nested(s) && !sup_is_share(s->sup);
     /* A failed start is not reported here, because its caller receives the error. */
     if (pid_is_none(t->rt->events) || !is_root || e->start_failed)
         return;
@@ -801,7 +801,7 @@ static const char *path_for_log(const struct supervisor *s, const char *child_id
     struct buf path;
     if (!child_id)
         return "";
-    bool is_tree = s->sup->spec->role == ROLE_TREE_UNIT; /* a tree has the path of its local supervisor */
+    bool is_tree = s->sup->spec->role == ROLE_TREE_UNIT; /* a tree has the path of its share */
     buf_init(&path);
     int err = starts_append_path(&path, &s->path, is_tree ? NULL : child_id);
     if (!err)

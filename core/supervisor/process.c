@@ -301,7 +301,7 @@ static void qualify_stop(struct thread *t, struct supervisor *s, struct pid chil
         return;
 
     /* Only the coordinator knows why a unit stops, unless the whole supervisor is being removed. */
-    if (sup_is_local_supervisor(sup)) {
+    if (sup_is_share(sup)) {
         if (s->is_final) {
             send_mode(t, s, child, "last");
             send_mode(t, s, child, "final");
@@ -477,7 +477,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
             sup_monitored_exited(s->sup, supervisor_now(s), a->as.monitored);
         break;
     case SUP_STOP:
-        if (!sup_is_local_supervisor(s->sup))
+        if (!sup_is_share(s->sup))
             release_callers(t, s, a->as.stop.pid);
         qualify_stop(t, s, a->as.stop.pid);
         stop(t, s, &a->as.stop);
@@ -687,7 +687,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         choice_request(t, s, m);
         return;
     }
-    if (!sup_is_local_supervisor(s->sup) && waits_for_caller(s, m) && !breaks_off_start(s, m)) {
+    if (!sup_is_share(s->sup) && waits_for_caller(s, m) && !breaks_off_start(s, m)) {
         refuse_to_wait(t, s, m->from, m->ref);
         return;
     }

@@ -33,9 +33,8 @@ struct supervisor {
     struct system_process *process;
     struct sup *sup;
     enum supervisor_phase phase;
-    struct pid starter; /* the process that sent this supervisor's SPAWN */
-    struct pid
-        coordinator; /* the coordinator of a local supervisor (supervisor/machine/units.h), or PID_NONE */
+    struct pid starter;     /* the process that sent this supervisor's SPAWN */
+    struct pid coordinator; /* the coordinator of a share (supervisor/machine/units.h), or PID_NONE */
     /* True if the supervisor is a failover unit (supervisor/machine/units.h), or a descendant of one. The children of such a
      * supervisor are paused while their node's lease is invalid (proc/lease.h). */
     bool guarded;

@@ -463,7 +463,7 @@ function M.children(sup, opts)
   if shared then
     local children = shared.children(
       found,
-      function(local_supervisor) return M.children(local_supervisor, { status = opts.status }) end,
+      function(share) return M.children(share, { status = opts.status }) end,
       opts.status
     )
     for i = after + 1, math.min(#children, after + left) do

@@ -1,4 +1,4 @@
---- The local supervisors that run the units of supervisor.start_shared. Each test acts as the coordinator.
+--- The shares that run the units of supervisor.start_shared. Each test acts as the coordinator.
 local core = require "dozor.core"
 local dozor = require "dozor"
 local request = require "dozor.runtime.request"
@@ -17,7 +17,7 @@ local function call(dest, code, value)
 end
 
 local function new_part(spec, mode)
-  core.spawn_local_supervisor(specs.prepare(spec), dozor.self(), mode or "units")
+  core.spawn_share(specs.prepare(spec), dozor.self(), mode or "units")
   return core.result()
 end
 

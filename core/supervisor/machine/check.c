@@ -23,7 +23,7 @@ static const char *check_indexes(const struct sup *s, const struct sup_child *c)
     INVARIANT((c->phase == IS_RUNNING) == (c->status == CHILD_RUNNING));
     INVARIANT(c->phase != IS_STOPPING || c->status == CHILD_STOPPING);
     INVARIANT(c->queued == NULL || (c->phase == IS_ENDED && c->queued->child == c));
-    INVARIANT((c->unit != NULL) == sup_is_local_supervisor(s));
+    INVARIANT((c->unit != NULL) == sup_is_share(s));
     return NULL;
 }
 
@@ -56,7 +56,7 @@ static const char *check_totals(const struct sup *s, const struct tally *t)
     void *value;
     while (map_next(&s->nodes, &it, &key, &value)) {
         const struct sup_node *n = value;
-        INVARIANT(sup_is_local_supervisor(s) || n->starting <= SUP_STARTS_PER_NODE);
+        INVARIANT(sup_is_share(s) || n->starting <= SUP_STARTS_PER_NODE);
         on_nodes += n->count;
         starts += n->starting;
     }
@@ -93,7 +93,7 @@ const char *sup_check(struct sup *s)
     INVARIANT(s->by_id.count == s->child_count && s->by_pid.count == s->active);
     INVARIANT(list_empty(&s->selecting) && list_empty(&s->removed));
     INVARIANT(!is_free || list_empty(&s->queue));
-    INVARIANT(is_free || s->phase != PHASE_READY || !sup_is_local_supervisor(s));
+    INVARIANT(is_free || s->phase != PHASE_READY || !sup_is_share(s));
     INVARIANT((s->op.target.token != 0) == heap_holds(&s->target_timer));
     INVARIANT(s->op.kind == OP_UPDATE || s->update.is_suspended || list_empty(&s->update.wave));
     INVARIANT(!is_free || !s->update.is_suspended || !list_empty(&s->update.wave) ||

@@ -62,13 +62,13 @@ const char *child_status_name(enum sup_status status)
 
 struct sup_child *children_add(struct sup *s, const char *id, const struct child_spec *spec)
 {
-    struct sup_child *c = zalloc_must(1, sizeof *c + (sup_is_local_supervisor(s) ? sizeof *c->unit : 0));
+    struct sup_child *c = zalloc_must(1, sizeof *c + (sup_is_share(s) ? sizeof *c->unit : 0));
     if (smap_put(&s->by_id, id, strlen(id), c) != OK) {
         mem_free(c);
         return NULL;
     }
     c->id = strndup_must(id, strlen(id));
-    if (sup_is_local_supervisor(s)) {
+    if (sup_is_share(s)) {
         c->unit = (struct child_unit *)(c + 1);
         list_init(&c->unit->waiting);
     }

@@ -13,7 +13,7 @@
 struct sup_child *children_add(struct sup *s, const char *id, const struct child_spec *spec);
 /* Removes the record. The child must have no process and no start in progress. */
 void children_remove(struct sup *s, struct sup_child *c);
-/* Moves the requests that were waiting for this child back to the supervisor's queue. Only local supervisors
+/* Moves the requests that were waiting for this child back to the supervisor's queue. Only shares
  * have such requests (see units.h). */
 void children_requeue(struct sup *s, struct sup_child *c);
 /* Resets the child's own restart limit. */

@@ -106,20 +106,20 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
 {
     switch (e->type) {
     case ENTRY_START_CHILD:
-        if (sup_is_local_supervisor(s))
+        if (sup_is_share(s))
             units_handle_start(s, e);
         else
             requests_handle_start(s, e);
         break;
     case ENTRY_TERMINATE_CHILD:
     case ENTRY_STOP_CHILD:
-        if (sup_is_local_supervisor(s))
+        if (sup_is_share(s))
             units_handle_terminate(s, e);
         else
             requests_handle_terminate(s, e);
         break;
     case ENTRY_RESTART_CHILD:
-        if (sup_is_local_supervisor(s))
+        if (sup_is_share(s))
             units_handle_restart(s, e);
         else
             requests_handle_restart(s, e);
@@ -177,7 +177,7 @@ static void run_queue(struct sup *s)
             return;
 
         struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
-        if (sup_is_local_supervisor(s) && units_defer(s, e))
+        if (sup_is_share(s) && units_defer(s, e))
             continue; /* the busy child owns the entry now */
         if (s->update.is_suspended && update_defers(s, e)) {
             list_push_back(&s->update.deferred, &e->node);
@@ -214,8 +214,8 @@ static void finish_boot(struct sup *s)
  * added, and wait as they do in a group restart. */
 static void boot_next(struct sup *s, bool is_blocked)
 {
-    /* A local supervisor starts children only on request. */
-    size_t count = sup_is_local_supervisor(s) ? 0 : s->spec->child_count;
+    /* A share starts children only on request. */
+    size_t count = sup_is_share(s) ? 0 : s->spec->child_count;
 
     while (s->op.boot_index < count) {
         const struct child_spec *spec = &s->spec->children[s->op.boot_index++];
@@ -284,7 +284,7 @@ static void dispatch_outcome(struct sup *s, struct sup_child *c, enum sup_outcom
         return;
     }
 
-    /* A local supervisor tracks its requests for each child, and not in `op`. */
+    /* A share tracks its requests for each child, and not in `op`. */
     if (c->unit != NULL) {
         units_outcome(s, c, outcome, failure);
         return;
@@ -393,7 +393,7 @@ static void on_stopped(struct sup *s, struct sup_child *c)
     /* The child's own reasons come first, because they can apply during an unrelated operation. */
     if (c->eviction == EVICTION_STOPPING)
         stopped_by_eviction(s, c);
-    else if (c->stop_reason != STOP_OWN) /* terminate_child, stop_child, or a local supervisor gave up */
+    else if (c->stop_reason != STOP_OWN) /* terminate_child, stop_child, or a share gave up */
         dispatch_outcome(s, c, OUTCOME_ABORTED, NULL);
     else if (c->late != NULL)
         on_start_result(s, place_late_gone(s, c));
@@ -500,8 +500,8 @@ static struct sup_entry *enqueue_child_request(struct sup *s, enum sup_entry_typ
  * very start that it is meant to end. */
 static bool can_bypass_queue(const struct sup *s, const struct sup_child *c)
 {
-    /* No start blocks the queue of a local supervisor, so units.c aborts the start. */
-    if (c == NULL || sup_is_local_supervisor(s))
+    /* No start blocks the queue of a share, so units.c aborts the start. */
+    if (c == NULL || sup_is_share(s))
         return false;
 
     /* A start is still in progress while its late process is being stopped. */

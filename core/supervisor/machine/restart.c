@@ -182,7 +182,7 @@ bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *ca
     return false;
 }
 
-/* True if the child is a unit that its local supervisor must not restart after this exit. The coordinator
+/* True if the child is a unit that its share must not restart after this exit. The coordinator
  * decides what happens next. */
 static bool returns_to_coordinator(const struct sup_child *c, unsigned how)
 {
@@ -377,7 +377,7 @@ static bool launch_next(struct sup *s)
     if (!is_pending)
         children_set_status(s, c, CHILD_RESTARTING);
 
-    if (c->unit == NULL) /* a local supervisor does not wait for the results */
+    if (c->unit == NULL) /* a share does not wait for the results */
         s->op.outstanding_starts++;
     if (restart_blocks_group(s, c))
         s->op.resume = true;
@@ -398,8 +398,8 @@ void restart_begin(struct sup *s, bool serial)
     while (!serial && !list_empty(&s->op.todo))
         launch_next(s);
 
-    /* No operation may block the queue of a local supervisor (see units.h). */
-    if (sup_is_local_supervisor(s))
+    /* No operation may block the queue of a share (see units.h). */
+    if (sup_is_share(s))
         sup_op_end(s);
 }
 
@@ -424,7 +424,7 @@ void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
     }
     apply_outcome(s, c, outcome, failure);
 
-    /* The supervisor may have begun to stop. A local supervisor has ended the operation in restart_begin. */
+    /* The supervisor may have begun to stop. A share has ended the operation in restart_begin. */
     if (s->op.kind != OP_RESTART)
         return;
     if (s->op.serial && launch_next(s))

@@ -13,7 +13,7 @@
 
 static bool stops_all_at_once(const struct sup *s)
 {
-    return s->spec->strategy == SIMPLE_ONE_FOR_ONE || sup_is_local_supervisor(s);
+    return s->spec->strategy == SIMPLE_ONE_FOR_ONE || sup_is_share(s);
 }
 
 /* --- stopping the children --- */
@@ -198,7 +198,7 @@ static void set_start_error(struct sup *s, const uint8_t *reason, size_t len)
     s->start_error_code = report_start_error(s, starting_child(s), &failure, &s->start_error);
 }
 
-/* Fails the requests in progress of a local supervisor, in which each child may have one. */
+/* Fails the requests in progress of a share, in which each child may have one. */
 static void fail_unit_requests(struct sup *s)
 {
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
@@ -238,7 +238,7 @@ static void fail_work_in_progress(struct sup *s, const uint8_t *reason, size_t l
     prepare_abandon(s);
     if (s->op.kind == OP_UPDATE || s->update.is_suspended)
         abort_update(s);
-    if (sup_is_local_supervisor(s))
+    if (sup_is_share(s))
         fail_unit_requests(s);
 }
 
@@ -323,13 +323,13 @@ void shutdown_boot_failed(struct sup *s, struct sup_child *c, const struct sup_f
 /* Stops the children after too many restarts. */
 static void give_up(struct sup *s, const struct sup_blob *reason)
 {
-    if (!sup_is_local_supervisor(s)) {
+    if (!sup_is_share(s)) {
         s->end_cause = END_GAVE_UP;
         shutdown_begin(s, reason->data, reason->len);
         return;
     }
 
-    /* A local supervisor does not exit. It stops its children before it handles any other queue entry. */
+    /* A share does not exit. It stops its children before it handles any other queue entry. */
     struct sup_entry *e = sup_enqueue(s, ENTRY_GIVE_UP);
     sup_reason_set(&e->term, reason->data, reason->len);
     list_remove(&e->node);

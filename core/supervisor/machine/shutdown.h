@@ -3,7 +3,7 @@
  * Owns:    the SHUTDOWN operation, the exit reason, and the stop requests that await a reply.
  *
  *  1. shutdown_begin fails the requests that are queued or in progress, and aborts all starts.
- *  2. shutdown_step stops the children in reverse order. simple_one_for_one and a local supervisor stop all
+ *  2. shutdown_step stops the children in reverse order. simple_one_for_one and a share stop all
  *     of them at once.
  *  3. shutdown_child_gone continues after each exit, and after the result of each aborted start.
  *  4. When no child is left, `finish` emits the EXIT and replies to the stop requests.

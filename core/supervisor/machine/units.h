@@ -1,10 +1,11 @@
-/* units.h - handles the requests sent to a *local supervisor*, which runs the units of a cluster-wide
- * (shared) supervisor on one node.
+/* units.h - handles the requests sent to a *share*, which runs the units of a cluster-wide
+ * (shared) supervisor on one node. The keys `is_local_supervisor` and `local_supervisors`, which appear in
+ * replies and in JSON, refer to shares.
  * Owns:    the request in progress for each child, and the requests that are queued behind it.
  *
  * A *unit* is a child, or a supervision tree, that fails over as a whole. The *coordinator*
  * (lua/dozor/coordinator) is the process that holds the node's lease. The coordinator claims a unit in the
- * store, then asks the local supervisor to start the unit. A local supervisor differs from other supervisors:
+ * store, then asks the share to start the unit. A share differs from other supervisors:
  *  - It starts children only on request, and only on its own node.
  *  - No operation blocks the request queue. A request waits only for earlier requests for the same child.
  *  - It removes a child that has ended from its list. It never uses the store, and reports restarts and

@@ -22,7 +22,7 @@
  * While the update waits for handovers or requests, it is *suspended* for the supervisor's other work, unless it has
  * stopped a part of a group. Later updates go on waiting.
  *
- * A local supervisor (units.h) only takes the spec and reports the changes. Its coordinator acts on them. */
+ * A share (units.h) only takes the spec and reports the changes. Its coordinator acts on them. */
 #ifndef SUPERVISOR_MACHINE_UPDATE_H
 #define SUPERVISOR_MACHINE_UPDATE_H
 

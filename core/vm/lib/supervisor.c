@@ -36,8 +36,8 @@ static int spawn_supervisor(lua_State *L)
     return spawn_with_spec(L, PID_NONE, lua_toboolean(L, 2) ? SPAWN_DYNAMIC : 0);
 }
 
-/* spawn_local_supervisor(spec, coordinator, "units" | "tree"), then result() -> pid; see supervisor/machine/units.h */
-static int spawn_local_supervisor(lua_State *L)
+/* spawn_share(spec, coordinator, "units" | "tree"), then result() -> pid; see supervisor/machine/units.h */
+static int spawn_share(lua_State *L)
 {
     static const char *const modes[] = {"units", "tree", NULL};
     struct pid coordinator;
@@ -95,7 +95,7 @@ static int register_selector(lua_State *L)
 
 const luaL_Reg lib_supervisor[] = {
     {"spawn_supervisor", spawn_supervisor},
-    {"spawn_local_supervisor", spawn_local_supervisor},
+    {"spawn_share", spawn_share},
     {"rendezvous", rendezvous},
     {"behavior_reference", function_for_table},
     {"register_selector", register_selector},

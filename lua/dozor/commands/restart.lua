@@ -193,7 +193,7 @@ local function pid_after(sup, id, visit)
   error({ message = "it is waiting for a sibling to start" }, 0)
 end
 
---- Restarts a unit, which has no dependent siblings. A kill goes straight to the local supervisor, like a
+--- Restarts a unit, which has no dependent siblings. A kill goes straight to the share, like a
 --- crash, because the coordinator may be waiting for that very process, or for the store.
 local function restart_unit(client, target, purpose, node)
   local unit, id = target.unit, target.child.id

@@ -29,7 +29,7 @@
 ---   grant             the claimed record and its token, as they are given to an activation.
 ---   fence             to stop all activations of this node, because it has lost its lease.
 ---   registration      a node's entry for a shared supervisor that it has started (registrations.lua).
----   local supervisor  the process that starts and restarts the units of one registration, on its node only.
+---   share             the process that starts and restarts the units of one registration, on its node only.
 ---   selector          the `node_selector` in a unit's spec, which chooses a node for the unit.
 ---   router            a worker's process that queues the messages for an address until it has a *route*,
 ---                     which is the pid of the unit's process (routing/router.lua).
@@ -42,7 +42,7 @@
 ---      from scan.lua, which searches the store for units that should run, such as those of a lost node.
 ---   2. `directory.locate` looks the record up. If a node owns it, that node replies with the unit's pid.
 ---   3. If the record is free, the selector chooses a node. A peer is asked with `waiting.start`.
----   4. On that node, `units.start` claims the record, and asks the local supervisor for a process.
+---   4. On that node, `units.start` claims the record, and asks the share for a process.
 ---   5. The process gets the record with its start or from `waiting.grant_unit`. The request gets its pid.
 ---
 --- How a unit is moved:

@@ -107,14 +107,14 @@ end
 --- Returns the nodes on which the unit's `init` has failed, or nil.
 local function failed_nodes(request) return failures.nodes_of(units.key(request.name, request.id)) end
 
---- Has the local supervisor run a selector. Returns true and the node, or false and the error.
+--- Has the share run a selector. Returns true and the node, or false and the error.
 local function call_selector(request, query)
   local supervisor = me.registrations[request.name].supervisor
   query.failed = failed_nodes(request)
   return pcall(core_request.call, supervisor, core_request.SELECT_NODE, query)
 end
 
---- Chooses a node by hash. The local supervisor is needed only to avoid the nodes on which `init` has failed.
+--- Chooses a node by hash. The share is needed only to avoid the nodes on which `init` has failed.
 local function select_by_hash(nodes, request)
   local id = request.id or request.name
   if me.registrations[request.name] and failed_nodes(request) then

@@ -30,10 +30,10 @@ local M = {}
 ---@alias dozor.coordinator.State
 ---| "claiming" the store is deciding whether this node gets the record
 ---| "claimed" this node owns the record, and has not asked for a process yet
----| "starting" the local supervisor is running the child's `init`
+---| "starting" the share is running the child's `init`
 ---| "running"
----| "restarting" the process has crashed, and the local supervisor will start another one
----| "stopping" the local supervisor has been asked to stop the process
+---| "restarting" the process has crashed, and the share will start another one
+---| "stopping" the share has been asked to stop the process
 ---| "stopped" the process has exited for good, and this node still owns the record
 ---| "releasing" the store is clearing the record's lease
 ---| "fenced" the lease is lost; the process takes no more messages, and is being terminated
@@ -41,12 +41,12 @@ local M = {}
 
 ---@alias dozor.coordinator.Event
 ---| "claim" the store has granted the claim; the value is the token
----| "submit" the local supervisor is about to be asked for a process
+---| "submit" the share is about to be asked for a process
 ---| "grant" the process that asked for the record already exists; the value is its pid
 ---| "start" the start has succeeded; the value is the pid
----| "restart" the local supervisor has started a new process; the value is its pid
+---| "restart" the share has started a new process; the value is its pid
 ---| "crash" the value is { reason =, retry_at = }
----| "stop" the local supervisor is about to be asked to stop the process
+---| "stop" the share is about to be asked to stop the process
 ---| "exit" the start has failed, or the process has exited and will not be restarted; the value is the reason
 ---| "release" the release is about to be sent to the store
 ---| "released"
@@ -122,7 +122,7 @@ function M.new(key, kind, lease, operation)
   return claim
 end
 
---- Whether the child has a process, or its local supervisor is starting one.
+--- Whether the child has a process, or its share is starting one.
 ---@param claim dozor.coordinator.Claim
 ---@return boolean
 function M.has_process(claim) return TRANSITIONS[claim.state].exit ~= nil end

@@ -37,7 +37,7 @@ local VERIFY_MS = 1000
 ---@field rebalance? boolean
 ---@field selects_root boolean the selector of a tree also chooses the node of its root
 ---@field needs_match boolean none of a tree's children can start unless a node matches the root's `where`
----@field is_stopping? boolean the node is stopping its local supervisor
+---@field is_stopping? boolean the node is stopping its share
 ---@field last_stop? integer the token of the last stop before this start; nil until it is read (stops.lua)
 ---@field checked_lease? integer|false the lease under which the node has last looked for a later stop
 ---@field has_shared_store boolean false for a host that started the supervisor before it joined a cluster

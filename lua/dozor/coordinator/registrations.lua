@@ -72,7 +72,7 @@ function M.forget(stop)
   peers.kinds[stop.name] = nil
 end
 
---- Stops a local supervisor that was started before the stop, and waits until its records are released. The
+--- Stops a share that was started before the stop, and waits until its records are released. The
 --- records keep their desired states.
 ---@param stop dozor.coordinator.Stop
 ---@return true
@@ -189,13 +189,13 @@ function M.is_registered(name)
   return me.registrations[name] ~= nil
 end
 
---- Monitors a local supervisor. Must run in the coordinator's own process.
+--- Monitors a share. Must run in the coordinator's own process.
 function M.watch(name)
   local registration = me.registrations[name]
   if registration then by_monitor[process.monitor(registration.supervisor)] = registration end
 end
 
---- Handles a `down` message, if it is about a local supervisor.
+--- Handles a `down` message, if it is about a share.
 function M.on_down(ref)
   local registration = by_monitor[ref]
   if not registration then return end
@@ -444,7 +444,7 @@ function M.is_starting_shared() return starting > 0 or core.now() - started_at <
 ---@return number?
 function M.starting_ms() return M.is_starting_shared() and core.now() - began_at or nil end
 
---- Returns the kind of a shared supervisor and its local supervisors on the connected nodes, or nil if no
+--- Returns the kind of a shared supervisor and its shares on the connected nodes, or nil if no
 --- connected node has started it.
 ---@param name string
 ---@return dozor.routing.Shared?

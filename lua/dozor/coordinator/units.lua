@@ -6,10 +6,10 @@
 ---   1. `start` checks that this node can take the unit (`refusal`), and adds it with the operation "start".
 ---      Later requests for the unit find it, and wait for the same outcome (`await_outcome`).
 ---   2. `claim_and_start` claims the record in the store. From then on, no other node can start the unit.
----   3. `submit` asks the local supervisor for a process.
+---   3. `submit` asks the share for a process.
 ---   4. A behaviour's process gets its *grant*: the claimed record, with the token that a save needs. It
 ---      comes with the start (`attach_grant`), or the process asks for it (`grant`).
----   5. The local supervisor restarts the process after a crash, and reports that (`on_report`). The record
+---   5. The share restarts the process after a crash, and reports that (`on_report`). The record
 ---      stays with this node.
 ---   6. When the process has exited for good, `clean_up` releases the record. A move or a `change` calls
 ---      `stop` and releases the record itself. After the loss of the lease, `fence` releases nothing.
@@ -122,7 +122,7 @@ local function call_supervisor(unit, code, value)
   return core_request.call(unit.registration.supervisor, code, value)
 end
 
---- Returns the id under which the local supervisor knows the unit.
+--- Returns the id under which the share knows the unit.
 local function child_id(unit) return unit.id or unit.registration.name end
 
 -- --------------------------------------------------------------------------------------------- the record --
@@ -176,7 +176,7 @@ end
 --- could mark it when its own node is lost.
 local function is_listed_temporary(unit) return unit.mode == "temporary" and is_listed(unit) end
 
---- Asks the local supervisor to stop the process. `on_report` learns of the exit.
+--- Asks the share to stop the process. `on_report` learns of the exit.
 local function terminate(unit, reason)
   pcall(call_supervisor, unit, core_request.TERMINATE_CHILD, { id = child_id(unit), reason = reason })
 end
@@ -278,14 +278,14 @@ local function has_finished(unit)
   if INTERRUPTIONS[code] then return false end
   if unit.desired_state == "always" and not NORMAL_EXITS[code] then return false end
 
-  -- A local supervisor that is stopping ends its children with a normal reason, although they have not
+  -- A share that is stopping ends its children with a normal reason, although they have not
   -- finished.
   local has_replied, is_running = pcall(call_supervisor, unit, core_request.IS_SUPERVISOR)
   if not (has_replied and is_running) then return false end
   return M.is_registered(unit) and not unit.registration.is_stopping
 end
 
---- Whether the unit is a supervisor that has given up. When the local supervisor gives up, its units get the
+--- Whether the unit is a supervisor that has given up. When the share gives up, its units get the
 --- same code, but with its id.
 local function has_given_up(unit)
   local reason = type(unit.reason) == "table" and unit.reason or {}
@@ -349,7 +349,7 @@ function M.end_operation(unit)
   claims.notify(unit)
 end
 
---- Handles a local supervisor's report about one of its children. Does not wait.
+--- Handles a share's report about one of its children. Does not wait.
 ---@param report table see core/supervisor/info.h
 function M.on_report(report)
   local unit = get(M.key(report.name, report.id)) or get(M.key(report.name, false)) -- a child, or a tree
@@ -365,7 +365,7 @@ function M.on_report(report)
   end
 end
 
---- Handles the exit of a local supervisor, whose children have exited with it. Does not wait.
+--- Handles the exit of a share, whose children have exited with it. Does not wait.
 ---@param registration dozor.coordinator.Registration
 function M.on_supervisor_down(registration)
   for _, unit in ipairs(M.list(registration.name)) do
@@ -522,7 +522,7 @@ local function outcome_of_taken_name(unit, err)
   error(err, 0)
 end
 
---- Returns the outcome of a start that the local supervisor has refused or failed, or raises its error.
+--- Returns the outcome of a start that the share has refused or failed, or raises its error.
 local function outcome_of_error(unit, request, err)
   local cause = declining_cause(err)
   if cause then return { kind = "declined", cause = cause, load_error = cause.is_load_error and err } end
@@ -556,7 +556,7 @@ local function start_argument(unit, request, with)
   return start
 end
 
---- Asks the local supervisor for a process, and waits until its `init` has returned.
+--- Asks the share for a process, and waits until its `init` has returned.
 ---@param with? any[]|dozor.ChildSpec the arguments or the spec of a dynamic child
 ---@return dozor.coordinator.Outcome? failure nil if the start has succeeded
 ---@return dozor.Pid? pid
@@ -718,7 +718,7 @@ local function run_start(unit, request, started)
 end
 
 --- The operation `set_desired_state`, which makes a child always on, and saves the arguments or the spec for
---- its next start. Raises if the local supervisor finds them invalid. Returns false if the child or its
+--- its next start. Raises if the share finds them invalid. Returns false if the child or its
 --- record is gone.
 local function make_always_on(unit, request)
   if not M.begin_operation(unit, "set_desired_state") then return false end
@@ -984,7 +984,7 @@ end
 
 --- Counts the always-on units that this node has claimed and not started yet.
 ---@return table<string, integer> starting all of them, by supervisor name
----@return table<string, integer> queued those that the local supervisor does not know of yet
+---@return table<string, integer> queued those that the share does not know of yet
 function M.count_starting()
   local starting, queued = {}, {}
   for _, claim in claims.each() do

@@ -1,6 +1,6 @@
 --- updates.lua - the coordinator's part of an update of this node's share (routing/shared_update.lua).
 ---
---- The local supervisor has compared the specs, and has taken the new one. `take` gives it to the
+--- The share has compared the specs, and has taken the new one. `take` gives it to the
 --- registration too, and notes what is due. The steps then stop, restart, move and start the units. What is
 --- due outlives the process that updates, so the next update finishes one that was cut short.
 
@@ -225,7 +225,7 @@ local function release_removed(share)
   end, AT_ONCE)
 end
 
---- Takes the reply of the local supervisor. Does not wait. `owner` is the process that may undo the update.
+--- Takes the reply of the share. Does not wait. `owner` is the process that may undo the update.
 --- Returns the running units that are supervisors and need an update of their own.
 ---@param args { name: string, owner: dozor.Pid, fields: table?, is_undo: boolean?, changes: table[] }
 ---@return dozor.planned.Visit[]
@@ -246,7 +246,7 @@ function M.take(args)
     tasks.start(release_removed, share) -- the undo of any node may start them
   end
 
-  -- With a spec, the local supervisor lists every process that differs from it. The second round of an undo
+  -- With a spec, the share lists every process that differs from it. The second round of an undo
   -- has no spec, and only adds the outdated ones.
   if args.fields or args.is_undo ~= share.is_undoing then share.stale = {} end
   share.is_undoing = args.is_undo

@@ -236,7 +236,7 @@ function queries.now(params, session)
   return util.merge(M.now(params.period, params.selected), { is_read_only = session.is_read_only })
 end
 
---- Returns one page of children. `of` is a supervisor's pid, or the pids of several local supervisors.
+--- Returns one page of children. `of` is a supervisor's pid, or the pids of several shares.
 local function page_of(of, after, limit, state)
   if not of:find "> <" then
     return supervisor.children(of, { after = after, limit = limit, status = state })

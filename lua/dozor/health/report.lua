@@ -30,7 +30,7 @@ local STOPS_CHILDREN =
 
 -- ------------------------------------------------------------------------------------------------- totals --
 
---- Adds the children that no local supervisor lists to the totals.
+--- Adds the children that no share lists to the totals.
 local function add_resting(sum, all_shared)
   sum.sleeping = 0
   sum.missing = 0

@@ -19,7 +19,7 @@ local M = {}
 
 ---@class dozor.inspect.Target
 ---@field path string the target's path, or its name if it has no supervisor
----@field sup? dozor.Pid the target's supervisor; for a unit, a local supervisor that must only be read
+---@field sup? dozor.Pid the target's supervisor; for a unit, a share that must only be read
 ---@field unit? dozor.inspect.Unit
 ---@field local_supervisors? dozor.Pid[] set if the target is a shared supervisor; `inner` is the first one
 ---@field nodes? table<string, boolean> for a unit or a shared supervisor, the nodes that replied

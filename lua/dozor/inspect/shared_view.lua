@@ -1,5 +1,5 @@
 --- shared_view.lua - presents each shared supervisor to operators as a single supervisor. Each node reports
---- on its lease and its local supervisors, and the command merges the reports. Reporting never starts a
+--- on its lease and its shares, and the command merges the reports. Reporting never starts a
 --- coordinator, and waits only briefly for the store.
 
 local core = require "dozor.core"
@@ -229,7 +229,7 @@ local function absent_status(unit, replied)
   return "absent"
 end
 
---- Returns a child record for a unit that no local supervisor has reported, or nil if there is no such child.
+--- Returns a child record for a unit that no share has reported, or nil if there is no such child.
 ---@param unit dozor.inspect.Unit
 ---@param replied table<string, boolean> the ids of the nodes that replied
 function M.absent_child(unit, replied)
@@ -282,7 +282,7 @@ end
 ---@field is_tree boolean
 ---@field nodes string[] the nodes that have started the supervisor
 ---@field missing integer always-on units that have not started yet
----@field unlisted integer the missing units that no local supervisor lists
+---@field unlisted integer the missing units that no share lists
 ---@field first_missing? { path: string, cause: any }
 ---@field sleeping integer children with saved state or an alarm, and no process
 ---@field stopped integer

@@ -417,7 +417,7 @@ end
 
 --- Runs a command after the supervisor's earlier updates, and waits for it. Returns the visits, which include
 --- the siblings. Raises, with nothing stopped, if a member of the group has no node.
----@param sup dozor.Pid not a local supervisor
+---@param sup dozor.Pid not a share
 ---@param command dozor.planned.Command
 ---@return dozor.planned.Visit[]
 function M.command(sup, command)

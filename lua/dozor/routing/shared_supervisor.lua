@@ -1,5 +1,5 @@
 --- shared_supervisor.lua - implements `dozor.supervisor` for a supervisor that nodes share through
---- `supervisor.start_shared`. The functions run in the calling process. Queries call every local supervisor
+--- `supervisor.start_shared`. The functions run in the calling process. Queries call every share
 --- and merge the replies; changes go through the coordinator.
 
 local core = require "dozor.core"
@@ -212,7 +212,7 @@ function M.warn_of_idle_timeout(spec)
   if warning then log.warn(warning, { supervisor = spec.name }) end
 end
 
---- Prepares a spec for a local supervisor.
+--- Prepares a spec for a share.
 ---@param given table
 ---@param spec_name? string the name under which the spec is registered
 ---@return table
@@ -244,7 +244,7 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   end
   specs.each_child(given, check_child)
   local coordinator_pid = coordinator.pid()
-  core.spawn_local_supervisor(spec, coordinator_pid, kind_of(spec))
+  core.spawn_share(spec, coordinator_pid, kind_of(spec))
   local supervisor = core.result()
   M.warn_of_idle_timeout(spec)
   local registration = M.registration_of(spec)
@@ -279,7 +279,7 @@ function M.find(name)
   return coordinator.call("describe", name)
 end
 
---- Runs `query` for each local supervisor, and returns the replies. Skips supervisors that have exited or are
+--- Runs `query` for each share, and returns the replies. Skips supervisors that have exited or are
 --- unreachable.
 local function call_supervisors(shared, query)
   local replies = {}
@@ -313,7 +313,7 @@ function M.pending_children(shared)
   return by_id, list
 end
 
---- Returns the children of all local supervisors, and the pending ones. They are sorted by id, because units
+--- Returns the children of all shares, and the pending ones. They are sorted by id, because units
 --- have no start order.
 ---@param children_of fun(supervisor: dozor.Pid): dozor.ChildRecord[]
 ---@param status? string the status by which `children_of` filters
@@ -342,11 +342,11 @@ function M.count_children(shared)
   for _, counts in ipairs(call_each(shared, core_request.COUNT_CHILDREN)) do
     util.add_counts(total, counts)
   end
-  if shared.has_template then total.specs = 1 end -- every local supervisor has the same template
+  if shared.has_template then total.specs = 1 end -- every share has the same template
   return total
 end
 
---- Merges the statistics of several local supervisors.
+--- Merges the statistics of several shares.
 ---@param all dozor.SupervisorStats[]
 ---@return dozor.SupervisorStats?
 function M.merge_stats(all)
@@ -374,7 +374,7 @@ function M.is_paused(shared)
   return not (seen and seen.desired_state == "stopped")
 end
 
---- Returns the statistics of a tree without a process, given those of its local supervisors.
+--- Returns the statistics of a tree without a process, given those of its shares.
 local function paused_stats(shared, of_local)
   local default_strategy = shared.has_template and "simple_one_for_one" or "one_for_one"
   return {
@@ -390,7 +390,7 @@ local function paused_stats(shared, of_local)
 end
 
 --- Returns the statistics of the whole cluster. The restarts of a tree include those of the tree as a whole,
---- which its local supervisors count.
+--- which its shares count.
 ---@param shared dozor.routing.Shared
 ---@return dozor.SupervisorStats?
 function M.stats(shared)

@@ -1,5 +1,5 @@
 --- shared_update.lua - makes this node's share of a shared supervisor a target of planned/update.lua. The
---- local supervisor compares the specs and takes the new one, and the coordinator acts on the units
+--- share compares the specs and takes the new one, and the coordinator acts on the units
 --- (coordinator/updates.lua). A spec may contain functions, which cannot be sent to the coordinator.
 ---
 --- A reload calls `prepare` on all nodes before it calls `update` on any, so that no child starts on a node
@@ -27,7 +27,7 @@ local KINDS = {
 ---@class dozor.routing.SharedUpdate: dozor.planned.Update whose `reload` is the process that may undo it
 ---@field name string
 ---@field kind "units"|"tree"
----@field supervisor dozor.Pid the local supervisor
+---@field supervisor dozor.Pid the share
 
 local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
 
@@ -44,7 +44,7 @@ local function new_context(name, options)
   if not options.spec then return context end
 
   context.spec = shared_supervisor.prepare(options.spec, options.spec_name)
-  local strategy = context.spec.strategy or "one_for_one" -- the local supervisor reports an unknown one
+  local strategy = context.spec.strategy or "one_for_one" -- the share reports an unknown one
   if IS_STRATEGY[strategy] and shared_supervisor.kind_of(context.spec) ~= own.kind then
     local field = strategy == "one_for_one" and context.spec.auto_shutdown and "auto_shutdown" or "strategy"
     local kinds = own.kind == "tree" and { KINDS.tree, KINDS.units } or { KINDS.units, KINDS.tree }
@@ -90,7 +90,7 @@ local function fields_of(spec)
   return fields
 end
 
---- Gives the local supervisor and the registration the update's spec, or the one before it. Returns the
+--- Gives the share and the registration the update's spec, or the one before it. Returns the
 --- running units that are supervisors.
 local function take(context, options)
   local taken = { name = context.name, owner = context.reload, is_undo = options.undo }

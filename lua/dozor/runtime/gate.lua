@@ -25,7 +25,7 @@ function M.pass()
 end
 
 local WAITS = "await_token call call_with look receive request send_control sleep spawn spawn_hidden "
-  .. "spawn_local_supervisor spawn_supervisor take wait_message"
+  .. "spawn_share spawn_supervisor take wait_message"
 
 for name in WAITS:gmatch "%S+" do
   local wait = core[name]

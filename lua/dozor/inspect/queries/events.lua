@@ -57,7 +57,7 @@ end
 
 local PAST_TYPES = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
 
---- Returns the last `limit` events of a child whose supervisor or local supervisor runs on this node.
+--- Returns the last `limit` events of a child whose supervisor or share runs on this node.
 --- A nested supervisor gets a new id at each start, so only the path finds the events from before that.
 ---@param args { supervisor: string, child: string, path?: string, limit: integer } 1.0.0-rc.4 sends no path
 function M.past(args)

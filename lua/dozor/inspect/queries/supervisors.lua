@@ -105,7 +105,7 @@ function M.find(args)
   return found
 end
 
---- Lists the supervisors with children on `node`, except local supervisors, which the coordinator drains.
+--- Lists the supervisors with children on `node`, except shares, which the coordinator drains.
 ---@param node string
 function M.supervisors_of(node)
   local list = {}

@@ -153,7 +153,7 @@ static void only_a_reload_restarts_the_children_of_a_changed_template(void **sta
     world_delete(w);
 }
 
-static void a_local_supervisor_reports_a_unit_until_it_has_restarted(void **state)
+static void a_share_reports_a_unit_until_it_has_restarted(void **state)
 {
     (void)state;
 #define UNITS(list) "{ name = \"u\", children = { " list " } }"
@@ -195,7 +195,7 @@ int main(void)
         cmocka_unit_test(a_job_and_a_stopped_child_do_not_restart),
         cmocka_unit_test(only_a_changed_where_or_node_moves_a_child),
         cmocka_unit_test(only_a_reload_restarts_the_children_of_a_changed_template),
-        cmocka_unit_test(a_local_supervisor_reports_a_unit_until_it_has_restarted),
+        cmocka_unit_test(a_share_reports_a_unit_until_it_has_restarted),
         cmocka_unit_test(the_name_a_template_and_a_run_time_id_are_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

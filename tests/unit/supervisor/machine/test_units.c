@@ -1,4 +1,4 @@
-/* The state machine of a local supervisor, whose children are started, restarted and stopped independently. */
+/* The state machine of a share, whose children are started, restarted and stopped independently. */
 #include "world.h"
 #include "seed.h"
 
@@ -20,7 +20,7 @@ static void wake(struct world *w, uint64_t who, const char *id)
     world_start_child(w, who, request);
 }
 
-/* Returns a local supervisor in which a and b are running. */
+/* Returns a share in which a and b are running. */
 static struct world *two_rooms(const char *spec)
 {
     struct world *w = part(ROLE_UNITS, spec);

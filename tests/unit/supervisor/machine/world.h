@@ -736,7 +736,7 @@ static inline void world_open_update(struct world *w, uint32_t who, const char *
 /* Runs a whole update, with a director if it needs one. */
 static inline void world_request_update(struct world *w, const char *fields, const char *outdated)
 {
-    if (strstr(fields, "dry_run = true") || sup_is_local_supervisor(w->sup)) {
+    if (strstr(fields, "dry_run = true") || sup_is_share(w->sup)) {
         world_open_update(w, 1, fields, outdated);
         return;
     }

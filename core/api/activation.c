@@ -210,7 +210,8 @@ static int write_results(struct buf *value, struct activation *activation, const
                             (uint8_t)count};
     bool has_value = built && built->buf.len;
     int err = buf_append(value, results, sizeof results);
-    err = err ? err : buf_append(value, has_value ? built->buf.data : nil, has_value ? built->buf.len : 1);
+    if (!err)
+        err = buf_append(value, has_value ? built->buf.data : nil, has_value ? built->buf.len : 1);
     if (err || !count)
         return err;
     err = buf_append(value, list, sizeof list);
@@ -232,8 +233,11 @@ static int run_step(struct thread *t, struct instance *c, const struct vm_native
 
     int result = run_callback(&context, call, &out);
     buf_clear(call->value);
-    int err = result < 0 ? buf_append(call->value, context.failure, strlen(context.failure))
-                         : write_results(call->value, activation, result == OK ? &out : NULL);
+    int err;
+    if (result < 0)
+        err = buf_append(call->value, context.failure, strlen(context.failure));
+    else
+        err = write_results(call->value, activation, result == OK ? &out : NULL);
     builder_fini(&out);
     buf_fini(&activation->actions); /* it may have held megabytes of messages */
     activation->action_count = 0;

@@ -179,7 +179,12 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
     };
     bool has_options = request->operation == GATEWAY_CALL || request->operation == GATEWAY_ENQUEUE ||
                        request->operation == GATEWAY_COUNT;
-    dz_builder_array(b, has_options ? 6 : request->sender_note ? 4 : 3);
+    uint32_t item_count = 3;
+    if (has_options)
+        item_count = 6;
+    else if (request->sender_note)
+        item_count = 4;
+    dz_builder_array(b, item_count);
     dz_builder_string(b, names[request->operation]);
     dz_builder_string(b, request->to);
     if (request->value)

@@ -129,7 +129,11 @@ int api_request_check(const dz_host *host, const dz_builder *value, dz_done done
 {
     if (done == dz_future_done && !ctx)
         return ERR_NOMEM; /* dz_future_new ran out of memory */
-    return !host ? ERR_ARGUMENT : value ? dz_builder_error(value) : OK;
+    if (!host)
+        return ERR_ARGUMENT;
+    if (value)
+        return dz_builder_error(value);
+    return OK;
 }
 
 int api_request_refuse(dz_done done, void *ctx, int err)
@@ -391,6 +395,7 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
         err = ERR_NODEID;
     if (err)
         return api_request_refuse(done, ctx, err);
+    uint32_t default_timeout_ms = o.node ? SPAWN_REMOTE_MS : SPAWN_LOCAL_MS;
     struct spawn s = {
         .what = SPAWN_BEHAVIOR,
         .flags = o.own_worker ? SPAWN_OWN_WORKER : 0,
@@ -401,9 +406,7 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
         .global_name = str_of(o.global),
         .max_messages = o.mailbox_limit,
         .max_bytes = o.mailbox_limit_bytes,
-        .timeout_ms = o.timeout_ms ? o.timeout_ms
-                      : o.node     ? SPAWN_REMOTE_MS
-                                   : SPAWN_LOCAL_MS,
+        .timeout_ms = o.timeout_ms ? o.timeout_ms : default_timeout_ms,
     };
     return api_request_spawn(host, &s, o.node, done, ctx);
 }

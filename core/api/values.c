@@ -344,15 +344,20 @@ int dz_builder_lua(dz_builder *builder, const char *code, char **why)
     struct buf value, message;
     buf_init(&value);
     buf_init(&message);
-    int err = !builder ? ERR_NOMEM : code ? eval_text(code, strlen(code), &value, &message) : ERR_ARGUMENT;
+    int err = ERR_ARGUMENT;
+    if (!builder)
+        err = ERR_NOMEM;
+    else if (code)
+        err = eval_text(code, strlen(code), &value, &message);
     if (err)
         fail(builder, err);
     else
         build_raw(&builder->build, value.data, value.len);
-    if (why)
-        *why = err ? strndup(message.len ? (const char *)message.data : err_text(err),
-                             message.len ? message.len : strlen(err_text(err)))
-                   : NULL;
+    if (why && err)
+        *why = message.len ? strndup((const char *)message.data, message.len)
+                           : strndup(err_text(err), strlen(err_text(err)));
+    else if (why)
+        *why = NULL;
     buf_fini(&value);
     buf_fini(&message);
     return err;

@@ -14,10 +14,13 @@ static inline size_t utf8_len(const uint8_t *s, size_t len)
 {
     if (s[0] < 0x80)
         return 1;
-    size_t n = s[0] >= 0xc2 && s[0] < 0xe0   ? 2
-               : (s[0] & 0xf0) == 0xe0       ? 3
-               : s[0] >= 0xf0 && s[0] < 0xf5 ? 4
-                                             : 0;
+    size_t n = 0;
+    if (s[0] >= 0xc2 && s[0] < 0xe0)
+        n = 2;
+    else if ((s[0] & 0xf0) == 0xe0)
+        n = 3;
+    else if (s[0] >= 0xf0 && s[0] < 0xf5)
+        n = 4;
     if (n == 0 || n > len)
         return 0;
     for (size_t i = 1; i < n; i++)

@@ -89,7 +89,11 @@ int cli_read_secret(char **out, const char *path, struct buf *why)
         *out = mem_strndup(secret, len);
     }
     explicit_bzero(secret, sizeof secret);
-    return bad ? ERR_CONFIG : *out ? OK : ERR_NOMEM;
+    if (bad)
+        return ERR_CONFIG;
+    if (*out)
+        return OK;
+    return ERR_NOMEM;
 }
 
 bool cli_is_directory(const char *path)
@@ -253,7 +257,11 @@ static int parse_one(const struct cli_command *command, struct listed *listed, i
     if (o && !o->value)
         return equals ? cli_fail(EXIT_USAGE, "%s does not take a value", name)
                       : parse_option(o, ctx, o->name, NULL);
-    const char *value = equals ? equals + 1 : *i + 1 < argc ? argv[++*i] : NULL;
+    const char *value = NULL;
+    if (equals)
+        value = equals + 1;
+    else if (*i + 1 < argc)
+        value = argv[++*i];
     if (!value)
         return cli_fail(EXIT_USAGE, "%s requires a value", name);
     return o ? parse_option(o, ctx, name, value) : parse_host_option(host, name, name, value);
@@ -264,8 +272,12 @@ static int parse_one(const struct cli_command *command, struct listed *listed, i
 const char *cli_variable(const char *option, char name[static CLI_VARIABLE_MAX])
 {
     snprintf(name, CLI_VARIABLE_MAX, PREFIX "%s", option + 2);
-    for (char *c = name; *c; c++)
-        *c = *c == '-' ? '_' : *c >= 'a' && *c <= 'z' ? (char)(*c - 'a' + 'A') : *c;
+    for (char *c = name; *c; c++) {
+        if (*c == '-')
+            *c = '_';
+        else if (*c >= 'a' && *c <= 'z')
+            *c = (char)(*c - 'a' + 'A');
+    }
     const char *value = getenv(name);
     return value && *value ? value : NULL;
 }

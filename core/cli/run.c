@@ -513,12 +513,17 @@ void run_settings_fini(struct run_settings *s)
 /* Cluster options require --node. A script that joins by itself passes these settings to cluster.start. */
 static int check_joins(const struct run_settings *s)
 {
-    const char *option = s->cluster.seeds.count       ? "--seeds"
-                         : s->cluster.listen          ? "--listen"
-                         : s->cluster.attributes.data ? "--attribute"
-                         : s->cluster.secret          ? "--secret-file"
-                         : s->cluster.accepted_secret ? "--accepted-secret-file"
-                                                      : NULL;
+    const char *option = NULL;
+    if (s->cluster.seeds.count)
+        option = "--seeds";
+    else if (s->cluster.listen)
+        option = "--listen";
+    else if (s->cluster.attributes.data)
+        option = "--attribute";
+    else if (s->cluster.secret)
+        option = "--secret-file";
+    else if (s->cluster.accepted_secret)
+        option = "--accepted-secret-file";
     if (!option || s->node)
         return 0;
     char variable[CLI_VARIABLE_MAX];

@@ -160,7 +160,9 @@ static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
     int err = build_done(&b);
     err = err ? err : up_settings_read(up, b.buf->data, b.buf->len, &error);
     build_fini(&b);
-    return err ? cli_fail(EXIT_FAILED, "%s", error.message[0] ? error.message : err_text(err)) : 0;
+    if (err)
+        return cli_fail(EXIT_FAILED, "%s", error.message[0] ? error.message : err_text(err));
+    return 0;
 }
 
 static int read_nodes(const struct sim *sim, const char *path, struct up_settings *up)
@@ -320,7 +322,12 @@ static int sim_main(int argc, char **argv)
     sim.argv = argv;
     sim.runs = 100;
     sim.first = 1;
-    sim.jobs = cpus < 1 ? 1 : cpus > (long)JOBS_MAX ? JOBS_MAX : (uint64_t)cpus;
+    if (cpus < 1)
+        sim.jobs = 1;
+    else if (cpus > (long)JOBS_MAX)
+        sim.jobs = JOBS_MAX;
+    else
+        sim.jobs = (uint64_t)cpus;
     sim.run.storm_ms = 30000;
     sim.run.calm_ms = SIM_CALM_MS;
     sim.run.kinds = SIM_ALL_FAULTS;

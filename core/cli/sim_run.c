@@ -43,12 +43,16 @@ void sim_run_fail(struct sim_run *run, const char *format, ...)
 /* Fails the run for a problem that a node has found. */
 static void fail_on(const struct sim_node *n, const char *problem, const char *details, size_t len)
 {
+    const char *stage;
+    if (!n->run->deployment)
+        stage = "before";
+    else if (n->run->phase == SIM_STORM)
+        stage = "during";
+    else
+        stage = "after";
     char when[64] = "";
     if (n->code)
-        snprintf(when, sizeof when, " (%s code, %s the %s)", n->code->name,
-                 !n->run->deployment          ? "before"
-                 : n->run->phase == SIM_STORM ? "during"
-                                              : "after",
+        snprintf(when, sizeof when, " (%s code, %s the %s)", n->code->name, stage,
                  n->run->deployment ? n->run->deployment : "upgrade");
     sim_run_fail(n->run, "%s%s: %s: %.*s", n->config->id, when, problem, (int)len, details);
 }

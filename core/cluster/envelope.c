@@ -114,7 +114,8 @@ int envelope_encode(struct buf *out, const struct envelope_ends *ends, const str
     if (!err && msg->trace)
         err = put_trace(out, msg->trace);
     err = err ? err : put_pid(out, ends, msg->from);
-    err = err ? err : name ? put_name(out, name, name_len) : put_pid(out, ends, msg->to);
+    if (!err)
+        err = name ? put_name(out, name, name_len) : put_pid(out, ends, msg->to);
     return err ? err : buf_append(out, msg->data, msg->len);
 }
 

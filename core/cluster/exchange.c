@@ -211,7 +211,8 @@ int exchange_receive(const struct exchange *x, uint64_t peer, const uint8_t *dat
     err = err ? err : read_stats(x, peer, &r);
     err = err ? err : read_nodes(x, &r);
     err = err ? err : read_names(x, &r);
-    err = err ? err : n ? read_places(x, n->id, &r) : 0;
+    if (!err && n)
+        err = read_places(x, n->id, &r);
     if (!err && last)
         membership_exchanged(x->membership, peer, now_ms(x));
     return err;

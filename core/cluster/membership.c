@@ -643,7 +643,11 @@ uint64_t membership_next(const struct membership *m)
     uint64_t next = m->heartbeat_ms;
     for (uint32_t i = 0; i < m->count; i++) {
         const struct node *n = m->nodes[i];
-        uint64_t at = n->peer ? detector_next(&n->detector, &m->settings) : n->dial_ms ? n->dial_ms : next;
+        uint64_t at = next;
+        if (n->peer)
+            at = detector_next(&n->detector, &m->settings);
+        else if (n->dial_ms)
+            at = n->dial_ms;
         if (at < next)
             next = at;
     }

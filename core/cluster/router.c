@@ -93,10 +93,10 @@ static int transmit(struct router *r, struct thread *from, const struct envelope
     buf = routes_borrow(r->routes, from, &spare);
     int err = buf_reserve(buf, m->len + ENVELOPE_ROOM);
     err = err ? err : buf_append_u8(buf, CLUSTER_MESSAGE);
-    err =
-        err ? err : envelope_encode(buf, ends, m, name, name_len, m->expires_ms ? env_now_ms(r->rt->env) : 0);
-    err =
-        err ? err : routes_gather(r->routes, from, peer, envelope_key(m), buf, reserved ? SEND_RESERVED : 0);
+    if (!err)
+        err = envelope_encode(buf, ends, m, name, name_len, m->expires_ms ? env_now_ms(r->rt->env) : 0);
+    if (!err)
+        err = routes_gather(r->routes, from, peer, envelope_key(m), buf, reserved ? SEND_RESERVED : 0);
     routes_give_back(buf, &spare);
     return err;
 }

@@ -46,7 +46,9 @@ bool host_is_inside(const struct host *host)
 bool host_set_inside(struct host *host, bool is_inside)
 {
     bool was_inside = host_is_inside(host);
-    int err = host->driven ? 0 : pthread_setspecific(host->inside, is_inside ? host : NULL);
+    int err = 0;
+    if (!host->driven)
+        err = pthread_setspecific(host->inside, is_inside ? host : NULL);
     ASSERT(!err);
     return was_inside;
 }
@@ -747,7 +749,11 @@ int host_run_script(struct host *host, struct msg *m, char *dir)
     while (host->phase == HOST_STARTING) /* too late to leave the script for host_start */
         pthread_cond_wait(&host->changed, &host->lock);
     enum host_phase phase = host->phase;
-    int err = host->has_script ? ERR_STARTED : phase > HOST_RUNNING ? ERR_CLOSED : OK;
+    int err = OK;
+    if (host->has_script)
+        err = ERR_STARTED;
+    else if (phase > HOST_RUNNING)
+        err = ERR_CLOSED;
     host->has_script = true;
     if (!err && dir)
         err = add_behaviors_beside(host, dir);

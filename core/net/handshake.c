@@ -358,12 +358,11 @@ static bool resolve_crossing(struct conn *conn, const struct hello *hello)
 {
     struct link *link = conn->link;
     const struct conn *up = link->conn, *dialled = link->dialling;
+    const struct conn *current = up ? up : dialled;
     struct crossing crossing = {.established = up != NULL,
                                 .established_ours = up && up->ours,
                                 .dialling = dialled && dialled->hello_sent,
-                                .our_dial = up        ? up->dial
-                                            : dialled ? dialled->dial
-                                                      : 0,
+                                .our_dial = current ? current->dial : 0,
                                 .we_are_lower = strcmp(conn->hub->self.id, link->peer.id) < 0};
     if (link->parting)
         return false;

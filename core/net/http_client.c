@@ -757,7 +757,13 @@ static void serve_sockets(struct http_client *c, bool may_wait)
 {
     struct epoll_event events[BATCH];
     int64_t due = c->timer_ms < c->idle_ms ? c->timer_ms : c->idle_ms, now = now_ms();
-    int timeout_ms = !may_wait || due <= now ? 0 : due - now > INT32_MAX ? -1 : (int)(due - now);
+    int timeout_ms;
+    if (!may_wait || due <= now)
+        timeout_ms = 0;
+    else if (due - now > INT32_MAX)
+        timeout_ms = -1;
+    else
+        timeout_ms = (int)(due - now);
     int count = epoll_wait(c->epoll, events, BATCH, timeout_ms);
     for (int i = 0; i < count; i++)
         if (events[i].data.u64 & IDLE_SOCKET)

@@ -556,7 +556,11 @@ static void save_reason(struct tls *t)
 static int failure(struct tls *t, int result)
 {
     int why = SSL_get_error(t->ssl, result);
-    int err = why == SSL_ERROR_WANT_READ ? 0 : why == SSL_ERROR_ZERO_RETURN ? ERR_CLOSED : ERR_AUTH;
+    int err = ERR_AUTH;
+    if (why == SSL_ERROR_WANT_READ)
+        err = 0;
+    else if (why == SSL_ERROR_ZERO_RETURN)
+        err = ERR_CLOSED;
     if (err == ERR_AUTH)
         save_reason(t);
     ERR_clear_error();

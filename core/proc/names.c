@@ -109,8 +109,10 @@ int names_register(struct names *n, struct table *t, const char *text, size_t le
         if (owner)
             *owner = present->pid;
         err = ERR_NAMETAKEN;
+    } else if (slot) {
+        err = assign(n, present ? present : insert(n, text, len), slot, pid);
     } else {
-        err = slot ? assign(n, present ? present : insert(n, text, len), slot, pid) : ERR_NOPROC;
+        err = ERR_NOPROC;
     }
     pthread_mutex_unlock(&n->lock);
     return err;

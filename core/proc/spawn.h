@@ -55,7 +55,11 @@ static inline enum rank spawn_rank(uint32_t flags)
 {
     if (!(flags & SPAWN_HIDDEN))
         return RANK_USER;
-    return flags & SPAWN_ESSENTIAL ? RANK_ESSENTIAL : flags & SPAWN_SERVICE ? RANK_SERVICE : RANK_HELPER;
+    if (flags & SPAWN_ESSENTIAL)
+        return RANK_ESSENTIAL;
+    if (flags & SPAWN_SERVICE)
+        return RANK_SERVICE;
+    return RANK_HELPER;
 }
 
 struct str {

@@ -44,9 +44,11 @@ static void finish(struct thread *t, struct proc *p)
  * message. */
 static void drop_record(struct proc *p, const struct msg *m)
 {
-    struct proc_link *l = m->kind == MSG_EXIT   ? links_find(p, LINK_MUTUAL, m->from, 0)
-                          : m->kind == MSG_DOWN ? links_find_monitor(p, m->ref)
-                                                : NULL;
+    struct proc_link *l = NULL;
+    if (m->kind == MSG_EXIT)
+        l = links_find(p, LINK_MUTUAL, m->from, 0);
+    else if (m->kind == MSG_DOWN)
+        l = links_find_monitor(p, m->ref);
     if (l)
         links_drop(p, l);
 }

@@ -75,9 +75,11 @@ uint32_t cores_of_groups(const char *groups, const char *root)
             continue;
         *path++ = '\0';
         path[strcspn(path, "\n")] = '\0';
-        uint32_t limit = controllers[1] == '\0'     ? least_above(root, path)
-                         : has_cpu(controllers + 1) ? least_above(v1, path)
-                                                    : UINT32_MAX;
+        uint32_t limit = UINT32_MAX;
+        if (controllers[1] == '\0')
+            limit = least_above(root, path);
+        else if (has_cpu(controllers + 1))
+            limit = least_above(v1, path);
         least = limit < least ? limit : least;
     }
     if (f)

@@ -347,7 +347,8 @@ static int reserve(struct sched *s, enum rank rank, bool computes)
     uint32_t count = atomic_load_explicit(&s->count, memory_order_relaxed);
     bool is_protected = rank >= RANK_SERVICE;
     bool is_full = rank == RANK_USER && count >= THREADS_USER;
-    struct worker *w = s->stopped ? NULL : vacant(s, is_full ? THREADS_USER : count, is_protected, computes);
+    uint32_t usable_count = is_full ? THREADS_USER : count;
+    struct worker *w = s->stopped ? NULL : vacant(s, usable_count, is_protected, computes);
     int err = 0;
     if (!w)
         err = is_full ? ERR_TOOLARGE : grow(s, true, is_protected, &w);

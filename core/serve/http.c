@@ -394,7 +394,8 @@ static void build_value(struct build *b, const struct http *h, uint32_t i)
             continue;
         if (all.len == 0)
             err = buf_append(&all, text_of(h, f->value), f->value.len);
-        err = err ? err : buf_append(&all, is_named(h, f, "cookie") ? "; " : ", ", 2);
+        if (!err)
+            err = buf_append(&all, is_named(h, f, "cookie") ? "; " : ", ", 2);
         err = err ? err : buf_append(&all, text_of(h, more->value), more->value.len);
     }
     if (err)

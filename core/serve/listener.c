@@ -512,11 +512,12 @@ static void refuse(struct thread *t, struct slot *slot, struct msg *spawn, const
     char text[256];
     snprintf(text, sizeof text, "cannot listen on %.*s:%u: %s", (int)o->host.len, o->host.s, o->port,
              strerror(err));
-    process_refuse_with(t, slot, spawn,
-                        err == EADDRINUSE ? ERR_ADDRINUSE
-                        : err == EINVAL   ? ERR_ARGUMENT
-                                          : ERR_IO,
-                        text);
+    int code = ERR_IO;
+    if (err == EADDRINUSE)
+        code = ERR_ADDRINUSE;
+    else if (err == EINVAL)
+        code = ERR_ARGUMENT;
+    process_refuse_with(t, slot, spawn, code, text);
 }
 
 static struct listener *new_listener(struct thread *t, struct serve_options *o, int fd)

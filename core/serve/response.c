@@ -320,9 +320,12 @@ static int write_stream(const struct reply *a, const struct response_to *to, str
     struct given given = {.length = NO_LENGTH};
     int err = write_head(a, to->now_s, out, &given);
     struct body opened = {.left = given.length, .is_events = given.is_events};
-    opened.framing = given.length != NO_LENGTH ? BODY_SIZED
-                     : to->flags & PARSED_OLD  ? BODY_PLAIN
-                                               : BODY_CHUNKED;
+    if (given.length != NO_LENGTH)
+        opened.framing = BODY_SIZED;
+    else if (to->flags & PARSED_OLD)
+        opened.framing = BODY_PLAIN;
+    else
+        opened.framing = BODY_CHUNKED;
     opened.takes_comments = given.is_events && !given.is_encoded && opened.framing != BODY_SIZED;
     if (!err && opened.framing == BODY_SIZED)
         err = write_length(out, given.length);
@@ -368,7 +371,13 @@ static int write_plain(int status, const struct response_to *to, struct buf *out
 static int status_of_failure(const struct msg *reply)
 {
     int err = read_error_code(reply->data, reply->len, ERR_ERROR);
-    return err == ERR_UNHANDLED ? 404 : err == ERR_TOOLARGE ? 413 : err == ERR_OVERLOADED ? 503 : 500;
+    if (err == ERR_UNHANDLED)
+        return 404;
+    if (err == ERR_TOOLARGE)
+        return 413;
+    if (err == ERR_OVERLOADED)
+        return 503;
+    return 500;
 }
 
 static int write_any(const struct msg *reply, const struct response_to *to, struct body *body,

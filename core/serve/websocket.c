@@ -81,7 +81,11 @@ static bool read_head(const uint8_t *data, size_t len, struct frame_head *h)
 {
     if (len < 2)
         return false;
-    unsigned wide = (data[1] & 127) == 126 ? 2 : (data[1] & 127) == 127 ? 8 : 0;
+    unsigned wide = 0;
+    if ((data[1] & 127) == 126)
+        wide = 2;
+    else if ((data[1] & 127) == 127)
+        wide = 8;
     h->is_last = data[0] >> 7;
     h->opcode = data[0] & 15;
     h->len = 2 + wide + (data[1] >> 7 ? 4 : 0);

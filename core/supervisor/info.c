@@ -126,7 +126,8 @@ static void put_children(struct build *b, const struct supervisor *s, const stru
     read_find_int(m->data, m->len, "limit", &limit);
     after = after < 0 ? 0 : after;
     int64_t left = after >= count || limit < 0 ? 0 : count - after;
-    left = left < limit ? left : limit < 0 ? 0 : limit;
+    if (limit >= 0 && left > limit)
+        left = limit;
     build_array(b, (uint32_t)left);
     for (const struct sup_child *c = children_first(sup); left > 0; c = children_next(sup, c)) {
         if ((!all && c->status != status) || after-- > 0)

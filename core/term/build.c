@@ -307,7 +307,13 @@ void build_ext(struct build *b, enum term_ext type, const void *data, size_t len
         return;
     }
     uint8_t fix = fixext_tag(len);
-    size_t head = fix ? 2 : len <= UINT8_MAX ? 3 : 4;
+    size_t head;
+    if (fix)
+        head = 2;
+    else if (len <= UINT8_MAX)
+        head = 3;
+    else
+        head = 4;
     uint8_t *p = room(b, head + len);
     if (!p)
         return;

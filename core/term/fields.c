@@ -108,7 +108,11 @@ int fields_fail(struct fields *x, int code, const char *format, ...)
     e->code = code;
     snprintf(e->field, sizeof e->field, "%s", x->path);
     snprintf(e->child_id, sizeof e->child_id, "%.*s", (int)x->child_id_len, x->child_id ? x->child_id : "");
-    const char *where = e->field[0] ? e->field : x->whole ? x->whole : "";
+    const char *where = "";
+    if (e->field[0])
+        where = e->field;
+    else if (x->whole)
+        where = x->whole;
     if (e->child_id[0])
         snprintf(e->message, sizeof e->message, "%s (child \"%.64s\"): %s", where, e->child_id, what);
     else
@@ -243,7 +247,13 @@ static int read_word(struct fields *x, struct read *r, const struct field *f, vo
         }
     }
     for (int i = 0; f->words[i] && len < sizeof expected; i++) {
-        const char *join = i == 0 ? "" : f->words[i + 1] ? ", " : " or ";
+        const char *join;
+        if (i == 0)
+            join = "";
+        else if (f->words[i + 1])
+            join = ", ";
+        else
+            join = " or ";
         len += (size_t)snprintf(expected + len, sizeof expected - len, "%s\"%s\"", join, f->words[i]);
     }
     return fields_wrong(x, r, f->expected ? f->expected : expected);

@@ -111,7 +111,9 @@ static const uint8_t *ext(const uint8_t *p, const uint8_t *end, struct value *v,
     switch (type) {
     case EXT_PID:
     case EXT_REF:
-        return len <= TERM_MAX_ID ? bytes(p, end, v, type == EXT_PID ? TERM_PID : TERM_REF, len) : NULL;
+        if (len > TERM_MAX_ID)
+            return NULL;
+        return bytes(p, end, v, type == EXT_PID ? TERM_PID : TERM_REF, len);
     case EXT_INT64:
     case EXT_UINT64:
         if (len != 8)

@@ -30,7 +30,11 @@ static bool is_in(int c, const char *set)
 static int take(const char **at, const char *end)
 {
     const char *s = *at;
-    size_t escape = *s == '%' ? 3 : end - s >= 4 && memcmp(s, "\\u00", 4) == 0 ? 6 : 0;
+    size_t escape = 0;
+    if (*s == '%')
+        escape = 3;
+    else if (end - s >= 4 && memcmp(s, "\\u00", 4) == 0)
+        escape = 6;
     int c = escape && (size_t)(end - s) >= escape ? ascii_hex_byte(s + escape - 2) : -1;
     *at += c < 0 ? 1 : escape;
     return ascii_lower(c < 0 ? *s : (char)c);

@@ -238,7 +238,15 @@ static tvalue other(struct decoder *d, int depth)
  * number of bytes consumed, or 0 if the value has another type. */
 static inline size_t unsigned_number(const uint8_t *p, size_t left, uint8_t tag, tvalue *out)
 {
-    size_t size = tag == 0xce ? 5 : tag == 0xcd ? 3 : tag == 0xcc ? 2 : 0;
+    size_t size;
+    if (tag == 0xce)
+        size = 5;
+    else if (tag == 0xcd)
+        size = 3;
+    else if (tag == 0xcc)
+        size = 2;
+    else
+        size = 0;
     if (!size || left < size)
         return 0;
     uint32_t n = p[1];

@@ -75,7 +75,11 @@ uint8_t ident_ext(struct vm *vm, const char *s, size_t len)
         return 0;
     if (len < VM_TEXT_MAX) {
         const struct text *e = find(vm, s, len);
-        return !e || e->ref.owner.node == NODE_UNKNOWN ? 0 : e->is_ref ? EXT_REF : EXT_PID;
+        if (!e || e->ref.owner.node == NODE_UNKNOWN)
+            return 0;
+        if (e->is_ref)
+            return EXT_REF;
+        return EXT_PID;
     }
     const struct nodes *nodes = &vm->shared->rt->nodes;
     if (pid_parse(nodes, s, len, &ref.owner) == 0)

@@ -211,7 +211,9 @@ static int load_plugin(lua_State *L)
     if (!shared->load_plugin)
         return vm_raise(L, ERR_CONFIG, "this host does not support native extensions");
     int err = shared->load_plugin(shared->ctx, path, &why);
-    return err ? vm_raise(L, err, "%s: %s", path, why ? why : err_text(err)) : 0;
+    if (err)
+        return vm_raise(L, err, "%s: %s", path, why ? why : err_text(err));
+    return 0;
 }
 
 const luaL_Reg lib_behavior[] = {

@@ -56,7 +56,11 @@ static ssize_t write_some(struct printer *p, const char *text, size_t len)
     if (!to_file)
         return output_try(STDOUT_FILENO, text, len);
     ssize_t n = write(STDOUT_FILENO, text, len);
-    return n >= 0 ? n : errno == EINTR ? 0 : -errno;
+    if (n >= 0)
+        return n;
+    if (errno == EINTR)
+        return 0;
+    return -errno;
 }
 
 /* A write error, such as a full disk, does not end the process. It is logged once, until a write succeeds. */

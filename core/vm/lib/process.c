@@ -81,10 +81,15 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
     uint32_t home = h && !h->local ? 0 : behaviors_thread(vm->shared->behaviors, s->name.s, s->name.len);
     if (s->flags & SPAWN_OWN_WORKER) {
         struct sched *sched = vm->shared->sched;
-        int added = home                       ? ERR_ARGUMENT
-                    : !sched                   ? ERR_SIMULATION
-                    : s->flags & SPAWN_COMPUTE ? sched_add_compute_worker(sched)
-                                               : sched_add_worker(sched, spawn_rank(s->flags));
+        int added;
+        if (home)
+            added = ERR_ARGUMENT;
+        else if (!sched)
+            added = ERR_SIMULATION;
+        else if (s->flags & SPAWN_COMPUTE)
+            added = sched_add_compute_worker(sched);
+        else
+            added = sched_add_worker(sched, spawn_rank(s->flags));
         if (added == ERR_TOOLARGE)
             vm_raise(L, added, "own_worker: all %d worker threads on this host are in use",
                      (int)THREADS_USER);

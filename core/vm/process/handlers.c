@@ -91,8 +91,10 @@ static struct handlers *create(const char *name, size_t len, uint32_t number)
     struct handlers *h = mem_zalloc(1, sizeof *h);
     if (!h)
         return NULL;
-    h->name = name ? mem_strndup(name, len && name[len - 1] == HANDLERS_UNIT_SUFFIX ? len - 1 : len)
-                   : mem_strndup("(table)", 7);
+    if (name)
+        h->name = mem_strndup(name, len && name[len - 1] == HANDLERS_UNIT_SUFFIX ? len - 1 : len);
+    else
+        h->name = mem_strndup("(table)", 7);
     h->number = name ? 0 : number;
     h->init = h->handle_call = h->handle_cast = h->handle_info = h->terminate = h->handle_activation =
         h->before_move = LUA_NOREF;

@@ -119,7 +119,11 @@ static void resend_request(struct vm *vm, struct co *co)
     struct rt *rt = vm->shared->rt;
     struct pid target = u->to.node_len ? named_dest_placeholder(&u->to, &rt->nodes) : u->msg->to;
     uint64_t ref = u->msg->ref, now = env_now_ns(rt->env);
-    uint64_t left = u->until_ns == TIME_FOREVER ? TIME_FOREVER : u->until_ns > now ? u->until_ns - now : 0;
+    uint64_t left = 0;
+    if (u->until_ns == TIME_FOREVER)
+        left = TIME_FOREVER;
+    else if (u->until_ns > now)
+        left = u->until_ns - now;
     wait_begin(vm, WAIT_REPLY, ref, left ? target : PID_NONE, left)->resume_with = RESUME_WITH_REPLY;
     int err = left ? send_unsent(vm, u) : 0;
     if (err == ERR_OVERLOADED) {

@@ -121,5 +121,9 @@ int vm_check_module_name(const char *name)
         return ERR_NOMEM;
     int failed = lua_cpcall(L, find_library, &query);
     lua_close(L);
-    return failed ? ERR_NOMEM : query.found ? ERR_EXIST : OK;
+    if (failed)
+        return ERR_NOMEM;
+    if (query.found)
+        return ERR_EXIST;
+    return OK;
 }

@@ -148,7 +148,7 @@ static int read_nodes(struct fields *x, struct read *r, void *target)
             one = fields_read(x, r, node_fields, NODE_FIELDS, &s->nodes[i], NULL);
         if (!one)
             one = check_node(x, s, i);
-        goes_on = !one || fields_go_on(x, r, &node);
+        goes_on = !one || fields_recover(x, r, &node);
         err = err ? err : one;
         fields_leave(x, mark);
     }
@@ -224,7 +224,7 @@ int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, fi
     whole = r;
     int err = read_up(&x, &r, s);
     if (err)
-        fields_go_on(&x, &r, &whole);
+        fields_recover(&x, &r, &whole);
     return err;
 }
 

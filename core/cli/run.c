@@ -207,7 +207,7 @@ static int make_host(struct run *run, const char *script)
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->settings->keep;
-    /* Under `dozor up --node`, a node without a script can also exit by itself; see host_shutdown_look. */
+    /* Under `dozor up --node`, a node without a script can also exit by itself; see host_shutdown_check. */
     run->host->core.shutdown.script_done = !script && run->settings->launcher_fd < 0;
     boot_share(&run->boot, &run->host->core.vm_shared);
     err = add_dirs(run, script);

@@ -535,7 +535,7 @@ static int init_services(struct host *host)
         return err;
     fill_ports(host);
     cluster_fill_place(host->cluster.cluster, &ports);
-    ports.root_gave_up = host_shutdown_look;
+    ports.root_gave_up = host_shutdown_check;
     ports.root_ctx = &host->shutdown;
     ports.prepare = call_handover;
     ports.coordinator = find_coordinator;

@@ -54,7 +54,7 @@ static void left(void *ctx, struct thread *t)
 {
     struct leaving *l = ctx;
     proc_send_reply(t, l->request->to, l->request->from, l->request->ref, NULL, 0);
-    host_shutdown_look(l->shutdown, t);
+    host_shutdown_check(l->shutdown, t);
     msg_free(l->request);
     mem_free(l);
 }

@@ -576,7 +576,7 @@ static void on_check_due(void *ctx, struct thread *t, int err, const uint8_t *da
     check_work(ctx, t);
 }
 
-void host_shutdown_look(void *shutdown, struct thread *t)
+void host_shutdown_check(void *shutdown, struct thread *t)
 {
     struct host_shutdown *s = shutdown;
     uint64_t ref;

@@ -133,6 +133,6 @@ void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const 
 /* Stops the host if its script has returned and nothing is left that could do work. Also stops the host, with
  * exit code 1, if the last root supervisor has exceeded its restart limit, unless `keep` is set or the
  * node starts its roots again. `shutdown` points to a struct host_shutdown. */
-void host_shutdown_look(void *shutdown, struct thread *t);
+void host_shutdown_check(void *shutdown, struct thread *t);
 
 #endif

@@ -69,7 +69,7 @@ static inline void process_mark_replied(struct proc *p)
 }
 /* Makes p RUNNING if its wait is over. Returns false and changes nothing if p is still waiting or is
  * exiting. */
-static inline bool process_go_on(struct proc *p)
+static inline bool process_try_resume(struct proc *p)
 {
     if (!p->wait || !p->wait->woken || (p->flags & PROC_EXITING))
         return false;

@@ -50,7 +50,7 @@ static int other_than(const struct sim_faults *f, int host)
 
 /* Returns a random duration for a fault. A short fault goes unnoticed, a medium one makes nodes suspect, and
  * a long one ends sessions. */
-static uint64_t some_time(const struct sim_faults *f)
+static uint64_t random_duration_ns(const struct sim_faults *f)
 {
     static const uint64_t most_ms[] = {300, 1500, 4000, 9000, 25000};
     return sim_rand_between(chance(f), 1, most_ms[sim_rand_below(chance(f), 5)]) * SIM_MS;
@@ -74,7 +74,7 @@ static void cut(struct sim_faults *f)
 static void stall(struct sim_faults *f)
 {
     int a = any_host(f), b = other_than(f, a);
-    uint64_t ns = some_time(f);
+    uint64_t ns = random_duration_ns(f);
     sim_trace_note(f->world.trace, "fault: h%d -> h%d stalls for %llu ms", a, b,
                    (unsigned long long)(ns / SIM_MS));
     block(f, a, b, now(f) + ns);
@@ -82,7 +82,7 @@ static void stall(struct sim_faults *f)
 
 static void partition(struct sim_faults *f)
 {
-    uint64_t until = now(f) + some_time(f);
+    uint64_t until = now(f) + random_duration_ns(f);
     uint64_t side = 1 + sim_rand_below(chance(f), (1u << f->world.hosts) - 2);
     bool one_way = sim_rand_percent(chance(f), 30), cuts = sim_rand_percent(chance(f), 30);
     sim_trace_note(f->world.trace, "fault: partition %llx %s for %llu ms%s", (unsigned long long)side,
@@ -102,7 +102,7 @@ static void partition(struct sim_faults *f)
 
 static void tangle(struct sim_faults *f)
 {
-    uint64_t ns = some_time(f);
+    uint64_t ns = random_duration_ns(f);
     for (int a = 0; a < (int)f->world.hosts; a++)
         for (int b = 0; b < (int)f->world.hosts; b++) {
             if (a == b || !sim_rand_percent(chance(f), 35))
@@ -116,14 +116,14 @@ static void tangle(struct sim_faults *f)
 static void freeze(struct sim_faults *f)
 {
     int host = any_host(f);
-    uint64_t ns = some_time(f);
+    uint64_t ns = random_duration_ns(f);
     if (!f->world.is_up(f->world.ctx, host))
         return;
     sim_trace_note(f->world.trace, "fault: h%d freezes for %llu ms", host, (unsigned long long)(ns / SIM_MS));
     f->world.freeze(f->world.ctx, host, now(f) + ns);
 }
 
-static void go_down(struct sim_faults *f, int host, uint64_t ns, bool power_cut)
+static void take_host_down(struct sim_faults *f, int host, uint64_t ns, bool power_cut)
 {
     if (!f->world.is_up(f->world.ctx, host))
         return;
@@ -138,7 +138,7 @@ static void go_down(struct sim_faults *f, int host, uint64_t ns, bool power_cut)
 static void crash(struct sim_faults *f)
 {
     int host = any_host(f);
-    go_down(f, host, some_time(f), false);
+    take_host_down(f, host, random_duration_ns(f), false);
 }
 
 /* Cuts the power of either one host or all hosts, with equal probability. */
@@ -148,14 +148,14 @@ static void cut_power(struct sim_faults *f)
     bool all = sim_rand_percent(chance(f), 50);
     for (int i = 0; i < (int)f->world.hosts; i++)
         if (all || i == host)
-            go_down(f, i, some_time(f), true);
+            take_host_down(f, i, random_duration_ns(f), true);
 }
 
 /* Makes the store unavailable to either one host or all hosts, with equal probability. */
 static void break_store(struct sim_faults *f)
 {
     int host = any_host(f);
-    uint64_t ns = some_time(f);
+    uint64_t ns = random_duration_ns(f);
     bool all = sim_rand_percent(chance(f), 50);
     for (int i = 0; i < (int)f->world.hosts; i++) {
         if (!all && i != host)
@@ -169,7 +169,7 @@ static void break_store(struct sim_faults *f)
 static void hang(struct sim_faults *f)
 {
     int host = any_host(f);
-    uint64_t ns = some_time(f);
+    uint64_t ns = random_duration_ns(f);
     if (sim_rand_percent(chance(f), 50)) {
         sim_trace_note(f->world.trace, "fault: h%d's connection for records hangs", host);
         f->world.hang_connection(f->world.ctx, host);
@@ -232,7 +232,7 @@ static void inject_fault(struct sim_faults *f)
 
 /* --- recovery --- */
 
-static void come_back(struct sim_faults *f, int host)
+static void restart_host(struct sim_faults *f, int host)
 {
     f->back_ns[host] = SIM_NEVER;
     if (f->stopping == host)
@@ -287,7 +287,7 @@ void sim_faults_step(struct sim_faults *f)
     open_ways(f, false);
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (f->back_ns[i] <= now(f))
-            come_back(f, i);
+            restart_host(f, i);
     if (f->next_ns <= now(f))
         inject_fault(f);
     find_soonest(f);
@@ -317,7 +317,7 @@ void sim_faults_heal(struct sim_faults *f)
                 (struct sim_net_way){.delay_ns = HEALTHY_DELAY_NS, .jitter_ns = HEALTHY_JITTER_NS};
     for (int i = 0; i < (int)f->world.hosts; i++) {
         if (f->back_ns[i] != SIM_NEVER)
-            come_back(f, i);
+            restart_host(f, i);
         if (f->world.is_up(f->world.ctx, i))
             f->world.freeze(f->world.ctx, i, now(f));
         if (f->world.break_store)

@@ -288,7 +288,7 @@ static bool can_write(const struct end *e)
            (e->out.len == 0 || !e->other || e->station->muted || e->other->queued < WINDOW);
 }
 
-static bool go_on_writing(struct end *e)
+static bool continue_writing(struct end *e)
 {
     if (!can_write(e))
         return false;
@@ -417,7 +417,7 @@ static bool step_ends(struct sim_station *s)
         return false;
     struct end *e = ready[sim_rand_below(s->net->rand, n)];
     if (!take_parcel(e))
-        go_on_writing(e);
+        continue_writing(e);
     return true;
 }
 

@@ -136,7 +136,7 @@ int fields_wrong(struct fields *x, const struct read *r, const char *expected)
     return fields_fail(x, x->code, "expected %s, got %s", expected, got);
 }
 
-bool fields_go_on(struct fields *x, struct read *r, const struct read *value)
+bool fields_recover(struct fields *x, struct read *r, const struct read *value)
 {
     if (!x->on_error)
         return false;
@@ -409,7 +409,7 @@ static int read_entry(struct fields *x, struct read *r, const struct field *list
         err = fields_value(x, r, f, record);
     }
     fields_leave(x, mark);
-    *end = err != OK && !fields_go_on(x, r, &value);
+    *end = err != OK && !fields_recover(x, r, &value);
     return err;
 }
 

@@ -103,7 +103,7 @@ int fields_no_memory(struct fields *x);
 int fields_wrong(struct fields *x, const struct read *r, const char *expected);
 /* Call this after an error in the value at `value`. Returns true if reading should continue. Reading
  * continues when x->on_error is collecting all errors. `r` is then positioned after the invalid value. */
-bool fields_go_on(struct fields *x, struct read *r, const struct read *value);
+bool fields_recover(struct fields *x, struct read *r, const struct read *value);
 
 /* Reads all entries of the table at `r` into the record. Unknown and duplicate keys are errors. `given` (may
  * be NULL) receives the `mark` flags of the fields that were present. */

@@ -48,7 +48,7 @@ local function root_states(rows)
     roots[paths.root_of(row.key)] = true
   end
   if rows[1] then
-    for name, registration in pairs(shared_view.registrations() or {}) do
+    for name, registration in pairs(shared_view.registrations()) do
       if registration.kind == "units" then -- the usual case, for which no node has to be asked
         all.running[paths.escape(name)] = true
         roots[paths.escape(name)] = nil

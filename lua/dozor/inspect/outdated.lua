@@ -113,7 +113,7 @@ end
 function M.list(reading, replaces_handlers)
   local list, revisions, files = {}, wanted_revisions(reading)
   if next(revisions) then
-    for _, thread in ipairs(threads() or {}) do
+    for _, thread in ipairs(threads()) do
       each_outdated(thread, revisions, WORKER_MS, function(entry) list[#list + 1] = entry end)
     end
   end

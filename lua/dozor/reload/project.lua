@@ -309,7 +309,7 @@ end
 local function find_nested(p)
   local found, lineage_of = {}, find.lineage_finder(START_MS)
   if next(p.changed_specs) then
-    for _, target in ipairs(select(2, running_supervisors()) or {}) do
+    for _, target in ipairs(select(2, running_supervisors())) do
       local id = paths.last(target.path)
       local parent = not p.known[target.root] and (process.info(target.root) or {}).supervisor
       local child = parent and unless_gone(supervisor.child, parent, id)
@@ -722,7 +722,7 @@ end
 ---@param outdated dozor.planned.Outdated
 function M.refresh(outdated)
   if not next(outdated) then return end
-  for _, target in ipairs(running_supervisors() or {}) do
+  for _, target in ipairs(running_supervisors()) do
     request(target, { outdated = outdated })
   end
 end

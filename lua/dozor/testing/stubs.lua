@@ -245,7 +245,7 @@ end
 function M.refresh(all)
   runtime_settings.catch_up()
   if not all then return end
-  for _, worker in ipairs(core_request.call(core.system(), core_request.STATS_HOST).workers or {}) do
+  for _, worker in ipairs(core_request.call(core.system(), core_request.STATS_HOST).workers) do
     pcall(spawn.hidden, "@stubs", {}, { worker = worker.index }) -- an extra worker may have exited
   end
 end

@@ -29,7 +29,7 @@ function M.cached(key, types, concerns, compute)
   local known = cache[key]
   local valid = known and known.at <= now
   if valid then
-    for _, event in ipairs(M.history(types, known.at) or {}) do
+    for _, event in ipairs(M.history(types, known.at)) do
       valid = valid and not concerns(event)
     end
   end

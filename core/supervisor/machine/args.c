@@ -25,10 +25,12 @@ static int list_size(struct fields *x, struct read *r, struct value *head, uint6
     int err = OK;
     if (read_peek(r, head) != OK || (head->type != TERM_ARRAY && head->type != TERM_MAP))
         return fields_wrong(x, r, "a list");
+
     read_next(r, head);
     *count = head->as.count;
     if (head->type == TERM_MAP)
         err = largest_key(x, *r, head->as.count, count);
+
     if (err == OK && *count > SPEC_MAX_ARGS)
         return fields_fail(x, ERR_SPEC, "expected at most %u elements, got %llu", SPEC_MAX_ARGS,
                            (unsigned long long)*count);
@@ -42,6 +44,8 @@ static void append_map(struct build *b, struct read r, uint32_t pairs, uint64_t 
         b->err = ERR_NOMEM;
         return;
     }
+
+    /* The keys are positions. They may come in any order, and a missing one becomes nil. */
     for (uint32_t i = 0; i < pairs; i++) {
         uint64_t n = 0;
         read_uint(&r, &n);
@@ -49,12 +53,14 @@ static void append_map(struct build *b, struct read r, uint32_t pairs, uint64_t 
         read_skip(&r, NULL, NULL);
         values[n - 1].end = r.at;
     }
+
     for (uint64_t i = 0; i < count; i++) {
         if (values[i].at == NULL)
             build_nil(b);
         else
             build_raw(b, values[i].at, (size_t)(values[i].end - values[i].at));
     }
+
     mem_free(values);
 }
 
@@ -77,6 +83,7 @@ static int join(struct fields *x, struct buf *out, struct read base, struct read
         return err;
     if (base_count + more_count > SPEC_MAX_ARGS)
         return fields_fail(x, ERR_SPEC, "more than %u args in total", SPEC_MAX_ARGS);
+
     build_init(&b, out);
     build_array(&b, (uint32_t)(base_count + more_count));
     append(&b, &base, &base_head, base_count);
@@ -103,9 +110,12 @@ int args_read(struct fields *x, struct read *r, uint8_t **out, size_t *len)
     if (read_skip(r, NULL, NULL) != OK)
         return fields_wrong(x, &list, "a list");
     list.end = r->at;
+
+    /* Joining with an empty list checks the args, and converts a map to an array. */
     read_init(&base, empty, sizeof empty);
     buf_init(&buf);
     int err = join(x, &buf, base, list);
+
     ASSERT(*out == NULL);
     if (err == OK)
         *out = buf_detach(&buf, len);

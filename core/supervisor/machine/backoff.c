@@ -15,12 +15,14 @@ uint64_t backoff_delay(const struct backoff *backoff, uint32_t step, uint64_t ra
 {
     ASSERT(backoff->factor >= 1.0);
     ASSERT(backoff->jitter >= 0.0 && backoff->jitter <= 1.0);
+
     double longest = (double)backoff->max_ms < LONGEST_MS ? (double)backoff->max_ms : LONGEST_MS;
     double delay = (double)backoff->first_ms;
     for (uint32_t i = 0; i < step && delay < longest && backoff->factor > 1.0; i++)
         delay *= backoff->factor;
     if (delay > longest)
         delay = longest;
+
     delay *= 1.0 + backoff->jitter * (2.0 * fraction(random) - 1.0);
     if (delay > longest)
         delay = longest;

@@ -39,11 +39,13 @@ static const char *check_progress(const struct sup *s, const struct sup_child *c
     INVARIANT(c->visit != VISIT_HANDOVER || map_get(&s->preparations, c->visit_token) != NULL);
     INVARIANT(c->visit != VISIT_READY || (s->update.is_suspended && s->op.kind != OP_NONE));
     INVARIANT(c->stop_reason == STOP_OWN || is_busy);
+
     if (c->unit == NULL) {
         INVARIANT(s->op.kind != OP_NONE || !is_busy || c->eviction == EVICTION_STOPPING);
         INVARIANT(s->op.kind != OP_NONE || c->phase != IS_IDLE || c->status == CHILD_STOPPED);
         return NULL;
     }
+
     INVARIANT(is_busy || c->phase == IS_RUNNING || c->phase == IS_DELAYED);
     INVARIANT(is_busy || (c->unit->request == SERVING_NONE && list_empty(&c->unit->waiting)));
     return NULL;
@@ -60,6 +62,7 @@ static const char *check_totals(const struct sup *s, const struct tally *t)
         on_nodes += n->count;
         starts += n->starting;
     }
+
     INVARIANT(memcmp(t->by_status, s->by_status, sizeof s->by_status) == 0);
     INVARIANT(t->active == s->active && on_nodes == s->active);
     INVARIANT(t->supervisors == s->supervisors);
@@ -77,6 +80,7 @@ static const char *check_children(const struct sup *s)
             broken = check_progress(s, c);
         if (broken != NULL)
             return broken;
+
         t.by_status[c->status]++;
         t.active += child_has_process(c);
         t.supervisors += c->is_supervisor;
@@ -84,6 +88,7 @@ static const char *check_children(const struct sup *s)
         t.timers += heap_holds(&c->timer);
         t.starts += c->phase == IS_STARTING || c->phase == IS_CANCELLED;
     }
+
     return check_totals(s, &t);
 }
 
@@ -95,6 +100,7 @@ const char *sup_check(struct sup *s)
     INVARIANT(!is_free || list_empty(&s->queue));
     INVARIANT(is_free || s->phase != PHASE_READY || !sup_is_share(s));
     INVARIANT((s->op.target.token != 0) == heap_holds(&s->target_timer));
+
     INVARIANT(s->op.kind == OP_UPDATE || s->update.is_suspended || list_empty(&s->update.wave));
     INVARIANT(!is_free || !s->update.is_suspended || !list_empty(&s->update.wave) ||
               s->preparations.count > 0 || !pid_is_none(s->update.director));
@@ -102,6 +108,8 @@ const char *sup_check(struct sup *s)
               !list_empty(&s->update.wave) || !pid_is_none(s->update.director) || s->by_token.count > 0 ||
               s->by_status[CHILD_STOPPING] > 0);
     INVARIANT(s->phase != PHASE_ENDED || s->child_count == 0);
+
+    /* A check of all children takes linear time, so a large supervisor gets one less often. */
     s->check_credit += CHECK_CHILDREN_PER_STEP;
     if (s->check_credit < s->child_count)
         return NULL;

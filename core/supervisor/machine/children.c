@@ -67,17 +67,20 @@ struct sup_child *children_add(struct sup *s, const char *id, const struct child
         mem_free(c);
         return NULL;
     }
+
     c->id = strndup_must(id, strlen(id));
     if (sup_is_share(s)) {
         c->unit = (struct child_unit *)(c + 1);
         list_init(&c->unit->waiting);
     }
     c->down_ms = s->now_ms;
+
     list_push_back(&s->children, &c->order);
     list_init(&c->group);
     list_init(&c->todo);
     list_init(&c->wave);
     heap_node_init(&c->timer);
+
     c->seq = s->next_seq++;
     c->spec = spec;
     c->status = CHILD_STOPPED;
@@ -87,6 +90,7 @@ struct sup_child *children_add(struct sup *s, const char *id, const struct child
     c->epoch = s->spec->role == ROLE_TREE_UNIT ? 0 : s->epoch_floor;
     c->end_reported = true;
     c->is_supervisor = spec->kind == CHILD_SUPERVISOR;
+
     s->supervisors += c->is_supervisor;
     s->child_count++;
     return c;
@@ -98,20 +102,26 @@ void children_remove(struct sup *s, struct sup_child *c)
     children_set_status(s, c, CHILD_STOPPED);
     if (c->visit != VISIT_NONE)
         report_ok(s, c->visit_requester);
+
     smap_remove(&s->by_id, c->id, strlen(c->id));
     heap_remove(&s->timers, &c->timer);
     list_remove(&c->group);
     list_remove(&c->todo);
     list_remove(&c->wave);
     list_remove(&c->order);
+
+    /* The record is freed later, because queued actions may still point to it. */
     list_push_back(&s->removed, &c->order);
+
     /* If the id is reused, the new child must get higher epochs. Generated ids are never reused. */
     if ((s->spec->strategy != SIMPLE_ONE_FOR_ONE || c->unit) && c->epoch > s->epoch_floor)
         s->epoch_floor = c->epoch;
+
     s->by_status[CHILD_STOPPED]--;
     s->supervisors -= c->is_supervisor;
     s->child_count--;
     report_release(s, &c->functions);
+
     if (c->unit == NULL)
         return;
     if (c->ever_started)
@@ -231,6 +241,7 @@ struct sup_node *children_node(struct sup *s, uint32_t node)
     struct sup_node *n = map_get(&s->nodes, node);
     if (n != NULL)
         return n;
+
     n = zalloc_must(1, sizeof *n);
     n->node = node;
     list_init(&n->children);
@@ -257,13 +268,16 @@ void children_attach(struct sup *s, struct sup_child *c, const struct sup_starte
         c->at.worker = started->worker;
         c->started_ms = s->now_ms;
     }
+
     bool is_supervisor = c->spec->kind == CHILD_SUPERVISOR || started->is_supervisor;
     if (is_supervisor != c->is_supervisor) {
         c->is_supervisor = is_supervisor;
         s->supervisors += c->is_supervisor ? 1u : -1u;
     }
+
     ASSERT(children_by_pid(s, started->pid) == NULL);
     pid_map_add(&s->by_pid, &c->by_pid, started->pid, 0);
+
     struct sup_node *n = children_node(s, c->target.node);
     list_push_back(&n->children, &c->group);
     n->count++;
@@ -279,17 +293,21 @@ void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, 
     bool unwanted = c->phase == IS_UNWANTED;
     ASSERT(child_has_process(c));
     children_set_phase(s, c, next);
+
     pid_map_remove(&s->by_pid, &c->by_pid);
     list_remove(&c->group);
     heap_remove(&s->timers, &c->timer);
+
     struct sup_node *n = children_node(s, c->target.node);
     n->count--;
     s->active--;
     children_release_node(s, n);
+
     c->lost = c->is_exit_ignored = false;
     c->prepared_for = PREPARE_NONE;
     if (unwanted)
         return;
+
     sup_reason_set(&c->end, reason, len);
     if (s->now_ms - c->started_ms >= UP_MS)
         c->down_ms = s->now_ms;
@@ -305,6 +323,7 @@ void children_forget_plans(struct sup *s, struct sup_child *c)
         sup_entry_delete(c->queued);
         c->queued = NULL;
     }
+
     heap_remove(&s->timers, &c->timer);
     list_remove(&c->group);
     if (c->phase >= IS_ENDED && c->phase <= IS_UNPLACED)
@@ -358,10 +377,12 @@ void children_stop(struct sup *s, struct sup_child *c)
     if (c->phase == IS_RUNNING)
         children_set_phase(s, c, IS_STOPPING);
     children_set_status(s, c, CHILD_STOPPING);
+
     uint64_t timeout_ms = child_shutdown_ms(c);
     struct sup_blob reason = reason_to_stop(s, c);
     if (!c->spec->brutal_kill && timeout_ms < TIME_INFINITY - s->now_ms)
         heap_push_must(&s->timers, &c->timer, s->now_ms + timeout_ms);
+
     report_action(s, SUP_STOP)->as.stop = (struct sup_stop_action){
         .pid = c->by_pid.pid,
         .child_id = c->id,
@@ -420,6 +441,7 @@ void children_end_terminate(struct sup *s, struct sup_child *c)
     ASSERT(c->stop_reason != STOP_OWN);
     children_forget_plans(s, c);
     report_child_stopped(s, c);
+
     if (c->stop_reason == STOP_AND_HOLD) {
         list_remove(&c->todo);
         c->stop_reason = STOP_OWN;
@@ -428,6 +450,8 @@ void children_end_terminate(struct sup *s, struct sup_child *c)
     } else {
         children_remove(s, c);
     }
+
+    /* No request is waiting for a child that its share has given up. */
     if (c->stop_reason != STOP_GIVEN_UP)
         report_ok(s, requester);
 }
@@ -461,9 +485,11 @@ void children_sort(struct list *group)
         }
         bins[i] = node;
     }
+
     struct list *sorted = NULL;
     for (int i = 0; i < 32; i++)
         sorted = merge(bins[i], sorted);
+
     while (sorted != NULL) {
         struct list *next = sorted->next;
         list_push_back(group, sorted);

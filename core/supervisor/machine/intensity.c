@@ -24,6 +24,8 @@ void intensity_change(struct intensity *in, uint32_t max_restarts, uint64_t with
 {
     in->max_restarts = max_restarts;
     in->within_ms = within_ms;
+
+    /* If the new limit is lower, the oldest restarts are dropped. */
     if (in->count <= max_restarts)
         return;
     in->first = (in->first + in->count - max_restarts) % in->cap;
@@ -51,6 +53,7 @@ static void grow(struct intensity *in)
     uint64_t *times = alloc_must(cap * sizeof *times);
     for (uint32_t i = 0; i < in->count; i++)
         times[i] = nth(in, i);
+
     mem_free(in->times);
     in->times = times;
     in->cap = cap;
@@ -61,10 +64,12 @@ bool intensity_add(struct intensity *in, uint64_t now_ms)
 {
     if (in->max_restarts == INTENSITY_UNLIMITED)
         return true;
+
     forget_old(in, now_ms);
     /* A refused restart is not recorded, so the ring never contains more than max_restarts entries. */
     if (in->count >= in->max_restarts)
         return false;
+
     if (in->count == in->cap)
         grow(in);
     ASSERT(in->count == 0 || now_ms >= nth(in, in->count - 1));

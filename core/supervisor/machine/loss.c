@@ -40,6 +40,7 @@ static void mark_all_dead(struct sup *s, struct list *victims, enum sup_entry_ty
         c->lost = type == ENTRY_NODE_LOSS;
         list_push_back(was_stopping ? stopped : &dead, &c->group);
     }
+
     if (s->phase == PHASE_STOPPING) {
         list_each_safe(&dead, it) children_forget_plans(s, child_at(it));
     } else if (!list_empty(&dead)) {
@@ -71,15 +72,18 @@ void loss_node(struct sup *s, uint32_t node, struct list *stopped, struct list *
     struct list victims;
     if (n == NULL)
         return;
+
     find_starting(s, node, starting);
     place_release_throttled(s, n);
     if (n->count == 0) {
         children_release_node(s, n);
         return;
     }
+
     list_init(&victims);
     children_sort(&n->children);
     report_node_failure(s, node, &n->children, n->count);
+
     list_splice_back(&victims, &n->children);
     list_each(&victims, it) child_at(it)->excluded = node;
     mark_all_dead(s, &victims, ENTRY_NODE_LOSS, NULL, node_down, sizeof node_down, stopped);
@@ -95,12 +99,14 @@ void loss_worker(struct sup *s, const struct pid *pids, size_t count, const stru
         struct sup_child *c = children_by_pid(s, pids[i]);
         if (c == NULL)
             continue;
+
         c->at.worker = SUP_ANY_WORKER;
         list_remove(&c->group);
         list_push_back(&victims, &c->group);
         if (running != NULL && pid_eq(*running, pids[i]) && c->status != CHILD_STOPPING)
             culprit = c;
     }
+
     children_sort(&victims);
     mark_all_dead(s, &victims, ENTRY_WORKER_LOSS, culprit, reason, len, stopped);
 }
@@ -211,6 +217,7 @@ void loss_prepared(struct sup *s, const struct preparation *p)
         else if (sup_has_independent_children(s)) /* it has crashed, and restarted on another node */
             prepare_release(s, c, PREPARE_EVICTION);
     }
+
     if (!sup_has_independent_children(s))
         sup_enqueue(s, ENTRY_EVICT);
 }
@@ -221,6 +228,7 @@ void loss_handle_evict(struct sup *s)
     for (struct sup_child *c = children_last(s); c != NULL; c = children_before(s, c)) {
         if (runs_with(c, EVICTION_ANNOUNCED))
             prepare_group(s, c->at.node);
+
         if (!runs_with(c, EVICTION_DUE))
             continue;
         if (last == NULL)
@@ -228,6 +236,8 @@ void loss_handle_evict(struct sup *s)
         if (c->spec->restart != TEMPORARY)
             first_to_restart = c;
     }
+
+    /* No eviction is due, so the children that were handed over but not stopped resume their work. */
     if (last == NULL) {
         for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c))
             prepare_release(s, c, PREPARE_EVICTION);
@@ -240,6 +250,7 @@ void loss_handle_evict(struct sup *s)
         restart_group(s, first_to_restart, 0);
         return;
     }
+
     sup_op_begin(s, OP_EVICT);
     s->op.waiting = last;
     evict(s, last);
@@ -269,9 +280,11 @@ static bool drop_temporary(struct sup *s, struct list *lost)
         struct sup_child *c = child_at(node);
         if (c->spec->restart != TEMPORARY)
             continue;
+
         children_forget_plans(s, c);
         report_child_stopped(s, c);
         children_remove(s, c);
+
         shutdown_check_auto(s, c->spec, true);
         if (s->phase != PHASE_READY)
             return true;
@@ -284,25 +297,30 @@ static void restart_all(struct sup *s, struct list *lost, bool node_loss)
     struct list *node;
     if (s->op.kind != OP_RESTART) /* an evicted child joins the starts that are in progress */
         sup_op_begin(s, OP_RESTART);
+
     while ((node = list_pop_front(lost)) != NULL) {
         struct sup_child *c = child_at(node);
         children_forget_plans(s, c);
         list_push_back(&s->op.todo, &c->todo);
         s->total_restarts += !node_loss;
     }
+
     restart_begin(s, false);
 }
 
 void loss_handle(struct sup *s, struct sup_entry *e)
 {
     bool node_loss = e->type != ENTRY_WORKER_LOSS;
+
     /* Since the loss was queued, a group restart may have restarted some of the children, including the
      * culprit. */
     bool crashed = false;
     list_each(&e->lost, node) crashed = crashed || child_at(node) == e->child;
     crashed = crashed && e->child->spec->restart != TEMPORARY;
+
     if (drop_temporary(s, &e->lost) || list_empty(&e->lost))
         return;
+
     uint64_t pause_ms = 0;
     if (crashed && !restart_count(s, e->child, &e->child->end, &pause_ms))
         return;
@@ -321,6 +339,7 @@ void loss_handle(struct sup *s, struct sup_entry *e)
         restart_all(s, &e->lost, node_loss);
         return;
     }
+
     s->total_restarts += !node_loss;
     restart_group(s, first, pause_ms);
 }

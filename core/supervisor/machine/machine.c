@@ -553,6 +553,7 @@ void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const
 {
     if (!begin_request(s, now_ms, requester))
         return;
+
     struct sup_entry *e = enqueue_child_request(s, ENTRY_RESTART_CHILD, requester, id, id_len);
     if (e != NULL) {
         e->to = node ? hash_fnv64(node, node_len) : 0;
@@ -688,6 +689,7 @@ void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *no
 {
     if (!begin_event(s, now_ms))
         return;
+
     if (is_target_token(s, token) && !s->op.target.probing)
         requests_target_found(s, target_selected(s, node_id, failure, failure_len));
     else
@@ -743,6 +745,7 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
         sup_reason_text(&c->end, "idle");
     c->has_finished =
         c->spec->restart != PERMANENT && (how & SUP_VOLUNTARY) && strategy_reason_is_normal(reason, len);
+
     if (is_expected) {
         if (s->phase == PHASE_STOPPING)
             children_set_status(s, c, CHILD_STOPPED);

@@ -31,6 +31,7 @@ struct sup_action *report_action(struct sup *s, enum sup_action_type type)
         s->actions = grown;
         s->action_cap = cap;
     }
+
     struct sup_action *a = &s->actions[s->action_count++];
     memset(a, 0, sizeof *a);
     a->type = type;
@@ -43,6 +44,7 @@ static void report_deadline(struct sup *s)
     uint64_t deadline = top ? top->key : TIME_INFINITY;
     if (deadline == s->announced_deadline || s->phase == PHASE_ENDED)
         return;
+
     s->announced_deadline = deadline;
     report_action(s, SUP_TIMER)->as.deadline_ms = deadline;
 }
@@ -60,6 +62,7 @@ const struct sup_action *report_next_action(struct sup *s)
         report_free_actions(s);
         return NULL;
     }
+
     s->current = s->actions[s->action_first++];
     return &s->current;
 }
@@ -94,6 +97,7 @@ void report_free_actions(struct sup *s)
         mem_free(k->memory);
         mem_free(k);
     }
+
     s->action_first = s->action_count = 0;
     if (s->action_cap > ACTIONS_RETAINED) {
         mem_free(s->actions);
@@ -158,12 +162,14 @@ void report_child_started(struct sup *s, struct sup_child *c, const struct sup_s
 {
     enum sup_event_type kind = kind_of_start(c);
     const char *reason = c->ever_started ? reason_text(s, &c->end) : NULL;
+
     if (c->ever_started)
         c->restart_count++;
     if (has_lost_node(c)) {
         s->node_failure_restarts++;
         s->total_restarts++;
     }
+
     struct sup_event *e = event(s, kind, c);
     e->node = c->target.node;
     e->from_node = kind == EVENT_CHILD_MIGRATED ? c->at.node : SUP_NO_NODE;
@@ -176,6 +182,7 @@ void report_child_started(struct sup *s, struct sup_child *c, const struct sup_s
     c->restart_cause = NULL;
     if (c->unit != NULL)
         describe_unit(s, c->unit, e);
+
     c->ever_started = true;
     c->end_reported = true;
     c->lost = false;
@@ -188,6 +195,7 @@ void report_child_stopped(struct sup *s, struct sup_child *c)
 {
     if (c->end_reported)
         return;
+
     const char *reason = reason_text(s, &c->end);
     struct sup_event *e = event(s, EVENT_CHILD_STOPPED, c);
     e->reason = reason;
@@ -207,11 +215,13 @@ void report_pending(struct sup *s, struct sup_child *c, const struct sup_failure
         term_reason_text(failure->detail, failure->detail_len, text, sizeof text);
         reason = report_copy_text(s, text);
     }
+
     const char *nodes = NULL;
     size_t len;
     if (failure->detail != NULL &&
         read_find_string(failure->detail, failure->detail_len, "nodes", &nodes, &len))
         nodes = report_own(s, strndup_must(nodes, len));
+
     struct sup_event *e = event(s, EVENT_CHILD_PENDING, c);
     e->reason = reason;
     e->nodes = nodes;
@@ -224,6 +234,7 @@ struct sup_logged_error *report_logged_error(struct sup *s, enum sup_error_type 
     sup_reason_set(&copy, reason->data, reason->len);
     uint32_t left =
         sup_uses_own_limit(s, c, reason) ? INTENSITY_UNLIMITED : intensity_left(&s->intensity, s->now_ms);
+
     struct sup_logged_error *logged_error = &report_action(s, SUP_LOG_ERROR)->as.logged_error;
     *logged_error = (struct sup_logged_error){type, c->id, report_own(s, copy.data), copy.len, left, 0};
     return logged_error;
@@ -237,6 +248,7 @@ struct sup_unit *report_unit(struct sup *s, const struct sup_child *c, enum sup_
         sup_reason_set(&copy, reason->data, reason->len);
         report_own(s, copy.data);
     }
+
     struct sup_unit *unit = &report_action(s, SUP_UNIT)->as.unit;
     *unit = (struct sup_unit){status, c->id, c->pid, c->at.worker, copy.data, copy.len, 0, c->has_finished};
     return unit;
@@ -319,6 +331,7 @@ static void begin_error(struct sup *s, struct build *b, int code, const char *te
         snprintf(message, sizeof message, "%s (supervisor %s, child %s)", text, s->id, child_id);
     else
         snprintf(message, sizeof message, "%s (supervisor %s)", text, s->id);
+
     build_map(b, 3 + (child_id != NULL) + more);
     build_kstring(b, "code", err_name(code));
     build_kstring(b, "message", message);
@@ -334,6 +347,7 @@ static struct sup_reply *error_reply(struct sup *s, uint64_t requester, int code
     struct sup_blob error = {NULL, 0};
     buf_init(&buf);
     build_init(&b, &buf);
+
     begin_error(s, &b, code, err_text(code), child_id, 0);
     finish_error(&buf, &b, code, &error);
     return reply_error(s, requester, code, &error);
@@ -378,6 +392,7 @@ void report_spec_error(struct sup *s, uint64_t requester, const struct field_err
     else
         sup_reason_text(&error, err_name(e->code));
     buf_fini(&buf);
+
     reply_error(s, requester, e->code, &error);
 }
 
@@ -429,9 +444,12 @@ static void build_kept_fields(struct sup *s, struct build *b, const char *child_
     const uint8_t *value;
     size_t key_len, len;
     uint32_t count = open_detail(f, &r), kept = 0;
+
+    /* The fields are read twice, because the map's header needs their number. */
     again = r;
     for (uint32_t i = 0; i < count; i++)
         kept += next_field(&r, &key, &key_len, &value, &len);
+
     begin_error(s, b, f->code, detail_text(f, text), child_id, kept);
     for (uint32_t i = 0; i < count; i++) {
         if (!next_field(&again, &key, &key_len, &value, &len))
@@ -449,6 +467,7 @@ int report_start_error(struct sup *s, struct sup_child *c, const struct sup_fail
     int code = f->own || sup_code_precedes_init(f->code) ? f->code : ERR_CHILDSTART;
     buf_init(&buf);
     build_init(&b, &buf);
+
     if (code != ERR_CHILDSTART) {
         build_kept_fields(s, &b, child_id, f);
     } else {
@@ -460,6 +479,7 @@ int report_start_error(struct sup *s, struct sup_child *c, const struct sup_fail
         else
             build_kstring(&b, "cause", err_name(f->code));
     }
+
     finish_error(&buf, &b, code, out);
     return code;
 }

@@ -32,9 +32,12 @@ void sup_reason_text(struct sup_blob *b, const char *text)
 {
     size_t len = strlen(text);
     ASSERT(len < 32);
+
+    /* The term is a MessagePack fixstr, whose first byte contains a length of at most 31. */
     uint8_t *data = alloc_must(len + 1);
     data[0] = (uint8_t)(0xa0 | len);
     memcpy(data + 1, text, len);
+
     sup_blob_clear(b);
     *b = (struct sup_blob){data, len + 1};
 }
@@ -65,6 +68,7 @@ bool sup_uses_own_limit(const struct sup *s, const struct sup_child *c, const st
     while (cause == &c->failure && read_field_is(data, len, "code", err_name(ERR_CHILDSTART)) &&
            read_find(data, len, "cause", &inner))
         read_skip(&inner, &data, &len);
+
     return sup_counts_alone(s, c) || is_load_reason(data, len);
 }
 

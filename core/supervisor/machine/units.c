@@ -19,10 +19,12 @@ bool units_defer(struct sup *s, struct sup_entry *e)
     struct sup_child *c = e->type <= ENTRY_RESTART_CHILD ? requests_child_of(s, e) : NULL;
     if (c == NULL || !(child_is_starting(c) || c->status == CHILD_STOPPING))
         return false;
+
     /* terminate_child does not wait for a start, and takes precedence over a restart_child in progress. */
     bool ends = e->type == ENTRY_TERMINATE_CHILD || e->type == ENTRY_STOP_CHILD;
     if (ends && c->stop_reason == STOP_OWN)
         return false;
+
     list_push_back(&c->unit->waiting, &e->node);
     return true;
 }
@@ -56,9 +58,11 @@ static struct sup_child *add_by_id(struct sup *s, const struct sup_entry *e, con
         report_duplicate(s, e->requester, c);
         return NULL;
     }
+
     if (s->spec->role == ROLE_UNITS && read_find(e->term.data, e->term.len, "with", &with) &&
         read_skip(&with, &term, &len) == OK)
         return requests_add(s, e->requester, id, term, len);
+
     const struct child_spec *spec = smap_get(&s->spec->by_id, id, strlen(id));
     c = spec ? children_add(s, id, spec) : NULL;
     if (c == NULL)
@@ -73,21 +77,25 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
     size_t len;
     struct read r;
     uint64_t token = 0;
+
     if (!read_find_string(e->term.data, e->term.len, "ensure", &text, &len)) {
         if (s->spec->role == ROLE_TREE_UNIT)
             return refuse(s, e->requester, "ensure", "the name of the supervision tree");
         return requests_add(s, e->requester, NULL, e->term.data, e->term.len);
     }
+
     if (!requests_is_id(text, len))
         return refuse(s, e->requester, "id", "a string of 1 to 255 bytes with no NUL bytes");
     if (read_find(e->term.data, e->term.len, "token", &r) &&
         (read_uint(&r, &token) != OK || token == 0 || token > SUP_TOKEN_MAX))
         return refuse(s, e->requester, "token", "a positive integer below 2^53");
+
     memcpy(id, text, len);
     id[len] = 0;
     struct sup_child *c = add_by_id(s, e, id);
     if (c == NULL)
         return NULL;
+
     c->unit->is_always_on = read_find(e->term.data, e->term.len, "always_on", &r);
     c->unit->is_placed_by_hand = read_find(e->term.data, e->term.len, "by_hand", &r);
     c->unit->root_epoch = token * SUP_TOKEN_STEP;
@@ -111,12 +119,14 @@ void units_handle_start(struct sup *s, const struct sup_entry *e)
     struct read next;
     const uint8_t *term;
     size_t len;
+    /* A request with `next_with` starts nothing. It only replaces the args for the child's next start. */
     if (read_find(e->term.data, e->term.len, "next_with", &next) && read_skip(&next, &term, &len) == OK) {
         struct sup_child *known = find_or_refuse(s, e);
         if (known != NULL)
             requests_replace_args(s, e->requester, known, term, len);
         return;
     }
+
     struct sup_blob functions = requests_functions_in(e->term.data, e->term.len);
     struct sup_child *c = add(s, e);
     if (c == NULL) {
@@ -124,6 +134,7 @@ void units_handle_start(struct sup *s, const struct sup_entry *e)
         report_own(s, functions.data);
         return;
     }
+
     c->functions = functions;
     c->unit->request = SERVING_START_CHILD;
     c->unit->requester = e->requester;
@@ -150,10 +161,12 @@ void units_handle_terminate(struct sup *s, const struct sup_entry *e)
     struct sup_child *c = find_or_refuse(s, e);
     if (c == NULL)
         return;
+
     c->stop_reason = STOP_AND_REMOVE;
     c->stop_requester = e->requester;
     if (e->term.data != NULL)
         sup_reason_set(&c->stop_with, e->term.data, e->term.len);
+
     /* Report any earlier exit before `end` is overwritten. If the child has a process, its exit reason
      * replaces `end`. */
     report_child_stopped(s, c);
@@ -161,6 +174,7 @@ void units_handle_terminate(struct sup *s, const struct sup_entry *e)
         sup_reason_set(&c->end, e->term.data, e->term.len);
     else
         sup_reason_text(&c->end, "shutdown");
+
     end_child(s, c);
 }
 
@@ -170,6 +184,7 @@ void units_handle_restart(struct sup *s, const struct sup_entry *e)
                                          [RESTART_FOR_RELOAD] = "reload",
                                          [RESTART_FOR_UPDATE] = "update",
                                          [RESTART_FOR_UNDO] = "undo"};
+
     struct sup_child *c = find_or_refuse(s, e);
     if (c == NULL)
         return;
@@ -198,6 +213,7 @@ void units_handle_give_up(struct sup *s, const struct sup_entry *e)
 {
     intensity_fini(&s->intensity);
     intensity_init(&s->intensity, s->spec->max_restarts, s->spec->within_ms);
+
     for (struct sup_child *c = children_last(s), *before; c != NULL; c = before) {
         before = children_before(s, c);
         if (c->stop_reason != STOP_OWN)
@@ -226,6 +242,7 @@ void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
     ASSERT(outcome != OUTCOME_NO_NODE);
     unit->request = SERVING_NONE;
     children_requeue(s, c);
+
     if (outcome == OUTCOME_UP) {
         if (request != SERVING_START_CHILD)
             report_unit(s, c, UNIT_RUNNING, NULL);
@@ -233,10 +250,12 @@ void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
             report_pid(s, unit->requester, c);
         return;
     }
+
     if (request == SERVING_NONE) {
         restart_child_outcome(s, c, outcome, failure);
         return;
     }
+
     /* The coordinator must be notified that the child is gone before the requester receives the error. */
     if (outcome == OUTCOME_ABORTED) {
         children_end_terminate(s, c);

@@ -23,6 +23,7 @@ static size_t get_nodes(struct sup_nodes *nodes, const struct candidate **out)
         d->candidate_cap = count;
         count = d->ports.candidates(d->ports.ctx, d->candidates, count);
     }
+
     *out = d->candidates;
     return count;
 }
@@ -97,9 +98,11 @@ static bool apply_spawn(struct thread *t, struct supervisor *s, const struct spa
         fail_name_taken(t, s, spawn->local_name, owner);
         return false;
     }
+
     if (!err && !sup_is_share(s->sup))
         err = ports->placed(ports->ctx, (const char *)s->path.data, s->path.len, (const char *)s->epoch.data,
                             s->epoch.len, p->pid);
+
     if (err)
         fail_start(t, s, NULL, err);
     return !err;
@@ -110,10 +113,13 @@ static void begin(struct thread *t, struct supervisor *s, const struct spawn *sp
     const char *name = s->sup->spec->name;
     if (!apply_spawn(t, s, spawn))
         return;
+
+    /* Every node has a share with the same name, so a share does not register it in the cluster. */
     if (!name || sup_is_share(s->sup)) {
         start_machine(t, s);
         return;
     }
+
     s->process->proc.flags |= PROC_GLOBAL;
     int err = spawn_request_global(t, &s->process->proc, (struct str){name, strlen(name)}, &s->name_ref);
     if (err)
@@ -140,6 +146,7 @@ static void handle_naming(struct thread *t, struct supervisor *s, struct msg *m)
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_NOSUPERVISOR,
                         "the supervisor is still starting");
     }
+
     msg_free(m);
 }
 
@@ -150,6 +157,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
         handle_naming(t, s, m);
         return;
     }
+
     ASSERT(s->phase == SUPERVISOR_RUNNING);
     supervisor_on_message(t, s, m);
     msg_free(m);
@@ -175,6 +183,7 @@ static void end(struct thread *t, struct system_process *n)
         supervisor_abandon(t, s, n->proc.exit);
         ASSERT(s->phase == SUPERVISOR_ENDED);
     }
+
     s->phase = SUPERVISOR_ENDED;
     choice_fail_all(t, s);
     pass_on_forgotten(t->rt, s);
@@ -199,12 +208,15 @@ static void gone(struct thread *t, struct pid pid, void *data)
 {
     struct supervisor *s = data;
     supervisor_last_replies(t, s, pid);
+
     struct driver *d = s->driver;
     bool root = s->ready && s->root, gave_up = s->gave_up;
     if (root && s->child_failed)
         d->child_failed = true;
+
     info_log_end(s);
     supervisor_delete(s);
+
     if (root)
         atomic_store_explicit(&d->gave_up, gave_up, memory_order_release);
     if (root && gave_up && d->ports.root_gave_up)
@@ -220,6 +232,7 @@ static int set_path(struct supervisor *s, const struct spawn *spawn, const char 
 {
     if (spawn->path.s)
         return buf_append(&s->path, spawn->path.s, spawn->path.len);
+
     /* A root's path is its name. An unnamed root uses its id plus the host id, so that the path is never
      * reused. */
     if (name)
@@ -235,6 +248,7 @@ static int set_epoch(struct supervisor *s, const struct spawn *spawn)
     struct place_ports *ports = &s->driver->ports;
     if (spawn->epoch.s)
         return buf_append(&s->epoch, spawn->epoch.s, spawn->epoch.len);
+
     uint64_t number = ports->root_epoch(ports->ctx, (const char *)s->path.data, s->path.len);
     return number ? buf_append_u64(&s->epoch, number) : ERR_NOMEM;
 }
@@ -244,6 +258,7 @@ static char *make_id(struct driver *d, const char *name)
     char text[NODE_ID_MAX + 32];
     if (name)
         return mem_strndup(name, strlen(name));
+
     uint64_t n = atomic_fetch_add_explicit(&d->next_id, 1, memory_order_relaxed);
     int len = snprintf(text, sizeof text, "sup_%llu@%s", (unsigned long long)n, nodes_self_id(&d->rt->nodes));
     return mem_strndup(text, (size_t)len);
@@ -256,6 +271,7 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     struct supervisor *s = mem_zalloc(1, sizeof *s);
     if (!s)
         return NULL;
+
     s->driver = d;
     s->is_tree_unit = (*spec)->role == ROLE_TREE_UNIT;
     s->starter = m->from;
@@ -263,18 +279,21 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     s->guarded = spawn->flags & SPAWN_GUARDED;
     s->is_remote_child = spawn->flags & SPAWN_REMOTE_CHILD;
     s->is_dynamic = spawn->flags & SPAWN_DYNAMIC;
+
     map_init(&s->choices);
     s->tick_ms = s->armed_ms = TIME_INFINITY;
     list_init(&s->requests);
     buf_init(&s->path);
     buf_init(&s->epoch);
     mailbox_init(&s->early);
+
     s->id = make_id(d, name);
     s->child_id = spawn->child_id.s ? strndup_must(spawn->child_id.s, spawn->child_id.len) : NULL;
     if (!s->id || set_path(s, spawn, name) || set_epoch(s, spawn)) {
         supervisor_delete(s);
         return NULL;
     }
+
     struct sup_options options = {.id = s->id,
                                   .seed = env_random(d->rt->env),
                                   .now_ms = env_now_ms(d->rt->env),
@@ -312,6 +331,7 @@ static void create_process(struct driver *d, struct thread *t, struct slot *slot
         process_refuse_with(t, slot, m, ERR_NOMEM, NULL);
         return;
     }
+
     begin(t, s, spawn);
 }
 
@@ -354,11 +374,13 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
         refuse_level(t, slot, m, &spawn.path);
         return;
     }
+
     err = sup_spec_read(&spec, role_of(&spawn), &d->selectors.names, spawn.spec, spawn.spec_len, &error);
     if (err) {
         refuse_spec(t, slot, m, &error);
         return;
     }
+
     create_process(d, t, slot, m, &spawn, &spec);
     sup_spec_delete(spec); /* NULL if the state machine has taken the spec */
 }
@@ -381,6 +403,7 @@ static void add_to_list(void *ctx, struct thread *t, const struct system_process
         return;
     if (!l->roots && ((const struct supervisor *)n->data)->is_tree_unit)
         return;
+
     if (l->count < l->cap)
         l->out[l->count] = n->proc.pid;
     l->count++;
@@ -407,6 +430,7 @@ static void search_children(void *ctx, struct thread *t, const struct system_pro
     (void)t;
     if (search->found || n->ops != &supervisor_ops)
         return;
+
     const struct sup_child *c = children_by_pid(s->sup, search->pid);
     search->found = c && starts_append_path(search->path, &s->path, c->id) == OK;
 }
@@ -454,6 +478,7 @@ static bool leads_through(const struct buf *path, const struct buf *above)
 enum adoption driver_adopt(struct rt *rt, struct pid pid, struct pid parent)
 {
     enum adoption result = ADOPTED;
+
     /* The lock prevents two supervisors from adopting each other at the same time. */
     pthread_mutex_lock(&rt->system_processes_lock);
     const struct supervisor *s = find(rt, pid), *by = find(rt, parent);

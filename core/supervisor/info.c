@@ -55,6 +55,7 @@ static void put_epoch(struct build *b, const struct supervisor *s, uint64_t root
         err = err ? err : buf_append_u8(&text, '.');
     }
     err = err ? err : put_decimal(&text, last);
+
     if (err)
         b->err = b->err ? b->err : err;
     else
@@ -122,12 +123,14 @@ static void put_children(struct build *b, const struct supervisor *s, const stru
         status = status_named(name, len);
         count = status < CHILD_STATUSES ? sup->by_status[status] : 0;
     }
+
     read_find_int(m->data, m->len, "after", &after);
     read_find_int(m->data, m->len, "limit", &limit);
     after = after < 0 ? 0 : after;
     int64_t left = after >= count || limit < 0 ? 0 : count - after;
     if (limit >= 0 && left > limit)
         left = limit;
+
     build_array(b, (uint32_t)left);
     for (const struct sup_child *c = children_first(sup); left > 0; c = children_next(sup, c)) {
         if ((!all && c->status != status) || after-- > 0)
@@ -145,11 +148,13 @@ static void put_one_child(struct build *b, const struct supervisor *s, const str
     size_t len;
     read_init(&r, m->data, m->len);
     again = r;
+
     const struct sup_child *c = NULL;
     if (read_pid_of(&again, &s->driver->rt->nodes, &pid) == OK && !pid_is_none(pid))
         c = children_by_pid(s->sup, pid);
     else if (read_string(&r, &id, &len) == OK)
         c = children_find(s->sup, id, len);
+
     if (c)
         put_child(b, s, c, true);
     else
@@ -178,6 +183,7 @@ static void put_details(struct build *b, const struct sup_child *c)
         read_init(&args, c->args.data, c->args.len);
     else
         read_init(&args, c->spec->args, c->spec->args_len);
+
     build_map(b, 2);
     build_kbool(b, "is_exit_ignored", c->is_exit_ignored);
     build_key(b, "args");
@@ -214,6 +220,7 @@ static void put_by_node(struct build *b, const struct supervisor *s)
     uint32_t it = 0, count = 0;
     while (children_next_node(s->sup, &it) != NULL)
         count++;
+
     build_map(b, count);
     for (it = 0; (n = children_next_node(s->sup, &it)) != NULL;)
         build_kint(b, node_text(s, n->node), n->count);
@@ -224,6 +231,7 @@ static void put_by_status(struct build *b, const struct sup *sup)
     uint32_t count = 0;
     for (unsigned i = 0; i < CHILD_STATUSES; i++)
         count += sup->by_status[i] > 0;
+
     build_map(b, count);
     for (unsigned i = 0; i < CHILD_STATUSES; i++)
         if (sup->by_status[i] > 0)
@@ -236,6 +244,7 @@ static void put_intensity(struct build *b, const struct supervisor *s)
     const struct sup_spec *spec = s->sup->spec;
     if (spec->max_restarts == INTENSITY_UNLIMITED)
         return;
+
     build_kint(b, "max_restarts", spec->max_restarts);
     build_kint(b, "within_ms", spec->within_ms == TIME_INFINITY ? -1 : (int64_t)spec->within_ms);
     build_kint(b, "restarts_left", intensity_left(&s->sup->intensity, supervisor_now(s)));
@@ -260,6 +269,7 @@ static void put_stats(struct build *b, const struct supervisor *s)
     uint64_t wall = env_wall_ms(s->driver->rt->env);
     bool selects = spec->selector_at > 0;
     bool per_child = spec->per_child == PER_CHILD_ALWAYS;
+
     size_t map = build_open_map(b);
     if (per_child)
         build_kbool(b, "per_child", true);
@@ -270,14 +280,17 @@ static void put_stats(struct build *b, const struct supervisor *s)
         build_key(b, "node_selector");
         spec_copy_plain(b, &selector);
     }
+
     build_kstring(b, "id", s->id);
     put_path(b, &s->path, NULL);
     build_kstring(b, "strategy", strategy_name(spec->strategy));
+
     build_kint(b, "child_count", sup->child_count);
     build_key(b, "children_by_node");
     put_by_node(b, s);
     build_key(b, "children_by_status");
     put_by_status(b, s->sup);
+
     put_intensity(b, s);
     build_kint(b, "total_restarts", (int64_t)sup->total_restarts);
     build_kint(b, "node_failure_restarts", (int64_t)sup->node_failure_restarts);
@@ -293,6 +306,7 @@ static void put_listed_spec(struct build *b, const struct sup_spec *spec, const 
     size_t len;
     read_init(&r, m->data, m->len);
     const struct child_spec *listed = read_string(&r, &id, &len) ? NULL : smap_get(&spec->by_id, id, len);
+
     if (listed == NULL)
         build_nil(b);
     else if (listed->function_at)
@@ -308,6 +322,7 @@ static void put_member(struct build *b, const struct supervisor *s, const struct
         build_bool(b, false);
         return;
     }
+
     uint64_t shutdown_ms = child_shutdown_ms(c);
     build_array(b, 4);
     build_cstring(b, c->id);
@@ -354,6 +369,7 @@ static void put_handover(struct build *b, const struct supervisor *s, const stru
     bool has_ids = read_find(m->data, m->len, "ids", &ids);
     build_map(b, has_ids ? 2 : 4);
     put_path(b, &s->path, NULL);
+
     build_key(b, "children");
     if (has_ids) {
         put_named_members(b, s, &ids);
@@ -534,9 +550,11 @@ static void put_event(struct build *b, const struct supervisor *s, const struct 
     uint32_t count = 0;
     while (shown[count])
         count++;
+
     build_map(b, 2 + count + (e->from_id != NULL) + (e->cause != NULL));
     build_kstring(b, "type", events[e->type].name);
     put_path(b, &s->path, s->sup->spec->role == ROLE_TREE_UNIT ? NULL : e->child_id);
+
     for (uint32_t i = 0; i < count; i++)
         put_shown(b, s, e, shown[i]);
     if (e->from_id)
@@ -564,6 +582,7 @@ static void notify_hub(struct thread *t, struct supervisor *s, uint16_t code, st
     struct msg *m = msg_from_build(MSG_NOTICE, take);
     if (!m)
         return;
+
     m->operation = code;
     m->ref = use;
     m->from = supervisor_pid(s);
@@ -575,11 +594,13 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
 {
     struct build b = BUILD_EMPTY;
     enum event_use use = use_of(event);
+
     /* A shared tree emits its own events, but only its share knows that it has moved. */
     bool is_duplicate = s->sup->spec->role == ROLE_TREE_UNIT && event->type != EVENT_CHILD_MIGRATED;
     if (pid_is_none(t->rt->events) || is_duplicate ||
         (use == EVENT_PUBLISH && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
         return;
+
     (void)buf_reserve(b.buf, EVENT_BYTES); /* build_done reports any failure */
     put_event(&b, s, event);
     notify_hub(t, s, REQ_EVENT, &b, use);
@@ -591,11 +612,13 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
         [UNIT_RUNNING] = "running", [UNIT_RESTARTING] = "restarting", [UNIT_ENDED] = "ended"};
     struct build b = BUILD_EMPTY;
     buf_reserve_must(b.buf, 2 * FIELD_MAX_NAME + PID_TEXT_MAX + 128 + u->len);
+
     build_map(&b, 6);
     build_kstring(&b, "type", "unit");
     build_kstring(&b, "name", s->id);
     build_kstring(&b, "id", u->child_id);
     build_kstring(&b, "status", names[u->status]);
+
     if (u->status == UNIT_RUNNING) {
         build_kpid(&b, "pid", &t->rt->nodes, u->pid);
         build_key(&b, "worker");
@@ -610,6 +633,7 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
         build_kbool(&b, "has_finished", u->has_finished);
     if (u->status == UNIT_RESTARTING)
         build_kint(&b, "retry_in_ms", (int64_t)u->retry_in_ms);
+
     struct msg *m = msg_from_build_must(MSG_INFO, &b);
     m->from = supervisor_pid(s);
     m->to = s->coordinator;
@@ -634,6 +658,7 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     /* A failed start is not reported here, because its caller receives the error. */
     if (pid_is_none(t->rt->events) || !is_root || e->start_failed)
         return;
+
     build_array(&b, 2);
     build_map(&b, 11);
     build_kpid(&b, "pid", &t->rt->nodes, supervisor_pid(s));
@@ -647,10 +672,12 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     build_kbool(&b, "was_stopped", s->was_stopped);
     build_kint(&b, "forgotten", s->sup->forgotten + s->forgotten_below);
     build_kraw(&b, "reason", e->reason, e->len);
+
     if (again)
         build_raw(&b, spec->source, spec->source_len);
     else
         build_nil(&b);
+
     notify_hub(t, s, REQ_ROOT_ENDED, &b, EVENT_KEEP);
 }
 
@@ -661,6 +688,7 @@ static void report_nested_end(struct thread *t, struct supervisor *s, const stru
         !spec->function_at && !c->functions.data && spec->source_len + c->args.len <= ENDED_SPEC_BYTES;
     bool has_args = spec == s->sup->spec->child_template && c->args.data;
     struct build b = BUILD_EMPTY;
+
     build_array(&b, 2);
     build_map(&b, 9);
     build_kint(&b, "at", (int64_t)rt_wall_ms(t->rt));
@@ -736,6 +764,7 @@ static size_t root_label_len(const char *path, size_t len)
         if (at > 4 && at < len && path[at] == '@')
             return at;
     }
+
     const char *slash = memchr(path, '/', len);
     return slash ? (size_t)(slash - path) : len;
 }
@@ -749,10 +778,12 @@ static struct series *restart_series(const struct supervisor *s)
         .cells = CELLS,
         .max_series = MAX_COUNTED_ROOTS + 1,
     };
+
     const char *path = (const char *)s->path.data;
     struct metric *metric = metrics_define(s->driver->metrics, &spec);
     if (!metric)
         return NULL;
+
     struct series *other = metrics_series(metric, "other", strlen("other"));
     struct series *own = metrics_series(metric, path, root_label_len(path, s->path.len));
     return own ? own : other;
@@ -765,6 +796,7 @@ void info_count_restarts(struct supervisor *s)
     struct series *series = is_due ? restart_series(s) : NULL;
     if (!series)
         return;
+
     metrics_add(series, 0, CELL_RESTARTS, (double)(sup->total_restarts - s->counted_restarts));
     metrics_add(series, 0, CELL_MOVES, (double)(sup->node_failure_restarts - s->counted_moves));
     s->counted_restarts = sup->total_restarts;
@@ -791,6 +823,7 @@ void info_log_end(struct supervisor *s)
     char count[24];
     if (s->failed_restarts.left_out == 0)
         return;
+
     log_error(log_of(s), "too many failed restarts; further reports are suppressed", "supervisor", s->id,
               LOG_NUMBER("left_out", number(s->failed_restarts.left_out, UINT64_MAX, count)), NULL);
     s->failed_restarts.left_out = 0;
@@ -802,6 +835,7 @@ static const char *path_for_log(const struct supervisor *s, const char *child_id
     struct buf path;
     if (!child_id)
         return "";
+
     bool is_tree = s->sup->spec->role == ROLE_TREE_UNIT; /* a tree has the path of its share */
     buf_init(&path);
     int err = starts_append_path(&path, &s->path, is_tree ? NULL : child_id);
@@ -837,6 +871,7 @@ void info_log_error(struct supervisor *s, const struct sup_logged_error *t)
     if (t->type != SUP_ERROR_GIVES_UP &&
         !crash_rate_admit(&s->failed_restarts, env_now_ns(s->driver->rt->env), &over_ns))
         return;
+
     info_log_end(s);
     term_error_text(t->reason, t->len, reason, sizeof reason);
     if (t->type == SUP_ERROR_PAUSES) {
@@ -847,6 +882,7 @@ void info_log_error(struct supervisor *s, const struct sup_logged_error *t)
         restart_failed(s, t, reason);
         return;
     }
+
     log_error(log_of(s), "supervisor is giving up", "supervisor", s->id, "reason", "max_restarts_exceeded",
               LOG_NUMBER("max_restarts", number(spec->max_restarts, INTENSITY_UNLIMITED, most)),
               LOG_NUMBER("within_ms", number(spec->within_ms, TIME_INFINITY, within)), "child",
@@ -859,6 +895,7 @@ void info_log_event(struct supervisor *s, const struct sup_event *e)
     bool is_debug = log_of(s) && log_of(s)->level <= LOG_DEBUG;
     if (e->type != EVENT_CHILD_PENDING && !is_debug)
         return;
+
     const char *child = path_for_log(s, e->child_id, path), *reason = e->reason ? e->reason : "";
     if (e->type == EVENT_CHILD_PENDING)
         log_warn(log_of(s), "child is waiting for a node to run on", "supervisor", s->id, "child", child,

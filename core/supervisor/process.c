@@ -100,6 +100,7 @@ static int put_error_with_pid(struct build *b, const struct nodes *nodes, const 
     int err = read_map(&fields, &count);
     if (err)
         return err;
+
     build_map(b, count + 1);
     build_raw(b, fields.at, (size_t)(fields.end - fields.at));
     build_kpid(b, "pid", nodes, r->pid);
@@ -125,12 +126,14 @@ static void send_reply(struct thread *t, struct rt *rt, struct pid by, const str
         send_failure(t, by, r, q);
         return;
     }
+
     if (r->value) {
         int err = proc_send_reply(t, by, q->from, q->ref, r->value, r->value_len);
         if (err)
             proc_send_error(t, by, q->from, q->ref, err, NULL);
         return;
     }
+
     buf_reserve_must(b.buf, REPLY_ROOM);
     if (!r->has_pid) {
         build_nil(&b);
@@ -142,6 +145,7 @@ static void send_reply(struct thread *t, struct rt *rt, struct pid by, const str
         build_cstring(&b, r->child_id);
     }
     ASSERT(!build_done(&b));
+
     proc_send_small_reply(t, by, q->from, q->ref, b.buf->data, b.buf->len);
     build_fini(&b);
 }
@@ -151,6 +155,7 @@ static void reply(struct thread *t, struct supervisor *s, struct pid by, const s
     struct pending_request *q = (struct pending_request *)(uintptr_t)r->requester;
     if (!q)
         return; /* there is no requester */
+
     list_remove(&q->open);
     remove_from_branch(s, q);
     if (q->ref)
@@ -342,6 +347,7 @@ static int read_outdated(const struct supervisor *s, const struct msg *m, struct
     int err = OK;
     if (read_find(m->data, m->len, "outdated", &r))
         read_array(&r, &count);
+
     while (!err && count-- > 0) {
         struct read next = r;
         /* A pid of a node that this one does not know is not a child's. */
@@ -361,6 +367,7 @@ static void on_update(struct thread *t, struct supervisor *s, const struct msg *
     int err = read_outdated(s, m, &pids);
     err = err ? err : starts_append_path(&path, &s->path, NULL);
     err = err ? err : buf_append_u8(&path, 0);
+
     struct sup_update_request request = {.term = m->data,
                                          .len = m->len,
                                          .outdated = (const struct pid *)(const void *)pids.data,
@@ -371,6 +378,7 @@ static void on_update(struct thread *t, struct supervisor *s, const struct msg *
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, err, NULL);
     else
         sup_update(s->sup, now, save_request(s, m), &request);
+
     buf_fini(&path);
     buf_fini(&pids);
 }
@@ -408,13 +416,16 @@ static void begin_end(struct thread *t, struct supervisor *s, const struct sup_e
     struct blob *reason = blob_new(e->reason, e->len);
     s->phase = SUPERVISOR_ENDED;
     s->gave_up = e->gave_up;
+
     if (e->is_auto_shutdown)
         s->process->proc.was_told_to_exit = false;
     s->child_failed = e->child_failed;
     if (e->child_failed && s->process->proc.exit_how == EXIT_BY_ITSELF)
         s->process->proc.exit_how = EXIT_CHILD_FAILED;
+
     if (e->start_failed && e->error)
         process_fail_start(&s->process->proc, e->error, e->error_len, OK);
+
     system_process_finish(t, s->process, reason ? reason : t->rt->reasons[REASON_KILLED]);
     blob_unref(reason);
 }
@@ -526,8 +537,10 @@ static void act(struct thread *t, struct supervisor *s)
     while (s->phase == SUPERVISOR_RUNNING && (a = sup_next_action(s->sup)) != NULL)
         perform(t, s, a);
     info_count_restarts(s);
+
     if (s->phase != SUPERVISOR_RUNNING || !(CHECKS_ALWAYS || t->rt->env->simulated))
         return;
+
     const char *broken = sup_check(s->sup);
     if (broken)
         die("supervisor %s: invariant failed: %s", s->id, broken);
@@ -583,10 +596,12 @@ static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t no
     unsigned how = how_of(code) | how_of_flags(m->exit_how);
     if (code == EXIT_NODE_LOST)
         return; /* NODE_LOST reports all children of that node at once */
+
     if (s->sup->by_token.count > 0 && !children_by_pid(s->sup, pid)) {
         starts_keep_early(s, m);
         return;
     }
+
     if (s->is_leaving && s->sup->end_cause != END_AUTO_SHUTDOWN && (how & SUP_VOLUNTARY))
         info_log_late_finish(s, m);
 
@@ -604,11 +619,13 @@ static void on_worker_lost(struct supervisor *s, const struct msg *m, uint64_t n
     const uint8_t *reason;
     const char *bytes;
     size_t reason_len, len;
+
     read_init(&r, m->data, m->len);
     int err = read_array(&r, &fields);
     err = err ? err : read_skip(&r, &reason, &reason_len);
     err = err ? err : read_string(&r, &bytes, &len);
     ASSERT(!err && fields == 2 && len % sizeof(struct pid) == 0);
+
     size_t count = len / sizeof(struct pid);
     struct pid *pids = alloc_must(len);
     memcpy(pids, bytes, len);
@@ -667,6 +684,8 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
 {
     const char *id = NULL, *node = NULL;
     size_t len = 0, node_len = 0;
+
+    /* These requests do not wait in the state machine's queue. */
     if (m->operation == REQ_HAND_OVER && note_handover(s, m)) {
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
         return;
@@ -687,13 +706,18 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         choice_request(t, s, m);
         return;
     }
+
+    /* The remaining requests may wait in the queue, which can deadlock. A share's queue never blocks. */
     if (!sup_is_share(s->sup) && waits_for_caller(s, m) && !breaks_off_start(s, m)) {
         refuse_to_wait(t, s, m->from, m->ref);
         return;
     }
+
+    /* The kill is sent at once, and only the restart waits in the queue. */
     bool restarts = m->operation == REQ_UPDATE || m->operation == REQ_RESTART_CHILD;
     if (restarts && purpose_of(m) == RESTART_AFTER_KILL && id_of(m, &id, &len))
         sup_kill_child(s->sup, id, len);
+
     if (m->operation == REQ_UPDATE) {
         on_update(t, s, m, now);
         return;
@@ -702,6 +726,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         sup_start_child(s->sup, now, save_request(s, m), m->data, m->len);
         return;
     }
+
     bool is_supported = ends_child(m) || m->operation == REQ_RESTART_CHILD;
     if (!is_supported || !id_of(m, &id, &len)) {
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
@@ -709,6 +734,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
                                      : "a supervisor does not support this request");
         return;
     }
+
     if (ends_child(m)) {
         end_child(s, m, now, id, len);
         return;
@@ -754,6 +780,7 @@ static void handle_exit(struct supervisor *s, const struct msg *m, uint64_t now)
 {
     if (reason_is(m->data, m->len, "normal"))
         return;
+
     if (s->sup->phase != PHASE_STOPPING)
         s->process->proc.was_told_to_exit = true;
     sup_exit_signal(s->sup, now, m->data, m->len);
@@ -813,6 +840,7 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
     const char *id;
     size_t len;
     sup_protect(s->sup, is_protected(s->driver));
+
     switch (m->kind) {
     case MSG_REQUEST:
         on_request(t, s, m, now);
@@ -867,7 +895,10 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
     default:
         break;
     }
+
     act(t, s);
+
+    /* No start is in progress, so no saved exit can belong to a new child. */
     if (s->phase == SUPERVISOR_RUNNING && s->sup->by_token.count == 0)
         starts_forget_early(s);
 }

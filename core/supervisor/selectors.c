@@ -48,6 +48,7 @@ static int insert(struct selectors *s, const char *name, size_t len, const struc
     if (!copy)
         return ERR_NOMEM;
     *copy = *function;
+
     int err = smap_put(&s->by_name, name, len, copy);
     if (err)
         mem_free(copy);
@@ -58,6 +59,7 @@ int selectors_register(struct selectors *s, const char *name, size_t len, const 
 {
     if (selector_is_builtin(name, len))
         return ERR_EXIST;
+
     int err = 0;
     pthread_mutex_lock(&s->lock);
     struct sup_function *present = smap_get(&s->by_name, name, len);

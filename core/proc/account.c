@@ -44,6 +44,7 @@ static struct account_mark advance(struct account *a, uint64_t now_ms)
             .failed_calls = a->failed_calls,
         };
     }
+
     a->seen_at_ms = now_ms;
     a->seen_finished = finished;
     a->seen_calls = calls;

@@ -80,12 +80,14 @@ static bool make_room(const struct addresses *a, struct address_shard *s)
     purge(a, s, NULL);
     if (s->count < s->size / 4 * 3)
         return true;
+
     struct address_entry **old = s->buckets;
     uint32_t old_size = s->size;
     uint32_t size = old_size ? 2 * old_size : FIRST_SIZE;
     struct address_entry **buckets = mem_zalloc(size, sizeof *buckets);
     if (!buckets)
         return false;
+
     s->buckets = buckets;
     s->size = size;
     for (uint32_t i = 0; i < old_size; i++) {
@@ -106,9 +108,11 @@ static bool insert(const struct addresses *a, struct address_shard *s, const cha
     struct address_entry *e = mem_alloc(sizeof *e + len);
     if (!e)
         return false;
+
     e->target = target;
     e->len = (uint16_t)len;
     memcpy(e->text, address, len);
+
     push(a, s, e);
     s->count++;
     return true;

@@ -22,6 +22,7 @@ static struct msg *take_next(struct msg **last, struct msg *prev)
         *last = NULL;
     else if (m == *last)
         *last = prev;
+
     msg_set_next(prev, msg_next(m));
     msg_set_next(m, NULL);
     return m;
@@ -38,8 +39,9 @@ static void grow(struct calls *c)
 {
     uint32_t size = c->size ? c->size * GROWTH : CALLS_LISTED;
     struct calls more = {.lasts = mem_zalloc(size, sizeof(struct msg *)), .count = c->count, .size = size};
-    if (!more.lasts)
+    if (!more.lasts) /* without memory, the lists only get longer */
         return;
+
     for (struct msg *m = calls_take_all(c), *next; m; m = next) {
         next = msg_next(m);
         calls_append(list_of(&more, m->ref), m);
@@ -73,6 +75,7 @@ struct msg *calls_remove_of_many(struct calls *c, struct pid from, uint64_t ref)
     struct msg **last = c->count ? list_of(c, ref) : NULL, *prev = last ? *last : NULL;
     if (!prev)
         return NULL;
+
     do {
         if (is_from(msg_next(prev), from, ref))
             return remove_next(c, last, prev);
@@ -86,6 +89,7 @@ struct msg *calls_remove_kind(struct calls *c, enum msg_kind kind)
     struct msg *found = calls_find_kind(c, kind);
     if (!found)
         return NULL;
+
     struct msg **last = list_of(c, found->ref), *prev = *last;
     while (msg_next(prev) != found)
         prev = msg_next(prev);
@@ -97,6 +101,7 @@ struct msg *calls_find(const struct calls *c, struct pid from, uint64_t ref)
     struct msg *last = c->count ? *list_of(c, ref) : NULL, *m = last;
     if (!last)
         return NULL;
+
     do {
         m = msg_next(m);
         if (is_from(m, from, ref))
@@ -120,10 +125,12 @@ struct msg *calls_take_all(struct calls *c)
         struct msg *last = c->size ? c->lasts[i] : c->last;
         if (!last)
             continue;
+
         struct msg *first = msg_next(last);
         msg_set_next(last, all);
         all = first;
     }
+
     free_table(c);
     return all;
 }
@@ -135,6 +142,7 @@ struct msg *calls_next(const struct calls *c, const struct msg *m)
         return msg_next(m);
     if (!c->size)
         return m || !c->last ? NULL : msg_next(c->last);
+
     for (uint32_t i = m ? place(c, m->ref) + 1 : 0; i < c->size; i++)
         if (c->lasts[i])
             return msg_next(c->lasts[i]);

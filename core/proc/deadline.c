@@ -23,7 +23,9 @@ void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline)
     call->queued_ms = (uint32_t)now_ms - deadline.age_ms;
     if (!deadline.remaining_ms)
         return;
+
     uint32_t expires_ms = (uint32_t)now_ms + deadline.remaining_ms;
+    /* The value 0 means that the call has no deadline. */
     call->expires_ms = expires_ms ? expires_ms : 1;
     call->sheds_ms = (uint32_t)now_ms + deadline.patience_ms;
 }
@@ -33,6 +35,7 @@ struct deadline deadline_get(const struct msg *call, uint64_t now_ms)
     uint32_t age_ms = deadline_age_ms(call, now_ms);
     if (!call->expires_ms)
         return (struct deadline){.age_ms = age_ms};
+
     int32_t remaining_ms = ms_until(call->expires_ms, now_ms);
     int32_t patience_ms = ms_until(call->sheds_ms, now_ms);
     return (struct deadline){remaining_ms > 0 ? (uint32_t)remaining_ms : 1,
@@ -65,6 +68,7 @@ bool deadline_shed_if_late(struct thread *t, struct proc *p, struct msg *call)
             return false;
         report_overload(t, p, now_ms);
     }
+
     /* A caller whose timer is late may still be waiting, so even an expired call gets a reply. */
     proc_send_error(
         t, p->pid, call->from, call->ref, ERR_OVERLOADED,

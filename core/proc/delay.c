@@ -43,6 +43,7 @@ static void arm(struct thread *t, void *request)
     struct delayed *d = zalloc_must(1, sizeof *d);
     ASSERT(t->index == THREAD_SYSTEM);
     memcpy(d, request, sizeof *d);
+
     list_push_back(&t->delayed, &d->all);
     timer_init(&d->timer, fire);
     timer_start_lazy(t, &d->timer, d->delay_ms * 1000000u);

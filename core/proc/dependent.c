@@ -21,6 +21,7 @@ void dependent_add(struct thread *t, struct proc *p, struct pid dependent, uint6
     bool here = nodes_is_self(&t->rt->nodes, dependent.node);
     if (here && !table_set_parent_of(&t->rt->table, dependent, table_key(p->pid)))
         return; /* the process already has a parent */
+
     /* The only system processes that user code can start are supervisors. */
     const struct slot *slot = rt_slot(t->rt, dependent);
     enum dependent kind = slot && slot_is_system(slot) ? DEPENDENT_SUPERVISOR : DEPENDENT_PROCESS;
@@ -38,6 +39,7 @@ void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct
         kill_dependent(t, by, dependent);
         return;
     }
+
     m->from = by->pid;
     m->to = parent;
     m->ref = shutdown_ms;
@@ -63,6 +65,7 @@ void dependent_note_kill(struct thread *t, struct proc *pool, struct pid member)
 {
     if (!pool->links)
         return;
+
     list_each(&pool->links->all, it)
     {
         const struct proc_link *l = list_entry(it, struct proc_link, all);
@@ -95,15 +98,18 @@ bool dependent_end_all(struct thread *t, struct proc *p)
 {
     if (!p->links || p->links->dependents == 0)
         return false;
+
     bool lost = p->exit_how == EXIT_WORKER_LOST || p->exit_how == EXIT_WORKER_STUCK;
     bool near = !pid_is_none(p->parent) && nodes_is_self(&t->rt->nodes, p->parent.node);
     bool orphan = (p->flags & PROC_ORPHAN) || (near && !rt_slot(t->rt, p->parent));
     if (!dependent_is_awaited(p))
         end_dependents(t, p, orphan);
+
     if (lost) { /* a lost worker cannot receive the DOWN messages */
         dependent_forget_all(p);
         return false;
     }
+
     list_remove(&p->run);
     p->state = PROC_ENDED;
     return true;
@@ -127,6 +133,7 @@ void dependent_kill_all(struct thread *t, struct proc *p)
 {
     if (!dependent_is_awaited(p) || !p->links)
         return;
+
     list_each(&p->links->all, it)
     {
         const struct proc_link *l = list_entry(it, struct proc_link, all);
@@ -142,9 +149,11 @@ bool dependent_down(struct thread *t, struct proc *p, const struct msg *m)
     struct proc_link *l = links_find_monitor(p, m->ref);
     if (!l || !l->dependent)
         return false;
+
     bool gave_up = l->dependent == DEPENDENT_SUPERVISOR && !reason_is(m->data, m->len, "normal") &&
                    !reason_is(m->data, m->len, "shutdown") && !(p->flags & PROC_EXITING);
     links_drop(p, l);
+
     if (gave_up) {
         struct blob *reason = blob_new(m->data, m->len);
         proc_send_stop(t, m->from, p->pid, reason ? reason : t->rt->reasons[REASON_KILLED], ORPHAN_LIMIT_MS);

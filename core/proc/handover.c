@@ -74,11 +74,13 @@ static void reply_to_saver(struct thread *t, struct proc *p)
         reply_true(t, p, saver.owner, saver.num);
 }
 
+/* Moves the messages that were set aside back to the front of the mailbox. */
 static void restore(struct proc *p)
 {
     struct mailbox *aside = &p->handover->aside;
     if (!aside->head)
         return;
+
     msg_set_next(aside->tail, p->mail.head);
     if (!p->mail.head)
         p->mail.tail = aside->tail;
@@ -237,6 +239,7 @@ static bool must_handle(const struct rt *rt, const struct proc *p, const struct 
         bool is_served = h->state == HANDOVER_SERVING || (h->serves_names && msg_is_by_name(m));
         return is_backlog || (is_served && is_busy);
     }
+
     if (!is_own_timer && (h->state == HANDOVER_STOPPING || pid_is_none(h->requester)))
         return true;
     return h->marker || is_busy;
@@ -249,6 +252,7 @@ static bool needs_earlier_messages(const struct rt *rt, struct handover *h, cons
         h->gone_node = m->from.node;
         return true;
     }
+
     if (!is_urgent(rt, h, m))
         return false;
     bool is_new = m->ref != h->urgent.num;
@@ -282,6 +286,7 @@ static bool find_next_turn(struct thread *t, struct proc *p, bool is_busy)
             mailbox_push(&h->aside, mailbox_pop(&p->mail)); /* the message keeps its reserved room */
         }
     }
+
     h->urgent.num = 0;
     return false;
 }
@@ -297,6 +302,7 @@ void handover_sift(struct thread *t, struct proc *p)
         h->state = HANDOVER_OPEN;
         restore(p);
     }
+
     if (h->state == HANDOVER_OPEN) {
         bool needs_timers = h->holds_timers && owes_reply(p);
         if (needs_timers)
@@ -306,6 +312,7 @@ void handover_sift(struct thread *t, struct proc *p)
             reply_to_requester(t, p);
         return;
     }
+
     if (p->flags & PROC_STOP_MAILED && h->state != HANDOVER_STOPPING) {
         h->state = HANDOVER_STOPPING;
         restore(p);
@@ -434,12 +441,15 @@ void handover_end(struct thread *t, struct proc *p)
     if (is_last_turn_due(t->rt, h) && drops_messages(t->rt, h))
         warn(t, p,
              "dropped the messages that a stopping child had no time for; raise its shutdown_timeout_ms");
+
     restore(p);
     deadline_excuse(p);
+
     reply_to_requester(t, p);
     reply_to_saver(t, p);
     if (h->callback_ref != 0)
         msg_free(calls_remove(&p->calls, p->pid, h->callback_ref));
+
     if ((p->flags & PROC_EXITING) && names_wait(t->rt, h))
         p->flags |= PROC_NAMES_WAIT;
     if (p->flags & PROC_EXITING)
@@ -593,20 +603,24 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
     bool cancels = read_field_is(m->data, m->len, "mode", "cancel");
     if (!holds && !opens && !cancels && !read_field_is(m->data, m->len, "mode", "serve"))
         return ERR_ARGUMENT;
+
     if (cancels || (p->flags & (PROC_PLAIN | PROC_EXITING))) {
         if (p->handover)
             handover_end(t, p);
         reply_true(t, p, m->from, m->ref);
         return OK;
     }
+
     if (!p->handover && begin(t, p, m))
         return ERR_NOMEM;
+
     struct handover *h = p->handover;
     h->requester = m->from;
     h->ref = m->ref;
     h->is_final |= read_field_is_true(m->data, m->len, "is_final");
     h->serves_names = read_field_is_true(m->data, m->len, "serves_names");
     read_group(t->rt, h, m);
+
     int64_t limit_ms;
     if (read_find_int(m->data, m->len, "limit_ms", &limit_ms) && limit_ms >= 0)
         delay_notice(t, p->pid, REQ_END_HANDOVER, m->ref, (uint64_t)limit_ms);

@@ -48,6 +48,7 @@ void inbox_deliver(struct thread *t, struct msg *m)
         deliver_to_thread(t, m);
         return;
     }
+
     struct slot *slot = table_find(&t->rt->table, m->to);
     ASSERT(!slot || atomic_load_explicit(&slot->thread, memory_order_relaxed) == t->index);
     inbox_arrive(t, slot, m, ERR_NOPROC);

@@ -27,6 +27,7 @@ void lease_resume(struct thread *t, struct proc *p)
 {
     if (!(p->role & ROLE_PAUSED))
         return;
+
     p->role &= (uint8_t)~ROLE_PAUSED;
     deadline_excuse(p);
     list_remove(&p->run);
@@ -99,6 +100,7 @@ static void resume_if_renewed(struct thread *t, uint64_t before, uint64_t until_
     uint64_t now = env_boot_ns(rt->env);
     if (now < before || now >= until_ns)
         return;
+
     for (uint32_t i = THREAD_WORKER; i < rt_thread_count(rt); i++)
         thread_post_must(t, i, resume_all, NULL);
 }

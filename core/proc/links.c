@@ -70,6 +70,7 @@ static struct proc_link *new_link(struct proc *p, enum link_kind kind, struct pi
         mem_free(l);
         return NULL;
     }
+
     l->proc = p;
     l->kind = kind;
     l->other = other;
@@ -89,12 +90,14 @@ int links_add(struct thread *t, struct proc *p, enum link_kind kind, struct pid 
             drop_if_empty(p);
             return ERR_NOMEM;
         }
+
         pid_map_add(&links->index, &l->key, key_of(kind, other), ref << 2 | kind);
         list_push_back(&links->all, &l->all);
         count(links, kind, 1);
         if (!nodes_is_self(&t->rt->nodes, other.node))
             list_push_back(&t->remote, &l->remote);
     }
+
     if (out)
         *out = l;
     return 0;
@@ -108,6 +111,7 @@ void links_drop(struct proc *p, struct proc_link *l)
     list_remove(&l->remote);
     count(p->links, l->kind, -1u);
     p->links->dependents -= l->dependent != DEPENDENT_NONE;
+
     msg_free(l->notice);
     mem_free(l);
     drop_if_empty(p);
@@ -125,6 +129,7 @@ static void send_notice(struct thread *t, struct proc *p, struct proc_link *l, e
 {
     struct msg *m = l->notice;
     l->notice = NULL;
+
     m->kind = (uint8_t)kind;
     m->from = p->pid;
     m->to = l->other;
@@ -133,6 +138,7 @@ static void send_notice(struct thread *t, struct proc *p, struct proc_link *l, e
         m->down_cause = (uint16_t)stop_flags(p);
     if (reason)
         msg_set_blob(m, reason);
+
     proc_send_must(t, m);
 }
 
@@ -148,10 +154,12 @@ static int add_and_signal(struct thread *t, struct proc *p, enum link_kind kind,
         msg_free(m);
         return err;
     }
+
     if (dependent) {
         l->dependent = dependent;
         p->links->dependents++;
     }
+
     m->from = p->pid;
     m->to = other;
     m->ref = ref;
@@ -163,6 +171,7 @@ struct pid links_spawner(const struct proc *p)
 {
     if (!p->links)
         return PID_NONE;
+
     list_each(&p->links->all, it)
     {
         const struct proc_link *l = list_entry(it, struct proc_link, all);
@@ -255,6 +264,7 @@ int process_become_parent(struct thread *t, struct proc *p, struct pid other, en
         build_cstring(&b, path);
     }
     build_uint(&b, shutdown_ms);
+
     struct msg *m = msg_from_build(MSG_MONITOR, &b);
     if (m)
         m->attempt = attempt < PROC_MAX_ATTEMPT ? (uint16_t)attempt : PROC_MAX_ATTEMPT;
@@ -275,6 +285,7 @@ static void drop_mailed_down(struct proc *p, uint64_t ref)
     for (struct msg *m = mailbox_peek(&p->mail); m; prev = m, m = msg_next(m)) {
         if ((m->kind != MSG_DOWN && m->kind != MSG_INFO) || m->ref != ref)
             continue;
+
         mailbox_take(&p->mail, prev, m);
         msg_free(m);
         return;
@@ -288,6 +299,7 @@ bool process_demonitor(struct thread *t, struct proc *p, uint64_t ref)
         drop_mailed_down(p, ref);
         return false;
     }
+
     send_notice(t, p, l, MSG_DEMONITOR, NULL);
     links_drop(p, l);
     return true;
@@ -312,8 +324,10 @@ void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsi
             send_notice(t, p, l, MSG_DEMONITOR, NULL);
         links_drop(p, l);
     }
+
     if (pid_is_none(p->parent) || (p->flags & PROC_ADOPTED))
         return;
+
     /* This message must not be lost, or the supervisor would consider the child alive forever. */
     struct msg *m = msg_new_must(MSG_CHILD_EXIT, reason, 0);
     m->from = p->pid;

@@ -17,6 +17,7 @@ static void lose(struct thread *t, struct proc *p, struct proc_link *l, bool giv
         links_drop(p, l);
         return;
     }
+
     struct msg *m = l->notice;
     l->notice = NULL;
     m->kind = l->kind == LINK_MUTUAL ? MSG_EXIT : MSG_DOWN;
@@ -39,6 +40,7 @@ void loss_of_links(struct thread *t, uint32_t node, bool given_up)
         list_remove(it);
         list_push_back(&lost, it);
     }
+
     /* lose() may free a process that was waiting for its dependents, together with its other records in this
      * list. */
     while ((first = list_pop_front(&lost)) != NULL) {
@@ -55,6 +57,7 @@ static void fail_calls(struct thread *t, uint32_t node, bool only_addressed)
         if (w->replied || (only_addressed && !w->addressed) ||
             nodes_resolve(&t->rt->nodes, w->target.node) != node)
             continue;
+
         struct msg *m = proc_send_make_error(w->target, w->proc->pid, w->ref, ERR_NOCONNECTION, NULL);
         process_on_reply(t, w->proc, m);
     }

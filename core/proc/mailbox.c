@@ -17,6 +17,7 @@ void mailbox_take(struct mailbox *m, struct msg *prev, struct msg *msg)
         ASSERT(m->head == msg);
         m->head = next;
     }
+
     if (m->tail == msg)
         m->tail = prev;
     msg_set_next(msg, NULL);

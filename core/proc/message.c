@@ -104,6 +104,7 @@ struct blob *blob_new(const uint8_t *data, size_t len)
     struct blob *b = len <= UINT32_MAX ? mem_alloc(sizeof *b + len) : NULL;
     if (!b)
         return NULL;
+
     atomic_init(&b->refs, 1);
     b->len = (uint32_t)len;
     if (len)

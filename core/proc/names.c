@@ -82,6 +82,7 @@ static struct name *insert(struct names *n, const char *text, size_t len)
         name->id = ++n->last_id;
     name->len = len;
     memcpy(name->text, text, len);
+
     if (map_put(&n->by_id, name->id, name) == OK && smap_put(&n->by_name, text, len, name) == OK)
         return name;
     forget(n, name);
@@ -92,6 +93,7 @@ static int assign(struct names *n, struct name *name, struct slot *slot, struct 
 {
     if (!name)
         return ERR_NOMEM;
+
     name->pid = pid;
     pid_map_add(&n->by_pid, &name->by_pid, key_of(pid), 0);
     atomic_store_explicit(&slot->named, 1, memory_order_relaxed);
@@ -105,6 +107,7 @@ int names_register(struct names *n, struct table *t, const char *text, size_t le
     pthread_mutex_lock(&n->lock);
     struct name *present = smap_get(&n->by_name, text, len);
     struct slot *slot = table_find(t, pid);
+
     if (present && !pid_is_none(present->pid)) {
         if (owner)
             *owner = present->pid;
@@ -142,10 +145,12 @@ bool names_find_by_pid(struct names *n, struct pid pid, char *out)
 {
     pthread_mutex_lock(&n->lock);
     struct name *name = name_of(n, pid);
+
     /* Prefer the oldest name, because that is the name the process was started with. */
     for (struct pid_node *it = name ? name->by_pid.next : NULL; it; it = it->next)
         if (pid_eq(it->pid, name->by_pid.pid))
             name = container_of(it, struct name, by_pid);
+
     if (name) {
         size_t len = name->len <= NAME_BYTES_MAX ? name->len : NAME_BYTES_MAX;
         memcpy(out, name->text, len);
@@ -159,6 +164,7 @@ void names_end(struct names *n, struct table *t, struct slot *slot)
 {
     struct pid pid = {0, slot->index, atomic_load_explicit(&slot->gen, memory_order_relaxed)};
     struct name *name;
+
     pthread_mutex_lock(&n->lock);
     /* `named` is read under the lock, so a concurrent registration is either removed here or finds the slot
      * dead. */
@@ -174,6 +180,7 @@ void names_each(struct names *n, void (*visit)(void *ctx, const char *name, size
     uint32_t it = 0;
     void *value;
     const char *key;
+
     pthread_mutex_lock(&n->lock);
     while (smap_next(&n->by_name, &it, &key, &value)) {
         struct name *name = value;
@@ -190,6 +197,7 @@ struct pid names_route(struct names *n, const char *text, size_t len, bool may_w
     pthread_mutex_lock(&n->lock);
     const struct name *name = smap_get(&n->by_name, text, len);
     struct pid pid = name ? name->pid : PID_NONE;
+
     /* Once the successor has registered, no sender can delay it, and all must keep their order. */
     *id = name && (may_wait || (name->vacancy && !pid_is_none(pid))) ? name->id : 0;
     if (*id && name->vacancy)

@@ -28,6 +28,7 @@ static void entry_init(struct node_entry *e, const char *id, size_t len, uint64_
     int written =
         snprintf(e->prefix, sizeof e->prefix, "<%.*s/%llu.", (int)len, id, (unsigned long long)host_id);
     ASSERT(written > 0 && (size_t)written < sizeof e->prefix);
+
     e->prefix_len = (uint32_t)written;
     e->host_id = host_id;
     memcpy(e->text, id, len);
@@ -48,6 +49,7 @@ static int take_cell(struct nodes *n, struct node_cell **cell)
             atomic_store_explicit(&n->chunks[n->next % NODES_MAX / NODES_CHUNK], chunk, memory_order_release);
             *cell = nodes_cell(n, n->next);
         }
+
         if (!atomic_load_explicit(&(*cell)->entry, memory_order_relaxed))
             return 0;
     }
@@ -62,6 +64,7 @@ static int add_name(struct nodes *n, struct node_entry *host, uint64_t host_id, 
     int err = take_cell(n, &cell);
     if (err)
         return err;
+
     struct node_entry *e = mem_zalloc(1, sizeof *e);
     if (!e)
         return ERR_NOMEM;
@@ -70,6 +73,7 @@ static int add_name(struct nodes *n, struct node_entry *host, uint64_t host_id, 
         mem_free(e);
         return ERR_NOMEM;
     }
+
     e->number = n->next++;
     e->host = host ? host->number : e->number;
     atomic_init(&e->named, e->number);
@@ -77,6 +81,7 @@ static int add_name(struct nodes *n, struct node_entry *host, uint64_t host_id, 
         e->next = host->next;
         host->next = e;
     }
+
     n->count++;
     /* release: pairs with the acquire in nodes_get. */
     atomic_store_explicit(&cell->entry, e, memory_order_release);
@@ -108,6 +113,7 @@ static int obtain_host(struct nodes *n, uint64_t host_id, struct node_entry **ou
     *out = map_get(&n->by_host_id, host_id);
     if (*out)
         return 0;
+
     int err = add_name(n, NULL, host_id, LOCAL_NODE_ID, strlen(LOCAL_NODE_ID), out);
     if (!err && map_put(&n->by_host_id, host_id, *out)) {
         remove_host(n, *out);
@@ -132,10 +138,12 @@ static int set_current_name(struct nodes *n, uint64_t host_id, const char *id, s
     int err = obtain_host(n, host_id, host);
     if (err)
         return err;
+
     name = find_name(n, host_id, id, len);
     err = name ? 0 : add_name(n, *host, host_id, id, len, &name);
     if (err)
         return err;
+
     atomic_store_explicit(&(*host)->named, name->number, memory_order_relaxed);
     (*host)->id = name->text;
     return 0;
@@ -146,6 +154,7 @@ int nodes_learn(struct nodes *n, uint64_t host_id, const char *id, size_t len, u
     struct node_entry *e;
     if (len >= NODE_ID_MAX)
         return ERR_NODEID;
+
     pthread_mutex_lock(&n->lock);
     int err = set_current_name(n, host_id, id, len, &e);
     if (!err) {
@@ -169,9 +178,12 @@ void nodes_end(struct nodes *n, uint32_t host, uint64_t now_ms)
 {
     struct node_entry *e = nodes_get(n, host), *old;
     ASSERT(host != 0);
+
     pthread_mutex_lock(&n->lock);
     if (e != &n->unknown)
         list_remove(&e->ended); /* restarts the host's retention period */
+
+    /* An entry is freed one retention period after its removal, because nodes_get takes no lock. */
     while ((old = take_old(&n->removed, now_ms)) != NULL)
         free_host(old);
     while ((old = take_old(&n->ended, now_ms)) != NULL) {
@@ -181,6 +193,7 @@ void nodes_end(struct nodes *n, uint32_t host, uint64_t now_ms)
         old->ended_ms = now_ms;
         list_push_back(&n->removed, &old->ended);
     }
+
     if (e != &n->unknown) {
         e->ended_ms = now_ms;
         list_push_back(&n->ended, &e->ended);
@@ -215,6 +228,7 @@ uint32_t nodes_find(const struct nodes *n, const char *id, size_t len)
     uint32_t it = 0, found = NODE_UNKNOWN;
     uint64_t host_id;
     void *value;
+
     pthread_mutex_lock(lock);
     while (map_next(&n->by_host_id, &it, &host_id, &value)) {
         const struct node_entry *host = value;
@@ -230,12 +244,14 @@ void nodes_build_former(const struct nodes *n, struct build *b)
     pthread_mutex_t *lock = &((struct nodes *)(uintptr_t)n)->lock;
     const struct node_entry *former[FORMER_MAX];
     uint32_t count = 0;
+
     pthread_mutex_lock(lock);
     const struct node_entry *self = nodes_get(n, 0);
     for (const struct node_entry *e = self->next; e && count < FORMER_MAX; e = e->next)
         if (e->text != self->id)
             former[count++] = e;
     pthread_mutex_unlock(lock);
+
     build_array(b, count);
     while (count > 0)
         /* The lock is not needed here, because this host's names are never removed. */
@@ -252,9 +268,11 @@ int nodes_init(struct nodes *n, uint64_t host_id)
     map_init(&n->by_host_id);
     list_init(&n->ended);
     list_init(&n->removed);
+
     n->unknown.number = n->unknown.host = NODE_UNKNOWN;
     atomic_init(&n->unknown.named, NODE_UNKNOWN);
     entry_init(&n->unknown, unknown, strlen(unknown), 0);
+
     int err = obtain_host(n, host_id, &self);
     if (err)
         nodes_fini(n);
@@ -274,6 +292,7 @@ void nodes_fini(struct nodes *n)
         free_host(host);
     while (n->removed.next && (old = list_pop_front(&n->removed)) != NULL)
         free_host(container_of(old, struct node_entry, ended));
+
     for (uint32_t c = 0; c < NODES_MAX / NODES_CHUNK; c++)
         mem_free(atomic_load_explicit(&n->chunks[c], memory_order_relaxed));
     smap_fini(&n->by_prefix);
@@ -313,11 +332,13 @@ static const char *check_port(const char *s, size_t len, uint16_t *port)
     uint32_t value = 0;
     if (len == 0 || len > 5 || (len > 1 && s[0] == '0'))
         return "the port must be a number from 1 to 65535";
+
     for (size_t i = 0; i < len; i++) {
         if (!ascii_is_digit(s[i]))
             return "the port must be a number from 1 to 65535";
         value = value * 10 + (uint32_t)(s[i] - '0');
     }
+
     if (value > 65535)
         return "the port must be a number from 1 to 65535";
     *port = (uint16_t)value;
@@ -334,6 +355,7 @@ static const char *check_node_id(const char *id, size_t len, size_t *name_len, s
     const char *why = check_name(id, *name_len);
     if (why)
         return why;
+
     const char *host = at + 1;
     size_t rest = len - *name_len - 1;
     const char *colon = memrchr(host, ':', rest);
@@ -354,6 +376,7 @@ int node_id_parse(const char *id, size_t len, size_t *name_len, size_t *host_len
         *why = reason;
     if (reason)
         return ERR_NODEID;
+
     if (name_len)
         *name_len = nlen;
     if (host_len)
@@ -380,6 +403,7 @@ static bool is_127(const char *host, size_t len)
     char text[INET_ADDRSTRLEN];
     if (len >= sizeof text)
         return false;
+
     memcpy(text, host, len);
     text[len] = 0;
     return inet_pton(AF_INET, text, &address) == 1 && ntohl(address.s_addr) >> 24 == 127;
@@ -432,10 +456,12 @@ static uint32_t parse_node(const struct nodes *n, const char **s, const char *en
         *s += e->prefix_len - 1;
         return self;
     }
+
     const char *slash = memchr(from, '/', len), *at = slash + 1;
     ASSERT(slash);
     uint64_t host_id = parse_number(&at);
     *s = at + 1;
+
     pthread_mutex_lock(&((struct nodes *)(uintptr_t)n)->lock);
     e = smap_get(&n->by_prefix, from, (size_t)(at - from));
     e = e ? e : map_get(&n->by_host_id, host_id);
@@ -493,6 +519,7 @@ int pid_parse(const struct nodes *n, const char *s, size_t len, struct pid *pid)
         return 0;
     if (!term_is_pid(s, len) || !has_slot(s, len))
         return ERR_FORMAT;
+
     const char *at = s + 1;
     parse_place(n, &at, s + len, pid);
     return 0;
@@ -502,6 +529,7 @@ int ref_parse(const struct nodes *n, const char *s, size_t len, struct ref *ref)
 {
     if (!term_is_ref(s, len) || !has_slot(s, len))
         return ERR_FORMAT;
+
     const char *at = s + 5;
     parse_place(n, &at, s + len, &ref->owner);
     ref->num = parse_number(&at);
@@ -515,6 +543,7 @@ void build_pid_of(struct build *b, const struct nodes *n, struct pid pid)
         build_nil(b);
         return;
     }
+
     size_t len = pid_format(n, pid, text);
     build_pid(b, text, len);
 }
@@ -532,10 +561,12 @@ int read_pid_of(struct read *r, const struct nodes *n, struct pid *pid)
     int err = read_next(r, &v);
     if (err)
         return err;
+
     if (v.type == TERM_NIL) {
         *pid = PID_NONE;
         return 0;
     }
+
     err = v.type == TERM_PID ? pid_parse(n, v.as.str.bytes, v.as.str.len, pid) : ERR_FORMAT;
     if (err)
         *r = start;

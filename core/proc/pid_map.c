@@ -37,6 +37,7 @@ static void move(struct pid_map *to, struct pid_node *list)
         n->next = oldest;
         oldest = n;
     }
+
     while (oldest) {
         struct pid_node *n = oldest;
         oldest = n->next;
@@ -50,9 +51,11 @@ static void grow(struct pid_map *m)
     more.buckets = mem_zalloc(more.size, sizeof(struct pid_node *));
     if (!more.buckets)
         return;
+
     move(&more, m->first);
     for (uint32_t i = 0; i < m->size; i++)
         move(&more, m->buckets[i]);
+
     mem_free(m->buckets);
     *m = more;
 }
@@ -67,6 +70,7 @@ void pid_map_add(struct pid_map *m, struct pid_node *n, struct pid pid, uint64_t
 {
     if (m->count >= (m->size ? m->size : LISTED))
         grow(m);
+
     n->pid = pid;
     n->number = number;
     push(m, n);
@@ -88,6 +92,7 @@ void pid_map_remove(struct pid_map *m, struct pid_node *n)
         ASSERT(*at);
         at = &(*at)->next;
     }
+
     *at = n->next;
     m->count--;
 }

@@ -30,10 +30,12 @@ static void finish(struct thread *t, struct proc *p)
     const struct system_process_ops *ops = n->ops;
     struct pid pid = p->pid;
     void *data = n->data;
+
     if (!dependent_is_awaited(p))
         ops->end(t, n);
     if (dependent_end_all(t, p))
         return; /* called again when the last dependent has exited */
+
     forget(t->rt, p->slot);
     process_finish(t, p);
     if (ops->gone)
@@ -58,6 +60,7 @@ static void deliver(struct thread *t, struct proc *p, struct msg *m)
     struct system_process *n = system_process_of(p);
     if (m->flags & MSG_RESERVED)
         process_taken(p, m);
+
     if (process_deliver_signal(t, p, m))
         return;
     if (m->kind == MSG_DOWN && dependent_down(t, p, m)) {
@@ -118,15 +121,18 @@ int system_process_new(struct thread *t, const struct system_process_ops *ops, v
         mem_free(n);
         return err;
     }
+
     n->proc.flags = PROC_SYSTEM;
     n->ops = ops;
     n->data = data;
     process_init(t, &n->proc, &system_process_kind, slot, *pid, spawn ? *spawn : NULL);
     if (spawn)
         *spawn = NULL;
+
     pthread_mutex_lock(&rt->system_processes_lock);
     map_put_must(&rt->system_processes, slot->index, n);
     pthread_mutex_unlock(&rt->system_processes_lock);
+
     if (out)
         *out = n;
     return OK;
@@ -148,6 +154,7 @@ bool system_process_each(struct thread *t,
     uint64_t slot;
     void *n;
     bool any = false;
+
     pthread_mutex_lock(&rt->system_processes_lock);
     while (map_next(&rt->system_processes, &it, &slot, &n)) {
         visit(ctx, t, n);
@@ -179,6 +186,7 @@ static void notify(void *ctx, struct thread *t, const struct system_process *n)
     struct msg *m = msg_new_must(broadcast->kind, NULL, broadcast->len);
     if (broadcast->len)
         memcpy(m->bytes, broadcast->data, broadcast->len);
+
     m->to = n->proc.pid;
     m->code = broadcast->code;
     m->ref = broadcast->ref;

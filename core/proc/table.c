@@ -44,12 +44,14 @@ static int grow(struct table *t)
 {
     if (t->chunk_count == TABLE_MAX / TABLE_CHUNK)
         return ERR_TOOLARGE;
+
     struct slot *chunk = mem_zalloc(TABLE_CHUNK, sizeof *chunk);
     if (!chunk)
         return ERR_NOMEM;
     uint32_t base = t->chunk_count * TABLE_CHUNK;
     for (uint32_t i = 0; i < TABLE_CHUNK; i++)
         chunk[i].index = base + i;
+
     /* release: pairs with the acquire in table_slot (table.h). */
     atomic_store_explicit(&t->chunks[t->chunk_count++], chunk, memory_order_release);
     for (uint32_t i = base == 0 ? 1 : 0; i < TABLE_CHUNK; i++)
@@ -66,6 +68,7 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
         pthread_mutex_unlock(&t->lock);
         return err;
     }
+
     struct slot *s = table_slot(t, t->first_free);
     t->first_free = s->next_free;
     if (!t->first_free)
@@ -74,6 +77,7 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
 
     uint32_t gen = atomic_load_explicit(&s->gen, memory_order_relaxed);
     ASSERT(gen % 2 == 0);
+
     s->proc = NULL;
     s->node = node;
     atomic_store_explicit(&s->load, owner_of(gen + 1), memory_order_relaxed);
@@ -90,12 +94,14 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
     table_set_asked(s, false);
     atomic_store_explicit(&s->parent, 0, memory_order_relaxed);
     table_set_limits(s, 0, 0);
+
     /* release: pairs with proc_send_to_slot, whose caller may have looked up the slot's previous process. */
     atomic_store_explicit(&s->thread, thread, memory_order_release);
     /* release: a thread that finds the generation (table_find) sees `thread`, too. */
     atomic_store_explicit(&s->gen, gen + 1, memory_order_release);
     if (rank == RANK_USER)
         atomic_fetch_add_explicit(&t->count, 1, memory_order_relaxed);
+
     *slot = s;
     *pid = (struct pid){node, s->index, gen + 1};
     return 0;
@@ -105,10 +111,12 @@ void table_release(struct table *t, struct slot *s)
 {
     uint32_t gen = atomic_load_explicit(&s->gen, memory_order_relaxed);
     ASSERT(gen % 2 == 1);
+
     s->proc = NULL;
     atomic_store_explicit(&s->gen, gen + 1, memory_order_release);
     if (table_rank(s) == RANK_USER)
         atomic_fetch_sub_explicit(&t->count, 1, memory_order_relaxed);
+
     pthread_mutex_lock(&t->lock);
     append_free(t, s);
     pthread_mutex_unlock(&t->lock);
@@ -186,7 +194,9 @@ bool table_reserve_room(struct slot *s, uint32_t gen, uint32_t bytes)
     bool ended = load / LOAD_OWNER != owner_of(gen) / LOAD_OWNER;
     if (!ended && table_fits(s, load + atomic_load_explicit(&s->load_local, memory_order_relaxed)))
         return true;
+
     undo(s, load, mine);
+    /* If the process has exited, its mailbox is not full. The message bounces on delivery. */
     return ended;
 }
 
@@ -203,6 +213,7 @@ bool table_next(const struct table *t, uint32_t *index, struct pid *pid)
         uint32_t gen = atomic_load_explicit(&s->gen, memory_order_acquire);
         if (gen % 2 == 0 || table_rank(s) != RANK_USER)
             continue;
+
         *pid = (struct pid){s->node, *index, gen};
         return true;
     }

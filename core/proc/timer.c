@@ -51,6 +51,7 @@ unsigned timers_run(struct thread *t, uint64_t now_ns)
     unsigned fired = 0;
     struct heap_node *node;
     arm_lazy(t, now_ns);
+
     while ((node = heap_top(&t->timers)) != NULL && node->key <= now_ns) {
         heap_pop(&t->timers);
         struct timer *timer = container_of(node, struct timer, node);

@@ -52,6 +52,7 @@ static double read_ratio(const struct log *log)
     double ratio = value ? strtod(value, &end) : 1;
     if (!value || (*end == '\0' && ratio >= 0 && ratio <= 1))
         return ratio;
+
     log_warn(log, "OTEL_TRACES_SAMPLER_ARG must be a number from 0 to 1; using 1", "value", value, NULL);
     return 1;
 }
@@ -64,6 +65,7 @@ static void read_sampler(struct tracer *tracer, const struct log *log)
     tracer->follows_parent = strlen(root) >= sizeof prefix && !ascii_casecmp(root, prefix, sizeof prefix - 1);
     if (tracer->follows_parent)
         root += sizeof prefix - 1;
+
     tracer->ratio = 1;
     if (is_word(root, "traceidratio")) {
         tracer->ratio = read_ratio(log);
@@ -84,6 +86,7 @@ struct tracer *tracer_from_environment(const struct log *log)
         return NULL;
     if (is_word(variable("OTEL_SDK_DISABLED"), "true") || is_word(variable("OTEL_TRACES_EXPORTER"), "none"))
         return NULL;
+
     struct tracer *tracer = zalloc_must(1, sizeof *tracer);
     pthread_mutex_init(&tracer->lock, NULL);
     read_sampler(tracer, log);
@@ -94,6 +97,7 @@ void tracer_delete(struct tracer *tracer)
 {
     if (!tracer)
         return;
+
     for (size_t i = 0; i < TRACER_BATCHES; i++)
         buf_fini(&tracer->batches[i].bytes);
     pthread_mutex_destroy(&tracer->lock);
@@ -141,6 +145,7 @@ struct trace *tracer_begin_request(struct thread *t, const struct trace *parent,
         return tracer_begin_trace(t);
     if (is_trusted && (!tracer || tracer->follows_parent))
         return tracer_child_of(t, parent);
+
     /* A stranger could choose a trace id that is always sampled. */
     uint64_t random = is_trusted ? parent->id[1] : next_id(t, 1);
     uint8_t flags = (parent->flags & TRACE_RANDOM) | sample(tracer, random);
@@ -190,6 +195,7 @@ static uint8_t *put_field(uint8_t *at, unsigned field, enum wire_type type, uint
     *at++ = (uint8_t)(field << 3 | type);
     if (type != WIRE_FIXED64)
         return put_varint(at, value);
+
     for (int i = 0; i < 8; i++)
         *at++ = (uint8_t)(value >> 8 * i);
     return at;
@@ -218,6 +224,7 @@ static size_t append_text(uint8_t text[STRING_MAX], size_t len, const char *more
         size_t n = utf8_printable_len(s, UTF8_MAX_BYTES);
         if (len + (n ? n : 1) > STRING_MAX)
             break;
+
         if (n == 0) {
             text[len++] = '?';
             s++;
@@ -267,6 +274,7 @@ struct span *span_begin(const struct trace *trace, uint64_t parent_id, enum span
     if (!span)
         return NULL;
     span->began_ns = began_ns;
+
     uint8_t *at = put_id(span->bytes, SPAN_TRACE_ID, trace->id, 2);
     at = put_id(at, SPAN_SPAN_ID, &trace->span_id, 1);
     if (trace->state_len)
@@ -283,6 +291,7 @@ void span_set_name(struct span *span, const char *first, const char *second)
     uint8_t text[STRING_MAX];
     if (!span)
         return;
+
     size_t len = append_text(text, 0, first);
     if (second)
         len = append_text(text, append_text(text, len, " "), second);
@@ -319,15 +328,18 @@ static bool enqueue(struct tracer *tracer, const struct span *span)
         tracer->dropped++;
         return false;
     }
+
     if (is_full)
         last_batch(tracer)->is_full = true;
     if (is_full || tracer->count == 0)
         tracer->count++;
+
     struct span_batch *batch = last_batch(tracer);
     if (buf_reserve(&batch->bytes, room)) {
         tracer->dropped++;
         return is_full;
     }
+
     uint8_t *end = put_bytes(batch->bytes.data + batch->bytes.len, SCOPE_SPANS, span->bytes, span->len);
     batch->bytes.len = (size_t)(end - batch->bytes.data);
     batch->count++;
@@ -340,6 +352,7 @@ static void wake_exporter(struct thread *t, struct pid exporter)
     struct msg *m = pid_is_none(exporter) ? NULL : msg_new_copy(MSG_SEND, yes, sizeof yes);
     if (!m)
         return;
+
     m->to = exporter;
     (void)proc_send(t, &m);
     msg_free(m);
@@ -361,15 +374,18 @@ void span_end(struct thread *t, struct span *span, const char *error_type)
     struct tracer *tracer = t->rt->tracer;
     if (!span)
         return;
+
     add_times(span, env_now_ns(t->rt->env));
     if (error_type) {
         add_bytes(span, SPAN_STATUS, error_status, sizeof error_status, SPAN_BYTES);
         add_string(span, "error.type", error_type, SPAN_BYTES);
     }
+
     pthread_mutex_lock(&tracer->lock);
     bool has_full_batch = enqueue(tracer, span);
     struct pid exporter = tracer->exporter;
     pthread_mutex_unlock(&tracer->lock);
+
     mem_free(span);
     if (has_full_batch)
         wake_exporter(t, exporter);
@@ -384,6 +400,7 @@ uint64_t tracer_take(struct tracer *tracer, struct span_batch *out)
         tracer->first = (tracer->first + 1) % TRACER_BATCHES;
         tracer->count--;
     }
+
     uint64_t dropped = tracer->dropped;
     tracer->dropped = 0;
     pthread_mutex_unlock(&tracer->lock);

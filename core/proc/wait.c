@@ -30,10 +30,12 @@ void process_unwait(struct thread *t, struct proc *p)
     struct wait *w = p->wait;
     ASSERT(w);
     p->wait = NULL;
+
     if (w->timed)
         timer_stop(t, &w->timer);
     if (w->listed)
         list_remove(&w->remote);
+
     if (w->kind == WAIT_REPLY && !w->replied)
         process_abandon_call(t, p->pid, w->target, w->ref, w->timed_out);
     if (w->reply)
@@ -79,6 +81,7 @@ void process_on_reply(struct thread *t, struct proc *p, struct msg *m)
         process_drop_late(t, m);
         return;
     }
+
     w->replied = true;
     process_end_call(t, p->pid, w->target, w->ref, m->from);
     w->reply = m;

@@ -43,6 +43,7 @@ static void sweep(struct rt *rt)
         struct account *a = value;
         if (a->owners || now < a->kept_until_ms || rt_slot(rt, a->supervisor))
             continue;
+
         struct account *root = smap_get(accounts, path, strcspn(path, "/"));
         if (root && root != a) { /* the root's counters in /metrics must not decrease */
             root->former_finished += account_finished(a);
@@ -50,6 +51,7 @@ static void sweep(struct rt *rt)
         }
         account_free(smap_remove(accounts, path, strlen(path)));
     }
+
     rt->work.sweep_at = 2 * accounts->count + 16;
 }
 
@@ -66,6 +68,7 @@ static struct account *open_account(struct rt *rt, const char *key, size_t len)
         mem_free(a);
         return NULL;
     }
+
     a->seen_at_ms = now_ms(rt);
     return a;
 }
@@ -81,6 +84,7 @@ static struct account *account_of(struct rt *rt, const struct slot *slot, const 
     char key[NAME_BYTES_MAX + sizeof UNSUPERVISED];
     if (owner_of(slot))
         return owner_of(slot)->account;
+
     snprintf(key, sizeof key, UNSUPERVISED "%.*s", (int)NAME_BYTES_MAX, name);
     return open_account(rt, key, strlen(key));
 }
@@ -137,6 +141,7 @@ int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_job)
     const char *slash = strrchr(p->path, '/');
     if (!slash) /* the root of a shared tree */
         return OK;
+
     struct work_owner *o = new_owner(p->path, limit_ms);
     if (!o)
         return ERR_NOMEM;
@@ -153,6 +158,7 @@ int work_join(struct thread *t, struct proc *p, uint64_t limit_ms, bool is_job)
     if (!err && !o->is_in_job)
         o->account->supervisor = p->parent;
     pthread_mutex_unlock(&rt->work.lock);
+
     if (err)
         mem_free(o);
     return err;
@@ -196,6 +202,7 @@ int work_begin_attempt(struct thread *t, struct proc *p, uint64_t limit_ms, bool
     int err = split_owner(t, p, child, limit_ms, true);
     if (err)
         return err;
+
     owner_of(p->slot)->will_retry = will_retry;
     work_begin(t, p, WORK_OTHER);
     return OK;
@@ -313,6 +320,7 @@ static bool is_interrupted(const struct proc *p, bool is_handling)
     for (const char *const *text = interruptions; *text; text++)
         if (reason_is(reason->data, reason->len, *text))
             return true;
+
     return p->exit_how == EXIT_FENCED || p->exit_how == EXIT_NODE_LOST || p->exit_how == EXIT_WORKER_LOST ||
            read_field_is(reason->data, reason->len, "code", "shutdown");
 }
@@ -337,10 +345,12 @@ void work_leave(struct thread *t, struct proc *p)
     const struct work_owner *o = atomic_load_explicit(&p->slot->owner, memory_order_relaxed);
     bool is_busy = atomic_load_explicit(&p->slot->work_began_ns, memory_order_relaxed) != 0;
     bool is_job = o && o->is_job && p->path;
+
     /* Without a supervisor, a process's own dozor.exit is its result, and no failure. */
     bool counts = o ? is_busy || is_job : p->exit_how == EXIT_BY_MESSAGE;
     if (counts && does_work(p->slot))
         count_exit(t, p, is_busy, is_job);
+
     atomic_store_explicit(&p->slot->work_began_ns, 0, memory_order_relaxed);
     if (!o)
         return;
@@ -379,6 +389,7 @@ static void examine(struct rt *rt, struct pid pid, work_turn_ns *turn_ns)
     struct account *a = age_ms ? account_of(rt, slot, "") : NULL;
     if (a && age_ms > a->found.oldest_ms)
         a->found.oldest_ms = age_ms;
+
     if (!a || age_ms <= (o && o->limit_ms ? o->limit_ms : WORK_LIMIT_MS))
         return;
     a->found.stalled_count++;
@@ -420,6 +431,7 @@ static void build_account(struct build *b, const struct rt *rt, const char *key,
     account_build_recent(b, a, now_ms(rt));
     build_key(b, "stalled");
     build_stalled(b, rt, a);
+
     memset(&a->found, 0, sizeof a->found);
 }
 

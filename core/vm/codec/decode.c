@@ -50,6 +50,7 @@ static tvalue list(struct decoder *d, uint32_t count, bool marked, int depth)
     GCtab *t = lj_tab_new_ah(d->L, (int32_t)count, 0);
     for (uint32_t i = 1; i <= count; i++)
         tvref(t->array)[i].u64 = value(d, depth + 1);
+
     if (marked)
         setgcref(t->metatable, obj2gco(d->vm->list_meta));
     return tvalue_of_table(t);
@@ -66,6 +67,7 @@ static tvalue entries(struct decoder *d, GCtab *t, uint32_t count, int depth)
         TValue *slot = tvisstr(&key) ? lj_tab_setstr(d->L, t, strV(&key)) : lj_tab_set(d->L, t, &key);
         slot->u64 = v;
     }
+
     t->nomm = 0; /* a new table is marked as having no metamethods, and lj_tab_setstr keeps that mark */
     return tvalue_of_table(t);
 }
@@ -95,6 +97,7 @@ static inline bool skip_key(struct decoder *d, const struct shape *shape, uint32
         same = load32(p) == load32(s) && load32(p + len - 4) == load32(s + len - 4);
     else
         same = p[0] == s[0] && p[len / 2] == s[len / 2] && p[len - 1] == s[len - 1];
+
     if (same)
         d->r.at += 1 + len;
     return same;
@@ -132,6 +135,7 @@ static tvalue map(struct decoder *d, uint32_t count, int depth)
         return entries(d, lj_tab_new_ah(d->L, 0, (int32_t)count), count, depth);
 
     struct read start = d->r;
+    /* The count and the first two bytes of the first key select the cache entry. */
     uint32_t place = (count * 31 + start.at[0] * 7u + start.at[1]) % SHAPES, matched = 0;
     struct shape shape = d->vm->shapes.at[place]; /* a nested map may replace the cached one */
     Node *nodes = NULL;
@@ -150,6 +154,7 @@ static tvalue map(struct decoder *d, uint32_t count, int depth)
     for (uint32_t i = 0; i < matched; i++)
         *lj_tab_setstr(d->L, t, strV(&nodes[shape.nodes[i]].key)) = nodes[shape.nodes[i]].val;
     entries(d, t, count - matched, depth);
+
     if (++d->vm->shapes.missed % SHAPE_PATIENCE == 0)
         learn_shape(d, start, t, count, place);
     return tvalue_of_table(t);
@@ -210,6 +215,7 @@ static tvalue other(struct decoder *d, int depth)
     const uint8_t *from = d->r.at;
     if (depth > TERM_MAX_DEPTH + 1 || read_next(&d->r, &v))
         malformed(d->L);
+
     if (number(&v, &n))
         return n;
     switch (v.type) {
@@ -249,11 +255,13 @@ static inline size_t unsigned_number(const uint8_t *p, size_t left, uint8_t tag,
         size = 0;
     if (!size || left < size)
         return 0;
+
     uint32_t n = p[1];
     if (size >= 3)
         n = n << 8 | p[2];
     if (size == 5)
         n = n << 16 | (uint32_t)p[3] << 8 | p[4];
+
     *out = tvalue_of_number(n);
     return size;
 }
@@ -263,21 +271,28 @@ static inline tvalue value(struct decoder *d, int depth)
 {
     const uint8_t *p = d->r.at;
     size_t left = (size_t)(d->r.end - p);
+    /* MessagePack never uses the tag 0xc1, so it stands for the end of the input. */
     uint8_t tag = left ? *p : 0xc1;
+
+    /* Integers from -32 to 127 are stored in the tag itself. */
     if (tag <= 0x7f || tag >= 0xe0) {
         d->r.at++;
         return tvalue_of_number((int8_t)tag);
     }
+
+    /* A string of up to 31 bytes has its length in the tag. */
     if (tag >= 0xa0 && tag <= 0xbf && left > (tag & 31u)) {
         d->r.at += 1 + (tag & 31u);
         return tvalue_of_string(lj_str_new(d->L, (const char *)p + 1, tag & 31u));
     }
+
     tvalue n;
     size_t size = unsigned_number(p, left, tag, &n);
     if (size) {
         d->r.at += size;
         return n;
     }
+
     return other(d, depth);
 }
 
@@ -323,6 +338,8 @@ static void text_missed(lua_State *L, struct vm *vm)
     const char *bytes = lua_tolstring(L, -1, &len);
     if (++k->missed % KNOWN_PATIENCE || len > KNOWN_TEXT_MAX)
         return;
+
+    /* The entry in vm.pinned keeps the collector from freeing the cached string. */
     uint32_t place = place_of(bytes, (uint32_t)len);
     k->at[place] = NULL;
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->pinned);
@@ -342,6 +359,7 @@ static size_t string_cost(struct value *recent, const struct value *v)
     if (last->as.str.bytes && last->as.str.len == len &&
         memcmp(last->as.str.bytes, v->as.str.bytes, len) == 0)
         return 0;
+
     *last = *v;
     return sizeof(GCstr) + len + 2 * sizeof(GCRef); /* the string table has up to two slots for each string */
 }
@@ -372,19 +390,25 @@ static inline bool fixed(const struct vm *vm, const uint8_t *data, size_t len, t
     struct read r = {data, data + len};
     struct value v;
     uint8_t tag = len ? data[0] : 0xc1;
+
+    /* A short string needs no allocation only if it is in the cache. */
     if (tag >= 0xa0 && tag <= 0xbf && len == 1 + (tag & 31u)) {
         const GCstr *s = text_find(&vm->known_texts, (const char *)data + 1, tag & 31u);
         *out = tvalue_of_string(s);
         return s;
     }
+
     if (tag <= 0x7f || tag >= 0xe0) {
         *out = tvalue_of_number((int8_t)tag);
         return true;
     }
+
     if (tag == 0xc0 || tag == 0xc2 || tag == 0xc3) {
         *out = tag == 0xc0 ? TVALUE_NIL : tvalue_of_boolean(tag == 0xc3);
         return true;
     }
+
+    /* These are the tags of the floats and the remaining integers. */
     return tag >= 0xca && tag <= 0xd3 && read_next(&r, &v) == OK && number(&v, out);
 }
 
@@ -405,6 +429,7 @@ bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
         v = tvalue_of_number(data[0]);
     else if (len == 0 || !unsigned_number(data, len, data[0], &v))
         return push_fixed(L, vm, data, len);
+
     stack_push(L, v);
     return true;
 }
@@ -420,6 +445,7 @@ void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len
 {
     if (decode_fixed(L, vm, data, len))
         return;
+
     decode_value(L, data, len, 0);
     if (len && data[0] >= 0xa0 && data[0] <= 0xbf)
         text_missed(L, vm);
@@ -431,10 +457,12 @@ int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
     uint32_t count;
     if (len == 0)
         return 0;
+
     if (read_array(&d.r, &count))
         malformed(L);
     if (count > (size_t)(d.r.end - d.r.at) || !lua_checkstack(L, (int)count + 4))
         vm_raise(L, ERR_TOOLARGE, "too many arguments: %d", (int)count);
+
     lj_gc_check(L);
     for (uint32_t i = 0; i < count; i++)
         stack_push(L, value(&d, 0));

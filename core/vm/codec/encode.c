@@ -73,6 +73,7 @@ static void push_step(lua_State *L, tvalue key)
     } else {
         lua_pushfstring(L, "[a %s]", lua_typename(L, type));
     }
+
     lua_remove(L, -2);
 }
 
@@ -83,6 +84,7 @@ static void push_path(lua_State *L, const char *what, const struct level *at)
     int n = 0;
     for (; at && n <= TERM_MAX_DEPTH; at = at->up)
         chain[n++] = at;
+
     luaL_checkstack(L, n + 5, "path");
     lua_pushstring(L, what);
     for (int i = n; i > 0; i--)
@@ -103,6 +105,7 @@ static int refuse(struct encoder *e, const struct level *at, const char *why)
     lua_State *L = e->L;
     luaL_checkstack(L, 8, "error");
     push_path(L, e->what, at);
+
     vm_push_error(L, e->flags & ENCODE_JSON ? ERR_ARGUMENT : ERR_MESSAGE, "%s: %s", lua_tostring(L, -1), why);
     lua_insert(L, -2);
     lua_setfield(L, -2, "path");
@@ -151,6 +154,7 @@ static void grow(struct encoder *e, size_t more, const struct level *at)
         refuse_size(e, at,
                     e->flags & ENCODE_JSON ? "the value is larger than 64 MiB"
                                            : "the value is larger than 16 MiB");
+
     if (buf_reserve(b, more))
         vm_raise(e->L, ERR_NOMEM, "out of memory");
     resume(e);
@@ -183,10 +187,12 @@ static inline uint8_t *put_integer(uint8_t *p, int64_t v)
         *p = (uint8_t)v;
         return p + 1;
     }
+
     if (v >= 0 && v <= UINT16_MAX)
         return v <= UINT8_MAX ? put(p, 0xcc, u, 1) : put(p, 0xcd, u, 2);
     if (v >= 0)
         return v <= UINT32_MAX ? put(p, 0xce, u, 4) : put(p, 0xcf, u, 8);
+
     if (v >= INT16_MIN)
         return v >= INT8_MIN ? put(p, 0xd0, u, 1) : put(p, 0xd1, u, 2);
     return v >= INT32_MIN ? put(p, 0xd2, u, 4) : put(p, 0xd3, u, 8);
@@ -199,6 +205,7 @@ static inline uint8_t *put_number(uint8_t *p, double v)
     uint64_t bits;
     int64_t i = v >= -largest && v <= largest ? (int64_t)v : 0;
     memcpy(&bits, &v, sizeof bits);
+
     if ((double)i != v || (i == 0 && bits != 0))
         return put(p, 0xcb, bits, 8);
     return put_integer(p, i);
@@ -211,6 +218,7 @@ static inline uint8_t *put_count(uint8_t *p, uint8_t fix, uint32_t count)
         *p = (uint8_t)(fix | count);
         return p + 1;
     }
+
     bool wide = count > UINT16_MAX;
     return put(p, (uint8_t)((fix == 0x90 ? 0xdc : 0xde) + wide), count, wide ? 4 : 2);
 }
@@ -240,6 +248,7 @@ static void ext(struct encoder *e, uint8_t type, const void *data, size_t len, c
         *e->at++ = 0xd7;
     else
         e->at = len <= UINT8_MAX ? put(e->at, 0xc7, len, 1) : put(e->at, 0xc8, len, 2);
+
     *e->at++ = type;
     e->at = put_bytes(e->at, data, len);
 }
@@ -249,11 +258,13 @@ static void string(struct encoder *e, const GCstr *s, const struct level *at)
     uint32_t len = s->len;
     if ((e->flags & ENCODE_UTF8) && !utf8_is_valid((const uint8_t *)strdata(s), len))
         refuse_kind(e, at, "a string that is not valid UTF-8");
+
     uint8_t type = ident_ext_of(e->vm, s);
     if (type) {
         ext(e, type, strdata(s), len, at);
         return;
     }
+
     room(e, len + MAX_HEAD, at);
     if (len <= 31)
         *e->at++ = (uint8_t)(0xa0 | len);
@@ -275,6 +286,7 @@ static void as_text(struct encoder *e, const struct level *at)
         lua_pushfstring(L, "%s: %p", luaL_typename(L, idx), lua_topointer(L, idx));
     lua_tostring(L, -1);
     resume(e);
+
     string(e, stack_string(L, lua_gettop(L)), at);
     lua_settop(L, idx);
 }
@@ -286,10 +298,12 @@ static void unsendable(struct encoder *e, const struct level *at)
         [LUA_TTHREAD] = "a coroutine",     [TCDATA] = "cdata of this type",
     };
     int type = lua_type(e->L, -1);
+
     if (e->flags & ENCODE_LOSSY) {
         as_text(e, at);
         return;
     }
+
     if (at && at->table) { /* an object such as a reference can explain why it cannot be sent */
         stack_push(e->L, tvalue_of_table(at->table));
         if (luaL_getmetafield(e->L, lua_gettop(e->L), "__unsendable") && lua_isstring(e->L, -1))
@@ -306,6 +320,7 @@ static void cdata(struct encoder *e, const GCcdata *cd, const struct level *at)
         unsendable(e, at);
         return;
     }
+
     put(bytes, 0, v.bits, 8);
     ext(e, v.is_signed ? EXT_INT64 : EXT_UINT64, bytes + 1, 8, at);
 }
@@ -317,6 +332,7 @@ static void function(struct encoder *e, const struct level *at)
         unsendable(e, at);
         return;
     }
+
     int top = lua_gettop(e->L);
     pause(e);
     function_push_table(e->L, top);
@@ -324,6 +340,7 @@ static void function(struct encoder *e, const struct level *at)
     function_named(e->L, lua_gettop(e->L));
     lua_settop(e->L, top);
     resume(e);
+
     ext(e, EXT_FUNCTION, reference, sizeof reference, at);
 }
 
@@ -331,6 +348,7 @@ static void other(struct encoder *e, tvalue v, const struct level *at)
 {
     luaL_checkstack(e->L, 8, "encode");
     stack_push(e->L, v);
+
     int type = lua_type(e->L, -1);
     if (type == LUA_TFUNCTION)
         function(e, at);
@@ -340,6 +358,7 @@ static void other(struct encoder *e, tvalue v, const struct level *at)
         ext(e, EXT_NULL, "", 0, at);
     else
         unsendable(e, at);
+
     lua_pop(e->L, 1);
 }
 
@@ -370,11 +389,13 @@ static void map(struct encoder *e, uint32_t count, struct level *here)
     uint32_t it = 0, written = 0;
     size_t head = (size_t)(e->at - e->out->data);
     e->at = put_count(e->at, 0x80, count);
+
     while (written < count && tab_next(here->table, &it, &here->key, &v)) {
         key(e, here->key, here);
         value(e, v, here);
         written++;
     }
+
     if (written < count && count <= 15)
         e->out->data[head] = (uint8_t)(0x80 | written);
     else if (written < count)
@@ -388,6 +409,7 @@ static void list(struct encoder *e, uint32_t count, struct level *here)
         e->at = put(e->at, TERM_MARKED_LIST, count, 4);
     else
         e->at = put_count(e->at, 0x90, count);
+
     for (uint32_t i = 1; i <= count; i++) {
         const TValue *v = lj_tab_getint((GCtab *)(uintptr_t)here->table, (int32_t)i);
         here->key = tvalue_of_number(i);
@@ -401,6 +423,7 @@ static inline void note_table(struct encoder *e, const GCtab *t)
     const GCtab *meta = tabref(t->metatable);
     if (meta && meta != e->vm->list_meta && meta != e->vm->error_meta_address)
         e->losses->metatables++;
+
     uintptr_t address = (uintptr_t)t;
     if (b->cap - b->len < sizeof address && buf_reserve(b, sizeof address))
         vm_raise(e->L, ERR_NOMEM, "out of memory");
@@ -415,12 +438,14 @@ static bool has_repeated_table(struct encoder *e)
     size_t count = b->len / sizeof(uintptr_t);
     if (count < 3) /* the outermost table could occur again only in a cycle */
         return false;
+
     int shift = __builtin_clzll(count) - 1;
     size_t slots = (size_t)1 << (64 - shift); /* two to four for each address */
     if (buf_reserve(b, slots * sizeof(uintptr_t)))
         vm_raise(e->L, ERR_NOMEM, "out of memory");
     uintptr_t *addresses = (uintptr_t *)(void *)b->data, *set = addresses + count;
     memset(set, 0, slots * sizeof *set);
+
     for (size_t i = 1; i < count; i++) {
         size_t slot = (size_t)(addresses[i] * 0x9e3779b97f4a7c15u >> shift);
         for (; set[slot]; slot = (slot + 1) & (slots - 1))
@@ -438,6 +463,7 @@ static void table(struct encoder *e, tvalue v, const struct level *at)
     struct level here = {at, tvalue_address(v), TVALUE_NIL};
     luaL_checkstack(e->L, 4, "nesting");
     stack_push(e->L, v);
+
     if ((e->flags & ENCODE_LOSSY) && (e->depth >= TERM_MAX_DEPTH - 1 || find_level(at, here.table))) {
         as_text(e, at);
         lua_pop(e->L, 1);
@@ -446,8 +472,10 @@ static void table(struct encoder *e, tvalue v, const struct level *at)
     if (e->depth++ >= TERM_MAX_DEPTH)
         refuse_size(e, find_level(at, here.table) ? &here : at,
                     "the value is nested more than 64 levels deep");
+
     if (e->losses)
         note_table(e, here.table);
+
     struct tab_size size = tab_measure(here.table);
     room(e, MAX_HEAD, at);
     if (size.entries == 0 && vm_is_list(e->vm, here.table))
@@ -456,6 +484,7 @@ static void table(struct encoder *e, tvalue v, const struct level *at)
         list(e, size.entries, &here);
     else
         map(e, size.entries, &here);
+
     e->depth--;
     lua_pop(e->L, 1);
 }
@@ -486,6 +515,7 @@ static struct encoder begin(lua_State *L, const char *what, unsigned flags, stru
     struct encoder e = {.L = L, .vm = vm_state(L), .out = out, .what = what, .flags = flags};
     e.limit = flags & ENCODE_JSON ? JSON_MAX_BYTES : TERM_MAX_BYTES;
     e.depth = flags & ENCODE_ITEM ? 1 : 0;
+
     if (!out->data && buf_reserve(out, 1))
         vm_raise(L, ERR_NOMEM, "out of memory");
     resume(&e);
@@ -516,8 +546,10 @@ struct encode_losses encode_state(lua_State *L, int idx, struct buf *out)
     struct encoder e = begin(L, "state", ENCODE_ITEM | ENCODE_RECORD, out);
     e.losses = &losses;
     reset_scratch(&e.vm->met);
+
     value(&e, stack_get(L, idx), NULL);
     pause(&e);
+
     losses.has_repeated_table = has_repeated_table(&e);
     return losses;
 }
@@ -527,6 +559,7 @@ void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct
     struct encoder e = begin(L, what, flags, out);
     struct level here = {NULL, NULL, TVALUE_NIL};
     uint32_t count = 0;
+
     if (!lua_isnoneornil(L, idx)) {
         if (!lua_istable(L, idx))
             vm_raise_argument(L, what, "a list", idx);
@@ -541,6 +574,7 @@ void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct
     }
     if (count > VM_ARGS_MAX)
         vm_raise(L, ERR_ARGUMENT, "%s: more than %d arguments", what, VM_ARGS_MAX);
+
     e.depth = 1;
     list(&e, count, &here);
     pause(&e);
@@ -556,13 +590,16 @@ size_t encode_scalar(tvalue v, uint8_t out[ENCODE_SCALAR])
     uint32_t type = tvalue_type(v);
     if (type <= T_NUMBER_MAX)
         return (size_t)(put_number(out, tvalue_number(v)) - out);
+
     if (type == T_STRING) {
         const GCstr *s = tvalue_address(v);
+        /* A string that may be a pid or a ref is left to the full encoder. */
         if (s->len >= ENCODE_SCALAR || (s->len > 8 && strdata(s)[0] == '<'))
             return 0;
         out[0] = (uint8_t)(0xa0 | s->len);
         return (size_t)(put_bytes(out + 1, strdata(s), s->len) - out);
     }
+
     if (type != T_NIL && type != T_FALSE && type != T_TRUE)
         return 0;
     out[0] = type == T_NIL ? 0xc0 : type == T_TRUE ? 0xc3 : 0xc2;
@@ -580,6 +617,7 @@ static inline __attribute__((always_inline)) uint8_t *put_short_string(struct vm
 
     uint8_t type = ident_ext_of(vm, s);
     if (type)
+        /* The extension's length and type are written together, as one 16-bit number. */
         p = put(p, 0xc7, len << 8 | type, 2);
     else if (len <= 31)
         *p++ = (uint8_t)(0xa0 | len);
@@ -627,9 +665,11 @@ struct msg *encode_large_message(lua_State *L, struct thread *t, int idx, const 
 {
     struct buf *b = encode_scratch(t->vm);
     encode_value(L, idx, what, flags, b);
+
     struct msg *m = b->len > MSG_SMALL_ROOM ? msg_new(kind, b->len) : thread_new_message(t, kind);
     if (!m)
         vm_raise(L, ERR_NOMEM, "out of memory");
+
     memcpy(m->bytes, b->data, b->len);
     m->len = (uint32_t)b->len;
     return m;
@@ -639,6 +679,7 @@ struct blob *encode_blob(lua_State *L, int idx, const char *what, unsigned flags
 {
     struct buf *b = encode_scratch(vm_state(L));
     encode_value(L, idx, what, flags, b);
+
     struct blob *blob = blob_new(b->data, b->len);
     if (!blob)
         vm_raise(L, ERR_NOMEM, "out of memory");

@@ -62,6 +62,7 @@ void vm_function_ref(lua_State *L, int idx, uint8_t out[VM_FUNCTION_BYTES])
     struct vm *vm = vm_state(L);
     if (idx < 0 && idx > LUA_REGISTRYINDEX)
         idx = lua_gettop(L) + 1 + idx;
+
     put32(out, vm->thread->index);
     put32(out + 4, vm->generation);
     put32(out + 8, number_of(L, vm, idx));
@@ -73,6 +74,7 @@ void function_fill_spawn(lua_State *L, int idx, struct spawn *s, uint8_t term[VM
     static const uint8_t head[] = {0xc7, VM_FUNCTION_BYTES, EXT_FUNCTION};
     memcpy(term, head, sizeof head);
     vm_function_ref(L, idx, term + sizeof head);
+
     s->what = term[VM_FUNCTION_TERM - 1] == 't' ? SPAWN_TABLE : SPAWN_FUNCTION;
     s->function = term;
     s->function_len = VM_FUNCTION_TERM;
@@ -93,6 +95,7 @@ bool vm_function_push(lua_State *L, const uint8_t *bytes, size_t len)
     struct vm *vm = vm_state(L);
     if (len != VM_FUNCTION_BYTES || !function_is_local(vm, bytes))
         return false;
+
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->functions);
     lua_rawgeti(L, -1, (int)get32(bytes + 8));
     lua_remove(L, -2);
@@ -140,6 +143,7 @@ void function_spawned(lua_State *L, struct pid pid)
     lua_rawgeti(L, -1, (int)pid.slot);
     bool here = !lua_isnil(L, -1);
     lua_pop(L, 1);
+
     if (here) {
         lua_pushnil(L); /* overwriting an existing entry cannot allocate or raise */
         lua_rawseti(L, -2, (int)pid.slot);
@@ -173,6 +177,7 @@ static void sweep(struct vm *vm)
         if (!table_find(&vm->shared->rt->table, h->owner))
             release(vm, slot, h);
     }
+
     vm->sweep_at = vm->holds.count * 2 > SWEEP_MIN ? vm->holds.count * 2 : SWEEP_MIN;
 }
 
@@ -181,10 +186,13 @@ static struct hold *hold_of(lua_State *L, struct vm *vm, struct pid owner)
     struct hold *h = map_get(&vm->holds, owner.slot);
     if (h && pid_eq(h->owner, owner))
         return h;
+
+    /* A hold with another owner was left by a different process in the same slot. */
     if (h)
         release(vm, owner.slot, h);
     if (vm->holds.count >= vm->sweep_at)
         sweep(vm);
+
     lua_newtable(L);
     int values = luaL_ref(L, LUA_REGISTRYINDEX);
     h = mem_zalloc(1, sizeof *h);
@@ -194,6 +202,7 @@ static struct hold *hold_of(lua_State *L, struct vm *vm, struct pid owner)
         vm_raise(L, ERR_NOMEM, "out of memory");
         return NULL;
     }
+
     h->owner = owner;
     h->values = values;
     return h;
@@ -206,10 +215,13 @@ void function_hold(lua_State *L, struct pid owner)
     vm->named_count = 0;
     if (count == 0 || pid_is_none(owner))
         return;
+
     luaL_checkstack(L, 6, "references");
     const struct hold *h = hold_of(L, vm, owner);
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->named);
     lua_rawgeti(L, LUA_REGISTRYINDEX, h->values);
+
+    /* Each value leaves the list vm.named, and its reference count in the hold rises by one. */
     for (uint32_t i = 1; i <= count; i++) {
         lua_rawgeti(L, -2, (int)i);
         lua_pushvalue(L, -1);
@@ -217,6 +229,7 @@ void function_hold(lua_State *L, struct pid owner)
         lua_pushnumber(L, lua_tonumber(L, -1) + 1);
         lua_replace(L, -2);
         lua_rawset(L, -3);
+
         lua_pushnil(L);
         lua_rawseti(L, -3, (int)i);
     }
@@ -238,6 +251,7 @@ static void unref_function(struct thread *t, void *arg)
     const struct hold *h = vm ? map_get(&vm->holds, r.owner.slot) : NULL;
     if (!h || !pid_eq(h->owner, r.owner) || !vm_function_push(vm->L, r.function, sizeof r.function))
         return;
+
     lua_State *L = vm->L;
     lua_rawgeti(L, LUA_REGISTRYINDEX, h->values);
     lua_insert(L, -2);
@@ -245,6 +259,7 @@ static void unref_function(struct thread *t, void *arg)
     lua_rawget(L, -3);
     lua_Number times = lua_tonumber(L, -1);
     lua_pop(L, 1);
+
     if (times > 1)
         lua_pushnumber(L, times - 1);
     else

@@ -33,6 +33,7 @@ static inline bool copy_value(struct copying *c, TValue *v, int depth)
         uint32_t len = ((const GCstr *)tvalue_address(v->u64))->len;
         return len <= COPY_STRING && charge_bytes(c, len);
     }
+
     GCtab *inner = type == T_TABLE ? copy(c, tvalue_address(v->u64), depth + 1) : NULL;
     v->u64 = tvalue_of_table(inner);
     return inner;
@@ -64,6 +65,7 @@ static GCtab *copy(struct copying *c, const GCtab *t, int depth)
     uint32_t nodes = t->hmask ? t->hmask + 1 : 0;
     if (depth > MAX_DEPTH || !charge_bytes(c, sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node)))
         return NULL;
+
     GCtab *duplicate = lj_tab_dup(c->L, t);
     if (gcrefu(t->metatable) && vm_is_list(vm_state(c->L), t) && is_sequence(t))
         setgcrefr(duplicate->metatable, t->metatable);

@@ -46,6 +46,7 @@ static const char *wait_name(const struct co *co)
         return abouts[co->about];
     if (co->unsent)
         return "link";
+
     switch (co->wait.kind) {
     case WAIT_REPLY:
         return is_calling(co) ? "call" : "request";
@@ -109,6 +110,7 @@ void activity_describe_name(struct vm *vm, const struct named_dest *n)
     build_string(&b, n->name, n->name_len);
     build_key(&b, "node");
     build_string(&b, n->node, n->node_len);
+
     describe(vm->running, ABOUT_NAME, build_done(&b) ? NULL : blob_new(b.buf->data, b.buf->len));
 }
 
@@ -129,6 +131,7 @@ static void make_findable(struct rt *rt, struct proc *p)
     struct pid owner;
     if (!p->path || (p->flags & PROC_STARTED) || (p->role & ROLE_FINDABLE))
         return;
+
     if (names_register(&rt->names, &rt->table, name, starting_name(p->path, name), p->pid, &owner) == OK)
         p->role |= ROLE_FINDABLE;
 }
@@ -152,6 +155,7 @@ static void start_detector(struct vm *vm, const struct build *args)
                           .args = args->buf->data,
                           .args_len = args->buf->len,
                           .timeout_ms = TIME_FOREVER};
+
     struct msg *m = build_done(args) ? NULL : spawn_hold(&spawn);
     if (m)
         (void)spawn_send(vm->thread, vm->thread->index, &m, NULL);
@@ -163,6 +167,7 @@ static void examine(struct vm *vm, struct list *stalled, uint32_t count)
 {
     struct build b = BUILD_EMPTY;
     struct list *node;
+
     build_array(&b, 1);
     build_array(&b, count);
     while ((node = list_pop_front(stalled)) != NULL) {
@@ -170,6 +175,7 @@ static void examine(struct vm *vm, struct list *stalled, uint32_t count)
         make_findable(vm->shared->rt, p);
         build_pid_of(&b, &vm->shared->rt->nodes, p->pid);
     }
+
     start_detector(vm, &b);
     build_fini(&b);
 }
@@ -179,6 +185,7 @@ void activity_examine(struct vm *vm, const struct proc *p)
     struct co *co = p->kind_data;
     struct list stalled;
     list_init(&stalled);
+
     list_remove(&co->watched);
     list_push_back(&stalled, &co->watched);
     examine(vm, &stalled, 1);
@@ -192,6 +199,7 @@ static void sweep(struct thread *t, struct timer *timer)
     struct list stalled;
     uint32_t count = 0;
     list_init(&stalled);
+
     list_each_safe(&vm->watched, it)
     {
         struct co *co = list_entry(it, struct co, watched);
@@ -200,14 +208,17 @@ static void sweep(struct thread *t, struct timer *timer)
             co->swept_wait = co->waits;
             continue;
         }
+
         list_remove(it);
         if (is_blocked) {
             list_push_back(&stalled, it);
             count++;
         }
     }
+
     if (count > 0)
         examine(vm, &stalled, count);
+
     vm->is_sweeping = !list_empty(&vm->watched);
     if (vm->is_sweeping)
         timer_start_lazy(t, timer, ACTIVITY_SWEEP_NS);
@@ -271,6 +282,7 @@ static const char *progress_of(const struct nodes *nodes, struct proc *p, struct
     const struct co *co = p->kind_data;
     if (!calls_find(&p->calls, call.owner, call.num))
         return find_queued(nodes, p, call).msg ? "queued" : NULL;
+
     bool is_current = co && co->phase == PHASE_CALL && co->ref == call.num && pid_eq(co->from, call.owner);
     return is_current ? "handling" : "deferred";
 }
@@ -280,11 +292,13 @@ static void build_wait(struct build *b, const struct nodes *nodes, const struct 
 {
     char call[PID_TEXT_MAX];
     build_kstring(b, "waits_for", wait_name(co));
+
     build_key(b, "target");
     if (is_described(co) && co->detail)
         build_raw(b, co->detail->data, co->detail->len);
     else
         build_pid_of(b, nodes, is_waiting(co) && co->wait.kind == WAIT_REPLY ? co->wait.target : PID_NONE);
+
     if (is_calling(co))
         ref_format(nodes, (struct ref){co->proc->pid, co->call_ref}, call);
     build_kstring(b, "call", is_calling(co) ? call : NULL);
@@ -305,15 +319,18 @@ static void build_activity(struct build *b, struct rt *rt, struct proc *p, const
     const struct co *co = p->kind_data;
     const char *callback = co && !(p->flags & PROC_PLAIN) ? activity_callback(co) : NULL;
     struct ref call;
+
     size_t map = build_open_map(b);
     build_kpid(b, "pid", &rt->nodes, p->pid);
     build_kstring(b, "path", p->path);
     build_kstring(b, "callback", callback);
+
     build_key(b, "callback_ms");
     if (callback)
         build_uint(b, (env_now_ns(rt->env) - co->began_ns) / 1000000u);
     else
         build_nil(b);
+
     build_kbool(b, "is_starting", !(p->flags & PROC_STARTED));
     build_kbool(b, "is_helper", p->role & ROLE_HELPER);
     build_exit_reason(b, p);
@@ -333,14 +350,17 @@ static bool refuse_call(struct thread *t, struct proc *p, const struct msg *requ
     struct read error;
     const uint8_t *data;
     size_t len;
+
     if (!read_call(nodes, request, &call) || !read_find(request->data, request->len, "error", &error) ||
         read_skip(&error, &data, &len))
         return false;
+
     struct queued q = find_queued(nodes, p, call);
     bool is_unrouted = is_calling(co) && is_described(co) && co->about == ABOUT_ROUTE &&
                        co->call_ref == call.num && pid_same(nodes, call.owner, p->pid);
     if (!q.msg && !is_unrouted)
         return false;
+
     if (q.msg) {
         mailbox_take(q.box, q.prev, q.msg);
         slot_give_back(p->slot, q.msg);
@@ -357,6 +377,7 @@ void activity_reply(struct thread *t, struct proc *p, struct msg *request)
         build_activity(&b, t->rt, p, request);
     else
         build_bool(&b, refuse_call(t, p, request));
+
     proc_send_built_reply(t, p->pid, request->from, request->ref, &b);
     msg_free(request);
 }
@@ -371,11 +392,13 @@ static void watch_helpers(lua_State *L, struct vm *vm, int idx)
         lua_rawgeti(L, idx, i);
         struct proc *helper = vm_to_pid(L, lua_gettop(L), &pid) ? vm_process(vm, pid) : NULL;
         lua_pop(L, 1);
+
         if (helper)
             helper->role |= ROLE_HELPER;
         if (helper && helper->kind_data)
             activity_watch(vm, helper->kind_data);
     }
+
     activity_watch(vm, vm->running);
 }
 
@@ -386,9 +409,11 @@ static int describe_wait(lua_State *L)
     enum about about = (enum about)luaL_checkoption(L, 1, NULL, abouts);
     if (!vm->running || !vm->current)
         return 0;
+
     bool is_plain = vm->current->flags & PROC_PLAIN;
     bool has_target = !lua_isnoneornil(L, 2) && !(about == ABOUT_CALL_ALL && is_plain);
     describe(vm->running, about, has_target ? encode_blob(L, 2, "target", 0) : NULL);
+
     if (about == ABOUT_CALL_ALL && has_target)
         watch_helpers(L, vm, 2);
     return 0;

@@ -21,6 +21,7 @@ void coverage_fini(struct coverage *c)
         map_fini(lines);
         mem_free(lines);
     }
+
     smap_fini(&c->files);
     pthread_mutex_destroy(&c->lock);
 }
@@ -30,6 +31,7 @@ static struct map *lines_of(struct coverage *c, const char *path, size_t len)
     struct map *lines = smap_get(&c->files, path, len);
     if (lines)
         return lines;
+
     lines = alloc_must(sizeof *lines);
     map_init(lines);
     int err = smap_put(&c->files, path, len, lines);
@@ -43,6 +45,7 @@ void coverage_count(struct coverage *c, lua_State *L, int line)
     const GCstr *source = proto_chunkname(funcproto(curr_func(L)));
     if (*strdata(source) != '@')
         return;
+
     pthread_mutex_lock(&c->lock);
     struct map *lines = lines_of(c, strdata(source) + 1, source->len - 1);
     map_put_must(lines, (uint64_t)line, (void *)((uintptr_t)map_get(lines, (uint64_t)line) + 1));
@@ -54,6 +57,7 @@ static void build_counts(struct build *b, const struct coverage *c)
     const char *path;
     void *value, *count;
     uint64_t line;
+
     build_map(b, c->files.count);
     for (uint32_t file = 0; smap_next(&c->files, &file, &path, &value);) {
         const struct map *lines = value;
@@ -73,11 +77,13 @@ static int coverage(lua_State *L)
     struct build b;
     if (!c)
         return 0;
+
     build_init(&b, encode_scratch(vm_state(L)));
     pthread_mutex_lock(&c->lock);
     build_counts(&b, c);
     pthread_mutex_unlock(&c->lock);
     ASSERT(build_done(&b) == OK);
+
     lua_pushlstring(L, (const char *)b.buf->data, b.buf->len);
     return 1;
 }

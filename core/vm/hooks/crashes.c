@@ -59,6 +59,7 @@ static bool is_expected(const struct crash_tally *c, const struct blob *reason)
 {
     char error[1024];
     term_error_text(reason->data, reason->len, error, sizeof error);
+
     for (size_t at = 0; at < c->expected.len;) {
         const char *text = (const char *)c->expected.data + at;
         if (strstr(error, text))
@@ -73,6 +74,7 @@ void crashes_add(struct crash_tally *c, const struct blob *reason, const struct 
 {
     if (!c)
         return;
+
     pthread_mutex_lock(&c->lock);
     bool counts = !is_expected(c, reason) && !(c->has_faults && has_code(reason, fault_codes));
     if (counts && c->count++ == 0) {
@@ -96,6 +98,7 @@ uint32_t crashes_take(struct crash_tally *c, struct buf *report)
     pthread_mutex_lock(&c->lock);
     uint32_t count = c->count;
     *report = c->first;
+
     buf_init(&c->first);
     buf_clear(&c->expected);
     c->count = 0;

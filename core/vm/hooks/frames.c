@@ -18,10 +18,12 @@ enum running_code frames_running_code(lua_State *L)
         lua_rawgeti(L, LUA_REGISTRYINDEX, vm->body);
         const GCfunc *fn = lua_topointer(L, -2), *body = lua_topointer(L, -1);
         lua_pop(L, 2);
+
         if (fn == body)
             return CODE_MAIN_LOOP;
         if (!has_source(fn))
             continue;
+
         frame.source = proto_chunknamestr(funcproto(fn));
         return traceback_is_ours(&frame) ? CODE_DOZOR : CODE_USER;
     }

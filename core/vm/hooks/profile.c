@@ -77,6 +77,7 @@ static int previous_line(lua_State *L, int current_line)
     BCPos next = proto_bcpos(code, cframe_pc(cframe_raw(L->cframe))) - 1;
     if (next < 2 || next >= code->sizebc)
         return current_line;
+
     BCOp op = bc_op(proto_bc(code)[next - 1]);
     bool is_jump_target = op == BC_JMP || op == BC_UCLO || op == BC_CALLT || op == BC_CALLMT || bc_isret(op);
     return is_jump_target ? current_line : lj_debug_line(code, next - 1);
@@ -93,10 +94,12 @@ static bool build_stack(struct build *b, lua_State *L)
     for (int level = 0; level < MAX_LEVELS && lua_getstack(L, level, &ar); level++) {
         if (!lua_getinfo(L, "Sl", &ar) || *ar.what == 'C' || (has_users && traceback_is_ours(&ar)))
             continue;
+
         has_users = !traceback_is_ours(&ar);
         int line = level == 0 ? previous_line(L, ar.currentline) : ar.currentline;
         snprintf(frames[count++], sizeof frames[0], "%s:%d", ar.short_src, line);
     }
+
     build_array(b, count);
     for (uint32_t i = 0; i < count; i++)
         build_cstring(b, frames[i]);
@@ -109,6 +112,7 @@ static const char *child_of(const struct vm *vm, const struct proc *p)
 {
     if (p->path || !p->links || list_empty(&p->links->all))
         return p->path;
+
     const struct proc_link *first = list_entry(p->links->all.next, struct proc_link, all);
     bool is_local = first->kind == LINK_MUTUAL && nodes_is_self(&vm->shared->rt->nodes, first->other.node);
     const struct proc *other = is_local ? vm_process(vm, first->other) : NULL;
@@ -121,6 +125,7 @@ static void print_message(const struct co *co, char *out, size_t cap)
     const struct msg *m = report_message_of(co);
     struct read r;
     out[0] = '\0';
+
     if (m && m->kind == MSG_CALL && m->activation && read_find(m->data, m->len, "message", &r))
         term_print_redacted(r.at, (size_t)(r.end - r.at), out, cap);
     else if (m)
@@ -135,24 +140,29 @@ static void send_sample(lua_State *L, struct vm *vm, unsigned periods)
     const char *child = child_of(vm, p);
     char message[MESSAGE_BYTES];
     struct build b = BUILD_EMPTY;
+
     if (co && co->phase == PHASE_CALL)
         report_keep_request(L, vm, p, co->from, co->ref);
+
     build_map(&b, 6);
     build_kint(&b, "periods", periods);
     build_kstring(&b, "child", child);
     build_kstring(&b, "behavior", h ? h->name : NULL);
     build_kpid(&b, "pid", &vm->shared->rt->nodes, p->pid);
+
     build_key(&b, "stack");
     bool runs_users_code = build_stack(&b, L);
     /* dozor's own processes pass encoded records, in which no credential can be recognised. */
     print_message(runs_users_code || (child && *child != '$') ? co : NULL, message, sizeof message);
     build_kstring(&b, "message", message);
+
     struct pid to = receiver_of(vm->shared);
     struct msg *m =
         build_done(&b) || pid_is_none(to) ? NULL : msg_new_copy(MSG_SEND, b.buf->data, b.buf->len);
     build_fini(&b);
     if (!m)
         return;
+
     m->to = to;
     (void)proc_send(vm->thread, &m); /* a full mailbox loses the sample */
     msg_free(m);
@@ -182,6 +192,7 @@ static void hook(lua_State *L, lua_Debug *ar)
     struct sampling *s = &vm->sampling;
     (void)ar;
     INSIDE(&worker_of_thread(vm->thread)->section);
+
     bool is_same_process = s->process && s->process == vm->current;
     if (is_same_process && s->was_compiled) {
         uint64_t now = now_ns();
@@ -190,6 +201,7 @@ static void hook(lua_State *L, lua_Debug *ar)
         if (now < s->deadline_ns)
             return;
     }
+
     if (is_same_process)
         send_sample(L, vm, s->periods);
     end_sample(vm);
@@ -202,18 +214,23 @@ void profile_on_signal(struct vm *vm, unsigned periods)
         set_timer(vm, 0);
         return;
     }
+
     /* No hook runs during a finaliser, but compiled code keeps exiting for it, and may then never advance. */
     if (G(vm->L)->hookmask & HOOK_GC)
         end_sample(vm);
+
     if (pid_is_none(receiver_of(vm->shared))) {
         set_timer(vm, 0);
         start_if_wanted(vm); /* another profile may just have begun */
         return;
     }
+
     atomic_fetch_add_explicit(&vm->shared->profiler.periods, periods, memory_order_relaxed);
     lua_Hook present = lua_gethook(vm->L);
+    /* A Lua state has only one hook, and a sample must not replace another one. */
     if (!vm->current || hook_active(G(vm->L)) || (present && present != hook))
         return;
+
     if (s->process != vm->current) {
         s->process = vm->current;
         s->periods = 0;
@@ -233,9 +250,11 @@ static int profile(lua_State *L)
 {
     struct vm_shared *shared = vm_shared_of(L);
     uint32_t missed = 0;
+
     atomic_store_explicit(&shared->profiler.periods, 0, memory_order_relaxed);
     /* seq_cst: pairs with receiver_of. */
     atomic_store_explicit(&shared->profiler.receiver, table_key(vm_self(L)->pid), memory_order_seq_cst);
+
     uint32_t count = atomic_load_explicit(&shared->sched->count, memory_order_acquire);
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
         struct worker *w = sched_worker(shared->sched, i);
@@ -244,6 +263,7 @@ static int profile(lua_State *L)
             missed += !set_timer(w->thread.vm, PERIOD_NS);
         pthread_mutex_unlock(&w->watched.lock);
     }
+
     lua_pushnumber(L, PERIOD_NS / 1e6);
     lua_pushnumber(L, missed);
     return 2;

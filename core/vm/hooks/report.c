@@ -84,6 +84,7 @@ void report_keep_request(lua_State *L, struct vm *vm, const struct proc *p, stru
     struct msg *m = p ? calls_find(&p->calls, from, ref) : NULL;
     if (!caller || !caller->request_idx || !m)
         return;
+
     struct writing w = {caller->L, caller->request_idx, m};
     caller->request_idx = 0;
     if (lua_cpcall(L, write_bytes, &w))
@@ -106,6 +107,7 @@ static void print_message(const struct co *co, char *out, size_t cap)
     const struct msg *m = report_message_of(co);
     struct read r;
     out[0] = '\0';
+
     bool has_automatic_id =
         m && m->kind == MSG_CALL && m->activation && read_find(m->data, m->len, "keep_ms", &r);
     if (has_automatic_id && read_find(m->data, m->len, "message", &r))
@@ -123,6 +125,7 @@ static bool first_place(const char *traceback, char *file, size_t room, int *lin
         size_t len = colon ? (size_t)(colon - at) : 0;
         if (*at == '[' || !colon || (end && colon > end) || len >= room || (*line = atoi(colon + 1)) <= 0)
             continue;
+
         memcpy(file, at, len);
         file[len] = '\0';
         return true;
@@ -146,14 +149,18 @@ void vm_source_line(const char *traceback, char *out, size_t cap)
     char file[256], text[512] = "";
     int line = 0;
     out[0] = '\0';
+
     FILE *f = first_place(traceback, file, sizeof file, &line) ? open_source(file) : NULL;
     if (!f)
         return;
+
+    /* A line that is longer than the buffer takes several reads, but counts only once. */
     while (line > 0 && fgets(text, sizeof text, f))
         line -= strchr(text, '\n') != NULL || feof(f);
     fclose(f);
     if (line > 0)
         return; /* the file is shorter than when it was loaded */
+
     text[strcspn(text, "\r\n")] = '\0';
     snprintf(out, cap, "%s", text + strspn(text, " \t"));
 }
@@ -185,6 +192,7 @@ static void store_event(struct vm *vm, const struct proc *p, const struct blob *
     struct build b = BUILD_EMPTY;
     if (pid_is_none(rt->events))
         return;
+
     size_t map = build_open_map(&b);
     build_kstring(&b, "type", "process_crashed");
     build_kint(&b, "handled", p->handled);
@@ -192,6 +200,7 @@ static void store_event(struct vm *vm, const struct proc *p, const struct blob *
     copy_short_field(&b, reason, "code");
     copy_short_field(&b, reason, "dest");
     build_kpid(&b, "pid", &rt->nodes, p->pid);
+
     for (size_t i = 0; i < count; i++) {
         if (fields[i].is_json && *fields[i].value)
             build_kint(&b, fields[i].name, atoll(fields[i].value));
@@ -199,6 +208,7 @@ static void store_event(struct vm *vm, const struct proc *p, const struct blob *
             build_kstring(&b, fields[i].name, fields[i].is_json ? NULL : fields[i].value);
     }
     build_close_map(&b, map);
+
     proc_send_event(vm->thread, &b, EVENT_KEEP);
 }
 
@@ -220,6 +230,7 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
     char message[512], text[1024], traceback[2048], source[256], trace_id[TRACE_ID_TEXT] = "";
     if (!f->title && !vm->shared->crashes)
         return;
+
     pid[pid_format(&rt->nodes, p->pid, pid)] = '\0';
     process_describe_child(&rt->nodes, p, parent, attempt);
     if (!names_find_by_pid(&rt->names, p->pid, name))
@@ -227,12 +238,14 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
     print_message(f->co, message, sizeof message);
     if (f->co)
         trace_format_id(f->co->trace, trace_id);
+
     term_error_text(reason->data, reason->len, text, sizeof text);
     if (f->traceback)
         snprintf(traceback, sizeof traceback, "%s", f->traceback);
     else
         term_traceback(reason->data, reason->len, traceback, sizeof traceback);
     vm_source_line(traceback, source, sizeof source);
+
     struct log_field fields[] = {
         {"child", p->path ? p->path : "", false},
         {"process", pid, false},
@@ -248,8 +261,10 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
         {"trace_id", trace_id, false},
         {"traceback", traceback, false},
     };
+
     if (f->title)
         store_event(vm, p, reason, fields, sizeof fields / sizeof fields[0]);
+
     size_t count = drop_empty(fields, sizeof fields / sizeof fields[0]);
     if (f->title)
         log_write(rt->log, LOG_ERROR, f->title, fields, count);
@@ -263,6 +278,7 @@ static void report_error(struct vm *vm, struct proc *p, struct failure f, bool m
     if (rt_is_stopping(vm->shared->rt) && !(p->flags & PROC_TERMINATING) &&
         term_is_by_shutdown(f.reason->data, f.reason->len))
         return;
+
     if (may_log && !pid_eq(p->pid, vm->script) && admit(vm, p->kind_state ? p->kind_state : &vm->plain))
         f.title = "process crashed";
     report(vm, p, &f);
@@ -274,6 +290,7 @@ void report_lost_state(struct vm *vm, struct co *co, const char *type)
     if (h->warned)
         return;
     h->warned = true;
+
     log_warn(
         vm->shared->rt->log,
         "a handler replaced its state table with a non-table value; did the handler return an extra value?",
@@ -288,6 +305,7 @@ void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m)
     if (*reported || (!cast && m->kind != MSG_SEND))
         return; /* the core's own notices need no callback */
     *reported = true;
+
     char pid[PID_TEXT_MAX];
     pid[pid_format(&vm->shared->rt->nodes, p->pid, pid)] = '\0';
     log_warn(vm->shared->rt->log,
@@ -317,12 +335,15 @@ void report_killed(lua_State *L, struct vm *vm, struct proc *p, enum reason reas
     const struct co *co = is_running ? vm->running : p->kind_data;
     if (co && co->proc != p)
         co = NULL;
+
     if (co && co->phase == PHASE_CALL && is_running)
         report_keep_request(L, vm, p, co->from, co->ref);
+
     if (is_running)
         traceback_push(L, L, NULL, 0);
     else
         lua_pushnil(L);
+
     char limit[192] = "";
     if (reason == REASON_RUNAWAY && vm->thread->sched)
         watchdog_driver_describe_limit(worker_of_thread(vm->thread), limit, sizeof limit);
@@ -334,6 +355,7 @@ void report_killed(lua_State *L, struct vm *vm, struct proc *p, enum reason reas
         .traceback = lua_tostring(L, -1),
         .limit = limit,
     };
+
     crash_rate_count(vm->shared->metrics, name_of(p->kind_state ? p->kind_state : &vm->plain));
     report(vm, p, &f);
     lua_pop(L, 1);

@@ -23,20 +23,24 @@ static int behavior_find(lua_State *L)
     const struct behavior *b;
     const struct vm *vm = vm_state(L);
     const char *name = vm_check_string(L, 1, "name", &len);
+
     int err = behaviors_find(behaviors(L), name, len, &b);
     if (err == ERR_NOBEHAVIOR)
         return 0;
     if (err)
         return vm_raise(L, err, "%s: %s", name, err_text(err));
+
     if (b->kind == BEHAVIOR_TABLE) {
         lua_pushliteral(L, "table");
         lua_pushnumber(L, b->thread);
         lua_pushboolean(L, b->thread == vm->thread->index && b->generation == vm->generation);
         return 3;
     }
+
     struct buf *source = encode_scratch(vm_state(L));
     if (behaviors_copy_source(behaviors(L), b, source))
         return vm_raise(L, ERR_NOMEM, "out of memory");
+
     lua_pushliteral(L, "file");
     lua_pushlstring(L, source->len ? (const char *)source->data : "", source->len);
     lua_pushstring(L, b->path);
@@ -54,10 +58,12 @@ static int behavior_bind(lua_State *L)
     uint32_t revision = (uint32_t)lua_tonumber(L, 9);
     luaL_checktype(L, 3, LUA_TTABLE);
     lua_settop(L, 3);
+
     if (named && as_unit) {
         lua_pushfstring(L, "%s%c", lua_tostring(L, 1), HANDLERS_UNIT_SUFFIX);
         lua_replace(L, 1);
     }
+
     const char *name = named ? lua_tolstring(L, 1, &len) : NULL;
     struct handlers *h = handlers_bind(L, vm_state(L), name, len, number);
     h->takes_from = takes_from;
@@ -76,6 +82,7 @@ static int behavior_hash(lua_State *L)
     const char *name = vm_check_string(L, 1, "name", &len);
     if (!behaviors_is_loaded_file(behaviors(L), name, len) || !behaviors_hash(behaviors(L), name, len, hash))
         return 0;
+
     lua_pushlstring(L, (const char *)hash, sizeof hash);
     return 1;
 }
@@ -95,6 +102,8 @@ static int behavior_forget(lua_State *L)
     size_t len;
     const char *name = vm_check_string(L, 1, "name", &len);
     handlers_forget(vm_state(L), name, len);
+
+    /* The binding for units is cached separately, under the name with a suffix. */
     lua_pushvalue(L, 1);
     lua_pushfstring(L, "%c", HANDLERS_UNIT_SUFFIX);
     lua_concat(L, 2);
@@ -112,6 +121,7 @@ static int set_everywhere(lua_State *L)
     size_t len;
     const char *name = vm_check_string(L, 1, "name", &len);
     lua_settop(L, 2);
+
     struct blob *value = encode_blob(L, 2, "value", 0);
     int err = behaviors_set(behaviors(L), name, len, value);
     blob_unref(value);
@@ -125,16 +135,20 @@ static int next_setting(lua_State *L)
     const char *name;
     uint32_t number = (uint32_t)lua_tonumber(L, 1);
     vm_state(L)->last_setting = (uint32_t)lua_tonumber(L, 2);
+
     struct blob *value = behaviors_next_setting(behaviors(L), &number, &name);
     if (!value)
         return 0;
+
     lua_pushnumber(L, number);
     lua_pushstring(L, name);
+
     struct buf *b = encode_scratch(vm_state(L)); /* copy `value`, which would leak if decoding raised */
     int err = buf_append(b, value->data, value->len);
     blob_unref(value);
     if (err)
         return vm_raise(L, err, "%s", err_text(err));
+
     decode_value(L, b->data, b->len, 0);
     return 3;
 }
@@ -158,6 +172,7 @@ static int behavior_register_file(lua_State *L)
     const char *name = vm_check_string(L, 1, "name", &len);
     size_t source_len;
     const char *path = luaL_checkstring(L, 2), *source = luaL_optlstring(L, 3, NULL, &source_len);
+
     if (!source)
         return push_outcome(L, behaviors_register_file(behaviors(L), name, len, path));
     return push_outcome(L, behaviors_register_source(behaviors(L), name, len, path, source, source_len));
@@ -210,6 +225,7 @@ static int load_plugin(lua_State *L)
     const char *path = vm_check_string(L, 1, "path", &len);
     if (!shared->load_plugin)
         return vm_raise(L, ERR_CONFIG, "this host does not support native extensions");
+
     int err = shared->load_plugin(shared->ctx, path, &why);
     if (err)
         return vm_raise(L, err, "%s: %s", path, why ? why : err_text(err));

@@ -36,6 +36,7 @@ static int is_node_id(lua_State *L)
     const char *why = "it is not a string";
     const char *id = lua_type(L, 1) == LUA_TSTRING ? lua_tolstring(L, 1, &len) : NULL;
     bool is_valid = id && node_id_parse(id, len, NULL, NULL, NULL, &why) == OK;
+
     lua_pushboolean(L, is_valid);
     if (is_valid)
         return 1;
@@ -52,6 +53,7 @@ static int global_whereis(lua_State *L)
     struct pid pid = PID_NONE;
     if (rt->ports.global_whereis)
         pid = rt->ports.global_whereis(rt->ports.remote, name, len);
+
     vm_push_pid(L, pid);
     return 1;
 }
@@ -60,6 +62,7 @@ static void mark(struct thread *t, void *arg)
 {
     struct pid pid;
     memcpy(&pid, arg, sizeof pid);
+
     struct slot *slot = table_find(&t->rt->table, pid);
     if (slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == t->index && slot->proc)
         slot->proc->flags |= PROC_GLOBAL;
@@ -76,6 +79,7 @@ static int mark_global(lua_State *L)
     struct slot *slot = table_find(&t->rt->table, pid);
     if (!slot || slot_is_system(slot))
         return 0;
+
     uint32_t thread = atomic_load_explicit(&slot->thread, memory_order_acquire);
     if (thread == t->index)
         mark(t, &pid);

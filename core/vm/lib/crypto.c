@@ -19,6 +19,7 @@ static int sha256(lua_State *L)
     unsigned digest_len;
     size_t len;
     const void *data = vm_check_string(L, 1, "data", &len);
+
     if (EVP_Digest(data, len, digest, &digest_len, EVP_sha256(), NULL) != 1)
         return vm_raise(L, ERR_IO, "OpenSSL cannot compute SHA-256");
     lua_pushlstring(L, (const char *)digest, digest_len);
@@ -33,6 +34,7 @@ static int hmac_sha256(lua_State *L)
     size_t key_len, len;
     const void *key = vm_check_string(L, 1, "key", &key_len);
     const void *data = vm_check_string(L, 2, "data", &len);
+
     /* The length of a LuaJIT string always fits in an int. */
     if (!HMAC(EVP_sha256(), key, (int)key_len, data, len, digest, &digest_len))
         return vm_raise(L, ERR_IO, "OpenSSL cannot compute HMAC-SHA-256");
@@ -58,11 +60,13 @@ static int random_bytes(lua_State *L)
     int count = wanted >= 1 && wanted <= RANDOM_MAX ? (int)wanted : 0;
     if (!count || count < wanted)
         return vm_raise_argument(L, "count", "an integer from 1 to 65536", 1);
+
     unsigned char *bytes = lua_newuserdata(L, (size_t)count);
     if (env->simulated)
         fill_from_seed(env, bytes, (size_t)count);
     else if (RAND_bytes(bytes, count) != 1)
         return vm_raise(L, ERR_IO, "OpenSSL cannot generate random bytes");
+
     lua_pushlstring(L, (const char *)bytes, (size_t)count);
     return 1;
 }

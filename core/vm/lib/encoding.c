@@ -29,10 +29,12 @@ static int base64_decode(lua_State *L)
 {
     size_t len;
     const unsigned char *text = (const unsigned char *)luaL_checklstring(L, 1, &len);
+
     unsigned char *data = lua_newuserdata(L, len);
     int count = EVP_DecodeBlock(data, text, (int)len);
     if (count < 0)
         return 0;
+
     if (count > 0) /* OpenSSL decodes the padding as zeros */
         count -= (text[len - 1] == '=') + (text[len - 2] == '=');
     lua_pushlstring(L, (const char *)data, (size_t)count);
@@ -44,6 +46,7 @@ static int hex_encode(lua_State *L)
 {
     size_t len;
     const unsigned char *data = (const unsigned char *)luaL_checklstring(L, 1, &len);
+
     char *text = lua_newuserdata(L, 2 * len);
     for (size_t i = 0; i < len; i++)
         ascii_write_hex(text + 2 * i, 2, data[i]);
@@ -56,11 +59,13 @@ static int hex_decode(lua_State *L)
 {
     size_t len;
     const char *text = luaL_checklstring(L, 1, &len);
+
     unsigned char *data = lua_newuserdata(L, len / 2);
     if (!OPENSSL_hexstr2buf_ex(data, len / 2, &len, text, '\0')) {
         ERR_clear_error(); /* otherwise this thread's next TLS call would report it */
         return 0;
     }
+
     lua_pushlstring(L, (const char *)data, len);
     return 1;
 }

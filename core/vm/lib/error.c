@@ -12,11 +12,13 @@ static int make_error(lua_State *L)
     const char *message = luaL_checkstring(L, 2);
     int err = err_from_name(code);
     lua_settop(L, 3);
+
     vm_push_error(L, err ? err : ERR_ARGUMENT, "%s", message);
     lua_pushvalue(L, 1); /* an application's own code is not in the table */
     lua_setfield(L, 4, "code");
     if (!lua_istable(L, 3))
         return 1;
+
     lua_pushnil(L);
     while (lua_next(L, 3)) {
         lua_pushvalue(L, -2);

@@ -42,6 +42,7 @@ static int spawn_hidden(lua_State *L)
     if (!lua_istable(L, 1))
         luaL_checktype(L, 1, LUA_TFUNCTION);
     vm_check_wait(L, "spawn");
+
     function_fill_spawn(L, 1, &s, term);
     return start_on_this_worker(L, spawn_hold(&s), 1);
 }

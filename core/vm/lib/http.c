@@ -20,9 +20,11 @@ static struct buf *parse(lua_State *L, struct parsed *parsed, struct websocket *
     struct serve_options options = {.max_message_bytes = len};
     struct http *unfinished = NULL;
     struct build b;
+
     build_init(&b, encode_scratch(vm_state(L)));
     bool is_whole = http_read(&unfinished, &options, lua_toboolean(L, 2), bytes, len, &b, parsed, upgrade);
     http_free(unfinished);
+
     int err = is_whole ? build_done(&b) : ERR_ARGUMENT;
     if (err) {
         websocket_free(*upgrade);
@@ -41,9 +43,11 @@ static int http_parse(lua_State *L)
     const struct buf *message = parse(L, &parsed, &upgrade);
     struct vm *vm = vm_state(L);
     websocket_free(upgrade);
+
     if (vm->running)
         trace_replace(vm->running, tracer_begin_request(vm->thread, parsed.parent, false));
     trace_unref(parsed.parent);
+
     decode_value(L, message->data, message->len, 0);
     lua_pushboolean(L, parsed.is_reply);
     return 2;
@@ -59,9 +63,11 @@ static int http_respond(lua_State *L)
     struct response_to to = {.now_s = env_wall_ms(vm_rt(L)->env) / 1000u};
     struct body body = {.framing = BODY_NONE};
     struct written written = {0};
+
     (void)parse(L, &parsed, &to.upgrade);
     trace_unref(parsed.parent);
     to.flags = parsed.flags | PARSED_OLD; /* so that a streamed body is not chunked */
+
     struct buf *out = encode_scratch(vm_state(L));
     struct msg *m = msg_new_copy(MSG_REPLY, (const uint8_t *)reply, len);
     if (m) {
@@ -72,6 +78,7 @@ static int http_respond(lua_State *L)
     websocket_free(to.upgrade);
     if (out->len == 0)
         return vm_raise(L, ERR_NOMEM, "out of memory");
+
     lua_pushlstring(L, (const char *)out->data, out->len);
     lua_pushboolean(L, body.framing != BODY_NONE || written.status == 101);
     return 2;

@@ -83,6 +83,7 @@ static void send_ready(struct vm *vm, struct pid pid, int fd, uint32_t events)
     build_kint(&b, "fd", fd);
     build_kbool(&b, "readable", events & EPOLLIN);
     build_kbool(&b, "writable", events & EPOLLOUT);
+
     struct msg *m = msg_from_build_must(MSG_INFO, &b);
     m->to = pid;
     proc_send_must(vm->thread, m);
@@ -92,8 +93,10 @@ static void notify(struct vm_io *io, int fd, uint32_t events)
 {
     struct waiter w = io->waiters[fd];
     bool is_watch = w.watch != NULL;
+    /* An error or a hang-up is reported as the events that the process is watching for. */
     if (is_watch && (events & (EPOLLERR | EPOLLHUP)))
         events = w.watch->events;
+
     clear_waiter(&io->waiters[fd]);
     if (is_watch)
         send_ready(io->vm, w.pid, fd, events);
@@ -106,6 +109,7 @@ static void on_ready(uv_poll_t *poll, int status, int what)
     struct vm_io *io = poll->data;
     struct epoll_event events[EVENTS];
     (void)status, (void)what;
+
     /* Every ready descriptor is reported before its timeout can fire. The loop ends, because each is reported
      * only once. */
     for (int count = EVENTS; count == EVENTS;) {
@@ -133,19 +137,23 @@ static int open_io(struct vm *vm)
         return OK;
     if (vm->shared->simulation || !vm->thread->sched)
         return ERR_SIMULATION;
+
     uv_loop_t *loop = &worker_of_thread(vm->thread)->loop;
     int epoll = epoll_create1(EPOLL_CLOEXEC);
     if (epoll < 0)
         return ERR_IO;
+
     struct vm_io *io = zalloc_must(1, sizeof *io);
     io->epoll = epoll;
     io->vm = vm;
     pthread_mutex_init(&io->lock, NULL);
     list_init(&io->finished);
+
     ASSERT(uv_poll_init(loop, &io->poll, io->epoll) == 0 &&
            uv_async_init(loop, &io->async, on_finished) == 0);
     io->poll.data = io->async.data = io;
     uv_poll_start(&io->poll, UV_READABLE, on_ready);
+
     vm->io = io;
     return OK;
 }
@@ -164,8 +172,10 @@ static void on_closed(uv_handle_t *handle)
 {
     struct vm_io *io = handle->data;
     handle->data = NULL;
+    /* The struct contains two handles, so it is freed only when both are closed. */
     if (io->poll.data || io->async.data)
         return;
+
     pthread_mutex_destroy(&io->lock);
     mem_free(io->waiters);
     mem_free(io);
@@ -177,6 +187,7 @@ void lib_io_close(struct vm *vm)
     if (!io)
         return;
     vm->io = NULL;
+
     http_client_delete(io->http);
     uv_close((uv_handle_t *)&io->poll, on_closed);
     uv_close((uv_handle_t *)&io->async, on_closed);
@@ -194,10 +205,12 @@ static int reserve_waiter(struct vm_io *io, size_t fd)
 {
     if (fd < io->waiter_count)
         return OK;
+
     size_t count = 2 * fd + 1;
     struct waiter *waiters = mem_realloc(io->waiters, count * sizeof *waiters);
     if (!waiters)
         return ERR_NOMEM;
+
     memset(waiters + io->waiter_count, 0, (count - io->waiter_count) * sizeof *waiters);
     io->waiters = waiters;
     io->waiter_count = count;
@@ -208,6 +221,8 @@ static int reserve_waiter(struct vm_io *io, size_t fd)
 static int arm(struct vm_io *io, int fd, uint32_t events)
 {
     struct epoll_event event = {.events = events | EPOLLONESHOT, .data.fd = fd};
+    /* A one-shot descriptor stays registered after its event, so it is added only if it cannot be
+     * modified. */
     if (epoll_ctl(io->epoll, EPOLL_CTL_MOD, fd, &event) == 0)
         return 0;
     return epoll_ctl(io->epoll, EPOLL_CTL_ADD, fd, &event) ? errno : 0;
@@ -221,10 +236,12 @@ static int io_watch(lua_State *L)
     int fd = (int)luaL_checkinteger(L, 2);
     uint32_t events = (uint32_t)luaL_checkinteger(L, 3);
     luaL_argcheck(L, fd >= 0, 2, "invalid file descriptor");
+
     if (reserve_waiter(io, (size_t)fd))
         return vm_raise(L, ERR_NOMEM, "out of memory");
     clear_waiter(&io->waiters[fd]);
     io->waiters[fd] = waiter;
+
     int cause = arm(io, fd, events);
     return cause ? vm_raise(L, ERR_IO, "cannot poll file descriptor %d: %s", fd, strerror(cause)) : 0;
 }
@@ -246,6 +263,7 @@ static bool is_watched_by_other(struct vm_io *io, int fd, struct pid pid)
     const struct waiter *w = find_watcher(io, fd);
     if (!w || pid_eq(w->pid, pid))
         return false;
+
     struct epoll_event unchanged = {.events = w->watch->events | EPOLLONESHOT, .data.fd = fd};
     return epoll_ctl(io->epoll, EPOLL_CTL_MOD, fd, &unchanged) == 0;
 }
@@ -254,6 +272,7 @@ static int add_watch(struct vm_io *io, struct list *watches, struct pid pid, int
 {
     if (is_watched_by_other(io, fd, pid))
         return ERR_SOCKETBUSY;
+
     int cause = arm(io, fd, events);
     if (cause == EPERM) { /* a regular file, which poll(2) reports as always ready */
         send_ready(io->vm, pid, fd, events);
@@ -261,14 +280,17 @@ static int add_watch(struct vm_io *io, struct list *watches, struct pid pid, int
     }
     if (cause)
         return cause == EBADF ? ERR_ARGUMENT : ERR_IO;
+
     struct watch *watch = reserve_waiter(io, (size_t)fd) ? NULL : mem_alloc(sizeof *watch);
     if (!watch) {
         (void)epoll_ctl(io->epoll, EPOLL_CTL_DEL, fd, NULL);
         return ERR_NOMEM;
     }
+
     *watch = (struct watch){.fd = fd, .events = events};
     list_init(&watch->node);
     list_push_back(watches, &watch->node);
+
     clear_waiter(&io->waiters[fd]);
     io->waiters[fd] = (struct waiter){.pid = pid, .watch = watch};
     return OK;
@@ -280,6 +302,7 @@ int lib_io_watch(struct vm *vm, struct list *watches, struct pid pid, int fd, ui
         int err = open_io(vm);
         return err ? err : add_watch(vm->io, watches, pid, fd, events);
     }
+
     const struct waiter *w = find_watcher(vm->io, fd);
     if (w && pid_eq(w->pid, pid))
         unwatch(vm->io, fd);
@@ -329,9 +352,12 @@ static int io_request_delete(lua_State *L)
     if (request->transfer)
         http_transfer_delete(request->transfer);
     lookup_delete(request->lookup);
+
+    /* A finished request may still be in the list whose processes on_finished wakes. */
     pthread_mutex_lock(&request->io->lock);
     list_remove(&request->node);
     pthread_mutex_unlock(&request->io->lock);
+
     mem_free(request);
     return 0;
 }
@@ -358,6 +384,7 @@ static int lookup_result(lua_State *L)
         lua_pushstring(L, why);
         return 2;
     }
+
     lua_newtable(L);
     for (int count = 0; a; a = a->ai_next) {
         char address[NI_MAXHOST];
@@ -366,6 +393,7 @@ static int lookup_result(lua_State *L)
         lua_pushstring(L, address);
         lua_rawseti(L, -2, ++count);
     }
+
     lua_pushstring(L, lookup_name(request->lookup));
     return 2;
 }
@@ -385,6 +413,7 @@ static int http_start(lua_State *L)
         .public_only = lua_toboolean(L, 10),
     };
     outbound.body = lua_tolstring(L, 5, &outbound.body_len);
+
     struct io_request *request = new_request(L);
     int err = request->io->http ? 0 : http_client_new(&request->io->http);
     return push_request(
@@ -409,6 +438,7 @@ static int http_result(lua_State *L)
         lua_pushstring(L, result->message);
         return 3;
     }
+
     lua_pushinteger(L, result->status);
     push_bytes(L, &result->head);
     push_bytes(L, &result->body);
@@ -450,11 +480,13 @@ static int at_end(lua_State *L)
     luaL_checktype(L, 1, LUA_TFUNCTION);
     lua_settop(L, 1);
     int function = luaL_ref(L, LUA_REGISTRYINDEX);
+
     struct at_end *hook = mem_alloc(sizeof *hook);
     if (hook)
         *hook = (struct at_end){pid, function};
     if (hook && vm_at_end(vm_state(L), pid, process_ended, hook) == 0)
         return 0;
+
     mem_free(hook);
     luaL_unref(L, LUA_REGISTRYINDEX, function);
     return vm_raise(L, ERR_NOMEM, "out of memory");

@@ -41,6 +41,7 @@ static int link_(lua_State *L)
         send_notice(L, p, lua_gettop(L), 0);
         return 0;
     }
+
     int err = pid_is_none(pid) ? ERR_NOPROC : process_link(vm_thread(L), p, pid);
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
@@ -78,6 +79,7 @@ static int unlink_(lua_State *L)
         msg_free(m);
         break;
     }
+
     forget_seen(p);
     return 0;
 }
@@ -91,6 +93,7 @@ static int down_at_once(lua_State *L, struct proc *p, const char *reason, int pi
     vm_push_ref(L, (struct ref){p->pid, ref});
     lua_pushvalue(L, -1);
     lua_setfield(L, -3, "ref");
+
     send_notice(L, p, lua_gettop(L) - 1, ref);
     return 1;
 }
@@ -104,13 +107,16 @@ static int monitor(lua_State *L)
     const char *gone = luaL_optstring(L, 2, NULL);
     lua_settop(L, 2);
     lua_pushnil(L);
+
     if (gone || !vm_check_dest(L, 1, "dest", &pid))
         return down_at_once(L, p, gone ? gone : "noproc", 3);
     if (pid.node == NODE_UNKNOWN)
         return down_at_once(L, p, "noconnection", 1);
+
     int err = process_monitor(vm_thread(L), p, pid, &ref);
     if (err)
         return vm_raise(L, err, "%s", err_text(err));
+
     vm_push_ref(L, (struct ref){p->pid, ref});
     return 1;
 }
@@ -123,6 +129,7 @@ static int demonitor(lua_State *L)
     struct proc *p = vm_self(L);
     if (!vm_to_ref(L, 1, &ref))
         return vm_raise_argument(L, "ref", "a monitor reference", 1);
+
     bool mine = pid_eq(ref.owner, p->pid);
     if (mine)
         forget_seen(p);
@@ -141,6 +148,7 @@ static int trap_exit(lua_State *L)
     struct proc *p = vm_self(L);
     if (!lua_isboolean(L, 1))
         return vm_raise_argument(L, "on", "true or false", 1);
+
     lua_pushboolean(L, (p->flags & PROC_TRAPS) != 0);
     if (lua_toboolean(L, 1))
         p->flags |= PROC_TRAPS;

@@ -20,12 +20,14 @@ static size_t read_fields(lua_State *L, struct log_field *fields)
     size_t count = lua_istable(L, 3) && lua_istable(L, 4) ? lua_objlen(L, 3) : 0;
     if (count > MAX_FIELDS)
         count = MAX_FIELDS;
+
     luaL_checkstack(L, (int)count * 2 + 4, "log");
     for (size_t i = 0; i < count; i++) {
         lua_rawgeti(L, 3, (int)i + 1);
         lua_rawgeti(L, 4, (int)i + 1);
         fields[i].name = luaL_checkstring(L, -2);
         fields[i].value = luaL_checkstring(L, -1);
+
         fields[i].is_json = false;
         if (lua_istable(L, 5)) {
             lua_rawgeti(L, 5, (int)i + 1);
@@ -52,6 +54,7 @@ static size_t add_process(lua_State *L, struct log_field *fields, size_t count, 
     const struct proc *p = vm_current(L);
     if (!p || (!p->path && pid_is_none(p->parent)))
         return count;
+
     if (p->path)
         count = add_field(fields, count, "child", p->path);
     text[pid_format(&vm_rt(L)->nodes, p->pid, text)] = '\0';
@@ -66,6 +69,7 @@ static int log_line(lua_State *L)
     const struct log *log = vm_rt(L)->log;
     int level = luaL_checkoption(L, 1, NULL, levels);
     bool wanted = level >= (int)log->level;
+
     if (wanted && !lua_isnoneornil(L, 2)) {
         struct log_field fields[MAX_FIELDS + 3];
         char pid[PID_TEXT_MAX], trace_id[TRACE_ID_TEXT];
@@ -74,6 +78,7 @@ static int log_line(lua_State *L)
             count = add_field(fields, count, "trace_id", trace_id);
         log_write(log, (enum log_level)level, luaL_checkstring(L, 2), fields, count);
     }
+
     lua_pushboolean(L, wanted);
     return 1;
 }
@@ -84,12 +89,14 @@ static int redact(lua_State *L)
     size_t len, names_len, from, to;
     const char *text = luaL_checklstring(L, 1, &len), *names = luaL_optlstring(L, 2, "", &names_len);
     luaL_argcheck(L, names_len == 0 || names[names_len - 1] == 0, 2, "must end with a zero byte");
+
     luaL_Buffer out;
     luaL_buffinit(L, &out);
     for (; secret_find(text, len, names, &from, &to); text += to, len -= to) {
         luaL_addlstring(&out, text, from);
         luaL_addstring(&out, SECRET_MARK);
     }
+
     luaL_addlstring(&out, text, len);
     luaL_pushresult(&out);
     return 1;
@@ -122,6 +129,7 @@ static int printable(lua_State *L)
     size_t len;
     const uint8_t *s = (const uint8_t *)luaL_checklstring(L, 1, &len);
     bool is_json = lua_toboolean(L, 2);
+
     luaL_Buffer b;
     luaL_buffinit(L, &b);
     for (size_t at = 0; at < len;) {
@@ -136,6 +144,7 @@ static int printable(lua_State *L)
             add_escape(&b, "\\x", s[at++], 2);
         }
     }
+
     luaL_pushresult(&b);
     return 1;
 }

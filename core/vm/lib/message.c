@@ -47,6 +47,7 @@ static int retain_outgoing(lua_State *L)
     struct vm *vm = vm_state(L);
     if (!held_is_on(vm))
         return 0;
+
     bool previous = vm->running->retains;
     held_retain(vm->running, lua_toboolean(L, 1));
     lua_pushboolean(L, previous);
@@ -62,8 +63,10 @@ static int flush_outgoing(lua_State *L)
     co->holds_outgoing = false;
     co->must_flush = false;
     lua_Number now_ms = operation_end(vm);
+
     if (!output_flush(vm, &co->output))
         return wait_park(L);
+
     stack_push(L, tvalue_of_number(now_ms));
     return 1;
 }
@@ -103,6 +106,7 @@ static bool find_target(lua_State *L, struct vm *vm, int idx, struct pid *pid, s
             ident_learn(vm, L, idx, *pid);
         return known;
     }
+
     struct rt *rt = vm->shared->rt;
     if (!named_dest_is_local(n, rt))
         return true;
@@ -124,6 +128,7 @@ static bool find_recipient(lua_State *L, struct vm *vm, enum msg_kind kind, stru
 {
     struct rt *rt = vm->shared->rt;
     const GCstr *name = stack_string(L, 1);
+
     /* A supervisor may be waiting for this `init` or `terminate` before it starts the successor. */
     bool may_wait = kind != MSG_CALL || (vm->current->flags & (PROC_STARTED | PROC_EXITING)) == PROC_STARTED;
 
@@ -134,6 +139,7 @@ static bool find_recipient(lua_State *L, struct vm *vm, enum msg_kind kind, stru
         *pid = names_route(&rt->names, strdata(name), name->len, may_wait, name_id);
     else if (is_table && !*remote)
         *pid = names_route(&rt->names, n->name, n->name_len, may_wait, name_id);
+
     return *remote || !pid_is_none(*pid) || find_target(L, vm, 1, pid, n, remote);
 }
 
@@ -152,6 +158,7 @@ static inline void prepare_receiver(lua_State *L, struct vm *vm, const struct sl
         __builtin_prefetch(co->L);
         __builtin_prefetch((const char *)co->L + 64);
     }
+
     ready_offer(L, vm, m, stack_get(L, 2));
 }
 
@@ -184,15 +191,18 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
         m->trace = trace_ref(trace_current(vm));
         int err = address_post(vm, to, &m, address_note_sender(L, vm, 1));
         msg_free(m);
+
         /* A local error is a full mailbox, so the message is dropped. After a remote error, use the
          * router. */
         if (!err || nodes_is_self(&vm->shared->rt->nodes, to.node))
             return after_addressed(L, vm, to, to);
     }
+
     struct msg *m = address_forward(L, vm, 1, kind);
     m->trace = trace_ref(trace_current(vm));
     if (holds)
         return held_add(L, vm->running, &m, NULL);
+
     (void)proc_send(vm->thread, &m);
     msg_free(m);
     return after_addressed(L, vm, address_known_pid(L, vm, 1), vm->router);
@@ -212,6 +222,7 @@ __attribute__((cold)) static void warn_if_path(lua_State *L, struct vm *vm, int 
     struct rt *rt = vm->shared->rt;
     if (!is_path(L, idx) || env_now_ms(rt->env) < vm->next_path_warning_ms)
         return;
+
     vm->next_path_warning_ms = env_now_ms(rt->env) + PATH_WARNING_MS;
     log_warn(rt->log, "a message to an unregistered name was dropped; " PATH_ADVICE, "name",
              lua_tostring(L, idx), NULL);
@@ -224,11 +235,14 @@ static int one_way(lua_State *L, enum msg_kind kind, bool may_pause)
     struct named_dest n;
     bool remote = false;
     const struct proc *self = vm->current ? vm->current : vm_self(L);
+
     vm_check_count(L, kind == MSG_CAST ? "cast(dest, msg)" : "send(dest, msg)", 2);
     vm_check_effect(L, vm, kind == MSG_CAST ? "dozor.cast" : "dozor.send");
+
     bool known = ident_known(vm, L, 1, &to);
     if (!known && address_coerce(L, 1))
         return one_way_to_address(L, vm, kind);
+
     uint32_t name_id = 0;
     known = known || find_recipient(L, vm, kind, &to, &n, &remote, &name_id);
     struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
@@ -237,21 +251,28 @@ static int one_way(lua_State *L, enum msg_kind kind, bool may_pause)
         warn_if_path(L, vm, 1);
         return 0;
     }
+
     m->from = self->pid;
     m->to = to;
     m->name_id = name_id;
     if (vm->running)
         trace_attach(vm->running, m);
+
     if (vm->running && vm->running->holds_outgoing)
         return held_add(L, vm->running, &m, remote ? &n : NULL);
+
     struct rt *rt = vm->shared->rt;
     struct slot *slot = !remote && nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
     if (slot)
         return one_way_local(L, vm, slot, m, may_pause);
+
     bool is_on_other_node = remote || !nodes_is_self(&vm->shared->rt->nodes, to.node);
     int err = remote ? named_dest_send(&n, vm->thread, &m) : proc_send(vm->thread, &m);
+    /* If the link to the other node is full, the sender waits for room. A sender that cannot wait gets an
+     * error. */
     if (err == ERR_OVERLOADED && is_on_other_node && vm->running && lua_isyieldable(L))
         return unsent_park(L, &m, remote ? &n : NULL);
+
     if (err)
         msg_free(m);
     if (err == ERR_OVERLOADED && is_on_other_node) {
@@ -260,6 +281,7 @@ static int one_way(lua_State *L, enum msg_kind kind, bool may_pause)
         lua_setfield(L, -2, "dest");
         return lua_error(L);
     }
+
     return remote ? 0 : wait_after_send(L, vm, to);
 }
 
@@ -287,6 +309,7 @@ static int raise_noproc(lua_State *L, int idx)
     else
         vm_push_error(L, ERR_NOPROC, "no process is registered as %s%s", lua_tostring(L, idx),
                       is_path(L, idx) ? "; " PATH_ADVICE : "");
+
     lua_insert(L, -2);
     lua_setfield(L, -2, "dest");
     return lua_error(L);
@@ -312,14 +335,17 @@ static int request_named(lua_State *L, const struct named_dest *n, struct msg **
     m->ref = vm_wait_reply(L, named_dest_placeholder(n, &vm->shared->rt->nodes), timeout);
     if (m->kind == MSG_CALL)
         activity_note_call(vm, vm->running, false);
+
     int err = named_dest_send(n, vm->thread, take);
     if (!err)
         return wait_park(L);
     if (err == ERR_OVERLOADED && m->kind == MSG_CALL)
         return unsent_park_request(L, take, n, timeout);
+
     vm_wait_abandon(L);
     msg_free(*take);
     *take = NULL;
+
     vm_push_error(L, err, "%s: %s", n->node, err_text(err));
     lua_pushstring(L, n->node);
     lua_setfield(L, -2, "node");
@@ -335,9 +361,11 @@ static int run_direct_call(lua_State *L, struct vm *vm, struct proc *idle, struc
     m->from = vm->current->pid;
     m->to = idle->pid;
     m->ref = thread_next_ref(vm->thread);
+
     struct co *co = wait_begin(vm, WAIT_REPLY, m->ref, m->to, TIME_FOREVER);
     if (turn_call_direct(vm, idle, m, shared, 2))
         return wait_take_reply(L, vm);
+
     if (vm->current->wait && !co->wait.woken) {
         process_time_wait(vm->thread, &co->wait, timeout);
         activity_note_call(vm, co, addressed);
@@ -354,6 +382,7 @@ static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t ti
                            : encode_message(L, vm->thread, 2, "message", 0, MSG_CALL);
     if (!m)
         return vm_raise(L, ERR_NOMEM, "out of memory");
+
     m->flags |= flags;
     trace_attach(vm->running, m);
     return run_direct_call(L, vm, idle, m, shared, timeout);
@@ -366,6 +395,7 @@ static void set_deadline(lua_State *L, struct vm *vm, struct msg *m, uint64_t ti
     uint64_t remaining_ms = timeout_ns / 1000000u;
     lua_Number given = lua_tonumber(L, ARG_AGE);
     uint32_t age_ms = given > 0 && given < INT32_MAX ? (uint32_t)given : 0;
+
     struct deadline deadline = deadline_of_timeout(age_ms + remaining_ms, remaining_ms);
     deadline.age_ms = age_ms;
     deadline_set(m, env_now_ms(vm->shared->rt->env), deadline);
@@ -378,20 +408,25 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
     bool addressed = m->flags & MSG_ADDRESSED;
     m->from = vm->current->pid;
     m->ref = thread_next_ref(vm->thread);
+
     struct co *co = wait_begin(vm, WAIT_REPLY, m->ref, m->to, timeout);
     co->resume_with = RESUME_WITH_REPLY;
     co->wait.addressed = addressed;
     if (addressed)
         set_deadline(L, vm, m, timeout);
+
     activity_note_call(vm, co, addressed);
     if (pid_eq(m->to, m->from))
         activity_examine(vm, co->proc);
+
     bool is_on_other_node = !nodes_is_self(&vm->shared->rt->nodes, m->to.node);
     int err = proc_send(vm->thread, take);
     if (err == ERR_OVERLOADED && is_on_other_node)
         return unsent_park_request(L, take, NULL, timeout);
     if (err != ERR_NOCONNECTION || !addressed)
         return err ? wait_not_sent(L, take, err) : wait_park(L);
+
+    /* The address's node is not connected. The result is the same as for an address without a route. */
     co->resume_with = RESUME_WITH_NOTHING;
     vm_wait_abandon(L);
     msg_free(*take);
@@ -407,11 +442,13 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
     struct proc *idle = !named && !code && !has_age && L == vm->running->L ? turn_idle(vm, to) : NULL;
     if (idle)
         return call_idle(L, vm, idle, timeout, flags);
+
     struct msg *m = encode_message(L, vm->thread, 2, "message", 0, MSG_CALL);
     if (!named && (pid_is_none(to) || to.node == NODE_UNKNOWN)) {
         msg_free(m);
         return pid_is_none(to) ? raise_noproc(L, 1) : raise_unreachable(L, 1);
     }
+
     /* A process cannot call itself, because it could not reply while it waits. If a callback calls its own
      * address, the call is sent anyway, and the deadlock detector reports it. */
     if (!named && pid_eq(to, vm->current->pid) &&
@@ -419,6 +456,7 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
         msg_free(m);
         return vm_raise_argument(L, "dest", "a process other than the caller", 1);
     }
+
     m->to = to;
     m->flags |= flags;
     m->activation = code;
@@ -436,18 +474,21 @@ static int call(lua_State *L)
     struct pid to;
     struct named_dest n;
     bool remote = false;
+
     vm_check_effect(L, vm, "dozor.call");
     if (!wait_allowed(L, vm)) {
         if (wait_needs_commit(L, vm))
             return wait_not_begun(L);
         vm_check_wait(L, "call");
     }
+
     uint64_t timeout = CALL_TIMEOUT_NS;
     uint32_t given = tvalue_type(stack_get(L, 3));
     if (given == T_TABLE)
         return wait_not_begun(L);
     if (given != T_NIL)
         timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
+
     if (ident_known(vm, L, 1, &to))
         return send_call(L, vm, to, NULL, timeout, 0, 0, 0);
     if (!address_coerce(L, 1)) {
@@ -455,6 +496,7 @@ static int call(lua_State *L)
         (void)find_recipient(L, vm, MSG_CALL, &to, &n, &remote, &name_id);
         return send_call(L, vm, to, remote ? &n : NULL, timeout, 0, 0, name_id);
     }
+
     if (!address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);
     vm->running->called_ns = vm->thread->now_ns;
@@ -472,16 +514,19 @@ static int call_with(lua_State *L)
     struct pid to;
     struct named_dest n;
     bool remote = false;
+
     vm_check_wait(L, "call");
     uint64_t timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
     uint16_t code = lua_toboolean(L, 4) ? ACTIVATION_REQUEST : 0;
     uint8_t flags = lua_toboolean(L, 5) ? MSG_ADDRESSED : 0;
+
     uint32_t name_id = 0;
     bool is_address = address_coerce(L, 1);
     if (!is_address && !ident_known(vm, L, 1, &to))
         (void)find_recipient(L, vm, MSG_CALL, &to, &n, &remote, &name_id);
     if (is_address && !address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);
+
     return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code, name_id);
 }
 
@@ -493,14 +538,17 @@ static int send_control(lua_State *L)
     struct pid to;
     struct named_dest n;
     bool remote;
+
     enum msg_kind kind = luaL_checkoption(L, 1, NULL, kinds) == 0 ? MSG_STOP : MSG_GET_INFO;
     vm_check_wait(L, kinds[kind == MSG_GET_INFO]);
     uint64_t timeout = vm_check_time(L, 4, "timeout_ms", CALL_TIMEOUT_NS);
     lua_settop(L, 3);
+
     if (!check_target(L, vm_state(L), 2, &to, &n, &remote)) {
         lua_pushboolean(L, false);
         return 1;
     }
+
     struct msg *m = encode_message(L, vm_thread(L), 3, "reason", 0, kind);
     m->to = to;
     if (kind == MSG_STOP)
@@ -513,9 +561,11 @@ static int send_reply(lua_State *L, bool failed)
     struct vm *vm = vm_state(L);
     struct proc *self = vm_self(L);
     struct ref from;
+
     vm_check_effect(L, vm, failed ? "dozor.reply_error" : "dozor.reply");
     if (!vm_to_ref(L, 1, &from))
         return vm_raise_argument(L, "from", "the `from` value of a call", 1);
+
     struct msg *m = encode_message(L, vm->thread, 2, "reply", 0, MSG_REPLY);
     m->to = from.owner;
     m->from = self->pid;
@@ -524,8 +574,10 @@ static int send_reply(lua_State *L, bool failed)
         m->flags |= MSG_FAILED;
         m->reply_type = REPLY_REFUSAL;
     }
+
     if (vm->running && vm->running->holds_outgoing)
         return held_add(L, vm->running, &m, NULL);
+
     msg_free(calls_remove(&self->calls, from.owner, from.num));
     bool can_wait = vm->running && lua_isyieldable(L);
     if (!can_wait) {
@@ -534,6 +586,7 @@ static int send_reply(lua_State *L, bool failed)
         unsent_wait(vm);
         return wait_park(L);
     }
+
     return wait_after_send(L, vm, from.owner);
 }
 
@@ -632,19 +685,23 @@ static int request(lua_State *L)
     struct pid to;
     struct named_dest n;
     bool remote;
+
     uint16_t code = (uint16_t)luaL_checkint(L, 2);
     vm_check_effect(L, vm_state(L), call_of(code));
     vm_check_wait(L, call_of(code));
     uint64_t timeout = vm_check_time(L, 4, "timeout_ms", TIME_FOREVER);
     unsigned flags = lua_toboolean(L, 5) ? ENCODE_FUNCTIONS : 0;
     lua_settop(L, 3);
+
     if (!check_target(L, vm_state(L), 1, &to, &n, &remote))
         return raise_noproc(L, 1);
     if (!remote)
         start_check_request(L, to, code);
+
     if (remote || !nodes_is_self(&vm_rt(L)->nodes, to.node))
         /* Other nodes reject functions, and the name may have moved since the Lua wrapper checked it. */
         flags = 0;
+
     struct msg *m = encode_message(L, vm_thread(L), 3, "argument", flags, MSG_REQUEST);
     m->to = to;
     m->operation = code;

@@ -31,6 +31,7 @@ static int metric_define(lua_State *L)
     struct metric *m = metrics_define(vm_state(L)->shared->metrics, &spec);
     if (!m)
         return 0;
+
     lua_pushlightuserdata(L, m);
     lua_pushstring(L, m->spec.about);
     lua_pushstring(L, m->spec.name);
@@ -43,11 +44,13 @@ static int metric_series(lua_State *L)
     size_t len;
     struct metric *m = check_pointer(L, 1);
     const char *key = luaL_checklstring(L, 2, &len);
+
     struct series *s = metrics_series(m, key, len);
     if (s) {
         lua_pushlightuserdata(L, s);
         return 1;
     }
+
     lua_pushnil(L);
     lua_pushnumber(L, (lua_Number)atomic_load_explicit(&m->dropped, memory_order_relaxed));
     return 2;
@@ -156,6 +159,7 @@ static int work_accounts(lua_State *L)
     int err = build_done(&b);
     if (err)
         return vm_raise(L, err, "%s", err_text(err));
+
     decode_value(L, b.buf->data, b.buf->len, 0);
     return 1;
 }

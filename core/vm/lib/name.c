@@ -28,9 +28,11 @@ static int register_(lua_State *L)
         pid = vm_check_pid(L, 2);
     if (!nodes_is_self(&rt->nodes, pid.node))
         return vm_raise_argument(L, "pid", "a pid on this node", 2);
+
     int err = vacancy_register(vm_thread(L), name, len, pid, &owner);
     if (!err)
         return 0;
+
     vm_push_error(L, err,
                   err == ERR_NAMETAKEN ? "the name %s is already registered"
                                        : "cannot register %s: no such process",
@@ -79,6 +81,7 @@ int name_list_push(lua_State *L, const struct name_list *names)
     int n = 0;
     if (names->err)
         return vm_raise(L, names->err, "%s", err_text(names->err));
+
     lua_newtable(L);
     for (size_t at = 0; at < names->buf->len;) {
         size_t len = (size_t)names->buf->data[at] << 8 | names->buf->data[at + 1];

@@ -53,8 +53,10 @@ static ssize_t write_some(struct printer *p, const char *text, size_t len)
             return 0;
         fflush(stdout);
     }
+
     if (!to_file)
         return output_try(STDOUT_FILENO, text, len);
+
     ssize_t n = write(STDOUT_FILENO, text, len);
     if (n >= 0)
         return n;
@@ -82,7 +84,9 @@ static int print(lua_State *L)
     const char *text = luaL_checklstring(L, 1, &len);
     size_t at = (size_t)luaL_checkinteger(L, 2);
     bool can_wait = lua_toboolean(L, 3);
+
     uint64_t me = table_key(self ? self->pid : PID_NONE);
+    /* Once output has been dropped, later lines do not block the worker until one has been written. */
     int patience = atomic_load_explicit(&p->failing, memory_order_relaxed) ? 0 : CANNOT_WAIT_MS;
     ssize_t n = 0;
     while (at < len) {
@@ -94,10 +98,13 @@ static int print(lua_State *L)
         else
             output_wait(STDOUT_FILENO, 1);
     }
+
+    /* A process that will retry keeps stdout reserved, so that no other line interrupts its own. */
     bool waits = at < len && n == 0 && can_wait;
     if (!waits)
         (void)atomic_compare_exchange_strong_explicit(&p->line_of, &me, 0, memory_order_relaxed,
                                                       memory_order_relaxed);
+
     if (n == -EPIPE || n == -ECONNRESET)
         return 0;
     if (at == len)
@@ -105,6 +112,7 @@ static int print(lua_State *L)
     else if (!waits)
         log_lost(p, rt->log,
                  n < 0 ? strerror((int)-n) : "the output is not being read, and the caller cannot wait here");
+
     lua_pushinteger(L, (lua_Integer)(waits ? at : len));
     return 1;
 }

@@ -68,6 +68,7 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
             vm_raise_argument(L, "worker", "a valid worker number", ARG_NODE);
         return (uint32_t)worker;
     }
+
     bool internal = s->what == SPAWN_BEHAVIOR && s->name.s[0] == '@'; /* available in every Lua state */
     if (internal && listener_is(s) && vm->shared->sched) {
         int worker = sched_listener_worker(vm->shared->sched);
@@ -75,8 +76,10 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
             vm_raise(L, worker, "cannot start the listeners' thread: %s", err_text(worker));
         return (uint32_t)worker;
     }
+
     if (s->what != SPAWN_BEHAVIOR || (internal && !(s->flags & SPAWN_OWN_WORKER)))
         return vm->thread->index;
+
     const struct handlers *h = smap_get(&vm->handlers, s->name.s, s->name.len);
     uint32_t home = h && !h->local ? 0 : behaviors_thread(vm->shared->behaviors, s->name.s, s->name.len);
     if (s->flags & SPAWN_OWN_WORKER) {
@@ -90,6 +93,7 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
             added = sched_add_compute_worker(sched);
         else
             added = sched_add_worker(sched, spawn_rank(s->flags));
+
         if (added == ERR_TOOLARGE)
             vm_raise(L, added, "own_worker: all %d worker threads on this host are in use",
                      (int)THREADS_USER);
@@ -98,11 +102,13 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
                      home ? "a behaviour table cannot be moved to another worker" : err_text(added));
         return (uint32_t)added;
     }
+
     if (lua_toboolean(L, ARG_NODE)) { /* `spread` */
         if (home)
             vm_raise(L, ERR_ARGUMENT, "spread: a behaviour table cannot be moved to another worker");
         return rt->ports.spread(rt, PID_NONE, s->name.s, s->name.len);
     }
+
     return home ? home : rt->ports.choose_thread(rt->ports.ctx, vm->thread);
 }
 
@@ -112,15 +118,18 @@ static int spawn_remote(lua_State *L, struct vm *vm, struct msg **take, uint64_t
     struct pid cancel = PID_NONE;
     size_t len;
     const char *node = lua_tolstring(L, ARG_NODE, &len);
+
     (*take)->from = vm->current->pid;
     (*take)->ref = vm_wait_reply(L, PID_NONE, timeout);
     start_spawns_expect(vm->running, (*take)->ref);
+
     int err = ports->spawn_remote ? ports->spawn_remote(ports->remote, vm->thread, node, len, take, &cancel)
                                   : ERR_NOCONNECTION;
     if (!err) {
         vm->current->wait->target = cancel;
         return wait_park(L);
     }
+
     vm_wait_abandon(L);
     msg_free(*take);
     *take = NULL;
@@ -191,8 +200,10 @@ static int finish_nested_start(lua_State *L, struct vm *vm, unsigned flags)
     struct pid pid = co->wait.target;
     if (!co->given)
         return 0;
+
     co->given = false;
     process_unwait(vm->thread, vm->current);
+
     if (!push_if_here(L, vm, pid))
         vm_push_pid(L, pid);
     return 1 + push_ref(L, vm, flags, co->token);
@@ -203,13 +214,16 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
 {
     struct co *co = vm->running;
     uint32_t thread = (uint32_t)lua_tonumber(L, ARG_THREAD);
+
     (*take)->from = vm->current->pid;
     (*take)->ref = vm_wait_reply(L, PID_NONE, timeout);
     start_spawns_expect(vm->running, (*take)->ref);
+
     int err = spawn_send(vm->thread, thread, take, &co->wait.target);
     assign_worker(vm, s, thread, err ? PID_NONE : co->wait.target);
     if (!err)
         err = link_early(vm, co, s);
+
     struct proc *spawned = err ? NULL : start_resolved(vm, co->wait.target);
     if (!err && s->function && !spawned)
         function_spawning(L, co->wait.target, ARG_WHAT);
@@ -217,6 +231,8 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
         return turn_start(vm, spawned, false) ? finish_nested_start(L, vm, s->flags) : wait_park(L);
     if (!err)
         return wait_park(L);
+
+    /* The spawn has failed, so the links and the wait are undone. */
     if (*take)
         co->wait.replied = true; /* the spawn was never sent, so there is nothing to cancel */
     drop_early(vm->current, co->wait.target, s->monitor_ref);
@@ -232,24 +248,28 @@ static int spawn_by_message(lua_State *L, struct vm *vm, uint32_t thread, uint64
     struct spawn s = {0};
     uint8_t term[VM_FUNCTION_TERM], hash[BEHAVIOR_HASH];
     lua_settop(L, ARG_COUNT);
+
     if (stack_string(L, ARG_WHAT)) {
         s.what = SPAWN_BEHAVIOR;
         s.name = check_string(L, ARG_WHAT);
     } else {
         function_fill_spawn(L, ARG_WHAT, &s, term);
     }
+
     s.flags = (uint32_t)optional_number(L, ARG_FLAGS);
     s.timeout_ms = timeout == TIME_FOREVER ? TIME_FOREVER : timeout / 1000000u;
     s.local_name = check_string(L, ARG_NAME);
     s.global_name = check_string(L, ARG_GLOBAL);
     s.max_messages = (uint32_t)optional_number(L, ARG_MESSAGES);
     s.max_bytes = (uint64_t)optional_number(L, ARG_BYTES);
+
     bool remote = stack_string(L, ARG_NODE) != NULL;
     /* A process that a start function spawns may become the child, so it inherits the lease dependency. */
     if (!remote && vm->running->phase == PHASE_START && (vm->current->role & ROLE_GUARDED))
         s.flags |= SPAWN_GUARDED | (vm->current->role & ROLE_REMOTE_CHILD ? SPAWN_REMOTE_CHILD : 0);
     if (!remote && vm->running->phase == PHASE_START && vm->current->path)
         s.made_for = (struct str){vm->current->path, strlen(vm->current->path)};
+
     if (remote) {
         s.flags &= ~(uint32_t)(SPAWN_LINK | SPAWN_MONITOR); /* link_late adds these once the pid is known */
         if (behaviors_hash(vm->shared->behaviors, s.name.s, s.name.len, hash))
@@ -257,10 +277,12 @@ static int spawn_by_message(lua_State *L, struct vm *vm, uint32_t thread, uint64
     } else if (s.flags & SPAWN_MONITOR) {
         s.monitor_ref = rt_next_ref(vm->shared->rt);
     }
+
     struct buf *args = encode_scratch(vm);
     encode_args(L, ARG_ARGS, "args", 0, args);
     s.args = args->data;
     s.args_len = args->len;
+
     start_spawns_reserve(L, vm); /* this and `choose` may raise, so call them before allocating `m` */
     if (!remote)
         lua_pushnumber(L, thread == NOT_CHOSEN ? choose(L, vm, &s) : thread);
@@ -270,6 +292,7 @@ static int spawn_by_message(lua_State *L, struct vm *vm, uint32_t thread, uint64
             assign_worker(vm, &s, (uint32_t)lua_tonumber(L, ARG_THREAD), PID_NONE);
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }
+
     vm->running->token = s.monitor_ref;
     if (!(s.flags & SPAWN_HIDDEN)) /* an internal process outlives the work that has first needed it */
         trace_attach(vm->running, m);
@@ -316,6 +339,7 @@ static int spawn(lua_State *L)
     if (wait_needs_commit(L, vm))
         return wait_not_begun(L);
     vm_check_wait(L, "spawn");
+
     uint64_t timeout = START_TIMEOUT_NS;
     if (stack_get(L, ARG_TIMEOUT) != TVALUE_NIL)
         timeout = vm_check_time(L, ARG_TIMEOUT, "timeout_ms", timeout);
@@ -346,6 +370,7 @@ static void link_late(lua_State *L, struct vm *vm, struct pid pid, unsigned flag
         err = process_link(vm->thread, p, pid);
     if (!err && (flags & SPAWN_MONITOR))
         err = process_monitor(vm->thread, p, pid, monitor);
+
     if (err)
         vm_raise(L, err, "%s", err_text(err));
 }
@@ -356,10 +381,12 @@ static void push_started(lua_State *L, struct vm *vm, struct co *co, struct proc
     struct msg *m = co->wait.reply;
     struct read r;
     struct value v;
+
     co->wait.reply = NULL;
     process_unwait(vm->thread, p);
     if (co->spawns)
         start_spawns_on_reply(vm, co, m);
+
     msg_free(co->held);
     co->held = m; /* freed with the coroutine if the push raises */
     read_init(&r, m->data, m->len);
@@ -367,6 +394,7 @@ static void push_started(lua_State *L, struct vm *vm, struct co *co, struct proc
     ASSERT(!err && v.type == TERM_PID);
     if (!push_if_here(L, vm, m->from))
         ident_push_new(L, v.as.str.bytes, v.as.str.len, m->from);
+
     co->held = NULL;
     msg_free(m);
 }
@@ -391,6 +419,7 @@ static int spawn_result(lua_State *L)
     struct pid pid = PID_NONE;
     uint64_t monitor = co->token;
     const struct msg *m = p->wait ? co->wait.reply : NULL;
+
     if (m && m->reply_type == REPLY_STARTED && !(m->flags & MSG_FAILED) && pid_eq(m->from, slot)) {
         push_started(L, vm, co, p);
     } else {
@@ -398,6 +427,7 @@ static int spawn_result(lua_State *L)
             drop_early(p, slot, monitor);
         if (!m && p->wait && p->wait->timed_out)
             return push_late(L, vm, p, slot);
+
         wait_result(L); /* raises if the spawn failed */
         if (!vm_to_pid(L, -1, &pid))
             return vm_raise(L, ERR_FORMAT, "the reply to a spawn request contains no pid");
@@ -406,6 +436,7 @@ static int spawn_result(lua_State *L)
             link_late(L, vm, pid, flags, &monitor);
         }
     }
+
     return 1 + push_ref(L, vm, flags, monitor);
 }
 
@@ -417,6 +448,7 @@ static int stop_running(lua_State *L)
     struct vm *vm = vm_state(L);
     if (!vm->running || !lua_isyieldable(L))
         return wait_interrupt(L);
+
     vm->running->ended = true;
     return wait_park(L);
 }
@@ -429,6 +461,7 @@ static int exit_(lua_State *L)
     const GCstr *text = stack_string(L, 1);
     bool is_normal = text ? ascii_equals(strdata(text), text->len, "normal") : stack_get(L, 1) == TVALUE_NIL;
     struct blob *given = is_normal ? NULL : encode_blob(L, 1, "reason", 0);
+
     process_begin_exit(vm->thread, p, given ? given : vm->shared->rt->reasons[REASON_NORMAL], 0);
     blob_unref(given);
     return stop_running(L);
@@ -532,6 +565,7 @@ static int begin_pool(lua_State *L)
     struct proc *self = vm_self(L);
     if (work_begin_pool(vm_state(L)->thread, self))
         return vm_raise(L, ERR_NOMEM, "out of memory");
+
     self->role |= ROLE_POOL;
     return 0;
 }
@@ -569,6 +603,7 @@ static int own_info(lua_State *L)
     int err = process_info(vm->thread, vm_self(L), b);
     if (err)
         return vm_raise(L, err, "%s", err_text(err));
+
     decode_value(L, b->data, b->len, 0);
     return 1;
 }
@@ -582,6 +617,7 @@ static int state_of(lua_State *L)
     const struct proc *p = vm_to_pid(L, 1, &pid) ? vm_process(vm, pid) : NULL;
     if (!p || !p->kind_index || !(p->flags & PROC_STARTED))
         return 0;
+
     lua_pushboolean(L, true);
     pages_push(L, &vm->states, p->kind_index);
     return 2;
@@ -593,6 +629,7 @@ static int processes(lua_State *L)
     struct pid pid;
     uint32_t index = 0;
     int n = 0;
+
     lua_newtable(L);
     while (table_next(&rt->table, &index, &pid)) {
         vm_push_pid(L, pid);

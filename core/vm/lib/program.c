@@ -19,6 +19,7 @@ static void encode_arguments(lua_State *L, int count, struct buf *out)
     build_array(&b, (uint32_t)count);
     if (build_done(&b))
         vm_raise(L, ERR_NOMEM, "out of memory");
+
     for (int i = 1; i <= count; i++) {
         snprintf(what, sizeof what, "argument %d", i);
         encode_value(L, i, what, 0, out);
@@ -32,6 +33,7 @@ static int raise(lua_State *L, int err, const struct buf *value)
     const char *text;
     size_t len;
     read_init(&r, value->data, value->len);
+
     bool known = err_from_name(err_name(err)) == err;
     if (read_string(&r, &text, &len) == OK)
         lua_pushlstring(L, text, len);
@@ -39,6 +41,7 @@ static int raise(lua_State *L, int err, const struct buf *value)
         lua_pushstring(L, err_text(err));
     else
         lua_pushfstring(L, "a C function failed with return code %d", err);
+
     if (known)
         return vm_raise(L, err, "%s", lua_tostring(L, -1));
     return luaL_error(L, "%s", lua_tostring(L, -1));
@@ -49,10 +52,12 @@ static int call(lua_State *L)
     struct vm_shared *shared = vm_shared_of(L);
     struct buf *value = encode_scratch(vm_state(L));
     encode_arguments(L, lua_gettop(L), value);
+
     vm_note_needs_host(L); /* the function may use its host, which a check never starts */
     int err = shared->call_function(shared->ctx, lua_touserdata(L, lua_upvalueindex(1)), value);
     if (err)
         return raise(L, err, value);
+
     if (!value->len)
         return 0;
     luaL_checkstack(L, 4, "result");
@@ -78,10 +83,12 @@ static int find_module(lua_State *L)
         lua_pushfstring(L, "\n\tno module '%s' in the host program", name);
         return 1;
     }
+
     if (module.open) {
         lua_pushcfunction(L, module.open);
         return 1;
     }
+
     lua_pushlightuserdata(L, module.function);
     lua_pushcclosure(L, call, 1);
     lua_pushcclosure(L, give, 1);
@@ -108,19 +115,23 @@ static int describe_native(lua_State *L)
     struct vm_shared *shared = vm_shared_of(L);
     if (!shared->describe_native || !shared->describe_native(shared->ctx, name, len, &native))
         return 0;
+
     lua_createtable(L, NATIVE_STEPS, 2);
     for (int step = 0; step < NATIVE_STEPS; step++) {
         lua_pushboolean(L, native.has[step]);
         lua_rawseti(L, -2, step);
     }
+
     lua_pushnumber(L, native.version);
     lua_setfield(L, -2, "version");
     lua_pushboolean(L, native.has[NATIVE_SAVE]);
     lua_setfield(L, -2, "durable");
+
     lua_createtable(L, 0, 2);
     set_unless_zero(L, "first_ms", native.backoff_first_ms);
     set_unless_zero(L, "max_ms", native.backoff_max_ms);
     lua_setfield(L, -2, "backoff");
+
     if (native.indexes_len) {
         decode_value(L, native.indexes, native.indexes_len, 0);
         lua_setfield(L, -2, "indexes");
@@ -152,6 +163,7 @@ static int run_native(lua_State *L)
     struct proc *self = vm_self(L);
     int step = luaL_checkint(L, 1);
     luaL_argcheck(L, vm->shared->run_native && step >= 0 && step < NATIVE_STEPS, 1, "unknown step");
+
     struct vm_native_call call = {.step = (enum vm_native_step)step, .token = (uint64_t)lua_tonumber(L, 3)};
     lua_settop(L, 4);
     if (step == NATIVE_INIT)
@@ -162,11 +174,13 @@ static int run_native(lua_State *L)
         read_delivery(L, 4, &call);
     else if (step == NATIVE_CALL && !vm_to_ref(L, 4, &call.from))
         return vm_raise_argument(L, "from", "the `from` of a call", 4);
+
     call.value = encode_scratch(vm);
     if (step == NATIVE_INIT)
         encode_args(L, 2, "args", 0, call.value);
     else
         encode_value(L, 2, "message", 0, call.value);
+
     int result = vm->shared->run_native(vm->shared->ctx, vm->thread, self, &call);
     if (result < 0) {
         lua_pushnil(L);
@@ -176,6 +190,7 @@ static int run_native(lua_State *L)
             lua_pushstring(L, err_text(result));
         return 2;
     }
+
     lua_pushinteger(L, result);
     return 1 + (call.value->len ? decode_args(L, call.value->data, call.value->len, 0) : 0);
 }

@@ -44,6 +44,7 @@ static int record_to_json(lua_State *L)
     size_t len;
     const char *value = luaL_checklstring(L, 1, &len);
     const uint8_t *bytes = (const uint8_t *)value;
+
     struct buf *out = scratch(L);
     size_t header_len = 0;
     int err;
@@ -58,6 +59,7 @@ static int record_to_json(lua_State *L)
     }
     if (err)
         return luaL_error(L, "%s", err_text(err));
+
     if (header_len)
         lua_pushlstring(L, (const char *)out->data, header_len);
     else
@@ -74,6 +76,7 @@ static int record_from_json(lua_State *L)
     size_t header_len = 0, state_len;
     const char *header = lua_toboolean(L, 1) ? luaL_checklstring(L, 1, &header_len) : NULL;
     const char *state = luaL_checklstring(L, 2, &state_len);
+
     struct buf *out = scratch(L);
     struct build b;
     build_init(&b, out);
@@ -81,11 +84,13 @@ static int record_from_json(lua_State *L)
     err = err ? err : state_json_read(&b, state, state_len);
     if (err == ERR_NOMEM)
         return luaL_error(L, "%s", err_text(err));
+
     struct read r;
     const char *bytes;
     size_t len;
     read_init(&r, out->data, out->len);
     if (!err && header && out->data[0] == LIST_OF(VALUE_ITEMS - 1)) {
+        /* The state follows the header's items, so a larger count makes it the list's last item. */
         out->data[0] = LIST_OF(VALUE_ITEMS);
         lua_pushlstring(L, (const char *)out->data, out->len);
     } else if (!err && !header && read_string(&r, &bytes, &len) == OK) {
@@ -100,10 +105,12 @@ void lib_record_open(lua_State *L)
 {
     static const luaL_Reg functions[] = {
         {"record_to_json", record_to_json}, {"record_from_json", record_from_json}, {NULL, NULL}};
+
     buf_init(lua_newuserdata(L, sizeof(struct buf)));
     lua_createtable(L, 0, 1);
     lua_pushcfunction(L, free_buffer);
     lua_setfield(L, -2, "__gc");
     lua_setmetatable(L, -2);
+
     luaL_setfuncs(L, functions, 1);
 }

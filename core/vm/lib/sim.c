@@ -144,6 +144,7 @@ static int sim_logged(lua_State *L)
     struct buf *log = s && s->logged ? s->logged(s->ctx) : NULL;
     if (!log)
         return 0;
+
     lua_pushlstring(L, (const char *)log->data, log->len);
     log->len = 0;
     return 1;
@@ -178,6 +179,7 @@ static int count_crash(lua_State *L)
     struct log_field field = {"reason", luaL_checkstring(L, 2), false};
     if (!crashes)
         return 0;
+
     struct blob *reason = encode_blob(L, 1, "reason", ENCODE_LOSSY);
     crashes_add(crashes, reason, &field, 1);
     blob_unref(reason);
@@ -191,6 +193,7 @@ static int take_crashes(lua_State *L)
     struct buf report;
     if (!crashes)
         return 0;
+
     lua_pushnumber(L, crashes_take(crashes, &report));
     lua_pushlstring(L, report.len ? (const char *)report.data : "", report.len);
     buf_fini(&report);
@@ -208,6 +211,7 @@ static int sim_read(lua_State *L)
     size_t len;
     if (!s)
         return 0;
+
     const uint8_t *data = s->read(s->ctx, file, (size_t)luaL_checknumber(L, 2), &len);
     lua_pushlstring(L, (const char *)data, len);
     return 1;
@@ -222,6 +226,7 @@ static int sim_write(lua_State *L)
     const char *data = luaL_checklstring(L, 3, &len);
     if (!s)
         return 0;
+
     lua_pushboolean(L,
                     s->write(s->ctx, file, (size_t)luaL_checknumber(L, 2), data, len, lua_toboolean(L, 4)));
     return 1;
@@ -234,6 +239,7 @@ static int sim_hangs(lua_State *L)
     bool all = false;
     if (!s)
         return 0;
+
     lua_pushnumber(L, s->hangs(s->ctx, &all));
     lua_pushboolean(L, all);
     return 2;

@@ -37,6 +37,7 @@ static int snapshot_open(lua_State *L)
 {
     bool is_new = lua_isnoneornil(L, 1);
     struct snapshots *all = &vm_state(L)->shared->behaviors->snapshots;
+
     struct handle *h = lua_newuserdata(L, sizeof *h);
     *h = (struct handle){.all = all};
     if (luaL_newmetatable(L, HANDLE_TYPE)) {
@@ -50,6 +51,7 @@ static int snapshot_open(lua_State *L)
         h->snapshot = snapshot_ref(all, (uint32_t)lua_tonumber(L, 1));
     else if (snapshot_new(all, &h->snapshot))
         return vm_raise(L, ERR_NOMEM, "out of memory");
+
     lua_pushnumber(L, h->snapshot->id);
     return 2;
 }

@@ -24,6 +24,7 @@ static int spawn_with_spec(lua_State *L, struct pid coordinator, uint32_t flags)
                       .spec = spec->data,
                       .spec_len = spec->len,
                       .coordinator = coordinator};
+
     struct msg *m = spawn_hold(&s);
     msg_free(spec);
     return start_on_this_worker(L, m, 0);
@@ -54,12 +55,15 @@ static int rendezvous(lua_State *L)
     const char *text = luaL_checklstring(L, 1, &len);
     uint64_t key = hash_fnv64(text, len), best_score = 0;
     luaL_checktype(L, 2, LUA_TTABLE);
+
+    /* Index 3 holds the best node so far. */
     lua_settop(L, 2);
     lua_pushnil(L);
     for (int i = 1, count = (int)lua_objlen(L, 2); i <= count; i++) {
         lua_rawgeti(L, 2, i);
         if (lua_type(L, -1) != LUA_TSTRING)
             return vm_raise_argument(L, "nodes", "a list of node ids", 2);
+
         text = lua_tolstring(L, -1, &len);
         uint64_t score = selector_score(key, hash_fnv64(text, len));
         if (i == 1 || score > best_score) {
@@ -80,15 +84,18 @@ static int register_selector(lua_State *L)
     const char *name = luaL_checklstring(L, 1, &len);
     struct selectors *selectors = vm_shared_of(L)->selectors;
     luaL_checktype(L, 2, LUA_TFUNCTION);
+
     vm_function_ref(L, 2, bytes);
     struct sup_function function = function_parse(bytes);
     int err = selectors ? selectors_register(selectors, name, len, &function) : OK;
     if (err && err != ERR_EXIST)
         return vm_raise(L, err, "%s", err_text(err));
+
     if (!err) { /* a selector is never unregistered, so keep its function alive forever */
         lua_pushvalue(L, 2);
         luaL_ref(L, LUA_REGISTRYINDEX);
     }
+
     lua_pushboolean(L, err == OK);
     return 1;
 }

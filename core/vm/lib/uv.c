@@ -65,9 +65,11 @@ bool vm_enter(struct vm *vm, struct pid pid, struct vm_frame *frame)
     struct proc *p = vm_process(vm, pid);
     if (!p || !runs(p))
         return false;
+
     frame->proc = p;
     frame->previous = vm->current;
     frame->was_in_turn = vm->thread->in_turn;
+
     vm_set_current(vm, p);
     if (!frame->was_in_turn)
         sched_turn_begin(worker_of_thread(vm->thread), p);
@@ -81,6 +83,7 @@ void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed)
     vm_set_current(vm, frame->previous);
     if (!vm->current && vm->interrupt.hooked)
         interrupt_disarm(vm);
+
     if (failed) {
         struct blob *reason = vm_exit_reason(vm, L, true);
         if (runs(p))
@@ -89,6 +92,7 @@ void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed)
         blob_unref(reason);
         lua_pop(L, 2);
     }
+
     if (!frame->was_in_turn)
         sched_turn_end(worker_of_thread(vm->thread));
 }
@@ -110,6 +114,7 @@ static int uv_own(lua_State *L)
     for (int i = 1; i <= lua_gettop(L); i++) {
         if (!lua_isfunction(L, i) || lua_tocfunction(L, i) == owned)
             continue;
+
         lua_pushvalue(L, i);
         vm_push_pid(L, self);
         lua_pushcclosure(L, owned, 2);
@@ -133,6 +138,7 @@ static void leave_failed(lua_State *L, struct vm *vm, struct vm_frame *frame)
     registry_get(L, &helper_key);
     lua_State *helper = lua_tothread(L, -1);
     lua_pop(L, 1);
+
     registry_get(L, &trace_key);
     lua_insert(L, -2);
     lua_xmove(L, helper, 2);
@@ -148,8 +154,10 @@ static int call_as(lua_State *L, struct vm *vm, struct vm_frame *frame, int narg
     lua_insert(L, base);
     registry_get(L, &run_key);
     lua_insert(L, base + 1);
+
     int status = gate_pcall(vm, L, nargs + 1, nresults, base);
     lua_remove(L, base);
+
     if (status)
         leave_failed(L, vm, frame);
     else
@@ -165,6 +173,7 @@ static int call_owned(lua_State *L, int nargs, int nresults)
     struct vm *vm = vm_state(L);
     struct vm_frame frame;
     struct pid pid;
+
     if (lua_tocfunction(L, at) == owned && lua_getupvalue(L, at, 2)) {
         bool known = vm_to_pid(L, -1, &pid);
         lua_pop(L, 1);
@@ -172,12 +181,14 @@ static int call_owned(lua_State *L, int nargs, int nresults)
         lua_replace(L, at);
         if (known && vm_enter(vm, pid, &frame))
             return call_as(L, vm, &frame, nargs, nresults);
+
         lua_settop(L, at);
         registry_get(L, &lose_key);
         lua_insert(L, at);
         if (lua_pcall(L, 1, 0, 0))
             lua_pop(L, 1);
     }
+
     lua_settop(L, at - 1);
     return -LUA_ERRRUN;
 }
@@ -190,6 +201,7 @@ static int call_callback(lua_State *L, int nargs, int nresults, int flags)
     uv_loop_t *loop = &worker_of_thread(vm_thread(L))->loop;
     uint64_t time = loop->time;
     (void)flags;
+
     int results = call_owned(L, nargs, nresults);
     loop->time = time;
     return results;
@@ -203,6 +215,7 @@ static int can_poll(lua_State *L)
     bool is_refused = epoll_ctl(probe, EPOLL_CTL_ADD, fd, &(struct epoll_event){0}) != 0 && errno == EPERM;
     if (probe >= 0)
         close(probe);
+
     lua_pushboolean(L, !is_refused);
     return 1;
 }
@@ -250,11 +263,13 @@ static lua_State *open_thread(void)
 {
     lua_State *L = luaL_newstate();
     luaL_openlibs(L);
+
     lua_getglobal(L, "package");
     lua_getfield(L, -1, "loaded");
     luaopen_luv(L);
     lua_setfield(L, -2, "luv");
     lua_pop(L, 2);
+
     luv_set_thread(L, call_in_thread);
     luv_set_cthread(L, call_c_in_thread);
     return L;
@@ -267,29 +282,36 @@ static int open_uv(lua_State *L)
 {
     static const char *const keys[] = {&threads_key, &lose_key, &run_key};
     struct thread *t = vm_thread(L);
+
     /* luv runs callbacks on the coroutine that opened it, so use the main coroutine, which never ends. */
     lua_State *home = vm_state(L)->L;
     luv_set_loop(home, &worker_of_thread(t)->loop);
     luv_set_callback(home, call_callback);
     vm_state(L)->luv_callback = owned;
+
     lua_pushcfunction(home, luaopen_luv);
     int status = lua_pcall(home, 0, 1, 0);
     lua_xmove(home, L, 1);
     if (status)
         return lua_error(L);
+
     if (vm_shared_of(L)->simulation || vm_shared_of(L)->hostless || !t->sched)
         return 1;
+
     luv_set_thread_cb(open_thread, lua_close);
+    /* The module moves below the three arguments, which are then popped into the registry, last first. */
     lua_insert(L, 1);
     lua_settop(L, 4);
     for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++)
         registry_set(L, keys[i]);
+
     lua_getfield(L, 1, "close");
     registry_set(L, &close_key);
     lua_pushcfunction(L, store_traceback);
     registry_set(L, &handler_key);
     lua_newthread(L);
     registry_set(L, &helper_key);
+
     release_know_luv(L);
     lua_pushboolean(L, true);
     return 2;
@@ -314,6 +336,7 @@ static int agent_spawn(lua_State *L)
 {
     const char *program = luaL_checkstring(L, 1);
     int socket = luaL_checkint(L, 2), output = luaL_checkint(L, 3);
+
     posix_spawn_file_actions_t files;
     pid_t pid = 0;
     int err = posix_spawn_file_actions_init(&files);
@@ -321,11 +344,13 @@ static int agent_spawn(lua_State *L)
         err = spawn_with(&pid, program, &files, socket, output);
         posix_spawn_file_actions_destroy(&files);
     }
+
     if (err) {
         lua_pushnil(L);
         lua_pushfstring(L, "%s: %s", uv_err_name(-err), uv_strerror(-err));
         return 2;
     }
+
     lua_pushinteger(L, pid);
     return 1;
 }
@@ -338,10 +363,12 @@ static int agent_stop(lua_State *L)
     bool runs = waitpid(pid, NULL, WNOHANG) == 0;
     if (runs)
         kill(pid, lua_toboolean(L, 2) ? SIGKILL : SIGTERM);
+
     for (int i = 0; runs && i < PROGRAM_ROUNDS; i++) {
         uv_sleep(1);
         runs = waitpid(pid, NULL, WNOHANG) == 0;
     }
+
     lua_pushboolean(L, !runs);
     return 1;
 }
@@ -396,6 +423,7 @@ static void leave_program(uv_handle_t *handle, void *ctx)
     const luv_handle_t *luv = handle->data;
     if (handle->type != UV_PROCESS || uv_is_closing(handle))
         return;
+
     lua_pushcfunction(L, close_left);
     lua_rawgeti(L, LUA_REGISTRYINDEX, luv->ref);
     if (lua_pcall(L, 1, 0, 0))
@@ -410,10 +438,12 @@ bool lib_uv_close(lua_State *L)
     lua_pop(L, 1);
     if (!used)
         return true;
+
     if (runs_threads(L)) {
         log_debug(t->rt->log, "a worker's Lua state was not freed: a luv thread is still running", NULL);
         return false;
     }
+
     uv_loop_t *loop = &worker_of_thread(t)->loop;
     for (int i = 0; i < CLOSE_ROUNDS; i++) {
         uv_run(loop, UV_RUN_NOWAIT);
@@ -424,6 +454,7 @@ bool lib_uv_close(lua_State *L)
         }
         uv_sleep(1);
     }
+
     log_warn(t->rt->log, "a worker's Lua state was not freed: a luv request is still in progress", NULL);
     return false;
 }

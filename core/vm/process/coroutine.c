@@ -24,6 +24,7 @@ static int make(lua_State *L)
     co->L = lua_newthread(L);
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->body);
     lua_xmove(L, co->L, 1);
+
     if ((co->anchor = pages_reserve(L, &vm->threads)) == 0)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     pages_set(L, &vm->threads, co->anchor);
@@ -42,11 +43,13 @@ static struct co *create(struct vm *vm)
     struct co *co = mem_zalloc(1, sizeof *co);
     if (!co)
         return NULL;
+
     if (lua_cpcall(vm->L, make, co)) {
         lua_pop(vm->L, 1);
         mem_free(co);
         return NULL;
     }
+
     enlist(vm, co);
     return co;
 }
@@ -63,6 +66,7 @@ struct co *co_get(struct vm *vm, struct proc *p)
         if (!co)
             return NULL;
     }
+
     ASSERT(co->phase == PHASE_NONE && !co->proc);
     co->proc = p;
     p->kind_data = co;
@@ -78,14 +82,17 @@ void co_clear(struct co *co)
     }
     if (co->unsent)
         unsent_free(co);
+
     co->holds_outgoing = false;
     co->must_flush = false;
     co->retains = false;
     co->checks_effects = false;
+
     if (co->spawns) {
         mem_free(co->spawns);
         co->spawns = NULL;
     }
+
     co->seen = NULL;
     co->sent = 0;
     co->pause.receiver = NULL;
@@ -108,6 +115,7 @@ void co_put(struct vm *vm, struct co *co)
     if (co->output.first)
         output_free(vm, &co->output);
     co_clear(co);
+
     if (vm->pooled >= VM_POOL || !co_is_reusable(vm, co)) {
         co_drop(vm, co);
         return;
@@ -149,10 +157,12 @@ static void strip(struct vm *vm, struct co *co)
     output_free(vm, &co->output);
     measurements_abandon(vm, co);
     trace_unref(co->trace);
+
     if (co->proc)
         co->proc->kind_data = NULL;
     co_clear(co);
     blob_unref(co->detail);
+
     list_remove(&co->watched);
     list_remove(&co->all);
 }
@@ -207,6 +217,7 @@ void co_push_resumer(lua_State *L)
         pthread_attr_destroy(&attributes);
         lowest = here - (here - (uintptr_t)end) / RESUME_STACK_DIVISOR;
     }
+
     lua_pushnumber(L, (lua_Number)lowest);
     lua_pushcclosure(L, resumer, 1);
 }

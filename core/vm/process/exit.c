@@ -39,6 +39,7 @@ static void blame_durable_work(struct proc *p, const struct co *co)
 struct co *vm_exit_begin(struct vm *vm, struct proc *p)
 {
     ASSERT(p->flags & PROC_EXITING);
+
     if (!(p->flags & PROC_STARTED))
         start_spawns_abandon(vm, p);
     if (p->wait)
@@ -49,11 +50,13 @@ struct co *vm_exit_begin(struct vm *vm, struct proc *p)
     }
     if (!(p->flags & PROC_STARTED))
         start_unlink(vm, p);
+
     struct co *co = has_terminate(p) ? co_get(vm, p) : NULL;
     if (!co) {
         process_finish(vm->thread, p);
         return NULL;
     }
+
     p->flags |= PROC_TERMINATING;
     co->phase = PHASE_END;
     trace_replace(co, NULL);
@@ -89,8 +92,10 @@ static int build_reason(lua_State *L)
     lua_xmove(c->from, L, 1);
     push_traceback(L, c);
     lua_pushboolean(L, c->brief);
+
     if (gate_pcall(vm_state(L), L, 3, 1, 0)) /* the error's __tostring is user code */
         return lua_error(L);
+
     c->reason = encode_blob(L, -1, "reason", ENCODE_LOSSY);
     return 0;
 }
@@ -99,12 +104,14 @@ struct blob *vm_exit_reason(struct vm *vm, lua_State *L1, bool traced)
 {
     struct crash c = {L1, traced, false, NULL};
     ASSERT(L1 != vm->L || !traced);
+
     if (lua_cpcall(vm->L, build_reason, &c)) {
         lua_pop(vm->L, 1);
         c.brief = true;
         if (lua_cpcall(vm->L, build_reason, &c))
             lua_pop(vm->L, 1);
     }
+
     if (vm->interrupt.hooked)
         interrupt_disarm(vm);
     return c.reason ? c.reason : blob_ref(vm->shared->rt->reasons[REASON_OUT_OF_MEMORY]);
@@ -115,27 +122,34 @@ void vm_exit_crash(struct vm *vm, struct co *co)
     struct proc *p = co->proc;
     enum phase phase = co->phase;
     ASSERT(p);
+
+    /* If the process was already exiting, the error is ignored, unless it is a crash of `terminate`. */
     bool killed = p->flags & PROC_NO_TERMINATE;
     bool decided = killed || ((p->flags & PROC_EXITING) && phase != PHASE_TERMINATE);
     struct blob *reason = decided ? blob_ref(p->exit) : vm_exit_reason(vm, co->L, false);
+
     bool starting = !(p->flags & PROC_STARTED);
     if (!decided && !starting)
         report_crash(vm, co, reason);
     /* Only a supervised child's failed `init` counts against a test. dozor.spawn raises the others. */
     else if (!decided && phase == PHASE_INIT && !pid_is_none(p->parent))
         report_to_test(vm, p, "init", reason);
+
     if (!decided && (phase == PHASE_CALL || (co->msg && (co->msg->flags & MSG_ADDRESSED))))
         p->exit_how = EXIT_BY_MESSAGE;
     blame_durable_work(p, co);
+
     if (starting) {
         start_spawns_abandon(vm, p);
         vm_start_failed(vm, p, phase != PHASE_INIT, reason);
     }
+
     if (p->wait)
         process_unwait(vm->thread, p);
     co_drop(vm, co);
     process_begin_exit(vm->thread, p, reason, 0);
     blob_unref(reason);
+
     if (phase == PHASE_TERMINATE)
         process_finish(vm->thread, p); /* the process keeps its original exit reason */
     else
@@ -159,10 +173,12 @@ int vm_at_end(struct vm *vm, struct pid pid, void (*fn)(struct vm *vm, void *arg
 {
     struct proc *p = vm_process(vm, pid);
     ASSERT(p);
+
     struct list *list = hooks_of(vm, p);
     struct hook *h = mem_zalloc(1, sizeof *h);
     if (!h)
         return ERR_NOMEM;
+
     if (!list) {
         list = mem_alloc(sizeof *list);
         if (!list || map_put(&vm->at_end, p->slot->index, list)) {
@@ -172,6 +188,7 @@ int vm_at_end(struct vm *vm, struct pid pid, void (*fn)(struct vm *vm, void *arg
         }
         list_init(list);
     }
+
     h->fn = fn;
     h->arg = arg;
     list_push_back(list, &h->all);
@@ -195,6 +212,7 @@ static void run_hooks(struct vm *vm, uint32_t slot)
     struct list *node;
     if (!list)
         return;
+
     while ((node = list_pop_front(list)) != NULL) {
         struct hook *h = list_entry(node, struct hook, all);
         h->fn(vm, h->arg);
@@ -232,6 +250,7 @@ void vm_exit_dispose(struct thread *t, struct proc *p)
         slab_give(&vm->procs, p);
         return;
     }
+
     if (!(p->flags & PROC_STARTED))
         function_spawned(vm->L, p->pid);
     if (p->kind_state)

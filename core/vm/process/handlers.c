@@ -26,6 +26,7 @@ void handlers_attach(struct vm *vm, struct handlers *h, struct proc *p)
     ASSERT(!p->kind_state);
     p->kind_state = h;
     h->processes++;
+
     if (list_empty(&h->idle))
         return;
     list_remove(&h->idle);
@@ -36,10 +37,12 @@ static void forget(struct vm *vm, struct handlers *h)
 {
     const int references[] = {h->init,      h->handle_call,       h->handle_cast, h->handle_info,
                               h->terminate, h->handle_activation, h->before_move};
+
     if (h->number)
         map_remove(&vm->tables, h->number);
     list_remove(&h->idle);
     report_fini(vm, h);
+
     for (size_t i = 0; i < sizeof references / sizeof references[0]; i++)
         luaL_unref(vm->L, LUA_REGISTRYINDEX, references[i]);
     delete (h);
@@ -61,6 +64,7 @@ void handlers_release(struct vm *vm, struct handlers *h)
     ASSERT(h->processes > 0);
     if (--h->processes > 0)
         return;
+
     if (h->forgotten)
         forget(vm, h);
     else if (h->number)
@@ -72,6 +76,7 @@ void handlers_forget(struct vm *vm, const char *name, size_t len)
     struct handlers *h = smap_remove(&vm->handlers, name, len);
     if (!h)
         return;
+
     h->forgotten = true;
     if (h->processes == 0)
         forget(vm, h);
@@ -91,15 +96,18 @@ static struct handlers *create(const char *name, size_t len, uint32_t number)
     struct handlers *h = mem_zalloc(1, sizeof *h);
     if (!h)
         return NULL;
+
     if (name)
         h->name = mem_strndup(name, len && name[len - 1] == HANDLERS_UNIT_SUFFIX ? len - 1 : len);
     else
         h->name = mem_strndup("(table)", 7);
+
     h->number = name ? 0 : number;
     h->init = h->handle_call = h->handle_cast = h->handle_info = h->terminate = h->handle_activation =
         h->before_move = LUA_NOREF;
     list_init(&h->idle);
     report_init(h);
+
     if (h->name)
         return h;
     mem_free(h);
@@ -112,6 +120,7 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
     int table = lua_gettop(L);
     if (h && name)
         handlers_forget(vm, name, len); /* unbind the previous version, if there is one */
+
     int err = !h || (name ? smap_put(&vm->handlers, name, len, h) : map_put(&vm->tables, number, h));
     if (err) {
         if (h)
@@ -119,6 +128,7 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
         vm_raise(L, ERR_NOMEM, "out of memory");
         return NULL;
     }
+
     h->init = reference(L, table, "init");
     h->handle_call = reference(L, table, "handle_call");
     h->handle_cast = reference(L, table, "handle_cast");
@@ -127,9 +137,11 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
     h->handle_activation =
         reference(L, table, "\nactivation"); /* the newline avoids clashes with users' fields */
     h->before_move = reference(L, table, "\nbefore_move");
+
     lua_getfield(L, table, "\nhas_live_state");
     h->has_live_state = lua_toboolean(L, -1);
     lua_pop(L, 2);
+
     if (!name)
         retire(vm, h); /* the table counts as unused until handlers_attach is called */
     return h;
@@ -147,14 +159,18 @@ void handlers_free_all(struct vm *vm)
     const char *name;
     uint64_t number;
     void *value;
+
     while (smap_next(&vm->handlers, &it, &name, &value))
         end(vm, value);
+
     it = 0;
     while (map_next(&vm->tables, &it, &number, &value))
         end(vm, value);
+
     struct list *node;
     while ((node = list_pop_front(&vm->forgotten)) != NULL)
         end(vm, list_entry(node, struct handlers, idle));
+
     report_fini(vm, &vm->plain);
     smap_fini(&vm->handlers);
     map_fini(&vm->tables);

@@ -15,6 +15,7 @@ bool address_coerce(lua_State *L, int idx)
     const GCstr *s = stack_string(L, idx);
     if (s)
         return s->len > 2 && strdata(s)[0] == '<' && strdata(s)[1] == '@';
+
     if (!luaL_callmeta(L, idx, "__address"))
         return false;
     lua_replace(L, idx);
@@ -36,9 +37,11 @@ struct pid address_known_pid(lua_State *L, struct vm *vm, int idx)
 
 bool address_route(lua_State *L, struct vm *vm, int idx, enum msg_kind kind, struct pid *pid)
 {
+    /* While the router has unread messages, a direct send could overtake an earlier one. */
     const struct slot *router = table_find(&vm->shared->rt->table, vm->router);
     if (!router || !vm->routes || table_messages(router) > 0)
         return false;
+
     const GCstr *address = stack_string(L, idx);
     const TValue *route = lj_tab_getstr((GCtab *)(uintptr_t)vm->route_table, (GCstr *)(uintptr_t)address);
     if (!route || route->u64 == TVALUE_NIL) {
@@ -49,6 +52,7 @@ bool address_route(lua_State *L, struct vm *vm, int idx, enum msg_kind kind, str
         *pid = target.pid;
         return true;
     }
+
     stack_push(L, route->u64);
     int top = lua_gettop(L);
     bool found = ident_known(vm, L, top, pid);
@@ -66,6 +70,7 @@ int address_post(struct vm *vm, struct pid to, struct msg **take, uint64_t sende
     m->to = to;
     m->ref = thread_next_ref(vm->thread);
     m->queued_ms = (uint32_t)env_now_ms(vm->shared->rt->env);
+
     if (sender_note)
         tap_copy_note(vm->shared->rt, sender_note, m->ref);
     return proc_send(vm->thread, take);
@@ -79,6 +84,7 @@ static struct pid launch_named(lua_State *L, struct vm *vm, const char *name, bo
                           .flags = SPAWN_HIDDEN | (is_essential ? SPAWN_ESSENTIAL : 0),
                           .name = {name, strlen(name)},
                           .timeout_ms = TIME_FOREVER};
+
     struct msg *m = spawn_hold(&spawn);
     int err = m ? spawn_send(vm->thread, vm->thread->index, &m, &pid) : ERR_NOMEM;
     msg_free(m);
@@ -101,10 +107,12 @@ struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind 
     struct pid router = router_of(L, vm);
     lua_settop(L, idx + 1);
     lua_createtable(L, 0, 3);
+
     struct buf *value = encode_scratch(vm);
     encode_value(L, idx + 1, "message", 0, value);
     lua_pushlstring(L, (const char *)value->data, value->len);
     lua_setfield(L, -2, "bytes");
+
     lua_pushvalue(L, idx);
     lua_setfield(L, -2, "address");
     lua_pushboolean(L, kind == MSG_CAST);
@@ -113,6 +121,7 @@ struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind 
         lua_pushnumber(L, (lua_Number)address_note_sender(L, vm, idx));
         lua_setfield(L, -2, "number");
     }
+
     struct msg *m = encode_message(L, vm->thread, lua_gettop(L), "message", 0, MSG_SEND);
     m->to = router;
     m->from = vm->current->pid;
@@ -151,6 +160,7 @@ static int find_route(lua_State *L)
     struct address_target target;
     if (!find_shared(L, vm_state(L), 1, &target))
         return 0;
+
     vm_push_pid(L, target.pid);
     lua_pushnumber(L, target.worker);
     lua_pushnumber(L, (lua_Number)target.lease);
@@ -166,6 +176,7 @@ static int put_route(lua_State *L)
     struct address_target target = {.pid = vm_check_pid(L, 2),
                                     .worker = (uint32_t)luaL_checkint(L, 3),
                                     .lease = (uint64_t)luaL_optnumber(L, 4, 0)};
+
     bool is_new = addresses_put(&rt->addresses, address, len, target);
     lua_pushboolean(L, is_new && !nodes_is_self(&rt->nodes, target.pid.node));
     return 1;
@@ -216,6 +227,7 @@ static int post(lua_State *L)
     struct pid to = vm_check_pid(L, 1);
     size_t len;
     const char *bytes = luaL_checklstring(L, 3, &len);
+
     struct msg *m = msg_new_copy(lua_toboolean(L, 2) ? MSG_CAST : MSG_SEND, (const uint8_t *)bytes, len);
     if (m && lua_type(L, 4) == LUA_TSTRING)
         m->trace = trace_parse(lua_tostring(L, 4), lua_objlen(L, 4));
@@ -257,6 +269,7 @@ static int post_marker(lua_State *L)
     struct vm *vm = vm_state(L);
     struct pid to = vm_check_pid(L, 1);
     uint16_t worker = (uint16_t)luaL_checkint(L, 2);
+
     struct msg *m = msg_new_copy(MSG_SEND, nil, sizeof nil);
     if (m) {
         m->flags = MSG_ADDRESSED;
@@ -264,6 +277,7 @@ static int post_marker(lua_State *L)
         m->to = to;
         m->return_thread = worker;
     }
+
     int err = m ? proc_send(vm->thread, &m) : ERR_NOMEM;
     msg_free(m);
     lua_pushboolean(L, !err);

@@ -45,6 +45,7 @@ static void delete (struct thread *t, struct send_timer *timer)
         change_count(timer, -1);
     list_remove(&timer->held);
     map_remove(timer->owner, timer->num);
+
     msg_free(timer->msg);
     mem_free(timer);
 }
@@ -61,6 +62,7 @@ static int send_due(struct send_timer *timer, struct thread *t)
 {
     if (timer->to.node_len)
         return named_dest_send(&timer->to, t, &timer->msg);
+
     if (timer->to.name_len)
         timer->msg->to =
             names_route(&t->rt->names, timer->to.name, timer->to.name_len, true, &timer->msg->name_id);
@@ -86,10 +88,12 @@ static struct msg *message_for(lua_State *L, int idx, struct named_dest *n)
     struct pid to = PID_NONE;
     if (address_coerce(L, idx))
         return address_forward(L, vm_state(L), idx, MSG_SEND);
+
     if (!vm_check_named(L, idx, "dest", n) && !vm_to_pid(L, idx, &to))
         n->name = lua_type(L, idx) == LUA_TSTRING ? lua_tolstring(L, idx, &n->name_len) : NULL;
     if (pid_is_none(to) && n->name_len == 0)
         vm_raise_argument(L, "dest", "a pid, a registered name or { name =, node = }", idx);
+
     struct msg *m = encode_message(L, vm_thread(L), idx + 1, "message", 0, MSG_SEND);
     m->to = to;
     m->from = vm_current(L)->pid;
@@ -107,6 +111,7 @@ static struct send_timer *make(lua_State *L, struct msg *m, struct named_dest n)
         vm_raise(L, ERR_NOMEM, "out of memory");
         return NULL;
     }
+
     timer->msg = m;
     timer->to = named_dest_copy(&n, timer->text);
     return timer;
@@ -165,6 +170,7 @@ static void fire_interval(struct thread *t, struct timer *base)
     struct msg *tick = has_queued_tick(timer, slot->proc) ? NULL : msg_new_blob(MSG_SEND, timer->msg->blob);
     if (!tick)
         return;
+
     tick->from = tick->to = timer->msg->to;
     tick->ref = SEND_BY_OWN_TIMER;
     if (proc_send_to_slot(t, slot, &tick))
@@ -178,9 +184,11 @@ static void sweep(struct vm *vm, const struct send_timer *added)
     uint32_t it = 0;
     uint64_t num;
     void *value;
+
     vm->timer_credit -= (int64_t)(sizeof *added + added->msg->len);
     if (vm->timer_credit > 0)
         return;
+
     vm->timer_credit = SWEEP_BYTES;
     while (map_next(&vm->timers, &it, &num, &value)) {
         struct send_timer *timer = value;
@@ -197,25 +205,30 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
     struct vm *vm = vm_state(L);
     struct rt *rt = vm->shared->rt;
     sweep(vm, timer);
+
     timer->owner = &vm->timers;
     timer->num = rt_next_ref(rt);
     timer_init(&timer->timer, timer->period_ns ? fire_interval : fire);
     list_init(&timer->held);
     timer->due_ns = delay == TIME_FOREVER ? TIME_FOREVER : env_now_ns(rt->env) + delay;
+
     if (map_put(&vm->timers, timer->num, timer) ||
         (!holds_outgoing && timer_start(vm->thread, &timer->timer, timer->due_ns))) {
         delete (vm->thread, timer);
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }
+
     if ((vm->current->role & ROLE_GUARDED) && pid_eq(timer->msg->to, vm->current->pid)) {
         timer->counts = &vm->own_timer_counts;
         timer->count_key = table_key(vm->current->pid);
         change_count(timer, 1);
     }
+
     if (holds_outgoing) {
         list_push_back(&vm->running->output.timers, &timer->held);
         vm->running->must_flush = !vm->running->retains;
     }
+
     vm_push_ref(L, (struct ref){vm->current->pid, timer->num});
     return 1;
 }
@@ -228,6 +241,7 @@ static int send_after(lua_State *L)
     vm_check_count(L, "send_after(ms, dest, msg)", 3);
     vm_check_effect(L, vm_state(L), "dozor.send_after");
     uint64_t delay = vm_check_delay(L, 1, "ms");
+
     struct msg *m = message_for(L, 2, &n);
     return begin(L, make(L, m, n), delay, co && co->holds_outgoing);
 }
@@ -269,6 +283,7 @@ static int cancel_timer(lua_State *L)
     struct ref ref;
     if (!vm_to_ref(L, 1, &ref))
         return vm_raise_argument(L, "timer", "a timer returned by send_after or send_interval", 1);
+
     struct send_timer *timer = map_get(&vm->timers, ref.num);
     lua_pushboolean(L, timer && !is_void(timer, vm->shared->rt));
     if (timer)
@@ -371,16 +386,19 @@ static int set_activation_timer(lua_State *L)
     struct pid pid = vm_self(L)->pid;
     uint16_t code = (uint16_t)luaL_checkint(L, 1);
     uint64_t delay = vm_check_time(L, 2, "delay_ms", TIME_FOREVER);
+
     struct activation_timer *timer = map_get(&vm->activation_timers, activation_timer_key(pid, code));
     if (timer)
         delete_activation_timer(vm->thread, timer);
     if (delay == TIME_FOREVER)
         return 0;
+
     timer = mem_alloc(sizeof *timer);
     if (!timer)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     *timer = (struct activation_timer){.timers = &vm->activation_timers, .pid = pid, .code = code};
     timer_init(&timer->timer, fire_activation_timer);
+
     if (map_put(&vm->activation_timers, activation_timer_key(pid, code), timer) ||
         timer_start(vm->thread, &timer->timer, env_now_ns(vm->shared->rt->env) + delay)) {
         delete_activation_timer(vm->thread, timer);
@@ -427,6 +445,7 @@ static void inherit(struct thread *from, struct thread *system, struct send_time
         delete (from, timer);
         return;
     }
+
     timer_stop(from, &timer->timer);
     map_remove(timer->owner, timer->num);
     timer->owner = timers;
@@ -441,6 +460,7 @@ void vm_inherit_timers(struct vm *lost, struct thread *system)
     void *timer;
     while (map_next(&lost->timers, &it, &num, &timer))
         inherit(lost->thread, system, timer, &lost->shared->inherited_timers);
+
     free_activation_timers(lost);
 }
 

@@ -78,6 +78,7 @@ static struct measurement *begin(struct vm *vm, struct series *series)
     struct co *co = vm->running;
     struct measurement *m = vm->spare_measurement ? vm->spare_measurement : alloc_must(sizeof *m);
     vm->spare_measurement = NULL;
+
     *m = (struct measurement){.outer = co->measurement, .series = series, .wait_ns = UNKNOWN};
     m->began_ns = env_now_ns(vm->shared->rt->env);
     co->measurement = m;
@@ -101,6 +102,7 @@ static void begin_span(struct vm *vm, struct measurement *m, enum span_kind kind
         m->parent = co->trace;
         co->trace = tracer_child_of(vm->thread, m->parent);
     }
+
     if (!tracer_records(rt, co->trace))
         return;
     m->span = span_begin(co->trace, m->parent ? m->parent->span_id : 0, kind, m->began_ns);
@@ -112,6 +114,7 @@ static void end(struct vm *vm, struct co *co, const char *error_type, uint64_t n
 {
     struct measurement *m = co->measurement;
     co->measurement = m->outer;
+
     if (m->series) {
         struct timed_work work = {.wait_ns = m->wait_ns, .has_failed = error_type, .trace = co->trace};
         work.now_ns = now_ns;
@@ -121,10 +124,13 @@ static void end(struct vm *vm, struct co *co, const char *error_type, uint64_t n
     }
     if (m->span)
         span_end(vm->thread, m->span, error_type);
+
     if (m->parent)
         trace_replace(co, m->parent);
     if (m->child)
         mem_free(m->child);
+
+    /* One measurement is kept for reuse, which saves the next one its allocation. */
     if (vm->spare_measurement)
         mem_free(m);
     else
@@ -158,11 +164,13 @@ lua_Number operation_end(struct vm *vm)
     const struct measurement *operation = co->measurement;
     while (operation && !operation->is_operation)
         operation = operation->outer;
+
     if (operation) {
         while (co->measurement != operation) /* an error that the handler has caught has skipped its end */
             end(vm, co, "error", now_ns);
         end(vm, co, NULL, now_ns);
     }
+
     return (lua_Number)(now_ns / 1000000u);
 }
 
@@ -190,6 +198,7 @@ static struct series *series_of(struct metric *metric, const char *key, size_t l
     static const char other[] = "other\0other";
     if (!metric)
         return NULL;
+
     struct series *series = metrics_series(metric, key, len);
     return series ? series : metrics_series(metric, other, sizeof other - 1);
 }
@@ -225,6 +234,7 @@ static struct series *operation_series(lua_State *L, struct vm *vm, const GCstr 
     const char *path = vm->current->path;
     if (!path)
         return NULL;
+
     struct series **cached = &vm->operation_series[name->hash % VM_SERIES];
     if (!*cached || !is_series_of(*cached, path, name)) {
         char key[KEY_MAX];
@@ -250,15 +260,18 @@ static int begin_operation(lua_State *L)
     const GCstr *name = stack_string(L, 2);
     if (!name)
         return luaL_typerror(L, 2, "string");
+
     if (tvalue_type(stack_get(L, 3)) == T_TRUE)
         held_begin(vm->running);
     struct measurement *m = begin(vm, operation_series(L, vm, name));
     m->is_operation = true;
+
     bool is_saved_work = stack_get(L, 4) != TVALUE_NIL;
     if (is_saved_work)
         m->wait_ns = (int64_t)(lua_tonumber(L, 4) * 1e6);
     else
         m->wait_ns = wait_of(vm->running, m->began_ns);
+
     if (!is_saved_work && !tracer_records(vm->shared->rt, vm->running->trace))
         return 0;
     begin_span(vm, m, is_saved_work ? SPAN_CONSUMER : SPAN_SERVER, !vm->running->trace);
@@ -282,11 +295,13 @@ static int begin_measurement(lua_State *L)
     struct metric *metric = lua_touserdata(L, 2);
     size_t len;
     const char *key = luaL_optlstring(L, 3, "", &len);
+
     struct measurement *m = vm->running ? begin(vm, series_of(metric, key, len)) : NULL;
     if (m && lua_type(L, 4) == LUA_TSTRING)
         m->child = mem_strndup(lua_tostring(L, 4), lua_objlen(L, 4));
     if (m && kind)
         begin_span(vm, m, kind, lua_toboolean(L, 5));
+
     lua_pushboolean(L, m && m->span);
     return 1;
 }
@@ -335,6 +350,7 @@ static int copy_span(lua_State *L)
     size_t len;
     const char *text = luaL_checklstring(L, 1, &len);
     const char *name = luaL_checkstring(L, 2);
+
     struct trace *parent = trace_parse(text, len);
     struct trace *trace = parent ? tracer_child_of(vm->thread, parent) : NULL;
     if (m && tracer_records(vm->shared->rt, trace)) {
@@ -343,6 +359,7 @@ static int copy_span(lua_State *L)
         add_attributes(L, span, 3);
         span_end(vm->thread, span, NULL);
     }
+
     trace_unref(trace);
     trace_unref(parent);
     return 0;
@@ -355,6 +372,7 @@ static int take_spans(lua_State *L)
     struct vm *vm = vm_state(L);
     struct span_batch batch;
     uint64_t dropped = tracer_take(vm->shared->rt->tracer, &batch);
+
     struct buf *bytes = encode_scratch(vm); /* the push may raise, which would leak the batch */
     int err = batch.count ? buf_append(bytes, batch.bytes.data, batch.bytes.len) : OK;
     buf_fini(&batch.bytes);
@@ -362,6 +380,7 @@ static int take_spans(lua_State *L)
         dropped += batch.count;
         batch.count = 0;
     }
+
     lua_pushlstring(L, batch.count ? (const char *)bytes->data : "", bytes->len);
     lua_pushnumber(L, batch.count);
     lua_pushnumber(L, (lua_Number)dropped);
@@ -405,16 +424,19 @@ static int recent_timings(lua_State *L)
     uint64_t now_ns = env_now_ns(vm->shared->rt->env);
     luaL_checktype(L, 1, LUA_TLIGHTUSERDATA);
     timings_read_recent(vm->shared->metrics, lua_touserdata(L, 1), now_ns, &recent);
+
     lua_createtable(L, TIMING_CELLS, 0);
     for (int i = 0; i < TIMING_CELLS; i++) {
         lua_pushnumber(L, recent.cells[i]);
         lua_rawseti(L, -2, i + 1);
     }
+
     lua_createtable(L, (int)recent.slow_count, 0);
     for (uint32_t i = 0; i < recent.slow_count; i++) {
         push_slow_work(L, &recent.slowest[i], now_ns);
         lua_rawseti(L, -2, (int)i + 1);
     }
+
     lua_pushnumber(L, (lua_Number)(now_ns - recent.since_ns) / 1e6);
     return 3;
 }

@@ -219,6 +219,7 @@ bool release_collect_step(struct vm *vm)
     co_empty_pool(vm);
     if (lua_cpcall(vm->L, step, NULL) == 0)
         return true;
+
     lua_pop(vm->L, 1);
     return false;
 }
@@ -236,6 +237,7 @@ static int release_step(lua_State *L)
     struct vm *vm = vm_state(L);
     if (!release_collect_step(vm) || !vm->idle_finished)
         return wait_hand_over(L, vm);
+
     vm->collections++;
     return 0;
 }

@@ -17,11 +17,13 @@ void start_spawns_reserve(lua_State *L, struct vm *vm)
     struct start_spawns *spawns = co->spawns;
     if (!is_start_function(co))
         return;
+
     if (!spawns || spawns->count == spawns->cap) {
         uint32_t cap = spawns ? spawns->cap * 2 : 4;
         struct start_spawns *grown = mem_realloc(spawns, sizeof *grown + cap * sizeof grown->pids[0]);
         if (!grown)
             vm_raise(L, ERR_NOMEM, "out of memory");
+
         if (!spawns)
             *grown = (struct start_spawns){0};
         grown->cap = cap;
@@ -47,6 +49,7 @@ void start_spawns_on_reply(struct vm *vm, struct co *co, const struct msg *m)
     struct pid pid = spawns && m->ref == spawns->ref ? pid_in_reply(vm, m) : PID_NONE;
     if (pid_is_none(pid))
         return;
+
     ASSERT(spawns->count < spawns->cap);
     spawns->pids[spawns->count++] = pid;
 }
@@ -67,19 +70,24 @@ void start_spawns_abandon(struct vm *vm, struct proc *p)
     if (!spawns)
         return;
     co->spawns = NULL;
+
+    /* A spawn that the start function is still waiting for is included too. */
     if (p->wait && p->wait->kind == WAIT_REPLY && p->wait->ref == spawns->ref &&
         spawns->count < spawns->cap) {
         struct pid pid = awaited_pid(vm, p->wait);
         spawns->pids[spawns->count++] = pid;
         const struct slot *slot = table_find(&vm->shared->rt->table, pid);
+
         /* Ending the wait would cancel the start and kill the new supervisor. Clear the target, so that the
          * supervisor is stopped gracefully as a dependent instead. */
         if (slot && slot_is_system(slot))
             p->wait->target = PID_NONE;
     }
+
     const struct msg *spawn = calls_find_kind(&p->calls, MSG_SPAWN);
     if (!spawn || spawn_unpack(&vm->shared->rt->nodes, spawn, &s))
         s.shutdown_ms = 0;
+
     for (uint32_t i = 0; i < spawns->count; i++)
         if (!pid_is_none(spawns->pids[i]))
             dependent_add(vm->thread, p, spawns->pids[i], s.shutdown_ms);

@@ -24,6 +24,7 @@ static struct unsent *new_unsent(lua_State *L, struct msg **take, const struct n
         vm_raise(L, ERR_NOMEM, "out of memory");
         return NULL;
     }
+
     *u = (struct unsent){.msg = *take};
     if (n)
         u->to = named_dest_copy(n, u->text);
@@ -54,10 +55,12 @@ static bool park_reply(struct co *co, struct msg *m)
         mem_free(u);
         return false;
     }
+
     request->from = m->to;
     request->to = m->from;
     request->ref = m->ref;
     calls_add(&co->proc->calls, request);
+
     u->msg = m;
     co->unsent = u;
     return true;
@@ -70,6 +73,8 @@ bool unsent_reply(struct vm *vm, struct co *co, struct msg *m)
         return false;
     if (park_reply(co, m))
         return true;
+
+    /* There is no memory to park the reply, so it is sent without waiting for room. */
     proc_send_must(vm->thread, m);
     return false;
 }
@@ -79,6 +84,7 @@ static int resend_reply(struct vm *vm, struct co *co, struct unsent *u)
     struct msg *request = calls_remove(&co->proc->calls, u->msg->to, u->msg->ref);
     if (!request && !u->of_another)
         return 0; /* the caller has stopped waiting */
+
     int err = proc_send_patiently(vm->thread, &u->msg);
     if (err && request)
         calls_add(&co->proc->calls, request);
@@ -119,11 +125,14 @@ static void resend_request(struct vm *vm, struct co *co)
     struct rt *rt = vm->shared->rt;
     struct pid target = u->to.node_len ? named_dest_placeholder(&u->to, &rt->nodes) : u->msg->to;
     uint64_t ref = u->msg->ref, now = env_now_ns(rt->env);
+
     uint64_t left = 0;
     if (u->until_ns == TIME_FOREVER)
         left = TIME_FOREVER;
     else if (u->until_ns > now)
         left = u->until_ns - now;
+
+    /* If the timeout has already passed, the call is not sent, and the wait times out at once. */
     wait_begin(vm, WAIT_REPLY, ref, left ? target : PID_NONE, left)->resume_with = RESUME_WITH_REPLY;
     int err = left ? send_unsent(vm, u) : 0;
     if (err == ERR_OVERLOADED) {
@@ -131,6 +140,7 @@ static void resend_request(struct vm *vm, struct co *co)
         unsent_wait(vm);
         return;
     }
+
     if (err)
         process_deliver(vm->thread, p, proc_send_make_error(target, p->pid, ref, err, NULL));
     unsent_free(co);
@@ -160,6 +170,7 @@ bool unsent_retry(struct vm *vm, struct co *co)
         unsent_free(co);
         return true;
     }
+
     vm->running = co;
     vm_set_current(vm, co->proc);
     if (is_call)
@@ -168,6 +179,7 @@ bool unsent_retry(struct vm *vm, struct co *co)
         unsent_wait(vm);
     vm->running = NULL;
     vm_set_current(vm, NULL);
+
     process_end_turn(vm->thread, co->proc);
     return false;
 }
@@ -224,6 +236,7 @@ int held_try_add(struct vm *vm, struct msg **take)
     struct unsent *u = mem_zalloc(1, sizeof *u);
     if (!u)
         return ERR_NOMEM;
+
     u->msg = *take;
     *take = NULL;
     append_held(vm->running, u);
@@ -261,6 +274,7 @@ bool output_flush(struct vm *vm, struct output *output)
         msg_free(u->msg);
         mem_free(u);
     }
+
     if (!list_empty(&output->timers))
         timers_start_held(vm, output);
     return true;
@@ -272,18 +286,22 @@ void held_flush_before_wait(lua_State *L, struct vm *vm)
     if (!co || !co->must_flush)
         return;
     co->must_flush = false;
+
     bool has_room = true;
     for (struct unsent **at = &co->output.first, *u; (u = *at) != NULL;) {
+        /* A wait does not release replies, so they stay in the list. */
         if (u->msg->kind == MSG_REPLY) {
             co->output.last = u;
             at = &u->next;
             continue;
         }
+
         has_room = has_room && send_held(vm, co, u);
         *at = u->next;
         msg_free(u->msg);
         mem_free(u);
     }
+
     if (!has_room) {
         unsent_push_refused(L);
         lua_error(L);

@@ -27,6 +27,7 @@ static inline struct co *begin(struct vm *vm, enum wait_kind kind, uint64_t ref,
     ASSERT(co && co->proc == p);
     if (p->wait)
         process_unwait(vm->thread, p);
+
     co->waits++;
     co->wait.kind = kind;
     co->wait.ref = ref;
@@ -35,6 +36,7 @@ static inline struct co *begin(struct vm *vm, enum wait_kind kind, uint64_t ref,
     co->wait.replied = co->wait.timed_out = false;
     co->self_ending = co->refused = false;
     co->resume_with = RESUME_WITH_NOTHING;
+
     process_wait(vm->thread, p, &co->wait, timeout_ns);
     return co;
 }
@@ -66,6 +68,7 @@ int wait_park(lua_State *L)
     const struct co *co = vm_state(L)->running;
     if (co && co->L == L)
         return lua_yield(L, 0);
+
     lua_pushlightuserdata(L, vm_wait_token());
     return lua_yield(L, 1);
 }
@@ -91,6 +94,7 @@ int wait_not_sent(lua_State *L, struct msg **take, int err)
     vm_wait_abandon(L);
     msg_free(*take);
     *take = NULL;
+
     vm_push_error(L, err, "%s", err_text(err));
     if (!pid_is_none(to)) {
         vm_push_pid(L, to);
@@ -103,6 +107,7 @@ int wait_hand_over(lua_State *L, struct vm *vm)
 {
     if (!lua_isyieldable(L))
         return 0;
+
     vm->running->sent = 0;
     wait_pause(vm, TIME_FOREVER);
     process_wake(vm->thread, vm->current);
@@ -115,6 +120,7 @@ int wait_after_send(lua_State *L, struct vm *vm, struct pid to)
     struct rt *rt = vm->shared->rt;
     if (!co)
         return 0;
+
     if (++co->sent < VM_SENDS) {
         struct slot *slot = nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
         if (!slot || table_messages(slot) <= VM_LONG_MAILBOX)
@@ -136,6 +142,7 @@ static int make_error(lua_State *L)
         lua_pushfstring(L, "%s:%d: ", ar.short_src, ar.currentline);
     else
         lua_pushliteral(L, "");
+
     lua_pushliteral(L, "attempt to yield from outside a coroutine (nothing would resume this process)");
     lua_concat(L, 2);
     lua_xmove(L, from, 1);
@@ -146,11 +153,14 @@ bool yield_wait(struct vm *vm, struct co *co)
 {
     ASSERT(co->proc && !co->proc->wait);
     lua_settop(co->L, 0);
+
+    /* Nothing can resume the coroutine unless the script has obtained it from coroutine.running. */
     if (!co->known) {
         if (lua_cpcall(vm->L, make_error, co->L))
             lua_xmove(vm->L, co->L, 1); /* out of memory: use that error instead */
         return false;
     }
+
     wait_begin(vm, WAIT_EVENT, 0, PID_NONE, TIME_FOREVER)->self_ending = true;
     co->resume_with = RESUME_WITH_VALUES;
     return true;
@@ -183,12 +193,14 @@ static int resume_process(lua_State *L)
     struct proc *p = vm->current;
     struct co *co = p ? p->kind_data : NULL;
     int values = lua_gettop(L) - 1;
+
     if (!co || co->L != lua_tothread(L, 1))
         return refuse(L, "cannot resume a coroutine that has finished or belongs to another process");
     if (co->resume_with != RESUME_WITH_VALUES || !p->wait || p->wait->woken)
         return refuse(L, "cannot resume non-suspended coroutine");
     if (values > VALUES_MAX)
         return refuse(L, "too many values to resume a process with");
+
     lua_xmove(L, co->L, values);
     process_wake(vm->thread, p);
     lua_pushboolean(L, true);

@@ -37,10 +37,12 @@ void behaviors_fini(struct behaviors *b)
     uint32_t it = 0;
     const char *name;
     void *value;
+
     while (smap_next(&b->by_name, &it, &name, &value))
         delete (value);
     smap_fini(&b->by_name);
     smap_fini(&b->dirs);
+
     it = 0;
     while (smap_next(&b->settings, &it, &name, &value)) {
         blob_unref(((struct setting *)value)->value);
@@ -48,6 +50,7 @@ void behaviors_fini(struct behaviors *b)
     }
     smap_fini(&b->settings);
     map_fini(&b->settings_by_number);
+
     snapshots_fini(&b->snapshots);
     pthread_mutex_destroy(&b->lock);
 }
@@ -72,6 +75,7 @@ static int read_file(const char *path, uint8_t **data, size_t *len)
     FILE *f = fopen(path, "rb");
     if (!f)
         return ERR_NOBEHAVIOR;
+
     buf_init(&buf);
     buf.limit = FILE_MAX;
     while (!err && (n = fread(block, 1, sizeof block, f)) > 0)
@@ -81,6 +85,7 @@ static int read_file(const char *path, uint8_t **data, size_t *len)
     if (!err)
         err = buf_reserve(&buf, 1); /* *data must not be NULL, even for an empty file */
     fclose(f);
+
     if (err)
         buf_fini(&buf);
     else
@@ -94,6 +99,7 @@ static int make(const char *path, uint8_t **source, size_t len, struct behavior 
     struct behavior *e = mem_zalloc(1, sizeof *e);
     if (!e)
         return ERR_NOMEM;
+
     e->kind = BEHAVIOR_FILE;
     e->path = mem_strndup(path, strlen(path));
     e->source = *source;
@@ -103,6 +109,7 @@ static int make(const char *path, uint8_t **source, size_t len, struct behavior 
         delete (e);
         return ERR_NOMEM;
     }
+
     *out = e;
     return 0;
 }
@@ -123,6 +130,7 @@ static int make_copy(const char *path, const void *source, size_t len, struct be
     uint8_t *copy = mem_alloc(len + 1);
     if (!copy)
         return ERR_NOMEM;
+
     memcpy(copy, source, len);
     int err = make(path, &copy, len, out);
     mem_free(copy);
@@ -134,11 +142,13 @@ static int load_embedded(const char *name, struct behavior **out)
     char key[NAME_MAX_LEN + 16];
     if (strncmp(name, "dozor/", 6) == 0) /* a built-in behaviour, even if the user has one of that name */
         name += 6;
+
     bool module = strncmp(name, "dozor.", 6) == 0; /* one of dozor's own modules, run as a behaviour */
     snprintf(key, sizeof key, "%s%s", module ? "" : "behaviors/", name);
     const struct embedded *found = embedded_find(embedded_sources, key);
     if (!found)
         return ERR_NOBEHAVIOR;
+
     char path[PATH_ROOM];
     snprintf(path, sizeof path, "=%s", found->path);
     return make_copy(path, found->data, found->len, out);
@@ -149,6 +159,7 @@ static bool is_searchable(const char *name, size_t len)
 {
     if (len == 0 || len > NAME_MAX_LEN || memchr(name, '\0', len) || strchr("/.@", name[0]))
         return false;
+
     for (size_t i = 0; i + 1 < len; i++) {
         if (name[i] == '.' && name[i + 1] == '.')
             return false;
@@ -162,11 +173,13 @@ static int search(struct behaviors *b, const char *name, struct behavior **out)
     uint32_t it = 0;
     const char *dir;
     void *value;
+
     while (smap_next(&b->dirs, &it, &dir, &value)) {
         for (size_t i = 0; i < 2; i++) {
             if (snprintf(path, sizeof path, i ? "%s/%s/init.lua" : "%s/%s.lua", dir, name) >=
                 (int)sizeof path)
                 continue;
+
             struct blob *text = snapshot_get(&b->snapshots, NULL, path);
             int err = text ? make_copy(path, text->data, text->len, out) : load(path, out);
             blob_unref(text);
@@ -174,6 +187,7 @@ static int search(struct behaviors *b, const char *name, struct behavior **out)
                 return err;
         }
     }
+
     return load_embedded(name, out);
 }
 
@@ -183,10 +197,12 @@ static int find_locked(struct behaviors *b, const char *name, size_t len, struct
     *out = smap_get(&b->by_name, name, len);
     if (*out)
         return 0;
+
     if (!is_searchable(name, len))
         return ERR_NOBEHAVIOR;
     memcpy(text, name, len);
     text[len] = '\0';
+
     int err = search(b, text, out);
     if (!err && (err = smap_put(&b->by_name, name, len, *out)) != 0)
         delete (*out);
@@ -208,6 +224,7 @@ void behaviors_each_dir(struct behaviors *b, void (*visit)(void *ctx, const char
     uint32_t it = 0;
     const char *dir;
     void *value;
+
     pthread_mutex_lock(&b->lock);
     while (smap_next(&b->dirs, &it, &dir, &value))
         visit(ctx, dir, strlen(dir));
@@ -292,10 +309,12 @@ static int put_table(struct behaviors *b, const char *name, size_t len, uint32_t
     struct behavior *e = mem_zalloc(1, sizeof *e);
     if (!e)
         return ERR_NOMEM;
+
     e->kind = BEHAVIOR_TABLE;
     e->thread = thread;
     e->generation = generation;
     e->registered = true;
+
     int err = smap_put(&b->by_name, name, len, e);
     if (err)
         delete (e);
@@ -443,6 +462,7 @@ bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t o
     struct behavior *e = NULL;
     if (!name)
         return false;
+
     pthread_mutex_lock(&b->lock);
     bool found = find_locked(b, name, len, &e) == 0 && has_hash(e);
     if (found)
@@ -466,9 +486,12 @@ void behaviors_each(struct behaviors *b, void (*visit)(void *ctx, const char *na
     uint32_t it = 0;
     const char *name;
     void *value;
+
     pthread_mutex_lock(&b->lock);
     while (smap_next(&b->by_name, &it, &name, &value))
         visit(ctx, name, strlen(name));
+
+    /* The built-in behaviours follow, unless the registry has already listed their names. */
     for (const struct embedded *e = embedded_sources; e->name; e++) {
         if (strncmp(e->name, prefix, sizeof prefix - 1) != 0)
             continue;

@@ -36,6 +36,7 @@ void error_complete(lua_State *L)
         lua_setfield(L, -2, "where");
     else
         lua_pop(L, 1);
+
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm_state(L)->error_meta);
     lua_setmetatable(L, -2);
 }
@@ -89,6 +90,7 @@ int vm_raise_argument(lua_State *L, const char *argument, const char *expected, 
     luaL_checkstack(L, 10, "error");
     push_got(L, index);
     int got = lua_gettop(L);
+
     vm_push_error(L, ERR_ARGUMENT, "%s must be %s, got %s", argument, expected, lua_tostring(L, got));
     lua_pushvalue(L, got);
     lua_setfield(L, -2, "got");

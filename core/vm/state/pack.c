@@ -30,6 +30,8 @@ bool arena_open(struct arena *a)
             a->from = a->next = got;
             return true;
         }
+
+        /* Kernels before Linux 4.17 ignore MAP_FIXED_NOREPLACE, and may choose another address. */
         if (got != MAP_FAILED)
             munmap(got, ARENA_BYTES);
         else if (errno != EEXIST)
@@ -60,6 +62,7 @@ static void *take(struct arena *a, unsigned class)
         a->free[class] = *(void **)block;
         return block;
     }
+
     if (size > (size_t)(a->from + ARENA_BYTES - a->next))
         return NULL;
     block = a->next;
@@ -73,9 +76,11 @@ void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size)
     unsigned before = class_of(old_size), class = class_of(new_size);
     if (p && new_size && before == class)
         return p;
+
     void *block = new_size ? take(a, class) : NULL;
     if (!p || (new_size && !block))
         return block;
+
     if (block)
         memcpy(block, p, old_size < new_size ? old_size : new_size);
     *(void **)p = a->free[before];
@@ -98,11 +103,13 @@ bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t
     PRNGState *random = (void *)h->random;
     bool room = true;
     h->max = simulated || top_address >> LUA_ADDRESS_BITS ? 0 : PACK_MAX;
+
     /* Preallocate a page of each size, because LuaJIT crashes if it runs out of memory creating a state. */
     for (uint32_t i = 0; i < PACK_MAX / PACK_STEP; i++) {
         slab_init(&h->slabs[i], (i + 1) * PACK_STEP, pool);
         room = room && (h->max == 0 || slab_grow(&h->slabs[i]));
     }
+
     h->large = simulated ? arena_alloc : lj_alloc_f;
     if (simulated)
         h->ctx = arena_open(&h->arena) ? &h->arena : NULL;
@@ -127,10 +134,12 @@ static void *move(struct pack *h, void *p, size_t old_size, size_t new_size)
     bool packed = pack_holds(h, old_size), packs = pack_holds(h, new_size);
     if (packed && packs && pack_slab(h, old_size) == pack_slab(h, new_size))
         return p;
+
     void *q = packs ? slab_take(pack_slab(h, new_size)) : h->large(h->ctx, NULL, 0, new_size);
     if (!q)
         return NULL;
     memcpy(q, p, old_size < new_size ? old_size : new_size);
+
     if (packed)
         slab_give(pack_slab(h, old_size), p);
     else
@@ -143,10 +152,12 @@ void *pack_alloc(struct pack *h, void *p, size_t old_size, size_t new_size)
     if (!p)
         return pack_holds(h, new_size) ? slab_take(pack_slab(h, new_size))
                                        : h->large(h->ctx, NULL, 0, new_size);
+
     if (new_size == 0 && pack_holds(h, old_size)) {
         slab_give(pack_slab(h, old_size), p);
         return NULL;
     }
+
     if (pack_holds(h, old_size) || pack_holds(h, new_size))
         return move(h, p, old_size, new_size);
     return h->large(h->ctx, p, old_size, new_size);

@@ -22,6 +22,7 @@ static bool add_reference(lua_State *L, struct pages *p, uint32_t at)
     if (!grown)
         return false;
     p->references = grown;
+
     lua_createtable(L, REFERENCE_PAGE, 0);
     p->references[at] = luaL_ref(L, LUA_REGISTRYINDEX);
     return true;
@@ -35,6 +36,7 @@ static bool add_page(lua_State *L, struct pages *p, uint32_t page)
         return false;
     if (direct)
         return true;
+
     lua_rawgeti(L, LUA_REGISTRYINDEX, p->references[reference_of(page)]);
     lua_createtable(L, REFERENCE_PAGE, 0);
     lua_rawseti(L, -2, (int)((page - PAGES_DIRECT) % REFERENCE_PAGE) + 1);
@@ -48,6 +50,7 @@ static bool grow_free(struct pages *p)
     uint32_t *grown = mem_realloc(p->free, cap * sizeof *grown);
     if (!grown)
         return false;
+
     p->free = grown;
     p->free_cap = cap;
     return true;
@@ -57,12 +60,15 @@ uint32_t pages_reserve(lua_State *L, struct pages *p)
 {
     if (p->free_count)
         return p->free[--p->free_count];
+
     uint32_t number = p->count + 1;
     luaL_checkstack(L, 3, "page");
+    /* The free list grows now, so that pages_give never has to allocate. */
     if (number > p->free_cap && !grow_free(p))
         return 0;
     if ((number == 1 || number % REFERENCE_PAGE == 0) && !add_page(L, p, number / REFERENCE_PAGE))
         return 0;
+
     p->count = number;
     return number;
 }

@@ -18,6 +18,7 @@ static bool may_compile(void)
     void *page = mmap(NULL, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (page == MAP_FAILED)
         return false;
+
     bool allowed = mprotect(page, PAGE, PROT_READ | PROT_EXEC) == 0;
     munmap(page, PAGE);
     return allowed;
@@ -43,6 +44,7 @@ bool vm_check_compiler(lua_State *L)
         limit_compiled_code(L);
         return true;
     }
+
     luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
     lua_getglobal(L, "jit"); /* replace jit.on with jit.off, so that scripts cannot enable the compiler */
     if (lua_istable(L, -1)) {
@@ -81,9 +83,11 @@ void vm_check_modules(lua_State *L)
         dlclose(program);
     if (!modules_use || modules_use == (void *)(uintptr_t)lua_gettop)
         return;
+
     lua_getglobal(L, "package");
     lua_pushcfunction(L, load_no_library);
     lua_setfield(L, -2, "loadlib");
+
     lua_getfield(L, -1, "loaders");
     int last = (int)lua_objlen(L, -1);
     lua_pushnil(L);
@@ -103,6 +107,7 @@ static int find_library(lua_State *L)
 {
     struct library_query *query = lua_touserdata(L, 1);
     luaL_openlibs(L);
+
     lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");
     lua_getfield(L, -1, query->name);
     lua_getfield(L, LUA_REGISTRYINDEX, "_PRELOAD");
@@ -116,11 +121,13 @@ int vm_check_module_name(const char *name)
     struct library_query query = {.name = name};
     if (strcmp(name, "dozor") == 0 || strncmp(name, "dozor.", 6) == 0)
         return ERR_EXIST;
+
     lua_State *L = luaL_newstate();
     if (!L)
         return ERR_NOMEM;
     int failed = lua_cpcall(L, find_library, &query);
     lua_close(L);
+
     if (failed)
         return ERR_NOMEM;
     if (query.found)

@@ -15,6 +15,7 @@ int snapshots_init(struct snapshots *all)
     smap_init(&all->first.texts);
     all->first.refs = 1;
     all->current = &all->first;
+
     if (!getcwd(all->directory, sizeof all->directory))
         strcpy(all->directory, ".");
     return pthread_mutex_init(&all->lock, NULL) ? ERR_NOMEM : 0;
@@ -62,6 +63,7 @@ int snapshot_new(struct snapshots *all, struct snapshot **out)
     s->next = all->first.next;
     all->first.next = s;
     pthread_mutex_unlock(&all->lock);
+
     *out = s;
     return 0;
 }
@@ -74,6 +76,7 @@ struct snapshot *snapshot_ref(struct snapshots *all, uint32_t id)
         s = s->next;
     if (!s || s->refs == 0)
         s = all->current;
+
     s->refs++;
     pthread_mutex_unlock(&all->lock);
     return s;
@@ -94,6 +97,7 @@ void snapshot_make_current(struct snapshots *all, struct snapshot *s)
     all->current = s;
     s->refs++;
     pthread_mutex_unlock(&all->lock);
+
     snapshot_unref(all, old);
 }
 
@@ -105,6 +109,7 @@ static size_t key_of(const struct snapshots *all, const char *path, char key[KEY
 {
     size_t len = 0;
     snprintf(key, KEY_ROOM, "%s/%s", path[0] == '/' ? "" : all->directory, path);
+
     for (const char *c = key; *c; c++) {
         bool begins_part = len > 0 && key[len - 1] == '/';
         bool is_redundant = begins_part && (c[0] == '/' || (c[0] == '.' && c[1] == '/'));

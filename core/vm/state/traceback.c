@@ -37,6 +37,7 @@ static void push_line(lua_State *L, const lua_Debug *ar, bool named)
         lua_pushfstring(L, "\n\t%s:%d:", ar->short_src, ar->currentline);
     else
         lua_pushfstring(L, "\n\t%s:", ar->short_src);
+
     if (named && *ar->namewhat)
         lua_pushfstring(L, " in function '%s'", ar->name);
     else if (*ar->what == 'm')
@@ -54,17 +55,22 @@ void traceback_push(lua_State *L, lua_State *L1, const char *message, int level)
     int lines = 0;
     luaL_checkstack(L, 6, "traceback");
     lua_pushfstring(L, message ? "%s\nstack traceback:" : "%sstack traceback:", message ? message : "");
+
     bool more = get_frame(L1, level, &ar);
     if (more)
         find_line(L1, &ar);
+
     for (; more; ar = caller) {
         more = get_frame(L1, ++level, &caller);
         bool called_by_user = more && !traceback_is_ours(&caller);
         if (!called_by_user && (*ar.what == 'C' || traceback_is_ours(&ar)))
             continue;
+
         push_line(L, &ar, called_by_user);
         if (++lines != FIRST_LINES)
             continue;
+
+        /* The first lines are complete, so a deep stack is skipped up to its last levels. */
         lua_getstack(L1, INT_MAX, &ar); /* this fails, but sets i_ci to the depth of the stack */
         if (ar.i_ci - LAST_LEVELS <= level)
             continue;
@@ -84,6 +90,7 @@ static int traceback(lua_State *L)
         lua_pushvalue(L, arg + 1); /* like the standard function, return a non-string value unchanged */
         return 1;
     }
+
     traceback_push(L, L1, lua_tostring(L, arg + 1), (int)luaL_optinteger(L, arg + 2, L == L1));
     return 1;
 }

@@ -69,6 +69,7 @@ static int read_value(lua_State *L)
     lua_pushliteral(L, "dozor.cli.config");
     lua_call(L, 1, 1);
     lua_getfield(L, -1, r->path ? "file" : "text");
+
     if (r->path)
         lua_pushstring(L, r->path);
     lua_pushlstring(L, r->text, r->len);
@@ -77,6 +78,8 @@ static int read_value(lua_State *L)
         r->err = ERR_SCRIPT;
         return lua_error(L);
     }
+
+    /* The error code is set in advance, because encode_value may raise an error. */
     r->kind = kind_of(lua_tostring(L, -2));
     r->err = ERR_MESSAGE;
     encode_value(L, -1, "value", kinds[r->kind].flags, r->out);
@@ -89,12 +92,15 @@ static int call_module(lua_State *L)
 {
     struct reader *r = lua_touserdata(L, 1);
     r->err = ERR_MESSAGE;
+
     lua_getglobal(L, "require");
     lua_pushstring(L, r->module);
     lua_call(L, 1, 1);
     lua_getfield(L, -1, "main");
+
     decode_value(L, (const uint8_t *)r->text, r->len, 0);
     lua_call(L, 1, 1);
+
     encode_value(L, -1, "value", ENCODE_FUNCTIONS, r->out);
     r->err = OK;
     return 0;
@@ -106,6 +112,7 @@ static int store_error(struct reader *r, lua_State *L, int status)
     if (lua_istable(L, -1))
         lua_getfield(L, -1, "message");
     const char *text = lua_tostring(L, -1);
+
     if (r->path && r->err != ERR_SCRIPT) /* a script error already contains the file and line */
         buf_printf(r->message, "%s: ", r->path);
     buf_printf(r->message, "%s", text ? text : "out of memory");
@@ -137,6 +144,7 @@ static int run(struct reader *r)
     int err = sched_init(&r->sched, &r->rt, &options, &r->hooks);
     if (err)
         return err;
+
     err = sched_start(&r->sched);
     if (!err) {
         lua_State *L = vm_main(sched_worker(&r->sched, 1)->thread.vm);
@@ -144,6 +152,7 @@ static int run(struct reader *r)
         err = status ? store_error(r, L, status) : OK;
         sched_stop(&r->sched);
     }
+
     sched_fini(&r->sched);
     return err;
 }
@@ -157,6 +166,7 @@ static void find_project(const char *path, char dir[PATH_MAX])
     snprintf(dir, PATH_MAX, "%.*s", slash ? (int)(slash - path) : 1, slash ? path : ".");
     if (!path || !realpath(dir, real))
         return;
+
     int levels = strcmp(slash ? slash + 1 : path, "init.lua") == 0 ? 2 : 1;
     for (char *last; levels-- > 0 && (last = strrchr(real, '/')) != NULL;) {
         *last = '\0';
@@ -183,6 +193,7 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
     struct reader *r = mem_zalloc(1, sizeof *r);
     if (!r)
         return ERR_NOMEM;
+
     find_project(path, r->dir);
     r->function = function;
     r->module = module;
@@ -191,6 +202,7 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
     r->len = len;
     r->out = out;
     r->message = message;
+
     r->log = (struct log){ignore, NULL, LOG_ERROR};
     r->hooks = (struct sched_hooks){.ctx = r, .thread_start = thread_start, .thread_stop = thread_stop};
     r->shared = (struct vm_shared){.rt = &r->rt,
@@ -205,6 +217,7 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
         r->shared.call_function = host->call_function;
         r->shared.c_behavior_exists = host->c_behavior_exists;
     }
+
     metrics_init(&r->metrics);
     env_system(&r->env);
     int err = rt_init(&r->rt, &r->env, &r->log);
@@ -215,6 +228,7 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
         behaviors_fini(&r->behaviors);
         rt_fini(&r->rt);
     }
+
     metrics_fini(&r->metrics);
     if (kind)
         *kind = r->kind;
@@ -246,6 +260,7 @@ static int read_file(const char *path, struct buf *text)
     int err = f ? OK : ERR_IO;
     for (size_t n; !err && (n = fread(block, 1, sizeof block, f)) > 0;)
         err = buf_append(text, block, n);
+
     err = !err && ferror(f) ? ERR_IO : err;
     if (f)
         fclose(f);
@@ -262,6 +277,7 @@ int eval_file(const char *path, const struct vm_shared *host, enum eval_kind *ki
         buf_printf(message, "%s: cannot read the file", path);
     else
         err = evaluate(read_value, NULL, path, host, (const char *)text.data, text.len, kind, out, message);
+
     buf_fini(&text);
     return err;
 }
@@ -281,6 +297,7 @@ static void offer_modules(lua_State *L)
     luaL_openlibs(L);
     vm_check_compiler(L);
     vm_add_searcher(L);
+
     lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");
     lua_newtable(L);
     luaL_setfuncs(L, lib_encoding, 0);
@@ -288,6 +305,7 @@ static void offer_modules(lua_State *L)
     lib_record_open(L);
     lua_setfield(L, -2, "dozor.core");
     lua_pop(L, 1);
+
     lua_getfield(L, LUA_GLOBALSINDEX, "package");
     lua_getfield(L, -1, "preload");
     lua_pushcfunction(L, luaopen_luv);
@@ -302,6 +320,7 @@ static void push_value(lua_State *L, struct read *r)
     luaL_checkstack(L, 4, "value nested too deeply");
     if (read_next(r, &v) != OK)
         luaL_error(L, "malformed data");
+
     if (v.type == TERM_STRING) {
         lua_pushlstring(L, v.as.str.bytes, v.as.str.len);
     } else if (v.type == TERM_INT || v.type == TERM_INT64 || v.type == TERM_UINT64) {
@@ -327,13 +346,16 @@ static int run_main(lua_State *L)
 {
     struct program *p = lua_touserdata(L, 1);
     offer_modules(L);
+
     lua_getglobal(L, "debug");
     lua_getfield(L, -1, "traceback");
     int traceback = lua_gettop(L);
+
     lua_getglobal(L, "require");
     lua_pushstring(L, p->module);
     lua_call(L, 1, 1);
     lua_getfield(L, -1, "main");
+
     luaL_checkstack(L, (int)p->count, "words");
     for (size_t i = 0; i < p->count; i++)
         lua_pushstring(L, p->words[i]);
@@ -342,6 +364,7 @@ static int run_main(lua_State *L)
         read_init(&r, p->argument->data, p->argument->len);
         push_value(L, &r);
     }
+
     if (lua_pcall(L, (int)p->count + (p->argument != NULL), 1, traceback))
         return lua_error(L);
     p->code = (int)lua_tointeger(L, -1);
@@ -353,9 +376,11 @@ static int run_program(struct program p, int *code, struct buf *message)
     lua_State *L = luaL_newstate();
     if (!L)
         return ERR_NOMEM;
+
     int failed = lua_cpcall(L, run_main, &p);
     if (failed)
         buf_printf(message, "%s", lua_isstring(L, -1) ? lua_tostring(L, -1) : "out of memory");
+
     lua_close(L);
     *code = p.code;
     return failed ? ERR_SCRIPT : OK;

@@ -20,14 +20,18 @@ void vm_open_core(lua_State *L)
         lib_program,  lib_release, lib_sim,      lib_snapshot, lib_start,    lib_supervisor, lib_timer,
         lib_uv,       lib_wait,    lib_yield,    lib_trace,    lib_coverage, lib_profile,
     };
+
     lua_newtable(L);
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
         luaL_register(L, NULL, lists[i]);
     luaL_register(L, NULL, lib_error_hostless);
     interrupt_wrap(L);
+
+    /* These functions enter the core's section themselves, so they are added after the wrapping. */
     luaL_register(L, NULL, lib_message_inside);
     luaL_register(L, NULL, lib_wait_inside);
     lib_record_open(L);
+
     set_token(L, "WAIT", vm_wait_token());
     set_token(L, "NOREPLY", vm_noreply());
     set_token(L, "json_null", NULL);

@@ -52,10 +52,12 @@ static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
         return TIME_FOREVER;
     if (vm->thread->now_ns < idle_since_ns + IDLE_AFTER_NS)
         return idle_since_ns + IDLE_AFTER_NS;
+
     if (!release_collect_step(vm))
         return TIME_FOREVER;
     if (!vm->idle_finished)
         return 0;
+
     vm->idle_memory = vm->memory.used;
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
     return TIME_FOREVER;
@@ -73,9 +75,11 @@ static uint64_t measure_live_heap(struct vm *vm)
             return TIME_FOREVER;
         if (vm->thread->now_ns < h->measure_ns)
             return h->measure_ns;
+
         /* A cycle that has already begun may have marked objects that are garbage by now. */
         h->cycles_left = G(vm->L)->gc.state == GCSpause ? 1 : 2;
     }
+
     if (release_collect_step(vm) && vm->idle_finished && --h->cycles_left == 0) {
         memory_publish_live(vm);
         h->measure_ns = vm->thread->now_ns + (uint64_t)h->used * PAUSE_NS_PER_BYTE;
@@ -101,9 +105,11 @@ static int search_embedded(lua_State *L)
         lua_pushfstring(L, "\n\tno module '%s' built into dozor", name);
         return 1;
     }
+
     lua_pushfstring(L, "=%s", code->path);
     if (luaL_loadbuffer(L, (const char *)code->data, code->len, lua_tostring(L, -1)))
         return lua_error(L);
+
     lua_pushvalue(L, lua_upvalueindex(1));
     lua_setfenv(L, -2);
     return 1;
@@ -125,10 +131,13 @@ void vm_add_searcher(lua_State *L)
 {
     lua_getglobal(L, "package");
     lua_getfield(L, -1, "loaders");
+
+    /* The new loader goes first, so that no file can replace an embedded module. */
     for (int i = (int)lua_objlen(L, -1); i >= 1; i--) {
         lua_rawgeti(L, -1, i);
         lua_rawseti(L, -2, i + 1);
     }
+
     push_own_globals(L);
     lua_pushcclosure(L, search_embedded, 1);
     lua_rawseti(L, -2, 1);
@@ -170,17 +179,21 @@ static void push_term(lua_State *L, struct str term)
 static void boot(lua_State *L, struct vm *vm)
 {
     vm_open_core(L);
+
     lua_newtable(L);
     vm->list_meta = lua_topointer(L, -1);
     lua_pushvalue(L, -1);
     luaL_ref(L, LUA_REGISTRYINDEX);
     lua_setfield(L, -2, "json_list");
+
     lua_getfield(L, LUA_REGISTRYINDEX, "dozor.own_pid");
     lua_setfield(L, -2, "own_pid");
     lua_pushcfunction(L, turn_next);
     lua_setfield(L, -2, "next");
     co_push_resumer(L);
     lua_setfield(L, -2, "resumer");
+
+    /* The settings of the host and of this worker become fields of dozor.core. */
     lua_pushboolean(L, vm->shared->simulation != NULL);
     lua_setfield(L, -2, "simulated");
     lua_pushboolean(L, worker_of_thread(vm->thread)->is_protected);
@@ -191,6 +204,7 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "worker_memory_mb");
     lua_pushstring(L, vm->shared->script_dir);
     lua_setfield(L, -2, "script_dir");
+
     lua_pushstring(L, vm->shared->store);
     lua_setfield(L, -2, "store");
     lua_pushboolean(L, vm->shared->store_flush);
@@ -203,6 +217,7 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "shutdown_timeout_ms");
     lua_pushstring(L, vm->shared->store_prefix);
     lua_setfield(L, -2, "store_prefix");
+
     push_term(L, vm->shared->configured_nodes);
     lua_setfield(L, -2, "configured_nodes");
     push_term(L, vm->shared->configured_start);
@@ -211,13 +226,16 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "expect_nodes");
     lua_pushstring(L, vm->shared->agent);
     lua_setfield(L, -2, "agent");
+
     lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");
     lua_pushvalue(L, -2);
     lua_setfield(L, -2, "dozor.core");
     lua_pop(L, 2);
+
     lua_getglobal(L, "require");
     lua_pushliteral(L, "dozor.boot.boot");
     lua_call(L, 1, 1);
+
     vm->body = take_reference(L, "body");
     vm->start = take_reference(L, "start");
     vm->steps = take_reference(L, "steps");
@@ -254,6 +272,7 @@ static void *alloc_and_seed(void *ctx, void *p, size_t old_size, size_t new_size
         n->L = block;
         return block;
     }
+
     for (int i = 0; i < 4; i++)
         G(n->L)->prng.u[i] = (n->seed + (uint64_t)i) * 0x9e3779b97f4a7c15ull | 1u << 20;
     return block;
@@ -286,6 +305,7 @@ static void reserve_references(lua_State *L)
         lua_pushboolean(L, true);
         references[i] = luaL_ref(L, LUA_REGISTRYINDEX);
     }
+
     for (int i = VM_REFERENCES; i-- > 0;)
         luaL_unref(L, LUA_REGISTRYINDEX, references[i]);
 }
@@ -312,6 +332,7 @@ static int setup(lua_State *L)
     lua_gc(L, LUA_GCSTOP, 0); /* setup creates almost no garbage */
     make_own_pid(L, vm);      /* first, because running any finaliser writes to it */
     luaL_openlibs(L);
+
     /* The JIT compiler's decisions are not deterministic, and compiled code calls no line hook. */
     if (vm->shared->simulation || vm->shared->coverage)
         luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
@@ -320,8 +341,10 @@ static int setup(lua_State *L)
                  "this system does not allow JIT compilation; falling back to the slower Lua interpreter",
                  NULL);
     vm_check_modules(L);
+
     seed(L, vm);
     reserve_references(L);
+
     vm->functions = new_weak_table(L, "v");
     vm->numbers = new_weak_table(L, "k");
     vm->spawning = new_table(L);
@@ -329,14 +352,17 @@ static int setup(lua_State *L)
     vm->pinned = new_table(L);
     vm->shapes.pinned = tab_inner(tabV(registry(L)), new_table(L));
     ready_init(L, &vm->ready);
+
     make_error_meta(L, vm);
     pin_infinity(L, vm);
     vm->registry = lua_topointer(L, LUA_REGISTRYINDEX);
     vm->globals = lua_topointer(L, LUA_GLOBALSINDEX);
+
     traceback_open(L);
     interrupt_wrap_libraries(L);
     release_wrap_files(L);
     vm_add_searcher(L);
+
     boot(L, vm);
     release_init(L, vm);
     lua_gc(L, LUA_GCRESTART, -1); /* -1: wait for the usual pause before the first collection */
@@ -348,6 +374,7 @@ static void init_fields(struct vm *vm, struct thread *t, struct vm_shared *share
     vm->thread = t;
     vm->shared = shared;
     vm->generation = atomic_fetch_add_explicit(&shared->generations, 1, memory_order_relaxed) + 1;
+
     list_init(&vm->cos);
     activity_init(vm);
     buf_init(&vm->scratch);
@@ -365,6 +392,7 @@ static void init_fields(struct vm *vm, struct thread *t, struct vm_shared *share
     map_init(&vm->owners);
     map_init(&vm->file_openers);
     map_init(&vm->file_counts);
+
     slab_pool_init(&vm->blank);
     slab_init(&vm->procs, sizeof(struct proc), &vm->blank);
 }
@@ -374,9 +402,11 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
     struct vm *vm = mem_zalloc(1, sizeof *vm);
     if (!vm)
         return NULL;
+
     init_fields(vm, t, shared);
     memory_init(&vm->memory, interrupt_arm);
     vm->memory.retire_coroutines = co_retire_all;
+
     if (pack_open(&vm->pack, &vm->blank, shared->simulation != NULL, pack_top_address()))
         vm->L = shared->simulation ? vm_new_seeded_state(vm_alloc, vm, env_random(shared->rt->env))
                                    : lua_newstate(vm_alloc, vm);
@@ -386,6 +416,7 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
         mem_free(vm);
         return NULL;
     }
+
     t->vm = vm;
     if (lua_cpcall(vm->L, setup, vm)) {
         const char *why = lua_tostring(vm->L, -1);
@@ -394,11 +425,13 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
         vm_free(vm);
         return NULL;
     }
+
     vm->idle_memory = vm->memory.used;
     if (!shared->simulation && !worker_of_thread(t)->is_protected)
         memory_set_limit(&vm->memory, shared->memory_mb);
     atomic_store_explicit(&t->lua_bytes, vm->memory.used, memory_order_relaxed);
     atomic_store_explicit(&t->lua_live_bytes, 0, memory_order_relaxed);
+
     interrupt_open(vm);
     return vm;
 }
@@ -410,6 +443,7 @@ static void end_process(void *ctx, struct thread *t, struct proc *p)
     struct vm *vm = ctx;
     if (p->kind != &vm_kind)
         return;
+
     process_begin_exit(t, p, vm->shared->rt->reasons[REASON_SHUTDOWN], PROC_NO_TERMINATE);
     if (p->wait)
         process_unwait(t, p);
@@ -434,14 +468,17 @@ void vm_free(struct vm *vm)
     vm->note_owner = NULL; /* lua_close runs the finalisers */
     interrupt_close(vm);
     activity_fini(vm);
+
     if (vm->body) { /* if setup failed before boot.lua returned, no process has ever run */
         sched_each_process(worker_of_thread(vm->thread), end_process, vm);
         lib_io_close(vm);
+        /* If a luv thread or request is still running, it may use the state, which is therefore not freed. */
         if (!lib_uv_close(vm->L)) {
             atomic_store(&vm->shared->rt->is_held_up, true);
             return;
         }
     }
+
     free_coroutines(vm);
     lib_timer_free(vm);
     vm_exit_free_hooks(vm);
@@ -450,8 +487,10 @@ void vm_free(struct vm *vm)
     map_fini(&vm->file_counts);
     handlers_free_all(vm);
     function_free_all(vm);
+
     vm->closing = true;
     lua_close(vm->L);
+
     pack_close(&vm->pack);
     slab_fini(&vm->procs);
     slab_pool_fini(&vm->blank);
@@ -461,6 +500,7 @@ void vm_free(struct vm *vm)
     buf_fini(&vm->met);
     pages_fini(&vm->states);
     pages_fini(&vm->threads);
+
     vm->thread->vm = NULL;
     mem_free(vm);
 }
@@ -479,6 +519,8 @@ struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, s
     struct spawn s = {
         .what = SPAWN_BEHAVIOR, .name = {"@main", 5}, .local_name = {"main", 4}, .timeout_ms = TIME_FOREVER};
     struct msg *m = NULL;
+
+    /* The first argument is the script's name, or a list of its name and its code. */
     build_array(&b, (uint32_t)argc + 1);
     if (code)
         build_array(&b, 2);
@@ -487,11 +529,13 @@ struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, s
         build_string(&b, code, len);
     for (int i = 0; i < argc; i++)
         build_cstring(&b, argv[i]);
+
     if (!build_done(&b)) {
         s.args = b.buf->data;
         s.args_len = b.buf->len;
         m = spawn_pack(&rt->nodes, &s);
     }
+
     build_fini(&b);
     return m;
 }

@@ -42,6 +42,7 @@ static int flat(lua_State *L)
     size_t len = encode_flat(vm_state(L), tabV(L->base), bytes);
     if (!len)
         return 0;
+
     decode_value(L, bytes, len, 0);
     stack_push(L, tvalue_of_table(lj_tab_dup(L, tabV(L->base))));
     return 2;
@@ -92,11 +93,13 @@ static int constructors_collect(lua_State *L)
     TValue key = {.u64 = tvalue_of_number(0.5)};
     lua_gc(L, LUA_GCCOLLECT, 0);
     G(L)->gc.threshold = 0; /* a step would raise the threshold */
+
     GCtab *t = lj_tab_new_ah(L, 1, 1);
     lj_tab_setstr(L, t, lj_str_newlit(L, "a string that is new"))->u64 = key.u64;
     lj_tab_set(L, t, &key)->u64 = key.u64;
     lj_tab_dup(L, t);
     lj_cdata_new_(L, CTID_INT64, sizeof(int64_t));
+
     lua_pushboolean(L, G(L)->gc.threshold != 0);
     return 1;
 }
@@ -108,6 +111,7 @@ static int is_listed(lua_State *L)
     const GCudata *u = gcrefp(vm_state(L)->L->nextgc, const GCudata);
     for (lua_Integer position = lua_tointeger(L, 2); u && position > 1; position--)
         u = gcrefp(u->nextgc, const GCudata);
+
     lua_pushboolean(L, u == tvalue_address(stack_get(L, 1)));
     lua_pushboolean(L, u && u->udtype == UDTYPE_BUFFER);
     return 2;
@@ -119,6 +123,7 @@ static int is_owner(lua_State *L)
     struct vm *vm = vm_state(L);
     struct slot slot = {.index = 1};
     struct proc p = {.slot = &slot, .pid = {.slot = slot.index, .gen = 1}};
+
     vm_set_current(vm, &p);
     int err = lua_pcall(L, 0, 0, 0);
     vm_set_current(vm, NULL);
@@ -159,6 +164,7 @@ static int kept_string_is_freed_in_time(lua_State *L)
     lua_gc(L, LUA_GCCOLLECT, 0);
     lua_gc(L, LUA_GCCOLLECT, 0); /* frees what the first cycle has finalised */
     MSize others = G(L)->str.num;
+
     pid_string_push(L, vm, &p);
     lua_pop(L, 1);
     lua_gc(L, LUA_GCCOLLECT, 0);
@@ -193,10 +199,12 @@ static void *alloc_audited(void *ctx, void *p, size_t old_size, size_t new_size)
     size_t *block = p ? (size_t *)p - 1 : NULL;
     size_t size = block ? *block : 0;
     audit->wrong_sizes += size != old_size;
+
     block = audit->alloc(audit->ctx, block, block ? size + sizeof size : 0,
                          new_size ? new_size + sizeof size : 0);
     if (!block)
         return NULL;
+
     *block = new_size;
     return block + 1;
 }
@@ -210,12 +218,14 @@ static int run_seeded(lua_State *L)
     lua_State *other = vm_new_seeded_state(alloc_audited, &audit, (uint64_t)lua_tointeger(L, 1));
     if (!other)
         return luaL_error(L, "cannot create a Lua state");
+
     luaL_openlibs(other);
     int failed = luaL_dostring(other, lua_tostring(L, 2));
     lua_pushstring(L, lua_tostring(other, -1));
     lua_close(other);
     if (failed)
         return lua_error(L);
+
     lua_pushinteger(L, audit.wrong_sizes);
     return 2;
 }
@@ -270,8 +280,10 @@ static int run_script(lua_State *L)
                                       {"run_seeded", run_seeded},
                                       {"call_interrupted", call_interrupted},
                                       {NULL, NULL}};
+
     if (luaL_loadfile(L, NULL))
         return lua_error(L);
+
     lua_newtable(L);
     luaL_register(L, NULL, probes);
     lua_pushlightuserdata(L, (void *)(uintptr_t)interrupt);
@@ -280,6 +292,7 @@ static int run_script(lua_State *L)
     lua_setfield(L, -2, "ignore");
     lua_pushlightuserdata(L, L);
     lua_setfield(L, -2, "state");
+
     lua_call(L, 1, 0);
     return 0;
 }
@@ -294,6 +307,7 @@ int main(void)
                 "error: dozor cannot use this LuaJIT; docs/operate/deploying.md lists the tested "
                 "versions\n%.*s\n",
                 (int)message.len, message.len ? (const char *)message.data : "");
+
     buf_fini(&message);
     return err ? 1 : 0;
 }

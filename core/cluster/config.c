@@ -37,6 +37,7 @@ static int check_attributes(const struct cluster_config *config, const char **wh
     }
     if (config->attributes_len == 0)
         return 0;
+
     read_init(&r, config->attributes, config->attributes_len);
     bool sound = term_check(config->attributes, config->attributes_len, 0) == 0;
     if (sound && read_map(&r, &count) == 0)
@@ -44,6 +45,7 @@ static int check_attributes(const struct cluster_config *config, const char **wh
     /* An empty Lua table is encoded as an empty array. */
     if (sound && read_array(&r, &count) == 0 && count == 0)
         return 0;
+
     *why = "attributes must be a table with string keys";
     return ERR_CONFIG;
 }
@@ -52,6 +54,7 @@ int cluster_config_check(const struct cluster_config *config, const char **why)
 {
     const char *text = NULL;
     struct detector_settings settings = cluster_settings_of(config);
+
     int err = check_id(config->node_id, &text);
     for (size_t i = 0; !err && i < config->seed_count; i++)
         err = check_id(config->seeds[i], &text);
@@ -59,8 +62,10 @@ int cluster_config_check(const struct cluster_config *config, const char **why)
         text = "seeds must not list more than 256 nodes";
         err = ERR_CONFIG;
     }
+
     err = err ? err : detector_check(&settings, &text);
     err = err ? err : check_attributes(config, &text);
+
     if (why)
         *why = err && !text ? "the format is name@host:port" : text;
     return err;

@@ -17,6 +17,7 @@ int detector_check(const struct detector_settings *s, const char **why)
         text = "down_after_ms must be greater than suspect_after_ms";
     else if (s->down_ms > LONGEST_MS)
         text = "down_after_ms must be at most one day";
+
     if (why)
         *why = text;
     return text ? ERR_CONFIG : 0;
@@ -31,6 +32,7 @@ void detector_received(struct detector *d, uint64_t at_ms)
 {
     if (at_ms <= d->received_ms)
         return;
+
     d->received_ms = at_ms;
     if (at_ms > d->adjusted_ms)
         d->adjusted_ms = at_ms;
@@ -89,6 +91,7 @@ static enum detector_verdict next_verdict(struct detector *d, const struct detec
         return DETECTOR_DOWN;
     if (is_older(d->adjusted_ms, s->unreachable_ms, now_ms) && s->unreachable_ms > s->down_ms)
         return DETECTOR_UNREACHABLE;
+
     if (now_ms < d->probe_ms)
         return DETECTOR_NOTHING;
     d->probe_ms = now_ms + s->heartbeat_ms;
@@ -99,9 +102,11 @@ enum detector_verdict detector_tick(struct detector *d, const struct detector_se
 {
     if (d->refused)
         return DETECTOR_REFUSED;
+
     bool silent = d->closed || is_older(d->adjusted_ms, s->suspect_ms, now_ms);
     if (silent == d->suspect)
         return silent ? next_verdict(d, s, now_ms) : DETECTOR_NOTHING;
+
     d->suspect = silent;
     if (silent)
         d->probe_ms = now_ms;
@@ -116,6 +121,7 @@ uint64_t detector_next(const struct detector *d, const struct detector_settings 
         return 0;
     if (!d->suspect)
         return d->adjusted_ms + s->suspect_ms;
+
     uint64_t next = last_contact_ms(d) + s->down_ms;
     if (s->unreachable_ms > s->down_ms && d->adjusted_ms + s->unreachable_ms < next)
         next = d->adjusted_ms + s->unreachable_ms;

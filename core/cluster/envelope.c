@@ -63,6 +63,7 @@ static int put_pid(struct buf *out, const struct envelope_ends *ends, struct pid
 {
     if (pid_is_none(pid))
         return buf_append_u8(out, WHOSE_NONE);
+
     enum whose whose = whose_is(ends, pid.node);
     int err = buf_append_u8(out, (uint8_t)whose);
     if (whose == WHOSE_TEXT) {
@@ -78,6 +79,7 @@ static int put_name(struct buf *out, const char *name, size_t len)
 {
     if (len == 0 || len > NAME_BYTES_MAX)
         return ERR_TOOLARGE;
+
     int err = buf_append_u8(out, WHOSE_NAME);
     err = err ? err : buf_append_u8(out, (uint8_t)len);
     return err ? err : buf_append(out, name, len);
@@ -105,14 +107,17 @@ int envelope_encode(struct buf *out, const struct envelope_ends *ends, const str
 {
     ASSERT(!(msg->flags & MSG_HOST));
     int err = buf_reserve(out, HEAD + 32 + msg->len);
+
     uint32_t kind = msg->kind, flags = msg->flags & (MSG_FAILED | MSG_ADDRESSED);
     flags |= msg->trace ? HAS_TRACE : 0;
     err = err ? err : buf_append_u32(out, kind << 24 | flags << 16 | msg->code);
     err = err ? err : buf_append_u64(out, msg->ref);
+
     if (!err && has_deadline_field(kind, flags))
         err = put_deadline(out, deadline_get(msg, now_ms));
     if (!err && msg->trace)
         err = put_trace(out, msg->trace);
+
     err = err ? err : put_pid(out, ends, msg->from);
     if (!err)
         err = name ? put_name(out, name, name_len) : put_pid(out, ends, msg->to);
@@ -136,10 +141,12 @@ static int get_pid(struct wire *w, const struct envelope_ends *ends, uint8_t who
         return 0;
     if (whose == WHOSE_TEXT)
         return get_text_pid(w, ends, pid);
+
     pid->slot = wire_u32(w);
     pid->gen = wire_u32(w);
     if (whose > WHOSE_RECEIVER_FIRST_NAME || w->bad || pid->slot == 0)
         return ERR_FORMAT;
+
     if (whose == WHOSE_SENDER)
         pid->node = current_name_of(ends, ends->peer);
     else if (whose == WHOSE_SENDER_FIRST_NAME)
@@ -155,8 +162,10 @@ static int get_to(struct wire *w, const struct envelope_ends *ends, uint8_t kind
     uint8_t whose = wire_u8(w);
     out->name = NULL;
     out->name_len = 0;
+
     if (whose != WHOSE_NAME)
         return whose == WHOSE_NONE && kind != MSG_SPAWN ? ERR_FORMAT : get_pid(w, ends, whose, to);
+
     *to = PID_NONE;
     out->name_len = wire_u8(w);
     out->name = out->name_len ? (const char *)wire_bytes(w, out->name_len) : NULL;
@@ -206,26 +215,32 @@ static int make(struct envelope *out, uint8_t kind, const struct wire *payload, 
 {
     if (!is_allowed(kind, payload->left > 0))
         return ERR_FORMAT;
+
     int err = payload->left ? term_check(payload->at, payload->left, 0) : 0;
     if (err && err != ERR_TOODEEP && err != ERR_TOOLARGE)
         return err;
+
     out->payload = payload->at;
     out->payload_len = payload->left;
     if (err) { /* a valid value can exceed the limits once it is wrapped in an error or a record */
         out->msg = msg_new_must((enum msg_kind)kind, NULL, 0);
         return err;
     }
+
     if (block) {
         out->msg = msg_new_within((enum msg_kind)kind, block, payload->at, payload->left);
         return 0;
     }
+
     bool must = kind > MSG_CALL && payload->left <= SMALL;
     out->msg = must ? msg_new_must((enum msg_kind)kind, NULL, payload->left)
                     : msg_new((enum msg_kind)kind, payload->left);
     if (!out->msg) {
+        /* The caller gets a message without a payload, so that it can report the failure. */
         out->msg = msg_new_must((enum msg_kind)kind, NULL, 0);
         return ERR_NOMEM;
     }
+
     if (payload->left)
         memcpy(out->msg->bytes, payload->at, payload->left);
     return 0;
@@ -259,26 +274,32 @@ int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_
     uint8_t kind = wire_u8(&w), flags = wire_u8(&w);
     uint16_t code = wire_u16(&w);
     uint64_t ref = wire_u64(&w);
+
     out->deadline = (struct deadline){0};
     if (has_deadline_field(kind, flags)) {
         out->deadline.remaining_ms = wire_u32(&w);
         out->deadline.patience_ms = wire_u32(&w);
         out->deadline.age_ms = wire_u32(&w);
     }
+
     struct wire_trace trace = {.span_id = 0};
     if (flags & HAS_TRACE)
         get_trace(&w, &trace);
+
     uint8_t whose = wire_u8(&w);
     out->msg = NULL;
     if (w.bad)
         return ERR_FORMAT;
+
     int err = get_pid(&w, ends, whose, &from);
     err = err ? err : get_to(&w, ends, kind, out, &to);
     if (!err && needs_sender(kind) && pid_is_none(from))
         err = ERR_FORMAT;
+
     err = err ? err : make(out, kind, &w, block);
     if (!out->msg)
         return err;
+
     if (flags & HAS_TRACE)
         out->msg->trace =
             trace_new(trace.id, trace.span_id, trace.flags, (const char *)trace.state, trace.state_len);

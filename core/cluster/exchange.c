@@ -64,6 +64,7 @@ int exchange_learn_names(const struct exchange *x, struct node *n, const struct 
     read_init(&r, former->data, former->len);
     if (!err && former->len)
         err = read_array(&r, &count);
+
     for (uint32_t i = 0; !err && i < count; i++) {
         const char *id;
         size_t len;
@@ -71,6 +72,7 @@ int exchange_learn_names(const struct exchange *x, struct node *n, const struct 
         err = err ? err : node_id_parse(id, len, NULL, NULL, NULL, NULL);
         err = err ? err : nodes_learn(nodes, n->host_id, id, len, &n->index);
     }
+
     return err ? err : nodes_learn(nodes, n->host_id, n->id, strlen(n->id), &n->index);
 }
 
@@ -94,6 +96,7 @@ static int read_stats(const struct exchange *x, uint64_t peer, struct read *r)
     err = err ? err : read_uint(r, &stats.uptime_ms);
     err = err ? err : read_uint(r, &stats.returns);
     err = err ? err : read_bool(r, &stats.draining);
+
     if (!err)
         membership_stats(x->membership, peer, &stats, now_ms(x));
     return err;
@@ -121,9 +124,11 @@ static bool send_batch(struct batch *p, bool last)
     struct build b;
     buf_init(&names);
     build_init(&b, &names);
+
     globals_hold(x->globals); /* a FREE frame for one of these names must not overtake this message */
     uint32_t count = globals_export(x->globals, &p->names, BATCH_MAX, &b);
     bool more = count == BATCH_MAX;
+
     frame_begin(&f, CLUSTER_EXCHANGE);
     build_array(&f.build, 5);
     build_bool(&f.build, last && !more);
@@ -138,8 +143,10 @@ static bool send_batch(struct batch *p, bool last)
     build_raw(&f.build, p->places.data, p->places.len);
     if (build_done(&b) && !f.build.err)
         f.build.err = build_done(&b);
+
     p->err = frame_send(&f, x->routes, p->peer);
     globals_release(x->globals);
+
     buf_fini(&names);
     buf_clear(&p->places);
     p->count = 0;
@@ -155,6 +162,7 @@ static void add_place(void *ctx, const struct place_key *key)
         return;
     if (p->count == BATCH_MAX)
         (void)send_batch(p, false);
+
     build_init(&b, &p->places);
     build_array(&b, 2);
     build_string(&b, key->path, key->path_len);
@@ -168,8 +176,10 @@ int exchange_send(const struct exchange *x, uint64_t peer)
     struct batch p = {.x = x, .peer = peer};
     buf_init(&p.places);
     placement_each(x->placement, add_place, &p);
+
     while (!p.err && send_batch(&p, true))
         ;
+
     buf_fini(&p.places);
     return p.err;
 }
@@ -188,6 +198,7 @@ static int read_places(const struct exchange *x, const char *peer_id, struct rea
 {
     uint32_t count, older;
     bool lose_ties = strcmp(peer_id, nodes_self_id(&x->rt->nodes)) < 0;
+
     int err = read_array(r, &count);
     for (uint32_t i = 0; !err && i < count; i++) {
         struct place_key key;
@@ -205,6 +216,7 @@ int exchange_receive(const struct exchange *x, uint64_t peer, const uint8_t *dat
     struct read r;
     bool last;
     const struct node *n = membership_of_peer(x->membership, peer);
+
     read_init(&r, data, len);
     int err = frame_read_array(&r, 5);
     err = err ? err : read_bool(&r, &last);
@@ -213,6 +225,7 @@ int exchange_receive(const struct exchange *x, uint64_t peer, const uint8_t *dat
     err = err ? err : read_names(x, &r);
     if (!err && n)
         err = read_places(x, n->id, &r);
+
     if (!err && last)
         membership_exchanged(x->membership, peer, now_ms(x));
     return err;
@@ -239,6 +252,7 @@ int exchange_receive_verdict(const struct exchange *x, const uint8_t *data, size
     read_init(&r, data, len);
     int err = read_incarnation(&r, 3, &subject);
     err = err ? err : read_uint(&r, &returns);
+
     if (!err)
         membership_verdict(x->membership, subject.id, subject.len, subject.incarnation, returns, now_ms(x));
     return err;
@@ -281,6 +295,7 @@ static int reply_to_probe(const struct exchange *x, uint64_t peer, struct read *
     if (err ||
         membership_probed(x->membership, subject.id, subject.len, subject.incarnation, now_ms(x), &age_ms))
         return err;
+
     frame_begin(&f, CLUSTER_REACHED);
     build_array(&f.build, 3);
     build_string(&f.build, subject.id, subject.len);
@@ -296,6 +311,7 @@ static int read_reached(const struct exchange *x, struct read *r)
     uint64_t age_ms;
     int err = read_incarnation(r, 3, &subject);
     err = err ? err : read_uint(r, &age_ms);
+
     if (!err)
         membership_reached(x->membership, subject.id, subject.len, subject.incarnation, age_ms, now_ms(x));
     return err;
@@ -307,6 +323,7 @@ int exchange_receive_urgent(const struct exchange *x, uint64_t peer, const uint8
     int err = len ? term_check(data + 1, len - 1, 0) : ERR_FORMAT;
     if (err)
         return err;
+
     read_init(&r, data + 1, len - 1);
     switch (data[0]) {
     case CLUSTER_STATS:

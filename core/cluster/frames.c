@@ -26,6 +26,7 @@ int frame_send(struct frame_out *f, struct routes *routes, uint64_t peer)
         err = routes_send(routes, peer, CLUSTER_KEY, f->buf.data, f->buf.len, SEND_RESERVED);
     if (err && err != ERR_NOCONNECTION)
         routes_note_overrun(routes, peer);
+
     frame_drop(f);
     return err;
 }
@@ -60,6 +61,7 @@ int frame_read_optional(struct read *r, size_t max, const char **s, size_t *len)
     int err = read_peek(r, &v);
     if (err || v.type != TERM_NIL)
         return err ? err : frame_read_text(r, max, s, len);
+
     *s = NULL;
     *len = 0;
     return read_next(r, &v);

@@ -45,6 +45,7 @@ void globals_init(struct globals *g, struct rt *rt, struct thread *system, struc
     g->system = system;
     g->routes = routes;
     g->placement = placement;
+
     pthread_mutex_init(&g->lock, NULL);
     registrations_init(&g->registrations, rt);
     list_init(&g->requests);
@@ -77,6 +78,7 @@ static void build_registration(struct globals *g, struct build *b, const struct 
     build_string(b, c->name, c->name_len);
     build_pid_of(b, &g->rt->nodes, c->pid);
     build_uint(b, c->number);
+
     if (!c->place.path) {
         build_nil(b);
         build_nil(b);
@@ -97,12 +99,14 @@ static int read_registration(struct globals *g, struct read *r, struct registrat
     err = err ? err : frame_read_optional(r, PLACEMENT_DEPTH_MAX * 8, &c->place.epoch, &c->place.epoch_len);
     if (err)
         return err == ERR_NOMEM ? err : ERR_FORMAT;
+
     if (pid_is_none(c->pid) || c->pid.node == NODE_UNKNOWN ||
         (c->place.path && placement_check_key(&c->place)))
         return ERR_FORMAT;
     /* Each new number must exceed all known numbers, so accepting a huge one could cause an overflow. */
     if (c->number > UINT64_MAX / 2)
         return ERR_FORMAT;
+
     if (c->number > g->number)
         g->number = c->number;
     return c->place.path ? placement_record_remote(g->placement, &c->place) : 0;
@@ -125,6 +129,7 @@ struct pid globals_whereis(struct globals *g, const char *name, size_t len)
     struct pid pid = PID_NONE;
     if (atomic_load_explicit(&g->count, memory_order_relaxed) == 0)
         return pid;
+
     globals_hold(g);
     const struct registration_entry *e = registrations_winner(&g->registrations, name, len);
     if (e && registrations_is_alive(&g->registrations, e->registration.pid))
@@ -157,6 +162,7 @@ static struct pid owner_of(struct globals *g, const struct registration *c, bool
      * name of a live process. */
     bool may_replace =
         over && c->place.path && (memchr(c->place.path, '/', c->place.path_len) || has_token(g, c));
+
     globals_hold(g);
     const struct registration_entry *e = registrations_winner(&g->registrations, c->name, c->name_len);
     bool alive = e && registrations_is_alive(&g->registrations, e->registration.pid);
@@ -180,6 +186,7 @@ static void notify_loser(struct globals *g, const struct registration *c)
     build_key(&b, "name");
     build_string(&b, c->name, c->name_len);
     build_kpid(&b, "winner", &g->rt->nodes, globals_whereis(g, c->name, c->name_len));
+
     struct msg *m = msg_from_build_must(MSG_INFO, &b);
     m->to = c->pid;
     proc_send_must(g->system, m);
@@ -211,6 +218,7 @@ static int put_registration(struct globals *g, const struct registration *c,
 {
     struct registration_entry *loser;
     *losers = NULL;
+
     int err = registrations_put(&g->registrations, c);
     while (!err && (loser = registrations_own_loser(&g->registrations, c->name, c->name_len)) != NULL) {
         registrations_detach(&g->registrations, loser);
@@ -274,6 +282,7 @@ bool globals_unregister(struct globals *g, const char *name, size_t len)
     globals_hold(g);
     struct registration_entry *e = registrations_winner(&g->registrations, name, len);
     bool alive = e && registrations_is_alive(&g->registrations, e->registration.pid);
+
     if (e) {
         broadcast_free(g, &e->registration);
         registrations_remove(&g->registrations, e);
@@ -295,6 +304,7 @@ static void forget_node(struct globals *g, uint32_t index)
     uint32_t it = 0;
     const char *name;
     void *value;
+
     globals_hold(g);
     while (smap_next(&g->registrations.names, &it, &name, &value)) {
         struct registration_entry *first = value, *e;
@@ -316,6 +326,7 @@ void globals_each_root_on(struct globals *g, uint32_t index,
     uint32_t it = 0;
     const char *name;
     void *value;
+
     globals_hold(g);
     while (smap_next(&g->registrations.names, &it, &name, &value)) {
         const struct registration_entry *e = of_node(g, value, index);
@@ -332,6 +343,7 @@ void globals_build(struct globals *g, struct build *b)
     uint32_t it = 0;
     const char *name;
     void *value;
+
     globals_hold(g);
     build_map(b, g->registrations.names.count);
     while (smap_next(&g->registrations.names, &it, &name, &value)) {
@@ -387,6 +399,7 @@ static void reply_taken(struct globals *g, const struct registration *c, struct 
     build_key(&b, "name");
     build_string(&b, c->name, c->name_len);
     build_kpid(&b, "owner", &g->rt->nodes, owner);
+
     proc_send_built_error(g->system, g->rt->system, from, ref, ERR_NAMETAKEN, &b);
 }
 
@@ -460,6 +473,7 @@ static void check_later(struct globals *g, struct pid pid)
         globals_end(g, pid);
         return;
     }
+
     uint32_t thread = atomic_load_explicit(&slot->thread, memory_order_relaxed);
     thread_post_copy_must(g->system, thread, check_owner, &check, sizeof check);
 }
@@ -471,6 +485,7 @@ static void enter(struct globals *g, struct name_request *a)
     struct registration_entry *losers = NULL;
     struct pid pid = c->pid;
     int err = list_peers(g, a);
+
     globals_hold(g);
     err = err ? err : put_registration(g, c, &losers);
     bool lost = !err && !registrations_find(&g->registrations, c->name, c->name_len, pid);
@@ -482,6 +497,7 @@ static void enter(struct globals *g, struct name_request *a)
     }
     globals_release(g);
     notify_losers(g, losers);
+
     if (err) {
         fail(g, a, err, NULL);
     } else if (lost) {
@@ -516,17 +532,20 @@ static struct name_request *request_new(struct globals *g, const struct registra
     struct name_request *a = mem_zalloc(1, sizeof *a + registration_room(c));
     if (!a)
         return NULL;
+
     registration_copy(&a->registration, c, a->texts);
     a->from = from;
     a->ref = ref;
     a->number = ++g->next_request;
     list_init(&a->all);
+
     frame_begin(&f, CLUSTER_GLOBAL_REQUEST);
     build_array(&f.build, 2);
     build_uint(&f.build, a->number);
     build_registration(g, &f.build, c);
     int err = build_done(&f.build);
     a->frame = f.buf;
+
     if (!err && list_peers(g, a) == 0)
         return a;
     request_delete(a);
@@ -545,13 +564,17 @@ static bool yield_name_to_winner(struct globals *g, const struct registration *t
         if (!same && !a->entered && registration_same_name(&a->registration, theirs))
             same = a;
     }
+
     if (!same || pid_eq(same->registration.pid, theirs->pid))
         return true;
+
+    /* Of two local requests, the earlier one wins. */
     if (nodes_is_self(&g->rt->nodes, theirs->pid.node) ||
         registrations_compare_owners(&g->registrations, same->registration.pid, theirs->pid) < 0) {
         *ours = same->registration.pid;
         return false;
     }
+
     fail_taken(g, same, theirs->pid);
     return true;
 }
@@ -570,6 +593,7 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
     struct place_text text;
     struct registration c = {.name = name, .name_len = len, .pid = pid, .is_required = is_required};
     bool takes_over;
+
     if (has_ended(g, pid)) {
         reply_error(g, from, ref, ERR_NOPROC, NULL);
         return;
@@ -581,6 +605,7 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
                         : NULL);
         return;
     }
+
     (void)placement_of(g->placement, pid, &c.place, &text); /* most processes have no placement */
     struct pid owner = owner_of(g, &c, &takes_over);
     bool other = !pid_is_none(owner) && !pid_eq(owner, pid);
@@ -588,12 +613,14 @@ void globals_register(struct globals *g, const char *name, size_t len, struct pi
         reply_taken(g, &c, from, ref, owner);
         return;
     }
+
     c.number = ++g->number;
     struct name_request *a = request_new(g, &c, from, ref);
     if (!a) {
         reply_error(g, from, ref, ERR_NOMEM, NULL);
         return;
     }
+
     a->deadline_ms = env_now_ms(g->rt->env) + GLOBALS_REGISTER_MS;
     list_push_back(&g->requests, &a->all);
     if (has_token(g, &a->registration))
@@ -612,11 +639,13 @@ static int receive_request(struct globals *g, uint64_t peer, uint64_t number, st
     int err = read_registration(g, r, &c);
     if (err)
         return err;
+
     struct pid owner = owner_of(g, &c, &takes_over);
     if (takes_over || pid_eq(owner, c.pid))
         owner = PID_NONE;
     if (pid_is_none(owner))
         (void)yield_name_to_winner(g, &c, &owner);
+
     frame_begin(&f, CLUSTER_GLOBAL_REPLY);
     build_array(&f.build, 2);
     build_uint(&f.build, number);
@@ -635,6 +664,7 @@ static int receive_set(struct globals *g, uint64_t peer, uint64_t number, struct
     err = err ? err : learn(g, &c);
     if (err)
         return err;
+
     frame_begin(&f, CLUSTER_GLOBAL_SEEN);
     build_array(&f.build, 1);
     build_uint(&f.build, number);
@@ -665,6 +695,7 @@ static void peer_replied(struct globals *g, struct name_request *a, uint64_t pee
             a->peers[kept++] = a->peers[i];
     }
     a->peer_count = kept;
+
     if (found && kept == 0)
         next_round(g, a);
 }
@@ -684,9 +715,11 @@ static int receive_reply(struct globals *g, uint64_t peer, uint64_t number, stru
     struct name_request *a = find_request(g, number);
     if (err || !a || a->entered)
         return err;
+
     if (pid_is_none(owner) || owner_will_reply(g, peer, owner)) {
         peer_replied(g, a, peer);
     } else if (owner.node != NODE_UNKNOWN && !routes_get(g->routes, owner.node)) {
+        /* The owner's node is lost, but the peer has not noticed that yet. */
         a->owner = owner;
         a->again_ms = env_now_ms(g->rt->env) + AGAIN_MS;
     } else {
@@ -704,6 +737,7 @@ static int receive_free(struct globals *g, struct read *r)
     err = err ? err : read_pid_of(r, &g->rt->nodes, &pid);
     if (err || pid_is_none(pid))
         return err == ERR_NOMEM ? err : ERR_FORMAT;
+
     globals_hold(g);
     struct registration_entry *e = registrations_find(&g->registrations, name, name_len, pid);
     /* The owner's node repeats the release, because the node that has unregistered the name may not reach all. */
@@ -723,9 +757,11 @@ int globals_receive(struct globals *g, enum frame_kind kind, uint64_t peer, cons
     int err = frame_read_array(&r, kind == CLUSTER_GLOBAL_SEEN ? 1 : 2);
     if (!err && kind == CLUSTER_GLOBAL_FREE)
         return receive_free(g, &r);
+
     err = err ? err : read_uint(&r, &number);
     if (err)
         return err;
+
     switch (kind) {
     case CLUSTER_GLOBAL_REQUEST:
         return receive_request(g, peer, number, &r);
@@ -760,6 +796,7 @@ void globals_tick(struct globals *g, uint64_t now_ms)
         if (now_ms >= a->deadline_ms && !a->entered && !pid_is_none(a->owner)) {
             fail_taken(g, a, a->owner);
         } else if (now_ms >= a->deadline_ms) {
+            /* Peers that have not replied in time do not block the registration. */
             next_round(g, a);
         } else if (a->again_ms && now_ms >= a->again_ms) {
             a->again_ms = 0;

@@ -18,6 +18,7 @@ int membership_init(struct membership *m, const char *self, const struct detecto
     m->settings = *settings;
     m->checked = CHECKS_ALWAYS;
     m->heartbeat_ms = now_ms + settings->heartbeat_ms;
+
     m->self = mem_strndup(self, strlen(self));
     return m->self ? 0 : ERR_NOMEM;
 }
@@ -32,11 +33,13 @@ void membership_fini(struct membership *m)
 {
     while (membership_next_action(m))
         ;
+
     for (uint32_t i = 0; i < m->count; i++)
         node_delete(m->nodes[i]);
     mem_free(m->nodes);
     mem_free(m->self);
     map_fini(&m->by_peer);
+
     memset(m, 0, sizeof *m);
     list_init(&m->actions);
 }
@@ -47,6 +50,7 @@ const struct membership_action *membership_next_action(struct membership *m)
 {
     mem_free(m->taken);
     m->taken = NULL;
+
     struct list *first = list_pop_front(&m->actions);
     if (!first) {
         const char *broken = m->checked ? membership_broken_invariant(m) : NULL;
@@ -54,6 +58,7 @@ const struct membership_action *membership_next_action(struct membership *m)
             die("membership: invariant failed: %s", broken);
         return NULL;
     }
+
     m->taken = list_entry(first, struct membership_action, queue);
     return m->taken;
 }
@@ -67,6 +72,7 @@ static struct membership_action *act(struct membership *m, enum membership_actio
     a->peer = node->peer;
     a->incarnation = node->incarnation;
     a->index = node->index;
+
     list_push_back(&m->actions, &a->queue);
     return a;
 }
@@ -76,6 +82,7 @@ static void set_status(struct membership *m, struct node *n, enum node_status st
 {
     if (n->status == status)
         return;
+
     n->status = (uint8_t)status;
     n->since_ms = now_ms;
     act(m, MEMBER_CHANGED, n)->reason = reason;
@@ -127,10 +134,12 @@ static int make_room(struct membership *m)
         return 0;
     if (m->count >= MEMBERSHIP_NODES_MAX)
         return ERR_TOOLARGE;
+
     uint32_t cap = m->cap ? m->cap * 2 : 16;
     struct node **nodes = mem_realloc(m->nodes, cap * sizeof *nodes);
     if (!nodes)
         return ERR_NOMEM;
+
     m->nodes = nodes;
     m->cap = cap;
     return 0;
@@ -147,11 +156,13 @@ static int obtain(struct membership *m, const char *id, size_t len, uint64_t now
         (*out)->gone = false;
         return 0;
     }
+
     int err = make_room(m);
     if (!err)
         err = node_new(out, id, len);
     if (err)
         return err;
+
     uint32_t at = place_of(m, id, len);
     memmove(&m->nodes[at + 1], &m->nodes[at], (m->count - at) * sizeof *m->nodes);
     m->nodes[at] = *out;
@@ -194,9 +205,12 @@ static void count_flap(struct node *n, uint64_t now_ms)
         n->flap_ms = now_ms;
         n->flaps = 0;
     }
+
     n->flaps++;
     if (n->flaps < MEMBERSHIP_FLAPS)
         return;
+
+    /* Each further flap doubles the time before the node may reconnect, up to a limit. */
     uint32_t doubled = n->flaps - MEMBERSHIP_FLAPS;
     uint64_t quiet = (uint64_t)MEMBERSHIP_QUIET_MS << (doubled < 4 ? doubled : 4);
     n->quiet_ms = now_ms + (quiet < MEMBERSHIP_QUIET_MAX_MS ? quiet : MEMBERSHIP_QUIET_MAX_MS);
@@ -207,12 +221,14 @@ static struct membership_action *lose(struct membership *m, struct node *n, cons
                                       bool verdict, uint64_t now_ms)
 {
     ASSERT(n->peer);
+
     struct membership_action *a = act(m, MEMBER_LOST, n);
     a->reason = reason;
     a->open = n->open;
     a->close = close;
     a->announce = node_is_met(n);
     a->verdict = verdict && a->announce;
+
     map_remove(&m->by_peer, n->peer);
     n->peer = 0;
     if (a->announce)
@@ -220,6 +236,7 @@ static struct membership_action *lose(struct membership *m, struct node *n, cons
     n->open = n->unreachable = n->stats.draining = false;
     buf_fini(&n->held);
     n->stats.processes = n->placed_since = 0;
+
     set_status(m, n, NODE_DOWN, reason, now_ms);
     return a;
 }
@@ -242,9 +259,11 @@ int membership_seed(struct membership *m, const char *id, uint64_t now_ms)
     bool fresh;
     if (is_self(m, id, strlen(id)))
         return 0;
+
     int err = obtain(m, id, strlen(id), now_ms, &n, &fresh);
     if (err)
         return err;
+
     n->seed = true;
     if (fresh)
         dial(m, n);
@@ -264,9 +283,11 @@ int membership_learnt(struct membership *m, const char *id, size_t len, uint64_t
     bool fresh;
     if (is_self(m, id, len))
         return 0;
+
     int err = obtain(m, id, len, now_ms, &n, &fresh);
     if (err)
         return err == ERR_NOMEM ? err : 0;
+
     if (fresh) {
         n->status = NODE_UNMET;
         n->since_ms = now_ms;
@@ -284,6 +305,7 @@ int membership_alive(struct membership *m, const char *id, size_t len, uint64_t 
     struct node *n = membership_find(m, id, len);
     if (!n || n->gone || n->status != NODE_DOWN || n->incarnation != incarnation)
         return membership_learnt(m, id, len, incarnation, now_ms);
+
     if (now_ms >= n->quiet_ms)
         dial(m, n);
     return 0;
@@ -297,13 +319,16 @@ enum refusal membership_admit(const struct membership *m, const struct peer_info
         return REFUSAL_SELF;
     if (!n)
         return REFUSAL_NONE;
+
     bool is_other_host = n->incarnation && n->host_id != info->host_id;
     bool newer = info->incarnation > n->incarnation;
     *known = n->incarnation;
+
     if (n->peer && is_other_host && (!newer || !is_in_doubt(n)))
         return REFUSAL_TAKEN;
     if (info->incarnation < n->incarnation || (is_other_host && !newer))
         return REFUSAL_STALE;
+
     bool quiet = n->incarnation == info->incarnation && !n->peer && now_ms < n->quiet_ms;
     return quiet ? REFUSAL_DENIED : REFUSAL_NONE;
 }
@@ -325,16 +350,19 @@ struct node *membership_session(struct membership *m, uint64_t peer, const struc
     if (obtain(m, info->id, strlen(info->id), now_ms, &n, &fresh) ||
         node_set_attributes(n, info->attributes, info->attributes_len) || map_put(&m->by_peer, peer, n))
         return NULL;
+
     /* End any previous session with this node, or with the same host under a former id. */
     for (uint32_t i = 0; i < m->count; i++)
         if (m->nodes[i]->peer && (m->nodes[i] == n || m->nodes[i]->host_id == info->host_id))
             lose(m, m->nodes[i], "replaced", true, false, now_ms);
+
     if (n->incarnation != info->incarnation || n->host_id != info->host_id)
         new_incarnation(n, info);
     n->peer = peer;
     n->version = info->version;
     n->has_failed = false;
     n->dial_ms = 0;
+
     detector_start(&n->detector, now_ms);
     set_status(m, n, NODE_JOINING, "connected", now_ms);
     return n;
@@ -352,6 +380,7 @@ void membership_exchanged(struct membership *m, uint64_t peer, uint64_t now_ms)
     struct node *n = membership_of_peer(m, peer);
     if (!n || node_is_met(n))
         return;
+
     n->settled = true;
     set_status(m, n, NODE_UP, "up", now_ms);
     act(m, MEMBER_UP, n)->reason = n->lost_incarnation == n->incarnation ? "healed" : "joined";
@@ -415,6 +444,7 @@ void membership_stats(struct membership *m, uint64_t peer, const struct node_sta
     struct node *n = membership_of_peer(m, peer);
     if (!n)
         return;
+
     n->stats = *stats;
     n->stats_ms = now_ms;
     n->placed_since = 0;
@@ -451,6 +481,7 @@ void membership_reached(struct membership *m, const char *id, size_t len, uint64
     struct node *n = find_incarnation(m, id, len, incarnation);
     if (!n || age_ms >= now_ms)
         return;
+
     detector_reached(&n->detector, now_ms - age_ms);
     if (detector_is_unreachable(&n->detector, &m->settings))
         set_unreachable(m, n, true);
@@ -469,6 +500,7 @@ void membership_failed(struct membership *m, const char *id, enum refusal why, u
     struct node *n = id ? membership_find(m, id, strlen(id)) : NULL;
     if (!n || n->peer || n->gone)
         return;
+
     n->settled = true;
     bool is_absent = why == REFUSAL_CONNECT || why == REFUSAL_SELF || why == REFUSAL_WRONG_RECEIVER;
     if (!n->seed && n->status == NODE_UNMET && is_absent)
@@ -499,6 +531,7 @@ static void probe(struct membership *m, struct node *about)
         act(m, MEMBER_PROBE, about)->peer = helper->peer;
         probes++;
     }
+
     m->probe_turn += probes ? probes : 1;
 }
 
@@ -547,6 +580,7 @@ static void tick_node(struct membership *m, struct node *n, uint64_t now_ms)
             ;
         return;
     }
+
     if (n->dial_ms && now_ms >= n->dial_ms)
         dial(m, n);
     if (!n->seed && now_ms >= n->since_ms + retention_ms(n))
@@ -571,10 +605,12 @@ static void send_heartbeats(struct membership *m, uint64_t now_ms)
 {
     if (now_ms < m->heartbeat_ms)
         return;
+
     m->heartbeat_ms = now_ms + m->settings.heartbeat_ms;
     for (uint32_t i = 0; i < m->count; i++)
         if (m->nodes[i]->peer && !m->nodes[i]->detector.closed)
             act(m, MEMBER_HEARTBEAT, m->nodes[i]);
+
     if (++m->beats % MEMBERSHIP_GOSSIP_EVERY == 0)
         gossip(m);
 }
@@ -582,6 +618,7 @@ static void send_heartbeats(struct membership *m, uint64_t now_ms)
 void membership_tick(struct membership *m, uint64_t now_ms)
 {
     ASSERT(list_empty(&m->actions));
+
     sweep(m);
     send_heartbeats(m, now_ms);
     for (uint32_t i = 0; i < m->count; i++)
@@ -614,6 +651,7 @@ static const char *broken_invariant_of(const struct membership *m, const struct 
     INVARIANT(n->status != NODE_SUSPECT || n->detector.suspect);
     INVARIANT(n->status != NODE_UP || !n->detector.suspect);
     INVARIANT(!node_is_met(n) || n->settled);
+
     if (n->peer) {
         INVARIANT(membership_of_peer(m, n->peer) == n);
         INVARIANT(!n->gone);
@@ -627,6 +665,7 @@ const char *membership_broken_invariant(const struct membership *m)
 {
     uint32_t sessions = 0;
     INVARIANT(m->count <= m->cap && m->count <= MEMBERSHIP_NODES_MAX);
+
     for (uint32_t i = 0; i < m->count; i++) {
         const char *broken = broken_invariant_of(m, m->nodes[i]);
         if (broken)
@@ -634,6 +673,7 @@ const char *membership_broken_invariant(const struct membership *m)
         INVARIANT(i == 0 || strcmp(m->nodes[i - 1]->id, m->nodes[i]->id) < 0);
         sessions += m->nodes[i]->peer != 0;
     }
+
     INVARIANT(sessions == m->by_peer.count);
     return NULL;
 }
@@ -657,9 +697,11 @@ uint64_t membership_next(const struct membership *m)
 bool membership_would_judge(const struct membership *m, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < m->count; i++) {
+        /* detector_tick changes its detector, so it runs on a copy. */
         struct detector d = m->nodes[i]->detector;
         if (!m->nodes[i]->peer)
             continue;
+
         enum detector_verdict v = detector_tick(&d, &m->settings, now_ms);
         while (v == DETECTOR_SUSPECT || v == DETECTOR_RECOVERED || v == DETECTOR_PROBE)
             v = detector_tick(&d, &m->settings, now_ms);

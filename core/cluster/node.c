@@ -11,6 +11,7 @@ int node_new(struct node **out, const char *id, size_t len)
     int err = len < NODE_ID_MAX ? node_id_parse(id, len, NULL, NULL, NULL, NULL) : ERR_NODEID;
     if (err)
         return err;
+
     struct node *n = mem_zalloc(1, sizeof *n);
     if (!n)
         return ERR_NOMEM;
@@ -20,6 +21,7 @@ int node_new(struct node **out, const char *id, size_t len)
         mem_free(n);
         return ERR_NOMEM;
     }
+
     *out = n;
     return 0;
 }
@@ -28,6 +30,7 @@ void node_delete(struct node *n)
 {
     if (!n)
         return;
+
     buf_fini(&n->held);
     mem_free(n->attributes);
     mem_free(n->id);
@@ -41,11 +44,14 @@ int node_set_attributes(struct node *n, const uint8_t *data, size_t len)
     mem_free(n->attributes);
     n->attributes = NULL;
     n->attributes_len = 0;
+
+    /* Attributes that are not a valid map are ignored. */
     if (len == 0 || term_check(data, len, 0))
         return 0;
     read_init(&r, data, len);
     if (read_map(&r, &count))
         return 0;
+
     n->attributes = mem_alloc(len);
     if (!n->attributes)
         return ERR_NOMEM;
@@ -73,6 +79,7 @@ void node_record_build(const struct node_record *r, struct build *b)
     size_t name_len = 0, host_len = 0;
     uint16_t port = 0;
     (void)node_id_parse(r->id, strlen(r->id), &name_len, &host_len, &port, NULL); /* already validated */
+
     size_t map = build_open_map(b);
     build_kstring(b, "id", r->id);
     build_key(b, "name");
@@ -80,16 +87,19 @@ void node_record_build(const struct node_record *r, struct build *b)
     build_key(b, "host");
     build_string(b, r->id + name_len + 1, host_len);
     build_kint(b, "port", port);
+
     build_kstring(b, "status", r->status);
     build_kint(b, "process_count", r->processes);
     build_kint(b, "uptime_ms", (int64_t)r->uptime_ms);
     build_kint(b, "last_heartbeat_at", (int64_t)r->last_heartbeat_at);
     build_kint(b, "incarnation", (int64_t)r->incarnation);
+
     build_key(b, "attributes");
     if (r->attributes)
         build_raw(b, r->attributes, r->attributes_len);
     else
         build_map(b, 0);
+
     if (r->is_self)
         build_kint(b, "refused", (int64_t)r->refused);
     if (r->cannot_check_users) /* not part of the API; only behaviors/program.lua reads it */

@@ -23,6 +23,7 @@ void registrations_fini(struct registrations *t)
             e = rival;
         }
     }
+
     smap_fini(&t->names);
     pid_map_fini(&t->by_pid);
 }
@@ -39,6 +40,7 @@ static const char *copy_string(char **at, const char *s, size_t len)
     char *copy = *at;
     if (!s)
         return NULL;
+
     memcpy(copy, s, len);
     *at += len;
     return copy;
@@ -79,6 +81,7 @@ static bool replaces(const struct registrations *t, const struct registration *a
     const struct place_key *x = &a->place, *y = &b->place;
     if (!x->path || !y->path || x->path_len != y->path_len || memcmp(x->path, y->path, x->path_len) != 0)
         return false;
+
     int order = epoch_compare(x->epoch, x->epoch_len, y->epoch, y->epoch_len);
     return order ? order > 0 : registrations_compare_owners(t, a->pid, b->pid) < 0;
 }
@@ -89,6 +92,7 @@ static bool is_eligible(const struct registrations *t, const struct registration
 {
     if (!registrations_is_alive(t, e->registration.pid))
         return false;
+
     for (const struct registration_entry *other = first; other; other = other->rival)
         if (other != e && registrations_is_alive(t, other->registration.pid) &&
             replaces(t, &other->registration, &e->registration))
@@ -131,6 +135,7 @@ static void elect(struct registrations *t, struct registration_entry *first)
         unlink_rival(&first, winner);
         winner->rival = first;
     }
+
     /* Overwriting an existing key needs no memory, so this cannot fail. */
     ASSERT(!smap_put(&t->names, winner->registration.name, winner->registration.name_len, winner));
 }
@@ -143,6 +148,7 @@ void registrations_detach(struct registrations *t, struct registration_entry *e)
         registrations_winner(t, e->registration.name, e->registration.name_len);
     pid_map_remove(&t->by_pid, &e->by_pid);
     unlink_rival(&first, e);
+
     if (first)
         elect(t, first);
     else
@@ -155,6 +161,7 @@ static int attach(struct registrations *t, struct registration_entry *e)
     struct registration_entry *first = registrations_winner(t, c->name, c->name_len);
     if (!first && smap_put(&t->names, c->name, c->name_len, e))
         return ERR_NOMEM;
+
     pid_map_add(&t->by_pid, &e->by_pid, c->pid, 0);
     e->rival = first;
     elect(t, e);
@@ -167,11 +174,13 @@ int registrations_put(struct registrations *t, const struct registration *c)
     struct registration_entry *e = mem_zalloc(1, sizeof *e + registration_room(c));
     if (!e)
         return ERR_NOMEM;
+
     registration_copy(&e->registration, c, e->texts);
     if (attach(t, e)) {
         mem_free(e);
         return ERR_NOMEM;
     }
+
     if (before)
         registrations_remove(t, before);
     return 0;

@@ -22,6 +22,7 @@ void remote_starts_init(struct remote_starts *r, struct rt *rt, struct thread *s
     r->rt = rt;
     r->system = system;
     r->routes = routes;
+
     pthread_mutex_init(&r->lock, NULL);
     map_init(&r->pending);
     atomic_init(&r->next_request, 1);
@@ -39,6 +40,7 @@ static int remember(struct remote_starts *r, const struct msg *m, struct pid can
     struct start_request *a = mem_zalloc(1, sizeof *a);
     if (!a)
         return ERR_NOMEM;
+
     int err = spawn_unpack(&r->rt->nodes, m, &spawn);
     ASSERT(!err && m->ref); /* the message was packed locally */
     *a = (struct start_request){
@@ -48,6 +50,7 @@ static int remember(struct remote_starts *r, const struct msg *m, struct pid can
         .deadline_ms = start_deadline(env_now_ms(r->rt->env), &spawn, START_GRACE_MS),
         .confirm = pid_is_none(spawn.parent),
     };
+
     pthread_mutex_lock(&r->lock);
     err = map_put(&r->pending, cancel.gen, a);
     pthread_mutex_unlock(&r->lock);
@@ -84,9 +87,13 @@ int remote_start_request(struct remote_starts *r, struct thread *from, uint32_t 
     uint32_t request = atomic_fetch_add_explicit(&r->next_request, 1, memory_order_relaxed);
     struct pid pid = {node, CANCEL_SLOT, request};
     uint64_t ref = m->ref;
+
+    /* The request is recorded first, because the system thread may receive the reply before the send
+     * returns. */
     int err = remember(r, m, pid);
     if (err)
         return err;
+
     m->ref = START_REF | request;
     err = send_spawn(r, from, node, m);
     if (err) {
@@ -97,6 +104,7 @@ int remote_start_request(struct remote_starts *r, struct thread *from, uint32_t 
         if (a)
             return err;
     }
+
     if (cancel)
         *cancel = pid;
     msg_free(m);
@@ -111,6 +119,7 @@ static void send_cancel(struct remote_starts *r, struct pid cancel, unsigned kin
     build_array(&f.build, 2);
     build_uint(&f.build, cancel.gen);
     build_uint(&f.build, kind);
+
     /* If there is no route, the session is lost, and the remote node cancels the start by itself. */
     (void)frame_send(&f, r->routes, routes_get(r->routes, cancel.node));
 }
@@ -132,12 +141,14 @@ static struct msg *with_node(const struct msg *m, const char *node_id)
     read_init(&r, m->data, m->len);
     if (read_map(&r, &count) || read_find(m->data, m->len, "node", &found))
         return NULL;
+
     build_map(&b, count + 1);
     build_raw(&b, r.at, (size_t)(r.end - r.at));
     build_kstring(&b, "node", node_id);
     struct msg *named = msg_from_build(MSG_REPLY, &b);
     if (!named)
         return NULL;
+
     named->flags = m->flags & (uint8_t)~MSG_SMALL;
     named->to = m->to;
     return named;
@@ -147,19 +158,23 @@ struct msg *remote_start_receive_reply(struct remote_starts *r, struct msg *msg)
 {
     if (!(msg->ref & START_REF))
         return msg;
+
     struct start_request *a = forget(r, (uint32_t)msg->ref);
     if (!a) {
         msg_free(msg);
         return NULL;
     }
+
     if (a->confirm && !(msg->flags & MSG_FAILED))
         send_cancel(r, a->cancel, START_CONFIRMED);
+
     struct msg *named =
         msg->flags & MSG_FAILED ? with_node(msg, nodes_get(&r->rt->nodes, a->cancel.node)->id) : NULL;
     if (named) {
         msg_free(msg);
         msg = named;
     }
+
     msg->ref = a->ref;
     /* The caller expects the reply from the cancel pid, and would cancel the start if another pid replied. */
     msg->from = a->cancel;
@@ -172,6 +187,7 @@ void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t 
 {
     struct build b = BUILD_EMPTY;
     bool draining = err == ERR_NONODE;
+
     size_t map = build_open_map(&b);
     build_kstring(&b, "code", err_name(err));
     build_kstring(&b, "message", message ? message : err_text(err));
@@ -179,6 +195,7 @@ void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t 
     if (draining)
         build_kstring(&b, "cause", SPAWN_DRAINING);
     build_close_map(&b, map);
+
     if (build_done(&b))
         proc_send_error(t, by, to, ref, err, message);
     else
@@ -204,6 +221,7 @@ static void fail_requests(struct remote_starts *r, uint32_t node, uint64_t now_m
         pthread_mutex_unlock(&r->lock);
         if (!found)
             return;
+
         const char *id = nodes_get(&r->rt->nodes, found->cancel.node)->id;
         if (err == ERR_TIMEOUT)
             send_cancel(r, found->cancel, MSG_CALL_ENDED);
@@ -227,6 +245,7 @@ uint32_t remote_starts_stranded(struct remote_starts *r)
     uint32_t it = 0, count = 0;
     uint64_t request;
     void *value;
+
     pthread_mutex_lock(&r->lock);
     while (map_next(&r->pending, &it, &request, &value))
         count += !routes_get(r->routes, ((const struct start_request *)value)->cancel.node);

@@ -39,6 +39,7 @@ static void replace(struct msg **take, struct msg *by)
     by->to = m->to;
     by->ref = m->ref;
     by->code = m->code;
+
     msg_free(*take);
     *take = by;
 }
@@ -52,6 +53,7 @@ static struct msg *with_brief_reason(enum msg_kind kind, const uint8_t *data, si
     struct build b = BUILD_EMPTY;
     if (read_find_string(data, len, "code", &code, &code_len) && code_len > BRIEF_MAX / 4)
         code_len = BRIEF_MAX / 4;
+
     buf_reserve_must(b.buf, BRIEF_MAX);
     build_map(&b, 2);
     build_key(&b, "code");
@@ -76,6 +78,7 @@ static bool make_brief(struct msg **take, int err)
                                             : "out of memory while sending the reply";
     if (m->len <= BRIEF_MAX || !(m->kind == MSG_REPLY || has_reason(m)))
         return false;
+
     if (m->kind == MSG_REPLY)
         replace(take, proc_send_make_error(m->from, m->to, m->ref, err, why));
     else
@@ -90,6 +93,7 @@ static int transmit(struct router *r, struct thread *from, const struct envelope
     bool reserved = !is_refusable(m) && m->len <= RESERVED_MAX;
     if (m->len > RESERVED_MAX && !routes_has_room(r->routes, peer, m->len))
         return ERR_OVERLOADED;
+
     buf = routes_borrow(r->routes, from, &spare);
     int err = buf_reserve(buf, m->len + ENVELOPE_ROOM);
     err = err ? err : buf_append_u8(buf, CLUSTER_MESSAGE);
@@ -110,9 +114,11 @@ static int send_to(struct router *r, struct thread *from, const struct envelope_
     if (((*take)->flags & MSG_ADDRESSED) && (*take)->kind <= MSG_CALL &&
         !nodes_is_connected(ends->nodes, ends->peer))
         return ERR_NOCONNECTION;
+
     int err = transmit(r, from, ends, peer, *take, name, name_len);
     if ((err == ERR_OVERLOADED || err == ERR_NOMEM) && !is_refusable(*take) && make_brief(take, err))
         err = transmit(r, from, ends, peer, *take, name, name_len);
+
     /* A signal or reply must not be dropped silently, so failing to queue one ends the session. */
     if (err && err != ERR_NOCONNECTION && may_not_fail(*take)) {
         routes_note_overrun(r->routes, peer);
@@ -121,6 +127,7 @@ static int send_to(struct router *r, struct thread *from, const struct envelope_
     }
     if (err)
         return err;
+
     msg_free(*take);
     *take = NULL;
     return 0;
@@ -148,18 +155,22 @@ int router_send(struct router *r, struct thread *from, struct msg **take)
     struct msg *m = *take;
     uint32_t node = nodes_resolve(&r->rt->nodes, m->to.node);
     struct envelope_ends ends = {&r->rt->nodes, node};
+
     if (m->to.slot == CANCEL_SLOT) {
         *take = NULL;
         remote_start_cancel(r->remote_starts, m);
         return 0;
     }
+
     if (m->kind == MSG_REPLY)
         start_note_reply(r->served, m);
+
     if (is_over(r, node)) {
         *take = NULL;
         bounce(r, from, m, ERR_NOPROC);
         return 0;
     }
+
     return send_to(r, from, &ends, take, NULL, 0);
 }
 
@@ -180,6 +191,7 @@ static int send_named_local(struct router *r, struct thread *t, const char *name
         m->to = rt_whereis_local(r->rt, name, len);
     if (!pid_is_none(m->to))
         return proc_send(t, take);
+
     *take = NULL;
     bounce(r, t, m, ERR_NOPROC);
     return 0;
@@ -191,6 +203,7 @@ int router_send_named(struct router *r, struct thread *from, const char *node_id
     struct envelope_ends ends = {&r->rt->nodes, 0};
     if (is_own_id(r, node_id, node_len))
         return send_named_local(r, from, name, name_len, take);
+
     int err = routes_find(r->routes, node_id, node_len, &ends.peer);
     return err ? err : send_to(r, from, &ends, take, name, name_len);
 }
@@ -201,6 +214,7 @@ int router_start(struct router *r, struct thread *from, const char *node_id, siz
     uint32_t node;
     if (is_own_id(r, node_id, node_len))
         return start_local(r->served, from, take, cancel);
+
     int err = routes_find(r->routes, node_id, node_len, &node);
     if (!err && routes_is_unreachable(r->routes, node))
         err = ERR_NOCONNECTION;
@@ -229,10 +243,12 @@ static void deliver(struct router *r, struct msg *m)
         bounce(r, r->system, m, ERR_NOPROC); /* addressed to a previous incarnation of this host */
         return;
     }
+
     if (reports_an_exit(m))
         globals_forget(r->globals, m->from);
     if (m->kind == MSG_REPLY)
         m = remote_start_receive_reply(r->remote_starts, m);
+
     int err = m ? proc_send(r->system, &m) : 0;
     if (err)
         discard_for_full_mailbox(r, m, err);
@@ -249,10 +265,12 @@ static struct msg *without_payload(struct router *r, struct envelope *e, int err
         replace(&m, proc_send_make_error(m->from, m->to, m->ref, err, why));
         return m;
     }
+
     if (has_reason(m)) {
         replace(&m, with_brief_reason((enum msg_kind)m->kind, e->payload, e->payload_len));
         return m;
     }
+
     bounce(r, r->system, m, err);
     return NULL;
 }
@@ -264,21 +282,26 @@ int router_receive(struct router *r, const struct envelope_ends *ends, const uin
     int err = envelope_decode(ends, data, len, block, &e);
     if (!e.msg)
         return err;
+    /* A SPAWN is valid only in a CLUSTER_SPAWN frame. */
     if (e.msg->kind == MSG_SPAWN) {
         msg_free(e.msg);
         return ERR_FORMAT;
     }
+
     if (err)
         e.msg = without_payload(r, &e, err);
     if (!e.msg)
         return 0;
+
     if (msg_is_addressed(e.msg))
         deadline_set(e.msg, env_now_ms(r->rt->env), e.deadline);
     atomic_fetch_add_explicit(&r->received, 1, memory_order_relaxed);
+
     if (!e.name) {
         deliver(r, e.msg);
         return 0;
     }
+
     err = send_named_local(r, r->system, e.name, e.name_len, &e.msg);
     if (err)
         discard_for_full_mailbox(r, e.msg, err);

@@ -13,6 +13,7 @@ void routes_init(struct routes *r, struct nodes *nodes, void (*wake)(void *ctx, 
     r->wake = wake;
     r->ctx = ctx;
     atomic_init(&r->flush_ms, TIME_FOREVER);
+
     pthread_rwlock_init(&r->lock, NULL);
     smap_init(&r->by_id);
     for (uint32_t i = 0; i < THREADS_MAX; i++)
@@ -45,9 +46,11 @@ int routes_open(struct routes *r, uint32_t number, uint64_t peer)
     struct node_entry *host = host_of(r, number);
     const char *id = host->id;
     ASSERT(peer != 0 && host->number != NODE_UNKNOWN);
+
     pthread_rwlock_wrlock(&r->lock);
     int err = smap_put(&r->by_id, id, strlen(id), (void *)(uintptr_t)host->number);
     pthread_rwlock_unlock(&r->lock);
+
     /* release, pairs with the acquire in routes_get: a sender sees the fully prepared session. */
     if (!err)
         atomic_store_explicit(&host->route, peer, memory_order_release);
@@ -77,10 +80,12 @@ void routes_close(struct routes *r, uint32_t number)
     const char *id = host->id;
     if (!atomic_load_explicit(&host->route, memory_order_relaxed))
         return;
+
     atomic_store_explicit(&host->route, 0, memory_order_release);
     atomic_store_explicit(&host->unreachable, false, memory_order_relaxed);
     atomic_store_explicit(&host->suspect, false, memory_order_relaxed);
     atomic_store_explicit(&host->overrun, false, memory_order_relaxed);
+
     pthread_rwlock_wrlock(&r->lock);
     if ((uintptr_t)smap_get(&r->by_id, id, strlen(id)) == host->number)
         smap_remove(&r->by_id, id, strlen(id));
@@ -97,6 +102,7 @@ int routes_find(struct routes *r, const char *id, size_t len, uint32_t *host)
     pthread_rwlock_rdlock(&r->lock);
     uintptr_t found = (uintptr_t)smap_get(&r->by_id, id, len);
     pthread_rwlock_unlock(&r->lock);
+
     *host = (uint32_t)found;
     return found ? 0 : ERR_NOCONNECTION;
 }
@@ -106,10 +112,12 @@ int routes_send(struct routes *r, uint64_t peer, uint64_t key, const void *data,
     int err = ERR_NOCONNECTION;
     if (peer == 0)
         return err;
+
     pthread_rwlock_rdlock(&r->lock);
     if (r->transport)
         err = r->transport->ops->send(r->transport, peer, key, data, len, flags);
     pthread_rwlock_unlock(&r->lock);
+
     if (!err)
         atomic_fetch_add_explicit(&r->sent, 1, memory_order_relaxed);
     return err;
@@ -129,6 +137,7 @@ static int place_in(struct gathering *g, uint64_t peer)
     for (uint32_t i = 0; i < g->count; i++)
         if (g->peers[i] == peer)
             return (int)i;
+
     if (g->count == ROUTES_GATHERED)
         return -1;
     g->peers[g->count] = peer;
@@ -142,6 +151,7 @@ static void plan_flush(struct routes *r, struct thread *from)
     uint64_t none = TIME_FOREVER;
     if (from->index == THREAD_SYSTEM)
         return;
+
     /* acq_rel, pairs with the exchange in routes_tick: if a flush is already scheduled, that flush will also
      * write the message that was just queued. */
     if (atomic_compare_exchange_strong_explicit(&r->flush_ms, &none,
@@ -161,9 +171,11 @@ int routes_gather(struct routes *r, struct thread *from, uint64_t peer, uint64_t
     bool first = place < 0 || (g->count > before && list_empty(&from->runq));
     if (g)
         from->unflushed = true;
+
     int err = routes_send(r, peer, key, message->data, message->len, flags | (first ? 0 : SEND_LATER));
     if (err || first || g->waits[place])
         return err;
+
     g->waits[place] = true;
     plan_flush(r, from);
     return 0;
@@ -230,6 +242,7 @@ void routes_tick(struct routes *r, uint64_t now_ms)
     uint64_t peer;
     if (now_ms < atomic_load_explicit(&r->flush_ms, memory_order_relaxed))
         return;
+
     atomic_exchange_explicit(&r->flush_ms, TIME_FOREVER, memory_order_acq_rel);
     pthread_rwlock_rdlock(&r->lock);
     while (r->transport && next_route(r, &it, &index, &peer))
@@ -248,6 +261,7 @@ void routes_broadcast(struct routes *r, uint64_t except, uint64_t key, const voi
 {
     uint32_t it = 0, index;
     uint64_t peer;
+
     pthread_rwlock_rdlock(&r->lock);
     while (r->transport && next_route(r, &it, &index, &peer)) {
         int err =
@@ -262,6 +276,7 @@ void routes_note_overrun(struct routes *r, uint64_t peer)
 {
     uint32_t it = 0, index;
     uint64_t found;
+
     pthread_rwlock_rdlock(&r->lock);
     while (next_route(r, &it, &index, &found))
         if (found == peer)
@@ -273,14 +288,17 @@ uint64_t routes_take_overrun(struct routes *r)
 {
     uint32_t it = 0, index;
     uint64_t peer, found = 0;
+
     /* acquire: pairs with the release in mark_overrun. */
     if (!atomic_exchange_explicit(&r->overrun, false, memory_order_acquire))
         return 0;
+
     pthread_rwlock_rdlock(&r->lock);
     while (!found && next_route(r, &it, &index, &peer))
         if (atomic_exchange_explicit(&host_of(r, index)->overrun, false, memory_order_relaxed))
             found = peer;
     pthread_rwlock_unlock(&r->lock);
+
     if (found) /* another session may be marked too */
         atomic_store_explicit(&r->overrun, true, memory_order_relaxed);
     return found;
@@ -291,11 +309,13 @@ int routes_list(struct routes *r, uint64_t **peers, uint32_t *count)
     uint32_t it = 0, index;
     uint64_t peer;
     *count = 0;
+
     pthread_rwlock_rdlock(&r->lock);
     uint32_t most = r->by_id.count;
     *peers = most ? mem_alloc(most * sizeof **peers) : NULL;
     while (*peers && next_route(r, &it, &index, &peer))
         (*peers)[(*count)++] = peer;
     pthread_rwlock_unlock(&r->lock);
+
     return most && !*peers ? ERR_NOMEM : 0;
 }

@@ -38,10 +38,12 @@ int sessions_message(struct sessions *s, uint64_t peer, const uint8_t *data, siz
     struct node *n = membership_of_peer(s->membership, peer);
     if (!n)
         return 0;
+
     if (n->open) { /* the callback may end the session */
         s->ports.message(s->ports.ctx, n, data, len, block);
         return 0;
     }
+
     n->held.limit = HELD_MAX;
     int err = buf_append_u32(&n->held, (uint32_t)len);
     return err ? err : buf_append(&n->held, data, len);
@@ -67,9 +69,13 @@ void sessions_open(struct sessions *s, struct node *n)
     struct wire w = {.at = held.data, .left = held.len};
     if (barrier_of(s, n->index))
         return;
+
     n->open = true;
     buf_init(&n->held);
     s->ports.opened(s->ports.ctx, n);
+
+    /* Deliver the messages that arrived before the session opened. Any callback may end the session, so the
+     * node is looked up each time. */
     while (w.left > 0 && (n = membership_of_peer(s->membership, peer)) != NULL) {
         uint32_t len = wire_u32(&w);
         s->ports.message(s->ports.ctx, n, wire_bytes(&w, len), len, NULL);
@@ -84,8 +90,10 @@ static void barrier_passed(struct sessions *s, struct barrier *b)
 {
     uint32_t node = b->node;
     list_remove(&b->all);
+    /* An expired barrier is still in use by the late threads, and on_thread_passed frees it. */
     if (b->left == 0)
         mem_free(b);
+
     for (uint32_t i = 0; i < s->membership->count; i++) {
         struct node *n = s->membership->nodes[i];
         if (n->peer && !n->open && n->index == node) {
@@ -103,6 +111,7 @@ static void on_thread_passed(struct thread *t, void *arg)
     ASSERT(b->left > 0);
     if (--b->left > 0)
         return;
+
     if (list_empty(&b->all)) /* the barrier has timed out */
         mem_free(b);
     else
@@ -126,6 +135,7 @@ void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)
     b->node = node;
     b->until_ms = env_now_ms(s->rt->env) + BARRIER_MS;
     list_push_back(&s->barriers, &b->all);
+
     for (uint32_t i = 0; i < threads; i++) {
         struct msg *m = msg_new_must(MSG_NODE_LOST, NULL, 0); /* if dropped, processes would wait forever */
         m->ref = node;
@@ -138,6 +148,7 @@ void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)
         b->left++;
         thread_post_must(s->system, i, pass_barrier, b);
     }
+
     system_process_node_lost(s->system, node, given_up);
 }
 

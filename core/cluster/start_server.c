@@ -42,6 +42,7 @@ void start_server_init(struct start_server *s, struct rt *rt, struct thread *sys
     s->placement = placement;
     s->host = host;
     s->ports = *ports;
+
     smap_init(&s->logged_mismatches);
     pthread_mutex_init(&s->lock, NULL);
     map_init(&s->served);
@@ -102,9 +103,11 @@ static void remove_record(struct start_server *s, struct served *r)
 {
     struct list removed;
     list_init(&removed);
+
     pthread_mutex_lock(&s->lock);
     detach(s, r, &removed);
     pthread_mutex_unlock(&s->lock);
+
     free_record(r);
 }
 
@@ -117,10 +120,12 @@ static struct served *add_record(struct start_server *s, uint32_t node, struct c
         mem_free(r);
         return NULL;
     }
+
     r->node = node;
     r->caller = caller;
     r->spawn = held;
     set_deadline(s, r, deadline_ms);
+
     list_push_back(&s->all, &r->all);
     list_init(&r->held);
     if (held)
@@ -209,6 +214,8 @@ static int own_thread_for(const struct start_server *s, const struct spawn *spaw
     read_init(&r, spawn->function, spawn->function_len);
     if (!spawn->function || (spawn->flags & SPAWN_OWN_WORKER) || read_next(&r, &v) || v.type != TERM_FUNCTION)
         return thread_for(s, spawn);
+
+    /* An encoded function begins with the index of its worker, as a big-endian number. */
     const uint8_t *worker = (const uint8_t *)v.as.str.bytes;
     return (int)((uint32_t)worker[0] << 24 | (uint32_t)worker[1] << 16 | (uint32_t)worker[2] << 8 |
                  worker[3]);
@@ -222,6 +229,7 @@ static int reserve(struct start_server *s, int thread, const struct spawn *spawn
     uint32_t node = atomic_load_explicit(&rt->nodes.self, memory_order_acquire);
     if (thread < 0)
         return thread;
+
     int err = table_reserve(&rt->table, (uint32_t)thread, spawn_rank(spawn->flags), node, &slot, reserved);
     if (spawn->flags & SPAWN_OWN_WORKER)
         s->host->own_thread(s->host->ctx, (uint32_t)thread, err ? PID_NONE : *reserved);
@@ -243,6 +251,7 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
     int err = pid_is_none(*reserved) ? reserve(s, thread_for(s, spawn), spawn, reserved) : 0;
     if (err)
         return err;
+
     if (key.path && is_alive(s, *reserved))
         err = placement_add(s->placement, &key, *reserved, node_of_supervisor(s, spawn->parent));
     if (err) { /* without a placement, the process could not be superseded */
@@ -250,6 +259,7 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
         *reserved = PID_NONE;
         return err;
     }
+
     m->to = *reserved;
     *take = NULL;
     proc_send_must(t, m);
@@ -265,6 +275,7 @@ static void log_difference(struct start_server *s, const struct str *name, const
     if (smap_get(&s->logged_mismatches, log_key, (size_t)len))
         return;
     (void)smap_put(&s->logged_mismatches, log_key, (size_t)len, s);
+
     snprintf(text, sizeof text, "%.*s", (int)(name->len < 255 ? name->len : 255), name->s);
     log_warn(s->rt->log,
              "another node asked to start a behaviour, but the two nodes have different versions of the "
@@ -280,6 +291,7 @@ static int check_version(struct start_server *s, uint32_t node, const struct spa
         return 0;
     if (spawn->hash.len != sizeof own)
         return ERR_FORMAT;
+
     if (!s->host->behavior_hash(s->host->ctx, spawn->name.s, spawn->name.len, own) ||
         memcmp(own, spawn->hash.s, sizeof own) == 0)
         return 0;
@@ -295,6 +307,7 @@ static int check_place(struct start_server *s, const struct spawn *spawn, uint32
     *older = 0;
     if (!key.path)
         return 0;
+
     int err = key.path_len > PLACEMENT_PATH_MAX ? ERR_TOOLARGE : placement_check_key(&key);
     err = err ? err : placement_may(s->placement, &key);
     return err ? err : placement_supersede(s->placement, &key, false, older);
@@ -308,6 +321,7 @@ static void reply_to_probe(struct start_server *s, struct caller caller, const s
         proc_send_small_reply(s->system, by, caller.pid, caller.ref, NULL, 0);
         return;
     }
+
     snprintf(message, sizeof message, "there is no behaviour '%.*s' on %s",
              name->len < 255 ? (int)name->len : 255, name->s ? name->s : "", nodes_self_id(&s->rt->nodes));
     refuse(s, caller, ERR_NOBEHAVIOR, message);
@@ -321,10 +335,12 @@ static void decline_remote_child(struct start_server *s, struct caller caller)
     char message[NODE_ID_MAX + 32];
     struct build b = BUILD_EMPTY;
     snprintf(message, sizeof message, "%s has no valid lease", nodes_self_id(&s->rt->nodes));
+
     build_map(&b, 3);
     build_kstring(&b, "code", err_name(ERR_NONODE));
     build_kstring(&b, "message", message);
     build_kbool(&b, "declined", true);
+
     if (build_done(&b))
         refuse(s, caller, ERR_NONODE, message);
     else
@@ -339,6 +355,7 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
     struct served *r = NULL;
     struct caller caller = {m->from, m->ref};
     uint32_t older = 0;
+
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
     if (!err && !s->ports.takes(s->ports.ctx, &spawn))
         err = ERR_NONODE;
@@ -347,12 +364,14 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
         msg_free(m);
         return 0;
     }
+
     err = err ? err : check_version(s, node, &spawn);
     if (!err && (spawn.flags & SPAWN_PROBE)) {
         reply_to_probe(s, caller, &spawn.name);
         msg_free(m);
         return 0;
     }
+
     err = err ? err : check_place(s, &spawn, &older);
     if (!err) {
         pthread_mutex_lock(&s->lock);
@@ -362,14 +381,19 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
         pthread_mutex_unlock(&s->lock);
         err = r ? 0 : ERR_NOMEM;
     }
+
+    /* The record of a waiting start owns the message. try_held launches it after the older copies exit. */
     if (!err && older)
         return 0;
+
     err = err ? err : launch(s, s->system, &spawn, &m, &r->reserved);
     if (!err)
         return 0;
+
     if (r)
         remove_record(s, r);
     msg_free(m);
+
     if (err == ERR_FORMAT)
         return err;
     refuse(s, caller, err, NULL);
@@ -383,11 +407,13 @@ int start_receive_spawn(struct start_server *s, const struct envelope_ends *ends
     int err = envelope_decode(ends, data, len, NULL, &e);
     if (!e.msg)
         return err;
+
     const struct msg *m = e.msg;
     bool sound = m->kind == MSG_SPAWN && (m->ref & START_REF) && !e.name && !pid_is_none(m->from);
     bool again = map_get(&s->served, key_of(ends->peer, m->ref)) != NULL;
     if (sound && !again && !err)
         return serve(s, ends->peer, e.msg);
+
     if (sound && !again)
         refuse(s, (struct caller){m->from, m->ref}, err, NULL);
     msg_free(e.msg);
@@ -408,6 +434,7 @@ static int hold_own(struct start_server *s, struct thread *from, struct msg **ta
         *reserved = PID_NONE;
         return ERR_NOMEM;
     }
+
     *take = NULL;
     s->ports.wake(s->ports.ctx, from);
     return 0;
@@ -420,23 +447,27 @@ int start_local(struct start_server *s, struct thread *from, struct msg **take, 
     uint32_t older = 0;
     struct msg *m = *take;
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
-    ASSERT(!err);                    /* the message was packed locally */
+    ASSERT(!err); /* the message was packed locally */
+
     if (spawn.flags & SPAWN_PROBE) { /* only supervisors probe, so this is the system thread */
         reply_to_probe(s, (struct caller){m->from, m->ref}, &spawn.name);
         msg_free(m);
         *take = NULL;
         return 0;
     }
+
     err = check_place(s, &spawn, &older);
     err = err ? err : reserve(s, own_thread_for(s, &spawn), &spawn, &reserved);
     if (!err)
         err = older ? hold_own(s, from, take, &reserved) : launch(s, from, &spawn, take, &reserved);
+
     if (err == ERR_SUPERSEDED) {
         proc_send_error(from, s->rt->system, m->from, m->ref, err, NULL);
         msg_free(m);
         *take = NULL;
         err = 0;
     }
+
     if (cancel)
         *cancel = reserved;
     return err;
@@ -486,13 +517,16 @@ int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *d
     err = err ? err : read_uint(&reader, &kind);
     if (err || request > UINT32_MAX)
         return ERR_FORMAT;
+
     pthread_mutex_lock(&s->lock);
     struct served *r = map_get(&s->served, key_of(node, request));
+    /* An unknown request is treated as a completed one, for which nothing remains to be done. */
     struct served was = r ? *r : (struct served){.replied = true, .confirmed = true};
     if (kind == START_CONFIRMED && was.replied && !was.confirmed) {
         r->confirmed = true;
         set_deadline(s, r, remembered_until(s));
     }
+
     bool cancels = kind == MSG_CALL_ENDED && !was.replied;
     if (cancels)
         r->is_cancelled = true;
@@ -527,6 +561,7 @@ static bool is_outdone(struct start_server *s, const struct place_key *key)
 {
     bool outdone = false;
     struct spawn spawn;
+
     pthread_mutex_lock(&s->lock);
     list_each(&s->held, it)
     {
@@ -547,20 +582,25 @@ static void try_held(struct start_server *s, struct served *r)
     struct caller caller = r->caller;
     int err = spawn_unpack(&s->rt->nodes, r->spawn, &spawn);
     ASSERT(!err); /* the message was validated before it was queued */
+
     struct place_key key = place_of(&spawn);
     err = placement_may(s->placement, &key);
     if (!err && is_outdone(s, &key))
         err = ERR_SUPERSEDED;
     if (!err && placement_waits(s->placement, &key))
         return;
+
     struct msg *m = r->spawn;
     pthread_mutex_lock(&s->lock);
     r->spawn = NULL;
     list_remove(&r->held);
     pthread_mutex_unlock(&s->lock);
+
     err = err ? err : launch(s, s->system, &spawn, &m, &r->reserved);
+    /* Only a remote start needs its record after the launch. */
     if (!err && r->node)
         return;
+
     if (err)
         kill_start(s->system, r->reserved);
     remove_record(s, r);
@@ -586,6 +626,7 @@ void start_server_node_lost(struct start_server *s, uint32_t node)
 {
     struct list lost, *it_lost;
     list_init(&lost);
+
     pthread_mutex_lock(&s->lock);
     list_each_safe(&s->all, it)
     {
@@ -594,6 +635,7 @@ void start_server_node_lost(struct start_server *s, uint32_t node)
             detach(s, r, &lost);
     }
     pthread_mutex_unlock(&s->lock);
+
     while ((it_lost = list_pop_front(&lost)) != NULL) {
         struct served *r = list_entry(it_lost, struct served, all);
         if (!r->replied && !r->spawn)
@@ -630,6 +672,7 @@ void start_server_tick(struct start_server *s, uint64_t at_ms)
         next = next_held(s, r);
         try_held(s, r);
     }
+
     list_init(&due);
     take_due(s, at_ms, &due);
     while ((it = list_pop_front(&due)) != NULL) {

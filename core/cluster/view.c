@@ -110,6 +110,8 @@ size_t view_candidates(const struct view *v, struct candidate *out, size_t cap)
     size_t count = 1;
     if (cap > 0)
         out[0] = own_candidate(v);
+
+    /* The current members come first, and then the lost nodes. Candidates beyond `cap` are only counted. */
     for (int lost = 0; lost < 2; lost++)
         for (uint32_t i = 0; i < m->count; i++)
             if ((lost ? is_lost(m->nodes[i]) : node_is_met(m->nodes[i])) && count++ < cap)
@@ -165,6 +167,7 @@ void view_build(const struct view *v, struct build *b, const struct transport *t
     uint32_t count = 1;
     for (uint32_t i = 0; i < m->count; i++)
         count += node_is_met(m->nodes[i]);
+
     build_array(b, count);
     view_build_self(v, b, transport);
     for (uint32_t i = 0; i < m->count; i++)
@@ -178,6 +181,7 @@ bool view_build_node(const struct view *v, struct build *b, const char *id)
         view_build_self(v, b, NULL);
         return true;
     }
+
     const struct node *n = membership_find(v->membership, id, strlen(id));
     if (n && node_is_met(n))
         build_peer(v, b, n);

@@ -89,6 +89,7 @@ static void make_room(struct hub *hub, const struct conn *newcomer)
         if (conn->counted && is_mute(conn))
             reject_connection(conn);
     }
+
     if (is_full(hub) && (conn = oldest_handshake(hub, is_refused)) != NULL)
         conn_close(conn);
     else if (is_full(hub) && ((conn = oldest_of_busiest_host(hub, newcomer)) != NULL ||
@@ -101,14 +102,17 @@ void conn_accepted(struct hub *hub, struct conn *conn, const char *address, bool
     conn_init(conn, hub, false);
     snprintf(conn->address, sizeof(conn->address), "%s", address);
     conn->since_ms = env_now_ms(hub->config.env);
+
     make_room(hub, conn);
     if (hub->closed || is_full(hub) || !hub->self.id[0] || channel_init(&conn->channel, hub->tls, true)) {
         reject_connection(conn);
         return;
     }
+
     conn->phase = CONN_HANDSHAKE;
     conn->counted = true;
     hub->handshakes++;
+
     if (!hub->tls && !hub->config.insecure && !loopback)
         handshake_fail(conn, REFUSAL_INSECURE, true, 0);
     else

@@ -24,6 +24,8 @@ int channel_init(struct channel *c, struct tls_context *context, bool server)
     buf_init(&c->out);
     if (!context || server)
         return 0;
+
+    /* A TLS dialler speaks first, so this puts its ClientHello into `out`. */
     int err = tls_new(&c->tls, context, false, &c->out);
     return err ? err : tls_handshake(c->tls);
 }
@@ -80,9 +82,11 @@ static int judge_first(struct channel *c)
     enum kind kind = kind_of(c->first.data[0]);
     if (kind == KIND_UNKNOWN)
         return ERR_FORMAT;
+
     if (!c->context) {
         if (kind == KIND_FRAME)
             return 1;
+
         /* The peer uses TLS, but this node does not. An acceptor waits for the complete ClientHello before
          * refusing. A dialler has received a TLS alert. */
         int whole = c->server ? tls_first_record(c->first.data, c->first.len) : 1;
@@ -90,6 +94,7 @@ static int judge_first(struct channel *c)
             return whole;
         return c->server ? refuse_secret(c) : ERR_AUTH;
     }
+
     if (kind == KIND_FRAME)
         return c->server ? judge_plain_hello(c) : judge_plain_reply(c);
     return c->server ? tls_first_record(c->first.data, c->first.len) : 1;
@@ -106,12 +111,14 @@ static int begin(struct channel *c)
 static int feed_tls(struct channel *c, const uint8_t *data, size_t len)
 {
     tls_input(c->tls, data, len);
+
     if (!c->open) {
         int done = tls_handshake(c->tls);
         if (done <= 0)
             return done;
         c->open = true;
     }
+
     int more;
     do
         more = tls_read(c->tls, &c->in, 256u * 1024u);
@@ -130,12 +137,14 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
 {
     if (len == 0)
         return 0;
+
     if (c->in_used) {
         buf_consume(&c->in, c->in_used);
         c->in_used = 0;
     }
     if (c->begun)
         return feed(c, data, len);
+
     /* Buffer no more than one first record. The remaining bytes are fed once that record is accepted. */
     size_t taken = TLS_MAX_FIRST_RECORD - c->first.len;
     if (taken > len)
@@ -144,6 +153,7 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
     int go = err ? err : judge_first(c);
     if (go <= 0)
         return go == 0 && c->first.len == TLS_MAX_FIRST_RECORD ? ERR_FORMAT : go;
+
     err = begin(c);
     if (!err)
         err = feed(c, c->first.data, c->first.len);
@@ -156,10 +166,12 @@ int channel_next(struct channel *c, unsigned allowed, struct frame *out)
     size_t len = c->in.len - c->in_used, used;
     if (len <= FRAME_PREFIX)
         return 0;
+
     const uint8_t *data = c->in.data + c->in_used;
     uint8_t type = data[FRAME_PREFIX];
     if (type > 31 || !(allowed & CHANNEL_ALLOW(type)))
         return ERR_FORMAT;
+
     int got = frame_decode(data, len, out, &used);
     if (got == 1)
         c->in_used += used;

@@ -62,15 +62,18 @@ int frame_encode(struct buf *out, const struct frame *frame)
     ASSERT(shape);
     if (frame->len > shape->variable)
         return ERR_TOOLARGE;
+
     size_t body = 1u + shape->fixed + frame->len;
     int err = buf_reserve(out, FRAME_PREFIX + body);
     if (err)
         return err;
+
     uint8_t head[FRAME_MAX_HEAD], *at = head;
     put(&at, body, 4);
     put(&at, frame->type, 1);
     put_fixed(&at, frame);
     ASSERT((size_t)(at - head) == FRAME_PREFIX + 1u + shape->fixed);
+
     err = buf_append(out, head, (size_t)(at - head));
     if (!err && frame->len)
         err = buf_append(out, frame->data, frame->len);
@@ -108,6 +111,7 @@ int frame_decode(const uint8_t *data, size_t len, struct frame *out, size_t *use
     struct wire w = {.at = data, .left = len};
     if (len < FRAME_PREFIX + 1u)
         return 0;
+
     size_t body = wire_u32(&w);
     unsigned type = wire_u8(&w);
     const struct shape *shape = shape_of(type);
@@ -115,6 +119,7 @@ int frame_decode(const uint8_t *data, size_t len, struct frame *out, size_t *use
         return ERR_FORMAT;
     if (len < FRAME_PREFIX + body)
         return 0;
+
     w.left = body - 1;
     *out = (struct frame){.type = (enum frame_type)type};
     get_fixed(&w, out);
@@ -124,6 +129,7 @@ int frame_decode(const uint8_t *data, size_t len, struct frame *out, size_t *use
         return ERR_FORMAT;
     if (type == FRAME_DATA && (out->len == 0 || out->len > out->total))
         return ERR_FORMAT;
+
     *used = FRAME_PREFIX + body;
     return 1;
 }

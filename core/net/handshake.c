@@ -25,12 +25,14 @@ void conn_expect(struct conn *conn, uint32_t ms)
 void dial_now(struct hub *hub, struct link *l)
 {
     ASSERT(!l->dialling && (!l->conn || l->silent));
+
     l->dialled_ms = hub_now(hub);
     struct conn *conn = hub->port->dial(hub->port->ctx, l->host, l->port);
     if (!conn) {
         dial_plan(hub, l);
         return;
     }
+
     conn_init(conn, hub, true);
     snprintf(conn->address, sizeof(conn->address), "%s:%u", l->host, (unsigned)l->port);
     conn->link = l;
@@ -52,6 +54,7 @@ static void redial(struct deadline *deadline)
     struct link *l = container_of(deadline, struct link, redial);
     if (!link_should_dial(l))
         return;
+
     if (l->silent && path_is_good(l->hub, l))
         hub_set_deadline(l->hub, deadline, LINK_PATH_MS, redial); /* the path may still break later */
     else
@@ -62,6 +65,7 @@ void dial_plan(struct hub *hub, struct link *l)
 {
     if (hub->stopping || hub->closed || !link_should_dial(l) || heap_holds(&l->redial.node))
         return;
+
     uint64_t in =
         link_next_delay_ms(l, hub->config.redial_base_ms, hub->config.redial_max_ms, hub->config.env);
     hub_set_deadline(hub, &l->redial, in, redial);
@@ -90,6 +94,7 @@ static bool already_reported(struct hub *hub, const struct conn *conn, enum refu
     int len = snprintf(key, sizeof(key), "%.*s %d", (int)conn_host_len(conn), conn->address, (int)why);
     if (smap_get(&hub->reported, key, (size_t)len))
         return true;
+
     if (hub->reported.count >= MAX_REPORTED) {
         smap_fini(&hub->reported);
         smap_init(&hub->reported);
@@ -129,6 +134,7 @@ static void queue_refusal(struct conn *conn, enum refusal why, uint64_t known_in
         frame.data = newest;
         frame.len = sizeof(newest);
     }
+
     (void)seal_frame(conn, &frame); /* if this fails, the peer simply sees the connection close */
 }
 
@@ -138,11 +144,13 @@ static bool worth_reporting(struct conn *conn, enum refusal why)
         return false;
     if (why == REFUSAL_STALE)
         return true; /* the transport's owner must react to each one */
+
     /* The peer was only checking whether the port is open, or has abandoned its dial. */
     if (!conn->ours && why == REFUSAL_CLOSED)
         return false;
     if (!conn->ours)
         return !already_reported(conn->hub, conn, why);
+
     bool new = conn->link->reported != why;
     conn->link->reported = why;
     return new;
@@ -155,11 +163,13 @@ void handshake_fail(struct conn *conn, enum refusal why, bool must_notify, uint6
     struct link *link = conn->link;
     bool report = worth_reporting(conn, why);
     uint64_t refused = 0;
+
     char address[sizeof(conn->address)], id[NET_MAX_NODE_ID + 1] = "", detail[sizeof(conn->detail)];
     memcpy(address, conn->address, sizeof(address));
     memcpy(detail, conn->detail, sizeof(detail));
     if (link)
         memcpy(id, link->peer.id, sizeof(id));
+
     hub->base.turned_away += is_offence(conn, why);
     if (conn->ours && (why == REFUSAL_CONNECT || why == REFUSAL_SELF)) {
         if (link->lost)
@@ -167,16 +177,21 @@ void handshake_fail(struct conn *conn, enum refusal why, bool must_notify, uint6
         if (why == REFUSAL_SELF)
             link->wanted = false;
     }
+
     if (must_notify && conn->channel.open)
         queue_refusal(conn, why, known_incarnation);
+
     if (link && conn->ours)
         link->dial_got_no_reply = conn->phase == CONN_DIALLING && why != REFUSAL_CONNECT;
     if (link && conn->ours)
         link->inconclusive =
             link->lost && !conn->has_received && why == REFUSAL_CLOSED ? link->inconclusive + 1 : 0;
+
     conn_leave(conn);
     if (link)
         dial_plan(hub, link);
+
+    /* A refused redial is evidence that the node is gone, and not just its connection. */
     if (refused)
         hub->config.events->peer_closed(hub->config.ctx, refused, PEER_REFUSED);
     if (report && !hub->closed)
@@ -192,11 +207,13 @@ static int seal_hello(struct conn *conn, enum frame_type type)
     struct buf attributes, known, frame;
     int err = 0;
     conn->hello_sent_ms = env_now_ms(hub->config.env);
+
     buf_init(&attributes);
     buf_init(&known);
     buf_init(&frame);
     if (hub->config.events->hello)
         err = hub->config.events->hello(hub->config.ctx, &attributes, &known);
+
     struct hello hello = {.versions = NET_VERSIONS,
                           .id = hub->self.id,
                           .id_len = strlen(hub->self.id),
@@ -211,15 +228,18 @@ static int seal_hello(struct conn *conn, enum frame_type type)
         hello.attributes_len = 0;
     if (hello.known_len > NET_MAX_KNOWN_PEERS)
         hello.known_len = 0;
+
     link_describe(conn->link, &hello);
     if (type == FRAME_HELLO_ACK) {
         ASSERT(!conn->resumes || hello.session == conn->session);
         hello.session = conn->session;
         hello.challenge = conn->challenge = env_random(hub->config.env);
     }
+
     err = err ? err : hello_encode(&frame, (uint8_t)type, &hello);
     if (!err)
         err = channel_seal(&conn->channel, frame.data, frame.len);
+
     buf_fini(&attributes);
     buf_fini(&known);
     buf_fini(&frame);
@@ -229,11 +249,13 @@ static int seal_hello(struct conn *conn, enum frame_type type)
 static void send_hello(struct conn *conn)
 {
     struct link *link = conn->link;
+
     /* The new connection shows that the network path works, so the silent connection is abandoned. */
     if (link->conn) {
         conn_close(link->conn);
         link->lost = true;
     }
+
     conn->hello_sent = true;
     if (seal_hello(conn, FRAME_HELLO))
         handshake_fail(conn, REFUSAL_CLOSED, false, 0);
@@ -263,11 +285,13 @@ static enum refusal check_sender(struct conn *conn, const struct hello *hello, u
         snprintf(conn->detail, sizeof(conn->detail), "the certificate is not valid for %s", link->peer.id);
         return REFUSAL_CERTIFICATE;
     }
+
     struct peer_info info = info_of(conn, hello);
     enum refusal why =
         hub->config.events->admit ? hub->config.events->admit(hub->config.ctx, &info, known) : REFUSAL_NONE;
     if (why)
         return why;
+
     why = hello_check_incarnation(hello, link->peer.incarnation, link->peer.host_id);
     if (why)
         *known = link->peer.incarnation;
@@ -286,6 +310,7 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     struct link *link = conn->link;
     uint64_t over = 0;
     enum peer_closed why = same_incarnation(link, hello) ? PEER_RESET : PEER_REPLACED;
+
     if (link->conn)
         conn_close(link->conn);
     if (resumed) {
@@ -296,6 +321,7 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
         link_open(link, hub_number(hub, link), conn->session, hub->config.session_limit,
                   hub->config.env->simulated);
     }
+
     link->peer.incarnation = hello->incarnation;
     link->peer.host_id = hello->host_id;
     link->tentative = 0;
@@ -305,23 +331,29 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     link->reported = REFUSAL_NONE;
     link->last_received_ns = env_now_ns(hub->config.env);
     link->round_trip_ms = (uint32_t)(env_now_ms(hub->config.env) - conn->hello_sent_ms);
+
     hub_cancel(hub, &link->redial);
     hub_cancel(hub, &conn->deadline);
     if (conn->counted)
         hub->handshakes--;
     conn->counted = false;
     conn->phase = CONN_UP;
+
+    /* After a successful handshake, the failures of accepted connections are reported afresh. */
     if (!conn->ours) {
         smap_fini(&hub->reported);
         smap_init(&hub->reported);
     }
+
     uint64_t number = link_peer_no(link);
     conn->number = number;
     link_attach(link, conn, &hub->port->link, &conn->channel, conn->writing);
+
     if (over)
         hub->config.events->peer_closed(hub->config.ctx, over, why);
     if (conn->phase != CONN_UP)
         return;
+
     struct peer_info info = info_of(conn, hello);
     hub->config.events->peer_up(hub->config.ctx, number, &info, resumed);
 }
@@ -364,11 +396,14 @@ static bool resolve_crossing(struct conn *conn, const struct hello *hello)
                                 .dialling = dialled && dialled->hello_sent,
                                 .our_dial = current ? current->dial : 0,
                                 .we_are_lower = strcmp(conn->hub->self.id, link->peer.id) < 0};
+
     if (link->parting)
         return false;
+    /* A restarted node always wins, because any established connection leads to its predecessor. */
     bool newer = link->peer.incarnation && !same_incarnation(link, hello);
     if (!newer && !crossing_accepts(&crossing, hello->accepted_dial))
         return false;
+
     if (link->dialling)
         conn_close(link->dialling);
     if (link->accepting && link->accepting != conn)
@@ -388,7 +423,9 @@ static void choose_session(struct conn *conn, const struct hello *hello)
         link->tentative = 0;
         return;
     }
+
     bool offered = hello->session && hello->session == link->tentative && hello->received == 0;
+    /* Zero is not a valid session id. */
     while (!offered && (link->tentative = env_random(conn->hub->config.env)) == 0)
         ;
     conn->session = link->tentative;
@@ -411,11 +448,13 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
     struct hub *hub = conn->hub;
     struct hello hello;
     uint64_t known = 0;
+
     int err = read_hello(conn, frame, &hello);
     if (err) {
         handshake_fail(conn, refusal_of_error(err), err == ERR_VERSION, 0);
         return;
     }
+
     enum refusal why = check_receiver(conn, &hello);
     if (!why && (hub->stopping || !hub->self.id[0]))
         why = REFUSAL_STOPPING;
@@ -427,17 +466,20 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
     }
     if (conn->phase != CONN_HANDSHAKE)
         return; /* the `admit` handler has stopped the transport */
+
     if (!why && !resolve_crossing(conn, &hello))
         why = REFUSAL_BUSY;
     if (why) {
         handshake_fail(conn, why, true, known);
         return;
     }
+
     conn->dial = hello.dial;
     conn->phase = CONN_OFFERED;
     conn->link->accepting = conn;
     conn->link->accepted_dial = hello.dial;
     hub_cancel(hub, &conn->link->redial);
+
     choose_session(conn, &hello);
     if (seal_hello(conn, FRAME_HELLO_ACK))
         handshake_fail(conn, REFUSAL_CLOSED, false, 0);
@@ -452,10 +494,12 @@ static void give_up_session(struct conn *conn)
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
     uint64_t number = link_peer_no(link);
+
     link_over(link);
     link->wanted = true;
     conn_close(conn);
     dial_plan(hub, link);
+
     if (number)
         hub->config.events->peer_closed(hub->config.ctx, number, PEER_RESET);
 }
@@ -473,11 +517,13 @@ static void receive_hello_ack(struct conn *conn, const struct frame *frame)
     struct link *link = conn->link;
     struct hello hello;
     uint64_t known = 0;
+
     int err = read_hello(conn, frame, &hello);
     if (err || hello.session == 0 || hello.dial != conn->dial) {
         handshake_fail(conn, refusal_of_error(err), err == ERR_VERSION, 0);
         return;
     }
+
     enum refusal why = check_receiver(conn, &hello);
     if (!why && !ascii_equals(hello.id, hello.id_len, link->peer.id))
         why = REFUSAL_WRONG_RECEIVER;
@@ -489,12 +535,14 @@ static void receive_hello_ack(struct conn *conn, const struct frame *frame)
         handshake_fail(conn, why, true, known);
         return;
     }
+
     conn->session = hello.session;
     conn->resumes = link_can_resume(link, &hello);
     if (!conn->resumes && session_is(link, hello.session)) {
         give_up_session(conn);
         return;
     }
+
     if (seal_frame(conn, &(struct frame){.type = FRAME_READY, .challenge = hello.challenge})) {
         handshake_fail(conn, REFUSAL_CLOSED, false, 0);
         return;
@@ -509,8 +557,10 @@ static void receive_ready(struct conn *conn, const struct frame *frame)
         handshake_fail(conn, REFUSAL_GARBAGE, false, 0);
         return;
     }
+
     int err = hello_decode(conn->hello.data, conn->hello.len, &hello);
     ASSERT(!err); /* receive_hello has already validated these bytes */
+
     /* The transport's owner has ended the session since the offer, so the dialler must start over. */
     if (conn->resumes && !session_is(conn->link, conn->session)) {
         struct link *link = conn->link;
@@ -518,6 +568,7 @@ static void receive_ready(struct conn *conn, const struct frame *frame)
         dial_plan(conn->hub, link);
         return;
     }
+
     commit(conn, &hello, conn->resumes);
 }
 
@@ -534,6 +585,7 @@ static void receive_refusal(struct conn *conn, const struct frame *frame)
     enum refusal why = (enum refusal)frame->reason;
     if (why == REFUSAL_NONE || why > REFUSAL_LAST_SENT)
         why = REFUSAL_DENIED;
+
     if (why == REFUSAL_VERSION)
         describe_versions(conn, refuser_versions(frame));
     else
@@ -616,9 +668,11 @@ void handshake_bytes(struct conn *conn, const uint8_t *data, size_t len)
         handshake_fail(conn, why, false, 0);
         return;
     }
+
     conn->hub->port->write(conn);
     if (conn->ours && conn->channel.open && !conn->hello_sent)
         send_hello(conn);
+
     while (handshake(conn) && conn->channel.open) {
         got = channel_next(&conn->channel, allowed(conn), &frame);
         if (got < 0)
@@ -634,6 +688,7 @@ void conn_connected(struct conn *conn, bool loopback)
     struct hub *hub = conn->hub;
     conn->phase = CONN_HANDSHAKE;
     conn_expect(conn, hub->config.handshake_timeout_ms);
+
     if (channel_init(&conn->channel, hub->tls, false)) {
         handshake_fail(conn, REFUSAL_CLOSED, false, 0);
         return;
@@ -642,6 +697,7 @@ void conn_connected(struct conn *conn, bool loopback)
         handshake_fail(conn, REFUSAL_INSECURE, false, 0);
         return;
     }
+
     if (conn->channel.open)
         send_hello(conn);
     else

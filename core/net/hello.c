@@ -19,11 +19,14 @@ int hello_parse_id(const char *id, char host[256], uint16_t *port)
     size_t name_len, len;
     if (node_id_parse(id, strlen(id), &name_len, &len, port, NULL))
         return ERR_NODEID;
+
     const char *start = id + name_len + 1;
+    /* An IPv6 address is returned without its brackets. */
     if (len > 2 && start[0] == '[' && start[len - 1] == ']') {
         start++;
         len -= 2;
     }
+
     memcpy(host, start, len);
     host[len] = '\0';
     return 0;
@@ -67,6 +70,7 @@ int hello_encode(struct buf *out, uint8_t type, const struct hello *hello)
     ASSERT(hello->id_len <= NET_MAX_NODE_ID && hello->to_len <= NET_MAX_NODE_ID);
     if (hello->attributes_len > NET_MAX_ATTRIBUTES || hello->known_len > NET_MAX_KNOWN_PEERS)
         return ERR_TOOLARGE;
+
     struct buf body;
     buf_init(&body);
     int err = 0;
@@ -75,6 +79,7 @@ int hello_encode(struct buf *out, uint8_t type, const struct hello *hello)
         struct frame frame = {.type = (enum frame_type)type, .data = body.data, .len = body.len};
         err = frame_encode(out, &frame);
     }
+
     buf_fini(&body);
     return err;
 }
@@ -93,6 +98,7 @@ static const char *get_id(struct wire *w, size_t *len)
     const uint8_t *p = get_short(w, len, NET_MAX_NODE_ID);
     if (!p)
         return NULL;
+
     char id[NET_MAX_NODE_ID + 1], host[256];
     uint16_t port;
     memcpy(id, p, *len);
@@ -106,9 +112,11 @@ int hello_decode(const uint8_t *data, size_t len, struct hello *out)
 {
     struct wire w = {.at = data, .left = len};
     *out = (struct hello){0};
+
     const uint8_t *start = wire_bytes(&w, sizeof(magic));
     if (!start || memcmp(start, magic, sizeof(magic)) != 0)
         return ERR_FORMAT;
+
     uint16_t oldest = wire_u16(&w);
     uint16_t newest = oldest < FIRST_RANGED_VERSION ? oldest : wire_u16(&w);
     out->versions = (struct version_range){oldest, newest};
@@ -116,6 +124,7 @@ int hello_decode(const uint8_t *data, size_t len, struct hello *out)
         return ERR_FORMAT;
     if (!hello_common_version(NET_VERSIONS, out->versions))
         return ERR_VERSION;
+
     out->id = get_id(&w, &out->id_len);
     out->incarnation = wire_u64(&w);
     out->host_id = wire_u64(&w);

@@ -139,6 +139,7 @@ static int64_t now_ms(void)
 
 static bool is_public_v4(const uint8_t *a)
 {
+    /* These are the private, loopback, link-local, multicast and other special-purpose ranges. */
     static const struct {
         uint32_t first;
         int bits;
@@ -147,6 +148,7 @@ static bool is_public_v4(const uint8_t *a)
         {0xac100000, 12}, {0xc0000000, 24}, {0xc0000200, 24}, {0xc0a80000, 16}, {0xc6120000, 15},
         {0xc6336400, 24}, {0xcb007100, 24}, {0xe0000000, 3},
     };
+
     uint32_t address = (uint32_t)a[0] << 24 | (uint32_t)a[1] << 16 | (uint32_t)a[2] << 8 | a[3];
     for (size_t i = 0; i < sizeof special / sizeof special[0]; i++)
         if ((address ^ special[i].first) >> (32 - special[i].bits) == 0)
@@ -206,6 +208,7 @@ static unsigned count_codings(const char *line, size_t len)
     unsigned count = 0;
     if (!equals(line, name_len, "content-encoding") && !equals(line, name_len, "transfer-encoding"))
         return 0;
+
     for (const char *at = colon + 1; at < end; at++) {
         const char *word = at;
         while (at < end && *at != ',' && (unsigned char)*at > ' ')
@@ -234,12 +237,15 @@ static size_t on_header(char *line, size_t size, size_t len, void *ctx)
 {
     struct http_transfer *t = ctx;
     (void)size; /* always 1 */
+
     t->head_bytes += len;
     if (t->head_bytes > MAX_HEAD_BYTES)
         FAIL(t, ERR_TOOLARGE, "the response headers exceed %u bytes", MAX_HEAD_BYTES);
+
     t->codings += count_codings(line, len);
     if (t->codings > 1)
         FAIL(t, ERR_CONNECT, "the response is compressed more than once");
+
     if (t->stage == STAGE_BODY) /* trailers are dropped: RFC 9110, section 6.5.1 */
         return t->result.error ? CURL_WRITEFUNC_ERROR : len;
     size_t taken = append_received(t, &t->result.head, line, len);
@@ -254,6 +260,7 @@ static size_t on_body(char *data, size_t size, size_t len, void *ctx)
     (void)size;
     if (len <= t->request.max_body_bytes - t->result.body.len)
         return append_received(t, &t->result.body, data, len);
+
     FAIL(t, ERR_TOOLARGE, "the response body exceeds max_body_bytes (%zu)", t->request.max_body_bytes);
     return CURL_WRITEFUNC_ERROR;
 }
@@ -284,6 +291,7 @@ static bool may_send(struct http_transfer *t)
         return false;
     if (t->stage == STAGE_LOOKUP || t->stage == STAGE_CONNECTING || is_idempotent(t->request.method))
         return true;
+
     FAIL(t, ERR_CONNECT, "the connection closed without a response; the request was not resent");
     return false;
 }
@@ -315,6 +323,7 @@ static int on_resolve(void *resolver, void *reserved, void *ctx)
     (void)resolver, (void)reserved;
     if (!may_send(t))
         return 1;
+
     if (t->stage == STAGE_HEAD)
         t->stage = STAGE_LOOKUP;
     return 0;
@@ -329,8 +338,10 @@ static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockad
                                       : offsetof(struct sockaddr_in6, sin6_addr);
     (void)purpose;
     inet_ntop(to->family, (const char *)&to->addr + at, address, sizeof address);
+
     if (!may_send(t) || !may_reach(t, address))
         return CURL_SOCKET_BAD;
+
     t->stage = STAGE_CONNECTING;
     int fd = socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
     if (fd < 0)
@@ -354,9 +365,11 @@ static int on_connected(void *ctx, char *address, char *local_address, int port,
     (void)local_address, (void)port, (void)local_port;
     if (!may_send(t))
         return CURL_PREREQFUNC_ABORT;
+
     t->message[0] = '\0'; /* discard the message about an address that on_open refused */
     if (!may_reach(t, address))
         return CURL_PREREQFUNC_ABORT;
+
     buf_clear(&t->result.head);
     bool is_reused = t->stage != STAGE_CONNECTING;
     t->stage = is_reused && (has_buffered_input(t) || is_readable(t)) ? STAGE_REJECTED : STAGE_HEAD;
@@ -378,6 +391,7 @@ static CURLcode set_message(const struct libcurl *curl, struct http_transfer *t)
             return CURLE_OUT_OF_MEMORY;
         t->headers = longer;
     }
+
     SET(URL, r->url);
     SET(HTTPHEADER, t->headers);
     SET(CUSTOMREQUEST, r->method);
@@ -408,6 +422,7 @@ static const char *find_ca_bundle(void)
         "/etc/ssl/ca-bundle.pem",                            /* SUSE */
         "/etc/ssl/cert.pem",
     };
+
     for (size_t i = 0; i < sizeof bundles / sizeof bundles[0]; i++)
         if (access(bundles[i], R_OK) == 0)
             return bundles[i];
@@ -425,10 +440,12 @@ static CURLcode set_system_trust(const struct libcurl *curl, struct http_transfe
     if (curl->easy_getinfo(t->easy, CURLINFO_CAINFO, &bundle) != CURLE_OK)
         return CURLE_OK; /* before 7.84, libcurl does not report its paths */
     curl->easy_getinfo(t->easy, CURLINFO_CAPATH, &directory);
+
     if (!bundle && !directory) /* the release archive's libcurl, which is built for no particular system */
         SET(CAINFO, find_ca_bundle());
     if (!bundle || !directory)
         return err;
+
     if (access(bundle, R_OK) != 0) {
         SET(CAINFO, (char *)NULL);
     } else if (curl->ssl_load_verify_locations) {
@@ -457,6 +474,7 @@ static CURLcode set_tls(const struct libcurl *curl, struct http_transfer *t)
     } else {
         err = set_system_trust(curl, t);
     }
+
     SET(SSLCERT, r->cert_file);
     SET(SSLKEY, r->key_file);
     SET(KEYPASSWD, ""); /* an encrypted key must fail rather than prompt on the terminal */
@@ -467,16 +485,20 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
 {
     CURLcode err = set_message(curl, t);
     err = err ? err : set_tls(curl, t);
+
     SET(PRIVATE, t);
     SET(ERRORBUFFER, t->curl_message);
     SET(NOSIGNAL, 1L);
     if (curl->version >= QUICK_EXIT_VERSION)
         SET(QUICK_EXIT, 1L); /* see cancel */
+
     SET(PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
     SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* cancelling a request then closes its connection */
+    /* The empty string offers every encoding that libcurl can decode. */
     SET(ACCEPT_ENCODING, "");
     SET(TCP_KEEPALIVE, 1L);
     SET(SUPPRESS_CONNECT_HEADERS, 1L); /* hide a proxy's response to CONNECT */
+
     SET(HEADERFUNCTION, on_header);
     SET(HEADERDATA, t);
     SET(WRITEFUNCTION, on_body);
@@ -487,12 +509,14 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     SET(OPENSOCKETDATA, t);
     SET(CLOSESOCKETFUNCTION, on_close);
     SET(CLOSESOCKETDATA, t->client);
+
     if (curl->version >= PREREQ_VERSION) {
         SET(PREREQFUNCTION, on_connected);
         SET(PREREQDATA, t);
     } else {
         SET(FORBID_REUSE, 1L); /* only on_connected makes it safe to reuse a connection */
     }
+
     if (t->request.public_only)
         SET(PROXY, ""); /* a proxy would resolve the name itself */
     return err;
@@ -529,10 +553,12 @@ static void describe_failure(const struct libcurl *curl, struct http_transfer *t
     long sent = 0;
     if (t->result.error)
         return;
+
     if (was_refused) {
         t->result.error = err_name(ERR_CONNECT);
         return;
     }
+
     if (t->easy)
         curl->easy_getinfo(t->easy, CURLINFO_REQUEST_SIZE, &sent);
     if (sent && err == CURLE_UNSUPPORTED_PROTOCOL)
@@ -548,10 +574,12 @@ static void stop(struct http_client *c, struct http_transfer *t)
 {
     if (!t->easy)
         return;
+
     c->curl.multi_remove_handle(c->multi, t->easy);
     c->curl.easy_cleanup(t->easy);
     c->curl.slist_free_all(t->headers);
     t->easy = NULL;
+
     if (--c->running == 0)
         c->idle_ms = now_ms() + IDLE_MS;
 }
@@ -572,6 +600,7 @@ static void cancel(struct http_client *c, struct http_transfer *t)
         t->stage = STAGE_ABANDONED;
         return;
     }
+
     stop(c, t);
     free_transfer(t);
 }
@@ -584,6 +613,7 @@ static void watch_idle(struct http_client *c, const struct http_transfer *t)
     curl_socket_t fd = CURL_SOCKET_BAD;
     if (c->curl.easy_getinfo(t->easy, CURLINFO_ACTIVESOCKET, &fd) || fd == CURL_SOCKET_BAD)
         return;
+
     struct epoll_event event = {.events = EPOLLIN | EPOLLONESHOT, .data.u64 = IDLE_SOCKET | (uint32_t)fd};
     epoll_ctl(c->epoll, EPOLL_CTL_ADD, fd, &event);
 }
@@ -607,9 +637,11 @@ static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
         c->curl.easy_getinfo(t->easy, CURLINFO_REDIRECT_URL, &location);
         watch_idle(c, t);
     }
+
     if (location && !(t->result.location = mem_strndup(location, strlen(location))))
         FAIL(t, ERR_NOMEM, "out of memory");
     stop(c, t);
+
     pthread_mutex_lock(&c->lock);
     t->is_finished = true;
     if (!t->is_cancelled) /* a cancelled transfer is already queued to be freed */
@@ -625,6 +657,7 @@ static int on_socket(CURL *easy, curl_socket_t fd, int what, void *ctx, void *so
     struct epoll_event event = {.data.u64 = (uint32_t)fd};
     (void)easy, (void)socket_ctx;
     event.events = (what & CURL_POLL_IN ? EPOLLIN : 0) | (what & CURL_POLL_OUT ? EPOLLOUT : 0);
+
     if (what == CURL_POLL_REMOVE)
         epoll_ctl(c->epoll, EPOLL_CTL_DEL, fd, NULL);
     else if (epoll_ctl(c->epoll, EPOLL_CTL_ADD, fd, &event) && errno == EEXIST)
@@ -644,6 +677,7 @@ static bool open_multi(struct http_client *c)
 {
     if (c->multi || !(c->multi = c->curl.multi_init()))
         return c->multi != NULL;
+
     c->curl.multi_setopt(c->multi, CURLMOPT_SOCKETFUNCTION, on_socket);
     c->curl.multi_setopt(c->multi, CURLMOPT_SOCKETDATA, c);
     c->curl.multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timer);
@@ -671,6 +705,7 @@ static void start(struct http_client *c, struct http_transfer *t)
         if (!err && c->curl.multi_add_handle(c->multi, t->easy))
             err = CURLE_FAILED_INIT;
     }
+
     if (err)
         finish(c, t, err);
 }
@@ -688,6 +723,7 @@ static void act(struct http_client *c, curl_socket_t fd, int what)
 {
     int count;
     c->curl.multi_socket_action(c->multi, fd, what, &count);
+
     for (const CURLMsg *done; (done = c->curl.multi_info_read(c->multi, &count));) {
         char *private = NULL;
         c->curl.easy_getinfo(done->easy_handle, CURLINFO_PRIVATE, &private);
@@ -716,15 +752,18 @@ static void load(struct http_client *c)
                  dlerror());
         return;
     }
+
     if (c->curl.global_init(CURL_GLOBAL_DEFAULT)) {
         snprintf(c->load_error, sizeof c->load_error, "cannot initialise libcurl");
         return;
     }
+
     const curl_version_info_data *info = c->curl.version_info(CURLVERSION_FIRST);
     c->curl.version = info->version_num;
     if (info->version_num < OLDEST_VERSION)
         snprintf(c->load_error, sizeof c->load_error, "dozor needs libcurl 7.68 or later, but found %s",
                  info->version);
+
     if (info->ssl_version && strncmp(info->ssl_version, "OpenSSL/", 8) == 0)
         *(void **)&c->curl.ssl_load_verify_locations = dlsym(library, "SSL_CTX_load_verify_locations");
     *(void **)&c->curl.ssl_pending = dlsym(library, "SSL_pending");
@@ -740,6 +779,7 @@ static enum queue_state serve_queue(struct http_client *c)
         struct http_transfer *t = node ? list_entry(node, struct http_transfer, queued) : NULL;
         bool is_cancelled = t && t->is_cancelled, stopping = c->stopping;
         pthread_mutex_unlock(&c->lock);
+
         if (!t)
             return stopping ? QUEUE_CLOSED : QUEUE_EMPTY;
         if (is_cancelled)
@@ -764,15 +804,19 @@ static void serve_sockets(struct http_client *c, bool may_wait)
         timeout_ms = -1;
     else
         timeout_ms = (int)(due - now);
+
     int count = epoll_wait(c->epoll, events, BATCH, timeout_ms);
+
     for (int i = 0; i < count; i++)
         if (events[i].data.u64 & IDLE_SOCKET)
             end_idle((int)(uint32_t)events[i].data.u64);
+
     now = now_ms();
     if (c->timer_ms <= now) {
         c->timer_ms = NEVER;
         act(c, CURL_SOCKET_TIMEOUT, 0);
     }
+
     for (int i = 0; i < count; i++) {
         uint32_t is = events[i].events;
         int fd = (int)(uint32_t)events[i].data.u64;
@@ -782,6 +826,7 @@ static void serve_sockets(struct http_client *c, bool may_wait)
         else if (!(events[i].data.u64 & IDLE_SOCKET))
             act(c, fd, (is & ~EPOLLOUT ? CURL_CSELECT_IN : 0) | (is & EPOLLOUT ? CURL_CSELECT_OUT : 0));
     }
+
     if (c->idle_ms <= now)
         close_multi(c);
 }
@@ -791,9 +836,11 @@ static void *run(void *arg)
     SIGNAL_STACK(NULL);
     struct http_client *c = arg;
     (void)pthread_setname_np(pthread_self(), "dozor http");
+
     load(c);
     for (enum queue_state queue; (queue = serve_queue(c)) != QUEUE_CLOSED;)
         serve_sockets(c, queue == QUEUE_EMPTY);
+
     /* Freeing an abandoned transfer would make the shutdown wait for the name server, so it is leaked. */
     if (c->running == 0)
         close_multi(c);
@@ -817,9 +864,11 @@ int http_client_new(struct http_client **out)
     struct http_client *c = mem_zalloc(1, sizeof *c);
     if (!c)
         return ERR_NOMEM;
+
     pthread_mutex_init(&c->lock, NULL);
     list_init(&c->queue);
     c->timer_ms = c->idle_ms = NEVER;
+
     c->epoll = epoll_create1(EPOLL_CLOEXEC);
     c->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     struct epoll_event event = {.events = EPOLLIN, .data.u64 = (uint32_t)c->wake};
@@ -827,6 +876,7 @@ int http_client_new(struct http_client **out)
         free_client(c);
         return ERR_IO;
     }
+
     *out = c;
     return 0;
 }
@@ -835,10 +885,12 @@ void http_client_delete(struct http_client *c)
 {
     if (!c)
         return;
+
     pthread_mutex_lock(&c->lock);
     c->stopping = true;
     pthread_mutex_unlock(&c->lock);
     eventfd_write(c->wake, 1);
+
     pthread_join(c->thread, NULL);
     free_client(c);
 }
@@ -850,6 +902,7 @@ static void enqueue_and_unlock(struct http_client *c, struct http_transfer *t)
     list_remove(&t->queued);
     list_push_back(&c->queue, &t->queued);
     pthread_mutex_unlock(&c->lock);
+
     if (is_first)
         eventfd_write(c->wake, 1);
 }
@@ -862,10 +915,13 @@ int http_transfer_new(struct http_transfer **out, struct http_client *c, const s
     size_t count = sizeof strings / sizeof strings[0], size = r.body_len;
     for (size_t i = 0; i < count; i++)
         size += *strings[i] ? strlen(*strings[i]) + 1 : 0;
+
     struct http_transfer *t = mem_alloc(sizeof *t + size);
     if (!t)
         return ERR_NOMEM;
     *t = (struct http_transfer){.client = c, .finished = finished, .ctx = ctx};
+
+    /* Copy the strings and the body into the transfer, and point the request at the copies. */
     char *end = t->strings;
     for (size_t i = 0; i < count; i++) {
         if (*strings[i]) {
@@ -876,11 +932,13 @@ int http_transfer_new(struct http_transfer **out, struct http_client *c, const s
     if (r.body)
         r.body = memcpy(end, r.body, r.body_len);
     t->request = r;
+
     t->result.message = t->message;
     buf_init(&t->result.head);
     buf_init(&t->result.body);
     list_init(&t->queued);
     *out = t;
+
     pthread_mutex_lock(&c->lock);
     enqueue_and_unlock(c, t);
     return 0;
@@ -895,6 +953,7 @@ void http_transfer_delete(struct http_transfer *t)
         enqueue_and_unlock(c, t);
         return;
     }
+
     pthread_mutex_unlock(&c->lock);
     free_transfer(t);
 }

@@ -25,12 +25,14 @@ int hub_init(struct hub *hub, const struct transport_ops *ops, const struct tran
     set_defaults(&hub->config);
     ASSERT(hub->config.max_peers < 1u << HUB_SLOT_BITS);
     hub->self.host_id = config->host_id;
+
     list_init(&hub->conns);
     heap_init(&hub->deadlines);
     smap_init(&hub->by_id);
     smap_init(&hub->reported);
     heap_node_init(&hub->stop_at.node);
     heap_node_init(&hub->certificates.node);
+
     hub->slots = mem_zalloc(hub->config.max_peers, sizeof(hub->slots[0]));
     return hub->slots ? 0 : ERR_NOMEM;
 }
@@ -38,11 +40,13 @@ int hub_init(struct hub *hub, const struct transport_ops *ops, const struct tran
 void hub_fini(struct hub *hub)
 {
     ASSERT(list_empty(&hub->conns));
+
     heap_fini(&hub->deadlines); /* must come first, because the heap points into the links */
     for (uint32_t i = 0; i < hub->slots_used; i++) {
         link_fini(hub_slot(hub, i));
         mem_free(hub_slot(hub, i));
     }
+
     mem_free(hub->slots);
     smap_fini(&hub->by_id);
     smap_fini(&hub->reported);
@@ -62,8 +66,10 @@ int hub_start(struct hub *hub, const char *node_id, uint64_t incarnation)
     uint16_t port;
     if (strlen(node_id) > NET_MAX_NODE_ID || hello_parse_id(node_id, host, &port))
         return ERR_NODEID;
+
     memcpy(hub->self.id, node_id, strlen(node_id) + 1);
     hub->self.incarnation = incarnation;
+
     if (hub->tls && tls_context_has_certificates(hub->tls))
         hub_set_deadline(hub, &hub->certificates, DAY_MS, check_certificates);
     return 0;
@@ -88,6 +94,7 @@ void hub_set_deadline(struct hub *hub, struct deadline *deadline, uint64_t in_ms
     deadline->due = due;
     int err = heap_push(&hub->deadlines, &deadline->node, hub_now(hub) + in_ms);
     ASSERT(!err); /* the numbers of peers and handshakes bound the size of the heap */
+
     if (heap_top(&hub->deadlines) == &deadline->node)
         rearm(hub);
 }
@@ -106,6 +113,7 @@ void hub_tick(struct hub *hub)
         struct deadline *deadline = container_of(node, struct deadline, node);
         deadline->due(deadline);
     }
+
     if (!hub->closed)
         rearm(hub);
 }
@@ -118,6 +126,7 @@ static struct link *reuse_slot(struct hub *hub, const char *node_id)
         struct link *l = hub_slot(hub, i);
         if (l->open || l->conn || l->dialling || l->accepting || l->wanted)
             continue;
+
         smap_remove(&hub->by_id, l->peer.id, strlen(l->peer.id));
         int err = link_rename(l, node_id);
         ASSERT(!err); /* the caller has validated the id */
@@ -131,10 +140,12 @@ static struct link *new_slot(struct hub *hub, const char *node_id)
     struct link *l = mem_zalloc(1, sizeof(*l));
     if (!l)
         return NULL;
+
     int err = link_init(l, node_id);
     ASSERT(!err); /* the caller has validated the id */
     l->hub = hub;
     l->slot = hub->slots_used++;
+
     /* Pairs with the acquire in find (operations.c): a sender sees an initialised link. */
     atomic_store_explicit(&hub->slots[l->slot], l, memory_order_release);
     return l;
@@ -147,12 +158,14 @@ int hub_link(struct hub *hub, const char *node_id, struct link **out)
     *out = smap_get(&hub->by_id, node_id, strlen(node_id));
     if (*out)
         return 0;
+
     if (strlen(node_id) > NET_MAX_NODE_ID || hello_parse_id(node_id, host, &port))
         return ERR_NODEID;
     bool is_full = hub->slots_used == hub->config.max_peers;
     struct link *l = is_full ? reuse_slot(hub, node_id) : new_slot(hub, node_id);
     if (!l)
         return is_full ? ERR_OVERLOADED : ERR_NOMEM;
+
     int err = smap_put(&hub->by_id, node_id, strlen(node_id), l);
     if (!err)
         *out = l; /* on error, the slot stays unused until reuse_slot finds it */
@@ -195,10 +208,12 @@ static void unlink_conn(struct conn *conn)
     struct link *l = conn->link;
     if (!l)
         return;
+
     if (l->dialling == conn)
         l->dialling = NULL;
     if (l->accepting == conn)
         l->accepting = NULL;
+
     if (l->conn == conn) {
         bool parting = l->parting;
         if (l->silent) /* cancel the redial that was scheduled because this connection was silent */
@@ -243,14 +258,17 @@ void conn_close(struct conn *conn)
     struct hub *hub = conn->hub;
     if (conn->phase == CONN_CLOSED)
         return;
+
     unlink_conn(conn);
     if (conn->counted)
         hub->handshakes--;
     conn->counted = false;
+
     hub_cancel(hub, &conn->deadline);
     list_remove(&conn->node);
     conn->phase = CONN_CLOSED;
     hub->port->close(conn);
+
     if (list_empty(&hub->conns))
         hub_quiet(hub);
 }
@@ -266,11 +284,15 @@ void conn_leave(struct conn *conn)
     bool said = conn->phase == CONN_PARTING;
     if (conn->phase == CONN_CLOSED)
         return;
+
     unlink_conn(conn);
     if (conn->phase == CONN_DIALLING || (!said && !conn->writing && conn->channel.out.len == 0)) {
         conn_close(conn);
         return;
     }
+
+    /* The connection stays open until the peer closes it or the deadline passes, so that the last output can
+     * arrive. */
     conn->phase = CONN_LEAVING;
     hub_set_deadline(hub, &conn->deadline, HUB_PARTING_MS, close_late);
     hub->port->write(conn);
@@ -289,6 +311,7 @@ bool conn_take_output(struct conn *conn, struct buf *into)
 {
     if (conn_is_up(conn))
         return link_take_output(conn->link, into);
+
     if (conn->channel.out.len == 0)
         return false;
     *into = conn->channel.out;
@@ -304,6 +327,7 @@ void conn_written(struct conn *conn)
         link_idle(conn->link);
         return;
     }
+
     conn->hub->port->write(conn);
     if (!conn->writing && conn->phase == CONN_LEAVING)
         conn->hub->port->finish(conn);

@@ -11,6 +11,7 @@ int link_init(struct link *l, const char *node_id)
     *l = (struct link){0};
     if (strlen(node_id) > NET_MAX_NODE_ID || hello_parse_id(node_id, l->host, &l->port))
         return ERR_NODEID;
+
     memcpy(l->peer.id, node_id, strlen(node_id) + 1);
     heap_node_init(&l->redial.node);
     heap_node_init(&l->ack.node);
@@ -39,10 +40,12 @@ int link_rename(struct link *l, const char *node_id)
     uint16_t port;
     if (strlen(node_id) > NET_MAX_NODE_ID || hello_parse_id(node_id, host, &port))
         return ERR_NODEID;
+
     memset(&l->peer, 0, sizeof(l->peer));
     memcpy(l->peer.id, node_id, strlen(node_id) + 1);
     memcpy(l->host, host, sizeof(host));
     l->port = port;
+
     l->wanted = l->lost = l->silent = l->dial_got_no_reply = false;
     l->round_trip_ms = 0;
     l->accepted_dial = l->tentative = 0;
@@ -120,10 +123,12 @@ void link_attach(struct link *l, void *conn, const struct link_port *port_ops, s
     l->channel = channel;
     l->busy = busy;
     l->failed = false;
+
     pthread_mutex_lock(&l->queue);
     l->connected = true;
     pthread_mutex_unlock(&l->queue);
     pthread_mutex_unlock(&l->wire);
+
     link_pump(l);
 }
 
@@ -133,6 +138,7 @@ void link_detach(struct link *l)
     l->conn = NULL;
     l->channel = NULL;
     l->busy = l->failed = false;
+
     pthread_mutex_lock(&l->queue);
     l->connected = false;
     buf_clear(&l->urgent); /* urgent frames would be stale on the next connection */
@@ -176,9 +182,11 @@ int link_feed(struct link *l, const uint8_t *data, size_t len)
     atomic_fetch_add_explicit(&l->reader_waits, 1, memory_order_relaxed);
     pthread_mutex_lock(&l->wire);
     atomic_fetch_sub_explicit(&l->reader_waits, 1, memory_order_relaxed);
+
     ASSERT(l->channel);
     int err = channel_feed(l->channel, data, len);
     pthread_mutex_unlock(&l->wire);
+
     link_pump(l);
     return err;
 }
@@ -188,11 +196,13 @@ static int fill_locked(struct link *l)
 {
     struct frame frame;
     int got, err = 0;
+
     if (l->urgent.len) {
         err = buf_append(&l->plain, l->urgent.data, l->urgent.len);
         if (!err)
             buf_clear(&l->urgent);
     }
+
     while (!err && l->open && l->plain.len < LINK_FILL) {
         got = session_next(&l->session, &frame);
         if (got <= 0) {
@@ -201,6 +211,7 @@ static int fill_locked(struct link *l)
         }
         err = frame_encode(&l->plain, &frame);
     }
+
     if (!err && l->parting && !l->goodbye_said && !session_has_next(&l->session)) {
         err = frame_encode(&l->plain, &(struct frame){.type = FRAME_GOODBYE});
         l->goodbye_said = !err;
@@ -230,6 +241,7 @@ static bool flush(struct link *l)
     struct buf *out = &l->channel->out;
     if (out->len == 0)
         return true;
+
     long written = l->port_ops->try_write(l->conn, out->data, out->len);
     if (written < 0) {
         fail(l);
@@ -240,6 +252,7 @@ static bool flush(struct link *l)
         l->port_ops->attention(l->conn);
         return false;
     }
+
     buf_clear(out);
     return true;
 }
@@ -269,10 +282,12 @@ static bool write_turn(struct link *l)
             l->port_ops->attention(l->conn);
             return true;
         }
+
         buf_clear(&l->plain);
         int err = fill(l);
         if (!err && l->plain.len == 0)
             break;
+
         if (!err)
             err = channel_seal(l->channel, l->plain.data, l->plain.len);
         if (err) {
@@ -281,6 +296,7 @@ static bool write_turn(struct link *l)
         }
         sealed += l->plain.len;
     }
+
     if (l->goodbye_said)
         l->port_ops->attention(l->conn);
     return false;
@@ -305,12 +321,14 @@ int link_send(struct link *l, uint64_t peer_no, uint64_t key, const void *data, 
     int err = session_prepare(&m, key, data, len);
     if (err)
         return err;
+
     err = ERR_NOCONNECTION;
     pthread_mutex_lock(&l->queue);
     if (peer_no && l->peer_no == peer_no)
         err = session_queue(&l->session, &m, flags);
     bool much = l->session.uncut >= LINK_FILL;
     pthread_mutex_unlock(&l->queue);
+
     session_drop(m);
     if (!err && (much || !(flags & SEND_LATER)))
         link_pump(l);
@@ -324,9 +342,11 @@ int link_send_urgent(struct link *l, uint64_t peer_no, const void *data, size_t 
     int err = ERR_NOCONNECTION;
     if (peer_no && l->peer_no == peer_no && l->connected)
         err = frame_encode(&l->urgent, &frame);
+    /* If the frame has a valid size, ERR_TOOLARGE means that the queue of urgent frames is full. */
     if (err == ERR_TOOLARGE && len <= FRAME_MAX_PAYLOAD)
         err = ERR_OVERLOADED;
     pthread_mutex_unlock(&l->queue);
+
     if (!err)
         link_pump(l);
     return err;
@@ -349,6 +369,8 @@ int link_receive(struct link *l, const struct frame *frame, const uint8_t **data
         got = session_receive(&l->session, frame, data, len);
     else if (l->open)
         got = session_acknowledged(&l->session, frame->acknowledged);
+
+    /* The caller takes ownership of a reassembled message's block. */
     if (got == 1) {
         *big = l->session.reassembly.done;
         buf_init(&l->session.reassembly.done);
@@ -373,6 +395,7 @@ bool link_ack(struct link *l)
         queue_ack(l);
     bool pending = l->open && session_ack_pending(&l->session);
     pthread_mutex_unlock(&l->queue);
+
     if (due)
         link_pump(l);
     return pending;
@@ -385,6 +408,7 @@ void link_flush_acks(struct link *l)
     if (pending)
         queue_ack(l);
     pthread_mutex_unlock(&l->queue);
+
     if (pending)
         link_pump(l);
 }
@@ -407,11 +431,17 @@ uint64_t link_next_delay_ms(struct link *l, uint32_t base_ms, uint32_t max_ms, c
         uint64_t since = env_now_ms(env) - l->dialled_ms;
         return since < LINK_PATH_MS ? LINK_PATH_MS - since : 0;
     }
+
+    /* A connection that closes without a byte does not show whether the node is gone, so the next dial
+     * follows within 16 ms. */
     if (l->lost && l->attempts > 0 && l->inconclusive > 0 && l->inconclusive <= LINK_QUICK_REDIALS)
         return 1u << (l->inconclusive < 5 ? l->inconclusive - 1 : 4);
+
     uint32_t n = l->attempts++;
     if (n == 0)
         return 0;
+
+    /* The backoff is exponential, and jitter shortens it by up to a half. */
     unsigned shift = n - 1 < 20 ? n - 1 : 20;
     uint64_t delay = (uint64_t)base_ms << shift;
     if (delay > max_ms)
@@ -425,11 +455,13 @@ void link_describe(struct link *l, struct hello *hello)
     hello->to_len = strlen(l->peer.id);
     hello->to_incarnation = l->peer.incarnation;
     hello->accepted_dial = l->accepted_dial;
+
     /* An offered session takes precedence over the open one, which the peer can no longer resume. The peer
      * may have accepted the offer even though its READY never arrived. */
     hello->session = l->tentative;
     if (l->tentative)
         return;
+
     pthread_mutex_lock(&l->queue);
     if (l->open && !l->parting) {
         hello->session = l->session.id;

@@ -35,6 +35,7 @@ static void free_lookup(struct lookup *l)
 static void find_name(struct lookup *l, const struct addrinfo *first)
 {
     struct in6_addr address;
+    /* A host name yields its canonical name, and a numeric address needs a reverse lookup. */
     if (inet_pton(first->ai_family, l->host, &address) != 1)
         snprintf(l->name, sizeof l->name, "%s", first->ai_canonname ? first->ai_canonname : l->host);
     else if (getnameinfo(first->ai_addr, first->ai_addrlen, l->name, sizeof l->name, NULL, 0, NI_NAMEREQD))
@@ -48,10 +49,12 @@ static void *resolve(void *arg)
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;
     hints.ai_flags = l->wants_name ? AI_CANONNAME : 0;
+
     int err = getaddrinfo(l->host, NULL, &hints, &list);
     const char *why = err == EAI_SYSTEM ? strerror(errno) : gai_strerror(err);
     if (!err && l->wants_name)
         find_name(l, list);
+
     pthread_mutex_lock(&l->lock);
     l->list = err ? NULL : list;
     l->why = why;
@@ -60,6 +63,7 @@ static void *resolve(void *arg)
     if (!deleted)
         l->on_done(l->ctx); /* the lock makes lookup_delete wait for this call */
     pthread_mutex_unlock(&l->lock);
+
     if (deleted)
         free_lookup(l);
     return NULL;
@@ -72,17 +76,20 @@ static int start(struct lookup **out, const char *host, bool wants_name, void (*
     struct lookup *l = mem_zalloc(1, sizeof(*l) + size);
     if (!l)
         return ERR_NOMEM;
+
     pthread_mutex_init(&l->lock, NULL);
     l->on_done = on_done;
     l->ctx = ctx;
     l->wants_name = wants_name;
     memcpy(l->host, host, size);
+
     pthread_t thread;
     if (pthread_create(&thread, NULL, resolve, l)) {
         free_lookup(l);
         return ERR_NOMEM;
     }
     pthread_detach(thread);
+
     *out = l;
     return 0;
 }
@@ -101,10 +108,12 @@ void lookup_delete(struct lookup *l)
 {
     if (!l)
         return;
+
     pthread_mutex_lock(&l->lock);
     bool was_done = l->done;
     l->deleted = true;
     pthread_mutex_unlock(&l->lock);
+
     if (was_done)
         free_lookup(l);
 }

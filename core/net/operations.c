@@ -16,11 +16,13 @@ static void end_session(struct conn *conn, enum peer_closed why)
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
     uint64_t number = link_peer_no(link);
+
     conn_close(conn);
     link_over(link);
     link->violations = 0;
     link->wanted = why == PEER_RESET;
     dial_plan(hub, link);
+
     if (number)
         hub->config.events->peer_closed(hub->config.ctx, number, why);
 }
@@ -31,9 +33,11 @@ static void lose(struct conn *conn, enum peer_closed why)
     struct link *link = conn->link;
     uint64_t number = conn->number;
     bool up = conn->phase == CONN_UP;
+
     conn_close(conn);
     if (!up)
         return;
+
     link->lost = true;
     link->attempts = link->inconclusive = 0;
     dial_plan(hub, link);
@@ -57,6 +61,7 @@ static void receive_numbered(struct conn *conn, const struct frame *frame)
     size_t len;
     struct buf big;
     buf_init(&big);
+
     int got = link_receive(conn->link, frame, &data, &len, &big);
     if (got == ERR_FORMAT) {
         violation(conn);
@@ -66,6 +71,7 @@ static void receive_numbered(struct conn *conn, const struct frame *frame)
         conn->link->violations = 0;
         config->events->message(config->ctx, conn->number, frame->key, data, len, big.data ? &big : NULL);
     }
+
     buf_fini(&big);
 }
 
@@ -107,6 +113,7 @@ static void receive_frames(struct conn *conn)
         int got = channel_next(&conn->channel, allowed, &frame);
         if (got == 0)
             break;
+
         /* While parting, frames are read and discarded. Closing a socket with unread input would reset the
          * connection, and the peer could lose our last frames. */
         if (got < 0 && conn->phase == CONN_PARTING)
@@ -116,6 +123,7 @@ static void receive_frames(struct conn *conn)
         else if (conn->phase == CONN_UP)
             receive_frame(conn, &frame);
     }
+
     if (conn->phase == CONN_UP)
         acknowledge(conn);
 }
@@ -125,6 +133,7 @@ static void receive(struct conn *conn, const uint8_t *data, size_t len)
     conn->link->last_received_ns = env_now_ns(conn->hub->config.env);
     if (conn->link->silent)
         dial_on_received(conn->hub, conn->link);
+
     int err = link_feed(conn->link, data, len);
     receive_frames(conn); /* frames that were decrypted before an error are still valid */
     if (err && (conn_is_up(conn)))
@@ -137,13 +146,16 @@ void conn_bytes(struct conn *conn, const uint8_t *data, size_t len)
 {
     ASSERT(!conn->reading);
     conn->reading = true;
+
     if (conn->phase == CONN_HANDSHAKE || conn->phase == CONN_OFFERED) {
         handshake_bytes(conn, data, len);
+        /* The session's first frames may have arrived together with the end of the handshake. */
         if (conn_is_up(conn))
             receive_frames(conn);
     } else if (conn_is_up(conn)) {
         receive(conn, data, len);
     }
+
     conn->reading = false;
 }
 
@@ -162,6 +174,7 @@ static void serve_attention(struct conn *conn)
     /* Pairs with the release in port_attention. */
     if (!atomic_exchange_explicit(&conn->attention, false, memory_order_acquire))
         return;
+
     if (link_failed(conn->link))
         lose(conn, PEER_ERROR);
     else if (conn->phase == CONN_PARTING && link_goodbye_out(conn->link))
@@ -208,12 +221,15 @@ static int op_dial(struct transport *t, const char *node_id)
     struct link *l;
     if (hub->stopping || hub->closed || !hub->self.id[0])
         return ERR_CLOSED;
+
     int err = hub_link(hub, node_id, &l);
     if (err)
         return err;
+
     l->wanted = !l->conn;
     if (!link_should_dial(l))
         return 0;
+
     hub_cancel(hub, &l->redial);
     if (l->attempts == 0)
         l->attempts = 1; /* count this dial, so that the next one backs off */
@@ -227,6 +243,7 @@ static void op_redial(struct transport *t, uint64_t peer)
     struct link *l = find_open(t, peer);
     if (!l || !l->conn)
         return;
+
     l->silent = true;
     l->attempts = 0;
     dial_plan(hub, l);
@@ -281,6 +298,7 @@ static void end_peer(struct hub *hub, struct link *l, bool goodbye)
         conn_goodbye(l->conn);
         return;
     }
+
     if (l->conn)
         conn_close(l->conn);
     link_over(l);
@@ -310,6 +328,7 @@ static void drop_handshakes(struct hub *hub, struct link *l)
     struct conn *dialled = l->dialling;
     if (dialled && dialled->hello_sent)
         conn_close(dialled);
+
     l->tentative = 0;
     dial_plan(hub, l);
 }
@@ -320,7 +339,9 @@ static int op_set_incarnation(struct transport *t, uint64_t incarnation)
     for (uint32_t i = 0; i < hub->slots_used; i++)
         if (hub_slot(hub, i)->open)
             return ERR_EXIST;
+
     hub->self.incarnation = incarnation;
+    /* A hello that was already sent carries the old incarnation, so those handshakes start again. */
     for (uint32_t i = 0; i < hub->slots_used; i++)
         drop_handshakes(hub, hub_slot(hub, i));
     return 0;
@@ -331,10 +352,12 @@ static void op_stop(struct transport *t, void (*stopped)(void *ctx), void *ctx)
     struct hub *hub = hub_of(t);
     if (hub->stopping || hub->closed)
         return;
+
     hub->stopping = true;
     hub->stopped = stopped;
     hub->stopped_ctx = ctx;
     hub_stop_in(hub, HUB_PARTING_MS);
+
     for (uint32_t i = 0; i < hub->slots_used; i++) {
         struct link *l = hub_slot(hub, i);
         if (l->accepting)
@@ -342,6 +365,7 @@ static void op_stop(struct transport *t, void (*stopped)(void *ctx), void *ctx)
         if (!l->parting)
             end_peer(hub, l, true);
     }
+
     if (list_empty(&hub->conns))
         hub_quiet(hub);
 }

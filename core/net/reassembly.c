@@ -39,6 +39,7 @@ static int append(struct reassembly_lane *lane, const struct frame *f)
     int err = buf_reserve(b, (come >= f->total / 16 ? b->limit : NET_HEADROOM + come) - b->len);
     if (err)
         return err;
+
     if (lane->total == 0)
         b->len = NET_HEADROOM;
     return buf_append(b, f->data, f->len);
@@ -49,20 +50,25 @@ int reassembly_add(struct reassembly *r, const struct frame *fragment, const uin
     ASSERT(fragment->type == FRAME_DATA && fragment->len > 0 && fragment->len <= fragment->total);
     struct reassembly_lane *lane = &r->lanes[frame_lane(fragment->key)];
     buf_fini(&r->done);
+
+    /* A message that fits into one frame is not copied. */
     *data = fragment->data;
     *len = fragment->len;
     if (lane->total == 0 && fragment->len == fragment->total)
         return 1;
+
     if (!fits(r, lane, fragment))
         return ERR_FORMAT;
     int err = append(lane, fragment);
     if (err)
         return err;
+
     lane->total = fragment->total;
     lane->key = fragment->key;
     r->held += fragment->len;
     if (received_bytes(lane) < lane->total)
         return 0;
+
     r->held -= lane->total;
     r->done = lane->bytes;
     buf_init(&lane->bytes);

@@ -21,11 +21,13 @@ void session_init(struct session *s, uint64_t id, size_t limit)
 {
     *s = (struct session){.id = id, .limit = limit, .first_sent = 1, .next_number = 1, .next_write = 1};
     s->checked = CHECKS_ALWAYS;
+
     for (size_t i = 0; i < FRAME_LANES; i++) {
         list_init(&s->lanes[i].messages);
         list_init(&s->lanes[i].turn);
     }
     list_init(&s->turns);
+
     /* The peer keeps each message until it is fully acknowledged, so the peer's queue limit also bounds the
      * incomplete messages on this side. */
     reassembly_init(&s->reassembly, limit + limit / 4 + NET_MAX_MESSAGE);
@@ -60,13 +62,16 @@ static const char *broken_count(const struct session *s)
             uncut += m->len - m->cut;
         }
     }
+
     for (uint64_t n = s->first_sent; n < s->next_number; n++) {
         const struct session_sent *f = sent_at(s, n);
         if (++seen > RECOUNT_MAX)
             return NULL;
         INVARIANT(f->message->frames > 0 && f->len > 0 && f->offset + f->len <= f->message->cut);
+        /* A message that has left its lane is counted once, with its last frame. */
         pending += f->offset + f->len == f->message->len ? cost(f->message) : 0;
     }
+
     INVARIANT(pending == s->pending && uncut == s->uncut);
     return NULL;
 }
@@ -103,11 +108,13 @@ void session_fini(struct session *s)
 {
     while (s->first_sent < s->next_number)
         release_first(s);
+
     for (size_t i = 0; i < FRAME_LANES; i++) {
         struct list *node;
         while ((node = list_pop_front(&s->lanes[i].messages)))
             mem_free(list_entry(node, struct session_message, node));
     }
+
     mem_free(s->sent);
     reassembly_fini(&s->reassembly);
 }
@@ -129,14 +136,17 @@ int session_prepare(struct session_message **out, uint64_t key, const void *data
 {
     if (len == 0 || len > NET_MAX_MESSAGE)
         return len ? ERR_TOOLARGE : ERR_ARGUMENT;
+
     struct session_message *m = mem_alloc(sizeof(*m) + len);
     if (!m)
         return ERR_NOMEM;
+
     m->key = key;
     m->len = (uint32_t)len;
     m->cut = 0;
     m->frames = 0;
     memcpy(m->data, data, len);
+
     *out = m;
     return 0;
 }
@@ -155,13 +165,16 @@ int session_queue(struct session *s, struct session_message **take, unsigned fla
         return ERR_OVERLOADED;
     }
     s->blocked = s->blocked && reserved;
+
     struct session_lane *lane = &s->lanes[frame_lane(m->key)];
     if (list_empty(&lane->messages))
         list_push_back(&s->turns, &lane->turn);
     list_push_back(&lane->messages, &m->node);
+
     s->pending += cost(m);
     s->uncut += m->len;
     *take = NULL;
+
     check(s);
     return 0;
 }
@@ -177,6 +190,7 @@ static int grow_ring(struct session *s)
     struct session_sent *ring = mem_zalloc(cap, sizeof(*ring));
     if (!ring)
         return ERR_NOMEM;
+
     for (uint64_t n = s->first_sent; n < s->next_number; n++)
         ring[n & (cap - 1)] = *sent_at(s, n);
     mem_free(s->sent);
@@ -193,17 +207,20 @@ static int cut_next(struct session *s)
         if (err)
             return err;
     }
+
     struct list *turn = list_pop_front(&s->turns);
     struct session_lane *lane = list_entry(turn, struct session_lane, turn);
     struct session_message *m = list_entry(lane->messages.next, struct session_message, node);
     uint32_t len = m->len - m->cut;
     if (len > FRAME_MAX_PAYLOAD)
         len = FRAME_MAX_PAYLOAD;
+
     uint64_t number = s->next_number++;
     *sent_at(s, number) = (struct session_sent){.message = m, .offset = m->cut, .len = len};
     m->cut += len;
     s->uncut -= len;
     m->frames++;
+
     if (m->cut == m->len)
         list_remove(&m->node);
     if (!list_empty(&lane->messages))
@@ -220,6 +237,7 @@ int session_next(struct session *s, struct frame *out)
         if (err)
             return err;
     }
+
     uint64_t number = s->next_write++;
     const struct session_sent *sent = sent_at(s, number);
     const struct session_message *m = sent->message;
@@ -230,6 +248,7 @@ int session_next(struct session *s, struct frame *out)
                           .total = m->len,
                           .data = m->data + sent->offset,
                           .len = sent->len};
+
     check(s);
     return 1;
 }
@@ -239,11 +258,13 @@ int session_receive(struct session *s, const struct frame *frame, const uint8_t 
     int err = session_acknowledged(s, frame->acknowledged);
     if (err)
         return err;
+
     s->unacked_bytes += frame->len + SESSION_OVERHEAD;
     if (frame->number <= s->received)
         return 0; /* a retransmission; our acknowledgement was lost with the previous connection */
     if (frame->number != s->received + 1)
         return ERR_FORMAT;
+
     int whole = reassembly_add(&s->reassembly, frame, data, len);
     if (whole >= 0)
         s->received++;
@@ -255,11 +276,14 @@ int session_acknowledged(struct session *s, uint64_t number)
 {
     if (number >= s->next_number)
         return ERR_FORMAT;
+
     while (s->first_sent <= number)
         release_first(s);
+
     /* After a reconnect, the peer may acknowledge frames that are still waiting to be retransmitted. */
     if (s->next_write < s->first_sent)
         s->next_write = s->first_sent;
+
     check(s);
     return 0;
 }
@@ -289,10 +313,12 @@ bool session_can_resume(const struct session *s, uint64_t received)
 void session_resume(struct session *s, uint64_t received)
 {
     ASSERT(received < s->next_number);
+
     /* `received` may be out of date, because the old connection may have acknowledged later frames since the
      * handshake began. */
     while (s->first_sent <= received)
         release_first(s);
+
     s->next_write = s->first_sent;
     s->ack_sent = 0;
     s->unacked_bytes = 0;

@@ -65,11 +65,13 @@ static int derive(const void *secret, size_t len, const char *purpose, uint8_t k
     EVP_KDF_CTX *ctx = kdf ? EVP_KDF_CTX_new(kdf) : NULL;
     uint8_t *bytes = mem_alloc(len);
     int err = ERR_NOMEM;
+
     if (ctx && bytes) {
         char digest[] = "SHA256", salt_bytes[sizeof(salt)], info[32];
         memcpy(bytes, secret, len);
         memcpy(salt_bytes, salt, sizeof(salt));
         snprintf(info, sizeof(info), "%s", purpose);
+
         OSSL_PARAM params[] = {
             OSSL_PARAM_construct_utf8_string(OSSL_KDF_PARAM_DIGEST, digest, 0),
             OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, bytes, len),
@@ -79,6 +81,7 @@ static int derive(const void *secret, size_t len, const char *purpose, uint8_t k
         };
         err = EVP_KDF_derive(ctx, key, KEY_BYTES, params) > 0 ? 0 : ERR_CONFIG;
     }
+
     if (bytes)
         OPENSSL_cleanse(bytes, len);
     mem_free(bytes);
@@ -117,6 +120,7 @@ static int add_hint(SSL *ssl, unsigned type, unsigned message, const unsigned ch
         *alert = SSL_AD_INTERNAL_ERROR;
         return -1;
     }
+
     *out = t->hint;
     *out_len = HINT_BYTES;
     return 1;
@@ -134,6 +138,7 @@ static int read_hint(SSL *ssl, int *alert, void *ctx)
         *alert = SSL_AD_INTERNAL_ERROR;
         return SSL_CLIENT_HELLO_ERROR;
     }
+
     if (SSL_client_hello_get0_ext(ssl, HINT_EXTENSION, &hint, &hint_len) && hint_len == HINT_BYTES &&
         CRYPTO_memcmp(hint, expected, HINT_BYTES) == 0)
         tls_of(ssl)->psk = accepted->psk;
@@ -150,6 +155,7 @@ static int offer_psk(SSL *ssl, const EVP_MD *md, const unsigned char **id, size_
     *id_len = sizeof(identity) - 1;
     if (md && EVP_MD_get_type(md) != NID_sha256)
         return 0;
+
     *session = SSL_SESSION_dup(tls_of(ssl)->psk);
     return *session != NULL;
 }
@@ -161,6 +167,7 @@ static int find_psk(SSL *ssl, const unsigned char *id, size_t id_len, SSL_SESSIO
     *session = NULL;
     if (id_len != sizeof(identity) - 1 || memcmp(id, identity, id_len) != 0)
         return 1;
+
     *session = SSL_SESSION_dup(tls_of(ssl)->psk);
     return *session != NULL;
 }
@@ -170,12 +177,15 @@ static SSL_CTX *protocol_new(struct tls_context *c)
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     if (!ctx)
         return NULL;
+
     SSL_CTX_set_app_data(ctx, c);
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET);
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+
     /* In secret mode no authority is trusted, so a peer that presents a certificate fails verification. */
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+
     /* OpenSSL treats a pre-shared key as a resumed session. With peer verification, resumption requires a
      * session id context. */
     if (SSL_CTX_set_session_id_context(ctx, (const unsigned char *)identity, sizeof(identity) - 1) == 1 &&
@@ -184,6 +194,7 @@ static SSL_CTX *protocol_new(struct tls_context *c)
         SSL_CTX_set_ciphersuites(ctx, "TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256") == 1 &&
         SSL_CTX_set1_groups_list(ctx, "X25519:P-256") == 1 && SSL_CTX_set_num_tickets(ctx, 0) == 1)
         return ctx;
+
     SSL_CTX_free(ctx);
     return NULL;
 }
@@ -233,11 +244,13 @@ static int context_new(struct tls_context **out)
     struct tls_context *c = mem_zalloc(1, sizeof(*c));
     if (!c)
         return ERR_NOMEM;
+
     c->io = io_method();
     if (!c->io) {
         tls_context_delete(c);
         return ERR_NOMEM;
     }
+
     *out = c;
     return 0;
 }
@@ -249,12 +262,14 @@ static int psk_session(struct tls_context *c, const uint8_t key[KEY_BYTES], SSL_
     static const unsigned char aes_128_gcm_sha256[] = {0x13, 0x01};
     SSL *ssl = SSL_new(c->ctx);
     const SSL_CIPHER *cipher = ssl ? SSL_CIPHER_find(ssl, aes_128_gcm_sha256) : NULL;
+
     *psk = SSL_SESSION_new();
     bool ok = cipher && *psk && SSL_SESSION_set1_master_key(*psk, key, KEY_BYTES) == 1 &&
               SSL_SESSION_set_cipher(*psk, cipher) == 1 &&
               SSL_SESSION_set_protocol_version(*psk, TLS1_3_VERSION) == 1 &&
               SSL_SESSION_set_timeout(*psk, HUNDRED_YEARS_SECS) == 1 &&
               SSL_SESSION_set1_id_context(*psk, (const unsigned char *)identity, sizeof(identity) - 1) == 1;
+
     SSL_free(ssl);
     return ok ? 0 : ERR_NOMEM;
 }
@@ -263,10 +278,12 @@ static int derive_keys(struct tls_context *c, struct secret_keys *out, const voi
 {
     if (len == 0)
         return ERR_CONFIG;
+
     uint8_t key[KEY_BYTES];
     int err = derive(secret, len, "tls 1.3 external psk", key);
     err = err ? err : derive(secret, len, "psk selection", out->hint_key);
     err = err ? err : psk_session(c, key, &out->psk);
+
     OPENSSL_cleanse(key, sizeof(key));
     ERR_clear_error();
     return err;
@@ -283,11 +300,13 @@ int tls_context_new_secret(struct tls_context **out, const void *secret, size_t 
         err = ERR_NOMEM;
     if (!err)
         err = derive_keys(c, &c->own, secret, len);
+
     ERR_clear_error();
     if (err) {
         tls_context_delete(c);
         return err;
     }
+
     SSL_CTX_set_psk_use_session_callback(c->ctx, offer_psk);
     SSL_CTX_set_psk_find_session_callback(c->ctx, find_psk);
     *out = c;
@@ -317,14 +336,17 @@ static int no_passphrase(char *out, int size, int writing, void *ctx)
 static const char *load_files(SSL_CTX *ctx, const struct file files[FILES], const char **path)
 {
     SSL_CTX_set_default_passwd_cb(ctx, no_passphrase);
+
     *path = files[CERT].path;
     if (SSL_CTX_use_certificate_chain_file(ctx, *path) != 1)
         return "the certificate";
+
     *path = files[KEY].path;
     if (SSL_CTX_use_PrivateKey_file(ctx, *path, SSL_FILETYPE_PEM) != 1)
         return "the key";
     if (SSL_CTX_check_private_key(ctx) != 1)
         return "the certificate with the non-matching key";
+
     *path = files[CA].path;
     if (SSL_CTX_load_verify_file(ctx, *path) != 1)
         return "the CA file";
@@ -362,6 +384,7 @@ static void describe_chain(struct tls_context *c)
         (void)X509_verify_cert(check); /* builds the chain, even if it is not valid */
         chain = X509_STORE_CTX_get0_chain(check);
     }
+
     c->chain_len = 0;
     for (int i = 0; i < sk_X509_num(chain) && i < TLS_MAX_CHAIN; i++) {
         const X509 *cert = sk_X509_value(chain, i);
@@ -371,6 +394,7 @@ static void describe_chain(struct tls_context *c)
         out->not_before = unix_time(X509_get0_notBefore(cert));
         out->not_after = unix_time(X509_get0_notAfter(cert));
     }
+
     X509_STORE_CTX_free(check);
     ERR_clear_error();
 }
@@ -385,6 +409,7 @@ static void warn_of_end(const struct tls_context *c)
             first = &c->chain[i];
     if (!first || first->not_after > time(NULL) + WARN_SECS)
         return;
+
     bool expired = first->not_after <= time(NULL);
     if (gmtime_r(&first->not_after, &at))
         (void)strftime(end, sizeof(end), "%Y-%m-%d %H:%M:%S UTC", &at);
@@ -419,11 +444,13 @@ static int read_files(struct tls_context *c, char *why, size_t why_len)
     const char *bad = ctx ? load_files(ctx, c->files, &path) : NULL;
     if (bad)
         explain(bad, path, why, why_len);
+
     ERR_clear_error();
     if (!ctx || bad) {
         SSL_CTX_free(ctx);
         return ctx ? ERR_CONFIG : ERR_NOMEM;
     }
+
     SSL_CTX_free(c->ctx);
     c->ctx = ctx;
     describe_chain(c);
@@ -437,6 +464,7 @@ static bool refresh(struct tls_context *c)
     char why[512] = "out of memory";
     if (!tls_context_has_certificates(c) || !files_changed(c))
         return false;
+
     if (read_files(c, why, sizeof(why)))
         log_warn(c->log, "cannot use the new certificates; keeping the previous ones", "reason", why, NULL);
     else
@@ -453,15 +481,19 @@ int tls_context_new_files(struct tls_context **out, const struct tls_files *file
     for (int i = 0; i < FILES && !err; i++)
         if (!(c->files[i].path = mem_strndup(paths[i], strlen(paths[i]))))
             err = ERR_NOMEM;
+
     if (!err) {
         c->log = log;
+        /* This records the current state of the files, for later comparisons. */
         (void)files_changed(c);
         err = read_files(c, why, why_len);
     }
+
     if (err) {
         tls_context_delete(c);
         return err;
     }
+
     *out = c;
     return 0;
 }
@@ -488,12 +520,14 @@ void tls_context_delete(struct tls_context *c)
 {
     if (!c)
         return;
+
     for (int i = 0; i < FILES; i++)
         mem_free(c->files[i].path);
     SSL_SESSION_free(c->own.psk);
     SSL_SESSION_free(c->accepted.psk);
     SSL_CTX_free(c->ctx);
     BIO_meth_free(c->io);
+
     OPENSSL_cleanse(c, sizeof(*c));
     mem_free(c);
 }
@@ -505,6 +539,7 @@ int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wi
         return ERR_NOMEM;
     t->out = wire;
     t->psk = c->own.psk;
+
     (void)refresh(c);
     t->ssl = SSL_new(c->ctx);
     BIO *io = BIO_new(c->io);
@@ -514,6 +549,7 @@ int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wi
         ERR_clear_error();
         return ERR_NOMEM;
     }
+
     BIO_set_data(io, t);
     BIO_set_init(io, 1);
     SSL_set_bio(t->ssl, io, io);
@@ -521,6 +557,7 @@ int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wi
         SSL_set_accept_state(t->ssl);
     else
         SSL_set_connect_state(t->ssl);
+
     *out = t;
     return 0;
 }
@@ -539,6 +576,7 @@ static void save_reason(struct tls *t)
     long judged = SSL_get_verify_result(t->ssl);
     unsigned long first = ERR_peek_error();
     const char *text = ERR_reason_error_string(first);
+
     if (t->psk)
         snprintf(t->reason, sizeof(t->reason), "the peer has a different secret (%s)",
                  text ? text : "not authenticated");
@@ -561,6 +599,7 @@ static int failure(struct tls *t, int result)
         err = 0;
     else if (why == SSL_ERROR_ZERO_RETURN)
         err = ERR_CLOSED;
+
     if (err == ERR_AUTH)
         save_reason(t);
     ERR_clear_error();
@@ -579,10 +618,12 @@ static bool names_nodes(const GENERAL_NAME *entry, const char *node_id, bool *fo
     const size_t skip = sizeof(scheme) - 1;
     if (entry->type != GEN_URI)
         return false;
+
     const char *uri = (const char *)ASN1_STRING_get0_data(entry->d.uniformResourceIdentifier);
     size_t len = (size_t)ASN1_STRING_length(entry->d.uniformResourceIdentifier);
     if (len < skip || ascii_casecmp(uri, scheme, skip) != 0)
         return false;
+
     size_t id_len = strlen(node_id), name_len = strcspn(node_id, "@");
     len -= skip;
     *found = *found || ((len == id_len || len == name_len) && memcmp(uri + skip, node_id, len) == 0);
@@ -594,6 +635,7 @@ bool tls_is_for(const struct tls *t, const char *node_id)
     static const int absent = -1;
     bool limited = false, found = false;
     int state = absent;
+
     const X509 *cert = SSL_get0_peer_certificate(t->ssl);
     GENERAL_NAMES *names = cert ? X509_get_ext_d2i(cert, NID_subject_alt_name, &state, NULL) : NULL;
     if (!names && state != absent)
@@ -601,6 +643,7 @@ bool tls_is_for(const struct tls *t, const char *node_id)
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++)
         if (names_nodes(sk_GENERAL_NAME_value(names, i), node_id, &found))
             limited = true;
+
     GENERAL_NAMES_free(names);
     ERR_clear_error();
     return found || !limited;
@@ -612,6 +655,8 @@ int tls_handshake(struct tls *t)
     int result = SSL_do_handshake(t->ssl);
     if (result != 1)
         return failure(t, result);
+
+    /* With a secret, only a resumed session proves that the peer has the pre-shared key. */
     if (t->psk && !SSL_session_reused(t->ssl))
         return ERR_AUTH;
     return 1;
@@ -628,10 +673,12 @@ int tls_read(struct tls *t, struct buf *out, size_t max)
         int err = buf_reserve(out, 16384);
         if (err)
             return err;
+
         ERR_clear_error();
         int got = SSL_read(t->ssl, out->data + out->len, 16384);
         if (got <= 0)
             return failure(t, got);
+
         out->len += (size_t)got;
         total += (size_t)got;
         if (SSL_pending(t->ssl) == 0 && t->in.left == 0)
@@ -647,6 +694,7 @@ int tls_write(struct tls *t, const void *data, size_t len)
     int written = SSL_write(t->ssl, data, (int)len);
     if (written > 0)
         return 0;
+
     int err = failure(t, written);
     return err ? err : ERR_IO; /* writing to memory never blocks, so WANT_READ is an error */
 }
@@ -656,11 +704,15 @@ int tls_first_record(const uint8_t *data, size_t len)
     static const uint8_t handshake_record = 0x16, client_hello = 0x01;
     if ((len > 0 && data[0] != handshake_record) || (len > 1 && data[1] != 3))
         return ERR_FORMAT;
+
+    /* The record's header has 5 bytes: the type, the version and the length of the body. */
     if (len < 5)
         return 0;
     size_t body = (size_t)data[3] << 8 | data[4];
     if (body < 4 || body + 5 > TLS_MAX_FIRST_RECORD)
         return ERR_FORMAT;
+
+    /* The body must be exactly one ClientHello, whose header is a type and a 24-bit length. */
     if (len < 9)
         return 0;
     size_t hello = (size_t)data[6] << 16 | (size_t)data[7] << 8 | data[8];

@@ -104,6 +104,7 @@ static bool is_loopback(const struct sockaddr_storage *a)
         return (ntohl(((const struct sockaddr_in *)a)->sin_addr.s_addr) >> 24) == 127;
     if (a->ss_family != AF_INET6)
         return false;
+
     const struct in6_addr *six = &((const struct sockaddr_in6 *)a)->sin6_addr;
     return IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
 }
@@ -238,8 +239,10 @@ static struct uv_conn *conn_new(struct transport_uv *t)
     struct uv_conn *c = mem_zalloc(1, sizeof(*c));
     if (!c)
         return NULL;
+
     int err = uv_tcp_init(t->loop, &c->tcp);
     ASSERT(!err); /* cannot fail, because no socket is created yet */
+
     c->t = t;
     c->fd = -1;
     c->tcp.data = c;
@@ -287,6 +290,7 @@ static void port_drain(struct conn *base)
             continue;
         if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
             return;
+
         if (got <= 0)
             conn_ended(base, got == 0 ? PEER_EOF : PEER_ERROR);
         else
@@ -312,6 +316,7 @@ static void bound_buffers(struct uv_conn *c, const struct ends *ends)
         (void)setsockopt(c->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
         return;
     }
+
     (void)setsockopt(c->fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
     (void)setsockopt(c->fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
 }
@@ -325,6 +330,7 @@ static int begin(struct uv_conn *c, struct ends *ends)
         err = read_ends(&c->tcp, ends);
     if (err)
         return err;
+
     c->fd = fd;
     uv_tcp_nodelay(&c->tcp, 1);
     bound_buffers(c, ends);
@@ -362,6 +368,7 @@ static void on_written(uv_write_t *req, int status)
     buf_fini(&c->out);
     if (is_closed(c))
         return;
+
     if (status < 0)
         conn_ended(&c->base, PEER_ERROR);
     else
@@ -373,6 +380,7 @@ static void port_write(struct conn *base)
     struct uv_conn *c = conn_of(base);
     if (base->writing || is_closed(c) || !conn_take_output(base, &c->out))
         return;
+
     uv_buf_t buf = uv_buf_init((char *)c->out.data, (unsigned)c->out.len);
     c->write.data = c;
     base->writing = true;
@@ -441,9 +449,12 @@ static int take_socket(struct uv_conn *c, const struct attempt *a)
     int err = uv_fileno((const uv_handle_t *)&a->tcp, &fd);
     if (err)
         return err;
+
+    /* The descriptor is duplicated, because closing the attempt's handle closes the original. */
     int own = fcntl(fd, F_DUPFD_CLOEXEC, 0);
     if (own < 0)
         return uv_translate_sys_error(errno);
+
     err = uv_tcp_open(&c->tcp, own);
     if (err)
         close(own);
@@ -457,6 +468,7 @@ static void on_connect(uv_connect_t *req, int status)
     struct ends ends;
     if (!c)
         return;
+
     if (status == 0)
         status = take_socket(c, a);
     end_attempt(a);
@@ -464,6 +476,7 @@ static void on_connect(uv_connect_t *req, int status)
         address_failed(c, status);
         return;
     }
+
     end_attempts(c);
     status = begin(c, &ends);
     if (status)
@@ -477,12 +490,14 @@ static int try_address(struct uv_conn *c, const struct sockaddr *address)
     struct attempt *a = mem_zalloc(1, sizeof(*a));
     if (!a)
         return UV_ENOMEM;
+
     uv_tcp_init(c->t->loop, &a->tcp);
     a->t = c->t;
     a->conn = c;
     a->tcp.data = a->connect.data = a;
     c->t->handles++;
     list_push_back(&c->attempts, &a->all);
+
     int err = uv_tcp_connect(&a->connect, &a->tcp, address, on_connect);
     if (err)
         end_attempt(a);
@@ -521,6 +536,7 @@ static bool is_numeric(const char *host, struct sockaddr_storage *address, struc
     if (uv_ip4_addr(host, 0, (struct sockaddr_in *)address) &&
         uv_ip6_addr(host, 0, (struct sockaddr_in6 *)address))
         return false;
+
     bool six = address->ss_family == AF_INET6;
     *out = (struct addrinfo){.ai_addr = (struct sockaddr *)address,
                              .ai_addrlen = six ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in)};
@@ -540,11 +556,13 @@ static int start_lookup(struct uv_conn *c, const char *host)
         struct pending_lookup *q = list_entry(it, struct pending_lookup, all);
         if (q->conn || strcmp(q->host, host) != 0)
             continue;
+
         q->conn = c;
         c->pending_lookup = q;
         on_lookup_done(t); /* the lookup may have finished already */
         return 0;
     }
+
     struct pending_lookup *q = mem_zalloc(1, sizeof(*q));
     if (!q)
         return UV_ENOMEM;
@@ -552,6 +570,7 @@ static int start_lookup(struct uv_conn *c, const char *host)
         mem_free(q);
         return UV_ENOMEM;
     }
+
     snprintf(q->host, sizeof(q->host), "%s", host);
     q->conn = c;
     c->pending_lookup = q;
@@ -577,6 +596,7 @@ static void use_lookup(struct pending_lookup *q)
     const struct addrinfo *list = lookup_addresses(q->lookup, &why);
     bool goes_on = list && try_addresses(c, list);
     end_lookup(q);
+
     if (!list)
         conn_dial_failed(&c->base, REFUSAL_UNREACHABLE, why);
     else if (!goes_on)
@@ -590,6 +610,7 @@ static struct conn *port_dial(void *ctx, const char *host, uint16_t port)
     struct addrinfo one;
     if (!c)
         return NULL;
+
     c->port = port;
     if (is_numeric(host, &address, &one)) {
         if (!try_addresses(c, &one))
@@ -639,6 +660,7 @@ static void pause_accepting(struct transport_uv *t, int err)
         log_warn(t->hub.config.log, "cannot accept connections from other nodes", "reason", strerror(err),
                  NULL);
     }
+
     uv_poll_stop(&t->listener);
     hub_set_deadline(&t->hub, &t->pause, PAUSE_MS, accept_again);
 }
@@ -667,12 +689,14 @@ static int listen_at(struct transport_uv *t, const struct sockaddr_storage *addr
     int fd = socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return errno;
+
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
     if (bind(fd, (const struct sockaddr *)address, len) || listen(fd, BACKLOG)) {
         int err = errno;
         close(fd);
         return err;
     }
+
     t->listen_fd = fd;
     return 0;
 }
@@ -709,6 +733,7 @@ static void listen_at_one_of(struct transport_uv *t, const struct addrinfo *list
         address = with_port(a, t->listen_port);
         err = listen_at(t, &address, a->ai_addrlen);
     }
+
     if (!err && (getsockname(t->listen_fd, (struct sockaddr *)&address, &len) ||
                  uv_poll_init(t->loop, &t->listener, t->listen_fd)))
         err = EIO;
@@ -717,6 +742,7 @@ static void listen_at_one_of(struct transport_uv *t, const struct addrinfo *list
         t->on_open(t->open_ctx, listen_error(err), 0);
         return;
     }
+
     t->handles++;
     t->listening = true;
 
@@ -737,12 +763,14 @@ static void found_listen_host(struct transport_uv *t)
     const char *why;
     const struct addrinfo *list = lookup_addresses(lookup, &why);
     t->listen_lookup = NULL;
+
     if (list) {
         listen_at_one_of(t, list);
     } else {
         explain(t, why);
         t->on_open(t->open_ctx, ERR_CONFIG, 0);
     }
+
     lookup_delete(lookup);
 }
 
@@ -763,6 +791,7 @@ static void port_wake_in(void *ctx, uint64_t ms)
         uv_timer_stop(&t->timer);
         return;
     }
+
     uv_update_time(t->loop);
     uv_timer_start(&t->timer, on_timer, ms, 0);
 }
@@ -778,11 +807,13 @@ static void on_async(uv_async_t *async)
         else
             conn_ended(&c->base, PEER_ERROR);
     }
+
     struct pending_lookup *q;
     while (!t->hub.closed && (q = finished_lookup(t)))
         use_lookup(q);
     if (!t->hub.closed && t->listen_lookup && lookup_is_done(t->listen_lookup))
         found_listen_host(t);
+
     if (!t->hub.closed)
         hub_attention(&t->hub);
 }
@@ -794,6 +825,7 @@ static int make_tls(const struct transport_uv_config *config, struct tls_context
     char why[512] = "cannot use the cluster secret";
     int err = 0;
     *out = NULL;
+
     bool some = config->tls_cert || config->tls_key || config->tls_ca;
     bool all = config->tls_cert && config->tls_key && config->tls_ca;
     if (some && !all) {
@@ -811,6 +843,7 @@ static int make_tls(const struct transport_uv_config *config, struct tls_context
             *out = NULL;
         }
     }
+
     if (err && config->why)
         snprintf(config->why, config->why_size, "%s", why);
     else if (err)
@@ -824,9 +857,11 @@ int transport_uv_new(struct transport_uv **out, const struct transport_uv_config
     const char *host = config->listen_host;
     if (!host || strlen(host) >= sizeof((*out)->listen_host) || config->max_peers > 60000)
         return ERR_CONFIG;
+
     struct transport_uv *t = mem_zalloc(1, sizeof(*t));
     if (!t)
         return ERR_NOMEM;
+
     t->loop = config->loop;
     t->netlink_fd = -1;
     memcpy(t->listen_host, host, strlen(host) + 1);
@@ -836,6 +871,7 @@ int transport_uv_new(struct transport_uv **out, const struct transport_uv_config
     list_init(&t->failed);
     list_init(&t->pending_lookups);
     heap_node_init(&t->pause.node);
+
     t->port = (struct port){.dial = port_dial,
                             .write = port_write,
                             .finish = port_finish,
@@ -846,17 +882,20 @@ int transport_uv_new(struct transport_uv **out, const struct transport_uv_config
                             .wake_in = port_wake_in,
                             .link = {.try_write = port_try_write, .attention = port_attention},
                             .ctx = t};
+
     int err = make_tls(config, &tls);
     if (err) {
         mem_free(t);
         return err;
     }
+
     err = hub_init(&t->hub, &hub_operations, config, tls, &t->port);
     if (err) {
         hub_fini(&t->hub);
         mem_free(t);
         return err;
     }
+
     *out = t;
     return 0;
 }
@@ -866,6 +905,7 @@ static int open_handles(struct transport_uv *t)
     int err = uv_async_init(t->loop, &t->async, on_async);
     if (err)
         return ERR_IO;
+
     uv_timer_init(t->loop, &t->timer);
     t->async.data = t->timer.data = t->listener.data = t;
     t->handles += 2;
@@ -880,11 +920,13 @@ void transport_uv_open(struct transport_uv *t, void (*opened)(void *ctx, int err
     ASSERT(!t->opened);
     t->on_open = opened;
     t->open_ctx = ctx;
+
     int err = open_handles(t);
     if (!err && is_numeric(t->listen_host, &address, &one)) {
         listen_at_one_of(t, &one);
         return;
     }
+
     if (!err)
         err = lookup_new(&t->listen_lookup, t->listen_host, on_lookup_done, t);
     if (err)
@@ -903,16 +945,19 @@ void transport_uv_close(struct transport_uv *t, void (*closed)(void *ctx), void 
     hub_close(&t->hub);
     t->closed = closed;
     t->closed_ctx = ctx;
+
     while (!list_empty(&t->pending_lookups))
         end_lookup(list_entry(t->pending_lookups.next, struct pending_lookup, all));
     lookup_delete(t->listen_lookup);
     t->listen_lookup = NULL;
+
     if (t->listening) {
         uv_close((uv_handle_t *)&t->listener, on_handle_closed);
         close(t->listen_fd);
     }
     if (t->netlink_fd >= 0)
         close(t->netlink_fd);
+
     if (t->opened) {
         uv_close((uv_handle_t *)&t->async, on_handle_closed);
     } else {

@@ -65,16 +65,20 @@ static int check_lines(struct http *h, size_t end)
         uint8_t c = h->data[i];
         if (c > ' ' && !after_cr)
             continue;
+
         if (after_cr != (c == '\n'))
             return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
         if (i == h->line_at && (c == ' ' || c == '\t'))
             return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request begins with whitespace");
+
+        /* The first empty line after the request line ends the headers. */
         if (after_cr && i == h->line_at + 1 && h->head_len == 0 && h->target.len > 0 && i > h->target.at)
             h->head_len = i + 1;
         if (after_cr)
             h->line_at = i + 1;
         after_cr = c == '\r';
     }
+
     h->after_cr = after_cr;
     h->checked = end;
     return 0;
@@ -109,6 +113,7 @@ static int on_header_field(llhttp_t *p, const char *at, size_t len)
     struct http *h = http_of(p);
     if (h->has_head) /* trailers are dropped */
         return 0;
+
     if (!h->in_name) {
         if (h->count == FIELDS)
             return refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE,
@@ -149,6 +154,7 @@ static int on_body(llhttp_t *p, const char *at, size_t len)
         return -1;
     if (h->after_cr)
         return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
+
     h->checked = from + len;
     if (!h->is_chunked)
         return extend(h, &h->body, at, len);
@@ -232,13 +238,16 @@ static const char *check_fields(struct http *h)
         struct field *f = &h->fields[i];
         if (f->name.len == 0 || memchr(text_of(h, f->name), ' ', f->name.len))
             return "a header name contains an invalid character";
+
         trim_value(h, f);
         if (is_named(h, f, "host") && (hosts++ || !is_host(h, f)))
             return "the Host header is repeated or invalid";
         encodings += is_named(h, f, "transfer-encoding");
     }
+
     if (h->parser.http_minor > 0 && hosts == 0)
         return "the Host header is missing";
+
     if (encodings == 0)
         return NULL;
     if (encodings > 1 || h->parser.http_minor == 0 || !h->is_chunked ||
@@ -257,6 +266,7 @@ static void check_head(struct http *h, const struct serve_options *o)
     bool is_http =
         at + sizeof version <= h->head_len && memcmp(h->data + at, version, sizeof version - 1) == 0;
     const char *wrong = is_http ? check_fields(h) : "only HTTP/1.1 and HTTP/1.0 are supported";
+
     if (wrong)
         refuse(h, HTTP_STATUS_BAD_REQUEST, wrong);
     else if (h->parser.method == HTTP_CONNECT) /* the bytes after a CONNECT are not HTTP */
@@ -276,6 +286,7 @@ static void build_decoded(struct build *b, const char *s, size_t len, bool plus_
         build_string(b, s, len);
         return;
     }
+
     int err = buf_reserve(&text, len);
     for (size_t i = 0; i < len && !err; i++) {
         char c = s[i];
@@ -289,6 +300,7 @@ static void build_decoded(struct build *b, const char *s, size_t len, bool plus_
     }
     if (err)
         b->err = err;
+
     build_string(b, (const char *)text.data, text.len);
     buf_fini(&text);
 }
@@ -299,12 +311,14 @@ static void build_query(struct build *b, const char *s, size_t len)
     uint32_t count = 0;
     for (const char *p = s; p < end; p++)
         count += *p != '&' && (p == s || p[-1] == '&');
+
     build_map(b, count);
     while (s < end) {
         const char *stop = memchr(s, '&', (size_t)(end - s));
         stop = stop ? stop : end;
         const char *equals = memchr(s, '=', (size_t)(stop - s));
         const char *name_end = equals ? equals : stop, *value = equals ? equals + 1 : stop;
+
         if (stop > s) {
             build_decoded(b, s, (size_t)(name_end - s), true);
             build_decoded(b, value, (size_t)(stop - value), true);
@@ -319,6 +333,7 @@ static void skip_host(const char **s, size_t *len)
     const char *host = **s == '/' ? NULL : memmem(*s, *len, "://", 3);
     if (!host)
         return;
+
     size_t skipped = (size_t)(host - *s) + 3;
     while (skipped < *len && (*s)[skipped] != '/' && (*s)[skipped] != '?')
         skipped++;
@@ -354,6 +369,7 @@ static void build_target(struct build *b, const struct target *t)
         build_key(b, "raw_path");
     }
     build_string(b, t->path, t->path_len);
+
     build_key(b, "query");
     build_query(b, t->query, t->query_len);
 }
@@ -388,10 +404,13 @@ static void build_value(struct build *b, const struct http *h, uint32_t i)
     struct buf all;
     buf_init(&all);
     int err = 0;
+
+    /* The values of a repeated header are joined into one list. */
     for (uint32_t n = i + 1; n < h->count && !err; n++) {
         const struct field *more = &h->fields[n];
         if (!same_name(h, more, f))
             continue;
+
         if (all.len == 0)
             err = buf_append(&all, text_of(h, f->value), f->value.len);
         if (!err)
@@ -400,6 +419,7 @@ static void build_value(struct build *b, const struct http *h, uint32_t i)
     }
     if (err)
         b->err = err;
+
     if (all.len)
         build_string(b, (const char *)all.data, all.len);
     else
@@ -412,6 +432,7 @@ static void build_headers(struct build *b, const struct http *h)
     uint32_t count = 0;
     for (uint32_t i = 0; i < h->count; i++)
         count += !is_repeated(h, i);
+
     build_key(b, "headers");
     build_map(b, count);
     for (uint32_t i = 0; i < h->count; i++) {
@@ -430,6 +451,7 @@ static bool is_json(const struct http *h)
     size_t len = 0;
     while (f && len < f->value.len && type[len] != ';' && type[len] > ' ')
         len++;
+
     return (len == 16 && ascii_casecmp(type, "application/json", 16) == 0) ||
            (len > 5 && ascii_casecmp(type + len - 5, "+json", 5) == 0);
 }
@@ -452,6 +474,7 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
     const char *why;
     bool json = len > 0 && !h->skips_json && is_json(h);
     struct target target = split_target(text_of(h, h->target), h->target.len);
+
     build_map(b, 5u + json + target.is_escaped);
     build_kstring(b, "method", llhttp_method_name(h->parser.method));
     build_target(b, &target);
@@ -460,10 +483,13 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
     build_string(b, body, len);
     if (!json)
         return;
+
     build_key(b, "json");
     int err = json_read(b, body, len, JSON_OMIT_NULLS, &why, &at);
     if (!err)
         return;
+
+    /* Discard the partly built request, and build an error response in its place. */
     b->buf->len = begin;
     b->err = 0;
     if (err == ERR_TOOLARGE && why) {
@@ -514,14 +540,17 @@ static void parse(struct http *h, const struct serve_options *o, const uint8_t *
     bool had_head = h->has_head;
     h->data = data;
     h->parser.data = h;
+
     llhttp_errno_t failure = llhttp_execute(&h->parser, (const char *)data + h->parsed, len - h->parsed);
     if (failure != HPE_OK && !h->complete) {
         refuse_as_parser(h, failure, len);
         return;
     }
+
     h->parsed = h->complete ? (size_t)((const uint8_t *)llhttp_get_error_pos(&h->parser) - data) : len;
     if (check_lines(h, h->parsed))
         return;
+
     if (h->complete && h->after_cr)
         refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
     else if (h->target.len > HEAD_BYTES)
@@ -530,6 +559,7 @@ static void parse(struct http *h, const struct serve_options *o, const uint8_t *
         refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE, "the request headers exceed 16 KiB");
     else if (h->has_head && !had_head)
         check_head(h, o);
+
     /* The raw size is limited too, because chunk headers can be much larger than the chunks' data. */
     if (h->chunks.len > o->max_message_bytes || h->parsed > HEAD_BYTES + 2 * o->max_message_bytes)
         refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the request body exceeds max_message_bytes");
@@ -545,6 +575,7 @@ static bool lists(const struct http *h, const char *name, const char *word)
         stop = stop ? stop : end;
         while (s < stop && *s == ' ')
             s++;
+
         if ((size_t)(stop - s) == strlen(word) && ascii_casecmp(s, word, strlen(word)) == 0)
             return true;
         s = stop + 1;
@@ -568,6 +599,7 @@ static struct trace *find_parent(const struct http *h)
     const struct field *parent = find(h, "traceparent");
     if (!parent)
         return NULL;
+
     struct buf state;
     unsigned parents = 0;
     int err = 0;
@@ -577,6 +609,7 @@ static struct trace *find_parent(const struct http *h)
         if (is_named(h, f, "tracestate"))
             err = buf_printf(&state, "%.*s,", (int)f->value.len, text_of(h, f->value));
     }
+
     struct trace *trace = NULL;
     if (parents == 1 && !err)
         trace =
@@ -592,6 +625,7 @@ static void finish(struct http *h, struct build *value, struct parsed *out, stru
                  (h->parser.http_minor == 0 ? PARSED_OLD : 0u);
     out->method = llhttp_method_name(h->parser.method);
     out->parent = find_parent(h);
+
     build_message(value, h, out);
     *upgrade = out->is_reply || !h->parser.upgrade ? NULL : find_upgrade(h);
     out->flags |= *upgrade ? PARSED_UPGRADE : 0u;
@@ -604,6 +638,7 @@ static bool save_state(struct http **request, const struct http *h)
         *request = mem_alloc(sizeof **request);
     if (!*request)
         return false;
+
     if (*request != h)
         memcpy(*request, h, offsetof(struct http, fields) + h->count * sizeof h->fields[0]);
     return true;
@@ -613,13 +648,16 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
                size_t len, struct build *value, struct parsed *out, struct websocket **upgrade)
 {
     static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
+    /* The state stays on the stack unless the request needs more than one read. */
     struct http fresh, *h = *request ? *request : &fresh;
     if (h != &fresh && h->parsed == len)
         return false; /* no new bytes have arrived */
+
     if (h == &fresh)
         init(h);
     h->skips_json = skips_json;
     parse(h, o, data, len);
+
     if (!h->wrong && !h->complete) {
         bool waits =
             h->has_head && h->parsed == len && !h->sent_continue && has_value(h, "expect", "100-continue");
@@ -630,6 +668,7 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
             return false;
         refuse(h, HTTP_STATUS_SERVICE_UNAVAILABLE, "out of memory");
     }
+
     if (h->wrong) {
         out->used = len;
         out->flags = PARSED_LAST;
@@ -640,6 +679,7 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
     } else {
         finish(h, value, out, upgrade);
     }
+
     if (h == &fresh)
         buf_fini(&h->chunks);
     else

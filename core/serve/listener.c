@@ -87,11 +87,13 @@ static void hand_over(struct listener *l, int fd, const struct sockaddr_storage 
     struct connection_start start = {
         .listener = l->proc.pid, .fd = fd, .options = l->options, .draining = l->draining};
     connection_format_address(peer, start.peer);
+
     uint32_t node = atomic_load_explicit(&rt->nodes.self, memory_order_acquire);
     if (table_reserve(&rt->table, thread, RANK_HELPER, node, &slot, &start.pid)) {
         close(fd);
         return;
     }
+
     (void)serve_options_ref(l->options);
     int err = map_put(&l->connections, table_key(start.pid), l);
     if (!err)
@@ -103,6 +105,7 @@ static void hand_over(struct listener *l, int fd, const struct sockaddr_storage 
         close(fd);
         return;
     }
+
     l->accepted++;
     publish_count(l);
 }
@@ -125,6 +128,7 @@ static void cannot_accept(struct listener *l, const char *why)
     uint64_t now_ns = thread_of(l)->now_ns;
     if (now_ns < l->next_warning_ns)
         return;
+
     log_warn(thread_of(l)->rt->log, "temporarily not accepting new connections", "address",
              l->options->address, "why", why, NULL);
     l->next_warning_ns = now_ns + SERVE_LOG_EVERY_S * UINT64_C(1000000000);
@@ -144,6 +148,7 @@ static bool is_spare(int fd)
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit))
         return false;
+
     rlim_t spare = limit.rlim_cur / 4 < SPARE_FILES ? limit.rlim_cur / 4 : SPARE_FILES;
     return (rlim_t)fd >= limit.rlim_cur - spare;
 }
@@ -163,6 +168,7 @@ static void accept_some(struct listener *l, unsigned most)
     for (unsigned i = 0; i < most; i++) {
         struct sockaddr_storage peer = {0};
         socklen_t len = sizeof peer;
+
         if (is_full(l)) {
             cannot_accept(l, "max_connections has been reached");
             pause_for(l, 0);
@@ -172,6 +178,7 @@ static void accept_some(struct listener *l, unsigned most)
             wait_for_resources(l, EMFILE);
             return;
         }
+
         int fd = accept4(l->fd, (struct sockaddr *)&peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
             l->is_scarce = l->is_scarce || is_spare(fd);
@@ -214,6 +221,7 @@ static void stop_listening(struct listener *l)
 {
     if (l->ends)
         return;
+
     uv_poll_stop(&l->poll);
     (void)shutdown(l->fd, SHUT_RDWR);
     l->ends = true;
@@ -226,6 +234,7 @@ static bool next_connection(struct listener *l, uint32_t *it, struct pid *out)
     void *value;
     if (!map_next(&l->connections, it, &key, &value))
         return false;
+
     *out = l->proc.pid;
     out->slot = (uint32_t)(key >> 32);
     out->gen = (uint32_t)key;
@@ -268,11 +277,13 @@ static void drain(struct thread *t, struct listener *l)
     if (l->draining)
         return;
     l->draining = true;
+
     if (l->stops && l->all && !l->ends)
         leave_socket_if_kept(l);
     if (!l->has_left_socket)
         refuse_new_handshakes(l->fd);
     timer_start_must(t, &l->handshakes, env_now_ns(t->rt->env) + HANDSHAKE_MS * 1000000u);
+
     for (uint32_t it = 0; next_connection(l, &it, &pid);)
         proc_send_notice(t, l->proc.pid, pid, REQ_DRAIN_SERVER, NULL);
 }
@@ -284,6 +295,7 @@ static void cut_off(struct thread *t, struct listener *l)
     stop_listening(l);
     if (l->connections.count == 0)
         return;
+
     snprintf(count, sizeof count, "%u", (unsigned)l->connections.count);
     log_warn(t->rt->log, "closing the remaining connections: the server's shutdown timeout expired",
              "address", l->options->address, LOG_NUMBER("connections", count), NULL);
@@ -295,11 +307,13 @@ static void finish_draining(struct thread *t, struct listener *l)
 {
     if (!l->ends || l->connections.count > 0)
         return;
+
     struct msg *request =
         pid_is_none(l->caller) ? NULL : calls_remove(&l->proc.calls, l->caller, l->caller_ref);
     if (request)
         proc_send_small_reply(t, l->proc.pid, request->from, request->ref, NULL, 0);
     msg_free(request);
+
     if (l->stops)
         process_begin_exit(t, &l->proc, t->rt->reasons[REASON_SHUTDOWN], 0);
 }
@@ -324,6 +338,7 @@ static void forget_lost(struct listener *l, const struct msg *m)
     if (m->operation != REQ_WORKER_LOST || read_array(&r, &count) || read_skip(&r, NULL, NULL) ||
         read_string(&r, &pids, &len))
         return;
+
     for (size_t at = 0; at + sizeof(struct pid) <= len; at += sizeof(struct pid)) {
         struct pid pid;
         memcpy(&pid, pids + at, sizeof pid);
@@ -349,10 +364,12 @@ static void on_message(struct thread *t, struct listener *l, struct msg *m)
             l->caller = m->from;
             l->caller_ref = m->ref;
         }
+
         calls_add(&l->proc.calls, m);
         drain(t, l);
         return;
     }
+
     if (m->kind == MSG_CHILD_EXIT)
         forget(l, m->from);
     else if (m->kind == MSG_REQUEST)
@@ -388,6 +405,7 @@ static bool may_end(struct thread *t, struct listener *l)
         end_connections(t, l, p->exit);
         return true;
     }
+
     if (!(p->flags & PROC_TERMINATING) && l->draining)
         cut_off(t, l);
     else if (!(p->flags & PROC_TERMINATING))
@@ -402,9 +420,11 @@ static void run(struct thread *t, struct proc *p)
     struct msg *m;
     if (!(p->flags & PROC_STARTED))
         process_started(t, p);
+
     while ((m = process_take(p)) != NULL)
         on_message(t, l, m);
     finish_draining(t, l);
+
     if ((p->flags & PROC_EXITING) && may_end(t, l))
         process_finish(t, p);
     else
@@ -424,16 +444,19 @@ static void dispose(struct thread *t, struct proc *p)
         list_remove(&l->in_all);
         pthread_mutex_unlock(&l->all->lock);
     }
+
     if (!l->has_left_socket)
         (void)shutdown(l->fd, SHUT_RDWR); /* frees the address, even if a forked process has a copy of fd */
     if (section_is_closed(&worker_of_thread(t)->section)) { /* a lost worker's memory is never freed */
         end_connections(t, l, t->rt->reasons[REASON_WORKER_STUCK]);
         return;
     }
+
     timer_stop(t, &l->pause);
     timer_stop(t, &l->handshakes);
     map_fini(&l->connections);
     serve_options_unref(l->options);
+
     uv_close((uv_handle_t *)&l->poll, on_closed);
     close(l->fd);
 }
@@ -463,12 +486,14 @@ static int resolve(const struct serve_options *o, struct sockaddr_storage *out, 
         return EINVAL;
     memcpy(host, o->host.s, o->host.len);
     host[o->host.len] = '\0';
+
     memset(out, 0, sizeof *out);
     *len = sizeof *v4;
     v4->sin_family = AF_INET;
     v4->sin_port = htons(o->port);
     if (inet_pton(AF_INET, host, &v4->sin_addr) == 1)
         return 0;
+
     *len = sizeof *v6;
     v6->sin6_family = AF_INET6;
     v6->sin6_port = htons(o->port);
@@ -480,6 +505,7 @@ static int take_kept_socket(struct listeners *all, const struct sockaddr_storage
 {
     char text[PEER_TEXT];
     connection_format_address(address, text);
+
     pthread_mutex_lock(&all->lock);
     int *kept = smap_get(&all->kept, text, strlen(text));
     int fd = kept ? *kept : -1;
@@ -496,10 +522,12 @@ static int listen_at(const struct sockaddr_storage *address, socklen_t len)
     int fd = socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;
+
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) == 0 &&
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one) == 0 &&
         bind(fd, (const struct sockaddr *)address, len) == 0 && listen(fd, BACKLOG) == 0)
         return fd;
+
     int err = errno;
     close(fd);
     errno = err;
@@ -512,6 +540,7 @@ static void refuse(struct thread *t, struct slot *slot, struct msg *spawn, const
     char text[256];
     snprintf(text, sizeof text, "cannot listen on %.*s:%u: %s", (int)o->host.len, o->host.s, o->port,
              strerror(err));
+
     int code = ERR_IO;
     if (err == EADDRINUSE)
         code = ERR_ADDRINUSE;
@@ -527,16 +556,19 @@ static struct listener *new_listener(struct thread *t, struct serve_options *o, 
     socklen_t len = sizeof address;
     if (!l)
         return NULL;
+
     if (uv_poll_init(&worker_of_thread(t)->loop, &l->poll, fd)) {
         mem_free(l);
         return NULL;
     }
+
     l->poll.data = l;
     l->fd = fd;
     l->options = o;
     map_init(&l->connections);
     timer_init(&l->pause, on_pause_over);
     timer_init(&l->handshakes, on_handshakes_over);
+
     (void)getsockname(fd, (struct sockaddr *)&address, &len); /* the port may have been 0 */
     connection_format_address(&address, l->options->address);
     return l;
@@ -547,10 +579,12 @@ static void enlist(struct listeners *all, struct listener *l)
 {
     l->all = all;
     list_init(&l->in_all);
+
     pthread_mutex_lock(&all->lock);
     list_push_back(&all->all, &l->in_all);
     bool closed = all->closed;
     pthread_mutex_unlock(&all->lock);
+
     if (closed)
         stop_listening(l);
 }
@@ -589,6 +623,7 @@ void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, 
     struct sockaddr_storage address;
     socklen_t len;
     const struct sched *sched = t->rt->ports.sched;
+
     int err = sched->options.threads ? spawn_unpack(&t->rt->nodes, msg, &s) : ERR_SIMULATION;
     err = err ? err : serve_options_new(&o, s.args, s.args_len);
     if (!err && o->thread >= atomic_load_explicit(&sched->count, memory_order_acquire))
@@ -598,12 +633,14 @@ void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, 
         process_refuse_with(t, slot, msg, err, NULL);
         return;
     }
+
     free_addresses(t);
     err = resolve(o, &address, &len);
     errno = err;
     int fd = err ? -1 : take_kept_socket(all, &address);
     if (!err && fd < 0)
         fd = listen_at(&address, len);
+
     struct listener *l = fd < 0 ? NULL : new_listener(t, o, fd);
     if (!l) {
         refuse(t, slot, msg, o, fd < 0 ? errno : ENOMEM);
@@ -612,12 +649,14 @@ void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, 
             close(fd);
         return;
     }
+
     spawn_note_parent(t->rt, slot, from); /* so that the handlers count as parts of the server's tree */
     process_init(t, &l->proc, &listener_kind, slot, pid, msg);
     if (!o->internal) {
         enlist(all, l);
         time_requests(all->metrics, o);
     }
+
     if (spawn_apply(t, &l->proc, &s, from, &owner))
         process_begin_exit(t, &l->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
     else
@@ -629,6 +668,7 @@ static void end_one(void *ctx, struct thread *t, struct proc *p)
     (void)ctx;
     if (p->kind != &listener_kind && !connection_is(p))
         return;
+
     process_begin_exit(t, p, t->rt->reasons[REASON_SHUTDOWN], PROC_NO_TERMINATE);
     process_finish(t, p);
 }
@@ -659,10 +699,12 @@ int listeners_keep(struct listeners *all, const char *address, size_t len)
 {
     int *kept = zalloc_must(1, sizeof *kept);
     *kept = -1;
+
     pthread_mutex_lock(&all->lock);
     bool is_known = smap_get(&all->kept, address, len) != NULL;
     int err = is_known ? OK : smap_put(&all->kept, address, len, kept);
     pthread_mutex_unlock(&all->lock);
+
     if (is_known || err)
         mem_free(kept);
     return err;

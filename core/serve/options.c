@@ -14,6 +14,7 @@ static int read_framing(const uint8_t *map, size_t len, enum framing *out)
     size_t n;
     if (!read_find_string(map, len, "framing", &s, &n))
         return ERR_FORMAT;
+
     for (int i = 0; i < FRAMING_COUNT; i++) {
         if (!ascii_equals(s, n, framings[i]))
             continue;
@@ -37,9 +38,11 @@ static int read_numbers(const uint8_t *map, size_t len, struct serve_options *o)
         !read_find_int(map, len, "max_unsent_bytes", &unsent) || unsent < 1 ||
         !read_find_int(map, len, "max_unsent_total_bytes", &total) || total < 1)
         return ERR_FORMAT;
+
     (void)read_find_int(map, len, "idle_timeout_ms", &idle);
     (void)read_find_int(map, len, "message_timeout_ms", &begun);
     (void)read_find_int(map, len, "write_timeout_ms", &write);
+
     o->port = (uint16_t)port;
     o->thread = (uint32_t)thread;
     o->max_connections = connections < UINT32_MAX ? (uint32_t)connections : UINT32_MAX;
@@ -61,23 +64,28 @@ int serve_options_new(struct serve_options **out, const uint8_t *args, size_t le
     read_init(&r, args, len);
     if (read_array(&r, &count) || count != 1)
         return ERR_FORMAT;
+
     struct serve_options *o = mem_zalloc(1, sizeof *o + len);
     if (!o)
         return ERR_NOMEM;
+
     size_t head = len - (size_t)(r.end - r.at);
     const uint8_t *map = memcpy(o->bytes, args + head, len - head); /* the options point into this copy */
     len -= head;
     atomic_init(&o->refs, 1);
+
     int err = read_framing(map, len, &o->framing);
     err = err ? err : read_numbers(map, len, o);
     if (!err && (!read_find_string(map, len, "host", &o->host.s, &o->host.len) ||
                  !read_find_string(map, len, "behavior", &o->behavior.s, &o->behavior.len) ||
                  !read_find(map, len, "args", &value) || read_skip(&value, &o->args, &o->args_len)))
         err = ERR_FORMAT;
+
     if (!err && read_find(map, len, "internal", &value))
         err = read_bool(&value, &o->internal);
     if (!err && read_find(map, len, "trust_trace_context", &value))
         err = read_bool(&value, &o->trusts_trace_context);
+
     if (err)
         mem_free(o);
     else

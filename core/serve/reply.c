@@ -18,6 +18,7 @@ static enum reply_kind read_kind(struct read r)
     struct value v;
     if (read_next(&r, &v))
         return REPLY_DATA;
+
     for (enum reply_kind kind = REPLY_RESPONSE; kind <= REPLY_CLOSE; kind++)
         if (is_word(&v, kinds[kind]))
             return kind;
@@ -49,6 +50,7 @@ void reply_read(const uint8_t *value, size_t len, struct reply *out)
     struct value key;
     uint32_t count;
     *out = (struct reply){.status = 200};
+
     read_init(&r, value, len);
     if (read_map(&r, &count) || count > MAX_FIELDS)
         count = 0;
@@ -57,6 +59,8 @@ void reply_read(const uint8_t *value, size_t len, struct reply *out)
         if (count > 0)
             (void)read_skip(&r, NULL, NULL);
     }
+
+    /* A value without the tag is itself the body, so any fields that were read from it are discarded. */
     bool is_nil = len == 1 && value[0] == 0xc0;
     if (out->kind == REPLY_DATA)
         *out = (struct reply){.resembles_response = out->resembles_response,
@@ -79,6 +83,7 @@ bool reply_string(const struct reply *a, const char **s, size_t *len)
     struct read r;
     if (a->body_len == 0)
         return false;
+
     read_init(&r, a->body, a->body_len);
     return read_string(&r, s, len) == 0;
 }

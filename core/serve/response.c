@@ -40,6 +40,7 @@ static int write_header_number(struct buf *out, struct read *r)
     struct value v;
     if (read_next(r, &v) || (v.type != TERM_FLOAT && v.type != TERM_INT && v.type != TERM_UINT))
         return ERR_ARGUMENT;
+
     if (v.type == TERM_FLOAT)
         return buf_append(out, text, decimal_format(text, v.as.number));
     return json_write(out, at, (size_t)(r->at - at));
@@ -52,11 +53,13 @@ static int write_header(struct buf *out, const struct value *name, struct read *
     size_t len;
     int err = buf_append(out, name->as.str.bytes, name->as.str.len);
     err = err ? err : buf_append(out, ": ", 2);
+
     if (!err && read_string(r, &s, &len)) {
         err = write_header_number(out, r);
     } else if (!err) {
         err = is_one_line(s, len) ? buf_append(out, s, len) : ERR_ARGUMENT;
     }
+
     return err ? err : buf_append(out, "\r\n", 2);
 }
 
@@ -78,6 +81,8 @@ static int read_length(struct read value, uint64_t *out)
         *out = (uint64_t)number;
         return number < 0 ? ERR_ARGUMENT : 0;
     }
+
+    /* Up to 18 digits cannot overflow an int64_t. */
     if (read_string(&value, &s, &len) || len == 0 || len > 18)
         return ERR_ARGUMENT;
     for (size_t i = 0; i < len; i++) {
@@ -85,6 +90,7 @@ static int read_length(struct read value, uint64_t *out)
             return ERR_ARGUMENT;
         number = number * 10 + (s[i] - '0');
     }
+
     *out = (uint64_t)number;
     return 0;
 }
@@ -99,17 +105,20 @@ static int write_headers(struct buf *out, const struct reply *a, struct given *g
         if (read_next(&r, &name) || name.type != TERM_STRING ||
             !http_is_token(name.as.str.bytes, name.as.str.len))
             return ERR_ARGUMENT;
+
         if (is(&name, "content-type")) {
             given->has_type = true;
             given->is_events = begins_with(r, "text/event-stream");
         }
         given->is_encoded |= is(&name, "content-encoding");
+
         if (is(&name, "content-length") || is(&name, "transfer-encoding") || is(&name, "connection")) {
             given->closes |= is(&name, "connection") && begins_with(r, "close");
             err = is(&name, "content-length") ? read_length(r, &given->length) : 0;
             (void)read_skip(&r, NULL, NULL);
             continue;
         }
+
         uint32_t times = 1;
         (void)read_array(&r, &times); /* a list repeats the header, as Set-Cookie needs */
         while (!err && times-- > 0)
@@ -181,6 +190,7 @@ static const char *reason_phrase(int64_t status)
         {503, "Service Unavailable"},
         {504, "Gateway Timeout"},
     };
+
     for (size_t i = 0; i < sizeof phrases / sizeof phrases[0]; i++)
         if (phrases[i].status == status)
             return phrases[i].text;
@@ -200,6 +210,7 @@ static int write_length(struct buf *out, size_t len)
     int count = 1;
     for (size_t left = len; left >= 10; left /= 10)
         count++;
+
     put_digits(text, count, len);
     return write_line(out, "Content-Length: ", text);
 }
@@ -212,6 +223,7 @@ static int write_date(struct buf *out, uint64_t now_s)
     time_t now = (time_t)now_s;
     if (!gmtime_r(&now, &t))
         return 0;
+
     memcpy(line + 6, days + 3 * t.tm_wday, 3);
     put_digits(line + 11, 2, (size_t)t.tm_mday);
     memcpy(line + 14, months + 3 * t.tm_mon, 3);
@@ -243,12 +255,14 @@ int response_push(struct body *body, const struct reply *chunk, struct buf *out,
     const char *s;
     size_t len;
     int err = 0;
+
     buf_init(&text);
     if (!reply_string(chunk, &s, &len)) {
         err = reply_write_body(chunk, &text);
         s = (const char *)text.data;
         len = text.len;
     }
+
     if (!err && body->framing == BODY_SIZED && len > body->left)
         err = ERR_TOOLARGE;
     if (!err && len > 0) { /* an empty chunk would end the body */
@@ -259,6 +273,7 @@ int response_push(struct body *body, const struct reply *chunk, struct buf *out,
         body->left -= len;
         written->last |= body->left == 0;
     }
+
     buf_fini(&text);
     return err;
 }
@@ -285,6 +300,7 @@ static int write_head(const struct reply *a, uint64_t now_s, struct buf *out, st
     int err = write_status(out, a->status);
     err = err ? err : write_date(out, now_s);
     err = err ? err : write_headers(out, a, given);
+
     if (err || given->has_type || !has_body(a) || (a->body_len == 0 && !a->stream))
         return err;
     bool is_text = a->body_len == 0 || reply_string(a, &s, &len);
@@ -298,9 +314,11 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
     struct buf text;
     bool is_head = to->flags & PARSED_HEAD;
     buf_init(&text);
+
     int err = has_body(a) ? reply_write_body(a, &text) : 0;
     err = err ? err : write_head(a, to->now_s, out, &given);
     written->last |= given.closes;
+
     /* A handler for HEAD may state the length that a GET response would have (RFC 9110, section 8.6). */
     if (!err && has_body(a))
         err = write_length(out,
@@ -308,6 +326,7 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
     if (!err && (written->last || to->flags & PARSED_OLD))
         err = write_line(out, "Connection: ", written->last ? "close" : "keep-alive");
     err = err ? err : buf_append(out, "\r\n", 2);
+
     if (!err && !is_head)
         err = buf_append(out, text.data, text.len);
     buf_fini(&text);
@@ -319,6 +338,7 @@ static int write_stream(const struct reply *a, const struct response_to *to, str
 {
     struct given given = {.length = NO_LENGTH};
     int err = write_head(a, to->now_s, out, &given);
+
     struct body opened = {.left = given.length, .is_events = given.is_events};
     if (given.length != NO_LENGTH)
         opened.framing = BODY_SIZED;
@@ -327,14 +347,17 @@ static int write_stream(const struct reply *a, const struct response_to *to, str
     else
         opened.framing = BODY_CHUNKED;
     opened.takes_comments = given.is_events && !given.is_encoded && opened.framing != BODY_SIZED;
+
     if (!err && opened.framing == BODY_SIZED)
         err = write_length(out, given.length);
     if (!err && opened.framing == BODY_CHUNKED)
         err = write_line(out, "Transfer-Encoding: ", "chunked");
     err = err ? err : write_line(out, "Connection: close", "\r\n");
+
     written->last = to->flags & PARSED_HEAD;
     if (err || written->last)
         return err;
+
     err = response_push(&opened, a, out, written);
     if (!err)
         *body = opened;
@@ -351,6 +374,7 @@ static int write_upgrade(const struct reply *a, struct websocket *upgrade, struc
                          upgrade->accept);
     err = err ? err : write_headers(out, a, &given);
     err = err ? err : buf_append(out, "\r\n", 2);
+
     upgrade->open = !err;
     return err;
 }
@@ -362,6 +386,7 @@ static int write_plain(int status, const struct response_to *to, struct buf *out
     size_t len = (size_t)snprintf((char *)text + 1, sizeof text - 1, "%s\n", reason_phrase(status));
     ASSERT(len < sizeof text - 1);
     text[0] = (uint8_t)(0xa0 | len); /* the term header for a string of up to 31 bytes */
+
     written->status = status;
     written->last |= status >= 500; /* the handler has exited or is overloaded */
     return write_whole(&(struct reply){.status = status, .body = text, .body_len = len + 1}, to, out,
@@ -386,14 +411,17 @@ static int write_any(const struct msg *reply, const struct response_to *to, stru
     struct reply a;
     if (reply->flags & MSG_FAILED)
         return write_plain(status_of_failure(reply), to, out, written);
+
     reply_read(reply->data, reply->len, &a);
     if (a.kind == REPLY_DATA && a.body_len == 0)
         return write_plain(404, to, out, written);
     if (a.kind == REPLY_CLOSE || (a.status < 200 && a.status != 101) || a.status > 999)
         return ERR_ARGUMENT;
+
     if (a.resembles_response)
         written->warning = "a table with a `status` or `headers` field was sent as JSON with status 200; to "
                            "set the status or headers, use dozor.http.response";
+
     written->status = (int)a.status;
     if (a.status == 101)
         return to->upgrade ? write_upgrade(&a, to->upgrade, out) : write_plain(426, to, out, written);
@@ -406,8 +434,10 @@ int response_write(const struct msg *reply, const struct response_to *to, struct
 {
     size_t begin = out->len;
     written->last = to->flags & PARSED_LAST;
+
     int err = write_any(reply, to, body, out, written);
     if (err) {
+        /* Replace the partly written response. */
         out->len = begin;
         (void)write_plain(500, to, out, written);
     }

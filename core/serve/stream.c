@@ -43,12 +43,14 @@ static bool read_json(const uint8_t *line, size_t len, struct build *value, stru
     int err = json_read(value, (const char *)line, len, JSON_KEEP_NULLS, &why, &at);
     if (!err)
         return true;
+
     value->buf->len = begin;
     value->err = 0;
     if (err == ERR_TOOLARGE && why) {
         out->limit = why;
         return refuse(out, out->used, err, PARSED_LAST, why);
     }
+
     out->err = err;
     snprintf(out->why, sizeof out->why, "invalid JSON at column %zu: %s", at + 1,
              why ? why : "the value is too large");
@@ -65,13 +67,16 @@ static bool read_line(struct stream *f, const struct serve_options *o, const uin
         return refuse_length(out, len);
     if (!end)
         return false;
+
     out->used = line + 1;
     if (line > 0 && data[line - 1] == '\r')
         line--;
+
     /* Blank lines are common when a person types the input. */
     out->empty = o->framing == FRAMING_JSON && is_blank(data, line);
     if (out->empty)
         return true;
+
     if (o->framing == FRAMING_JSON)
         return read_json(data, line, value, out);
     build_string(value, (const char *)data, line);
@@ -83,11 +88,13 @@ static bool read_length(const struct serve_options *o, const uint8_t *data, size
 {
     if (len < LENGTH_BYTES)
         return false;
+
     size_t body = (size_t)data[0] << 24 | (size_t)data[1] << 16 | (size_t)data[2] << 8 | data[3];
     if (body > o->max_message_bytes)
         return refuse_length(out, len);
     if (len - LENGTH_BYTES < body)
         return false;
+
     build_string(value, (const char *)data + LENGTH_BYTES, body);
     out->used = LENGTH_BYTES + body;
     return true;
@@ -104,6 +111,7 @@ bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t 
     out->interim = NULL;
     out->method = NULL;
     out->parent = NULL;
+
     switch (o->framing) {
     case FRAMING_LINES:
     case FRAMING_JSON:
@@ -143,7 +151,9 @@ static int write_value(const struct serve_options *o, const uint8_t *value, size
     size_t head = out->len;
     if (is_nil(value, len))
         return 0;
+
     if (o->framing == FRAMING_LENGTH) {
+        /* The length is filled in after the body has been written. */
         int err = buf_append_u32(out, 0);
         err = err ? err : write_text(out, value, len);
         size_t body = out->len - head - LENGTH_BYTES;
@@ -153,6 +163,7 @@ static int write_value(const struct serve_options *o, const uint8_t *value, size
             out->data[head + i] = (uint8_t)(body >> 8 * (LENGTH_BYTES - 1 - i));
         return err;
     }
+
     int err = o->framing == FRAMING_JSON ? json_write(out, value, len) : write_text(out, value, len);
     return err || o->framing == FRAMING_RAW ? err : buf_append_u8(out, '\n');
 }
@@ -171,6 +182,7 @@ static int write_failure(const struct serve_options *o, const struct msg *reply,
 {
     if (has_code(reply, ERR_UNHANDLED))
         return 0;
+
     const char *why;
     size_t len;
     bool is_reported = o->framing == FRAMING_JSON && !has_code(reply, ERR_CALLFAILED) &&
@@ -178,6 +190,7 @@ static int write_failure(const struct serve_options *o, const struct msg *reply,
     *last = *last || !(has_code(reply, ERR_FORMAT) || has_code(reply, ERR_TOODEEP));
     if (!is_reported)
         return 0;
+
     struct build b = BUILD_EMPTY;
     build_map(&b, 1);
     build_key(&b, "error");
@@ -215,11 +228,13 @@ int stream_push(struct stream *s, const struct serve_options *o, const uint8_t *
     ASSERT(stream_can_push(s, o));
     if (o->framing != FRAMING_HTTP)
         return write_value(o, value, len, out);
+
     reply_read(value, len, &a);
     if (speaks_frames(s))
         return websocket_push(s->websocket, &a, false, out, written);
     if (a.kind != REPLY_CLOSE)
         return response_push(&s->body, &a, out, written);
+
     written->last = true;
     return response_end(&s->body, true, out);
 }
@@ -244,6 +259,7 @@ static int write_message(struct stream *s, const struct msg *reply, unsigned fla
         written->last |= !has_code(reply, ERR_UNHANDLED);
         return 0;
     }
+
     reply_read(reply->data, reply->len, &a);
     return websocket_push(s->websocket, &a, flags & PARSED_BINARY, out, written);
 }
@@ -253,6 +269,7 @@ int stream_write(struct stream *s, const struct serve_options *o, const struct m
 {
     if (s->body.framing != BODY_NONE) /* requests pipelined after a streamed response get no reply */
         return 0;
+
     written->last = flags & PARSED_LAST;
     if (speaks_frames(s))
         return write_message(s, reply, flags, out, written);

@@ -55,13 +55,16 @@ static void grow(struct timings **t, uint64_t oldest, uint64_t number)
     uint64_t size = 1;
     while (size <= number - oldest)
         size *= 2;
+
     struct timings *larger = mem_zalloc(1, sizeof *larger + size * sizeof larger->ring[0]);
     if (!larger)
         return;
+
     larger->size = size;
     for (uint64_t n = oldest; n < number; n++)
         if (find(*t, n))
             larger->ring[n & (size - 1)] = *find(*t, n);
+
     mem_free(*t);
     *t = larger;
 }
@@ -73,6 +76,7 @@ static void describe(const struct timing *request)
     span_set_name(request->span, request->method ? request->method : "WebSocket message", NULL);
     if (!request->method)
         return;
+
     span_add_string(request->span, "http.request.method", request->method);
     span_add_string(request->span, "url.scheme", "http");
 }
@@ -81,8 +85,10 @@ void timing_begin(struct timings **all, struct thread *t, uint64_t oldest, const
 {
     if (!*all || (*all)->size <= request->number - oldest)
         grow(all, oldest, request->number);
+
     if (request->span)
         describe(request);
+
     if (*all && (*all)->size > request->number - oldest)
         (*all)->ring[request->number & ((*all)->size - 1)] = *request;
     else
@@ -94,6 +100,7 @@ void timing_set_route(struct timings *all, uint64_t number, struct series *serie
     struct timing *entry = find(all, number);
     if (entry && series)
         entry->series = series;
+
     if (!entry || !entry->span || !entry->method)
         return;
     const char *path = route + strcspn(route, "/");
@@ -109,6 +116,7 @@ static void end_span(struct timing *entry, struct thread *t, int status)
         span_set_name(entry->span, "HTTP", NULL);
     if (status)
         span_add_int(entry->span, "http.response.status_code", status);
+
     span_end(t, entry->span, status >= 500 ? error_type : NULL);
     entry->span = NULL;
 }
@@ -118,12 +126,14 @@ void timing_end(struct timings *all, struct thread *t, uint64_t number, int stat
     struct timing *entry = find(all, number);
     if (entry && entry->span)
         end_span(entry, t, status);
+
     if (!entry || !entry->series || !status)
         return;
     double seconds = (double)(int64_t)(env_now_ns(t->rt->env) - entry->began_ns) * 1e-9;
     uint32_t bucket = 0, class = (uint32_t)status / 100 - 1;
     while (bucket < BOUND_COUNT && seconds > bounds[bucket])
         bucket++;
+
     metrics_add(entry->series, t->index, class < CLASSES ? class : CLASSES - 1, 1);
     metrics_add(entry->series, t->index, CELL_SUM, seconds);
     metrics_add(entry->series, t->index, CELL_BUCKET + bucket, 1);

@@ -21,6 +21,8 @@ struct websocket *websocket_new(const char *key, size_t len)
     struct websocket *w = len <= 64 ? mem_zalloc(1, sizeof *w) : NULL;
     if (!w)
         return NULL;
+
+    /* Compute Sec-WebSocket-Accept (RFC 6455, section 4.2.2). */
     memcpy(text, key, len);
     memcpy(text + len, magic, sizeof magic - 1);
     if (EVP_Digest(text, len + sizeof magic - 1, digest, NULL, EVP_sha1(), NULL) != 1) {
@@ -81,16 +83,20 @@ static bool read_head(const uint8_t *data, size_t len, struct frame_head *h)
 {
     if (len < 2)
         return false;
+
+    /* The lengths 126 and 127 mean that the real length follows in 2 or 8 bytes. */
     unsigned wide = 0;
     if ((data[1] & 127) == 126)
         wide = 2;
     else if ((data[1] & 127) == 127)
         wide = 8;
+
     h->is_last = data[0] >> 7;
     h->opcode = data[0] & 15;
     h->len = 2 + wide + (data[1] >> 7 ? 4 : 0);
     if (len < h->len)
         return false;
+
     h->body = wide ? 0 : data[1] & 127;
     for (unsigned i = 0; i < wide; i++)
         h->body = h->body << 8 | data[2 + i];
@@ -104,6 +110,7 @@ static bool is_allowed(const struct websocket *w, const uint8_t *data, const str
     bool masked = data[1] >> 7, extended = data[0] & 0x70;
     if (!masked || extended)
         return false;
+
     if (h->opcode >= OP_CLOSE)
         return h->opcode <= OP_PONG && h->is_last && h->body <= CONTROL_BYTES;
     return h->opcode <= OP_BINARY && (h->opcode == OP_MORE) == w->begun;
@@ -126,6 +133,7 @@ static bool on_close(struct websocket *w, const uint8_t *body, size_t len, struc
 {
     if (len == 0)
         return refuse(w, out->used, ERR_CLOSED, CLOSE_NORMAL, out);
+
     unsigned code = len >= 2 ? (unsigned)body[0] << 8 | body[1] : 0;
     if (!is_close_code(code))
         return refuse(w, out->used, ERR_FORMAT, CLOSE_PROTOCOL, out);
@@ -140,11 +148,14 @@ static bool on_control(struct websocket *w, const struct frame_head *h, const ui
     uint8_t body[CONTROL_BYTES];
     memcpy(body, masked, h->body);
     unmask(body, h->body, h->mask);
+
     if (h->opcode == OP_CLOSE)
         return on_close(w, body, h->body, out);
     out->empty = true;
     if (h->opcode == OP_PONG)
         return true;
+
+    /* A ping is answered with a pong that has the same payload. `why` serves as the buffer for that frame. */
     out->why[0] = (char)(0x80 | OP_PONG);
     out->why[1] = (char)h->body;
     memcpy(out->why + 2, body, h->body);
@@ -161,13 +172,16 @@ static bool on_data(struct websocket *w, const struct frame_head *h, const uint8
         return refuse(w, out->used, ERR_NOMEM, CLOSE_FAILED, out);
     if (h->body > 0)
         unmask(w->message.data + from, h->body, h->mask);
+
     w->is_text = h->opcode == OP_MORE ? w->is_text : h->opcode == OP_TEXT;
     w->begun = !h->is_last;
     out->empty = w->begun;
     if (w->begun)
         return true;
+
     if (w->is_text && !utf8_is_valid(w->message.data, w->message.len))
         return refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
+
     if (!w->is_text) {
         out->flags = PARSED_BINARY;
         reply_build(value, REPLY_BINARY, 1);
@@ -184,12 +198,14 @@ bool websocket_read(struct websocket *w, const struct serve_options *o, const ui
     struct frame_head h;
     if (!read_head(data, len, &h))
         return false;
+
     if (!is_allowed(w, data, &h))
         return refuse(w, len, ERR_FORMAT, CLOSE_PROTOCOL, out);
     if (h.opcode < OP_CLOSE && h.body > o->max_message_bytes - w->message.len)
         return refuse(w, len, ERR_TOOLARGE, CLOSE_TOO_LARGE, out);
     if (len - h.len < h.body)
         return false;
+
     out->used = h.len + h.body;
     return h.opcode >= OP_CLOSE ? on_control(w, &h, data + h.len, out)
                                 : on_data(w, &h, data + h.len, value, out);
@@ -216,6 +232,7 @@ static int write_close(struct websocket *w, uint16_t code, const char *reason, s
         return 0;
     if (!is_close_code(code) || len > sizeof body - 2)
         return ERR_ARGUMENT;
+
     memcpy(body + 2, reason, len);
     make_utf8(body + 2, len, &(struct written){0});
     w->closed = true;
@@ -228,15 +245,18 @@ int websocket_push(struct websocket *w, const struct reply *a, bool binary, stru
     const char *s = "";
     size_t len = 0;
     bool is_string = reply_string(a, &s, &len);
+
     if (a->kind == REPLY_CLOSE) {
         written->last = true;
         return write_close(w, (uint16_t)a->status, s, len, out);
     }
     if (w->closed || a->body_len == 0)
         return 0;
+
     binary = a->kind == REPLY_BINARY || (binary && is_string && a->kind != REPLY_TEXT);
     if (is_string && (binary || utf8_is_valid((const uint8_t *)s, len)))
         return write_frame(out, binary ? OP_BINARY : OP_TEXT, (const uint8_t *)s, len);
+
     struct buf text;
     buf_init(&text);
     int err = reply_write_body(a, &text);

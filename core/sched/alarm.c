@@ -20,11 +20,13 @@ bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_NAME_MAX])
     out[0] = '\0';
     if (!pid_is_none(pid) && rt->ports.child_path)
         rt->ports.child_path(rt->ports.ctx, pid, &path);
+
     bool is_child = path.len > 0;
     if (is_child)
         snprintf(out, ALARM_NAME_MAX, "%.*s", (int)path.len, (const char *)path.data);
     else if (!pid_is_none(pid))
         names_find_by_pid(&rt->names, pid, out);
+
     buf_fini(&path);
     return is_child;
 }
@@ -45,12 +47,14 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     struct build b = BUILD_EMPTY;
     char text[PID_TEXT_MAX], age[24], name[ALARM_NAME_MAX];
     const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
+
     size_t map = build_open_map(&b);
     build_head(&b, t, "long_turn", worker, pid, name);
     build_kint(&b, "turn_ms", (int64_t)age_ms);
     build_kstring(&b, "traceback", traceback);
     build_close_map(&b, map);
     proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
+
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
     log_warn(t->rt->log, "a process has been running for a long time without waiting", field, name, "process",
@@ -83,6 +87,7 @@ void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t
         report_long_turn(t, worker, pid, age_ms, traceback);
         return;
     }
+
     traceback = traceback ? traceback : "";
     buf_init(&buf);
     if (!buf_append(&buf, &turn, sizeof turn) && !buf_append(&buf, traceback, strlen(traceback) + 1))
@@ -106,12 +111,14 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     char text[PID_TEXT_MAX], processes[16], name[ALARM_NAME_MAX];
     const char *field = alarm_identify(t->rt, pid, name) ? "child" : "process_name";
     const struct blob *why = t->rt->reasons[reason];
+
     size_t map = build_open_map(&b);
     build_head(&b, t, "worker_stuck", worker, pid, name);
     build_kraw(&b, "reason", why->data, why->len);
     build_kint(&b, "processes", count);
     build_close_map(&b, map);
     proc_send_event(t, &b, EVENT_PUBLISH_AND_STORE);
+
     format(t, pid, text);
     snprintf(processes, sizeof processes, "%u", count);
     log_error(t->rt->log,

@@ -28,6 +28,7 @@ static uint32_t limit_of(const char *dir)
     else if (read_line(dir, "cpu.cfs_quota_us", quota, sizeof quota) &&
              read_line(dir, "cpu.cfs_period_us", period, sizeof period) && sscanf(quota, "%lld", &used) == 1)
         (void)sscanf(period, "%lld", &of);
+
     if (used <= 0 || of <= 0 || (used - 1) / of >= UINT32_MAX)
         return UINT32_MAX;
     return (uint32_t)((used - 1) / of + 1);
@@ -43,9 +44,11 @@ static uint32_t least_above(const char *root, const char *group)
     int len = snprintf(dir, sizeof dir, "%s%s", root, group);
     if (len < 0 || (size_t)len >= sizeof dir)
         return least;
+
     for (;;) {
         uint32_t limit = limit_of(dir);
         least = limit < least ? limit : least;
+
         char *slash = strrchr(dir, '/');
         if (!slash || slash < dir + root_len)
             return least;
@@ -68,6 +71,7 @@ uint32_t cores_of_groups(const char *groups, const char *root)
     uint32_t least = UINT32_MAX;
     FILE *f = fopen(groups, "re");
     snprintf(v1, sizeof v1, "%s/cpu", root);
+
     while (f && fgets(line, sizeof line, f)) { /* number:controllers:path */
         char *controllers = strchr(line, ':');
         char *path = controllers ? strchr(controllers + 1, ':') : NULL;
@@ -75,6 +79,8 @@ uint32_t cores_of_groups(const char *groups, const char *root)
             continue;
         *path++ = '\0';
         path[strcspn(path, "\n")] = '\0';
+
+        /* An empty list of controllers means cgroup v2. */
         uint32_t limit = UINT32_MAX;
         if (controllers[1] == '\0')
             limit = least_above(root, path);
@@ -82,6 +88,7 @@ uint32_t cores_of_groups(const char *groups, const char *root)
             limit = least_above(v1, path);
         least = limit < least ? limit : least;
     }
+
     if (f)
         fclose(f);
     return least;

@@ -15,11 +15,13 @@ static void dump_worker(struct worker *w, uint32_t index, struct buf *out)
     struct pid pid = worker_running(w);
     const struct rt *rt = w->sched->rt;
     const char *name = worker_computes(w) ? "compute thread" : "worker";
+
     /* relaxed: the values are only displayed, so they may be slightly stale. */
     bool asleep = atomic_load_explicit(&w->asleep, memory_order_relaxed);
     uint32_t load = atomic_load_explicit(&w->load, memory_order_relaxed);
     uint64_t started = atomic_load_explicit(&w->turn_started_ns, memory_order_relaxed);
     uint64_t now = env_now_ns(rt->env);
+
     (void)buf_printf(out, "%s %u  %s, %u processes ready", index == THREAD_SYSTEM ? "system" : name, index,
                      asleep ? "asleep" : "awake", load);
     if (!pid_is_none(pid)) {
@@ -34,11 +36,13 @@ static void read_line(const char *task, const char *file, char *out, size_t size
 {
     char path[300];
     snprintf(path, sizeof path, "/proc/self/task/%s/%s", task, file);
+
     FILE *f = fopen(path, "re");
     if (!f || !fgets(out, (int)size, f))
         out[0] = '\0';
     if (f)
         fclose(f);
+
     out[strcspn(out, "\n")] = '\0';
 }
 
@@ -49,6 +53,7 @@ static void dump_task(const char *task, struct buf *out)
     read_line(task, "stat", stat, sizeof stat);
     read_line(task, "comm", name, sizeof name);
     read_line(task, "wchan", where, sizeof where);
+
     const char *state = strrchr(stat, ')');
     (void)buf_printf(out, "thread %s  %s, state %c%s%s\n", task, name, state && state[1] ? state[2] : '?',
                      where[0] && strcmp(where, "0") != 0 ? ", in " : "",
@@ -64,6 +69,7 @@ void sched_dump(struct sched *s, struct buf *out)
         if (!worker_computes(w)) /* the traceback would arrive as the report of a long turn */
             watchdog_driver_trace(w);
     }
+
     DIR *tasks = opendir("/proc/self/task");
     for (struct dirent *e; tasks && (e = readdir(tasks)) != NULL;)
         if (e->d_name[0] != '.')

@@ -34,11 +34,13 @@ static struct batch *batch_of(struct loss *l, struct pid parent)
         return b;
     if (b)
         return NULL; /* a supervisor with the same slot has the batch; this one gets individual reports */
+
     b = mem_zalloc(1, sizeof *b);
     if (!b)
         return NULL;
     b->parent = parent;
     buf_init(&b->pids);
+
     if (map_put(&l->batches, parent.slot, b)) {
         mem_free(b);
         return NULL;
@@ -52,9 +54,11 @@ static void note_for_parent(struct loss *l, struct thread *t, struct proc *p)
 {
     if (pid_is_none(p->parent) || !nodes_is_self(&t->rt->nodes, p->parent.node))
         return;
+
     struct batch *b = batch_of(l, p->parent);
     if (!b || buf_append(&b->pids, &p->pid, sizeof p->pid))
         return;
+
     if (pid_eq(p->pid, l->running))
         b->running = p->pid;
     p->parent = PID_NONE;
@@ -68,6 +72,7 @@ static void notify_supervisor(struct loss *l, struct thread *t, struct batch *b)
     build_string(&build, (const char *)b->pids.data, b->pids.len);
     int err = build_done(&build);
     ASSERT(!err); /* without this message, the supervisor would consider its children alive */
+
     proc_send_notice(t, b->running, b->parent, REQ_WORKER_LOST, build.buf);
     build_fini(&build);
 }
@@ -140,6 +145,7 @@ static int put_fresh(struct sched *s, struct worker *old)
     int err = worker_new(s, old->thread.index, old->inbox, &w);
     if (err)
         return err;
+
     w->replaces = true;
     atomic_store_explicit(&w->exclusive, atomic_load_explicit(&old->exclusive, memory_order_relaxed),
                           memory_order_relaxed);
@@ -149,6 +155,7 @@ static int put_fresh(struct sched *s, struct worker *old)
     atomic_store_explicit(&w->computes, worker_computes(old), memory_order_relaxed);
     w->owner = old->owner;
     w->reserved = old->reserved;
+
     /* seq_cst: pairs with sched_worker, so the new worker sees all messages posted to the old one. */
     atomic_store_explicit(&s->workers[w->thread.index], w, memory_order_seq_cst);
     return worker_start(w);
@@ -158,6 +165,7 @@ static void replace(struct worker *system, struct worker *w)
 {
     struct sched *s = w->sched;
     struct watchdog_driver *g = &s->watchdog;
+
     pthread_mutex_lock(&s->lock);
     w->watched.lost = true;
     bool stopping = s->stopped;
@@ -166,6 +174,7 @@ static void replace(struct worker *system, struct worker *w)
         pthread_detach(w->id);
     uv_sem_post(&w->ended); /* a stopping scheduler waits for this in worker_join */
     pthread_mutex_unlock(&s->lock);
+
     g->lost_count++;
     if (err)
         g->hooks.failed(g->hooks.ctx, &system->thread, "cannot create a replacement worker");
@@ -180,16 +189,20 @@ void loss_of_worker(struct worker *system, struct worker *w)
     enum reason reason = w->watched.reason;
     struct loss l = {.reason = t->rt->reasons[reason]};
     ASSERT(w->watched.given_up && !w->watched.lost);
+
     l.running = worker_running(w);
     map_init(&l.batches);
     t->in_turn = false;
     t->now_ns = env_now_ns(t->rt->env);
+
     uv_walk(&w->loop, close_socket, NULL);
     sched_each_process(w, begin_exit, &l);
     mpsc_each(&w->inbox->queue, fail_request, w);
     sched_each_process(w, finish, &l);
+
     notify_supervisors(&l, t);
     alarm_worker_lost(t, t->index, l.running, reason, l.count);
+
     ASSERT(list_empty(&t->remote) && list_empty(&t->remote_waits) && list_empty(&t->runq));
     replace(system, w);
 }

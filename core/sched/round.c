@@ -39,6 +39,7 @@ bool sched_slice_overrun(struct worker *w)
         return false;
     if ((uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec < w->slice_end_ns)
         return false;
+
     w->slice_left = 0;
     return true;
 }
@@ -58,6 +59,7 @@ static bool drain_inbox(struct worker *w)
         if (n % CLOCK_EVERY == 0 && worker_is_system(w) && worker_read_clock(w) >= end_ns)
             break;
     }
+
     if (n > 0 && worker_is_system(w))
         w->sched->standin.patience = STANDIN_PATIENCE; /* more messages are likely to follow */
     return n > 0;
@@ -68,6 +70,7 @@ static bool run_processes(struct worker *w)
     bool any = false;
     w->slice_left = SLICE_STRETCHES - 1; /* the first process always runs */
     w->slice_end_ns = w->thread.now_ns + SLICE_NS;
+
     for (struct proc *p; (p = sched_next(w));) {
         p->kind->run(&w->thread, p);
         sched_turn_end(w);
@@ -108,6 +111,7 @@ static void look_at_loop(struct worker *w)
     bool threads = w->sched->options.threads;
     if (threads && w->thread.now_ns < w->next_loop_ns)
         return;
+
     w->next_loop_ns = w->thread.now_ns + LOOP_EVERY_NS;
     measure_load(w);
     if (threads)
@@ -120,6 +124,7 @@ static void flush(struct worker *w)
     const struct ports *ports = &w->thread.rt->ports;
     if (!w->thread.unflushed)
         return;
+
     w->thread.unflushed = false;
     if (ports->flush)
         ports->flush(ports->remote, &w->thread);
@@ -192,6 +197,7 @@ void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread
         bool here = atomic_load_explicit(&slot->thread, memory_order_acquire) == w->thread.index;
         if (!here || gen % 2 == 0 || atomic_load_explicit(&slot->gen, memory_order_relaxed) != gen)
             continue;
+
         if (slot->proc)
             visit(ctx, &w->thread, slot->proc);
     }
@@ -215,6 +221,7 @@ void worker_wake(struct worker *w)
         return;
     if (atomic_exchange_explicit(&w->asleep, 0, memory_order_acq_rel) == 0)
         return;
+
     atomic_store_explicit(&w->woken_ns, env_now_ns(w->sched->rt->env), memory_order_relaxed);
     uv_async_send(&w->wake);
 }

@@ -34,10 +34,12 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
     struct pid target = msg->to;
     bool kill = msg->kind == MSG_KILL;
     mpsc_push(&sched_worker(s, thread)->inbox->queue, &msg->node); /* seq_cst, as worker_wake requires */
+
     /* The worker is looked up again, because it may have been replaced. A replacement that starts after this
      * point finds the message without being woken. */
     if (must_wake(from, thread, sched_worker(s, thread)))
         worker_wake(sched_worker(s, thread));
+
     if (kill)
         watchdog_driver_note_kill(sched_worker(s, thread), target);
 }
@@ -60,6 +62,7 @@ static uint64_t load_of(struct worker *w, uint64_t now_ns)
     uint64_t load = atomic_load_explicit(&w->load, memory_order_relaxed);
     if (atomic_load_explicit(&w->turn, memory_order_acquire) == 0)
         return load;
+
     uint64_t started = atomic_load_explicit(&w->turn_started_ns, memory_order_relaxed);
     return now_ns > started ? load + (now_ns - started) / 1000000u * LONG_TURN_LOAD_PER_MS : load;
 }
@@ -69,6 +72,7 @@ uint64_t sched_turn_ns(struct rt *rt, uint32_t thread, struct pid pid, uint64_t 
     struct worker *w = sched_worker(rt->ports.sched, thread);
     if (!w || table_key(worker_running(w)) != table_key(pid))
         return 0;
+
     uint64_t started = atomic_load_explicit(&w->turn_started_ns, memory_order_relaxed);
     return now_ns > started ? now_ns - started : 0;
 }
@@ -85,17 +89,20 @@ static struct worker *least_loaded(struct sched *s, uint64_t *least)
     uint32_t workers = s->options.workers; /* excludes the workers that were added later */
     uint32_t first = atomic_fetch_add_explicit(&s->next_worker, 1, memory_order_relaxed);
     uint64_t now = env_now_ns(s->rt->env);
+
     struct worker *best = NULL;
     for (uint32_t i = 0; i < workers; i++) {
         struct worker *w = sched_worker(s, THREAD_WORKER + (first + i) % workers);
         if (!takes_processes(w))
             continue;
+
         uint64_t load = load_of(w, now);
         if (!best || load < *least) {
             best = w;
             *least = load;
         }
     }
+
     ASSERT(best);
     return best;
 }
@@ -111,6 +118,7 @@ static uint32_t choose_thread(void *ctx, struct thread *from)
         parent_here ? atomic_load_explicit(&worker_of_thread(from)->load, memory_order_relaxed) : 0;
     if (parent_here && mine <= BUSIER_OFFSET)
         return from->index;
+
     uint64_t least = 0;
     struct worker *best = least_loaded(s, &least);
     return parent_here && mine <= BUSIER_FACTOR * least + BUSIER_OFFSET ? from->index : best->thread.index;
@@ -121,6 +129,7 @@ uint32_t sched_rotate(struct sched *s, uint32_t *position)
     uint32_t workers = s->options.workers;
     uint64_t now = env_now_ns(s->rt->env), loads[WORKERS_MAX], least = UINT64_MAX;
     uint32_t at = *position % workers;
+
     /* The usual case needs no look at the other workers. */
     if (load_of(sched_worker(s, THREAD_WORKER + at), now) > BUSIER_OFFSET) {
         for (uint32_t i = 0; i < workers; i++) {
@@ -130,6 +139,7 @@ uint32_t sched_rotate(struct sched *s, uint32_t *position)
         while (loads[at] > BUSIER_FACTOR * least + BUSIER_OFFSET)
             at = (at + 1) % workers;
     }
+
     *position = at + 1;
     return THREAD_WORKER + at;
 }
@@ -149,6 +159,7 @@ static uint32_t spread(struct rt *rt, struct pid supervisor, const char *behavio
     struct rotations *r = &s->rotations;
     uint64_t general = hash_fnv64(behavior, len);
     uint64_t own = pid_is_none(supervisor) ? general : general ^ hash_mix(table_key(supervisor));
+
     pthread_mutex_lock(&r->lock);
     if (r->next.count >= ROTATIONS_MAX) {
         map_fini(&r->next);
@@ -178,9 +189,11 @@ static int add(struct sched *s, bool exclusive, bool is_protected, struct worker
     uint32_t index = atomic_load_explicit(&s->count, memory_order_relaxed);
     if (index == THREADS_MAX)
         return ERR_TOOLARGE;
+
     int err = worker_new(s, index, NULL, out);
     if (err)
         return err;
+
     atomic_store_explicit(&(*out)->exclusive, exclusive, memory_order_relaxed);
     (*out)->is_protected = is_protected;
     atomic_store_explicit(&s->workers[index], *out, memory_order_relaxed);
@@ -205,6 +218,7 @@ static void fill_defaults(struct sched_options *o)
         o->workers = cores;
     if (o->workers > WORKERS_MAX)
         o->workers = WORKERS_MAX;
+
     if (!o->threads || cores < 2)
         o->spin_us = 0; /* spinning would take the core from the thread that we are waiting for */
 }
@@ -218,9 +232,11 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
     fill_defaults(&s->options);
     if (hooks)
         s->hooks = *hooks;
+
     pthread_mutex_init(&s->lock, NULL);
     pthread_mutex_init(&s->rotations.lock, NULL);
     map_init(&s->rotations.next);
+
     for (uint32_t i = 0; i <= s->options.workers; i++) {
         struct worker *w;
         int err = add(s, false, false, &w);
@@ -229,6 +245,7 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
             return err;
         }
     }
+
     rt->ports.sched = s;
     rt->ports.post = post;
     rt->ports.thread_count = thread_count;
@@ -255,6 +272,7 @@ static uint32_t stop_all(struct sched *s, uint32_t count, uint64_t deadline_ns)
         worker_request_stop(sched_worker(s, i));
     for (uint32_t i = THREAD_WORKER; i < count; i++)
         abandoned += !worker_join_until(sched_worker(s, i), deadline_ns);
+
     if (count > THREAD_SYSTEM) {
         worker_request_stop(sched_worker(s, THREAD_SYSTEM));
         worker_join(sched_worker(s, THREAD_SYSTEM));
@@ -267,16 +285,19 @@ int sched_start(struct sched *s)
     pthread_mutex_lock(&s->lock);
     ASSERT(!s->started);
     s->started = true;
+
     uint32_t count = atomic_load_explicit(&s->count, memory_order_relaxed);
     uint32_t begun = 0;
     int err = 0;
     while (begun < count && !err)
         if ((err = worker_start(sched_worker(s, begun))) == 0)
             begun++;
+
     for (uint32_t i = 0; i < begun; i++) {
         int failed = worker_await(sched_worker(s, i));
         err = err ? err : failed;
     }
+
     if (err) {
         (void)stop_all(s, begun, TIME_FOREVER);
         s->stopped = true;
@@ -348,16 +369,19 @@ static int reserve(struct sched *s, enum rank rank, bool computes)
     bool is_protected = rank >= RANK_SERVICE;
     bool is_full = rank == RANK_USER && count >= THREADS_USER;
     uint32_t usable_count = is_full ? THREADS_USER : count;
+
     struct worker *w = s->stopped ? NULL : vacant(s, usable_count, is_protected, computes);
     int err = 0;
     if (!w)
         err = is_full ? ERR_TOOLARGE : grow(s, true, is_protected, &w);
     else if (s->started && !w->running && !w->hooked)
         err = start(w);
+
     if (!err) {
         w->reserved = true;
         atomic_store_explicit(&w->computes, computes, memory_order_relaxed);
     }
+
     uint32_t index = err ? 0 : w->thread.index;
     pthread_mutex_unlock(&s->lock);
     return err ? err : (int)index;

@@ -39,6 +39,7 @@ static bool take_back(struct standin *s)
     const struct timespec pause = {.tv_nsec = 20000};
     if (pass(s, ROUNDS_LENT, ROUNDS_OWN))
         return true;
+
     nanosleep(&pause, NULL); /* a worker is in the middle of a visit */
     return false;
 }
@@ -48,11 +49,13 @@ static void await_return(struct worker *system)
     struct standin *s = &system->sched->standin;
     uint32_t first = atomic_load_explicit(&s->visits, memory_order_relaxed), seen, now = first;
     bool called;
+    /* The rounds stay lent while a worker visits in every tick and no event is left unattended. */
     do {
         seen = now;
         called = wait_tick(system);
         now = atomic_load_explicit(&s->visits, memory_order_relaxed);
     } while ((now != seen && !called) || !take_back(s));
+
     if (now != first)
         s->patience = STANDIN_PATIENCE;
 }
@@ -64,10 +67,12 @@ static struct worker *choose_watcher(struct standin *s, uint64_t now)
     s->fed = NULL;
     if (!fed)
         return NULL;
+
     s->cycles = now - s->fed_ns < STANDIN_CYCLE_NS ? s->cycles + 1 : 0;
     s->fed_ns = now;
     if (s->cycles < STANDIN_CYCLES)
         return NULL;
+
     s->cycles = 0;
     return fed;
 }
@@ -79,6 +84,7 @@ bool standin_lend(struct worker *system)
     if (!watcher && s->patience == 0)
         return false;
     s->patience -= s->patience > 0;
+
     /* seq_cst: from here on, producers signal the loop. worker_has_work sees any earlier message. */
     atomic_store_explicit(&system->asleep, 1, memory_order_seq_cst);
     if (!worker_has_work(system)) {
@@ -87,6 +93,7 @@ bool standin_lend(struct worker *system)
         ASSERT(lent);
         if (watcher)
             worker_wake(watcher); /* a worker that is already asleep is not polling our loop yet */
+
         await_return(system);
         system->next_loop_ns = 0; /* poll the loop in the next round, because it may have events */
         atomic_store_explicit(&s->by, NULL, memory_order_seq_cst);
@@ -130,6 +137,7 @@ static bool run_rounds(struct worker *system, bool loop)
         if (loop)
             uv_run(&system->loop, UV_RUN_NOWAIT);
         sched_step(system);
+
         /* seq_cst: as in standin_lend. */
         atomic_store_explicit(&system->asleep, 1, memory_order_seq_cst);
         more = worker_has_work(system);
@@ -144,12 +152,14 @@ static bool visit(struct worker *w, bool loop)
     struct worker *system = sched_worker(w->sched, THREAD_SYSTEM);
     if (!pass(s, ROUNDS_LENT, ROUNDS_TAKEN))
         return false;
+
     bool allowed = !w->watched.given_up, more = false;
     if (allowed) {
         atomic_store_explicit(&w->asleep, 0, memory_order_seq_cst); /* producers need not wake this worker */
         more = run_rounds(system, loop);
         atomic_fetch_add_explicit(&s->visits, 1, memory_order_relaxed);
     }
+
     bool returned = pass(s, ROUNDS_TAKEN, ROUNDS_LENT);
     ASSERT(returned);
     if (more)
@@ -161,6 +171,7 @@ void standin_serve(struct worker *w)
 {
     if (!w->watch.posted)
         return;
+
     w->watch.posted = false;
     if (worker_has_work(w) || !visit(w, false))
         worker_wake(sched_worker(w->sched, THREAD_SYSTEM));
@@ -187,6 +198,7 @@ static void start_watching(struct worker *w)
     watch->is_initialized = watch->is_initialized || uv_poll_init(&w->loop, &watch->poll, fd) == 0;
     if (!watch->is_initialized)
         return;
+
     watch->poll.data = w;
     watch->on = uv_poll_start(&watch->poll, UV_READABLE, on_readable) == 0;
 }
@@ -205,6 +217,7 @@ void standin_glance(struct worker *w)
 {
     if (!standin_is(w))
         return;
+
     standin_before_sleep(w);
     uv_run(&w->loop, UV_RUN_NOWAIT);
     w->watch.resting = false;

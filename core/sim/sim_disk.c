@@ -7,8 +7,10 @@ bool sim_disk_write(struct sim_disk *d, struct sim_rand *rand, bool broken, size
                     size_t len)
 {
     ASSERT(at <= d->bytes.len);
+    /* A broken disk always reports a failure, but a quarter of its writes still take effect. */
     if (broken && sim_rand_percent(rand, 75))
         return false;
+
     d->bytes.len = at;
     d->flushed = d->flushed < at ? d->flushed : at;
     int err = buf_append(&d->bytes, data, len);

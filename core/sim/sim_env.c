@@ -37,6 +37,7 @@ static void sink(void *ctx, enum log_level level, const char *text, const struct
     char line[LINE_MAX_BYTES];
     if (e->silent || !sim_trace_records_notes(e->trace))
         return;
+
     size_t n = (size_t)snprintf(line, sizeof line, "%s", text);
     for (size_t i = 0; i < count && n < sizeof line; i++)
         n += (size_t)snprintf(line + n, sizeof line - n, " %s=%s", fields[i].name, fields[i].value);
@@ -100,12 +101,14 @@ uint64_t sim_env_next(struct sim_env *e, uint32_t thread, struct worker *w, cons
     uint64_t earliest = latest(e->busy_until_ns[thread], e->frozen_until_ns);
     if (earliest >= limit_ns)
         return limit_ns;
+
     const struct sim_ahead *a = ahead_of(e, thread, w);
     uint64_t due = a->ready ? *e->clock.now_ns : sim_clock_true(&e->clock, a->due_local_ns);
     if (station) {
         uint64_t arrival_ns = sim_station_next(station);
         due = arrival_ns < due ? arrival_ns : due;
     }
+
     return due == SIM_NEVER ? due : latest(due, earliest);
 }
 
@@ -128,6 +131,7 @@ static uint64_t exact_cost_ns(struct sim_env *e)
     if (now > e->stepped_ns + SIM_MS)
         e->turns = 0;
     e->stepped_ns = now;
+
     uint32_t level = e->turns++ / TURNS_PER_LEVEL;
     return costs_ns[level < 3 ? level : 3];
 }

@@ -83,15 +83,18 @@ static void stall(struct sim_faults *f)
 static void partition(struct sim_faults *f)
 {
     uint64_t until = now(f) + random_duration_ns(f);
+    /* `side` is a bit set of hosts that is neither empty nor complete. */
     uint64_t side = 1 + sim_rand_below(chance(f), (1u << f->world.hosts) - 2);
     bool one_way = sim_rand_percent(chance(f), 30), cuts = sim_rand_percent(chance(f), 30);
     sim_trace_note(f->world.trace, "fault: partition %llx %s for %llu ms%s", (unsigned long long)side,
                    one_way ? "one way" : "both ways", (unsigned long long)((until - now(f)) / SIM_MS),
                    cuts ? ", connections lost" : "");
+
     for (unsigned a = 0; a < f->world.hosts; a++)
         for (unsigned b = 0; b < f->world.hosts; b++) {
             if (!(side >> a & 1) || (side >> b & 1))
                 continue;
+
             if (cuts)
                 sim_net_cut(f->world.net, (int)a, (int)b);
             block(f, (int)a, (int)b, until);
@@ -119,6 +122,7 @@ static void freeze(struct sim_faults *f)
     uint64_t ns = random_duration_ns(f);
     if (!f->world.is_up(f->world.ctx, host))
         return;
+
     sim_trace_note(f->world.trace, "fault: h%d freezes for %llu ms", host, (unsigned long long)(ns / SIM_MS));
     f->world.freeze(f->world.ctx, host, now(f) + ns);
 }
@@ -127,6 +131,7 @@ static void take_host_down(struct sim_faults *f, int host, uint64_t ns, bool pow
 {
     if (!f->world.is_up(f->world.ctx, host))
         return;
+
     sim_trace_note(f->world.trace, "fault: h%d %s, back in %llu ms", host,
                    power_cut ? "loses power" : "crashes", (unsigned long long)(ns / SIM_MS));
     f->back_ns[host] = now(f) + ns;
@@ -157,6 +162,7 @@ static void break_store(struct sim_faults *f)
     int host = any_host(f);
     uint64_t ns = random_duration_ns(f);
     bool all = sim_rand_percent(chance(f), 50);
+
     for (int i = 0; i < (int)f->world.hosts; i++) {
         if (!all && i != host)
             continue;
@@ -175,6 +181,7 @@ static void hang(struct sim_faults *f)
         f->world.hang_connection(f->world.ctx, host);
         return;
     }
+
     sim_trace_note(f->world.trace, "fault: all h%d's connections for records hang for %llu ms", host,
                    (unsigned long long)(ns / SIM_MS));
     f->world.hang_store(f->world.ctx, host, now(f) + ns);
@@ -184,6 +191,7 @@ void sim_faults_stop(struct sim_faults *f, int host)
 {
     if (f->stopping >= 0 || !f->world.is_up(f->world.ctx, host))
         return;
+
     sim_trace_note(f->world.trace, "fault: h%d is asked to stop", host);
     f->stopping = host;
     f->world.stop(f->world.ctx, host);
@@ -200,6 +208,7 @@ static void slow_down(struct sim_faults *f)
     struct sim_net_way *w = sim_net_way(f->world.net, a, b);
     w->delay_ns = sim_rand_between(chance(f), 10000, 60 * SIM_MS);
     w->jitter_ns = sim_rand_between(chance(f), 1000, 20 * SIM_MS);
+
     sim_trace_note(f->world.trace, "fault: h%d -> h%d now has a latency of %u us", a, b,
                    (unsigned)(w->delay_ns / 1000));
 }
@@ -212,6 +221,7 @@ static enum sim_fault draw(struct sim_faults *f)
     enum sim_fault kind;
     while (!(f->world.kinds >> deck[count - 1] & 1))
         count--;
+
     do {
         kind = deck[sim_rand_below(chance(f), count)];
     } while (!(f->world.kinds >> kind & 1));
@@ -225,6 +235,7 @@ static void inject_fault(struct sim_faults *f)
         [SIM_CRASH] = crash,   [SIM_SLOW] = slow_down, [SIM_POWER] = cut_power,     [SIM_STORE] = break_store,
         [SIM_TANGLE] = tangle, [SIM_STOP] = stop,      [SIM_HANG] = hang,
     };
+
     injectors[draw(f)](f);
     f->world.troubled(f->world.ctx);
     f->next_ns = now(f) + sim_rand_between(chance(f), 50, 6000) * SIM_MS;
@@ -274,11 +285,13 @@ void sim_faults_init(struct sim_faults *f, const struct sim_world *world)
     f->stopping = -1;
     f->next_ns =
         world->kinds & ~(1u << SIM_DRIFT) ? sim_rand_between(world->rand, 200, 8000) * SIM_MS : SIM_NEVER;
+
     for (int a = 0; a < SIM_HOSTS_MAX; a++) {
         f->back_ns[a] = SIM_NEVER;
         for (int b = 0; b < SIM_HOSTS_MAX; b++)
             f->until_ns[a][b] = SIM_NEVER;
     }
+
     find_soonest(f);
 }
 
@@ -288,6 +301,7 @@ void sim_faults_step(struct sim_faults *f)
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (f->back_ns[i] <= now(f))
             restart_host(f, i);
+
     if (f->next_ns <= now(f))
         inject_fault(f);
     find_soonest(f);
@@ -311,10 +325,12 @@ void sim_faults_heal(struct sim_faults *f)
 {
     f->next_ns = SIM_NEVER;
     open_ways(f, true);
+
     for (int a = 0; a < SIM_HOSTS_MAX; a++)
         for (int b = 0; b < SIM_HOSTS_MAX; b++)
             *sim_net_way(f->world.net, a, b) =
                 (struct sim_net_way){.delay_ns = HEALTHY_DELAY_NS, .jitter_ns = HEALTHY_JITTER_NS};
+
     for (int i = 0; i < (int)f->world.hosts; i++) {
         if (f->back_ns[i] != SIM_NEVER)
             restart_host(f, i);
@@ -325,6 +341,7 @@ void sim_faults_heal(struct sim_faults *f)
         if (f->world.hang_store)
             f->world.hang_store(f->world.ctx, i, now(f));
     }
+
     f->world.troubled(f->world.ctx);
     find_soonest(f);
 }

@@ -82,8 +82,11 @@ static void put(struct end *to, enum parcel_kind kind, uint64_t due_ns, const vo
 {
     struct parcel *p = alloc_must(sizeof *p + len);
     *p = (struct parcel){.kind = kind, .len = len};
+
+    /* As in TCP, a parcel never overtakes an earlier one. */
     p->due_ns = due_ns > to->last_due_ns ? due_ns : to->last_due_ns;
     to->last_due_ns = p->due_ns;
+
     if (len)
         memcpy(p->data, data, len);
     to->queued += len;
@@ -135,6 +138,7 @@ static int index_of(const struct sim_net *net, const char *host, uint16_t port)
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (net->listening[i] && strcmp(net->listening[i]->address, address) == 0)
             return i;
+
     /* No host listens there now. Use the last host that did, because the way to it may be blocked. */
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (strcmp(net->last_address[i], address) == 0)
@@ -164,10 +168,13 @@ static long port_try_write(void *conn, const void *data, size_t len)
     struct end *e = end_of(conn);
     if (!e->other || e->station->muted)
         return (long)len;
+
     size_t room = e->other->queued < WINDOW ? WINDOW - e->other->queued : 0;
     size_t n = len < room ? len : room;
+    /* An occasional write is short, even though there is room. */
     if (n > 1 && sim_rand_percent(e->station->net->rand, 2))
         n = 1 + sim_rand_below(e->station->net->rand, n);
+
     if (n)
         post(e, PARCEL_BYTES, data, n);
     return (long)n;
@@ -201,9 +208,11 @@ static void hang_up(struct end *e)
 {
     if (e->other) {
         if (!e->finished)
+            /* Closing a socket with unread input resets the connection. */
             post(e, e->queued ? PARCEL_ERROR : PARCEL_EOF, NULL, 0);
         e->other->other = NULL;
     }
+
     e->other = NULL;
     e->finished = true;
     set_syn(e, false);
@@ -268,9 +277,11 @@ static bool take_parcel(struct end *e)
     struct parcel *p = arrived(e);
     if (!p)
         return false;
+
     list_remove(&p->all);
     e->queued -= p->len;
     e->station->net->carried++;
+
     open_parcel(e, p);
     mem_free(p);
     return true;
@@ -292,10 +303,12 @@ static bool continue_writing(struct end *e)
 {
     if (!can_write(e))
         return false;
+
     long n = e->out.len ? port_try_write(e, e->out.data, e->out.len) : 0;
     buf_consume(&e->out, (size_t)n);
     if (e->out.len)
         return n > 0;
+
     buf_fini(&e->out);
     e->base.writing = false;
     conn_written(&e->base);
@@ -326,6 +339,7 @@ struct sim_station *sim_station_new(struct sim_net *net, int index, const struct
     s->clock = clock;
     s->wake_local_ns = SIM_NEVER;
     list_init(&s->ends);
+
     s->port = (struct port){.dial = port_dial,
                             .write = port_write,
                             .finish = port_finish,
@@ -334,10 +348,12 @@ struct sim_station *sim_station_new(struct sim_net *net, int index, const struct
                             .wake_in = port_wake_in,
                             .link = {.try_write = port_try_write, .attention = port_attention},
                             .ctx = s};
+
     struct transport_uv_config plain = *config;
     plain.insecure = true;
     int err = hub_init(&s->hub, &hub_operations, &plain, NULL, &s->port);
     ASSERT(!err);
+
     list_push_back(&net->stations, &s->all);
     return s;
 }
@@ -348,9 +364,11 @@ int sim_station_start(struct sim_station *s, const char *id, uint64_t incarnatio
     int err = hub_start(&s->hub, id, incarnation);
     if (err || !at)
         return err ? err : ERR_NODEID;
+
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (i != s->index && s->net->listening[i] && strcmp(s->net->listening[i]->address, at + 1) == 0)
             return ERR_ADDRINUSE;
+
     ASSERT(!s->net->listening[s->index]);
     snprintf(s->address, sizeof s->address, "%s", at + 1);
     snprintf(s->net->last_address[s->index], ADDRESS_MAX, "%s", at + 1);
@@ -362,6 +380,7 @@ void sim_station_close(struct sim_station *s, void (*closed)(void *ctx), void *c
 {
     if (s->net->listening[s->index] == s)
         s->net->listening[s->index] = NULL;
+
     forget_unaccepted(s);
     hub_close(&s->hub);
     s->closed = closed;
@@ -398,6 +417,7 @@ void sim_station_delete(struct sim_station *s)
     if (!s->hub.closed)
         hub_close(&s->hub);
     free_gone(s);
+
     hub_fini(&s->hub);
     list_remove(&s->all);
     mem_free(s);
@@ -415,6 +435,7 @@ static bool step_ends(struct sim_station *s)
     }
     if (n == 0)
         return false;
+
     struct end *e = ready[sim_rand_below(s->net->rand, n)];
     if (!take_parcel(e))
         continue_writing(e);
@@ -430,16 +451,19 @@ bool sim_station_step(struct sim_station *s)
         closed(s->closed_ctx); /* may delete the station */
         return true;
     }
+
     if (s->attention) {
         s->attention = false;
         any = true;
         hub_attention(&s->hub);
     }
+
     if (s->wake_local_ns <= sim_clock_local(s->clock)) {
         s->wake_local_ns = SIM_NEVER;
         any = true;
         hub_tick(&s->hub);
     }
+
     for (int i = 0; i < 16 && step_ends(s); i++)
         any = true;
     free_gone(s);
@@ -470,6 +494,7 @@ struct sim_net *sim_net_new(struct sim_rand *rand, const uint64_t *now_ns)
     net->rand = rand;
     net->now_ns = now_ns;
     list_init(&net->stations);
+
     for (int a = 0; a <= SIM_HOSTS_MAX; a++)
         for (int b = 0; b <= SIM_HOSTS_MAX; b++)
             net->ways[a][b] =
@@ -497,9 +522,11 @@ static void break_end(struct end *e)
 {
     if (!e->other)
         return;
+
     e->other->other = NULL;
     drop_queue(e->other);
     put(e->other, PARCEL_ERROR, *e->station->net->now_ns, NULL, 0);
+
     e->other = NULL;
     drop_queue(e);
     put(e, PARCEL_ERROR, *e->station->net->now_ns, NULL, 0);
@@ -511,6 +538,7 @@ void sim_net_cut(struct sim_net *net, int a, int b)
     struct sim_station *s = net->listening[a];
     if (!s)
         return;
+
     list_each(&s->ends, it)
     {
         struct end *e = list_entry(it, struct end, all);
@@ -527,6 +555,7 @@ static bool arrive(struct sim_net *net, struct end *e)
     int here = e->station->index;
     if (!e->syn || e->gone || e->syn_due_ns > *net->now_ns || net->ways[here][e->peer].blocked)
         return false;
+
     struct sim_station *there = net->listening[e->peer]; /* NULL for NOWHERE */
     set_syn(e, false);
     uint64_t back = *net->now_ns + travel(net, e->peer, here);
@@ -534,6 +563,7 @@ static bool arrive(struct sim_net *net, struct end *e)
         put(e, PARCEL_REFUSED, back, NULL, 0);
         return true;
     }
+
     struct end *other = end_new(there, here);
     other->other = e;
     e->other = other;
@@ -558,6 +588,7 @@ uint64_t sim_net_next(const struct sim_net *net)
     uint64_t next = SIM_NEVER;
     if (net->syns == 0)
         return next;
+
     list_each(&net->stations, it)
     {
         const struct sim_station *s = list_entry(it, struct sim_station, all);

@@ -17,9 +17,11 @@ void sim_trace_note(struct sim_trace *t, const char *format, ...)
     va_list ap;
     if (!sim_trace_records_notes(t))
         return;
+
     va_start(ap, format);
     vsnprintf(line, sizeof line, format, ap);
     va_end(ap);
+
     t->lines++;
     sim_trace_step(t, *t->now_ns ^ hash_fnv64(line, strlen(line)));
     if (t->print)

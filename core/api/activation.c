@@ -24,6 +24,7 @@ bool activation_describe(void *host, const char *name, size_t len, struct vm_nat
     const struct c_behavior *found = behavior_find(api_host(host), name, len);
     if (!found)
         return false;
+
     const dz_native_behavior *b = &found->callbacks;
     *out = (struct vm_native){.version = b->version ? (uint32_t)b->version : 1,
                               .indexes = found->indexes,
@@ -60,11 +61,13 @@ static void delete_instance(struct vm *vm, void *arg)
     struct instance *c = arg;
     context_cancel_waits(vm->thread, c);
     end_calls(vm->thread, c);
+
     if (c->initialised && c->behavior->callbacks.free_state) {
         interrupt_c_begin(vm, c->proc);
         c->behavior->callbacks.free_state(c->state);
         interrupt_c_end(vm);
     }
+
     buf_fini(&c->activation->actions);
     buf_fini(&c->activation->saved);
     blob_unref(c->activation->exit);
@@ -79,6 +82,7 @@ static struct instance *new_instance(struct dz_host *host, struct thread *t, str
         mem_free(o);
         return NULL;
     }
+
     struct c_behavior *behavior = behavior_find(host, name, strlen(name));
     ASSERT(behavior);
     o->instance = (struct instance){
@@ -87,6 +91,7 @@ static struct instance *new_instance(struct dz_host *host, struct thread *t, str
     list_init(&o->instance.watches);
     map_init(&o->activation.calls);
     buf_init(&o->activation.actions);
+
     buf_init(&o->activation.saved);
     return &o->instance;
 }
@@ -165,6 +170,7 @@ static int skip_if_unchanged(struct activation *activation, dz_builder *state)
         dz_builder_clear(state);
         return OK;
     }
+
     buf_clear(&activation->saved);
     return buf_append(&activation->saved, bytes->data, bytes->len);
 }
@@ -178,23 +184,28 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
     enum vm_native_step step = call->step;
     struct dz_conversion *conversions = NULL;
     dz_reader in = reader_over(call->value->data, call->value->len, c->host, &conversions);
+
     if (step == NATIVE_INFO)
         note_reply(c->activation, &in);
     if (step == NATIVE_RESTORE)
         buf_clear(&c->activation->saved);
+
     interrupt_c_begin(context->t->vm, c->proc);
     int result = dispatch(context, call, &in, out);
     interrupt_c_end(context->t->vm);
     conversion_free_all(&conversions);
+
     c->initialised = c->initialised || (step == NATIVE_INIT && result == OK);
     result = context_check_result(context, result, step == NATIVE_CALL ? out : NULL);
     if (!result && (step == NATIVE_SAVE || step == NATIVE_UPGRADE))
         result = check_state(context, out);
     if (!result && step == NATIVE_SAVE)
         result = skip_if_unchanged(c->activation, out);
+
     bool is_message = step == NATIVE_CALL || step == NATIVE_CAST || step == NATIVE_INFO;
     if (!result || (is_message && (result == DZ_NO_REPLY || result == DZ_UNHANDLED)))
         return result;
+
     context_describe_failure(context, result);
     return ERR_CALLFAILED;
 }
@@ -204,16 +215,19 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
 static int write_results(struct buf *value, struct activation *activation, const dz_builder *built)
 {
     static const uint8_t nil[] = {0xc0};
+    /* These are MessagePack headers: of an array of one or two elements, and of one with a 32-bit length. */
     uint32_t count = activation->action_count;
     const uint8_t results[] = {count ? 0x92 : 0x91};
     const uint8_t list[] = {0xdd, (uint8_t)(count >> 24), (uint8_t)(count >> 16), (uint8_t)(count >> 8),
                             (uint8_t)count};
     bool has_value = built && built->buf.len;
+
     int err = buf_append(value, results, sizeof results);
     if (!err)
         err = buf_append(value, has_value ? built->buf.data : nil, has_value ? built->buf.len : 1);
     if (err || !count)
         return err;
+
     err = buf_append(value, list, sizeof list);
     return err ? err : buf_append(value, activation->actions.data, activation->actions.len);
 }
@@ -238,13 +252,17 @@ static int run_step(struct thread *t, struct instance *c, const struct vm_native
         err = buf_append(call->value, context.failure, strlen(context.failure));
     else
         err = write_results(call->value, activation, result == OK ? &out : NULL);
+
     builder_fini(&out);
     buf_fini(&activation->actions); /* it may have held megabytes of messages */
     activation->action_count = 0;
+
+    /* The exit begins only at NATIVE_END_TURN. */
     if (context.exit) {
         blob_unref(activation->exit);
         activation->exit = context.exit;
     }
+
     if (err)
         buf_clear(call->value);
     return err ? err : result;
@@ -256,6 +274,8 @@ int activation_run(void *host, struct thread *t, struct proc *p, const struct vm
                                                    : vm_at_end_find(t->vm, p, delete_instance);
     if (c && call->step < NATIVE_END_TURN)
         return run_step(t, c, call);
+
+    /* The remaining steps run no callback. */
     buf_clear(call->value);
     if (!c)
         return call->step == NATIVE_INIT ? ERR_NOMEM : ERR_ARGUMENT;

@@ -18,12 +18,16 @@ bool api_copy_struct(void *out, size_t out_size, const void *given)
 {
     if (!given)
         return true;
+
     size_t size = *(const size_t *)given;
     if (size == 0 || size % sizeof size || size > MAX_STRUCT_BYTES)
         return false;
+
+    /* A struct from a newer dozor.h is accepted if the fields that this library lacks are all zero. */
     for (size_t i = out_size; i < size; i++)
         if (((const uint8_t *)given)[i])
             return false;
+
     memcpy(out, given, size < out_size ? size : out_size);
     return true;
 }
@@ -35,6 +39,7 @@ int api_register(struct dz_host *host, struct smap *map, const char *name, void 
     bool same = present && memcmp(present, entry, size) == 0;
     int err = present ? ERR_EXIST : smap_put(map, name, strlen(name), entry);
     pthread_mutex_unlock(&host->lock);
+
     if (err)
         mem_free(entry);
     return same ? OK : err;
@@ -42,6 +47,7 @@ int api_register(struct dz_host *host, struct smap *map, const char *name, void 
 
 int api_start_thread(pthread_t *thread, void *(*run)(void *arg), void *arg)
 {
+    /* The new thread inherits this mask, so it never receives the program's signals. */
     sigset_t all, old;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);

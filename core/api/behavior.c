@@ -59,16 +59,19 @@ static bool build_index(struct build *b, const char *text)
     uint32_t count = 1;
     for (const char *at = text; *at; at++)
         count += *at == ',';
+
     build_array(b, count);
     for (uint32_t i = 1; i <= count; i++) {
         const char *field = text + strspn(text, " "), *end = field_end(field);
         if (!end || (size_t)(end - field) > MAX_FIELD_BYTES)
             return false;
         build_string(b, field, (size_t)(end - field));
+
         text = end + strspn(end, " ");
         if (*text++ != (i < count ? ',' : 0))
             return false;
     }
+
     return count <= MAX_INDEX_FIELDS;
 }
 
@@ -81,17 +84,20 @@ static int encode_indexes(struct dz_host *host, const char *name, const dz_nativ
         count++;
     if (count == 0)
         return OK;
+
     build_init(&b, out);
     build_array(&b, count);
     for (uint32_t i = 0; i < count; i++) {
         if (callbacks->save && i < MAX_INDEXES && build_index(&b, callbacks->indexes[i]))
             continue;
+
         log_error(&host->core.log,
                   "invalid index: a behaviour with `save` may have up to 16 indexes, each of 1 to 3 fields, "
                   "as in \"site, address.city\"",
                   "behavior", name, "index", callbacks->indexes[i], NULL);
         return ERR_ARGUMENT;
     }
+
     return build_done(&b);
 }
 
@@ -100,6 +106,7 @@ static void build_names(struct build *b, const char *key, const char *const *nam
     uint32_t count = 0;
     while (names && names[count])
         count++;
+
     build_key(b, key);
     build_array(b, count);
     for (uint32_t i = 0; i < count; i++)
@@ -117,6 +124,7 @@ static int encode_history(struct dz_host *host, const char *name, const dz_nativ
                   "behavior", name, NULL);
         return ERR_ARGUMENT;
     }
+
     struct build b;
     build_init(&b, out);
     build_map(&b, 3);
@@ -136,6 +144,7 @@ static int check_backoff(struct dz_host *host, const char *name, const dz_native
     uint64_t max_ms = callbacks->backoff_max_ms ? callbacks->backoff_max_ms : MAX_BACKOFF_MS;
     if (first_ms <= max_ms && max_ms <= MAX_BACKOFF_MS)
         return OK;
+
     log_error(&host->core.log,
               "invalid backoff: backoff_first_ms may be at most backoff_max_ms, and both at most 30 days",
               "behavior", name, NULL);
@@ -150,12 +159,15 @@ static int add_behavior(struct dz_host *host, const char *name, const dz_native_
     struct c_behavior *b = mem_zalloc(1, sizeof *b + name_size + lists->len);
     if (!b)
         return ERR_NOMEM;
+
+    /* The program's arrays are not retained. Their encoded copies follow the name. */
     b->callbacks = *callbacks;
     b->callbacks.indexes = NULL;
     b->callbacks.history_except = NULL;
     b->callbacks.history_redact = NULL;
     b->host = host;
     memcpy(b->name, name, name_size);
+
     if (lists->len) {
         b->indexes = memcpy(b->name + name_size, lists->data, lists->len);
         b->indexes_len = indexes_len;
@@ -188,17 +200,20 @@ int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_b
     struct buf lists;
     if (!host || !api_is_name(name) || !behavior)
         return ERR_ARGUMENT;
+
     const char *mistake = copy_callbacks(&callbacks, behavior);
     if (mistake) {
         log_error(&host->core.log, mistake, "behavior", name, NULL);
         return ERR_ARGUMENT;
     }
+
     buf_init(&lists);
     int err = check_backoff(host, name, &callbacks);
     err = err ? err : encode_indexes(host, name, &callbacks, &lists);
     size_t indexes_len = lists.len;
     err = err ? err : encode_history(host, name, &callbacks, &lists);
     err = err ? err : add_behavior(host, name, &callbacks, &lists, indexes_len);
+
     buf_fini(&lists);
     return err;
 }
@@ -231,6 +246,7 @@ static int enter(struct dz_context *context, enum callback which, dz_reader *val
     int err = OK;
     if (value)
         value->conversions = &conversions;
+
     if (which == CALL_CALL || which == CALL_CAST || which == CALL_INFO)
         work_begin(context->t, &c->proc, which == CALL_CALL ? WORK_CALL : WORK_OTHER);
     interrupt_c_begin(context->t->vm, &c->proc);
@@ -247,6 +263,7 @@ static int enter(struct dz_context *context, enum callback which, dz_reader *val
     else
         b->free_state(c->instance.state);
     interrupt_c_end(context->t->vm);
+
     conversion_free_all(&conversions);
     return err;
 }
@@ -277,11 +294,13 @@ static void after_callback(struct dz_context *context, enum work_kind kind, int 
         context_describe_failure(context, err);
         exit_with_error(context->t, c, context->failure);
     }
+
     if (context->exit) {
         process_begin_exit(context->t, &c->proc, context->exit, 0);
         blob_unref(context->exit);
         context->exit = NULL;
     }
+
     if ((c->proc.flags & PROC_STARTED) && !(c->proc.flags & PROC_EXITING))
         work_end(&c->proc, kind);
 }
@@ -326,6 +345,7 @@ static int request_global(struct thread *t, struct c_process *c, struct str name
     memset(&c->wait, 0, sizeof c->wait);
     c->wait.kind = WAIT_REPLY;
     c->wait.target = t->rt->system;
+
     int err = spawn_request_global(t, &c->proc, name, &c->wait.ref);
     if (!err)
         process_wait(t, &c->proc, &c->wait, TIME_FOREVER);
@@ -339,6 +359,7 @@ static void run_init(struct thread *t, struct c_process *c)
     dz_reader args = c->args ? reader_of(c, c->args, c->args_len) : reader_of(c, empty, sizeof empty);
     int err = enter_with(&context, CALL_INIT, &args);
     c->instance.initialised = err == 0;
+
     after_callback(&context, WORK_OTHER, context_check_result(&context, err, NULL));
     if (!(c->proc.flags & PROC_EXITING))
         process_started(t, &c->proc);
@@ -361,6 +382,7 @@ static void start(struct thread *t, struct c_process *c)
             process_begin_exit(t, p, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
         return;
     }
+
     if (!(p->flags & PROC_EXITING))
         run_init(t, c);
 }
@@ -379,19 +401,23 @@ static void on_call(struct thread *t, struct c_process *c, struct msg *m)
         process_refuse_call(t, &c->proc, m);
         return;
     }
+
     struct dz_context context = context_of(t, c);
     dz_from from = context_from(c->instance.host, m->from, m->ref);
     dz_reader reader = reader_of(c, m->data, m->len);
     struct dz_builder reply;
     int err = DZ_UNHANDLED;
+
     calls_add(&c->proc.calls, m);
     builder_init(&reply);
     if (c->instance.behavior->callbacks.call)
         err = enter(&context, CALL_CALL, &reader, from, &reply);
+
     err = context_check_result(&context, err, &reply);
     if (err == OK || err == DZ_UNHANDLED)
         context_reply(&context, from, err == OK ? &reply : NULL);
     builder_fini(&reply);
+
     context.by_message = true;
     after_callback(&context, WORK_CALL, failure_of(err));
 }
@@ -405,6 +431,7 @@ static void on_one_way(struct thread *t, struct c_process *c, enum callback whic
     context.by_message = addressed;
     if (which == CALL_CAST ? !b->cast : !b->info)
         return;
+
     int result = enter_with(&context, which, &message);
     after_callback(&context, WORK_OTHER, failure_of(context_check_result(&context, result, NULL)));
 }
@@ -415,6 +442,7 @@ static void on_signal(struct thread *t, struct c_process *c, const struct msg *m
     struct build b = BUILD_EMPTY;
     bool down = m->kind == MSG_DOWN;
     char text[TERM_MAX_ID];
+
     build_map(&b, down ? 4 : 3);
     build_kstring(&b, "type", down ? "down" : "exit");
     if (down) {
@@ -424,6 +452,7 @@ static void on_signal(struct thread *t, struct c_process *c, const struct msg *m
     }
     build_kpid(&b, "pid", &t->rt->nodes, m->from);
     build_kraw(&b, "reason", m->data, m->len);
+
     if (build_done(&b) == OK)
         on_one_way(t, c, CALL_INFO, reader_of(c, b.buf->data, b.buf->len), false);
     else
@@ -513,9 +542,11 @@ static bool admit_crash(struct thread *t, struct c_behavior *b)
 {
     uint64_t now_ns = env_now_ns(t->rt->env), over_ns, ref;
     crash_rate_count(&b->host->core.metrics, b->name);
+
     pthread_mutex_lock(&b->host->lock);
     bool admitted = crash_rate_admit(&b->crashes, now_ns, &over_ns);
     pthread_mutex_unlock(&b->host->lock);
+
     if (over_ns &&
         requests_open(&b->host->core.requests, t, (over_ns - now_ns) / 1000000u + 1, log_suppressed, b, &ref))
         log_suppressed(b, t, OK, NULL, 0);
@@ -528,14 +559,17 @@ static void log_crash(struct thread *t, struct c_process *c)
     struct proc *p = &c->proc;
     char pid[PID_TEXT_MAX], parent[PID_TEXT_MAX], attempt[12];
     char reason[512], trace_id[TRACE_ID_TEXT];
+
     enum exit_how how = process_exit_how(t->rt, p);
     bool moves = how == EXIT_IDLE || how == EXIT_FENCED;
     if (!(p->flags & PROC_STARTED) || (p->flags & PROC_NO_TERMINATE) || moves ||
         strategy_reason_is_normal(p->exit->data, p->exit->len) || !admit_crash(t, c->instance.behavior))
         return;
+
     pid_format(&t->rt->nodes, p->pid, pid);
     term_error_text(p->exit->data, p->exit->len, reason, sizeof reason);
     process_describe_child(&t->rt->nodes, p, parent, attempt);
+
     struct log_field fields[7] = {
         {"process", pid, false},
         {"behavior", c->instance.behavior->name, false},
@@ -548,6 +582,7 @@ static void log_crash(struct thread *t, struct c_process *c)
         fields[count++] = (struct log_field){"child", p->path, false};
     if (trace_format_id(c->trace, trace_id))
         fields[count++] = (struct log_field){"trace_id", trace_id, false};
+
     log_write(t->rt->log, LOG_ERROR, "process crashed", fields, count);
 }
 
@@ -555,6 +590,7 @@ static void end(struct thread *t, struct c_process *c)
 {
     struct proc *p = &c->proc;
     log_crash(t, c);
+
     bool terminates = (p->flags & PROC_STARTED) && !(p->flags & PROC_NO_TERMINATE) &&
                       c->instance.behavior->callbacks.terminate;
     if (terminates && !(p->flags & PROC_TERMINATING)) {
@@ -566,6 +602,7 @@ static void end(struct thread *t, struct c_process *c)
         blob_unref(exit);
         blob_unref(context.exit);
     }
+
     process_finish(t, p);
 }
 
@@ -583,11 +620,14 @@ static void run(struct thread *t, struct proc *p)
     bool allowed = lease_allows(t->rt, p);
     if (allowed && !(p->flags & (PROC_STARTED | PROC_EXITING)))
         start(t, c);
+
     while (allowed && (p->flags & PROC_STARTED) && !(p->flags & PROC_EXITING) && has_message(t, p) && left &&
            !sched_must_pause(worker_of_thread(t), left--) && (allowed = lease_allows(t->rt, p)))
         on_message(t, c, process_take(p));
+
     if (!allowed && (p->flags & PROC_STOP_MAILED))
         process_heed_stop(t, p);
+
     if (p->flags & PROC_EXITING)
         end(t, c);
     else if (!allowed)
@@ -601,6 +641,7 @@ static bool release(struct thread *t, struct proc *p)
     struct c_process *c = (struct c_process *)(void *)p;
     bool lost = t->vm && vm_is_lost(t->vm);
     context_cancel_waits(t, &c->instance);
+
     /* After the loss of a worker this is the system thread, which must not run callbacks. */
     if (!lost && c->instance.initialised && c->instance.behavior->callbacks.free_state) {
         struct dz_context context = context_of(t, c);
@@ -612,8 +653,10 @@ static bool release(struct thread *t, struct proc *p)
 static void dispose(struct thread *t, struct proc *p)
 {
     struct c_process *c = (struct c_process *)(void *)p;
+    /* The lost thread may still be running this process's callback, so the struct is leaked. */
     if (t->vm && vm_is_lost(t->vm) && interrupt_c_process(t->vm) == p)
         return;
+
     trace_unref(c->trace);
     mem_free(c);
 }
@@ -636,19 +679,23 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
     struct pid from = msg->from;
     struct c_behavior *behavior =
         s->what == SPAWN_BEHAVIOR ? behavior_find(host, s->name.s, s->name.len) : NULL;
+    /* Durable behaviours and units run inside a Lua process instead (see activation.h). */
     if (!behavior || behavior->callbacks.save || (s->flags & SPAWN_UNIT))
         return false;
+
     struct c_process *c = mem_zalloc(1, sizeof *c);
     if (!c) {
         process_refuse_with(t, slot, msg, ERR_NOMEM, NULL);
         return true;
     }
+
     c->instance = (struct instance){.proc = &c->proc, .pid = msg->to, .host = host, .behavior = behavior};
     map_init(&c->instance.timers);
     list_init(&c->instance.watches);
     c->args = s->args; /* points into the message, which stays pending until the process has started */
     c->args_len = s->args_len;
     c->global = s->global_name;
+
     spawn_set_role(t->rt, &c->proc, msg);
     process_init(t, &c->proc, &c_kind, slot, msg->to, msg);
     int err = spawn_apply(t, &c->proc, s, from, &owner);
@@ -679,6 +726,8 @@ void behavior_worker_lost(struct thread *t)
     struct proc *p = slot ? slot->proc : NULL;
     if (!p)
         return;
+
+    /* The lost thread may still be reading the original messages, so they are leaked. */
     struct calls left = p->calls;
     p->calls = (struct calls){.last = NULL};
     for (struct msg *m = calls_next(&left, NULL); m; m = calls_next(&left, m))
@@ -690,6 +739,7 @@ static void end_one(void *ctx, struct thread *t, struct proc *p)
     (void)ctx;
     if (p->kind != &c_kind)
         return;
+
     process_begin_exit(t, p, t->rt->reasons[REASON_SHUTDOWN], PROC_NO_TERMINATE);
     dependent_forget_all(p);
     process_finish(t, p);

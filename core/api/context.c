@@ -61,6 +61,7 @@ void context_reply(struct dz_context *context, dz_from from, const struct dz_bui
     struct pid self = context->c->pid;
     struct pid to = caller_of(from);
     msg_free(calls_remove(&context->c->proc->calls, to, from.number));
+
     int err =
         value ? proc_send_reply(t, self, to, from.number, value->buf.data, value->buf.len) : ERR_UNHANDLED;
     if (err)
@@ -82,6 +83,7 @@ int context_check_result(struct dz_context *context, int result, const struct dz
         return result;
     if (context->exit_error)
         return fail_on_value(context, context->exit_error, "the reason given to dz_context_exit");
+
     int err = result == OK && reply ? dz_builder_error(reply) : OK;
     return err ? fail_on_value(context, err, "the reply of the call callback") : result;
 }
@@ -90,6 +92,7 @@ void context_describe_failure(struct dz_context *context, int result)
 {
     if (context->failure[0])
         return;
+
     if (strcmp(err_name(result), "unknown") == 0)
         snprintf(context->failure, sizeof context->failure, "a C callback failed with return code %d",
                  result);
@@ -128,6 +131,7 @@ void dz_context_exit(dz_context *context, const dz_builder *reason)
 {
     if (!context)
         return;
+
     enter_core(context);
     blob_unref(context->exit);
     if (!reason || builder_is_empty(reason)) {
@@ -146,11 +150,13 @@ static int send_value(dz_context *context, enum msg_kind kind, dz_process to, co
     struct pid pid;
     if (!context)
         return ERR_ARGUMENT;
+
     enter_core(context);
     int err = dz_builder_error(value);
     err = err ? err : process_resolve(context->c->host, to, &pid);
     if (err)
         return leave_core(context, err == ERR_NOPROC ? OK : err); /* a message to no process is dropped */
+
     struct msg *m = msg_new_copy(kind, value->buf.data, value->buf.len);
     if (!m)
         return leave_core(context, ERR_NOMEM);
@@ -175,6 +181,7 @@ static void fire(struct thread *t, struct timer *timer)
     struct msg *m = l->msg;
     map_remove(&l->c->timers, l->number);
     mem_free(l);
+
     proc_send(t, &m);
     msg_free(m); /* not NULL only if the send failed, for example on a full mailbox */
 }
@@ -193,12 +200,16 @@ static int start_later(dz_context *context, uint64_t delay_ms, const dz_builder 
     struct later *l = err ? NULL : mem_zalloc(1, sizeof *l);
     if (!l)
         return err ? err : ERR_NOMEM;
+
+    /* The delay is capped, so that the deadline cannot overflow. */
     uint64_t now = env_now_ns(context->t->rt->env);
     uint64_t most = (TIME_FOREVER - 1 - now) / 1000000u;
+
     timer_init(&l->timer, fire);
     l->c = c;
     l->number = rt_next_ref(context->t->rt);
     l->msg = msg_new_copy(MSG_SEND, message->buf.data, message->buf.len);
+
     err = l->msg ? map_put(&c->timers, l->number, l) : ERR_NOMEM;
     if (!err)
         err = timer_start(context->t, &l->timer, now + (delay_ms < most ? delay_ms : most) * 1000000u);
@@ -207,6 +218,7 @@ static int start_later(dz_context *context, uint64_t delay_ms, const dz_builder 
         later_delete(context->t, l);
         return ERR_NOMEM;
     }
+
     l->msg->to = l->msg->from = c->pid;
     *number = l->number;
     return OK;
@@ -219,6 +231,7 @@ int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_buil
         *timer = 0;
     if (!context)
         return ERR_ARGUMENT;
+
     enter_core(context);
     int err = start_later(context, delay_ms, message, &number);
     if (timer)
@@ -230,6 +243,7 @@ bool dz_context_cancel_timer(dz_context *context, uint64_t timer)
 {
     if (!context)
         return false;
+
     enter_core(context);
     struct later *l = map_remove(&context->c->timers, timer);
     if (l)
@@ -243,6 +257,7 @@ int dz_context_watch_fd(dz_context *context, int fd, unsigned events)
     if (!context || !context->c->behavior->callbacks.info || fd < 0 ||
         (events & ~(DZ_READABLE | DZ_WRITABLE)))
         return ERR_ARGUMENT;
+
     uint32_t polled = (events & DZ_READABLE ? POLLIN : 0u) | (events & DZ_WRITABLE ? POLLOUT : 0u);
     enter_core(context);
     return leave_core(context,
@@ -257,6 +272,7 @@ void context_cancel_waits(struct thread *t, struct instance *c)
     while (map_next(&c->timers, &it, &number, &value))
         later_delete(t, value);
     map_fini(&c->timers);
+
     lib_io_unwatch_all(t->vm, &c->watches);
 }
 
@@ -275,6 +291,7 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
     build_kstring(&b, "type", "reply");
     build_kint(&b, "number", (int64_t)a->number);
     build_kraw(&b, err ? "error" : "value", data, len);
+
     struct msg *m = msg_from_build(MSG_INFO, &b);
     if (m) {
         m->to = a->pid;
@@ -282,6 +299,7 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
     } else { /* out of memory: kill the caller, which would otherwise wait forever */
         proc_send_signal(t, MSG_KILL, PID_NONE, a->pid, 0, t->rt->reasons[REASON_OUT_OF_MEMORY]);
     }
+
     mem_free(a);
 }
 
@@ -296,25 +314,31 @@ static int send_call(dz_context *context, struct msg *m, uint64_t timeout_ms, ui
     if (a)
         *a = (struct pending_call){c->pid, own};
     int err = a ? requests_open(requests, context->t, timeout_ms, on_reply, a, &ref) : ERR_NOMEM;
+
     if (err) {
         msg_free(m);
         mem_free(a);
         return err;
     }
+
     m->from = requests->pid;
     m->ref = ref;
     requests_sent_to(requests, ref, m->to);
+
     err = c->activation ? map_put(&c->activation->calls, own, (void *)(uintptr_t)ref) : OK;
     if (err)
         msg_free(m);
     else
         err = emit(context, m);
+
+    /* A request that can no longer be cancelled has completed, and on_reply reports its outcome. */
     if (err && requests_cancel(requests, ref)) {
         if (c->activation)
             map_remove(&c->activation->calls, own);
         mem_free(a);
         return err;
     }
+
     if (number)
         *number = own;
     return OK;
@@ -326,10 +350,12 @@ int dz_context_call(dz_context *context, dz_process to, const dz_builder *messag
     struct pid pid;
     if (number)
         *number = 0;
+
     int err = context ? dz_builder_error(message) : ERR_ARGUMENT;
     err = err ? err : process_resolve(context->c->host, to, &pid);
     if (err)
         return err;
+
     enter_core(context);
     struct msg *m = msg_new_copy(MSG_CALL, message->buf.data, message->buf.len);
     if (m)
@@ -344,20 +370,24 @@ static int through_gateway(dz_context *context, struct gateway_request *request,
     struct msg *m;
     if (number)
         *number = 0;
+
     bool is_omitted = !request->value && request->operation >= GATEWAY_QUERY;
     if (!context)
         return ERR_ARGUMENT;
     int err = is_omitted ? OK : dz_builder_error(request->value);
     if (err)
         return err;
+
     enter_core(context);
     struct rt *rt = context->t->rt;
     const struct slot *self = tap_is_open(rt) ? rt_slot(rt, context->c->pid) : NULL;
     if (self && request->operation < GATEWAY_CALL && request->to)
         request->sender_note = links_note_sender(context->t, self->proc, request->to);
+
     err = gateway_message(context->c->host, request, &m);
     if (err)
         return leave_core(context, err);
+
     m->from = context->c->pid;
     err = m->kind == MSG_CALL ? send_call(context, m, request->timeout_ms, number) : emit(context, m);
     return leave_core(context, err);
@@ -440,6 +470,7 @@ static int reply_after_commit(dz_context *context, const char *function, dz_from
     char text[TERM_MAX_ID];
     if (!nodes_has(&context->t->rt->nodes, caller_of(from).node))
         return leave_core(context, OK); /* the caller's node was lost long ago */
+
     begin_action(context, &a, function, 2);
     size_t len = ref_format(&context->t->rt->nodes, (struct ref){caller_of(from), from.number}, text);
     build_ref(&a.b, text, len);
@@ -457,6 +488,7 @@ int dz_context_reply(dz_context *context, dz_from from, const dz_builder *value)
     int err = check_reply(context, from, value);
     if (err)
         return err;
+
     enter_core(context);
     if (holds_messages(context))
         return reply_after_commit(context, "reply", from, value);
@@ -471,9 +503,11 @@ static int build_error(dz_builder *error, const char *code, const char *message,
     int err = fields ? dz_builder_error(fields) : OK;
     if (err)
         return err;
+
     if (!api_is_name(code) || !message || dz_reader_find(&rest, "code", NULL) ||
         dz_reader_find(&rest, "message", NULL) || (fields && !dz_reader_map(&rest, &count)))
         return ERR_ARGUMENT;
+
     dz_builder_map(error, count + 2);
     build_kstring(&error->build, "code", code);
     build_kstring(&error->build, "message", message);
@@ -489,14 +523,17 @@ static int refuse(dz_context *context, dz_from from, const dz_builder *error)
     enter_core(context);
     if (holds_messages(context))
         return reply_after_commit(context, "reply_error", from, error);
+
     struct msg *m = msg_new_copy(MSG_REPLY, error->buf.data, error->buf.len);
     if (!m)
         return leave_core(context, ERR_NOMEM);
+
     m->to = caller_of(from);
     m->from = context->c->pid;
     m->ref = from.number;
     m->flags |= MSG_FAILED;
     m->reply_type = REPLY_REFUSAL;
+
     msg_free(calls_remove(&context->c->proc->calls, m->to, m->ref));
     proc_send_must(context->t, m);
     return leave_core(context, OK);
@@ -507,9 +544,11 @@ int dz_context_reply_error(dz_context *context, dz_from from, const char *code, 
 {
     struct dz_builder error;
     builder_init(&error);
+
     int err = build_error(&error, code, message, fields);
     err = err ? err : check_reply(context, from, &error);
     err = err ? err : refuse(context, from, &error);
+
     builder_fini(&error);
     return err ? err : DZ_NO_REPLY;
 }
@@ -534,9 +573,11 @@ int dz_context_enqueue(dz_context *context, const char *address, const dz_builde
     int err = is_durable_handler(context) ? gateway_check_enqueue(address, message) : ERR_ARGUMENT;
     if (err)
         return err;
+
     size_t bytes = context->enqueued_bytes + strlen(address) + message->buf.len + MESSAGE_OVERHEAD_BYTES;
     if (bytes > TURN_MAX_BYTES)
         return ERR_TOOLARGE;
+
     begin_action(context, &a, "enqueue", 2);
     build_string(&a.b, address, strlen(address));
     build_raw(&a.b, message->buf.data, message->buf.len);
@@ -566,6 +607,7 @@ int dz_context_forget(dz_context *context)
     struct action a;
     if (!is_durable_handler(context))
         return ERR_ARGUMENT;
+
     begin_action(context, &a, "forget", 0);
     return end_action(context, &a);
 }
@@ -582,10 +624,12 @@ static int change_alarm(dz_context *context, const char *name, enum alarm_change
     if (!context || !context->c->activation || !context->c->behavior->callbacks.info || !api_is_name(name) ||
         ms >= ALARM_LIMIT_MS)
         return ERR_ARGUMENT;
+
     if (change == ALARM_CANCEL)
         begin_action(context, &a, "cancel_alarm", 1);
     else
         begin_action(context, &a, "set_alarm", 2);
+
     build_string(&a.b, name, strlen(name));
     if (change == ALARM_AT) {
         build_map(&a.b, 1);
@@ -593,6 +637,7 @@ static int change_alarm(dz_context *context, const char *name, enum alarm_change
     }
     if (change != ALARM_CANCEL)
         build_int(&a.b, (int64_t)ms);
+
     return end_action(context, &a);
 }
 
@@ -661,6 +706,7 @@ int dz_context_link(dz_context *context, dz_process other)
     struct pid pid;
     if (!context)
         return ERR_ARGUMENT;
+
     enter_core(context);
     int err = process_resolve(context->c->host, other, &pid);
     return leave_core(context, err ? err : process_link(context->t, context->c->proc, pid));
@@ -670,6 +716,7 @@ void dz_context_trap_exit(dz_context *context, bool trap)
 {
     if (!context)
         return;
+
     struct proc *p = context->c->proc;
     enter_core(context);
     p->flags = (uint16_t)(trap ? p->flags | PROC_TRAPS : p->flags & ~PROC_TRAPS);
@@ -684,6 +731,7 @@ void dz_context_log(dz_context *context, const char *level, const char *text)
         return;
     if (n < 0 || n >= LOG_OFF)
         n = LOG_INFO;
+
     enter_core(context);
     pid_format(&context->t->rt->nodes, context->c->pid, pid);
     log_fields(context->t->rt->log, (enum log_level)n, text ? text : "", "pid", pid, "behavior",

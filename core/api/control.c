@@ -29,6 +29,8 @@ static bool is_private_folder(const char *path, bool make)
         return false;
     if (lstat(path, &st))
         return false;
+
+    /* This is the cause that the caller reports if the test below fails. */
     errno = EPERM;
     return S_ISDIR(st.st_mode) && st.st_uid == geteuid() && (st.st_mode & 077) == 0;
 }
@@ -43,6 +45,7 @@ bool control_folder(char *out, size_t size, bool make)
         len = snprintf(out, size, "/run/dozor");
     else
         len = snprintf(out, size, "/tmp/dozor-%u", (unsigned)geteuid());
+
     if ((size_t)len >= size) { /* the truncated path might be another cluster's */
         errno = ENAMETOOLONG;
         return false;
@@ -61,15 +64,19 @@ static int listen_at(const char *path)
         errno = ENAMETOOLONG;
         return -1;
     }
+
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     memcpy(address.sun_path, path, len);
+    /* EAGAIN means that a node is listening there, but its backlog is full. */
     bool taken = connect(fd, (const struct sockaddr *)&address, sizeof address) == 0 || errno == EAGAIN;
+
     address.sun_path[len] = '~';
     unlink(address.sun_path);
     (void)fchmod(fd, 0600);
     if (!taken && bind(fd, (const struct sockaddr *)&address, sizeof address) == 0 &&
         listen(fd, BACKLOG) == 0 && rename(address.sun_path, path) == 0)
         return fd;
+
     int cause = taken ? EEXIST : errno;
     if (fd >= 0)
         close(fd);
@@ -93,6 +100,7 @@ static int hand_over(struct control *c, int fd)
     struct build b = BUILD_EMPTY;
     build_array(&b, 1);
     build_int(&b, fd);
+
     int err = build_done(&b);
     err = err ? err : host_spawn_apart(&c->host->core, &c->worker, "@control", RANK_HELPER, b.buf, NULL);
     build_fini(&b);
@@ -126,6 +134,7 @@ static void on_connection(uv_poll_t *poll, int status, int events)
         reject_connection(c);
     if (fd < 0)
         return;
+
     if (!is_authorized(fd))
         close(fd);
     else if (host_shutdown_begun(&c->host->core.shutdown))
@@ -142,6 +151,7 @@ static void restore_socket(uv_timer_t *timer)
     char folder[sizeof c->path];
     if (access(c->path, F_OK) == 0)
         return;
+
     memcpy(folder, c->path, sizeof folder);
     int fd = is_private_folder(dirname(folder), true) ? listen_at(c->path) : -1;
     if (fd < 0 && !c->is_missing)
@@ -150,10 +160,12 @@ static void restore_socket(uv_timer_t *timer)
     c->is_missing = fd < 0;
     if (fd < 0)
         return;
+
     uv_poll_stop(&c->poll);
     (void)dup3(fd, c->fd, O_CLOEXEC); /* the poll handle is bound to that number */
     close(fd);
     uv_poll_start(&c->poll, UV_READABLE, on_connection);
+
     log_info(&c->host->core.log, "the control socket was deleted, and has been recreated", "path", c->path,
              NULL);
 }
@@ -163,6 +175,7 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
     char folder[80];
     c->host = host;
     c->fd = -1;
+
     bool has_folder = control_folder(folder, sizeof folder, true);
     if (has_folder) {
         if (in_cluster)
@@ -171,6 +184,7 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
             snprintf(c->path, sizeof c->path, "%s/local-%d.sock", folder, (int)getpid());
         c->fd = listen_at(c->path);
     }
+
     if (c->fd < 0) {
         int err = has_folder && errno == EEXIST ? ERR_EXIST : ERR_IO;
         const char *why =
@@ -182,10 +196,12 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
             "folder", folder, "why", why, NULL);
         return err;
     }
+
     c->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);
     uv_poll_init(loop, &c->poll, c->fd);
     c->poll.data = c;
     uv_poll_start(&c->poll, UV_READABLE, on_connection);
+
     c->is_missing = false;
     uv_timer_init(loop, &c->check);
     c->check.data = c;
@@ -199,6 +215,7 @@ void control_close(struct control *c)
         return;
     uv_poll_stop(&c->poll);
     uv_timer_stop(&c->check);
+
     unlink(c->path);
     close(c->fd);
     close(c->spare);
@@ -250,10 +267,12 @@ static int new_thread(struct dz_host *host)
         mem_free(t);
         return ERR_IO;
     }
+
     bool in_cluster = strcmp(nodes_self_id(&host->core.rt.nodes), LOCAL_NODE_ID) != 0;
     int err = uv_async_init(&t->loop, &t->stop, on_stop) ? ERR_IO : OK;
     err = err ? err : control_open(&t->control, host, &t->loop, in_cluster);
     err = err ? err : api_start_thread(&t->thread, serve, &t->loop);
+
     if (err)
         delete_thread(t);
     else
@@ -269,6 +288,7 @@ int dz_host_open_control(dz_host *host)
         return ERR_CLOSED;
     if (atomic_exchange(&host->has_control, true))
         return ERR_STARTED;
+
     int err = new_thread(host);
     if (err)
         atomic_store(&host->has_control, false);
@@ -280,6 +300,7 @@ void control_stop_thread(struct dz_host *host)
     struct control_thread *t = atomic_exchange(&host->control, NULL);
     if (!t)
         return;
+
     uv_async_send(&t->stop);
     pthread_join(t->thread, NULL);
     delete_thread(t);

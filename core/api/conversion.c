@@ -35,12 +35,15 @@ static bool write_as_map(struct read *r, struct build *b)
     uint32_t count, pairs = 0;
     if (read_array(r, &count))
         return false;
+
+    /* The first pass counts the pairs, because the map omits the holes. */
     struct read elements = *r;
     for (uint32_t i = 0; i < count; i++) {
         if (!read_element(r, &element))
             return false;
         pairs += element.data != NULL;
     }
+
     build_map(b, pairs);
     for (uint32_t i = 0; i < count && read_element(&elements, &element); i++) {
         if (!element.data)
@@ -57,17 +60,21 @@ static bool write_as_array(struct read *r, struct build *b)
     int64_t key, count = 0;
     if (read_map(r, &pairs))
         return false;
+
+    /* The first pass finds the largest key, which becomes the length of the array. */
     struct read entries = *r;
     for (uint32_t i = 0; i < pairs; i++) {
         if (read_int(r, &key) || key < 1 || key > (int64_t)pairs + MAX_HOLES || read_skip(r, NULL, NULL))
             return false;
         count = key > count ? key : count;
     }
+
     struct element *elements = mem_zalloc((size_t)count + 1, sizeof *elements); /* indexed by key */
     if (!elements)
         return false;
     for (uint32_t i = 0; i < pairs && read_int(&entries, &key) == 0; i++)
         (void)read_element(&entries, &elements[key]);
+
     build_array(b, (uint32_t)count);
     for (key = 1; key <= count; key++) {
         if (elements[key].data)
@@ -75,6 +82,7 @@ static bool write_as_array(struct read *r, struct build *b)
         else
             build_nil(b);
     }
+
     mem_free(elements);
     return true;
 }
@@ -86,6 +94,7 @@ bool conversion_begin(dz_reader *reader, dz_type type)
     struct build b;
     if (!reader || !reader->conversions)
         return false;
+
     read_init(&r, reader->at, (size_t)(reader->end - reader->at));
     buf_init(&table);
     build_init(&b, &table);
@@ -95,9 +104,11 @@ bool conversion_begin(dz_reader *reader, dz_type type)
         buf_fini(&table);
         return false;
     }
+
     *c = (struct dz_conversion){.next = *reader->conversions, .after = *reader, .table = table};
     conversion_advance(&c->after, r.at);
     *reader->conversions = c;
+
     reader->at = c->table.data;
     reader->end = c->table.data + c->table.len;
     reader->conversion = c;

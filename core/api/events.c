@@ -79,11 +79,13 @@ static void unref(struct dz_subscription *s)
     pthread_mutex_unlock(&s->lock);
     if (!last)
         return;
+
     while (s->first) {
         struct msg *m = s->first;
         s->first = msg_next(m);
         msg_free(m);
     }
+
     pthread_cond_destroy(&s->changed);
     pthread_mutex_destroy(&s->lock);
     mem_free(s);
@@ -100,6 +102,7 @@ static void warn_if_slow(struct dz_subscription *s)
                      env_now_ns(s->host->core.rt.env) - s->began_ns >= SLOW_HANDLER_NS;
     s->reported |= must_warn;
     pthread_mutex_unlock(&s->lock);
+
     if (must_warn)
         log_warn(&s->host->core.log,
                  "a C event handler is blocking, so later events for that handler are delayed", NULL);
@@ -110,6 +113,7 @@ static struct msg *next_event(struct dz_subscription *s)
 {
     while (!s->first && !s->ended && !s->closed)
         pthread_cond_wait(&s->changed, &s->lock);
+
     struct msg *m = s->closed ? NULL : s->first;
     if (m) {
         s->first = msg_next(m);
@@ -124,6 +128,7 @@ static void *run(void *arg)
     struct dz_subscription *s = arg;
     struct msg *m;
     host_set_inside(&s->host->core, true);
+
     pthread_mutex_lock(&s->lock);
     while ((m = next_event(s)) != NULL) {
         struct dz_conversion *conversions = NULL;
@@ -131,14 +136,17 @@ static void *run(void *arg)
         s->began_ns = env_now_ns(s->host->core.rt.env);
         s->reported = false;
         pthread_mutex_unlock(&s->lock);
+
         s->handler(s->ctx, &reader);
         conversion_free_all(&conversions);
         msg_free(m);
         warn_if_slow(s);
+
         pthread_mutex_lock(&s->lock);
         s->began_ns = 0;
     }
     pthread_mutex_unlock(&s->lock);
+
     unref(s);
     return NULL;
 }
@@ -160,6 +168,7 @@ static void close_subscription(struct dz_subscription *s)
     s->closed |= !s->ended || pthread_equal(pthread_self(), s->thread);
     pthread_cond_signal(&s->changed);
     pthread_mutex_unlock(&s->lock);
+
     end_thread(s);
 }
 
@@ -168,6 +177,7 @@ static void close_subscription(struct dz_subscription *s)
 static void push(struct dz_subscription *s, struct msg *m)
 {
     warn_if_slow(s);
+
     pthread_mutex_lock(&s->lock);
     bool full = s->waiting >= MAILBOX_MAX_MESSAGES;
     if (!full && !s->closed) {
@@ -182,6 +192,7 @@ static void push(struct dz_subscription *s, struct msg *m)
         pthread_cond_signal(&s->changed);
     }
     pthread_mutex_unlock(&s->lock);
+
     msg_free(m);
 }
 
@@ -191,6 +202,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
         push(n->data, m);
         return;
     }
+
     if (m->kind == MSG_STOP)
         system_process_finish(t, n, t->rt->reasons[REASON_NORMAL]);
     msg_free(m);
@@ -222,6 +234,7 @@ static bool all_known(const char *const *types, size_t count)
         size_t k = 0;
         if (!types || !types[i])
             return false;
+
         while (k < sizeof known / sizeof known[0] && strcmp(known[k], types[i]) != 0)
             k++;
         if (k == sizeof known / sizeof known[0])
@@ -236,12 +249,14 @@ static struct msg *subscribe_message(const char *const *types, size_t count, boo
     size_t map = build_open_map(&b);
     build_kbool(&b, "cluster", cluster);
     build_kbool(&b, "counted", true);
+
     if (count) {
         build_key(&b, "types");
         build_array(&b, (uint32_t)count);
     }
     for (size_t i = 0; i < count; i++)
         build_cstring(&b, types[i]);
+
     build_close_map(&b, map);
     return msg_from_build(MSG_REQUEST, &b);
 }
@@ -250,23 +265,28 @@ static int start(struct dz_subscription *s, struct msg **take)
 {
     struct thread t;
     host_thread(&s->host->core, &t);
+
     int err = api_start_thread(&s->thread, run, s);
     if (err) {
+        /* Neither the thread nor the process exists to release its reference. */
         s->refs -= 2;
         return err;
     }
+
     err = system_process_new(&t, &subscription_ops, s, RANK_HELPER, NULL, &s->pid, NULL, NULL);
     if (err) {
         close_subscription(s);
         s->refs--;
         return err;
     }
+
     struct msg *m = *take;
     *take = NULL;
     m->to = s->host->core.rt.events;
     m->from = s->pid;
     m->operation = REQ_SUBSCRIBE;
     m->ref = rt_next_ref(&s->host->core.rt);
+
     atomic_fetch_add_explicit(&s->host->core.rt.event_listeners, 1, memory_order_release);
     proc_send_must(&t, m);
     return OK;
@@ -281,6 +301,7 @@ int dz_host_subscribe(dz_host *host, const char *const *types, size_t count, boo
         return ERR_ARGUMENT;
     if (!host_is_running(&host->core))
         return ERR_CLOSED;
+
     struct msg *m = subscribe_message(types, count, cluster);
     struct dz_subscription *s = mem_zalloc(1, sizeof *s);
     if (!m || !s) {
@@ -288,21 +309,25 @@ int dz_host_subscribe(dz_host *host, const char *const *types, size_t count, boo
         mem_free(s);
         return ERR_NOMEM;
     }
+
     s->host = host;
     s->handler = handler;
     s->ctx = ctx;
     s->refs = 3; /* one each for the subscriber, the thread and the process */
     pthread_mutex_init(&s->lock, NULL);
     pthread_cond_init(&s->changed, NULL);
+
     int err = start(s, &m);
     msg_free(m);
     if (err) {
         unref(s);
         return err;
     }
+
     pthread_mutex_lock(&host->lock);
     list_push_back(&host->subscriptions, &s->all);
     pthread_mutex_unlock(&host->lock);
+
     *out = s;
     return OK;
 }
@@ -312,10 +337,12 @@ void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription)
     struct thread t;
     if (!host || !subscription)
         return;
+
     pthread_mutex_lock(&host->lock);
     bool listed = !list_empty(&subscription->all);
     list_remove(&subscription->all);
     pthread_mutex_unlock(&host->lock);
+
     /* Another thread is ending the subscription or has ended it, and also frees it. */
     if (!listed) {
         pthread_mutex_lock(&subscription->lock);
@@ -323,13 +350,16 @@ void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription)
         pthread_mutex_unlock(&subscription->lock);
         return;
     }
+
     close_subscription(subscription);
     pthread_mutex_lock(&subscription->lock);
     bool lives = !subscription->ended;
     pthread_mutex_unlock(&subscription->lock);
+
     host_thread(&host->core, &t);
     if (lives)
         proc_send_signal(&t, MSG_STOP, PID_NONE, subscription->pid, 0, host->core.rt.reasons[REASON_NORMAL]);
+
     unref(subscription);
 }
 

@@ -30,6 +30,7 @@ dz_future *dz_future_new(void)
     dz_future *f = mem_zalloc(1, sizeof *f);
     if (!f)
         return NULL;
+
     pthread_mutex_init(&f->lock, NULL);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
@@ -45,6 +46,7 @@ static void unlock(dz_future *f)
     pthread_mutex_unlock(&f->lock);
     if (!last)
         return;
+
     pthread_cond_destroy(&f->changed);
     pthread_mutex_destroy(&f->lock);
     conversion_free_all(&f->conversions);
@@ -56,6 +58,7 @@ void dz_future_free(dz_future *future)
 {
     if (!future)
         return;
+
     pthread_mutex_lock(&future->lock);
     future->deleted = true;
     unlock(future);
@@ -79,12 +82,14 @@ static void store_reply(dz_future *f, int err, const dz_reader *value)
     uint8_t *copy = len ? mem_alloc(len) : NULL;
     if (copy)
         memcpy(copy, value->at, len);
+
     conversion_free_all(&f->conversions);
     mem_free(f->data);
     f->data = copy;
     f->len = copy ? len : 0;
     f->host = value ? value->host : NULL;
     f->err = len && !copy ? ERR_NOMEM : err;
+
     f->request_host = NULL;
     f->is_ready = true;
     pthread_cond_broadcast(&f->changed);
@@ -104,6 +109,7 @@ void dz_future_done(void *future, int err, const dz_reader *value)
     dz_future *f = future;
     if (!f)
         return;
+
     pthread_mutex_lock(&f->lock);
     store_reply(f, err, value);
     pthread_mutex_unlock(&f->lock);
@@ -123,6 +129,7 @@ static struct timespec deadline_after(uint64_t timeout_ms)
 {
     struct timespec due;
     clock_gettime(CLOCK_MONOTONIC, &due);
+
     due.tv_sec += (time_t)(timeout_ms / 1000u);
     due.tv_nsec += (long)(timeout_ms % 1000u) * 1000000;
     due.tv_sec += due.tv_nsec / 1000000000;
@@ -134,14 +141,19 @@ int dz_future_wait_for(dz_future *future, uint64_t timeout_ms, dz_reader *value)
 {
     static const uint64_t century_ms = UINT64_C(100) * 366 * 86400 * 1000;
     struct timespec due = deadline_after(timeout_ms < century_ms ? timeout_ms : century_ms);
+
     if (value)
         *value = (dz_reader){.at = NULL};
     if (!future)
         return ERR_NOMEM;
+
     pthread_mutex_lock(&future->lock);
+    /* One of the host's own threads must not wait, because it may be the one that has to produce the
+     * reply. */
     int err = ERR_CANNOTWAIT;
     if (future->is_ready || !future->request_host || !host_is_inside(&future->request_host->core))
         err = wait_until(future, timeout_ms < century_ms ? &due : NULL) ? future->err : ERR_TIMEOUT;
+
     if (future->is_ready && value)
         *value = reader_over(future->data, future->len, future->host, &future->conversions);
     future->is_ready = false;

@@ -31,10 +31,12 @@ int dz_address(char *out, size_t size, const char *supervisor, const char *id)
         *out = 0;
     if (!out || !api_is_name(supervisor) || *supervisor == '<' || !api_is_name(id))
         return ERR_ARGUMENT;
+
     char *end = append_segment(stpcpy(text, "<@"), supervisor);
     end = stpcpy(append_segment(stpcpy(end, "/"), id), ">");
     if ((size_t)(end - text) >= size)
         return ERR_TOOLARGE;
+
     strcpy(out, text);
     return OK;
 }
@@ -95,6 +97,7 @@ static struct supervisor_name *intern(struct dz_host *host, const char *name)
     struct supervisor_name *entry = smap_get(&host->supervisors, name, len);
     if (entry || !(entry = mem_zalloc(1, sizeof *entry + len + 1)))
         return entry;
+
     entry->number = host->supervisor_numbers.count + 1;
     memcpy(entry->name, name, len);
     if (map_put(&host->supervisor_numbers, entry->number, entry) ||
@@ -110,6 +113,7 @@ dz_process dz_host_supervisor(dz_host *host, const char *name)
 {
     if (!host || !api_is_name(name))
         return (dz_process)DZ_NO_PROCESS_INIT;
+
     pthread_mutex_lock(&host->lock);
     const struct supervisor_name *entry = intern(host, name);
     pthread_mutex_unlock(&host->lock);
@@ -120,6 +124,7 @@ const char *gateway_supervisor_name(struct dz_host *host, dz_process supervisor)
 {
     if (!host || supervisor.opaque[3] != handle_mark(host))
         return NULL;
+
     pthread_mutex_lock(&host->lock);
     const struct supervisor_name *entry = map_get(&host->supervisor_numbers, supervisor.opaque[1]);
     pthread_mutex_unlock(&host->lock);
@@ -142,6 +147,7 @@ static int find_or_start(struct dz_host *host, struct pid *pid)
 {
     static const struct buf no_args = {0};
     int err = OK;
+
     pthread_mutex_lock(&host->gateway_lock);
     if (pid_is_none(host->gateway) || !table_find(&host->core.rt.table, host->gateway)) {
         if (host->core.vm_shared.simulation) /* the simulator cannot add workers */
@@ -177,6 +183,7 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
         [GATEWAY_QUERY] = "query",
         [GATEWAY_COUNT] = "count",
     };
+
     bool has_options = request->operation == GATEWAY_CALL || request->operation == GATEWAY_ENQUEUE ||
                        request->operation == GATEWAY_COUNT;
     uint32_t item_count = 3;
@@ -184,6 +191,7 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
         item_count = 6;
     else if (request->sender_note)
         item_count = 4;
+
     dz_builder_array(b, item_count);
     dz_builder_string(b, names[request->operation]);
     dz_builder_string(b, request->to);
@@ -193,8 +201,11 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
         dz_builder_nil(b);
     if (request->sender_note)
         dz_builder_int(b, (int64_t)request->sender_note);
+
     if (!has_options)
         return;
+
+    /* The timeout is sent as a deadline, so time spent in the gateway's mailbox counts towards it. */
     if (request->timeout_ms < LONGEST_TIMEOUT_MS)
         dz_builder_int(b, (int64_t)(env_now_ms(host->core.rt.env) + request->timeout_ms));
     else
@@ -209,6 +220,7 @@ int gateway_message(struct dz_host *host, const struct gateway_request *request,
     dz_call_options options = {.size = 0};
     struct pid pid;
     *out = NULL;
+
     if (!api_copy_struct(&options, sizeof options, request->options)) {
         log_error(&host->core.log, "cannot call an address: " API_SIZE_RULE(dz_call_options), NULL);
         return ERR_ARGUMENT;
@@ -216,9 +228,11 @@ int gateway_message(struct dz_host *host, const struct gateway_request *request,
     if ((request->operation <= GATEWAY_CALL && address_depth(request->to) == 0) ||
         (request->operation > GATEWAY_START_SHARED && !api_is_name(request->to)))
         return ERR_ARGUMENT;
+
     int err = host_is_running(&host->core) ? find_or_start(host, &pid) : ERR_CLOSED;
     if (err)
         return err;
+
     builder_init(&b);
     write_request(host, &b, request, &options);
     err = dz_builder_error(&b);
@@ -228,6 +242,7 @@ int gateway_message(struct dz_host *host, const struct gateway_request *request,
     }
     if (!err)
         (*out)->to = pid;
+
     builder_fini(&b);
     return err;
 }

@@ -48,6 +48,7 @@ static void set_defaults(dz_host_options *options)
 {
     struct host_settings s;
     host_settings_init(&s);
+
     memset(options, 0, sizeof *options);
     options->max_turn_ms = DZ_MAX_TURN_DEFAULT;
     options->spin_us = (unsigned)s.spin_us;
@@ -62,6 +63,7 @@ void dz_host_options_init_sized(dz_host_options *options, size_t size)
     dz_host_options defaults;
     if (!options)
         return;
+
     set_defaults(&defaults);
     defaults.size = size;
     memset(options, 0, size);
@@ -85,10 +87,12 @@ static int read_common(struct host_settings *s, const dz_host_options *o, struct
         if (common[i].type != TEXT)
             snprintf(number, sizeof number, "%" PRIu64,
                      common[i].type == WIDE ? *(const uint64_t *)at : *(const unsigned *)at);
+
         bool is_unset = at == &o->max_turn_ms && o->max_turn_ms == DZ_MAX_TURN_DEFAULT;
         if (text && !is_unset)
             err = host_settings_set(s, common[i].name, text, error);
     }
+
     s->store_flush = o->store_flush;
     int len = o->agent ? snprintf(s->agent, sizeof s->agent, "%s", o->agent) : 0;
     if (!err && len >= (int)sizeof s->agent)
@@ -178,9 +182,12 @@ static int init(struct dz_host *host, const struct host_setup *setup)
     smap_init(&host->supervisors);
     map_init(&host->supervisor_numbers);
     pthread_mutex_init(&host->gateway_lock, NULL);
+
     int err = host_init(&host->core, setup);
     if (err)
         return err;
+
+    /* A host's mark is odd, which distinguishes it from the mark of a supervisor handle (see gateway.c). */
     host->mark = (uint32_t)env_random(&host->core.env) | 1u;
     host->core.vm_shared.c_behavior_exists = behavior_exists;
     host->core.vm_shared.load_plugin = plugin_load;
@@ -199,6 +206,7 @@ static int make(dz_host **out, struct host_setup *setup)
     int err = host ? init(host, setup) : ERR_NOMEM;
     if (err && host)
         delete (host);
+
     *out = err ? NULL : host;
     return err;
 }
@@ -217,13 +225,16 @@ int dz_host_new(dz_host **out, const dz_host_options *options)
         *out = NULL;
     if (!out || copy_options(&o, options, &error))
         return ERR_ARGUMENT;
+
     setup.log_fd = o.log_fd;
     setup.log_line = o.log;
     setup.log_ctx = o.log_ctx;
+
     int err = read_settings(&setup.settings, &o, &error);
     err = err ? err : make(out, &setup);
     for (size_t i = 0; i < o.behavior_count && !err; i++)
         err = behaviors_add_dir(&(*out)->core.behaviors, o.behaviors[i]);
+
     if (err) {
         dz_host_free(*out);
         *out = NULL;
@@ -249,8 +260,11 @@ void dz_host_free(dz_host *host)
                   "dz_host_free was called on one of the host's own threads, so nothing was freed", NULL);
         return;
     }
+
     stop_and_join(host);
     events_free_subscriptions(host);
+
+    /* An abandoned thread may still use the host, so the host is leaked. */
     if (host->core.has_abandoned_thread)
         return;
     host_fini(&host->core);
@@ -266,6 +280,8 @@ void host_free_at_exit(dz_host *host)
         dz_host_free(host);
         return;
     }
+
+    /* A plug-in's threads may still use the host, so it is stopped but not freed. */
     stop_and_join(host);
     host_flush_log(&host->core);
     if (__lsan_ignore_object)
@@ -291,6 +307,7 @@ int dz_host_wait(dz_host *host)
         return ERR_ARGUMENT;
     if (host_is_inside(&host->core))
         return ERR_CANNOTWAIT;
+
     int code = host_wait(&host->core);
     control_stop_thread(host);
     return code;

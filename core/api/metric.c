@@ -60,12 +60,14 @@ static const char *read_buckets(struct dz_metric *m, const double *buckets, size
     static const char problem[] = "buckets must be at most 64 ascending finite numbers";
     if (m->type != DZ_METRIC_HISTOGRAM)
         return count ? "only a histogram has buckets" : NULL;
+
     if (count == 0) {
         buckets = seconds;
         count = sizeof seconds / sizeof seconds[0];
     }
     if (!buckets || count > MAX_BUCKETS)
         return problem;
+
     for (size_t i = 0; i < count; i++) {
         if (!isfinite(buckets[i]) || (i > 0 && buckets[i] <= buckets[i - 1]))
             return problem;
@@ -82,6 +84,7 @@ static const char *read_definition(struct dz_metric *m, const char *name, const 
         return "type must be DZ_METRIC_COUNTER, DZ_METRIC_GAUGE or DZ_METRIC_HISTOGRAM";
     if (options->max_series > MAX_SERIES)
         return "max_series must be at most 10000";
+
     m->type = options->type;
     const char *problem = read_labels(m, options->labels);
     return problem ? problem : read_buckets(m, options->buckets, options->bucket_count);
@@ -96,14 +99,17 @@ static void build_about(dz_builder *about, const struct dz_metric *m, const dz_m
     build_kstring(b, "type", type_names[m->type]);
     if (options->help)
         build_kstring(b, "help", options->help);
+
     build_key(b, "labels");
     build_array(b, m->label_count);
     for (uint32_t i = 0; i < m->label_count; i++)
         build_cstring(b, options->labels[i]);
+
     build_key(b, "buckets");
     build_array(b, m->bucket_count);
     for (uint32_t i = 0; i < m->bucket_count; i++)
         build_number(b, m->buckets[i]);
+
     build_close_map(b, map);
 }
 
@@ -121,11 +127,13 @@ static int compare_with_first(const struct metric *metric, const dz_builder *abo
     struct dz_builder first;
     const char *why;
     size_t at;
+
     builder_init(&first);
     int err =
         json_read(&first.build, metric->spec.about, strlen(metric->spec.about), JSON_KEEP_NULLS, &why, &at);
     for (size_t i = 0; !err && i < sizeof keys / sizeof keys[0]; i++)
         err = digest_of_field(&first, keys[i]) == digest_of_field(about, keys[i]) ? OK : ERR_EXIST;
+
     builder_fini(&first);
     return err;
 }
@@ -137,12 +145,14 @@ static int find_or_add(struct dz_metric *m, const char *name, const dz_metric_op
     struct buf json;
     builder_init(&about);
     buf_init(&json);
+
     build_about(&about, m, options);
     int err = dz_builder_error(&about);
     err = err ? err : json_write(&json, about.buf.data, about.buf.len);
     err = err ? err : buf_append(&json, "", 1);
     if (err)
         goto out;
+
     struct metric_spec spec = {.name = name,
                                .about = (const char *)json.data,
                                .cells = m->type == DZ_METRIC_HISTOGRAM ? m->bucket_count + 2 : 1,
@@ -153,6 +163,7 @@ static int find_or_add(struct dz_metric *m, const char *name, const dz_metric_op
         err = ERR_TOOLARGE;
     else
         err = strcmp(m->metric->spec.name, name) == 0 ? compare_with_first(m->metric, &about) : ERR_EXIST;
+
 out:
     buf_fini(&json);
     builder_fini(&about);
@@ -164,14 +175,18 @@ static int define(struct dz_metric *m, const char *given, const dz_metric_option
 {
     static const char total[] = "_total";
     char name[NAME_BYTES_MAX + 1];
+
+    /* A counter is registered without the suffix "_total". */
     size_t len = strlen(given), stem = len - (sizeof total - 1);
     if (m->type == DZ_METRIC_COUNTER && len >= sizeof total && strcmp(given + stem, total) == 0)
         len = stem;
     memcpy(name, given, len);
     name[len] = 0;
+
     int err = find_or_add(m, name, options);
     if (err)
         return err;
+
     struct dz_metric *copy = mem_alloc(sizeof *copy);
     if (!copy)
         return ERR_NOMEM;
@@ -179,6 +194,8 @@ static int define(struct dz_metric *m, const char *given, const dz_metric_option
     err = api_register(m->host, &m->host->metrics, name, copy, offsetof(struct dz_metric, host));
     if (m->label_count == 0)
         (void)metrics_series(m->metric, "", 0); /* exports the metric before its first update */
+
+    /* The host's entry is an earlier copy if the metric was already defined. */
     pthread_mutex_lock(&m->host->lock);
     *out = smap_get(&m->host->metrics, name, len);
     pthread_mutex_unlock(&m->host->lock);
@@ -193,9 +210,11 @@ int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_optio
         *out = NULL;
     if (!host || !name || !out)
         return ERR_ARGUMENT;
+
     const char *problem = api_copy_struct(&o, sizeof o, options) ? read_definition(&m, name, &o)
                                                                  : API_SIZE_RULE(dz_metric_options);
     int err = problem ? ERR_ARGUMENT : define(&m, name, &o, out);
+
     if (err == ERR_EXIST)
         problem = "the name is in use by a metric with another type, other labels or other buckets";
     if (err)
@@ -214,6 +233,8 @@ static int find_series(const dz_metric *m, double number, const char *const *lab
     *out = NULL;
     if (!isfinite(number) || (m->label_count > 0) != (labels != NULL))
         return ERR_ARGUMENT;
+
+    /* The key is the label values, separated by NUL bytes. */
     for (uint32_t i = 0; i < m->label_count; i++) {
         if (!labels[i])
             return ERR_ARGUMENT;
@@ -223,6 +244,7 @@ static int find_series(const dz_metric *m, double number, const char *const *lab
         memcpy(key + len, labels[i], bytes);
         len += bytes;
     }
+
     *out = metrics_series(m->metric, len ? key : "", len);
     /* relaxed: the count only decides whether to log. */
     if (!*out && atomic_load_explicit(&m->metric->dropped, memory_order_relaxed) == 1)
@@ -243,6 +265,7 @@ int dz_metric_inc(dz_metric *metric, double amount, const char *const *labels)
     struct series *s;
     if (!metric || metric->type == DZ_METRIC_HISTOGRAM || (metric->type == DZ_METRIC_COUNTER && amount < 0))
         return ERR_ARGUMENT;
+
     int err = find_series(metric, amount, labels, &s);
     if (s)
         metrics_add(s, copy_of_cells(metric), 0, amount);
@@ -254,6 +277,7 @@ int dz_metric_set(dz_metric *metric, double value, const char *const *labels)
     struct series *s;
     if (!metric || metric->type != DZ_METRIC_GAUGE)
         return ERR_ARGUMENT;
+
     int err = find_series(metric, value, labels, &s);
     if (s)
         metrics_set(s, 0, value);
@@ -266,11 +290,14 @@ int dz_metric_observe(dz_metric *metric, double value, const char *const *labels
     uint32_t bucket = 0;
     if (!metric || metric->type != DZ_METRIC_HISTOGRAM)
         return ERR_ARGUMENT;
+
     int err = find_series(metric, value, labels, &s);
     if (!s)
         return err;
+
     while (bucket < metric->bucket_count && value > metric->buckets[bucket])
         bucket++;
+    /* Cell 0 is the sum, and the counts of the buckets follow it. */
     metrics_add(s, copy_of_cells(metric), 0, value);
     metrics_add(s, copy_of_cells(metric), 1 + bucket, 1);
     return OK;

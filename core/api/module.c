@@ -20,6 +20,7 @@ static int add(dz_host *host, const char *name, struct c_module module)
     int err = vm_check_module_name(name);
     if (err)
         return err;
+
     struct c_module *m = mem_zalloc(1, sizeof *m);
     if (!m)
         return ERR_NOMEM;
@@ -43,6 +44,7 @@ bool module_find(void *ctx, const char *name, size_t len, struct vm_module *out)
     pthread_mutex_lock(&host->lock);
     struct c_module *m = smap_get(&host->modules, name, len);
     pthread_mutex_unlock(&host->lock);
+
     if (m)
         *out = (struct vm_module){.open = m->open, .function = m};
     return m != NULL;
@@ -57,14 +59,17 @@ int module_call(void *ctx, void *function, struct buf *value)
     dz_reader args = reader_over(value->data, value->len, m->host, &conversions);
     struct dz_builder result;
     (void)ctx;
+
     builder_init(&result);
     int err = m->function(m->ctx, &args, &result);
     conversion_free_all(&conversions);
+
     bool built = !builder_is_empty(&result);
     int wrong = built ? dz_builder_error(&result) : OK;
     buf_clear(value);
     if (built && !wrong)
         wrong = buf_append(value, result.buf.data, result.buf.len);
+
     builder_fini(&result);
     return err ? err : wrong;
 }

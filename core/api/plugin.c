@@ -26,23 +26,27 @@ int plugin_open(const char *path, dz_plugin *entry, const char **why)
     *why = "the plug-in path is missing";
     if (!path)
         return ERR_ARGUMENT;
+
     void *library = open_library(path);
     if (!library) {
         *why = dlerror();
         return ERR_IO;
     }
+
     const unsigned *abi = dlsym(library, "dozor_plugin_abi"); /* NULL if it was built without dozor.h */
     if (abi && *abi != DZ_ABI) {
         *why = "the plug-in was built with a different version of dozor.h; rebuild it";
         dlclose(library);
         return ERR_VERSION;
     }
+
     void *symbol = dlsym(library, DZ_PLUGIN_ENTRY);
     if (!symbol) {
         *why = "the library does not export the function dozor_plugin";
         dlclose(library);
         return ERR_ARGUMENT;
     }
+
     memcpy(entry, &symbol, sizeof *entry); /* ISO C forbids casting void * to a function pointer */
     return OK;
 }
@@ -53,6 +57,7 @@ int plugin_load(void *host, const char *path, const char **why)
     int err = plugin_open(path, &entry, why);
     if (err)
         return err;
+
     atomic_store(&api_host(host)->has_plugins, true); /* even one that fails may have started a thread */
     err = entry(api_host(host));
     if (err) {
@@ -69,6 +74,7 @@ int dz_host_load_plugin(dz_host *host, const char *path, char **why)
 {
     const char *text = "the host is NULL";
     int err = host ? plugin_load(host, path, &text) : ERR_ARGUMENT;
+
     if (why)
         *why = NULL;
     if (err && why)
@@ -105,6 +111,7 @@ int dz_host_on_stopped(dz_host *host, dz_stopped stopped, void *ctx)
 {
     if (!host || !stopped)
         return ERR_ARGUMENT;
+
     pthread_mutex_lock(&host->lock);
     int err = add_stop_function(host, stopped, ctx);
     pthread_mutex_unlock(&host->lock);

@@ -31,10 +31,12 @@ static void finish(struct api_request *a, int err, const dz_reader *value)
 {
     if (!a)
         return;
+
     if (a->done == dz_future_done)
         future_end(a->ctx, a->number, err, value);
     else if (a->done && value)
         a->done(a->ctx, err, value);
+
     conversion_free_all(&a->conversions);
     mem_free(a);
 }
@@ -97,14 +99,17 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
     dz_reader reader = reader_over(data, len, a->host, &a->conversions);
     if (err == ERR_TIMEOUT && !pid_is_none(a->target))
         proc_send_signal(t, MSG_KILL, PID_NONE, a->target, 0, t->rt->reasons[REASON_KILLED]);
+
     if (a->kind != API_REPLY_PLAIN && (err == ERR_NOPROC || err == ERR_UNHANDLED)) {
         finish_with_error(a, ERR_NOSUPERVISOR);
         return;
     }
+
     if (!err && a->kind == API_REPLY_STATS) {
         finish_with_stats(a, reader);
         return;
     }
+
     if (!err && a->kind == API_REPLY_NEW_CHILD)
         dz_reader_array(&reader, NULL);
     finish(a, err, &reader);
@@ -119,6 +124,7 @@ static struct api_request *api_request_new(struct dz_host *host, enum api_reply_
         (void)api_request_refuse(done, ctx, ERR_NOMEM);
         return NULL;
     }
+
     *a = (struct api_request){.host = host, .kind = kind, .done = done, .ctx = ctx};
     if (done == dz_future_done)
         a->number = future_begin(ctx, host);
@@ -151,11 +157,13 @@ static int send_request(struct api_request *a, struct msg *m, struct pid to, uin
     int err = a && m ? OK : ERR_NOMEM;
     if (!err && !host_is_running(&a->host->core))
         err = ERR_CLOSED;
+
     if (!err) {
         host_thread(&a->host->core, &t);
         m->to = to;
         err = requests_send(&a->host->core.requests, &t, &m, timeout_ms, on_reply, a);
     }
+
     if (err)
         finish(a, err, NULL);
     msg_free(m);
@@ -182,10 +190,12 @@ int dz_host_call(dz_host *host, dz_process to, const dz_builder *message, uint64
 {
     struct pid pid;
     int err = api_request_check(host, message, done, ctx);
+    /* A NULL builder means that dz_builder_new ran out of memory. */
     err = err || message ? err : ERR_NOMEM;
     err = err ? err : process_resolve(host, to, &pid);
     if (err)
         return api_request_refuse(done, ctx, err);
+
     return send_request(api_request_new(host, API_REPLY_PLAIN, done, ctx), message_of(MSG_CALL, message), pid,
                         timeout_ms);
 }
@@ -198,6 +208,7 @@ int api_request_gateway(dz_host *host, const struct gateway_request *request, en
     err = err ? err : gateway_message(host, request, &m);
     if (err)
         return api_request_refuse(done, ctx, err);
+
     return send_request(api_request_new(host, kind, done, ctx), m, m->to, request->timeout_ms);
 }
 
@@ -241,14 +252,17 @@ int dz_host_stop_process(dz_host *host, dz_process process, const dz_builder *re
         struct gateway_request request = {GATEWAY_STOP, name, reason, timeout_ms, NULL, 0};
         return api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
     }
+
     int err = api_request_check(host, reason, done, ctx);
     err = err ? err : process_resolve(host, process, &pid);
     if (err)
         return api_request_refuse(done, ctx, err);
+
     struct msg *m =
         reason ? message_of(MSG_STOP, reason) : msg_new_blob(MSG_STOP, host->core.rt.reasons[REASON_NORMAL]);
     if (m)
         m->stop_code = stop_code(timeout_ms);
+
     struct api_request *a = api_request_new(host, API_REPLY_PLAIN, done, ctx);
     if (a)
         a->target = pid;
@@ -266,12 +280,15 @@ static int send_value(struct dz_host *host, enum msg_kind kind, dz_process to, c
         err = ERR_CLOSED;
     if (err)
         return err;
+
     err = process_resolve(host, to, &pid);
     if (err)
         return err == ERR_NOPROC ? OK : err; /* a message to no process is dropped */
+
     struct msg *m = message_of(kind, message);
     if (!m)
         return ERR_NOMEM;
+
     host_thread(&host->core, &t);
     m->to = pid;
     m->from = host->core.requests.pid;
@@ -300,6 +317,7 @@ static int send_to_address(dz_host *host, enum gateway_operation operation, cons
     err = err ? err : gateway_message(host, &request, &m);
     if (err)
         return err;
+
     host_thread(&host->core, &t);
     m->from = host->core.requests.pid;
     err = proc_send(&t, &m);
@@ -342,6 +360,7 @@ static int spawn_local(struct host *host, struct thread *t, const struct spawn *
     if (thread < 0)
         return thread;
     int err = spawn_send(t, (uint32_t)thread, take, pid);
+
     if (s->flags & SPAWN_OWN_WORKER)
         sched_own(&host->sched, (uint32_t)thread, err ? PID_NONE : *pid);
     return err;
@@ -355,10 +374,12 @@ int api_request_spawn(dz_host *host, const struct spawn *s, const char *node, dz
     uint64_t ref;
     if (!host_is_running(core))
         return api_request_refuse(done, ctx, ERR_CLOSED);
+
     if (node && strcmp(node, nodes_self_id(&core->rt.nodes)) == 0)
         node = NULL;
     struct msg *m = node ? spawn_pack(&core->rt.nodes, s) : spawn_hold(s);
     struct api_request *a = api_request_new(host, API_REPLY_PLAIN, done, ctx);
+
     host_thread(core, &t);
     int err = a && m ? requests_open(&core->requests, &t, s->timeout_ms, on_reply, a, &ref) : ERR_NOMEM;
     bool open = !err;
@@ -368,12 +389,14 @@ int api_request_spawn(dz_host *host, const struct spawn *s, const char *node, dz
         err = node ? cluster_spawn_remote(core->cluster.cluster, &t, node, strlen(node), &m, &pid)
                    : spawn_local(core, &t, s, &m, &pid);
     }
+
     if (!err)
         requests_sent_to(&core->requests, ref, pid); /* a timeout then cancels the start */
     else if (open && !requests_cancel(&core->requests, ref))
         err = OK; /* the request has completed in the meantime, so the callback reports the outcome */
     else
         finish(a, err, NULL);
+
     msg_free(m);
     return err;
 }
@@ -383,6 +406,7 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
 {
     dz_spawn_options o = {.size = 0};
     dz_reader reader = dz_builder_read(args);
+
     int err = api_request_check(host, args, done, ctx);
     if (!err && !api_copy_struct(&o, sizeof o, options)) {
         log_error(&host->core.log, "cannot spawn a process: " API_SIZE_RULE(dz_spawn_options), NULL);
@@ -395,6 +419,7 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
         err = ERR_NODEID;
     if (err)
         return api_request_refuse(done, ctx, err);
+
     uint32_t default_timeout_ms = o.node ? SPAWN_REMOTE_MS : SPAWN_LOCAL_MS;
     struct spawn s = {
         .what = SPAWN_BEHAVIOR,
@@ -435,15 +460,18 @@ int dz_host_monitor(dz_host *host, dz_process process, dz_down fn, void *ctx, ui
     struct pid pid;
     if (monitor)
         *monitor = 0;
+
     int err = fn ? process_resolve(host, process, &pid) : ERR_ARGUMENT;
     if (err)
         return err;
     if (!host_is_running(&host->core))
         return ERR_CLOSED;
+
     struct monitor *w = mem_zalloc(1, sizeof *w);
     if (!w)
         return ERR_NOMEM;
     *w = (struct monitor){host, fn, ctx};
+
     host_thread(&host->core, &t);
     err = requests_monitor(&host->core.requests, &t, pid, down, mem_free, w, monitor);
     if (err)
@@ -456,6 +484,7 @@ bool dz_host_demonitor(dz_host *host, uint64_t monitor)
     struct thread t;
     if (!host)
         return false;
+
     host_thread(&host->core, &t);
     return requests_demonitor(&host->core.requests, &t, monitor);
 }

@@ -29,6 +29,7 @@ static int make_worker(struct dz_host *host)
     if (worker < 0)
         return worker;
     host->selector_worker = (uint32_t)worker;
+
     /* Make the watchdog count this worker's blocked time. relaxed: no other data depends on the flag. */
     atomic_store_explicit(&sched_worker(&host->core.sched, (uint32_t)worker)->may_block, false,
                           memory_order_relaxed);
@@ -39,18 +40,22 @@ static int add(struct dz_host *host, const char *name, dz_selector fn, void *ctx
 {
     struct selectors *names = &host->core.driver.selectors;
     struct sup_function function;
+    /* Registering the same selector again is not an error. */
     if (selectors_find(names, name, strlen(name), &function)) {
         const struct c_selector *s =
             &host->selectors[function.generation == C_GENERATION ? function.number : 0];
         return function.generation == C_GENERATION && s->fn == fn && s->ctx == ctx ? OK : ERR_EXIST;
     }
+
     if (selector_is_builtin(name, strlen(name)))
         return ERR_EXIST;
     if (host->selector_count == SELECTORS_MAX)
         return ERR_TOOLARGE;
+
     int err = host->selector_worker ? OK : make_worker(host);
     if (err)
         return err;
+
     function = (struct sup_function){
         .worker = host->selector_worker,
         .generation = C_GENERATION,
@@ -67,6 +72,7 @@ int dz_host_register_selector(dz_host *host, const char *name, dz_selector selec
 {
     if (!host || !api_is_name(name) || !selector)
         return ERR_ARGUMENT;
+
     pthread_mutex_lock(&host->selecting);
     int err = add(host, name, selector, ctx);
     pthread_mutex_unlock(&host->selecting);
@@ -81,9 +87,11 @@ static bool find(struct dz_host *host, const struct spawn *s, struct c_selector 
     read_init(&r, s->function, s->function_len);
     if (s->what != SPAWN_START || !s->function || read_next(&r, &v) || v.type != TERM_FUNCTION)
         return false;
+
     struct sup_function function = function_parse((const uint8_t *)v.as.str.bytes);
     if (function.generation != C_GENERATION)
         return false;
+
     pthread_mutex_lock(&host->lock);
     bool found = function.number < host->selector_count;
     if (found)
@@ -101,17 +109,20 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     size_t nodes_len, id_len;
     char child_id[256];
     struct read r;
+
     read_init(&r, s->args, s->args_len);
     if (!s->args || read_array(&r, &count) || count < 2 || read_skip(&r, &nodes, &nodes_len) ||
         read_string(&r, &id, &id_len) || id_len >= sizeof child_id)
         return false;
     memcpy(child_id, id, id_len);
     child_id[id_len] = 0;
+
     struct dz_conversion *conversions = NULL;
     dz_reader reader = reader_over(nodes, nodes_len, host, &conversions);
     out[0] = 0;
     int err = selector->fn(selector->ctx, &reader, child_id, out, NODE_TEXT_MAX);
     conversion_free_all(&conversions);
+
     return err == 0 && memchr(out, 0, NODE_TEXT_MAX) != NULL;
 }
 
@@ -143,13 +154,16 @@ static void run(struct thread *t, struct proc *p)
         struct spawn call = {.args = s->args, .args_len = s->args_len};
         struct c_selector selector = s->selector;
         struct dz_host *host = s->host;
+
         /* If the worker is lost, `s` is freed during the call, so the selector gets copies of its fields. */
         interrupt_c_begin(t->vm, p);
         bool chosen = choose(host, &selector, &call, node);
         interrupt_c_end(t->vm);
+
         reply_to_spawn(t, p, chosen ? node : NULL);
         process_begin_exit(t, p, t->rt->reasons[REASON_NORMAL], 0);
     }
+
     process_finish(t, p);
 }
 
@@ -175,11 +189,13 @@ bool selector_handle_spawn(struct dz_host *host, struct thread *t, struct slot *
     struct c_selector selector;
     if (!find(host, spawn, &selector))
         return false;
+
     struct selection *s = mem_alloc(sizeof *s);
     if (!s) {
         process_refuse_with(t, slot, msg, ERR_NOMEM, NULL);
         return true;
     }
+
     *s = (struct selection){
         .host = host, .selector = selector, .args = spawn->args, .args_len = spawn->args_len};
     process_init(t, &s->proc, &selection_kind, slot, msg->to, msg);

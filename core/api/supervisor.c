@@ -12,6 +12,7 @@ int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_done done
     err = err || spec ? err : ERR_NOMEM;
     if (err)
         return api_request_refuse(done, ctx, err);
+
     struct spawn s = {
         .what = SPAWN_SUPERVISOR,
         .spec = spec->buf.data,
@@ -62,6 +63,7 @@ static int request_supervisor(struct dz_host *host, dz_process supervisor, uint1
         struct gateway_request request = {operation_of(code), name, value, TIME_FOREVER, NULL, 0};
         return api_request_gateway(host, &request, kind, done, ctx);
     }
+
     int err = api_request_check(host, value, done, ctx);
     err = err ? err : process_resolve(host, supervisor, &pid);
     if (err)
@@ -79,6 +81,7 @@ static int request_for_child(struct dz_host *host, dz_process supervisor, uint16
     struct dz_builder b;
     if (!api_is_name(id))
         return api_request_refuse(done, ctx, ERR_ARGUMENT);
+
     builder_init(&b);
     dz_builder_string(&b, id);
     int err = request_supervisor(host, supervisor, code, &b, done, ctx);

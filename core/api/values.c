@@ -30,6 +30,7 @@ dz_type dz_reader_type(const dz_reader *reader)
         [TERM_REF] = DZ_TYPE_REF,        [TERM_INT64] = DZ_TYPE_NUMBER, [TERM_UINT64] = DZ_TYPE_NUMBER,
         [TERM_FUNCTION] = DZ_TYPE_OTHER,
     };
+
     struct read r = cursor(reader);
     struct value v;
     if (read_at_end(&r) || read_peek(&r, &v))
@@ -82,6 +83,7 @@ bool dz_reader_int(dz_reader *reader, int64_t *out)
     int64_t n;
     if (read_int(&r, &n) && (read_next(&r, &v) || !as_int64(&v, &n)))
         return false;
+
     if (out)
         *out = n;
     conversion_advance(reader, r.at);
@@ -94,6 +96,7 @@ bool dz_reader_number(dz_reader *reader, double *out)
     double n;
     if (read_number(&r, &n))
         return false;
+
     if (out)
         *out = n;
     conversion_advance(reader, r.at);
@@ -134,6 +137,7 @@ bool dz_reader_process(dz_reader *reader, dz_process *out)
     struct pid pid = PID_NONE;
     bool found = reader && reader->host && dz_reader_type(reader) == DZ_TYPE_PROCESS &&
                  read_pid_of(&r, nodes_of(reader->host), &pid) == OK && pid.node != NODE_UNKNOWN;
+
     if (out)
         *out = found ? process_of(reader->host, pid) : (dz_process)DZ_NO_PROCESS_INIT;
     if (found)
@@ -177,6 +181,7 @@ bool dz_reader_find(const dz_reader *reader, const char *key, dz_reader *value)
     dz_reader map = reader ? *reader : (dz_reader){.at = NULL}; /* `value` may be the reader itself */
     bool found =
         key && dz_reader_type(reader) == DZ_TYPE_MAP && read_find(r.at, (size_t)(r.end - r.at), key, &place);
+
     if (value)
         *value =
             reader_over(found ? place.at : NULL, (size_t)(place.end - place.at), map.host, map.conversions);
@@ -196,6 +201,7 @@ size_t dz_reader_print(const dz_reader *reader, char *out, size_t size)
     size_t len;
     if (!out || size == 0)
         return 0;
+
     if (read_at_end(&r) || read_skip(&r, &data, &len)) {
         out[0] = 0;
         return 0;
@@ -244,6 +250,7 @@ void dz_builder_clear(dz_builder *builder)
 {
     if (!builder)
         return;
+
     conversion_free_all(&builder->conversions);
     buf_clear(&builder->buf);
     build_init(&builder->build, &builder->buf);
@@ -279,6 +286,8 @@ void dz_builder_int(dz_builder *builder, int64_t value)
 {
     if (!builder)
         return;
+
+    /* A Lua number is exact only below 2^53, so a larger value becomes a 64-bit integer. */
     if (value > -(INT64_C(1) << 53) && value < INT64_C(1) << 53)
         build_int(&builder->build, value);
     else
@@ -344,20 +353,24 @@ int dz_builder_lua(dz_builder *builder, const char *code, char **why)
     struct buf value, message;
     buf_init(&value);
     buf_init(&message);
+
     int err = ERR_ARGUMENT;
     if (!builder)
         err = ERR_NOMEM;
     else if (code)
         err = eval_text(code, strlen(code), &value, &message);
+
     if (err)
         fail(builder, err);
     else
         build_raw(&builder->build, value.data, value.len);
+
     if (why && err)
         *why = message.len ? strndup((const char *)message.data, message.len)
                            : strndup(err_text(err), strlen(err_text(err)));
     else if (why)
         *why = NULL;
+
     buf_fini(&value);
     buf_fini(&message);
     return err;
@@ -389,6 +402,7 @@ int process_resolve(const dz_host *host, dz_process process, struct pid *pid)
         return ERR_ARGUMENT;
     if (!nodes_has(nodes_of(host), process.opaque[0]))
         return ERR_NOPROC; /* the node was lost long ago and its entry has been removed */
+
     *pid = pid_from_process(process);
     return OK;
 }
@@ -409,6 +423,7 @@ int dz_host_process_parse(dz_host *host, const char *text, size_t len, dz_proces
     int err = host && text && out ? pid_parse(&host->core.rt.nodes, text, len, &pid) : ERR_ARGUMENT;
     if (!err && pid.node == NODE_UNKNOWN)
         err = ERR_NOCONNECTION;
+
     if (out)
         *out = err ? (dz_process)DZ_NO_PROCESS_INIT : process_of(host, pid);
     return err;

@@ -62,6 +62,7 @@ static void reply_error(struct thread *t, const struct msg *m, int code, const c
     if (field && *field)
         build_kstring(&b, "field", field);
     build_close_map(&b, map);
+
     proc_send_built_error(t, m->to, m->from, m->ref, code, &b);
 }
 
@@ -70,6 +71,7 @@ static void reply_node_id(struct host_cluster *c, struct thread *t)
     struct build b = BUILD_EMPTY;
     build_cstring(&b, c->node_id);
     proc_send_built_reply(t, c->start_request->to, c->start_request->from, c->start_request->ref, &b);
+
     msg_free(c->start_request);
     c->start_request = NULL;
 }
@@ -94,10 +96,12 @@ static void transport_closed(void *ctx)
     c->transport = NULL;
     c->state = CLUSTER_OFF;
     cluster_settings_fini(&c->settings);
+
     if (c->start_request)
         reply_error(system_thread(c), c->start_request, c->failure, NULL, c->why);
     msg_free(c->start_request);
     c->start_request = NULL;
+
     reply_to_leavers(c);
 }
 
@@ -107,6 +111,7 @@ static void first_exchange_done(void *ctx)
     struct host_cluster *c = ctx;
     if (c->state != CLUSTER_JOINING)
         return;
+
     c->state = CLUSTER_ON;
     reply_node_id(c, system_thread(c));
 }
@@ -117,10 +122,13 @@ static void listen_address(const struct cluster_settings *s, char *host, size_t 
     const char *colon = s->listen ? strrchr(s->listen, ':') : NULL;
     const char *from = s->listen ? s->listen : s->host;
     size_t len = colon ? (size_t)(colon - s->listen) : strlen(s->host);
+
+    /* An IPv6 address is written in brackets. */
     if (len >= 2 && from[0] == '[' && from[len - 1] == ']') {
         from++;
         len -= 2;
     }
+
     snprintf(host, size, "%.*s", (int)len, from);
     *port = (uint16_t)(colon ? strtoul(colon + 1, NULL, 10) : s->port);
 }
@@ -150,6 +158,7 @@ static int new_transport(struct host_cluster *c, const struct cluster_settings *
         .why = c->why,
         .why_size = sizeof c->why,
     };
+
     c->why[0] = 0;
     return c->network->make(c->network_ctx, &c->transport, &config);
 }
@@ -168,6 +177,7 @@ static int start_cluster(struct host_cluster *c, const struct cluster_settings *
         .attributes = s->attributes.data,
         .attributes_len = s->attributes.len,
     };
+
     int err = cluster_config_check(&config, why);
     if (!err)
         err = c->network->start(c->transport, c->node_id, incarnation);
@@ -182,6 +192,7 @@ static void explain_address(struct host_cluster *c, int err)
     char host[256], reason[200];
     uint16_t port;
     listen_address(&c->settings, host, sizeof host, &port);
+
     snprintf(reason, sizeof reason, "%.199s", c->why[0] ? c->why : err_text(err));
     snprintf(c->why, sizeof c->why, "cannot listen on %s:%u: %s", host, port, reason);
 }
@@ -194,6 +205,7 @@ static void opened(void *ctx, int err, uint16_t port)
     const char *why = NULL;
     if (c->state != CLUSTER_JOINING) /* the node is leaving, and `leave` will close the transport */
         return;
+
     if (err) {
         explain_address(c, err);
     } else {
@@ -203,9 +215,11 @@ static void opened(void *ctx, int err, uint16_t port)
         err = start_cluster(c, s, &why);
         snprintf(c->why, sizeof c->why, "%s", why ? why : err_text(err));
     }
+
     cluster_settings_fini(&c->settings);
     if (!err)
         return;
+
     c->failure = err;
     c->state = CLUSTER_LEAVING;
     c->network->close(c->transport, transport_closed, c);
@@ -217,6 +231,7 @@ static void start_with(struct host_cluster *c, struct thread *t, struct msg *msg
     char host[256];
     uint16_t port;
     listen_address(s, host, sizeof host, &port);
+
     int err = new_transport(c, s, host, port);
     if (err) {
         reply_error(t, msg, err, s->tls_cert ? "tls" : NULL, c->why[0] ? c->why : err_text(err));
@@ -224,6 +239,7 @@ static void start_with(struct host_cluster *c, struct thread *t, struct msg *msg
         cluster_settings_fini(&c->settings);
         return;
     }
+
     c->state = CLUSTER_JOINING;
     c->start_request = msg;
     c->network->open(c->transport, opened, c);
@@ -239,6 +255,7 @@ void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *ms
         msg_free(msg);
         return;
     }
+
     cluster_settings_init(&c->settings);
     int err = cluster_settings_read(&c->settings, msg->data, msg->len, "", &error);
     if (err) {
@@ -306,6 +323,7 @@ static void drain_count_down(struct drain *d, struct thread *t)
     /* acq_rel: the last caller must see the value of `limit`. */
     if (atomic_fetch_sub_explicit(&d->left, 1, memory_order_acq_rel) > 1)
         return;
+
     drain_end(d, t);
     if (requests_cancel(d->cluster->requests, atomic_load_explicit(&d->limit, memory_order_relaxed)))
         drain_unref(d);
@@ -354,14 +372,17 @@ static void on_drain_timeout(void *ctx, struct thread *t, int err, const uint8_t
     struct drain *d = ctx;
     (void)data;
     (void)len;
+
     bool again = err != ERR_CLOSED && d->stage == DRAIN_STOPPING;
     d->stage = DRAIN_KILLING;
     for (uint32_t i = 0; again && i < d->count; i++) {
         log_if_alive(d, d->children[i], "a child did not exit before its node had to leave, and was killed");
         proc_send_signal(t, MSG_KILL, PID_NONE, d->children[i], 0, NULL);
     }
+
     if (again && set_limit(d, t, CLUSTER_KILL_MS) == OK)
         return;
+
     drain_end(d, t);
     drain_unref(d);
 }
@@ -402,8 +423,10 @@ static void drain_children(struct drain *d, struct thread *t, uint64_t limit_ms)
     struct host_cluster *c = d->cluster;
     bool is_last_resort = d->stage == DRAIN_STOPPING;
     uint32_t threads = is_last_resort ? atomic_load_explicit(&c->sched->count, memory_order_acquire) : 0;
+
     cluster_begin_leaving(c->cluster);
     d->count = cluster_remote_children(c->cluster, &d->children);
+
     atomic_init(&d->users, 2 + threads);
     atomic_init(&d->left, 1 + threads);
     if (set_limit(d, t, limit_ms)) {
@@ -419,6 +442,7 @@ static void drain_children(struct drain *d, struct thread *t, uint64_t limit_ms)
             await_child(d, t, d->children[i]);
         }
     }
+
     for (uint32_t i = 0; i < threads; i++) {
         if (rt_thread_computes(t->rt, i)) { /* it has no children, and a computation would delay it */
             drain_count_down(d, t);
@@ -427,6 +451,7 @@ static void drain_children(struct drain *d, struct thread *t, uint64_t limit_ms)
             thread_post_must(t, i, end_adopted, d);
         }
     }
+
     drain_count_down(d, t);
     drain_unref(d);
 }
@@ -458,10 +483,12 @@ static void leave(struct thread *t, void *arg)
     struct leaver *l = arg;
     struct host_cluster *c = l->cluster;
     list_push_back(&c->leaving, &l->all);
+
     if (c->state == CLUSTER_OFF) {
         reply_to_leavers(c);
     } else if (c->state != CLUSTER_LEAVING) {
         c->state = CLUSTER_LEAVING;
+        /* transport_closed reports this failure if a start request is still waiting. */
         c->failure = ERR_SHUTDOWN;
         snprintf(c->why, sizeof c->why, "the node was stopped before it finished joining the cluster");
         drain_children(drain_new(c, DRAIN_STOPPING, say_goodbye, c), t, c->drain_ms);
@@ -476,5 +503,6 @@ void host_cluster_leave(struct host_cluster *c, struct thread *t, void (*done)(v
     l->cluster = c;
     l->done = done;
     l->ctx = ctx;
+
     thread_post_must(t, THREAD_SYSTEM, leave, l);
 }

@@ -68,6 +68,7 @@ static int read_store(struct fields *x, struct read *r, void *target)
         return fields_fail(x, ERR_CONFIG,
                            "expected a directory, a postgresql:// URL or \"memory\" (1 to %d bytes)",
                            STORE_MAX - 1);
+
     memcpy(settings->store, s, len);
     settings->store[len] = 0;
     *r = copy;
@@ -86,6 +87,7 @@ static int read_store_prefix(struct fields *x, struct read *r, void *target)
         valid = (s[i] >= 'a' && s[i] <= 'z') || (i > 0 && (s[i] == '_' || (s[i] >= '0' && s[i] <= '9')));
     if (!valid)
         return fields_wrong(x, r, "up to 40 characters from a-z, 0-9 and _, starting with a letter");
+
     memcpy(settings->store_prefix, s, len);
     settings->store_prefix[len] = 0;
     *r = copy;
@@ -100,6 +102,7 @@ static const char *port_of(const char *address)
     const char *colon = strrchr(address, ':');
     if (!colon || !colon[1])
         return NULL;
+
     long port = strtol(colon + 1, &end, 10);
     bool v6 = address[0] == '[' && colon[-1] == ']';
     snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * v6, address + v6);
@@ -117,6 +120,7 @@ static int read_address(struct fields *x, struct read *r, void *target)
         memcpy(text, s, len);
     if (!port_of(text))
         return fields_wrong(x, r, "a local IP address and a port, such as 127.0.0.1:9464");
+
     memcpy(target, text, sizeof text);
     *r = copy;
     return OK;
@@ -189,6 +193,7 @@ static int build_option(struct buf *buf, const struct field *f, const char *valu
     char *end;
     errno = 0;
     long long number = strtoll(value, &end, 10);
+
     build_init(&b, buf);
     if (f->type == FIELD_BOOL && (strcmp(value, "true") == 0 || strcmp(value, "false") == 0))
         build_bool(&b, *value == 't');
@@ -207,6 +212,7 @@ int host_settings_set(struct host_settings *s, const char *name, const char *val
     for (size_t i = 0; i < HOST_FIELDS; i++) {
         if (!same_option(host_fields[i].name, name))
             continue;
+
         fields_init(&x, error, ERR_CONFIG, host_fields[i].name);
         buf_init(&buf);
         int err = build_option(&buf, &host_fields[i], value);
@@ -217,6 +223,7 @@ int host_settings_set(struct host_settings *s, const char *name, const char *val
         buf_fini(&buf);
         return err;
     }
+
     return ERR_EXIST;
 }
 
@@ -324,6 +331,7 @@ void cluster_settings_fini(struct cluster_settings *s)
         explicit_bzero(s->secret, strlen(s->secret));
     if (s->accepted_secret)
         explicit_bzero(s->accepted_secret, strlen(s->accepted_secret));
+
     fields_free(cluster_fields, CLUSTER_FIELDS, s);
     memset(s, 0, sizeof *s);
 }
@@ -338,6 +346,7 @@ static bool listens_on_loopback(const struct cluster_settings *s)
 static int check_id(struct cluster_settings *s, struct fields *x)
 {
     char id[NODE_ID_MAX];
+    /* Port 0 asks for a free port, which is not known yet, so 1 stands in for it. */
     int len = snprintf(id, sizeof id, "%s@%s:%u", s->node_name, s->host, s->port ? (unsigned)s->port : 1u);
     if (len < 0 || (size_t)len >= sizeof id)
         return fields_fail(x, ERR_NODEID, "the node id is too long");
@@ -354,6 +363,7 @@ static int check_secret(const struct cluster_settings *s, struct fields *x)
                            "accepted_secret (--accepted-secret-file) requires secret (--secret-file)");
     if (s->tls_cert || s->insecure || listens_on_loopback(s))
         return OK;
+
     const char *where = s->listen ? s->listen : s->host;
     if (!s->secret)
         return fields_fail(x, ERR_CONFIG,
@@ -392,6 +402,7 @@ int cluster_settings_check(struct cluster_settings *s, struct fields *x)
         return fields_fail(x, ERR_CONFIG, "node_name is missing");
     if (!s->host && !(s->host = mem_strndup("127.0.0.1", 9)))
         return fields_no_memory(x);
+
     int err = check_id(s, x);
     if (!err)
         err = check_secret(s, x);
@@ -410,10 +421,12 @@ int cluster_settings_read(struct cluster_settings *s, const uint8_t *data, size_
     struct read r;
     fields_init(&x, error, ERR_CONFIG, path);
     read_init(&r, data, len);
+
     s->port = UINT64_MAX; /* not given; 0 asks for a free port */
     int err = fields_read(&x, &r, cluster_fields, START_FIELDS, s, NULL);
     if (!err && s->port == UINT64_MAX)
         s->port = s->listen ? strtoul(strrchr(s->listen, ':') + 1, NULL, 10) : DEFAULT_PORT;
+
     return err ? err : cluster_settings_check(s, &x);
 }
 
@@ -426,6 +439,7 @@ int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct f
     int err = parse_id(&x, id, &name_len, &host_len, &port);
     if (err)
         return err;
+
     mem_free(s->node_name);
     mem_free(s->host);
     s->node_name = mem_strndup(id, name_len);

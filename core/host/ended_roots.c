@@ -23,6 +23,7 @@ static void drop(struct ended_roots *t, struct ended_root *e)
 {
     if (!e)
         return;
+
     smap_remove(&t->ends, e->path, e->path_len);
     list_remove(&e->by_age);
     t->bytes -= e->record_len + e->spec_len;
@@ -62,11 +63,13 @@ static struct ended_root *ended_root_new(const uint8_t *data, size_t len)
     read_init(&r, data, len);
     if (read_array(&r, &count) || read_skip(&r, &record, &record_len) || read_skip(&r, &spec, &spec_len))
         return NULL;
+
     struct ended_root *e = mem_alloc(sizeof *e + record_len + spec_len);
     if (!e)
         return NULL;
     *e = (struct ended_root){.record_len = record_len, .spec_len = spec_len};
     memcpy(e->bytes, record, record_len + spec_len);
+
     if (read_find_string(e->bytes, record_len, "path", &e->path, &e->path_len))
         return e;
     mem_free(e);
@@ -78,14 +81,18 @@ void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len)
     struct ended_root *e = ended_root_new(data, len);
     if (!e)
         return;
+
+    /* A record with `is_running` only removes the earlier record of its path. */
     drop(t, smap_get(&t->ends, e->path, e->path_len));
     if (read_field_is_true(e->bytes, e->record_len, "is_running") ||
         smap_put(&t->ends, e->path, e->path_len, e)) {
         mem_free(e);
         return;
     }
+
     list_push_back(&t->by_rank[rank_of(e)], &e->by_age);
     t->bytes += e->record_len + e->spec_len;
+
     while (t->ends.count > ENDED_ROOTS_MAX || t->bytes > ENDED_ROOTS_BYTES)
         drop_oldest(t);
 }
@@ -102,6 +109,7 @@ void ended_roots_remove_earlier(struct ended_roots *t, const uint8_t *record, si
     int64_t at, own_at;
     if (!read_find_string(record, len, "path", &path, &path_len) || !read_find_int(record, len, "at", &at))
         return;
+
     struct ended_root *e = smap_get(&t->ends, path, path_len);
     if (e && read_find_int(e->bytes, e->record_len, "at", &own_at) && own_at < at)
         drop(t, e);

@@ -58,6 +58,7 @@ static bool matches(const void *subscriber, const char *type, size_t len)
     const struct subscriber *s = subscriber;
     if (s->type_count == 0)
         return true;
+
     for (uint32_t i = 0; i < s->type_count; i++)
         if (ascii_equals(type, len, s->types[i]))
             return true;
@@ -71,6 +72,7 @@ static void publish(struct thread *t, struct hub *h, const uint8_t *event, size_
     struct blob *blob = NULL;
     if (!read_find_string(event, len, "type", &type, &type_len))
         return;
+
     /* These go to local subscribers only; otherwise a cluster-wide subscriber would receive the same loss
      * from every node. */
     bool stays = event_is_view_of_a_node(type, type_len);
@@ -81,16 +83,20 @@ static void publish(struct thread *t, struct hub *h, const uint8_t *event, size_
             continue;
         if (stays && !nodes_is_self(&t->rt->nodes, s->pid.node))
             continue;
+
+        /* All subscribers share one copy of the event, which is made for the first of them. */
         if (!blob && !(blob = blob_new(event, len)))
             return;
         struct msg *m = msg_new_blob(MSG_SEND, blob);
         if (!m)
             break;
+
         m->from = h->process->proc.pid;
         m->to = s->pid;
         proc_send(t, &m);
         msg_free(m); /* if the mailbox is full, the subscriber misses the event */
     }
+
     blob_unref(blob);
 }
 
@@ -102,13 +108,16 @@ static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum e
     struct build b = BUILD_EMPTY;
     if (!read_find_string(m->data, m->len, "type", &type, &type_len))
         return ERR_ARGUMENT;
+
     if (ascii_equals(type, type_len, "supervisor_started") &&
         read_find_string(m->data, m->len, "path", &path, &path_len))
         ended_roots_remove(&h->ended_roots, path, path_len);
+
     if (use != EVENT_PUBLISH)
         history_add(&h->history, type, type_len, &event);
     if (use == EVENT_KEEP || list_empty(&h->subscribers))
         return OK;
+
     event_build(&b, &event);
     int err = build_done(&b);
     if (!err)
@@ -129,9 +138,11 @@ static void on_peer_event(struct thread *t, struct hub *h, const struct msg *m)
     read_init(&r, m->data, m->len);
     if (!peer || read_map(&r, &count))
         return;
+
     build_map(&b, count + 1);
     build_raw(&b, r.at, (size_t)(r.end - r.at));
     build_kstring(&b, "node", peer->id);
+
     if (build_done(&b) == OK)
         publish(t, h, b.buf->data, b.buf->len, true);
     build_fini(&b);
@@ -145,9 +156,11 @@ static bool send_to_peer(struct thread *t, struct hub *h, const struct peer *pee
     struct msg *m = ports->wire_named ? msg_new_copy(MSG_REQUEST, data, len) : NULL;
     if (!m)
         return false;
+
     m->operation = code;
     m->from = h->process->proc.pid;
     m->ref = rt_next_ref(t->rt);
+
     int err =
         ports->wire_named(ports->remote, t, peer->id, peer->len, EVENTS_NAME, sizeof EVENTS_NAME - 1, &m);
     msg_free(m);
@@ -175,11 +188,13 @@ static void on_root_ended(struct thread *t, struct hub *h, const struct msg *m)
     size_t len;
     uint32_t count;
     ended_roots_put(&h->ended_roots, m->data, m->len);
+
     read_init(&r, m->data, m->len);
     if (read_array(&r, &count) || read_skip(&r, &record, &len))
         return;
     if (!read_field_is_true(record, len, "named") || read_field_is(record, len, "reason", "superseded"))
         return;
+
     list_each(&h->peers, it)
     {
         (void)send_to_peer(t, h, list_entry(it, struct peer, all), REQ_ROOT_ENDED, record, len);
@@ -193,6 +208,7 @@ static void on_own_event(struct thread *t, struct hub *h, const struct msg *m)
     (void)on_event(t, h, m, (enum event_use)m->ref);
     if (m->ref != EVENT_KEEP || !read_field_is(m->data, m->len, "type", EVENT_SAVE_MISSED))
         return;
+
     list_each(&h->peers, it)
     {
         (void)send_to_peer(t, h, list_entry(it, struct peer, all), REQ_EVENT, m->data, m->len);
@@ -230,13 +246,16 @@ static void on_node_up(struct thread *t, struct hub *h, const struct msg *m)
     if (!entry || len >= NODE_ID_MAX)
         return;
     forget_peer(h, (uint32_t)m->ref, entry->id, len);
+
     struct peer *peer = mem_zalloc(1, sizeof *peer);
     if (!peer)
         return;
+
     peer->node = (uint32_t)m->ref;
     peer->len = len;
     memcpy(peer->id, entry->id, len);
     list_push_back(&h->peers, &peer->all);
+
     update_peers(t, h);
 }
 
@@ -264,8 +283,10 @@ static void drop_subscriber(struct thread *t, struct hub *h, struct subscriber *
     map_remove(&h->by_ref, s->ref);
     if (find_subscriber(h, s->pid) == s)
         smap_remove(&h->by_pid, (const char *)&s->pid, sizeof s->pid);
+
     atomic_fetch_sub_explicit(&t->rt->event_listeners, 1, memory_order_release);
     h->cluster_subscribers -= s->cluster;
+
     subscriber_delete(s);
     update_peers(t, h);
 }
@@ -275,6 +296,7 @@ static int read_types(struct subscriber *s, struct read *r)
     uint32_t count;
     if (read_array(r, &count) || count > EVENTS_MAX_TYPES)
         return ERR_ARGUMENT;
+
     for (uint32_t i = 0; i < count; i++) {
         const char *type;
         size_t len;
@@ -294,6 +316,7 @@ static int read_subscription(struct subscriber *s, const struct msg *m)
     s->cluster = read_field_is_true(m->data, m->len, "cluster");
     if (!read_find(m->data, m->len, "types", &r))
         return OK;
+
     struct value v;
     if (read_peek(&r, &v) == OK && v.type == TERM_NIL)
         return OK;
@@ -306,6 +329,7 @@ static int subscribe(struct thread *t, struct hub *h, const struct msg *m, bool 
     if (!s)
         return ERR_NOMEM;
     s->pid = m->from;
+
     struct subscriber *old = find_subscriber(h, m->from);
     int err = read_subscription(s, m);
     if (!err)
@@ -316,10 +340,14 @@ static int subscribe(struct thread *t, struct hub *h, const struct msg *m, bool 
         subscriber_delete(s);
         return err;
     }
+
     if (!counted)
         atomic_fetch_add_explicit(&t->rt->event_listeners, 1, memory_order_release);
     list_push_back(&h->subscribers, &s->all);
     h->cluster_subscribers += s->cluster;
+
+    /* The old subscription is dropped last, so that the subscriptions to the peers do not lapse in
+     * between. */
     if (old)
         drop_subscriber(t, h, old);
     update_peers(t, h);
@@ -339,15 +367,18 @@ static int build_history(struct hub *h, const struct msg *m, struct build *b)
     int64_t since = 0, missed_after;
     if (!filter)
         return ERR_NOMEM;
+
     int err = read_subscription(filter, m);
     (void)read_find_int(m->data, m->len, "since", &since);
     uint64_t since_ms = since > 0 ? (uint64_t)since : 0;
+
     if (!err && read_find_int(m->data, m->len, "missed_after", &missed_after))
         history_build_missed_saves(&h->history, b, missed_after < 0 ? UINT64_MAX : (uint64_t)missed_after);
     else if (!err && read_find(m->data, m->len, "counts", &r))
         history_build_counts(&h->history, b, since_ms);
     else if (!err)
         history_build(&h->history, b, since_ms, matches, filter);
+
     subscriber_delete(filter);
     return err;
 }
@@ -394,6 +425,7 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
     } else {
         err = ERR_ARGUMENT;
     }
+
     if (err) /* a request that fails has built nothing */
         proc_send_error(t, self, m->from, m->ref, err, NULL);
     else
@@ -413,6 +445,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
 {
     struct hub *h = n->data;
     h->process = n;
+
     if (m->kind == MSG_NOTICE && m->operation == REQ_EVENT)
         on_own_event(t, h, m);
     else if (m->kind == MSG_NOTICE && m->operation == REQ_ROOT_ENDED)
@@ -432,6 +465,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
         m = NULL;
         system_process_finish(t, n, t->rt->reasons[REASON_SHUTDOWN]);
     }
+
     msg_free(m);
 }
 
@@ -440,12 +474,15 @@ static void end(struct thread *t, struct system_process *n)
     struct hub *h = n->data;
     struct list *node;
     (void)t;
+
     while ((node = list_pop_front(&h->subscribers)) != NULL)
         subscriber_delete(list_entry(node, struct subscriber, all));
     smap_fini(&h->by_pid);
     map_fini(&h->by_ref);
+
     history_fini(&h->history);
     ended_roots_fini(&h->ended_roots);
+
     while ((node = list_pop_front(&h->peers)) != NULL)
         mem_free(list_entry(node, struct peer, all));
     mem_free(h);
@@ -458,17 +495,20 @@ int events_start(struct thread *t)
     struct hub *h = mem_zalloc(1, sizeof *h);
     if (!h)
         return ERR_NOMEM;
+
     list_init(&h->subscribers);
     list_init(&h->peers);
     smap_init(&h->by_pid);
     map_init(&h->by_ref);
     history_init(&h->history);
     ended_roots_init(&h->ended_roots);
+
     int err = system_process_new(t, &hub_ops, h, RANK_ESSENTIAL, NULL, &t->rt->events, NULL, NULL);
     if (err) {
         mem_free(h);
         return err;
     }
+
     struct pid owner;
     return names_register(&t->rt->names, &t->rt->table, EVENTS_NAME, sizeof EVENTS_NAME - 1, t->rt->events,
                           &owner);

@@ -28,6 +28,7 @@ void event_build(struct build *b, const struct event *event)
         build_nil(b);
         return;
     }
+
     build_map(b, count + 2);
     build_kint(b, "timestamp", (int64_t)event->at_ms);
     build_kint(b, "seq", (int64_t)event->seq);
@@ -51,8 +52,10 @@ static struct history_event *nth(const struct history_ring *r, uint32_t n)
 static void drop(struct history_ring *r, uint32_t n)
 {
     struct history_event *e = nth(r, n);
+    /* The older events move up to close the gap, so dropping the oldest event moves nothing. */
     for (; n > 0; n--)
         r->events[(r->first + n) % r->cap] = nth(r, n - 1);
+
     r->bytes -= e->event.len;
     r->first = (r->first + 1) % r->cap;
     r->count--;
@@ -80,9 +83,11 @@ static bool grow(struct history_ring *r)
     struct history_event **events = mem_alloc(cap * sizeof *events);
     if (!events)
         return false;
+
     for (uint32_t i = 0; i < r->count; i++)
         events[i] = nth(r, i);
     mem_free(r->events);
+
     r->events = events;
     r->cap = cap;
     r->first = 0;
@@ -96,6 +101,7 @@ static void read_node_change(struct history_event *e)
         e->node_id = "";
         e->node_id_len = 0;
     }
+
     if (read_field_is(e->bytes, len, "type", "node_up"))
         e->change = NODE_JOINED;
     else
@@ -159,24 +165,30 @@ void history_add(struct history *h, const char *type, size_t type_len, const str
         r = &h->missed_saves;
         h->missed_count++;
     }
+
     if (ascii_equals(type, type_len, "child_restarted"))
         slot_at(h, event->at_ms)->restarts++;
     if (ascii_equals(type, type_len, "child_migrated"))
         slot_at(h, event->at_ms)->moves++;
+
+    /* Make room for the event. */
     if (r == &h->nodes && r->count >= r->most)
         drop_undone(r);
     while (r->count > 0 && (r->count >= r->most || r->bytes + event->len > HISTORY_BYTES))
         drop(r, 0);
     if (r->count == r->cap && !grow(r))
         return;
+
     struct history_event *e = mem_alloc(sizeof *e + event->len);
     if (!e)
         return;
+
     e->event = *event;
     e->event.data = e->bytes;
     memcpy(e->bytes, event->data, event->len);
     if (r == &h->nodes)
         read_node_change(e);
+
     r->events[(r->first + r->count++) % r->cap] = e;
     r->bytes += event->len;
 }
@@ -199,6 +211,7 @@ void history_build(const struct history *h, struct build *b, uint64_t since_ms,
     for (unsigned k = 0; k < 3; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++)
             count += is_wanted(nth(rings[k], i), since_ms, matches, ctx);
+
     build_array(b, count);
     for (unsigned k = 0; k < 3; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++) {
@@ -232,10 +245,12 @@ void history_build_counts(const struct history *h, struct build *b, uint64_t sin
     uint32_t count = 0;
     for (uint32_t i = 0; i < HISTORY_SLOTS; i++)
         count += has_counts(&h->slots[i], since_ms);
+
     build_array(b, count);
     for (const struct history_slot *slot = h->slots; slot < h->slots + HISTORY_SLOTS; slot++) {
         if (!has_counts(slot, since_ms))
             continue;
+
         build_map(b, 3);
         build_kint(b, "at", (int64_t)slot->at_ms);
         build_kint(b, "restarts", slot->restarts);

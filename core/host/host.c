@@ -79,6 +79,7 @@ static int init_log(struct host *host, const struct host_setup *setup)
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
     if (host->log_to.json) /* every JSON line has the same keys; in text, this id would only be noise */
         log_fd_set_node(&host->log_to, LOCAL_NODE_ID);
+
     if (host->driven)
         return OK;
     host->log_line = setup->log_line;
@@ -87,6 +88,7 @@ static int init_log(struct host *host, const struct host_setup *setup)
         host->log = (struct log){log_to_program, host, level};
         return OK;
     }
+
     log_init_fd(&host->log, &host->log_to, level);
     host->log_to.queue = log_queue_new(setup->log_fd);
     return host->log_to.queue ? OK : ERR_NOMEM;
@@ -120,6 +122,7 @@ static void refuse_draining(struct thread *t, struct slot *slot, struct msg *msg
     build_kstring(&b, "code", err_name(ERR_NONODE));
     build_kstring(&b, "message", "this node is draining and does not accept new supervisors or children");
     build_kstring(&b, "cause", SPAWN_DRAINING);
+
     if (build_done(&b) == OK)
         process_refuse(t, slot, msg, b.buf->data, b.buf->len);
     else
@@ -133,6 +136,7 @@ static void spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *ms
     struct spawn s;
     int err = spawn_unpack(&t->rt->nodes, msg, &s);
     err = err ? err : cluster_admit_spawn(host->cluster.cluster, &s, msg->to);
+
     if (err == ERR_NONODE)
         refuse_draining(t, slot, msg);
     else if (err)
@@ -175,6 +179,7 @@ static void overflow(void *ctx, struct thread *t, struct pid pid)
     uint64_t last = atomic_load_explicit(&host->overflow_ns, memory_order_relaxed);
     if ((last && now - last < OVERFLOW_EVERY_NS) || pid_eq(pid, host->rt.events))
         return;
+
     if (atomic_compare_exchange_strong_explicit(&host->overflow_ns, &last, now, memory_order_relaxed,
                                                 memory_order_relaxed))
         emit_overflow(host, t, pid);
@@ -186,6 +191,7 @@ static void overloaded(void *ctx, struct thread *t, const struct proc *p)
     struct build b = BUILD_EMPTY;
     log_warn(host->rt.log, "a child is overloaded, and refuses calls that it cannot answer in time",
              LOG_IF("child", p->path), NULL);
+
     build_map(&b, 3);
     build_kstring(&b, "type", "child_overloaded");
     build_kpid(&b, "pid", &host->rt.nodes, p->pid);
@@ -225,6 +231,7 @@ static void on_service_failed(struct host *host, struct thread *t, const struct 
     if (!names_find_by_pid(&host->rt.names, p->pid, name))
         name[pid_format(&host->rt.nodes, p->pid, name)] = '\0';
     term_error_text(reason->data, reason->len, cause, sizeof cause);
+
     if (process_rank(p) == RANK_ESSENTIAL) {
         snprintf(text, sizeof text, "stopping, because the essential process %s has failed: %s", name, cause);
         if (host_shutdown_abort(&host->shutdown, t))
@@ -244,6 +251,7 @@ static void process_ended(void *ctx, struct thread *t, struct proc *proc, struct
     struct host *host = ctx;
     if (process_rank(proc) >= RANK_SERVICE && has_failed(t, proc, reason))
         on_service_failed(host, t, proc, reason);
+
     pthread_mutex_lock(&host->lock);
     if (pid_eq(host->main, proc->pid) && !host->main_exit)
         host->main_exit = blob_ref(reason);
@@ -341,6 +349,7 @@ static void block_sigpipe(void)
     struct sigaction action;
     if (sigaction(SIGPIPE, NULL, &action) == 0 && action.sa_handler != SIG_DFL)
         return;
+
     sigemptyset(&set);
     sigaddset(&set, SIGPIPE);
     pthread_sigmask(SIG_BLOCK, &set, NULL);
@@ -376,9 +385,11 @@ static int start_system(struct host *host, struct thread *t)
         .started_ns = host->started_ns,
         .expect_nodes = host->settings.expect_nodes,
     };
+
     if (uv_async_init(&worker_of_thread(t)->loop, &host->interrupt, on_interrupt))
         return ERR_IO;
     host->interrupt.data = host;
+
     int err = requests_start(&host->requests, t);
     err = err ? err : events_start(t);
     err = err ? err : service_start(&parts, t);
@@ -394,6 +405,7 @@ static int thread_start(void *ctx, struct worker *w)
     struct host *host = ctx;
     host_set_inside(host, true);
     block_sigpipe();
+
     if (w->thread.index == THREAD_SYSTEM)
         return start_system(host, &w->thread);
     return vm_new(&w->thread, &host->vm_shared) ? OK : ERR_NOMEM;
@@ -406,6 +418,7 @@ static void thread_stop(void *ctx, struct worker *w)
         stop_system(host, w);
         return;
     }
+
     listener_end_all(&w->thread);
     host->extension->worker_ends(&w->thread);
     vm_free(w->thread.vm);
@@ -457,6 +470,7 @@ static int init_sched(struct host *host)
                                       .is_in_debugger = is_in_debugger,
                                       .take = on_worker_lost,
                                       .failed = on_watchdog_failed};
+
     int err = sched_init(&host->sched, &host->rt, &options, &hooks);
     if (!err && !host->driven)
         watchdog_driver_enable(&host->sched, host->settings.max_turn_ms, &watchdog);
@@ -470,6 +484,7 @@ static bool begin_shutdown(void *ctx, struct thread *t, int exit_code, const cha
     struct host *host = ctx;
     if (why && host_shutdown_begun(&host->shutdown))
         return false;
+
     if (why)
         host_log_failure(host, why, "");
     return host_shutdown_begin(&host->shutdown, t, exit_code);
@@ -483,6 +498,7 @@ static void finished(void *ctx, int exit_code)
     host->phase = HOST_FINISHED;
     pthread_cond_broadcast(&host->changed);
     pthread_mutex_unlock(&host->lock);
+
     if (host->on_finished)
         host->on_finished(host->on_finished_ctx);
 }
@@ -520,6 +536,7 @@ static int call_handover(void *shutdown, struct thread *t, uint32_t node, struct
         int err = find_handover(container_of(shutdown, struct host, shutdown), &(*take)->to);
         return err ? err : proc_send(t, take);
     }
+
     const struct ports *ports = &t->rt->ports;
     const char *id = nodes_get(&t->rt->nodes, node)->id;
     return ports->wire_named(ports->remote, t, id, strlen(id), HANDOVER_NAME, strlen(HANDOVER_NAME), take);
@@ -534,6 +551,7 @@ static int init_services(struct host *host)
     if (err)
         return err;
     fill_ports(host);
+
     cluster_fill_place(host->cluster.cluster, &ports);
     ports.root_gave_up = host_shutdown_check;
     ports.root_ctx = &host->shutdown;
@@ -542,15 +560,18 @@ static int init_services(struct host *host)
     driver_init(&host->driver, &host->rt, &ports);
     host->driver.selectors.has_file = has_selector_file;
     host->driver.selectors.file_ctx = &host->behaviors;
+
     requests_init(&host->requests);
     host->cluster.rt = &host->rt;
     host->cluster.log_to = &host->log_to;
     host->cluster.sched = &host->sched;
     host->cluster.requests = &host->requests;
     host_cluster_init(&host->cluster);
+
     metrics_init(&host->metrics);
     host->driver.metrics = &host->metrics;
     listeners_init(&host->listeners, &host->metrics);
+
     host->shutdown = (struct host_shutdown){
         .requests = &host->requests,
         .driver = &host->driver,
@@ -563,10 +584,12 @@ static int init_services(struct host *host)
         .script_failed = script_failed,
     };
     host_shutdown_init(&host->shutdown);
+
     vm->rt = &host->rt;
     vm->sched = &host->sched;
     vm->expect_nodes = host->settings.expect_nodes;
     vm->memory_mb = host->settings.worker_memory_mb;
+
     vm->store = *host->settings.store ? host->settings.store : NULL;
     vm->shutdown_timeout_ms = host->settings.shutdown_timeout_ms;
     vm->store_flush = host->settings.store_flush;
@@ -575,6 +598,7 @@ static int init_services(struct host *host)
         log_warn(host->rt.log, "store_connections is ignored, because the store is not PostgreSQL", NULL);
     vm->store_prefix = *host->settings.store_prefix ? host->settings.store_prefix : NULL;
     vm->agent = *host->settings.agent ? host->settings.agent : NULL;
+
     vm->metrics = &host->metrics;
     vm->behaviors = &host->behaviors;
     vm->selectors = &host->driver.selectors;
@@ -588,6 +612,7 @@ static int init_runtime(struct host *host)
     int err = rt_init(&host->rt, &host->env, &host->log);
     if (err)
         return err;
+
     err = init_sched(host);
     if (!err) {
         err = init_services(host);
@@ -595,6 +620,7 @@ static int init_runtime(struct host *host)
             return OK;
         sched_fini(&host->sched);
     }
+
     rt_fini(&host->rt);
     return err;
 }
@@ -608,6 +634,7 @@ static void fini_base(struct host *host)
     mem_free(host->script_dir);
     mem_free(host->dashboard_key);
     mem_free(host->dashboard_read_key);
+
     pthread_cond_destroy(&host->changed);
     pthread_mutex_destroy(&host->lock);
     log_queue_delete(host->log_to.queue, LOG_END_MS);
@@ -641,19 +668,23 @@ int host_init(struct host *host, const struct host_setup *setup)
     host->extension = setup->extension;
     host->cluster.network = &network_sockets;
     env_system(&host->env);
+
     if (setup->drive)
         use_drive(host, setup->drive);
     else if (pthread_key_create(&host->inside, NULL))
         return ERR_NOMEM;
+
     host->started_ns = env_now_ns(&host->env);
     pthread_mutex_init(&host->lock, NULL);
     pthread_cond_init(&host->changed, NULL);
     int err = behaviors_init(&host->behaviors);
     ASSERT(!err);
+
     if (*host->settings.dashboard) {
         host->dashboard_key = take_key(HOST_KEY_VARIABLE);
         host->dashboard_read_key = take_key(HOST_READ_KEY_VARIABLE);
     }
+
     err = init_log(host, setup);
     err = err ? err : init_runtime(host);
     if (err)
@@ -684,10 +715,12 @@ static void script_ended(void *ctx, struct thread *t, struct pid pid, const uint
 {
     struct host *host = ctx;
     (void)pid;
+
     pthread_mutex_lock(&host->lock);
     struct blob *noted = host->main_exit;
     host->main_exit = NULL;
     pthread_mutex_unlock(&host->lock);
+
     host_shutdown_script_done(&host->shutdown, t, noted ? noted->data : reason, noted ? noted->len : len);
     blob_unref(noted);
 }
@@ -712,14 +745,17 @@ static int send_script(struct host *host, struct msg **take)
     int err = table_reserve(&host->rt.table, host->script_worker, RANK_USER, node, &slot, &pid);
     if (err)
         return err;
+
     m->to = pid;
     pthread_mutex_lock(&host->lock);
     host->main = pid;
     pthread_mutex_unlock(&host->lock);
+
     *take = NULL;
     host_shutdown_expect_script(&host->shutdown);
     host_thread(host, &t);
     proc_send_must(&t, m);
+
     return requests_monitor(&host->requests, &t, pid, script_ended, NULL, host, NULL);
 }
 
@@ -728,6 +764,7 @@ int host_set_script_dir(struct host *host, const char *dir)
     char *copy = mem_strndup(dir, strlen(dir));
     if (!copy)
         return ERR_NOMEM;
+
     mem_free(host->script_dir);
     host->vm_shared.script_dir = host->script_dir = copy;
     return OK;
@@ -748,6 +785,7 @@ int host_run_script(struct host *host, struct msg *m, char *dir)
     pthread_mutex_lock(&host->lock);
     while (host->phase == HOST_STARTING) /* too late to leave the script for host_start */
         pthread_cond_wait(&host->changed, &host->lock);
+
     enum host_phase phase = host->phase;
     int err = OK;
     if (host->has_script)
@@ -755,8 +793,11 @@ int host_run_script(struct host *host, struct msg *m, char *dir)
     else if (phase > HOST_RUNNING)
         err = ERR_CLOSED;
     host->has_script = true;
+
     if (!err && dir)
         err = add_behaviors_beside(host, dir);
+
+    /* A host that has not started keeps the script until host_start. */
     if (!err && phase == HOST_NEW) {
         host->script = m;
         m = NULL;
@@ -766,10 +807,12 @@ int host_run_script(struct host *host, struct msg *m, char *dir)
         }
     }
     pthread_mutex_unlock(&host->lock);
+
     if (!err && m)
         err = add_script_worker(host);
     if (!err && m)
         err = send_script(host, &m);
+
     msg_free(m);
     mem_free(dir);
     return err;
@@ -798,18 +841,22 @@ int host_spawn_apart(struct host *host, int *worker, const char *name, enum rank
         *worker = sched_add_home(&host->sched);
     if (*worker <= 0)
         return *worker;
+
     struct msg *m = own_message(&host->rt.nodes, name, args);
     if (!m)
         return ERR_NOMEM;
+
     uint32_t node = atomic_load_explicit(&host->rt.nodes.self, memory_order_acquire);
     int err = table_reserve(&host->rt.table, (uint32_t)*worker, rank, node, &slot, &pid);
     if (err) {
         msg_free(m);
         return err;
     }
+
     m->to = pid;
     host_thread(host, &t);
     proc_send_must(&t, m);
+
     if (out)
         *out = pid;
     return OK;
@@ -825,6 +872,7 @@ static int serve_pages(struct host *host, int *worker, struct pid *pid)
     build_cstring(&b, s->dashboard);
     build_cstring(&b, host->dashboard_key ? host->dashboard_key : "");
     build_cstring(&b, host->dashboard_read_key ? host->dashboard_read_key : "");
+
     int err = build_done(&b);
     err = err ? err : host_spawn_apart(host, worker, "@pages", RANK_SERVICE, b.buf, pid);
     build_fini(&b);
@@ -840,6 +888,7 @@ static int start_exporter(struct host *host, int *worker, struct pid *pid)
     int err = host_spawn_apart(host, worker, "@exporter", RANK_SERVICE, &args, pid);
     if (err)
         return err;
+
     tracer_set_exporter(host->rt.tracer, *pid);
     err = host_shutdown_add_hook(&host->shutdown, *pid, SHUTDOWN_LAST);
     return err == ERR_SHUTDOWN ? OK : err;
@@ -881,6 +930,7 @@ static int start_residents(struct host *host)
     host_thread(host, &t);
     host->exporter = (struct resident){.host = host, .start = start_exporter};
     host->pages = (struct resident){.host = host, .start = serve_pages};
+
     int err = host->rt.tracer ? start_resident(&host->exporter, &t) : OK;
     if (!err && (*host->settings.metrics || *host->settings.dashboard))
         err = start_resident(&host->pages, &t);
@@ -916,6 +966,7 @@ static int send_pending_script(struct host *host)
     struct msg *script = host->script;
     host->script = NULL;
     pthread_mutex_unlock(&host->lock);
+
     int err = script ? send_script(host, &script) : OK;
     msg_free(script);
     return err;
@@ -930,14 +981,17 @@ int host_start(struct host *host)
     pthread_mutex_unlock(&host->lock);
     if (!first)
         return ERR_STARTED;
+
     int err = host->script ? add_script_worker(host) : OK;
     err = err ? err : sched_start(&host->sched);
     change_phase(host, HOST_STARTING, err ? HOST_JOINED : HOST_RUNNING);
     if (err)
         return err;
+
     /* Handle an interrupt that arrived before the start. seq_cst: see host_interrupt. */
     if (atomic_load_explicit(&host->interrupts, memory_order_seq_cst))
         host_stop(host, 0);
+
     err = start_residents(host);
     return err ? err : send_pending_script(host);
 }
@@ -947,6 +1001,7 @@ void host_stop(struct host *host, int exit_code)
     struct thread t;
     if (!host_is_running(host))
         return;
+
     host_thread(host, &t);
     host_shutdown_begin(&host->shutdown, &t, exit_code);
 }
@@ -958,6 +1013,7 @@ static void stop_threads(struct host *host)
     uint64_t earliest_ns = env_now_ns(&host->env) + JOIN_MIN_MS * UINT64_C(1000000);
     host->has_abandoned_thread =
         sched_stop_until(&host->sched, limit_ns > earliest_ns ? limit_ns : earliest_ns) > 0;
+
     if (host->has_abandoned_thread)
         log_warn(&host->log, "a worker has not stopped within shutdown_timeout_ms, and was abandoned", "hint",
                  "a finaliser may be blocked; that of an io.popen file waits for its program", NULL);
@@ -978,11 +1034,13 @@ int host_wait(struct host *host)
     pthread_mutex_lock(&host->lock);
     while (host->phase == HOST_STARTING || host->phase == HOST_RUNNING || host->phase == HOST_JOINING)
         pthread_cond_wait(&host->changed, &host->lock);
+    /* Only one caller joins the threads. The others wait above until it has finished. */
     bool join = host->phase == HOST_FINISHED;
     if (join)
         host->phase = HOST_JOINING;
     int code = host->exit_code;
     pthread_mutex_unlock(&host->lock);
+
     if (join) {
         join_threads(host);
         change_phase(host, HOST_JOINING, HOST_JOINED);

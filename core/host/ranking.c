@@ -95,6 +95,7 @@ static void add_up(struct ranking *r, struct thread *t, struct proc *p)
     size_t memory = sizeof *p;
     p->kind->describe(t, p, &behavior, &memory);
     behavior = behavior ? behavior : "function";
+
     struct sum *sum = smap_get(&r->sums, behavior, strlen(behavior));
     if (!sum) {
         sum = mem_zalloc(1, sizeof *sum);
@@ -103,6 +104,7 @@ static void add_up(struct ranking *r, struct thread *t, struct proc *p)
             return;
         }
     }
+
     sum->processes++;
     sum->messages += table_messages(p->slot);
     sum->bytes += memory + table_bytes(p->slot);
@@ -115,16 +117,21 @@ static void visit(void *ctx, struct thread *t, struct proc *p)
     const struct mark mark = {p->pid.slot, p->pid.gen, p->handled};
     if (process_rank(p) != RANK_USER)
         return;
+
     r->count++;
     if (r->by == BY_BEHAVIOR) {
         add_up(r, t, p);
         return;
     }
+
     if (r->by == BY_HANDLED)
         (void)buf_append(&r->marks, &mark, sizeof mark); /* on failure, the next ranking counts from 0 */
+
     uint64_t score = score_of(r, t, p);
     if (r->held == r->limit && score <= r->list[r->held - 1].score)
         return;
+
+    /* If the list is full, its last entry is overwritten. */
     uint32_t at = r->held < r->limit ? r->held++ : r->held - 1;
     for (; at > 0 && r->list[at - 1].score < score; at--)
         r->list[at] = r->list[at - 1];
@@ -153,12 +160,14 @@ static void build_reply(struct ranking *r, struct thread *t, struct build *b)
     build_kint(b, "count", r->count);
     build_key(b, "marks");
     build_string(b, (const char *)r->marks.data, r->marks.len);
+
     build_key(b, "list");
     build_array(b, r->held);
     for (uint32_t i = 0; i < r->held; i++) {
         struct buf info;
         buf_init(&info);
         int err = process_info(t, r->list[i].proc, &info);
+
         build_map(b, 2);
         build_kint(b, "score", (int64_t)r->list[i].score);
         if (err)
@@ -237,12 +246,14 @@ static struct ranking *ranking_new(const struct ranking_args *args, const uint8_
     struct ranking *r = mem_zalloc(1, sizeof *r);
     if (!r)
         return NULL;
+
     smap_init(&r->sums);
     r->by = args->by;
     r->limit = args->limit;
     r->list = mem_zalloc(RANKING_MAX, sizeof *r->list);
     if (r->list && buf_append(&r->before, marks, args->marks_len) == OK)
         return r;
+
     ranking_delete(r);
     return NULL;
 }
@@ -252,15 +263,18 @@ static void rank(struct thread *t, void *arg)
 {
     struct ranking_args args;
     memcpy(&args, arg, sizeof args);
+
     if (args.by == BY_OUTDATED || args.by == BY_LIVE_STATE) {
         list_page(t, &args, (const uint8_t *)arg + sizeof args);
         return;
     }
+
     struct ranking *r = ranking_new(&args, (const uint8_t *)arg + sizeof args);
     if (!r) {
         proc_send_error(t, args.service, args.caller, args.ref, ERR_NOMEM, NULL);
         return;
     }
+
     struct build b = BUILD_EMPTY;
     sched_each_process(worker_of_thread(t), visit, r);
     if (r->by == BY_BEHAVIOR)
@@ -268,6 +282,7 @@ static void rank(struct thread *t, void *arg)
     else
         build_reply(r, t, &b);
     proc_send_built_reply(t, args.service, args.caller, args.ref, &b);
+
     ranking_delete(r);
 }
 
@@ -290,14 +305,17 @@ void ranking_request(struct sched *s, struct thread *t, const struct msg *m)
     (void)read_find_int(m->data, m->len, "limit", &limit);
     (void)read_find_int(m->data, m->len, "first_slot", &first_slot);
     (void)read_find_string(m->data, m->len, "marks", &before, &len);
+
     if (thread < 0 || thread >= threads || limit < 1 || limit > RANKING_MAX) {
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT, NULL);
         return;
     }
+
     struct ranking_args args = {m->from, m->to, m->ref, key_named(m), (uint32_t)limit, (uint32_t)first_slot,
                                 len};
     struct buf task;
     buf_init(&task);
+
     if (buf_append(&task, &args, sizeof args) || buf_append(&task, before, len) ||
         thread_post_copy(t, (uint32_t)thread, rank, task.data, task.len))
         proc_send_error(t, m->to, m->from, m->ref, ERR_NOMEM, NULL);
@@ -315,6 +333,7 @@ void ranking_running(struct sched *s, struct build *b)
         if (slot && table_rank(slot) == RANK_USER)
             running[count++] = pid;
     }
+
     build_array(b, count);
     for (uint32_t i = 0; i < count; i++)
         build_pid_of(b, &s->rt->nodes, running[i]);

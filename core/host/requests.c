@@ -74,9 +74,11 @@ static int insert(struct requests *r, struct thread *t, struct open_request *q, 
     uint64_t now_ms = env_now_ms(t->rt->env);
     if (!r->running)
         return ERR_CLOSED;
+
     int err = map_put(&r->open, q->ref, q);
     if (err || timeout_ms >= TIME_FOREVER - now_ms)
         return err;
+
     err = heap_push(&r->deadlines, &q->deadline, now_ms + timeout_ms);
     if (err)
         map_remove(&r->open, q->ref);
@@ -91,14 +93,17 @@ int requests_open(struct requests *r, struct thread *t, uint64_t timeout_ms, req
     struct open_request *q = mem_zalloc(1, sizeof *q);
     if (!q)
         return ERR_NOMEM;
+
     heap_node_init(&q->deadline);
     q->ref = rt_next_ref(t->rt);
     q->done = done;
     q->ctx = ctx;
     *ref = q->ref;
+
     pthread_mutex_lock(&r->lock);
     int err = insert(r, t, q, timeout_ms);
     pthread_mutex_unlock(&r->lock);
+
     if (err)
         mem_free(q);
     return err;
@@ -154,10 +159,13 @@ int requests_send(struct requests *r, struct thread *t, struct msg **take, uint6
     int err = requests_open(r, t, timeout_ms, done, ctx, &ref);
     if (err)
         return err;
+
     (*take)->from = r->pid;
     (*take)->ref = ref;
     requests_sent_to(r, ref, (*take)->to);
+
     err = proc_send(t, take);
+    /* A request that can no longer be cancelled has completed, and `done` reports its outcome. */
     return err && requests_cancel(r, ref) ? err : OK;
 }
 
@@ -169,11 +177,13 @@ static struct open_request *take_all(struct requests *r, const struct nodes *nod
     uint32_t it = 0;
     uint64_t ref;
     void *value;
+
     pthread_mutex_lock(&r->lock);
     while (map_next(&r->open, &it, &ref, &value)) {
         struct open_request *q = value;
         if (node && (pid_is_none(q->target) || nodes_resolve(nodes, q->target.node) != *node))
             continue;
+
         map_remove(&r->open, ref);
         heap_remove(&r->deadlines, &q->deadline);
         *last = q;
@@ -214,6 +224,7 @@ static void tick(struct requests *r, struct thread *t)
         process_abandon_call(t, r->pid, q->target, q->ref, true);
         reply_error(t, q, ERR_TIMEOUT);
     }
+
     pthread_mutex_lock(&r->lock);
     r->armed_ms = TIME_FOREVER;
     struct heap_node *top = heap_top(&r->deadlines);
@@ -239,6 +250,7 @@ static void on_reply(struct requests *r, struct thread *t, struct msg *m)
         process_drop_late(t, m);
         return;
     }
+
     process_end_call(t, r->pid, q->target, q->ref, m->from);
     complete(t, q, m->flags & MSG_FAILED ? code_of(m->data, m->len) : OK, m->data, m->len);
     msg_free(m);
@@ -262,8 +274,10 @@ int requests_monitor(struct requests *r, struct thread *t, struct pid pid, reque
     struct monitor *m = mem_zalloc(1, sizeof *m);
     if (!m)
         return ERR_NOMEM;
+
     uint64_t number = rt_next_ref(t->rt);
     *m = (struct monitor){.ref = number, .pid = pid, .down = down, .drop = drop, .ctx = ctx};
+
     pthread_mutex_lock(&r->lock);
     int err = r->running ? map_put(&r->monitors, number, m) : ERR_CLOSED;
     pthread_mutex_unlock(&r->lock);
@@ -271,6 +285,7 @@ int requests_monitor(struct requests *r, struct thread *t, struct pid pid, reque
         mem_free(m);
         return err;
     }
+
     if (ref)
         *ref = number;
     notify(r, t, NOTICE_MONITOR, number);
@@ -297,6 +312,7 @@ bool requests_demonitor(struct requests *r, struct thread *t, uint64_t ref)
     if (stands)
         m->cancelled = true;
     pthread_mutex_unlock(&r->lock);
+
     if (stands)
         notify(r, t, NOTICE_DEMONITOR, ref);
     return stands;
@@ -310,6 +326,7 @@ static void end_monitor(struct requests *r, struct thread *t, struct monitor *m,
     map_remove(&r->monitors, m->ref);
     bool must_notify = reason && !m->cancelled;
     pthread_mutex_unlock(&r->lock);
+
     if (must_notify)
         m->down(m->ctx, t, m->pid, reason, len);
     monitor_delete(m);
@@ -321,9 +338,11 @@ static void make_monitor(struct requests *r, struct thread *t, struct system_pro
     struct monitor *m = find_monitor(r, ref);
     if (!m)
         return;
+
     m->is_linked = links_add(t, &n->proc, LINK_MONITORS, m->pid, ref, NULL) == OK;
     if (m->is_linked)
         return;
+
     struct blob *reason = t->rt->reasons[REASON_NOCONNECTION];
     end_monitor(r, t, m, reason->data, reason->len);
 }
@@ -333,6 +352,7 @@ static void drop_monitor(struct requests *r, struct thread *t, struct system_pro
     struct monitor *m = find_monitor(r, ref);
     if (!m)
         return;
+
     if (m->is_linked)
         process_demonitor(t, &n->proc, ref);
     end_monitor(r, t, m, NULL, 0);
@@ -354,6 +374,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
         on_reply(r, t, m);
         return;
     }
+
     if (m->kind == MSG_DOWN)
         on_down(r, t, m);
     else if (m->kind == MSG_NODE_LOST)
@@ -373,10 +394,13 @@ static void end(struct thread *t, struct system_process *n)
     uint32_t it = 0;
     uint64_t ref;
     void *value;
+
     pthread_mutex_lock(&r->lock);
     r->running = false;
     pthread_mutex_unlock(&r->lock);
+
     end_all(t, take_all(r, NULL, NULL), ERR_CLOSED);
+
     pthread_mutex_lock(&r->lock);
     while (map_next(&r->monitors, &it, &ref, &value)) {
         map_remove(&r->monitors, ref);
@@ -392,6 +416,7 @@ int requests_start(struct requests *r, struct thread *t)
     int err = system_process_new(t, &requests_ops, r, RANK_ESSENTIAL, NULL, &r->pid, NULL, NULL);
     if (err)
         return err;
+
     pthread_mutex_lock(&r->lock);
     r->running = true;
     pthread_mutex_unlock(&r->lock);

@@ -80,6 +80,7 @@ static int node_record(struct service_parts *host, struct service_request *q)
         q->why = "a node id must be a string like name@host:port";
         return ERR_ARGUMENT;
     }
+
     cluster_node(host->cluster->cluster, &q->reply, id, len);
     return OK;
 }
@@ -94,6 +95,7 @@ static int dial(struct service_parts *host, struct service_request *q)
     if (!read_find_string(data, len, "id", &id, &id_len) || !read_find(data, len, "incarnation", &r) ||
         read_uint(&r, &incarnation))
         return ERR_ARGUMENT;
+
     build_nil(&q->reply);
     return cluster_dial(host->cluster->cluster, id, id_len, incarnation);
 }
@@ -178,6 +180,7 @@ static int await_copies(struct service_parts *host, struct thread *t, const stru
     struct superseding *w = alloc_must(sizeof *w);
     int err = OK;
     *w = (struct superseding){m->to, m->from, m->ref, count + 1, 1};
+
     for (uint32_t i = 0; i < count && !err; i++) {
         /* relaxed: this function already holds a reference. */
         atomic_fetch_add_explicit(&w->users, 1, memory_order_relaxed);
@@ -185,6 +188,8 @@ static int await_copies(struct service_parts *host, struct thread *t, const stru
         if (err)
             superseding_unref(w);
     }
+
+    /* This removes the function's own count, and replies if no copy is left. */
     copy_ended(w, t, PID_NONE, NULL, 0);
     superseding_unref(w);
     return err;
@@ -202,6 +207,7 @@ static void supersede(struct service_parts *host, struct thread *t, const struct
         read_find_int(m->data, m->len, "token", &token) && (uint64_t)token <= SUP_TOKEN_MAX)
         err = cluster_supersede(host->cluster->cluster, path, len, (uint64_t)token * SUP_TOKEN_STEP, &found);
     err = err ? err : await_copies(host, t, m, &found);
+
     if (err == ERR_FORMAT)
         proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT,
                         "expected { path = string, token = integer below 2^53 }");
@@ -219,9 +225,11 @@ static int supervisors(struct service_parts *host, struct service_request *q)
     size_t count = pids ? driver_list(host->driver, false, pids, cap) : 0;
     if (count > cap)
         count = cap;
+
     build_array(&q->reply, (uint32_t)count);
     for (size_t i = 0; i < count; i++)
         build_pid_of(&q->reply, &q->t->rt->nodes, pids[i]);
+
     mem_free(pids);
     return pids ? OK : ERR_NOMEM;
 }
@@ -241,6 +249,7 @@ static int add_hook(struct service_parts *host, struct service_request *q)
             return ERR_ARGUMENT;
         }
     }
+
     build_nil(&q->reply);
     return host_shutdown_add_hook(host->shutdown, q->from, step);
 }
@@ -250,6 +259,7 @@ static void build_certificates(const struct host_cluster *c, struct build *b)
     const struct tls_certificate *chain = NULL;
     struct transport *transport = c->transport ? c->network->base(c->transport) : NULL;
     uint32_t count = transport ? transport->ops->certificates(transport, &chain) : 0;
+
     build_key(b, "certificates");
     build_array(b, count);
     for (uint32_t i = 0; i < count; i++) {
@@ -265,6 +275,7 @@ static void build_cluster_stats(struct service_parts *host, struct build *b)
 {
     struct cluster_stats s;
     cluster_stats(host->cluster->cluster, &s);
+
     build_key(b, "cluster");
     build_map(b, 8);
     build_certificates(host->cluster, b);
@@ -291,6 +302,7 @@ static void build_long_turn(struct worker *w, struct build *b)
         build_nil(b);
         return;
     }
+
     alarm_identify(rt, pid, name);
     build_map(b, 3);
     build_kint(b, "ms", (int64_t)age_ms);
@@ -331,6 +343,7 @@ static int stats(struct service_parts *host, struct service_request *q)
     struct rlimit files = {0};
     uv_resident_set_memory(&rss);
     (void)getrlimit(RLIMIT_NOFILE, &files);
+
     size_t map = build_open_map(b);
     build_kstring(b, "version", DZ_VERSION);
     build_kint(b, "expect_nodes", (int64_t)host->expect_nodes);
@@ -342,11 +355,13 @@ static int stats(struct service_parts *host, struct service_request *q)
     build_kint(b, "uptime_ms", (int64_t)((env_now_ns(rt->env) - host->started_ns) / 1000000u));
     build_kint(b, "memory_bytes", (int64_t)rss);
     build_kint(b, "max_fds", (int64_t)files.rlim_cur);
+
     build_worker_stats(host, b);
     build_cluster_stats(host, b);
     build_key(b, "servers");
     listeners_build(host->listeners, b);
     build_close_map(b, map);
+
     return OK;
 }
 
@@ -360,10 +375,12 @@ static int log_lines(struct service_parts *host, struct service_request *q)
         after = 0;
     if (host->log)
         (void)log_queue_read(host->log, (uint64_t)after, &text, &total);
+
     build_map(&q->reply, 2);
     build_key(&q->reply, "text");
     build_string(&q->reply, (const char *)text.data, text.len);
     build_kint(&q->reply, "total", (int64_t)total);
+
     buf_fini(&text);
     return OK;
 }
@@ -374,6 +391,7 @@ static int drain(struct service_parts *host, struct service_request *q)
     q->why = "expected true or false";
     if (read_bool(&q->value, &on))
         return ERR_ARGUMENT;
+
     cluster_set_draining(host->cluster->cluster, q->t, on);
     build_nil(&q->reply);
     return OK;
@@ -395,6 +413,7 @@ static int protect_supervisors(struct service_parts *host, struct service_reques
     q->why = "expected a process of this node";
     if (!nodes_is_self(&q->t->rt->nodes, q->from.node))
         return ERR_ARGUMENT;
+
     build_nil(&q->reply);
     return driver_protect(host->driver, q->from);
 }
@@ -436,12 +455,14 @@ static void dispatch(struct service_parts *host, struct thread *t, const struct 
         [REQ_PROTECT_SUPERVISORS] = protect_supervisors,
         [REQ_KEEP_SOCKET] = keep_socket,
     };
+
     bool known = m->operation < sizeof handlers / sizeof handlers[0] && handlers[m->operation];
     struct service_request q = {.t = t,
                                 .from = m->from,
                                 .reply = BUILD_EMPTY,
                                 .why = known ? NULL : "the host does not support this request"};
     read_init(&q.value, m->data, m->len);
+
     int err = known ? handlers[m->operation](host, &q) : ERR_ARGUMENT;
     if (err)
         proc_send_error(t, m->to, m->from, m->ref, err, q.why);
@@ -461,6 +482,7 @@ static void on_request(struct service_parts *host, struct thread *t, struct msg 
         leave_cluster(host, t, m);
         return;
     }
+
     if (m->operation == REQ_CLUSTER_START)
         proc_send_error(t, m->to, m->from, m->ref, ERR_SHUTDOWN, "the host is shutting down");
     else if (m->operation == REQ_GLOBAL_REGISTER)
@@ -482,6 +504,7 @@ static void on_message(struct service *s, struct thread *t, struct msg *m)
         on_request(&s->parts, t, m);
         return;
     }
+
     if (m->kind == MSG_CALL)
         proc_send_error(t, m->to, m->from, m->ref, ERR_UNHANDLED, NULL);
     msg_free(m);
@@ -495,6 +518,7 @@ static void run(struct thread *t, struct proc *p)
         process_finish(t, p);
         return;
     }
+
     while ((m = process_take(p)) != NULL)
         on_message(s, t, m);
     process_end_turn(t, p);
@@ -524,11 +548,13 @@ int service_start(const struct service_parts *parts, struct thread *t)
     if (!s)
         return ERR_NOMEM;
     s->parts = *parts;
+
     int err = table_reserve(&t->rt->table, t->index, RANK_ESSENTIAL, 0, &slot, &pid);
     if (err) {
         mem_free(s);
         return err;
     }
+
     process_init(t, &s->proc, &service_kind, slot, pid, NULL);
     s->proc.flags |= PROC_TRAPS;
     process_started(t, &s->proc);
@@ -541,6 +567,7 @@ void service_end(struct thread *t)
     struct slot *slot = table_find(&t->rt->table, t->rt->system);
     if (!slot || !slot->proc)
         return;
+
     struct proc *p = slot->proc;
     process_begin_exit(t, p, t->rt->reasons[REASON_SHUTDOWN], PROC_NO_TERMINATE);
     process_finish(t, p);

@@ -37,13 +37,16 @@ static int append_hook(struct host_shutdown *s, struct pid pid, enum shutdown_st
     size_t same = 0;
     if (step != SHUTDOWN_HOOKS && s->step >= step)
         return ERR_SHUTDOWN;
+
     for (size_t i = 0; i < s->hook_count; i++)
         same += s->hooks[i].step == step;
     if (same == SHUTDOWN_HOOKS_MAX)
         return ERR_TOOLARGE;
+
     struct shutdown_hook *hooks = mem_realloc(s->hooks, (s->hook_count + 1) * sizeof *hooks);
     if (!hooks)
         return ERR_NOMEM;
+
     s->hooks = hooks;
     hooks[s->hook_count++] = (struct shutdown_hook){pid, step};
     return OK;
@@ -85,6 +88,7 @@ static void count_done(void *ctx, struct thread *t)
     struct host_shutdown *s = token->shutdown;
     if (token->step != s->step)
         return;
+
     ASSERT(s->waiting > 0);
     if (--s->waiting == 0)
         advance(s, t);
@@ -102,6 +106,7 @@ static void send_request(struct host_shutdown *s, struct thread *t, struct msg *
 {
     if (!m)
         return;
+
     m->to = to;
     m->code = code;
     s->waiting += requests_send(s->requests, t, &m, timeout_ms, on_reply, &s->tokens[s->step]) == OK;
@@ -148,12 +153,14 @@ static void run_hook(struct host_shutdown *s, struct thread *t, struct pid pid)
     if (s->step != SHUTDOWN_HOOKS)
         build_kint(&b, "time_left_ms", (int64_t)time_left_ms(s, t));
     build_close_map(&b, map);
+
     struct msg *m = msg_from_build(MSG_SEND, &b);
     if (!m)
         return;
     m->to = pid;
     proc_send(t, &m);
     msg_free(m);
+
     s->waiting += requests_monitor(s->requests, t, pid, on_hook_ended, NULL, &s->tokens[s->step], NULL) == OK;
 }
 
@@ -170,6 +177,7 @@ static void run_user_hook(struct host_shutdown *s, struct thread *t)
     requests_cancel(s->requests, s->hook_limit);
     while (s->waiting == 0 && next_hook(s, &s->hook))
         run_hook(s, t, s->hook);
+
     /* A failure to start the hook's timer is ignored, because the shutdown step has its own time limit. */
     if (s->waiting)
         (void)requests_open(s->requests, t, SHUTDOWN_HOOK_MS, on_hook_too_slow, s, &s->hook_limit);
@@ -244,6 +252,8 @@ static void stop_supervisor(struct host_shutdown *s, struct thread *t)
 {
     if (s->next == 0)
         list_supervisors(s);
+
+    /* Each supervisor takes two rounds: first its handover, and then its stop. */
     while (s->waiting == 0 && s->next > 0) {
         if (s->is_handed_over)
             request_stop(s, t, s->pids[--s->next], TIME_FOREVER);
@@ -274,6 +284,7 @@ static void announce_departure(struct host_shutdown *s, struct thread *t)
 {
     if (s->rounds > 0)
         return;
+
     struct pid *children;
     bool has_children = cluster_remote_children(s->cluster->cluster, &children) > 0;
     mem_free(children);
@@ -294,6 +305,7 @@ static void await_remote_children(struct host_shutdown *s, struct thread *t)
 {
     if (s->rounds > 0 || s->cluster->state == CLUSTER_OFF)
         return;
+
     s->waiting++;
     host_cluster_await_children(s->cluster, t, time_left_ms(s, t), on_remote_children_stopped,
                                 &s->tokens[s->step]);
@@ -305,11 +317,14 @@ static void leave_cluster(struct host_shutdown *s, struct thread *t)
 {
     if (s->rounds > 0 || s->cluster->state == CLUSTER_OFF)
         return;
+
     uint64_t left_ms = s->is_aborted ? 0 : time_left_ms(s, t);
     if (left_ms < s->cluster->drain_ms)
         s->cluster->drain_ms = left_ms;
+
     if (exit_code_of(s) != 0)
         cluster_announce_failure(s->cluster->cluster);
+
     s->waiting++;
     host_cluster_leave(s->cluster, t, count_done, &s->tokens[s->step]);
 }
@@ -322,6 +337,7 @@ static void collect_processes(struct host_shutdown *s, struct thread *t)
     s->pid_count = 0;
     mem_free(s->pids);
     s->pids = mem_zalloc(cap, sizeof *s->pids);
+
     while (s->pids && s->pid_count < cap && table_next(&t->rt->table, &index, &pid))
         s->pids[s->pid_count++] = pid;
 }
@@ -331,6 +347,7 @@ static void stop_processes(struct host_shutdown *s, struct thread *t)
     bool kills = s->step == SHUTDOWN_KILL;
     if (s->rounds > 0)
         return;
+
     collect_processes(s, t);
     for (size_t i = 0; i < s->pid_count; i++) {
         if (kills)
@@ -380,6 +397,7 @@ static void end_step(struct host_shutdown *s)
     requests_cancel(s->requests, s->step_limit);
     requests_cancel(s->requests, s->slow_timer);
     s->rounds = s->waiting = s->next = 0;
+
     pthread_mutex_lock(&s->lock);
     s->step++;
     pthread_mutex_unlock(&s->lock);
@@ -392,8 +410,10 @@ static void on_step_too_slow(void *ctx, struct thread *t, int err, const uint8_t
     (void)err, (void)data, (void)len;
     if (token->step != s->step)
         return;
+
     log_warn(t->rt->log, "a shutdown step exceeded its share of shutdown_timeout_ms", "step",
              steps[s->step].name, NULL);
+
     steps[s->step].abandon(s, t);
     end_step(s);
     advance(s, t);
@@ -439,9 +459,11 @@ static void advance(struct host_shutdown *s, struct thread *t)
             steps[s->step].abandon(s, t);
             continue;
         }
+
         steps[s->step].run(s, t);
         if (s->waiting == 0)
             continue;
+
         if (s->rounds++ == 0)
             begin_waiting(s, t);
         return;
@@ -469,6 +491,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     pthread_mutex_unlock(&s->lock);
     if (!first)
         return false;
+
     atomic_store(&t->rt->phase, RT_STOPPING);
     cluster_set_draining(s->cluster->cluster, t, true);
     thread_post_must(t, THREAD_SYSTEM, run_steps, s);
@@ -490,6 +513,7 @@ bool host_shutdown_abort(struct host_shutdown *s, struct thread *t)
     if (!is_over && s->exit_code == 0)
         s->exit_code = EXIT_HOST_FAILED;
     pthread_mutex_unlock(&s->lock);
+
     if (!is_over)
         thread_post_must(t, THREAD_SYSTEM, abort_steps, s);
     return !is_over;
@@ -554,13 +578,17 @@ static void check_work(struct host_shutdown *s, struct thread *t)
     struct pid pid;
     if (!s->script_done || host_shutdown_begun(s))
         return;
+
     if (driver_gave_up(s->driver)) {
         if (!s->keep && !restarts_its_roots(s, t->rt))
             host_shutdown_begin(s, t, 1);
         return;
     }
+
     if (host_cluster_is_on(s->cluster))
         return;
+
+    /* Monitoring any one process is enough, because its exit repeats this check. */
     if (!table_next(&t->rt->table, &index, &pid))
         host_shutdown_begin(s, t, driver_child_failed(s->driver) ? 1 : 0);
     else if (requests_monitor(s->requests, t, pid, process_gone, NULL, s, NULL))
@@ -594,16 +622,19 @@ static void log_failure(struct host_shutdown *s, const uint8_t *reason, size_t l
     char source[256] = "", *text = mem_alloc(room), *traceback = mem_zalloc(1, room);
     struct buf what;
     buf_init(&what);
+
     if (text && traceback) {
         term_error_text(reason, len, text, room);
         bool raised = read_find_string(reason, len, "message", &found, &n);
         if (term_traceback(reason, len, traceback, room))
             vm_source_line(traceback, source, sizeof source);
+
         buf_printf(&what, "%s%s%s%s", raised ? "" : "the script exited with reason ", text,
                    *source ? "\n    " : "", source);
         if (!buf_append_u8(&what, 0))
             s->script_failed(s->ctx, (const char *)what.data, traceback);
     }
+
     buf_fini(&what);
     mem_free(text);
     mem_free(traceback);
@@ -634,10 +665,12 @@ static void log_remaining(void *ctx, struct thread *t, int err, const uint8_t *d
     (void)len;
     if (err != ERR_TIMEOUT || host_shutdown_begun(s))
         return;
+
     buf_init(&text);
     buf_init(&names);
     count_what_runs(t, &names, &processes);
     size_t others = processes > supervisors ? processes - supervisors : 0;
+
     buf_printf(&text, "startup complete%s", supervisors + others ? "; running " : "");
     if (supervisors)
         buf_printf(&text, "%zu supervisor%s%s", supervisors, supervisors == 1 ? "" : "s",
@@ -648,8 +681,10 @@ static void log_remaining(void *ctx, struct thread *t, int err, const uint8_t *d
         buf_printf(&text, "%.*s", (int)names.len, (const char *)names.data);
     if (host_cluster_is_on(s->cluster))
         buf_printf(&text, "; the node is in a cluster");
+
     if (!buf_append_u8(&text, 0))
         log_info(t->rt->log, (const char *)text.data, NULL);
+
     buf_fini(&names);
     buf_fini(&text);
 }
@@ -674,6 +709,7 @@ void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const 
     pthread_mutex_lock(&s->lock);
     s->script_done = true;
     pthread_mutex_unlock(&s->lock);
+
     if (reason_is(reason, len, "normal") || reason_is(reason, len, "shutdown")) {
         uint64_t ref;
         check_work(s, t);
@@ -681,11 +717,13 @@ void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const 
             (void)requests_open(s->requests, t, SHUTDOWN_WONDER_MS, log_remaining, s, &ref);
         return;
     }
+
     const char *message;
     size_t message_len;
     bool raised = read_find_string(reason, len, "message", &message, &message_len);
     if (!host_shutdown_begun(s) || (raised && !term_is_by_shutdown(reason, len)))
         log_failure(s, reason, len);
+
     /* A shutdown stops the processes that the script uses, so the script's error may be only its effect. */
     if (!host_shutdown_begun(s))
         host_shutdown_begin(s, t, 1);

@@ -15,6 +15,7 @@ static void build_attribute(struct build *b, const char *text)
     size_t len = strlen(text);
     double number = strtod(text, NULL);
     snprintf(printed, sizeof printed, "%.15g", number);
+
     if (strcmp(text, "true") == 0 || strcmp(text, "false") == 0)
         build_bool(b, *text == 't');
     else if (isfinite(number) && strcmp(text, printed) == 0)
@@ -33,6 +34,7 @@ static uint32_t copy_entries(struct buf *out, const struct term_copy *map, const
     read_init(&r, map->data, map->len);
     if (!map->data || read_map(&r, &count))
         return 0;
+
     while (count-- > 0) {
         struct read key = r, unused;
         const uint8_t *entry = NULL;
@@ -41,6 +43,7 @@ static uint32_t copy_entries(struct buf *out, const struct term_copy *map, const
         read_skip(&r, &entry, &key_len);
         read_skip(&r, NULL, &value_len);
         read_string(&key, &text, &len);
+
         char *name = strndup_must(text, len);
         if (!except || !read_find(except->data, except->len, name, &unused))
             copied += buf_append(out, entry, key_len + value_len) == OK;
@@ -55,8 +58,10 @@ int attributes_merge(struct term_copy *attributes, const struct term_copy *more)
     struct build b;
     buf_init(&entries);
     buf_init(&map);
+
     uint32_t count = copy_entries(&entries, attributes, more);
     count += copy_entries(&entries, more, NULL);
+
     build_init(&b, &map);
     build_map(&b, count);
     int err = buf_append(&map, entries.data, entries.len);
@@ -64,6 +69,7 @@ int attributes_merge(struct term_copy *attributes, const struct term_copy *more)
         mem_free(attributes->data);
         *attributes = (struct term_copy){(uint8_t *)strndup_must((const char *)map.data, map.len), map.len};
     }
+
     buf_fini(&entries);
     buf_fini(&map);
     return err;
@@ -77,13 +83,16 @@ int attributes_set(struct term_copy *attributes, const char *text, struct buf *w
         buf_printf(why, "expected KEY=VALUE, got '%s'", text);
         return ERR_CONFIG;
     }
+
     build_map(&b, 1);
     build_string(&b, text, key_len);
     build_attribute(&b, text + key_len + 1);
+
     int err = build_done(&b);
     err = err ? err : attributes_merge(attributes, &(struct term_copy){b.buf->data, b.buf->len});
     if (err)
         buf_printf(why, "%s", err_text(err));
+
     build_fini(&b);
     return err;
 }

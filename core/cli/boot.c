@@ -30,16 +30,21 @@ static int write_cluster(struct buf *out, const struct up_settings *up, size_t n
     struct cluster_settings s = up->cluster;
     struct string_list all = {NULL, 0};
     const struct up_node *n = &up->nodes[node];
+
+    /* The copy is shallow, and cluster_settings_set_id would free the original's strings. */
     s.node_name = s.host = NULL;
     if (n->attributes.data)
         s.attributes = n->attributes;
     int err = cluster_settings_set_id(&s, n->id, &error);
+
     for (size_t i = 0; i < up->node_count && !err; i++)
         err = string_list_push(&all, up->nodes[i].id, strlen(up->nodes[i].id));
     if (!s.seeds.count)
         s.seeds = all;
+
     if (!err)
         err = cluster_settings_write(&s, out);
+
     string_list_fini(&all);
     mem_free(s.node_name);
     mem_free(s.host);
@@ -61,6 +66,7 @@ static void write_paths(struct build *b, const char *path)
     char dir[PATH_MAX], absolute[2 * PATH_MAX];
     bool is_relative = *path != '/' && getcwd(dir, sizeof dir);
     snprintf(absolute, sizeof absolute, "%s/%s", is_relative ? dir : "", path);
+
     build_kstring(b, "path", path);
     build_kstring(b, "absolute_path", is_relative ? absolute : path);
 }
@@ -72,9 +78,11 @@ static void write_start(struct build *b, const struct up_settings *up, size_t no
     if (up->path)
         write_paths(b, up->path);
     build_kint(b, "index", (int64_t)node + 1);
+
     write_list(b, "shared_supervisors", &up->shared_supervisors);
     write_list(b, "supervisors", node == 0 ? &up->supervisors : NULL);
     write_list(b, "own_supervisors", &up->nodes[node].supervisors);
+
     if (origin) {
         build_key(b, "origin");
         build_string(b, (const char *)origin->data, origin->len);
@@ -113,6 +121,7 @@ static int check(struct boot *boot)
     int err = term_check(boot->bytes.data, boot->bytes.len, 0);
     if (err)
         return err;
+
     bool whole = find_field(boot, "cluster", &boot->cluster, &boot->cluster_len) &&
                  find_field(boot, "nodes", &boot->nodes, &boot->nodes_len);
     find_field(boot, "start", &boot->start, &boot->start_len);

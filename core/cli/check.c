@@ -44,6 +44,7 @@ static int check_behavior(const char *path, const struct buf *problems)
     read_init(&r, problems->data, problems->len);
     if (read_array(&r, &count) || count == 0)
         return print_ok(path, "behaviour");
+
     while (count-- > 0 && read_string(&r, &text, &len) == OK)
         cli_fail(0, "%.*s", (int)len, text);
     return EXIT_FAILED;
@@ -56,6 +57,7 @@ static int describe_module(const char *path, const struct buf *hint)
     size_t len = 0;
     read_init(&r, hint->data, hint->len);
     (void)read_string(&r, &text, &len);
+
     printf("%s: ok (module; loaded, but not a behaviour, a supervisor spec or a cluster config%.*s)\n", path,
            (int)len, text);
     return 0;
@@ -96,6 +98,7 @@ int cli_check_files(const char *path, const struct up_settings *up, const struct
     code |= check_there(path, "cluster.tls.cert", up->cluster.tls_cert, false);
     code |= check_there(path, "cluster.tls.key", up->cluster.tls_key, false);
     code |= check_there(path, "cluster.tls.ca", up->cluster.tls_ca, false);
+
     for (size_t i = 0; i < up->node_count; i++) {
         if (only && only != &up->nodes[i])
             continue;
@@ -124,11 +127,13 @@ static int check_config(struct plugins *plugins, const char *path, const struct 
     struct up_settings up;
     int err = up_settings_check(&up, value->data, value->len, print_config_error, (void *)(uintptr_t)path);
     int code = err ? EXIT_FAILED : 0;
+
     err = up_settings_resolve(&up, path);
     for (size_t i = 0; i < plugins->paths.count && !err; i++)
         err = add_plugin(&up.plugins, plugins->paths.items[i], NULL);
     if (err)
         code = cli_fail(EXIT_FAILED, "%s", err_text(err));
+
     code = code ? code : node_config_check(path, &up, NULL, SECRET_ADVISED);
     code |= check_config_supervisors(&(struct config_check){.path = path, .value = value, .up = &up});
     code |= cli_check_files(path, &up, NULL);
@@ -140,6 +145,7 @@ static int check_config(struct plugins *plugins, const char *path, const struct 
         plugins->of_config = up.plugins;
         up.plugins = previous;
     }
+
     up_settings_fini(&up);
     return code ? code : print_ok(path, "cluster config");
 }
@@ -166,6 +172,7 @@ static bool may_be_registered(void *ctx, const char *name)
     cli_directory_of(file->path, dir, sizeof dir);
     if (has_file(dir, "", name) || has_file(dir, "behaviors/", name))
         return true;
+
     size_t len = strlen(name);
     if (smap_get(&file->warned, name, len) ||
         (file->host && smap_get(&file->host->core.driver.selectors.by_name, name, len)))
@@ -197,12 +204,14 @@ static int check_spec_file(const struct plugins *plugins, const char *path, cons
     struct spec_file file = {.path = path, .host = plugins->host};
     smap_init(&file.warned);
     struct selector_names selectors = {.has = may_be_registered, .ctx = &file};
+
     /* Only a named spec can be shared. As a tree, it is not blamed for having those fields. */
     enum sup_role role =
         read_find(value->data, value->len, "name", &(struct read){0}) ? ROLE_TREE : ROLE_PLAIN;
     bool is_valid = accepts(ROLE_UNITS, &selectors, value) || accepts(ROLE_PLAIN, &selectors, value) ||
                     !sup_spec_check_as(role, &selectors, value->data, value->len, print_config_error,
                                        (void *)(uintptr_t)path);
+
     smap_fini(&file.warned);
     return is_valid ? print_ok(path, "supervisor spec") : EXIT_FAILED;
 }
@@ -231,9 +240,11 @@ static int check_file(struct plugins *plugins, const char *path)
     enum eval_kind kind;
     buf_init(&value);
     buf_init(&message);
+
     int code = eval_file(path, plugins->host ? &plugins->host->core.vm_shared : NULL, &kind, &value, &message)
                    ? cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data)
                    : check_kind(plugins, path, kind, &value);
+
     buf_fini(&value);
     buf_fini(&message);
     return code;
@@ -251,6 +262,7 @@ static int check_folder(struct plugins *plugins, char *dir)
     FTS *tree = fts_open((char *[]){dir, NULL}, FTS_LOGICAL | FTS_NOCHDIR, by_name);
     if (!tree)
         return cli_fail(EXIT_FAILED, "%s: %s", dir, strerror(errno));
+
     for (FTSENT *entry; (entry = fts_read(tree)) != NULL;) {
         const char *name = entry->fts_name;
         if (entry->fts_level > 0 && (*name == '.' || strcmp(name, "lua_modules") == 0)) {
@@ -263,6 +275,7 @@ static int check_folder(struct plugins *plugins, char *dir)
         }
     }
     fts_close(tree);
+
     return code || count ? code : cli_fail(EXIT_FAILED, "%s: no .lua files found", dir);
 }
 
@@ -276,6 +289,7 @@ static int check_argument(struct plugins *plugins, char *path)
         string_list_fini(&plugins->of_config);
         plugins->of_config = (struct string_list){0};
     }
+
     return code | (cli_is_directory(path) ? check_folder(plugins, path) : check_file(plugins, path));
 }
 
@@ -286,9 +300,11 @@ static int check_main(int argc, char **argv)
     int code = cli_parse(&cli_check, argc, argv, &plugins.paths, NULL, &first);
     if (!code && plugins.paths.count > 0)
         code = check_load_plugins(&plugins.host, NULL, &plugins.paths);
+
     if (!code)
         for (int i = first; i < argc; i++)
             code |= check_argument(&plugins, argv[i]);
+
     host_free_at_exit(plugins.host);
     string_list_fini(&plugins.paths);
     string_list_fini(&plugins.of_config);

@@ -83,6 +83,7 @@ static void write_names(struct build *b, const char *key, const char *const *fir
     uint32_t it = 0;
     const char *name;
     void *value;
+
     build_key(b, key);
     build_array(b, (uint32_t)(first_count + others->count));
     for (size_t i = 0; i < first_count; i++)
@@ -114,6 +115,7 @@ static int check_names(const struct config_check *check, dz_host *host)
     build_kbool(&b, "is_start", check->is_start);
     if (check->only)
         write_only_node(&b, check->up, check->only);
+
     build_key(&b, "seeds");
     string_list_write(&b, &check->up->cluster.seeds);
     build_key(&b, "directories");
@@ -122,6 +124,7 @@ static int check_names(const struct config_check *check, dz_host *host)
     string_list_write(&b, &check->unchanged);
     build_key(&b, "removed");
     string_list_write(&b, &check->removed);
+
     write_names(&b, "c_behaviors", NULL, 0, &host->behaviors);
     write_names(&b, "selectors", selector_builtins, SELECTOR_BUILTINS, &host->core.driver.selectors.by_name);
     build_close_map(&b, map);
@@ -135,6 +138,7 @@ static int check_names(const struct config_check *check, dz_host *host)
         code = cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data);
     else
         code = check_result(check->path, &result);
+
     buf_fini(&result);
     buf_fini(&message);
     build_fini(&b);
@@ -188,10 +192,12 @@ static void skip_leak_check(void) {}
 
 int check_config_supervisors(const struct config_check *check)
 {
+    /* The child would otherwise write the buffered output a second time. */
     fflush(NULL);
     pid_t parent = getpid(), child = fork();
     if (child < 0)
         return cli_fail(EXIT_FAILED, "%s: cannot start the check: %s", check->path, strerror(errno));
+
     if (child == 0) {
         skip_leak_check();
 
@@ -209,6 +215,7 @@ int check_config_supervisors(const struct config_check *check)
     int status = 0;
     while (waitpid(child, &status, 0) < 0 && errno == EINTR)
         continue;
+
     if (WIFSIGNALED(status))
         return cli_fail(EXIT_FAILED, "%s: a plug-in or a file has crashed the check: %s", check->path,
                         strsignal(WTERMSIG(status)));

@@ -54,6 +54,7 @@ int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t 
         buf_printf(why, "expected a number from %" PRIu64 " to %" PRIu64 ", got '%s'", least, most, value);
         return ERR_CONFIG;
     }
+
     *out = n;
     return OK;
 }
@@ -79,9 +80,11 @@ int cli_read_secret(char **out, const char *path, struct buf *why)
     bool is_whole = !f || getc(f) == EOF;
     while (is_whole && len > 0 && (secret[len - 1] == '\n' || secret[len - 1] == '\r'))
         len--;
+
     const char *bad = check_secret(f, secret, len);
     if (f)
         fclose(f);
+
     if (bad) {
         buf_printf(why, "%s: %s", path, bad);
     } else {
@@ -89,6 +92,7 @@ int cli_read_secret(char **out, const char *path, struct buf *why)
         *out = mem_strndup(secret, len);
     }
     explicit_bzero(secret, sizeof secret);
+
     if (bad)
         return ERR_CONFIG;
     if (*out)
@@ -201,6 +205,7 @@ static int unknown_option(const struct cli_command *command, const char *name, s
     struct listed listed;
     list_options(&listed, command);
     listed.names[listed.count] = "--help";
+
     const char *near = near_misspelt(name, len, listed.names, listed.count + 1);
     if (near)
         return cli_fail(EXIT_USAGE, "unknown option %.*s; did you mean %s?", (int)len, name, near);
@@ -218,6 +223,7 @@ static int parse_host_option(struct cli_host *host, const char *name, const char
         err = string_list_push(&host->given, value, strlen(value));
     if (!err)
         return 0;
+
     const char *what = strchr(error.message, ':'); /* skips the field name, which is spelled as in a config */
     return cli_fail(EXIT_USAGE, "%s%s", source, what ? what : "");
 }
@@ -226,6 +232,7 @@ static int parse_option(const struct cli_option *o, void *ctx, const char *sourc
 {
     struct buf why;
     buf_init(&why);
+
     void *member = (char *)ctx + o->offset;
     int err = OK;
     if (o->take)
@@ -234,6 +241,7 @@ static int parse_option(const struct cli_option *o, void *ctx, const char *sourc
         err = cli_parse_number(member, value, o->least, o->most, &why);
     else
         *(bool *)member = true;
+
     int code = err ? cli_fail(EXIT_USAGE, "%s: %.*s", source, (int)why.len, (const char *)why.data) : 0;
     buf_fini(&why);
     return code;
@@ -249,14 +257,17 @@ static int parse_one(const struct cli_command *command, struct listed *listed, i
         cli_help(command);
         return -1;
     }
+
     const struct cli_option *o = find_option(command, word); /* NULL for a host option */
     const char *name = o ? o->name : find_name(listed->names, word);
     if (!name)
         return unknown_option(command, word, strcspn(word, "="));
     mark_given(listed, word);
+
     if (o && !o->value)
         return equals ? cli_fail(EXIT_USAGE, "%s does not take a value", name)
                       : parse_option(o, ctx, o->name, NULL);
+
     const char *value = NULL;
     if (equals)
         value = equals + 1;
@@ -264,6 +275,7 @@ static int parse_one(const struct cli_command *command, struct listed *listed, i
         value = argv[++*i];
     if (!value)
         return cli_fail(EXIT_USAGE, "%s requires a value", name);
+
     return o ? parse_option(o, ctx, name, value) : parse_host_option(host, name, name, value);
 }
 
@@ -278,6 +290,7 @@ const char *cli_variable(const char *option, char name[static CLI_VARIABLE_MAX])
         else if (*c >= 'a' && *c <= 'z')
             *c = (char)(*c - 'a' + 'A');
     }
+
     const char *value = getenv(name);
     return value && *value ? value : NULL;
 }
@@ -289,6 +302,7 @@ static int parse_list(const struct cli_option *o, void *ctx, const char *variabl
     int code = 0;
     if (!copy)
         return cli_fail(EXIT_FAILED, "%s", err_text(ERR_NOMEM));
+
     for (char *item = strtok_r(copy, o->separator, &rest); item && !code;
          item = strtok_r(NULL, o->separator, &rest))
         code = parse_option(o, ctx, variable, item);
@@ -312,6 +326,7 @@ static int parse_variable(const struct cli_command *command, const char *option,
     const char *value = cli_variable(option, variable);
     if (!value)
         return 0;
+
     const struct cli_option *o = find_option(command, option);
     if (!o)
         return parse_host_option(host, option, variable, value);
@@ -359,15 +374,18 @@ void cli_warn_misspelt_variables(const struct cli_command *command)
         cli_variable(listed.names[i], variables[i]);
         known[count++] = variables[i];
     }
+
     for (char **entry = environ; *entry; entry++) {
         if (strncmp(*entry, PREFIX, PREFIX_LEN) != 0)
             continue;
+
         char upper[CLI_VARIABLE_MAX];
         size_t len = strcspn(*entry, "=");
         if (len > sizeof upper)
             continue;
         for (size_t i = 0; i < len; i++)
             upper[i] = (char)toupper((unsigned char)(*entry)[i]);
+
         /* A third of the letters after the prefix may differ, so "HOME" is not taken for "NODE". */
         const char *near = near_name(upper, len, known, count, (unsigned)(len - PREFIX_LEN + 1) / 3);
         if (!near)
@@ -418,6 +436,8 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
     struct listed listed;
     int code = 0;
     list_options(&listed, command);
+
+    /* Options move to the front of argv, so the positional arguments end up together, from *first on. */
     *first = 0;
     for (int i = 0; i < argc && !code; i++) {
         if (strcmp(argv[i], "--") == 0) {
@@ -433,8 +453,10 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
                 move_word(argv, from, (*first)++);
         }
     }
+
     for (size_t n = 0; command->reads_variables && n < listed.count && !code; n++)
         code = listed.is_given[n] ? 0 : parse_variable(command, listed.names[n], ctx, host);
+
     return code ? code : check_count(command, argc - *first, argv + *first);
 }
 
@@ -456,6 +478,7 @@ int cli_parse_config(const char *path, const char *hint, struct up_settings *up,
     int err = up_settings_read(up, data, len, &error);
     if (err)
         return cli_fail(EXIT_FAILED, "%s: %s: %s%s", path, err_name(err), error.message, hint);
+
     err = up_settings_resolve(up, path);
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
 }
@@ -472,6 +495,7 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
         err = cli_fail(ERR_CONFIG, "%s: the file does not return a cluster config%s", path,
                        kind == EVAL_SCRIPT && !*hint ? "; use `dozor run` to run a script" : hint);
     buf_fini(&message);
+
     if (err || cli_parse_config(path, hint, up, value->data, value->len))
         return EXIT_FAILED;
     return check_plugins(path, &up->plugins);
@@ -483,6 +507,7 @@ int cli_run_lua(const char *module, const struct build *b)
     int code = EXIT_FAILED, err = build_done(b);
     if (err)
         return cli_fail(EXIT_FAILED, "%s", err_text(err));
+
     buf_init(&message);
     if (eval_main_with(module, b->buf, &code, &message))
         code = cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data);
@@ -507,12 +532,15 @@ bool cli_is_on_this_machine(const char *address)
     bool is_local = false;
     if (getaddrinfo(cli_host_of(address, host), NULL, &hints, &found))
         return false;
+
+    /* An address belongs to this machine unless bind fails with EADDRNOTAVAIL. */
     for (const struct addrinfo *a = found; a && !is_local; a = a->ai_next) {
         int fd = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
         is_local = fd >= 0 && (bind(fd, a->ai_addr, a->ai_addrlen) == 0 || errno != EADDRNOTAVAIL);
         if (fd >= 0)
             close(fd);
     }
+
     freeaddrinfo(found);
     return is_local;
 }
@@ -523,6 +551,7 @@ static bool resolves_to_loopback(const char *host, char ip[static NI_MAXHOST])
     struct addrinfo *found, hints = {.ai_socktype = SOCK_STREAM};
     if (getaddrinfo(host, NULL, &hints, &found))
         return false;
+
     int err = getnameinfo(found->ai_addr, found->ai_addrlen, ip, NI_MAXHOST, NULL, 0, NI_NUMERICHOST);
     freeaddrinfo(found);
     return !err && node_host_is_loopback(ip, strlen(ip));

@@ -89,6 +89,7 @@ static int check_node(struct fields *x, const struct up_settings *s, size_t inde
     const struct up_node *node = &s->nodes[index];
     if (!node->id)
         return fields_fail(x, ERR_CONFIG, "id is missing");
+
     for (size_t i = 0; i < index; i++) {
         const char *other = s->nodes[i].id;
         if (other && strcmp(other, node->id) == 0)
@@ -111,6 +112,7 @@ static int check_node_keys(struct fields *x, struct read r)
     uint32_t count;
     if (read_map(&r, &count))
         return OK;
+
     for (size_t i = 0; i < NODE_FIELDS; i++)
         names[i] = node_fields[i].name;
 
@@ -134,20 +136,24 @@ static int read_nodes(struct fields *x, struct read *r, void *target)
     if (read_array(&list, &count) || count == 0 || count > MAX_NODES)
         return fields_wrong(x, r, "a list of 1 to 64 nodes");
     *r = list;
+
     s->nodes = mem_zalloc(count, sizeof *s->nodes);
     if (!s->nodes)
         return fields_no_memory(x);
+
     int err = OK;
     bool goes_on = true;
     for (uint32_t i = 0; i < count && goes_on; i++) {
         struct read node = *r;
         size_t mark = fields_enter_index(x, i + 1);
         s->node_count++;
+
         int one = check_node_keys(x, node);
         if (!one)
             one = fields_read(x, r, node_fields, NODE_FIELDS, &s->nodes[i], NULL);
         if (!one)
             one = check_node(x, s, i);
+
         goes_on = !one || fields_recover(x, r, &node);
         err = err ? err : one;
         fields_leave(x, mark);
@@ -187,10 +193,12 @@ static int read_up(struct fields *x, struct read *r, struct up_settings *s)
     memset(s, 0, sizeof *s);
     host_settings_init(&s->host);
     cluster_settings_init(&s->cluster);
+
     struct value whole;
     if (read_peek(r, &whole) == OK && whole.type == TERM_NIL)
         return fields_fail(x, ERR_CONFIG,
                            "the file returns nothing; it must end with `return { nodes = { ... } }`");
+
     int err = fields_read(x, r, up_fields, UP_FIELDS, s, NULL);
     if (err)
         return err;
@@ -220,6 +228,7 @@ int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, fi
     fields_init(&x, &error, ERR_CONFIG, "");
     x.on_error = on_error;
     x.ctx = ctx;
+
     read_init(&r, data, len);
     whole = r;
     int err = read_up(&x, &r, s);
@@ -233,12 +242,14 @@ static int resolve(const char *config_path, char **path)
     const char *slash = strrchr(config_path, '/');
     if (!slash || !*path || **path == '/')
         return OK;
+
     size_t dir_len = (size_t)(slash - config_path) + 1, size = strlen(*path) + 1;
     char *whole = mem_alloc(dir_len + size);
     if (!whole)
         return ERR_NOMEM;
     memcpy(whole, config_path, dir_len);
     memcpy(whole + dir_len, *path, size);
+
     mem_free(*path);
     *path = whole;
     return OK;
@@ -261,6 +272,7 @@ int up_settings_resolve(struct up_settings *s, const char *config_path)
     err = err ? err : resolve(config_path, &s->cluster.tls_key);
     err = err ? err : resolve(config_path, &s->cluster.tls_ca);
     err = err ? err : resolve(config_path, &s->cluster.secret_file);
+
     for (size_t i = 0; i < s->node_count && !err; i++) {
         err = resolve(config_path, &s->nodes[i].script);
         err = err ? err : resolve_list(config_path, &s->nodes[i].behaviors);

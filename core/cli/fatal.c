@@ -51,10 +51,12 @@ __attribute__((format(printf, 1, 2))) static void print(const char *format, ...)
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
+
     size_t len = 0;
     for (; line[len]; len++)
         if (line[len] < ' ' || line[len] > '~')
             line[len] = '?';
+
     line[len] = '\n';
     ssize_t written = write(STDERR_FILENO, line, len + 1);
     (void)written;
@@ -89,6 +91,7 @@ static int locate(struct dl_phdr_info *module, size_t size, void *arg)
     struct location *l = arg;
     const Elf64_Phdr *end = module->dlpi_phdr + module->dlpi_phnum;
     (void)size;
+
     l->offset = l->address - module->dlpi_addr;
     for (const Elf64_Phdr *segment = module->dlpi_phdr; segment < end; segment++)
         if (segment->p_type == PT_LOAD && (segment->p_flags & PF_X) &&
@@ -96,6 +99,7 @@ static int locate(struct dl_phdr_info *module, size_t size, void *arg)
             l->module = module->dlpi_name[0] ? module->dlpi_name : "dozor";
     if (!l->module)
         return 0;
+
     for (const Elf64_Phdr *segment = module->dlpi_phdr; segment < end; segment++)
         if (segment->p_type == PT_NOTE)
             read_build_id(module->dlpi_addr + segment->p_vaddr, segment->p_memsz, l->build_id);
@@ -121,6 +125,7 @@ static _Unwind_Reason_Code print_caller(struct _Unwind_Context *context, void *a
         *frames = pc == crash.pc;
         return _URC_NO_REASON;
     }
+
     /* pc is a return address, so pc - 1 is inside the call instruction. */
     if (pc && !print_frame(pc - 1))
         return _URC_END_OF_STACK;
@@ -136,6 +141,7 @@ static void print_backtrace(void)
     struct location program = {.address = (uintptr_t)fatal_install};
     dl_iterate_phdr(locate, &program);
     print("  build id: %s", program.build_id);
+
     print("  backtrace:");
     if (print_frame(crash.pc))
         _Unwind_Backtrace(print_caller, &frames);
@@ -165,6 +171,7 @@ static void print_signal(void)
         print("dozor: fatal signal %s", name);
     else
         print("dozor: fatal signal %s, sent by OS process %d", name, crash.info->si_pid);
+
     print("  version: %s", cli_version);
     prctl(PR_GET_NAME, thread);
     print("  thread: %s", thread);
@@ -176,15 +183,18 @@ static void print_process(void)
     struct pid pid = w ? worker_running(w) : PID_NONE;
     if (pid_is_none(pid))
         return;
+
     char text[PID_TEXT_MAX];
     pid_format(&w->thread.rt->nodes, pid, text);
     print("  process: %s", text);
+
     const struct slot *slot = table_find(&w->thread.rt->table, pid);
     struct proc *p = slot ? slot->proc : NULL;
     if (!p)
         return;
     if (p->path)
         print("  path: %s", p->path);
+
     const char *behavior = NULL;
     size_t memory = 0;
     p->kind->describe(&w->thread, p, &behavior, &memory);
@@ -215,6 +225,7 @@ static void print_changed_libraries(void)
         }
         line[len] = 0;
         len = 0;
+
         const char *path = strchr(line, '/');
         if (path && strstr(line, " r-xp ") && has_changed_since_start(path))
             print("  changed since the start: %s (overwriting a loaded library, as cp does, causes a crash)",
@@ -251,6 +262,7 @@ static void on_alarm(int number)
     (void)number;
     if (crash.alarms++)
         die_of_signal();
+
     alarm(1);
     syscall(SYS_tgkill, getpid(), atomic_load_explicit(&crash.thread_id, memory_order_relaxed), crash.signal);
 }
@@ -260,6 +272,7 @@ static void limit_report_time(void)
     sigset_t set;
     sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_alarm, .sa_flags = SA_RESTART}, NULL);
     alarm(1);
+
     sigemptyset(&set);
     sigaddset(&set, SIGALRM);
     pthread_sigmask(SIG_UNBLOCK, &set, NULL);
@@ -290,20 +303,24 @@ static void on_fatal_signal(int number, siginfo_t *info, void *context)
                                                  memory_order_relaxed)) {
         if (info->si_code == SI_USER) /* a repeated `kill` */
             return;
+        /* The report itself has faulted, or on_alarm has interrupted it. */
         if (first == self)
             siglongjmp(crash.after_part, 1);
         wait_for_report();
     }
+
     crash.signal = number;
     crash.info = info;
     read_registers(context);
     limit_report_time();
+
     try_part(print_signal);
     try_part(print_process);
     try_part(print_backtrace);
     if (!crash.is_unwound)
         try_part(print_possible_callers);
     try_part(print_changed_libraries);
+
     die_of_signal();
 }
 
@@ -311,15 +328,20 @@ void fatal_install(void)
 {
     struct sigaction old,
         action = {.sa_sigaction = on_fatal_signal, .sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER};
+    /* An existing handler, such as a sanitizer's, stays in place. */
     if (sigaction(SIGSEGV, NULL, &old) || (old.sa_handler != SIG_DFL && old.sa_handler != SIG_IGN))
         return;
+
     (void)signal_stack_new(NULL); /* the main thread keeps it until the program ends */
     clock_gettime(CLOCK_REALTIME, &started_at);
     atexit(wait_for_report);
+
+    /* The fatal signals stay unblocked in the handler, so that it can recover from a fault in the report. */
     sigfillset(&action.sa_mask);
     for (int number = 1; number < NSIG; number++)
         if (fatal_signals[number])
             sigdelset(&action.sa_mask, number);
+
     for (int number = 1; number < NSIG; number++)
         if (fatal_signals[number])
             sigaction(number, &action, NULL);

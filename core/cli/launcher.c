@@ -33,6 +33,7 @@ static void build_message(struct build *b, const struct buf *config, const struc
     build_kraw(&message, "config", config->data, config->len);
     build_key(&message, "options");
     string_list_write(&message, &options->given);
+
     build_string(b, (const char *)message.buf->data, message.buf->len);
     build_fini(&message);
 }
@@ -48,13 +49,16 @@ int launcher_run(const char *program, const char *path, const struct cli_host *h
     struct buf config;
     struct build b = BUILD_EMPTY;
     buf_init(&config);
+
     int code = cli_read_config(path, "", &up, &config);
     code = code ? code : node_config_check_launch(path, &up, &host->given);
     code = code ? code : cli_check_files(path, &up, NULL);
     code = code ? code : check_supervisors(path, &up, &config);
+
     if (!code) {
         if (isatty(STDERR_FILENO)) /* the nodes write to pipes, but their output ends up on a terminal */
             setenv("CLICOLOR_FORCE", "1", 0);
+
         build_map(&b, 5);
         build_kstring(&b, "program", program);
         build_kstring(&b, "path", path);
@@ -63,8 +67,10 @@ int launcher_run(const char *program, const char *path, const struct cli_host *h
         build_message(&b, &config, host);
         build_key(&b, "stop_ms");
         build_stop_times(&b, &up, host);
+
         code = cli_run_lua("dozor.cli.up", &b);
     }
+
     buf_fini(&config);
     build_fini(&b);
     up_settings_fini(&up);
@@ -77,6 +83,7 @@ static int read_all(struct buf *out, int fd)
         int err = buf_reserve(out, 4096);
         if (err)
             return err;
+
         ssize_t n = read(fd, out->data + out->len, 4096);
         if (n < 0 && errno == EINTR)
             continue;
@@ -115,9 +122,11 @@ static int take_supervisors(struct up_settings *up, const char *path, const char
     int code = cli_parse_config(path, "", &later, data, len);
     swap(&up->supervisors, &later.supervisors);
     swap(&up->shared_supervisors, &later.shared_supervisors);
+
     struct up_node *node = code ? NULL : find_again(up, id), *same = code ? NULL : find_again(&later, id);
     if (node && same)
         swap(&node->supervisors, &same->supervisors);
+
     up_settings_fini(&later);
     return code;
 }
@@ -140,10 +149,12 @@ int launcher_read(int fd, const char *path, const char *id, struct up_settings *
     struct fields x;
     struct read r;
     struct buf bytes;
+
     buf_init(&bytes);
     bytes.limit = TERM_MAX_BYTES;
     int err = read_all(&bytes, fd);
     close(fd);
+
     fields_init(&x, &error, ERR_FORMAT, "");
     read_init(&r, bytes.data, bytes.len);
     err = err ? err : fields_read(&x, &r, message_fields, 2, &m, NULL);
@@ -153,6 +164,7 @@ int launcher_read(int fd, const char *path, const char *id, struct up_settings *
                    : cli_parse_config(path, "", up, m.config.data, m.config.len);
     if (!code && !read_at_end(&r))
         code = take_supervisors(up, path, id, r.at, (size_t)(r.end - r.at));
+
     string_list_fini(options);
     *options = m.options;
     mem_free(m.config.data);
@@ -188,10 +200,12 @@ static int read_request(struct request *request, int fd)
     struct buf bytes;
     buf_init(&bytes);
     int err = read_all(&bytes, fd);
+
     fields_init(&x, &error, ERR_FORMAT, "");
     read_init(&r, bytes.data, bytes.len);
     if (!err && bytes.len > 0)
         err = fields_read(&x, &r, request_fields, REQUEST_FIELDS, request, NULL);
+
     buf_fini(&bytes);
     return err ? cli_fail(EXIT_FAILED, "cannot read the node's request") : 0;
 }
@@ -238,10 +252,12 @@ int launcher_evaluate(int fd, const char *path)
     struct buf config;
     buf_init(&config);
     fcntl(fd, F_SETFD, FD_CLOEXEC);
+
     int code = read_request(&request, fd);
     code = code ? code : evaluate(path, &request, &config);
     if (!code && write(fd, config.data, config.len) != (ssize_t)config.len)
         code = cli_fail(EXIT_FAILED, "cannot pass the config on: %s", strerror(errno));
+
     buf_fini(&config);
     fields_free(request_fields, REQUEST_FIELDS, &request);
     return code;

@@ -32,8 +32,10 @@ static int run_lua(int argc, char **argv)
     int code = EXIT_FAILED;
     struct buf message;
     buf_init(&message);
+
     /* The host of a standalone shell must not take the id, the ports or the store of a real node. */
     cli_unset_variables(&cli_run, NULL);
+
     /* Without arguments, dozor starts a host, so the directory is created if necessary. */
     if (!control_folder(folder, sizeof folder, argc < 2))
         folder[0] = '\0';
@@ -41,6 +43,7 @@ static int run_lua(int argc, char **argv)
         at += (size_t)snprintf(names + at, sizeof names - at, "%s ", commands[i]->name);
     for (int i = 1; i < argc && count < WORDS_MAX; i++)
         words[count++] = argv[i];
+
     if (eval_main("dozor.cli.main", words, count, &code, &message))
         code = cli_fail(EXIT_FAILED, "%.*s", (int)message.len, (const char *)message.data);
     buf_fini(&message);
@@ -54,6 +57,7 @@ static int help(void)
     for (size_t i = 0; i < COMMANDS; i++)
         printf("  dozor %-38s %s\n", commands[i]->usage, commands[i]->summary);
     fflush(stdout);
+
     int code = run_lua(2, words);
     puts("  dozor help COMMAND                           show a command's options\n"
          "  dozor --version");
@@ -93,6 +97,7 @@ static int run(int argc, char **argv)
              "the commands.");
         return run_lua(argc, argv);
     }
+
     const char *word = argc < 2 ? "" : argv[1];
     bool wants_help = strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0;
     if (wants_help && argc > 2 && argv[2][0] != '-')
@@ -101,10 +106,12 @@ static int run(int argc, char **argv)
         int code = help();
         return argc < 2 ? EXIT_USAGE : code;
     }
+
     if (strcmp(word, "--version") == 0) {
         puts(cli_version);
         return 0;
     }
+
     for (size_t i = 0; i < COMMANDS; i++)
         if (strcmp(commands[i]->name, word) == 0)
             return run_command(commands[i], argc - 2, argv + 2);
@@ -119,10 +126,12 @@ int main(int argc, char **argv)
 {
     startup();
     fatal_install();
+
     long files = sysconf(_SC_OPEN_MAX);
     if (files >= 0 && files < MIN_OPEN_FILES)
         return cli_fail(EXIT_FAILED, "the limit on open files (%ld) is too low; raise it with ulimit -n 1024",
                         files);
+
     int code = run(argc, argv);
     if (code || fflush(stdout) == 0)
         return code;

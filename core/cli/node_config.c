@@ -123,6 +123,7 @@ static int choose_port(const struct start *s, const char *name, char address[sta
     if (port > UINT16_MAX)
         return cli_fail(EXIT_FAILED, "%s: %s: nodes[%zu] would get port %ld; the highest port is 65535",
                         s->path, source_of(s, name, source), number_of(s), port);
+
     snprintf(colon, ADDRESS_MAX - (size_t)(colon - address), ":%ld", port);
     return 0;
 }
@@ -140,6 +141,7 @@ static int choose_store(const struct start *s, char store[static STORE_MAX])
     size_t name_len = strlen(name);
     if (name_len > 4 && strcmp(name + name_len - 4, ".lua") == 0)
         name_len -= 4;
+
     snprintf(dir, sizeof dir, "%s", *store ? store : "dozor-state");
     int len =
         snprintf(store, STORE_MAX, SHARED_FILE "%.*s%s/%.*s", base_len, s->path, dir, (int)name_len, name);
@@ -153,6 +155,7 @@ static int make_host_settings(const struct start *s, struct host_settings *out)
 {
     node_config_host(out, s->up, s->node);
     node_config_override(out, s->options);
+
     int code = choose_port(s, "metrics", out->metrics);
     code = code ? code : choose_port(s, "dashboard", out->dashboard);
     return code ? code : choose_store(s, out->store);
@@ -213,6 +216,7 @@ static int check_address(const struct start *s, const char *field, const char *a
     char host[NODE_ID_MAX];
     if (!*address || cli_is_on_this_machine(address))
         return 0;
+
     if (!s->is_launched)
         return cli_fail(EXIT_FAILED,
                         "%s: %s: cannot listen on %s, which is not an address of this machine; run this node "
@@ -280,6 +284,7 @@ static int check_store_is_free(const struct start *s, const char *store)
     struct build b = BUILD_EMPTY;
     if (strncmp(store, SHARED_FILE, strlen(SHARED_FILE)) != 0)
         return 0;
+
     build_map(&b, 3);
     build_kstring(&b, "config", s->path);
     build_kstring(&b, "path", store + strlen(SHARED_FILE));
@@ -287,6 +292,7 @@ static int check_store_is_free(const struct start *s, const char *store)
     build_array(&b, (uint32_t)s->up->node_count);
     for (size_t i = 0; i < s->up->node_count; i++)
         build_cstring(&b, s->up->nodes[i].id);
+
     int code = cli_run_lua("dozor.store.sqlite.users", &b);
     build_fini(&b);
     return code;
@@ -304,6 +310,7 @@ int node_config_check_launch(const char *path, struct up_settings *up, const str
         if (!code && strcmp(host.store, checked) != 0)
             code = check_store_is_free(&start, strcpy(checked, host.store));
     }
+
     return code ? code : node_config_check(path, up, NULL, SECRET_REQUIRED);
 }
 
@@ -330,6 +337,7 @@ static struct up_node *find_node(const char *path, struct up_settings *up, const
         const char *id = up->nodes[i].id;
         buf_printf(&valid, "%s%.*s", i ? ", " : "", (int)strcspn(id, lists_ids ? "" : "@"), id);
     }
+
     cli_fail(0, "%s: nodes: %s '%s'; --node (DOZOR_NODE) must be one of %.*s", path,
              count ? "several nodes are named" : "there is no node", name, (int)valid.len,
              (const char *)valid.data);
@@ -352,11 +360,13 @@ static int override_cluster(struct up_settings *up, struct up_node *node, struct
     override_string(&up->cluster.listen, &options->listen);
     override_string(&up->cluster.secret, &options->secret);
     override_string(&up->cluster.accepted_secret, &options->accepted_secret);
+
     if (options->seeds.count) {
         string_list_fini(&up->cluster.seeds);
         up->cluster.seeds = options->seeds;
         options->seeds = (struct string_list){0};
     }
+
     struct term_copy *attributes = node->attributes.data ? &node->attributes : &up->cluster.attributes;
     return options->attributes.data ? attributes_merge(attributes, &options->attributes) : OK;
 }
@@ -368,6 +378,7 @@ static int insert_all(struct string_list *list, size_t at, const struct string_l
         int err = string_list_push(list, more->items[i], strlen(more->items[i]));
         if (err)
             return err;
+
         char *copy = list->items[list->count - 1];
         memmove(list->items + at + 1, list->items + at, (list->count - 1 - at) * sizeof copy);
         list->items[at] = copy;
@@ -381,6 +392,7 @@ static int add_paths(struct run_settings *s, const struct up_settings *up, const
     char dir[4096], beside[sizeof dir + sizeof "/behaviors"];
     cli_directory_of(s->config_path, dir, sizeof dir);
     snprintf(beside, sizeof beside, "%s/behaviors", dir);
+
     int err = string_list_push(&s->behaviors, beside, strlen(beside));
     err = err ? err : insert_all(&s->behaviors, s->behaviors.count, &up->behaviors);
     err = err ? err : insert_all(&s->behaviors, s->behaviors.count, &node->behaviors);
@@ -449,6 +461,7 @@ static int apply(struct run_settings *s, const char *path, struct up_settings *u
     /* The launcher reports a node that has ended. Without it, only the cluster's health can. */
     if (!start.is_launched && !host->expect_nodes && up->node_count > 1)
         host->expect_nodes = up->node_count;
+
     err = boot_write(&s->boot, up, number_of(&start) - 1, origin);
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
 }

@@ -24,10 +24,12 @@ static int connect_to(const char *name)
     memcpy(address.sun_path, name, len);
     if (*name == '@')
         address.sun_path[0] = '\0';
+
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd >= 0 && connect(fd, (struct sockaddr *)&address,
                            (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len)) == 0)
         return fd;
+
     if (fd >= 0)
         close(fd);
     return -1;
@@ -60,6 +62,8 @@ static void feed_watchdog(struct notify *n, uint64_t now_ms)
 {
     if (!n->feed_ms || now_ms < n->fed_ms + n->feed_ms)
         return;
+
+    /* The keep-alive is sent only after the host has replied to a request, so a hung host sends none. */
     if (atomic_load(&n->probe) == PROBE_REPLIED) {
         n->fed_ms = now_ms;
         atomic_store(&n->probe, PROBE_IDLE);
@@ -88,6 +92,7 @@ static int await_ready(struct notify *n)
     if (!message)
         return ERR_NOMEM;
     dz_builder_nil(message);
+
     int err = host_spawn_apart(&n->host->core, &n->worker, "@readiness", RANK_SERVICE, &no_args, &pid);
     err = err ? err : dz_host_call(n->host, process_of(n->host, pid), message, DZ_FOREVER, on_ready, n);
     dz_builder_free(message);
@@ -122,6 +127,7 @@ static void on_timer(uv_timer_t *timer)
         send_stopping(n);
     else if (!n->ready)
         report_readiness(n);
+
     feed_watchdog(n, now_ms);
 }
 
@@ -131,10 +137,12 @@ void notify_open(struct notify *n, dz_host *host, uv_loop_t *loop)
     *n = (struct notify){.host = host, .fd = name ? connect_to(name) : -1};
     if (n->fd < 0)
         return;
+
     n->feed_ms = feeding_time();
     unsetenv("NOTIFY_SOCKET");
     unsetenv("WATCHDOG_USEC");
     unsetenv("WATCHDOG_PID");
+
     uv_update_time(loop);
     uv_timer_init(loop, &n->timer);
     n->timer.data = n;
@@ -145,6 +153,7 @@ void notify_close(struct notify *n)
 {
     if (n->fd < 0)
         return;
+
     send_stopping(n);
     uv_timer_stop(&n->timer);
     close(n->fd);

@@ -25,12 +25,14 @@ static int run_host(const char *behavior, const char *script, const char *output
     char dir[PATH_BYTES], folder[PATH_BYTES + 16];
     cli_directory_of(script, dir, sizeof dir);
     snprintf(folder, sizeof folder, "%s/behaviors", dir);
+
     struct string_list args = {0}, behaviors = {0};
     struct up_settings up;
     struct field_error error;
     struct buf value, message;
     buf_init(&value);
     buf_init(&message);
+
     int err = eval_text(one_node, sizeof one_node - 1, &value, &message);
     err = err ? err : up_settings_read(&up, value.data, value.len, &error);
     err = err ? err : string_list_push(&behaviors, folder, strlen(folder));
@@ -39,6 +41,7 @@ static int run_host(const char *behavior, const char *script, const char *output
     err = err ? err : string_list_push(&args, output, strlen(output));
     if (err)
         return cli_fail(REFUSED, "%s", err_text(err));
+
     return sim_run_alone(&(struct sim_options){
         .seed = 1, .up = &up, .behaviors = &behaviors, .dir = dir, .code = describe, .args = &args});
 }
@@ -49,6 +52,7 @@ static int copy(FILE *from, FILE *to)
     for (size_t len; (len = fread(bytes, 1, sizeof bytes, from)) > 0;)
         if (fwrite(bytes, 1, len, to) != len)
             break;
+
     if (ferror(from) || ferror(to) || fflush(to))
         return cli_fail(EXIT_FAILED, "cannot write the document: %s", strerror(errno));
     return 0;
@@ -61,9 +65,11 @@ static int print_document(const char *behavior, const char *script)
     FILE *document = tmpfile(), *out = fdopen(dup(STDOUT_FILENO), "w");
     if (!document || !out || dup2(STDERR_FILENO, STDOUT_FILENO) < 0)
         return cli_fail(EXIT_FAILED, "cannot prepare the output: %s", strerror(errno));
+
     snprintf(output, sizeof output, "/proc/self/fd/%d", fileno(document));
     int code = run_host(behavior, script, output);
     fflush(stdout);
+
     if (code == DESCRIBED)
         return copy(document, out);
     return code == REFUSED ? EXIT_FAILED : cli_fail(EXIT_FAILED, "%s has stopped the host", script);
@@ -75,9 +81,11 @@ static int openapi_main(int argc, char **argv)
     int code = cli_parse(&cli_openapi, argc, argv, NULL, NULL, &first);
     if (code)
         return code < 0 ? 0 : code;
+
     const char *script = argc - first == 2 ? argv[first + 1] : NULL;
     if (script && access(script, R_OK))
         return cli_fail(EXIT_FAILED, "%s: %s", script, strerror(errno));
+
     _exit(print_document(argv[first], script ? script : "main.lua")); /* a simulated host is never freed */
 }
 

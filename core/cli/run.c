@@ -73,6 +73,7 @@ static int parse_listen(void *ctx, const char *value, struct buf *why)
         buf_printf(why, "expected HOST:PORT, got '%s'", value);
         return ERR_CONFIG;
     }
+
     mem_free(s->cluster.listen);
     s->cluster.listen = mem_strndup(value, strlen(value));
     return s->cluster.listen ? OK : ERR_NOMEM;
@@ -88,6 +89,7 @@ static int parse_seeds(void *ctx, const char *value, struct buf *why)
             buf_printf(why, "'%.*s' is not a valid node id (name@host:port): %s", (int)len, value, reason);
             return ERR_NODEID;
         }
+
         int err = string_list_push(&s->cluster.seeds, value, len);
         if (err)
             return err;
@@ -183,6 +185,7 @@ static int add_dirs(struct run *run, const char *script)
     char dir[4096];
     cli_directory_of(script ? script : run->settings->config_path, dir, sizeof dir);
     bool is_elsewhere = strcmp(dir, ".") != 0;
+
     int err = host_set_script_dir(&run->host->core, dir);
     err = err ? err : add_dir(run, dir, "behaviors");
     if (!err && is_elsewhere && !run->settings->config_path)
@@ -199,6 +202,7 @@ static int make_host(struct run *run, const char *script)
     struct host_settings *settings = &run->settings->host.settings;
     /* This path refers to the running executable even after the file has been replaced on disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
+
     /* A subprocess must not inherit the node's id, or a password in the store's URL. */
     cli_unset_variables(&cli_run, NULL);
     int err = host_new_with(&run->host, settings, NULL);
@@ -206,13 +210,16 @@ static int make_host(struct run *run, const char *script)
     unsetenv(HOST_READ_KEY_VARIABLE);
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
+
     run->host->core.shutdown.keep = run->settings->keep;
     /* Under `dozor up --node`, a node without a script can also exit by itself; see host_shutdown_check. */
     run->host->core.shutdown.script_done = !script && run->settings->launcher_fd < 0;
     boot_share(&run->boot, &run->host->core.vm_shared);
+
     err = add_dirs(run, script);
     if (err)
         return cli_fail(EXIT_FAILED, "%s", dz_error_text(err));
+
     for (size_t i = 0; i < run->settings->plugins.count; i++) {
         char *why = NULL;
         err = dz_host_load_plugin(run->host, run->settings->plugins.items[i], &why);
@@ -304,8 +311,10 @@ static void stop_host_after_delay(void *ctx)
         stop_host(run);
         return;
     }
+
     run->stop = STOP_DELAYED;
     atomic_store(&host->shutdown.is_announced, true);
+
     snprintf(delay_ms, sizeof delay_ms, "%" PRIu64, run->settings->shutdown_delay_ms);
     log_info(&host->log, "shutting down after a delay; the node is no longer ready, but keeps serving",
              LOG_NUMBER("delay_ms", delay_ms), NULL);
@@ -327,6 +336,7 @@ static void on_launcher(uv_poll_t *poll, int status, int events)
     struct thread t;
     char byte;
     (void)events;
+
     if (status == 0 && read(run->settings->life_fd, &byte, 1) == 1) {
         host_thread(&run->host->core, &t);
         if (host_is_running(&run->host->core))
@@ -344,6 +354,7 @@ static void watch_launcher(struct run *run)
 {
     if (run->settings->life_fd < 0)
         return;
+
     uv_poll_init(&run->loop, &run->life, run->settings->life_fd);
     run->life.data = run;
     uv_poll_start(&run->life, UV_READABLE | UV_DISCONNECT, on_launcher);
@@ -354,14 +365,17 @@ static int open_loop(struct run *run)
     int err = uv_loop_init(&run->loop);
     if (err)
         return cli_fail(EXIT_FAILED, "%s", uv_strerror(err));
+
     uv_async_init(&run->loop, &run->wake, on_wake);
     uv_timer_init(&run->loop, &run->delay);
     run->delay.data = run;
+
     run->signals.delay_ms = run->settings->shutdown_delay_ms;
     run->signals.stop = stop_host_after_delay;
     run->signals.end_at_once = end_host;
     run->signals.ctx = run;
     signals_open(&run->signals, &run->loop);
+
     watch_launcher(run);
     return 0;
 }
@@ -397,6 +411,7 @@ static int join_cluster(struct run *run)
     dz_reader value, message;
     const char *text = "";
     size_t len = 0;
+
     int err = config && answer ? cluster_config(run, config) : ERR_NOMEM;
     if (!err)
         err = dz_host_cluster_start(run->host, config, on_joined, run);
@@ -410,6 +425,7 @@ static int join_cluster(struct run *run)
         if (err && dz_reader_find(&value, "message", &message) && dz_reader_string(&message, &text, &len))
             cli_fail(0, "%s: %.*s", dz_error_name(err), (int)len, text);
     }
+
     dz_future_free(answer);
     dz_builder_free(config);
     return err ? EXIT_FAILED : 0;
@@ -421,16 +437,20 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
     run->host->core.on_finished_ctx = run;
     if (script)
         host_shutdown_expect_script(&run->host->core.shutdown);
+
     int err = dz_host_start(run->host);
     if (err)
         return cli_fail(EXIT_FAILED, "cannot start the host: %s", dz_error_text(err));
+
     int code = run->joins ? join_cluster(run) : 0;
     bool stops = host_shutdown_begun(&run->host->core.shutdown);
+
     watch_sigquit(run);
     /* The host can run without a control socket, so an error is ignored. */
     if (!code && !stops)
         (void)control_open(&run->control, run->host, &run->loop, run->joins);
     notify_open(&run->notify, run->host, &run->loop);
+
     if (!code && !stops && script) {
         err = dz_host_run_script(run->host, script, argc, (const char *const *)argv);
         code = err ? cli_fail(EXIT_FAILED, "%s: %s", script, dz_error_text(err)) : 0;
@@ -439,10 +459,13 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
     }
     if (code)
         dz_host_shutdown(run->host, code);
+
     run_loop_until(run, &run->is_finished);
+
     notify_close(&run->notify);
     control_close(&run->control);
     uv_signal_stop(&run->trace);
+
     /* Only the threads remain to be joined. Default signal handling is restored, so that a signal can still
      * terminate the program if a worker never stops. */
     signals_leave(&run->signals);
@@ -453,11 +476,13 @@ static int run_script(struct run *run, const char *script, int argc, char **argv
 {
     if (run->settings->life_fd >= 0)
         fcntl(run->settings->life_fd, F_SETFD, FD_CLOEXEC);
+
     int code = make_host(run, script);
     if (!code)
         code = open_loop(run);
     if (code)
         return code;
+
     code = run_host(run, script, argc, argv);
     close_loop(run);
     return code;
@@ -468,11 +493,13 @@ int run_watcher(const char *command, const char *path, int argc, char **argv)
     char dir[4096];
     struct build b = BUILD_EMPTY;
     cli_directory_of(path, dir, sizeof dir);
+
     build_map(&b, 3);
     build_kstring(&b, "command", command);
     build_kstring(&b, "directory", dir);
     build_key(&b, "args");
     string_list_write(&b, &(struct string_list){argv, (size_t)argc});
+
     int code = cli_run_lua("dozor.cli.watch", &b);
     build_fini(&b);
     return code;
@@ -483,9 +510,11 @@ int run_node(struct run_settings *s, const char *script, int argc, char **argv)
     struct run run = {.settings = s, .joins = s->node != NULL};
     int err = s->boot.len ? boot_take(&run.boot, &s->boot) : OK;
     int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : run_script(&run, script, argc, argv);
+
     bool is_held_up = run.host && atomic_load(&run.host->core.rt.is_held_up);
     host_free_at_exit(run.host);
     boot_fini(&run.boot);
+
     if (is_held_up) { /* exit() would join libuv's threads, which may be blocked in a DNS lookup */
         fflush(NULL);
         _exit(code < 0 ? 0 : code);
@@ -526,6 +555,7 @@ static int check_joins(const struct run_settings *s)
         option = "--accepted-secret-file";
     if (!option || s->node)
         return 0;
+
     char variable[CLI_VARIABLE_MAX];
     if (cli_variable(option, variable))
         return cli_fail(EXIT_USAGE, "%s is a cluster option and requires DOZOR_NODE or --node NAME@HOST:PORT",
@@ -538,6 +568,7 @@ static int run_main(int argc, char **argv)
     struct run_settings s;
     int first = 0;
     run_settings_init(&s);
+
     int code = cli_parse(&cli_run, argc, argv, &s, &s.host, &first);
     if (!code && s.life_fd < 0) /* otherwise the watcher has printed the warnings */
         cli_warn_misspelt_variables(&cli_run);
@@ -554,6 +585,7 @@ static int run_main(int argc, char **argv)
         code = run_watcher("run", argv[first], argc, argv);
     else if (!code)
         code = run_node(&s, argv[first], argc - first - 1, argv + first + 1);
+
     run_settings_fini(&s);
     return code < 0 ? 0 : code;
 }

@@ -43,9 +43,11 @@ void signals_open(struct signals *s, uv_loop_t *loop)
     s->count = 0;
     uv_timer_init(loop, &s->limit);
     s->limit.data = s;
+
     for (size_t i = 0; i < NUMBERS; i++) {
         uv_signal_init(loop, &s->handles[i]);
         s->handles[i].data = s;
+        /* An ignored SIGHUP, as under nohup, stays ignored. */
         if (numbers[i] != SIGHUP || !is_ignored(SIGHUP))
             uv_signal_start(&s->handles[i], on_signal, numbers[i]);
     }
@@ -62,8 +64,10 @@ void signals_leave(struct signals *s)
     memset(&once, 0, sizeof once);
     once.sa_handler = swallow;
     once.sa_flags = SA_RESTART | (int)SA_RESETHAND;
+
     uv_timer_stop(&s->limit);
     uv_update_time(s->limit.loop);
+
     for (size_t i = 0; i < NUMBERS; i++) {
         if (!uv_is_active((uv_handle_t *)&s->handles[i]))
             continue;

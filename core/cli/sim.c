@@ -68,6 +68,7 @@ static int parse_faults(void *ctx, const char *value, struct buf *why)
     sim->run.kinds = 0;
     if (strcmp(value, "none") == 0)
         return OK;
+
     while (*value) {
         size_t len = strcspn(value, ",");
         if (!find_fault(value, len, &kind)) {
@@ -77,6 +78,7 @@ static int parse_faults(void *ctx, const char *value, struct buf *why)
                        (int)len, value);
             return ERR_CONFIG;
         }
+
         sim->run.kinds |= 1u << kind;
         value += len + (value[len] == ',');
     }
@@ -148,6 +150,7 @@ static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
     struct build b = BUILD_EMPTY;
     struct field_error error = {.message = ""};
     char id[32];
+
     build_map(&b, 1);
     build_key(&b, "nodes");
     build_array(&b, (uint32_t)nodes);
@@ -157,9 +160,11 @@ static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
         build_kstring(&b, "id", id);
         build_kstring(&b, "script", path);
     }
+
     int err = build_done(&b);
     err = err ? err : up_settings_read(up, b.buf->data, b.buf->len, &error);
     build_fini(&b);
+
     if (err)
         return cli_fail(EXIT_FAILED, "%s", error.message[0] ? error.message : err_text(err));
     return 0;
@@ -178,8 +183,10 @@ static int read_nodes(const struct sim *sim, const char *path, struct up_setting
     buf_fini(&value);
     if (code)
         return code;
+
     if (up->node_count > SIM_HOSTS_MAX)
         return cli_fail(EXIT_FAILED, "%s: cannot simulate more than %d nodes", path, SIM_HOSTS_MAX);
+
     /* The working directory is searched last, so that it cannot hide a behaviour of the config. */
     int err = OK;
     for (size_t i = 0; i < up->node_count && !err && strcmp(sim->dir, ".") != 0; i++)
@@ -194,6 +201,7 @@ static int read_cluster(struct sim *sim, const char *path)
     int code = read_nodes(sim, path, &sim->up);
     if (code)
         return code;
+
     snprintf(beside, sizeof beside, "%s/behaviors", sim->dir);
     int err = string_list_push(&sim->behaviors, beside, strlen(beside));
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
@@ -222,6 +230,7 @@ static int read_old_cluster(struct sim *sim, const char *path)
             EXIT_USAGE,
             "--upgrade: %s/%s is the new version's own file; expected a checkout of the old version",
             sim->old_dir, path);
+
     if (read_nodes(sim, path, &sim->old_up))
         return cli_fail(EXIT_FAILED, "--upgrade: cannot use the config in %s", sim->old_dir);
     if (!is_same_cluster(&sim->up, &sim->old_up))
@@ -236,12 +245,14 @@ static int prepare_upgrade(struct sim *sim, const char *path)
     if (path[0] == '/')
         return cli_fail(EXIT_USAGE, "--upgrade: %s must be a relative path, because it is also read in %s",
                         path, sim->old_dir);
+
     sim->old_code = (struct sim_code){"old", open(sim->old_dir, flags), &sim->old_up};
     sim->new_code = (struct sim_code){"new", open(".", flags), &sim->up};
     sim->run.old_code = &sim->old_code;
     sim->run.new_code = &sim->new_code;
     sim->run.kinds &= ~(1u << SIM_STOP); /* the deployment stops the nodes */
     sim->run.swarm |= !sim->has_faults;  /* so that some runs have no fault that could excuse a failed call */
+
     if (sim->new_code.dir_fd < 0 || sim->old_code.dir_fd < 0 || fchdir(sim->old_code.dir_fd) != 0)
         return cli_fail(EXIT_FAILED, "--upgrade: %s: %s", sim->old_dir, strerror(errno));
     int code = read_old_cluster(sim, path);
@@ -260,9 +271,11 @@ static int run_here(struct sim *sim)
     sim->run.dir = sim->dir;
     if (sim->run.swarm)
         sim->run.kinds = sim_faults_subset(sim->run.kinds, sim->run.seed);
+
     setvbuf(stdout, NULL, _IOLBF, 0); /* line-buffered, so that an aborted run loses no output */
     int failed = sim_run_once(&sim->run, &hash);
     fflush(stdout);
+
     int written = dprintf(HASH_FD, "%016" PRIx64, hash);
     /* Crashed hosts cannot be shut down, so the process exits without any cleanup. */
     _exit(written > 0 && !failed ? 0 : 1);
@@ -275,6 +288,7 @@ static int run_all(const struct sim *sim)
     struct build b = BUILD_EMPTY;
     char first[24];
     snprintf(first, sizeof first, "%" PRIu64, sim->first);
+
     build_map(&b, 9);
     build_key(&b, "words");
     string_list_write(&b, &(struct string_list){sim->argv, (size_t)sim->argc});
@@ -286,6 +300,7 @@ static int run_all(const struct sim *sim)
     build_kbool(&b, "replay", sim->replay);
     build_kbool(&b, "trace", sim->run.trace);
     build_kbool(&b, "stop", sim->stop);
+
     int code = cli_run_lua("dozor.cli.sim", &b);
     build_fini(&b);
     return code;
@@ -304,9 +319,11 @@ static int begin(struct sim *sim, const char *path)
         return cli_fail(EXIT_USAGE, "--no-rollback requires --upgrade");
     if (access(path, R_OK) != 0)
         return cli_fail(EXIT_FAILED, "%s: %s", path, strerror(errno));
+
     code = read_cluster(sim, path);
     if (!code && sim->old_dir)
         code = prepare_upgrade(sim, path);
+
     if (!code && sim->here)
         return run_here(sim);
     return code ? code : run_all(sim);
@@ -317,6 +334,7 @@ static int sim_main(int argc, char **argv)
     struct sim sim;
     int first = 0;
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+
     memset(&sim, 0, sizeof sim);
     sim.argc = argc;
     sim.argv = argv;
@@ -331,9 +349,11 @@ static int sim_main(int argc, char **argv)
     sim.run.storm_ms = 30000;
     sim.run.calm_ms = SIM_CALM_MS;
     sim.run.kinds = SIM_ALL_FAULTS;
+
     int code = cli_parse(&cli_sim, argc, argv, &sim, NULL, &first);
     if (!code)
         code = begin(&sim, argv[first]);
+
     if (sim.run.old_code) {
         close(sim.old_code.dir_fd);
         close(sim.new_code.dir_fd);

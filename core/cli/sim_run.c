@@ -34,6 +34,7 @@ void sim_run_fail(struct sim_run *run, const char *format, ...)
     va_start(ap, format);
     vsnprintf(text, sizeof text, format, ap);
     va_end(ap);
+
     sim_trace_note(&run->trace, "FAILED: %s", text);
     if (!run->failed)
         printf("seed %" PRIu64 " at %.3f ms: %s\n", run->options.seed, (double)run->now_ns / 1e6, text);
@@ -50,6 +51,7 @@ static void fail_on(const struct sim_node *n, const char *problem, const char *d
         stage = "during";
     else
         stage = "after";
+
     char when[64] = "";
     if (n->code)
         snprintf(when, sizeof when, " (%s code, %s the %s)", n->code->name, stage,
@@ -243,6 +245,7 @@ static void set_wall_ms(void *ctx, uint64_t ms)
     struct sim_run *run = self->run;
     uint64_t change = ms ? ms - env_wall_ms(self->host->core.rt.env) : -run->wall_shift_ms;
     run->wall_shift_ms += change;
+
     for (size_t i = 0; i < run->options.up->node_count; i++)
         if (run->nodes[i])
             run->nodes[i]->own.wall_offset_ms += change;
@@ -278,6 +281,7 @@ static void set_up(struct sim_node *n)
     sim_env_init(&n->own, &n->run->rand, &n->run->trace, n->config->id);
     if (n->run->options.kinds >> SIM_DRIFT & 1u)
         n->own.clock.ppm = ((int64_t)sim_rand_below(&n->run->rand, 5) - 2) * DRIFT_PPM / 2;
+
     n->simulation = (struct vm_simulation){.ctx = n,
                                            .seed = n->run->options.seed,
                                            .faults = n->run->fault_names,
@@ -293,6 +297,7 @@ static void set_up(struct sim_node *n)
                                            .skew_wall_clock = skew_wall_clock};
     if (n->code)
         n->simulation.is_deploying = is_deploying;
+
     if (n->run->phase != SIM_ALONE)
         return;
     n->simulation.note = print_note;
@@ -324,11 +329,13 @@ static int load_everywhere(void *host, const char *path, const char **why)
         struct sim_node *n = run->nodes[i];
         if (!n || n->finished)
             continue;
+
         int err = plugin_load(n->host, path, why);
         sim_env_changed(&n->own); /* a selector starts a worker */
         if (err)
             return err;
     }
+
     *why = NULL;
     return string_list_push(&run->plugins, path, strlen(path));
 }
@@ -356,6 +363,7 @@ static int make_host(struct sim_node *n)
 {
     struct host_settings settings, configured;
     node_config_host(&configured, n->up, n->config);
+
     struct host_drive drive = {
         .env = sim_env_of(&n->own),
         .log = sim_env_log(&n->own, (enum log_level)configured.log_level),
@@ -365,6 +373,7 @@ static int make_host(struct sim_node *n)
     };
     if (n->run->phase == SIM_ALONE)
         drive.log = (struct log){.sink = capture_line, .ctx = n, .level = LOG_INFO};
+
     host_settings_init(&settings);
     settings.workers = n->run->phase == SIM_ALONE && configured.workers ? configured.workers : WORKERS;
     settings.shutdown_timeout_ms = configured.shutdown_timeout_ms;
@@ -373,9 +382,11 @@ static int make_host(struct sim_node *n)
     if (!settings.store_connections && n->run->options.swarm && has_database(n->run, n->index))
         settings.store_connections = 1 + n->run->options.seed % SWARM_CONNECTIONS;
     snprintf(settings.store, sizeof settings.store, "%s", *configured.store ? configured.store : DATABASE);
+
     int err = host_new_with(&n->host, &settings, &drive);
     if (err)
         return err;
+
     n->host->core.on_finished = finished;
     n->host->core.on_finished_ctx = n;
     n->host->core.vm_shared.crashes = &n->run->crashes;
@@ -384,6 +395,7 @@ static int make_host(struct sim_node *n)
         boot_share(&n->boot, &n->host->core.vm_shared);
     if (n->run->phase == SIM_ALONE && n->index == 0)
         n->host->core.vm_shared.load_plugin = load_everywhere;
+
     err = add_dirs(n);
     err = err ? err : add_plugins(n, &n->up->plugins);
     err = err ? err : add_plugins(n, &n->run->plugins);
@@ -401,6 +413,7 @@ static void joined(void *ctx, int err, const dz_reader *value)
         sim_run_fail(n->run, "%s cannot join the cluster: %s: %s", n->config->id, err_name(err), why);
         return;
     }
+
     sim_trace_note(&n->run->trace, "%s joined the cluster", n->config->id);
     if (n->config->script)
         err = dz_host_run_script(n->host, n->config->script, (int)n->config->args.count,
@@ -417,6 +430,7 @@ static int make_boot(struct sim_node *n)
     struct up_settings up = *n->up;
     if (n->run->attributes[n->index].data)
         up.cluster.attributes = n->run->attributes[n->index];
+
     buf_init(&bytes);
     int err = boot_write(&bytes, &up, (size_t)n->index, NULL);
     err = err ? err : boot_take(&n->boot, &bytes);
@@ -463,11 +477,13 @@ struct sim_node *sim_node_new(struct sim_run *run, int index)
     n->code = run->installed[index];
     n->up = n->code ? n->code->up : run->options.up;
     n->config = &n->up->nodes[index];
+
     enter_directory(n);
     run->lives++;
     set_up(n);
     sim_trace_note(&run->trace, "%s starting, clock drift %+lld ppm", n->config->id,
                    (long long)n->own.clock.ppm);
+
     int err = make_boot(n);
     err = err ? err : make_host(n);
     if (!err)
@@ -536,6 +552,7 @@ static void crash(void *ctx, int host, bool power_cut)
         int err = buf_append(&disk_of(run, host, VM_FILE_DEATHS)->bytes, will->data, will->len);
         ASSERT(err == OK);
     }
+
     will->len = 0;
     sim_node_crash(run->nodes[host]);
     run->nodes[host] = NULL;
@@ -583,6 +600,7 @@ static void begin_faults(struct sim_run *run)
         kinds &= ~SIM_PAIR_FAULTS;
     if (!run->database_users)
         kinds &= ~(1u << SIM_HANG);
+
     struct sim_world world = {.ctx = run,
                               .hosts = (unsigned)run->options.up->node_count,
                               .kinds = kinds,
@@ -600,6 +618,7 @@ static void begin_faults(struct sim_run *run)
                               .stop = stop,
                               .troubled = troubled};
     sim_faults_init(&run->faults, &world);
+
     size_t len = 0;
     for (unsigned kind = 0; kind < SIM_FAULTS; kind++)
         if (world.kinds >> kind & 1u)
@@ -621,6 +640,7 @@ static struct turn next_turn(struct sim_run *run)
     struct turn best = {NULL, 0, sim_net_next(run->net)};
     unsigned hosts = (unsigned)run->options.up->node_count;
     unsigned first = (unsigned)sim_rand_below(&run->rand, hosts);
+
     for (unsigned k = 0; k < hosts; k++) {
         struct sim_node *n = run->nodes[(first + k) % hosts];
         uint32_t thread = 0;
@@ -642,10 +662,12 @@ static void look_at_end(struct sim_run *run, struct sim_node *n)
     }
     if (n->exit_code == 0 || run->phase >= SIM_END)
         return;
+
     if (run->phase != SIM_STORM) {
         sim_run_fail(run, "%s exited with code %d", n->config->id, n->exit_code);
         return;
     }
+
     sim_faults_bring_back(&run->faults, n->index, run->now_ns + RETURN_MS * SIM_MS);
     crash(run, n->index, false);
 }
@@ -660,6 +682,7 @@ static void switch_nodes(struct sim_run *run)
         if (run->switched_on >> i & 1u && !run->nodes[i])
             start(run, i);
     }
+
     run->switched_on = run->switched_off = 0;
 }
 
@@ -681,6 +704,7 @@ static void run_turn(struct sim_run *run, struct turn turn)
         sim_net_step(run->net);
         return;
     }
+
     sim_node_step(turn.node, turn.thread);
     check_crashes(run, turn.node);
     if (turn.node->finished)
@@ -694,6 +718,7 @@ static bool is_over(const struct sim_run *run)
     bool over = run->phase == SIM_END;
     if (run->phase == SIM_ALONE)
         return run->failed || run->nodes[0]->finished;
+
     for (size_t i = 0; over && i < run->options.up->node_count; i++)
         over = !run->nodes[i] || run->nodes[i]->finished;
     return over || run->failed;
@@ -709,6 +734,7 @@ static void run_phase(struct sim_run *run, enum sim_phase phase, uint64_t ms)
         uint64_t next = turn.at_ns < fault ? turn.at_ns : fault;
         if (next > end_ns)
             break;
+
         if (next > run->now_ns)
             run->now_ns = next;
         if (fault <= turn.at_ns)
@@ -716,6 +742,7 @@ static void run_phase(struct sim_run *run, enum sim_phase phase, uint64_t ms)
         else
             run_turn(run, turn);
     }
+
     if (run->now_ns < end_ns && !is_over(run))
         run->now_ns = end_ns;
 }
@@ -753,6 +780,7 @@ static void replace_code(struct sim_run *run, int host, const struct sim_code *c
     uint64_t deadline_ns = run->now_ns + END_MS * SIM_MS;
     sim_trace_note(&run->trace, "%s: h%d gets the %s code", run->deployment, host, code->name);
     run->installed[host] = code;
+
     while (!run->failed && !(run->nodes[host] && run->nodes[host]->code == code)) {
         const struct sim_node *n = run->nodes[host];
         if (n && n->finished) { /* the host has already exited on its own */
@@ -785,6 +813,7 @@ static void upgrade_and_roll_back(struct sim_run *run)
     /* An old node declines a record of a newer version, and a new node then starts the child. */
     if (run->options.skips_rollback)
         crashes_expect(&run->crashes, "saved_by_newer");
+
     run_phase(run, SIM_STORM, pause_ms);
     deploy(run, "upgrade", run->options.new_code, pause_ms);
     if (!run->options.skips_rollback)
@@ -799,13 +828,16 @@ static void play(struct sim_run *run)
         run->installed[i] = run->options.old_code;
         run->nodes[i] = sim_node_new(run, (int)i);
     }
+
     if (run->options.old_code)
         upgrade_and_roll_back(run);
     else
         run_phase(run, SIM_STORM, run->options.storm_ms);
+
     sim_trace_note(&run->trace, "calm");
     sim_faults_heal(&run->faults);
     run_phase(run, SIM_CALM, run->options.calm_ms);
+
     sim_trace_note(&run->trace, "settled");
     run->crashes.has_faults = false;
     run_phase(run, SIM_SETTLED, SETTLED_MS);
@@ -813,6 +845,7 @@ static void play(struct sim_run *run)
         check_all_looked_at(run);
     if (run->failed)
         return;
+
     run->phase = SIM_END;
     run->crashes.has_faults = true; /* each node sees the other nodes go down */
     stop_all(run);
@@ -840,12 +873,14 @@ static void find_database_users(struct sim_run *run)
 static void begin(struct sim_run *run, const struct sim_options *options)
 {
     startup_allow_descriptors(RLIM_INFINITY); /* a crashed host keeps those of its event loops */
+
     memset(run, 0, sizeof *run);
     run->options = *options;
     run->rand.state = options->seed;
     sim_trace_init(&run->trace, options->trace, &run->now_ns);
     run->net = sim_net_new(&run->rand, &run->now_ns);
     crashes_init(&run->crashes);
+
     find_database_users(run);
     begin_faults(run);
 }
@@ -857,8 +892,10 @@ int sim_run_alone(const struct sim_options *options)
     run.trace.silent = true;
     run.phase = SIM_ALONE;
     buf_init(&run.log);
+
     run.nodes[0] = sim_node_new(&run, 0);
     run_phase(&run, SIM_ALONE, FOREVER_MS);
+
     string_list_fini(&run.plugins);
     for (size_t i = 0; i < SIM_HOSTS_MAX; i++)
         mem_free(run.attributes[i].data);

@@ -52,6 +52,7 @@ static void reset_signals(void)
     handle(SIGXFSZ, ignore_error);
     handle(SIGCHLD, SIG_DFL);
     handle(SIGALRM, SIG_DFL);
+
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
 }
@@ -66,6 +67,7 @@ int startup_tend(int child)
         /* A signal from the terminal (SI_KERNEL) has already reached the child. */
         if (number > 0 && number != SIGCHLD && info.si_code != SI_KERNEL)
             kill(child, number);
+
         int status;
         for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;)
             if (pid == child)
@@ -81,6 +83,7 @@ static void leave_process_1(void)
     handle(SIGCHLD, SIG_DFL);
     sigfillset(&all);
     sigprocmask(SIG_SETMASK, &all, NULL);
+
     pid_t child = fork();
     if (child > 0)
         _exit(startup_tend(child));
@@ -92,6 +95,7 @@ void startup(void)
     if (getpid() == 1)
         leave_process_1();
     reset_signals();
+
     /* The usual soft limit of 1024 is too low on a machine with hundreds of processors, each of which gets a
      * worker. The limit is raised only when necessary, because programs that scripts start inherit it. */
     startup_allow_descriptors(DESCRIPTORS + (rlim_t)usable_cores() * DESCRIPTORS_PER_WORKER);

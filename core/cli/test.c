@@ -71,6 +71,7 @@ static int add_project(struct tests *t, const char *dir)
     snprintf(behaviors, sizeof behaviors, "%s/behaviors", dir);
     if (!*t->dir)
         snprintf(t->dir, sizeof t->dir, "%s", dir);
+
     for (size_t i = 0; i < t->behaviors.count; i++)
         if (strcmp(t->behaviors.items[i], behaviors) == 0)
             return OK;
@@ -95,6 +96,7 @@ static int add_file(struct tests *t, const char *path)
         *strrchr(dir, '/') = '\0';
     else if (strcmp(dir, ".") == 0 && getcwd(cwd, sizeof cwd) && ends_in_tests(cwd))
         strcpy(dir, "..");
+
     int err = add_project(t, dir);
     return err ? err : string_list_push(&t->args, path, strlen(path));
 }
@@ -107,14 +109,17 @@ static int add_folder(struct tests *t, const char *dir)
     size_t before = t->args.count;
     const char *prefix = strcmp(dir, ".") ? dir : "";
     const char *separator = *prefix && prefix[strlen(prefix) - 1] != '/' ? "/" : "";
+
     int err = OK;
     for (size_t i = 0; i < 2; i++) {
         snprintf(pattern, sizeof pattern, "%s%s%s", prefix, separator, patterns[i]);
         (void)glob(pattern, i ? GLOB_APPEND : 0, NULL, &found);
     }
+
     for (size_t i = 0; i < found.gl_pathc && !err; i++)
         err = add_file(t, found.gl_pathv[i]);
     globfree(&found);
+
     if (err)
         return cli_fail(EXIT_FAILED, "%s", err_text(err));
     return t->args.count > before
@@ -152,10 +157,12 @@ static int run_simulated(const struct tests *t)
     struct buf value, message;
     buf_init(&value);
     buf_init(&message);
+
     int err = eval_text(nodes, sizeof nodes - 1, &value, &message);
     err = err ? err : up_settings_read(&up, value.data, value.len, &error);
     if (err)
         return cli_fail(EXIT_FAILED, "%s", err_text(err));
+
     struct sim_options options = {.seed = 1,
                                   .up = &up,
                                   .behaviors = &t->behaviors,
@@ -163,6 +170,7 @@ static int run_simulated(const struct tests *t)
                                   .code = run_tests,
                                   .args = &t->args,
                                   .coverage = t->coverage};
+
     int code = sim_run_alone(&options);
     fflush(stdout);
     _exit(exit_code_of(code)); /* crashed hosts cannot be shut down, so skip all cleanup */
@@ -174,21 +182,25 @@ static int run_real(const struct tests *t)
     dz_host *host = NULL;
     struct crash_tally crashes;
     crashes_init(&crashes);
+
     dz_host_options_init(&options);
     options.behaviors = (const char *const *)t->behaviors.items;
     options.behavior_count = t->behaviors.count;
     options.store = "memory";
+
     int err = dz_host_new(&host, &options);
     if (!err) {
         host->core.vm_shared.crashes = &crashes;
         host->core.vm_shared.coverage = t->coverage;
     }
+
     err = err ? err : host_set_script_dir(&host->core, t->dir);
     err = err ? err : dz_host_start(host);
     err = err ? err
               : dz_host_run_code(host, "test", run_tests, sizeof run_tests - 1, (int)t->args.count,
                                  (const char *const *)t->args.items);
     int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : exit_code_of(dz_host_wait(host));
+
     host_free_at_exit(host);
     crashes_fini(&crashes);
     return code;
@@ -199,15 +211,19 @@ static int test_main(int argc, char **argv)
     struct tests t = {.filter = ""};
     int first = 0;
     coverage_init(&t.counts);
+
     int code = cli_parse(&cli_test, argc, argv, &t, NULL, &first);
     if (!code && string_list_push(&t.args, t.filter, strlen(t.filter)))
         code = EXIT_FAILED;
+
     if (!code && first == argc)
         code = add_folder(&t, ".");
     for (int i = first; i < argc && !code; i++)
         code = add(&t, argv[i]);
+
     if (!code)
         code = t.real_time ? run_real(&t) : run_simulated(&t);
+
     coverage_fini(&t.counts);
     string_list_fini(&t.args);
     string_list_fini(&t.behaviors);

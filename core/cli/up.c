@@ -58,6 +58,7 @@ static int run_all(const struct run_settings *s, const char *path, int argc, cha
             return cli_fail(EXIT_USAGE, "%s is an option of a single node and requires --node NAME", o->name);
     if (uv_exepath(program, &size))
         return cli_fail(EXIT_FAILED, "cannot find the path of the dozor executable");
+
     cli_unset_variables(&cli_run, "is ignored; without --node, dozor up takes options only from its command "
                                   "line and config");
     return launcher_run(program, path, &s->host);
@@ -87,6 +88,7 @@ static int run_one(struct run_settings *s, const char *path, int argc, char **ar
                                                                       .directories = s->behaviors});
     }
     buf_fini(&value);
+
     code = code ? code : run_node(s, node->script, (int)node->args.count, node->args.items);
     up_settings_fini(&up);
     return code;
@@ -98,9 +100,11 @@ static int up_main(int argc, char **argv)
     struct cli_command command = cli_up;
     char variable[CLI_VARIABLE_MAX];
     int first = 0;
+
     /* The variables describe one node, so they apply only if the command runs one. */
     command.reads_variables = is_given("--node", argc, argv) || cli_variable("--node", variable);
     command.reads_variables &= !is_given("--evaluate-fd", argc, argv);
+
     run_settings_init(&up.run);
     int code = cli_parse(&command, argc, argv, &up, &up.run.host, &first);
 
@@ -109,6 +113,7 @@ static int up_main(int argc, char **argv)
     else if (!code)
         code = up.run.node ? run_one(&up.run, argv[first], argc, argv)
                            : run_all(&up.run, argv[first], argc, argv);
+
     run_settings_fini(&up.run);
     return code < 0 ? 0 : code;
 }

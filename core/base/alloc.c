@@ -66,6 +66,7 @@ char *mem_strndup(const char *s, size_t len)
     char *copy = mem_alloc(len + 1);
     if (!copy)
         return NULL;
+
     if (len > 0)
         memcpy(copy, s, len);
     copy[len] = '\0';

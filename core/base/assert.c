@@ -14,11 +14,13 @@ void die(const char *format, ...)
     va_start(args, format);
     int len = vsnprintf(line, sizeof line - 1, format, args);
     va_end(args);
+
     if (len < 0)
         len = 0;
     if ((size_t)len > sizeof line - 2)
         len = (int)sizeof line - 2;
     line[len] = '\n';
+
     (void)output_try(STDERR_FILENO, line, (size_t)len + 1);
     abort();
 }

@@ -31,9 +31,11 @@ static int grow(struct buf *b, size_t need)
         cap = cap > SIZE_MAX / 2 ? need : cap * 2;
     if (b->limit && cap > b->limit)
         cap = b->limit;
+
     uint8_t *data = mem_realloc(b->data, cap);
     if (!data)
         return ERR_NOMEM;
+
     b->data = data;
     b->cap = cap;
     return 0;
@@ -47,6 +49,7 @@ int buf_reserve(struct buf *b, size_t more)
     size_t need = b->len + more;
     if (b->limit && need > b->limit)
         return ERR_TOOLARGE;
+
     if (need <= b->cap)
         return 0;
     return grow(b, need);
@@ -64,6 +67,7 @@ int buf_append(struct buf *b, const void *data, size_t len)
     int err = buf_reserve(b, len);
     if (err || len == 0)
         return err;
+
     memcpy(b->data + b->len, data, len);
     b->len += len;
     return 0;
@@ -109,9 +113,11 @@ static int print_long(struct buf *b, const char *format, va_list args, size_t le
     int err = buf_reserve(b, len);
     if (err)
         return err;
+
     char *text = mem_alloc(len + 1);
     if (!text)
         return ERR_NOMEM;
+
     vsnprintf(text, len + 1, format, args);
     err = buf_append(b, text, len);
     mem_free(text);
@@ -129,6 +135,7 @@ int buf_printf(struct buf *b, const char *format, ...)
         return ERR_ARGUMENT;
     if ((size_t)len < sizeof text)
         return buf_append(b, text, (size_t)len);
+
     va_start(args, format);
     int err = print_long(b, format, args, (size_t)len);
     va_end(args);
@@ -140,6 +147,7 @@ void buf_consume(struct buf *b, size_t len)
     ASSERT(len <= b->len);
     if (len == 0)
         return;
+
     b->len -= len;
     if (b->len > 0)
         memmove(b->data, b->data + len, b->len);

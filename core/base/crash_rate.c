@@ -14,6 +14,7 @@ bool crash_rate_admit(struct crash_rate *r, uint64_t now_ns, uint64_t *over_ns)
         r->second = second;
         r->reported = 0;
     }
+
     if (r->reported++ < CRASH_LINES)
         return true;
     if (r->left_out++ == 0)
@@ -26,6 +27,7 @@ void crash_rate_report(struct crash_rate *r, const struct log *log, const char *
     char count[16];
     if (r->left_out == 0)
         return;
+
     snprintf(count, sizeof count, "%u", (unsigned)r->left_out);
     r->left_out = 0;
     log_error(log, "too many crashes; further reports are suppressed", "behavior", behavior,
@@ -42,6 +44,7 @@ void crash_rate_count(struct metrics *all, const char *behavior)
         .max_series = MAX_BEHAVIORS,
         .suffixes = metrics_suffixes("counter"),
     };
+
     struct metric *crashes = metrics_define(all, &spec);
     struct series *series = crashes ? metrics_series(crashes, behavior, strlen(behavior)) : NULL;
     if (series)

@@ -16,6 +16,7 @@ static size_t write_number(char out[DECIMAL_SIZE], yyjson_val number)
     yyjson_alc allocator;
     size_t len;
     yyjson_alc_pool_init(&allocator, pool, sizeof pool);
+
     const char *text = yyjson_val_write_opts(&number, 0, &allocator, &len, NULL);
     ASSERT(text && len < DECIMAL_SIZE);
     memcpy(out, text, len + 1);
@@ -33,8 +34,10 @@ static size_t add_exponent(char text[DECIMAL_SIZE])
         first[1] = '.';
         end = first + 2 + exponent;
     }
+
     while (end[-1] == '0' || end[-1] == '.')
         end--;
+
     size_t len = (size_t)(end - text);
     return len + (size_t)snprintf(end, DECIMAL_SIZE - len, "e+%zu", exponent);
 }
@@ -44,11 +47,13 @@ size_t decimal_format(char out[DECIMAL_SIZE], double value)
     yyjson_val number = {0};
     if (!isfinite(value) || (value == 0 && signbit(value)))
         return (size_t)snprintf(out, DECIMAL_SIZE, "%g", isnan(value) ? NAN : value); /* never "-nan" */
+
     bool is_in_range = value >= -0x1p63 && value < 0x1p63;
     if (is_in_range && value == (double)(int64_t)value)
         yyjson_set_sint(&number, (int64_t)value);
     else
         yyjson_set_real(&number, value);
+
     size_t len = write_number(out, number);
     return is_in_range ? len : add_exponent(out);
 }

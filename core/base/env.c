@@ -39,6 +39,7 @@ static uint64_t system_random(void *ctx)
     (void)ctx;
     uint64_t v;
     ssize_t got;
+
     /* Reads of up to 256 bytes are never short. Only the wait for entropy after boot can be interrupted. */
     do
         got = getrandom(&v, sizeof v, 0);

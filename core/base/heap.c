@@ -56,6 +56,7 @@ static void sift_down(struct heap *h, uint32_t place, struct heap_node *n)
             break;
         if (child + 1 < h->count && earlier(h->nodes[child + 1], h->nodes[child]))
             child++;
+
         if (!earlier(h->nodes[child], n))
             break;
         put(h, place, h->nodes[child]);
@@ -70,9 +71,11 @@ static int grow(struct heap *h, bool must)
     size_t size = cap * sizeof(struct heap_node *);
     if (cap > MAX_CAP)
         return ERR_NOMEM;
+
     struct heap_node **nodes = must ? realloc_must(h->nodes, size) : mem_realloc(h->nodes, size);
     if (!nodes)
         return ERR_NOMEM;
+
     h->nodes = nodes;
     h->cap = cap;
     return 0;
@@ -84,6 +87,7 @@ static int push(struct heap *h, struct heap_node *n, uint64_t key, bool must)
     int err = h->count == h->cap ? grow(h, must) : 0;
     if (err)
         return err;
+
     n->key = key;
     n->seq = h->next_seq++;
     sift_up(h, h->count++, n);
@@ -121,6 +125,8 @@ void heap_remove(struct heap *h, struct heap_node *n)
         return;
     ASSERT(place < h->count && h->nodes[place] == n);
     n->place = HEAP_NONE;
+
+    /* The last node fills the hole, and may belong above or below it. */
     struct heap_node *last = h->nodes[--h->count];
     if (last == n)
         return;

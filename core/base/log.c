@@ -51,6 +51,7 @@ void log_fields(const struct log *log, enum log_level level, const char *text, .
 {
     if (!log || !log->sink || level < log->level)
         return;
+
     struct log_field fields[MAX_FIELDS];
     size_t count = 0;
     va_list args;
@@ -60,12 +61,14 @@ void log_fields(const struct log *log, enum log_level level, const char *text, .
         if (!name)
             break;
         const char *value = va_arg(args, const char *);
+        /* A "#" before the name, which LOG_NUMBER adds, marks the value as a number. */
         bool is_number = *name == '#' && value && *value && !value[strspn(value, "0123456789")];
         fields[count++] = (struct log_field){name + (*name == '#'), value ? value : "", is_number};
         if (!value)
             break;
     }
     va_end(args);
+
     log_write(log, level, text, fields, count);
 }
 
@@ -111,6 +114,7 @@ static size_t put_unprintable(struct line *l, const unsigned char *at, bool json
         put_escape(l, *at, json);
         return 1;
     }
+
     size_t len = utf8_len(at, UTF8_MAX_BYTES);
     put(l, text, (size_t)snprintf(text, sizeof text, "\\u%04x", len ? utf8_code_point(at, len) : 0xfffdu));
     return len ? len : 1;
@@ -129,10 +133,12 @@ static void put_escaped(struct line *l, const char *s, bool quotes, bool json)
                (len = utf8_printable_len(at, UTF8_MAX_BYTES)) > 0)
             at += len;
         put(l, (const char *)from, (size_t)(at - from));
+
         if (at >= stop || !*at)
             break;
         at += put_unprintable(l, at, json);
     }
+
     if (*at)
         put_text(l, "...");
 }
@@ -171,6 +177,7 @@ static void put_lines(struct line *l, const char *value, const char *line_break,
         memcpy(text, value, part);
         text[part] = '\0';
         put_escaped(l, text, false, false);
+
         value += part;
         if (part == len && *value)
             put_text(l, *value++ == '\n' ? line_break : tab);
@@ -208,6 +215,7 @@ static void text_line(struct line *l, bool terminal, const char *text, const str
         const char *value = fields[i].value ? fields[i].value : "";
         if (terminal && is_long(value))
             continue;
+
         put_text(l, *l->node && strcmp(fields[i].name, "node") == 0 ? " _" : " ");
         put_escaped(l, fields[i].name, false, false);
         put(l, "=", 1);
@@ -216,10 +224,12 @@ static void text_line(struct line *l, bool terminal, const char *text, const str
         else
             put_escaped(l, value, false, false);
     }
+
     if (*l->node) {
         put_text(l, " node=");
         put_escaped(l, l->node, false, false);
     }
+
     for (size_t i = 0; terminal && i < count; i++)
         if (fields[i].value && is_long(fields[i].value))
             put_block(l, fields[i].name, fields[i].value);
@@ -240,22 +250,26 @@ static void json_line(struct line *l, uint64_t ms, enum log_level level, const c
     time_t seconds = (time_t)(ms / 1000u);
     memset(&tm, 0, sizeof tm);
     gmtime_r(&seconds, &tm);
+
     size_t len = strftime(head, sizeof head, "{\"time\":\"%Y-%m-%dT%H:%M:%S", &tm);
     put(l, head, len);
     put(l, head,
         (size_t)snprintf(head, sizeof head, ".%03uZ\",\"level\":\"%s\",\"text\":", (unsigned)(ms % 1000u),
                          log_level_name(level)));
     put_quoted(l, text, true);
+
     for (size_t i = 0; i < count; i++) {
         put_text(l, is_reserved(fields[i].name) ? ",\"_" : ",\"");
         put_escaped(l, fields[i].name, true, true);
         put(l, "\":", 2);
+
         /* A value that must be truncated is no longer valid JSON, so it is written as a string. */
         if (fields[i].is_json && strlen(fields[i].value) <= MAX_VALUE_BYTES)
             put_escaped(l, fields[i].value, false, true);
         else
             put_quoted(l, fields[i].value ? fields[i].value : "", true);
     }
+
     if (*l->node) {
         put_text(l, ",\"node\":");
         put_quoted(l, l->node, true);
@@ -306,6 +320,7 @@ static void write_out(const struct log_fd *to, const uint8_t *data, size_t len)
         log_queue_push(to->queue, data, len);
         return;
     }
+
     while (len > 0) {
         ssize_t n = write(to->fd, data, len);
         if (n < 0 && errno == EINTR)
@@ -324,6 +339,7 @@ static void write_line(struct log_fd *to, enum log_level level, const char *text
     uint64_t ms = env_wall_ms(to->env);
     buf_init(&l.buf);
     copy_node(&l, to);
+
     if (to->json) {
         json_line(&l, ms, level, text, fields, count);
     } else {
@@ -331,6 +347,7 @@ static void write_line(struct log_fd *to, enum log_level level, const char *text
         text_line(&l, to->terminal, text, fields, count);
     }
     put(&l, "\n", 1);
+
     if (!l.err)
         write_out(to, l.buf.data, l.buf.len);
     buf_fini(&l.buf);
@@ -343,6 +360,7 @@ static void report_dropped(struct log_fd *to)
     size_t dropped = to->queue ? log_queue_take_dropped(to->queue) : 0;
     if (!dropped)
         return;
+
     snprintf(count, sizeof count, "%zu", dropped);
     write_line(to, LOG_WARN, "log lines were dropped because the log's reader was too slow",
                &(struct log_field){.name = "lines", .value = count, .is_json = true}, 1);
@@ -372,12 +390,14 @@ void log_fd_failure(struct log_fd *to, const char *what, const char *traceback)
                 *traceback ? 1 : 0);
         return;
     }
+
     buf_init(&l.buf);
     put_text(&l, "dozor: ");
     put_lines(&l, what, "\n", "\t");
     put_text(&l, "\n");
     put_lines(&l, traceback, "\n", "\t");
     put_text(&l, *traceback ? "\n" : "");
+
     if (!l.err)
         write_out(to, l.buf.data, l.buf.len);
     buf_fini(&l.buf);

@@ -40,11 +40,13 @@ struct log_queue *log_queue_new(int fd)
     struct log_queue *q = mem_zalloc(1, sizeof *q);
     if (!q)
         return NULL;
+
     q->fd = fd;
     buf_init(&q->waiting);
     buf_init(&q->written);
     buf_init(&q->retained);
     q->waiting.limit = q->written.limit = LOG_QUEUE_BYTES;
+
     pthread_mutex_init(&q->lock, NULL);
     pthread_condattr_init(&attributes);
     pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
@@ -91,23 +93,28 @@ static void *run(void *arg)
 {
     SIGNAL_STACK(NULL);
     struct log_queue *q = arg;
+
     pthread_mutex_lock(&q->lock);
     for (;;) {
         while (!q->waiting.len && !q->closing)
             pthread_cond_wait(&q->changed, &q->lock);
         if (!q->waiting.len || q->abandoned)
             break;
+
         struct buf swap = q->written;
         q->written = q->waiting;
         q->waiting = swap;
         q->writing = true;
+
         pthread_mutex_unlock(&q->lock);
         write_out(q);
         buf_clear(&q->written);
         pthread_mutex_lock(&q->lock);
+
         q->writing = false;
         pthread_cond_broadcast(&q->changed);
     }
+
     bool abandoned = q->abandoned;
     pthread_mutex_unlock(&q->lock);
     if (abandoned)
@@ -140,6 +147,7 @@ static void retain(struct log_queue *q, const void *line, size_t len)
             memchr(q->retained.data + LOG_KEPT_BYTES, '\n', q->retained.len - LOG_KEPT_BYTES);
         buf_consume(&q->retained, end ? (size_t)(end + 1 - q->retained.data) : q->retained.len);
     }
+
     /* If memory runs out, the retained lines are discarded rather than left with a gap. */
     if (buf_append(&q->retained, line, len))
         buf_clear(&q->retained);
@@ -161,8 +169,10 @@ void log_queue_push(struct log_queue *q, const void *line, size_t len)
 {
     pthread_mutex_lock(&q->lock);
     retain(q, line, len);
+    /* After one dropped line, later ones are dropped too, until log_queue_take_dropped resets the count. */
     if (q->dropped || buf_append(&q->waiting, line, len))
         q->dropped++;
+
     if (!q->has_thread)
         start_thread(q);
     if (!q->has_thread)
@@ -218,6 +228,7 @@ void log_queue_delete(struct log_queue *q, unsigned ms)
     if (!q)
         return;
     bool written = log_queue_wait(q, ms);
+
     pthread_mutex_lock(&q->lock);
     bool has_thread = q->has_thread;
     pthread_t thread = q->thread;
@@ -225,10 +236,12 @@ void log_queue_delete(struct log_queue *q, unsigned ms)
     q->abandoned = has_thread && !written;
     pthread_cond_broadcast(&q->changed);
     pthread_mutex_unlock(&q->lock);
+
     if (has_thread && !written) {
         pthread_detach(thread);
         return;
     }
+
     if (has_thread)
         pthread_join(thread, NULL);
     free_queue(q);

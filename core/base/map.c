@@ -73,10 +73,12 @@ uint32_t smap_hash_key(const uint64_t seed[2], const char *key, size_t len)
     size_t left = len;
     for (; left > 16; left -= 16, key += 16)
         h = mix(word(key) ^ seed[0], word(key + 8) ^ h);
+
     if (left >= 8)
         h = mix(word(key) ^ seed[0], word(key + left - 8) ^ h); /* the two words may overlap */
     else
         h = mix(short_word(key, left) ^ seed[0], h);
+
     return fold(mix(h ^ len, SALT_A));
 }
 
@@ -114,6 +116,7 @@ static void pack(struct table_of *t, const struct kind *k)
 {
     uint32_t to = 0;
     memset(t->index, 0, ((size_t)t->mask + 1) * sizeof *t->index);
+
     for (uint32_t from = 0; from < t->used; from++) {
         char *entries = t->entries, *entry = entries + from * k->size;
         if (!k->lives(entry))
@@ -123,6 +126,7 @@ static void pack(struct table_of *t, const struct kind *k)
         index_add(t->index, t->mask, k->hash(entries + to * k->size), to);
         to++;
     }
+
     ASSERT(to == t->count);
     t->used = to;
 }
@@ -132,6 +136,7 @@ static int grow(struct table_of *t, const struct kind *k, uint32_t cap, bool mus
     size_t index_size = (size_t)cap * 2 * sizeof *t->index;
     if (cap > MAX_CAP)
         return ERR_NOMEM;
+
     uint32_t *index = must ? alloc_must(index_size) : mem_alloc(index_size);
     if (!index)
         return ERR_NOMEM;
@@ -140,6 +145,7 @@ static int grow(struct table_of *t, const struct kind *k, uint32_t cap, bool mus
         mem_free(index);
         return ERR_NOMEM;
     }
+
     mem_free(t->index);
     t->index = index;
     t->entries = entries;
@@ -154,10 +160,12 @@ static int make_room(struct table_of *t, const struct kind *k, bool must)
 {
     if (t->used < t->cap)
         return 0;
+
     uint32_t cap = next_cap(t->cap, t->count);
     int err = cap == t->cap ? 0 : grow(t, k, cap, must);
     if (err && t->count == t->cap)
         return err;
+
     pack(t, k);
     return 0;
 }
@@ -208,6 +216,7 @@ static struct map_entry *map_find(const struct map *m, uint64_t key)
 {
     if (m->count == 0)
         return NULL;
+
     each_place(m, hash_number(key), place)
     {
         struct map_entry *e = &m->entries[place - 1];
@@ -231,9 +240,11 @@ static int map_insert(struct map *m, uint64_t key, void *value, bool must)
         e->value = value;
         return 0;
     }
+
     int err = make_room(&m->table, &map_kind, must);
     if (err)
         return err;
+
     m->entries[m->used] = (struct map_entry){.key = key, .value = value};
     index_last(&m->table, hash_number(key));
     return 0;
@@ -255,6 +266,7 @@ void *map_remove(struct map *m, uint64_t key)
     struct map_entry *e = map_find(m, key);
     if (!e)
         return NULL;
+
     void *value = e->value;
     e->value = NULL;
     m->count--;
@@ -314,6 +326,7 @@ static struct smap_entry *smap_find(const struct smap *m, const char *key, size_
 {
     if (m->count == 0)
         return NULL;
+
     each_place(m, hash, place)
     {
         struct smap_entry *e = &m->entries[place - 1];
@@ -334,6 +347,7 @@ int smap_put(struct smap *m, const char *key, size_t len, void *value)
     ASSERT(value);
     if (len > UINT32_MAX)
         return ERR_NOMEM;
+
     if (m->cap == 0)
         smap_choose_seed(m->seed);
     uint32_t hash = smap_hash_key(m->seed, key, len);
@@ -342,6 +356,7 @@ int smap_put(struct smap *m, const char *key, size_t len, void *value)
         e->value = value;
         return 0;
     }
+
     char *copy = mem_strndup(key, len);
     if (!copy)
         return ERR_NOMEM;
@@ -350,6 +365,7 @@ int smap_put(struct smap *m, const char *key, size_t len, void *value)
         mem_free(copy);
         return err;
     }
+
     m->entries[m->used] =
         (struct smap_entry){.key = copy, .len = (uint32_t)len, .hash = hash, .value = value};
     index_last(&m->table, hash);
@@ -361,6 +377,7 @@ void *smap_remove(struct smap *m, const char *key, size_t len)
     struct smap_entry *e = smap_find(m, key, len, smap_hash_key(m->seed, key, len));
     if (!e)
         return NULL;
+
     void *value = e->value;
     mem_free(e->key);
     e->key = NULL;

@@ -48,11 +48,13 @@ static struct metric *add_metric(struct metrics *all, const struct metric_spec *
     struct metric *m = has_room ? mem_zalloc(1, sizeof *m + name_size + about_size) : NULL;
     if (!m)
         return NULL;
+
     char *strings = (char *)(m + 1);
     m->all = all;
     m->spec = *spec;
     m->spec.name = memcpy(strings, spec->name, name_size);
     m->spec.about = memcpy(strings + name_size, spec->about, about_size);
+
     m->next = atomic_load_explicit(&all->first, memory_order_relaxed);
     atomic_store_explicit(&all->first, m, memory_order_release);
     all->count++;
@@ -74,6 +76,7 @@ static bool uses_name(const struct metric_spec *spec, const char *name)
     size_t len = strlen(spec->name);
     if (strncmp(name, spec->name, len) != 0)
         return false;
+
     for (const char *const *suffix = spec->suffixes; suffix && *suffix; suffix++)
         if (strcmp(name + len, *suffix) == 0)
             return true;
@@ -120,11 +123,13 @@ static struct series *add_series(struct metric *m, _Atomic(struct series *) *lis
         mem_free(s);
         return NULL;
     }
+
     s->cells = cells;
     atomic_init(&s->recent, NULL);
     s->stride = stride;
     s->key_len = (uint32_t)len;
     memcpy(s->key, key, len);
+
     s->next = atomic_load_explicit(list, memory_order_relaxed);
     atomic_store_explicit(list, s, memory_order_release);
     m->series_count++;
@@ -152,10 +157,13 @@ struct series *metrics_series(struct metric *m, const char *key, size_t len)
     struct series *s = find_series(list, key, len);
     if (s)
         return s;
+
+    /* The search is repeated under the lock, because another thread may have added the series. */
     pthread_mutex_lock(&m->all->lock);
     s = find_series(list, key, len);
     s = s ? s : add_series(m, list, key, len);
     pthread_mutex_unlock(&m->all->lock);
+
     if (!s)
         atomic_fetch_add_explicit(&m->dropped, 1, memory_order_relaxed);
     return s;

@@ -38,17 +38,20 @@ struct mpsc_node *mpsc_pop(struct mpsc *q)
         q->tail = tail = next;
         next = next_of(tail);
     }
+
     if (!next) {
         /* acquire: pairs with the exchange in mpsc_push. A different head means that a push is in
          * progress. */
         if (atomic_load_explicit(&q->head, memory_order_acquire) != tail)
             return NULL;
+
         /* A node can be popped only if it has a successor, so the stub is pushed after the last node. */
         mpsc_push(q, &q->stub);
         next = next_of(tail);
         if (!next)
             return NULL;
     }
+
     q->tail = next;
     return tail;
 }

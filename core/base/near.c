@@ -13,12 +13,15 @@ static unsigned least_of(unsigned a, unsigned b, unsigned c)
 size_t near_distance(const char *a, size_t a_len, const char *b, size_t b_len)
 {
     unsigned d[NEAR_MAX + 1][NEAR_MAX + 1];
+
+    /* A common prefix or suffix does not change the distance. */
     while (a_len > 0 && b_len > 0 && *a == *b)
         a++, a_len--, b++, b_len--;
     while (a_len > 0 && b_len > 0 && a[a_len - 1] == b[b_len - 1])
         a_len--, b_len--;
     if (a_len > NEAR_MAX || b_len > NEAR_MAX)
         return a_len > b_len ? a_len : b_len;
+
     for (unsigned j = 0; j <= b_len; j++)
         d[0][j] = j;
     for (unsigned i = 1; i <= a_len; i++) {
@@ -30,6 +33,7 @@ size_t near_distance(const char *a, size_t a_len, const char *b, size_t b_len)
                 d[i][j] = d[i - 2][j - 2] + 1;
         }
     }
+
     return d[a_len][b_len];
 }
 
@@ -38,6 +42,7 @@ const char *near_name(const char *word, size_t len, const char *const *names, si
     const char *best = NULL;
     if (len > NEAR_MAX)
         return NULL;
+
     for (size_t i = 0; i < count; i++) {
         size_t name_len = strlen(names[i]);
         unsigned d =

@@ -28,12 +28,15 @@ struct signal_stack *signal_stack_new(void *worker)
 {
     stack_t current;
     unblock_faults();
+    /* A thread that already has an alternate stack keeps it. */
     if (sigaltstack(NULL, &current) || !(current.ss_flags & SS_DISABLE))
         return NULL;
+
     struct signal_stack *s =
         mmap(NULL, STACK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
     if (s == MAP_FAILED)
         return NULL;
+
     *s = (struct signal_stack){.self = s, .worker = worker};
     if (sigaltstack(&(stack_t){.ss_sp = s, .ss_size = STACK_BYTES}, NULL))
         signal_stack_delete(&s);
@@ -44,6 +47,7 @@ void signal_stack_delete(struct signal_stack **take)
 {
     if (!*take)
         return;
+
     sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL);
     munmap(*take, STACK_BYTES);
     *take = NULL;
@@ -54,6 +58,7 @@ void *signal_stack_worker(void)
     stack_t current;
     if (sigaltstack(NULL, &current) || (current.ss_flags & SS_DISABLE) || current.ss_size != STACK_BYTES)
         return NULL;
+
     const struct signal_stack *s = current.ss_sp;
     return s->self == s ? s->worker : NULL;
 }

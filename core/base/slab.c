@@ -34,6 +34,7 @@ void slab_pool_fini(struct slab_pool *pool)
 void slab_init(struct slab *s, uint32_t size, struct slab_pool *pool)
 {
     ASSERT(size >= sizeof(void *) && size % 8 == 0 && size <= SLAB_MAX);
+
     list_init(&s->all);
     list_init(&s->open);
     s->pool = pool;
@@ -56,6 +57,7 @@ static struct slab_page *page_of(struct slab_pool *pool)
         pool->count--;
         return list_entry(node, struct slab_page, all);
     }
+
     struct slab_page *page = alloc_aligned(SLAB_PAGE, SLAB_ROOM);
     if (page)
         SLAB_HIDE((char *)page + HEAD, SLAB_ROOM - HEAD);
@@ -67,6 +69,7 @@ bool slab_grow(struct slab *s)
     struct slab_page *page = page_of(s->pool);
     if (!page)
         return false;
+
     page->given_back = NULL;
     page->used = 0;
     page->fresh = HEAD;
@@ -80,10 +83,12 @@ void slab_release_page(struct slab *s, struct slab_page *page)
     struct slab_pool *pool = s->pool;
     list_remove(&page->all);
     list_remove(&page->open);
+
     if (pool->count == SLAB_SPARES) {
         free_page(page);
         return;
     }
+
     list_push_front(&pool->spare, &page->all);
     pool->count++;
 }

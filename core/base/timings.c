@@ -31,6 +31,7 @@ static void observe(struct series *s, uint32_t thread, enum timing_cell histogra
     uint32_t bucket = 0;
     while (bucket < TIMING_BUCKETS - 1 && seconds > bounds[bucket])
         bucket++;
+
     if (ns > 0)
         metrics_add(s, thread, histogram, seconds);
     metrics_add(s, thread, histogram + 1 + bucket, 1);
@@ -43,6 +44,7 @@ static void open_minute(struct series *s, struct recent *r, uint64_t now_ns)
     r->current.count = 0;
     for (uint32_t i = 0; i < TIMING_CELLS; i++)
         r->current.before[i] = metrics_get(s, i);
+
     atomic_store_explicit(&r->ends_ns, r->current.ends_ns, memory_order_relaxed);
     atomic_store_explicit(&r->floor_ns, SLOW_NS, memory_order_relaxed);
 }
@@ -65,6 +67,7 @@ static void note_slow(struct recent *r, const struct timed_work *work)
     snprintf(slow->child, sizeof slow->child, "%s", work->child ? work->child : "");
     if (!trace_format_id(work->trace, slow->trace_id))
         slow->trace_id[0] = '\0';
+
     if (m->count == TIMING_SLOWEST)
         atomic_store_explicit(&r->floor_ns, fastest_of(m)->duration_ns + 1, memory_order_relaxed);
 }
@@ -82,6 +85,7 @@ static void update_recent(struct metrics *all, struct series *s, const struct ti
         r = mem_zalloc(1, sizeof *r);
         atomic_store_explicit(&s->recent, r, memory_order_release);
     }
+
     if (r && work->now_ns >= r->current.ends_ns)
         open_minute(s, r, work->now_ns);
     if (r && is_slow(r, work))
@@ -95,6 +99,7 @@ void timings_record(struct metrics *all, struct series *s, uint32_t thread, cons
     const struct recent *r = atomic_load_explicit(&s->recent, memory_order_acquire);
     if (!r || work->now_ns >= atomic_load_explicit(&r->ends_ns, memory_order_relaxed) || is_slow(r, work))
         update_recent(all, s, work);
+
     observe(s, thread, TIMING_DURATION, work->duration_ns);
     if (work->wait_ns >= 0)
         observe(s, thread, TIMING_WAIT, (uint64_t)work->wait_ns);
@@ -106,6 +111,7 @@ static void read_minute(const struct minute *m, const struct series *s, struct r
 {
     if (m->ends_ns <= out->since_ns)
         return;
+
     for (uint32_t i = 0; i < TIMING_CELLS; i++)
         out->cells[i] = metrics_get(s, i) - m->before[i];
     memcpy(out->slowest + out->slow_count, m->slowest, m->count * sizeof m->slowest[0]);
@@ -117,6 +123,7 @@ void timings_read_recent(struct metrics *all, struct series *s, uint64_t now_ns,
     memset(out->cells, 0, sizeof out->cells);
     out->slow_count = 0;
     out->since_ns = now_ns < MINUTE_NS ? 0 : now_ns - now_ns % MINUTE_NS - MINUTE_NS;
+
     pthread_mutex_lock(&all->lock);
     const struct recent *r = atomic_load_explicit(&s->recent, memory_order_relaxed); /* see update_recent */
     if (r) {

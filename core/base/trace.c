@@ -21,6 +21,7 @@ struct trace *trace_new(const uint64_t id[2], uint64_t span_id, uint8_t flags, c
     struct trace *trace = mem_alloc(sizeof *trace + len);
     if (!trace)
         return NULL;
+
     atomic_init(&trace->refs, 1);
     trace->flags = flags;
     trace->state_len = (uint16_t)len;
@@ -80,6 +81,7 @@ static size_t copy_state(const char *s, size_t len, char out[TRACESTATE_MAX])
         const char *comma = memchr(member, ',', len - next);
         const char *end = comma ? comma : s + len;
         next = (size_t)(end - s) + 1;
+
         while (member < end && is_blank(*member))
             member++;
         while (member < end && is_blank(end[-1]))
@@ -87,10 +89,12 @@ static size_t copy_state(const char *s, size_t len, char out[TRACESTATE_MAX])
         size_t member_len = (size_t)(end - member);
         if (member_len == 0)
             continue;
+
         if (++count > MEMBERS_MAX || !is_member(member, end))
             return 0;
         if (copied + (copied > 0) + member_len > TRACESTATE_MAX)
             continue;
+
         if (copied > 0)
             out[copied++] = ',';
         memcpy(out + copied, member, member_len);
@@ -133,6 +137,7 @@ struct trace *trace_from_headers(const char *parent, size_t parent_len, const ch
                     read_hex(parent + FLAGS_AT, 2, &flags);
     if (!is_valid || (id[0] | id[1]) == 0 || span_id == 0)
         return NULL;
+
     uint8_t known_flags = (uint8_t)(flags & (TRACE_SAMPLED | TRACE_RANDOM));
     return trace_new(id, span_id, known_flags, members, copy_state(state, state_len, members));
 }
@@ -148,6 +153,7 @@ const char *trace_format_id(const struct trace *trace, char out[TRACE_ID_TEXT])
 {
     if (!trace)
         return NULL;
+
     ascii_write_hex(out, 16, trace->id[0]);
     ascii_write_hex(out + 16, 16, trace->id[1]);
     out[TRACE_ID_TEXT - 1] = '\0';
@@ -164,6 +170,7 @@ size_t trace_format(const struct trace *trace, char out[TRACE_TEXT_MAX])
     ascii_write_hex(out + FLAGS_AT, 2, trace->flags);
     if (trace->state_len == 0)
         return TRACEPARENT_LEN;
+
     out[TRACEPARENT_LEN] = ' ';
     memcpy(out + TRACEPARENT_LEN + 1, trace->state, trace->state_len);
     return TRACEPARENT_LEN + 1 + trace->state_len;

@@ -145,6 +145,7 @@ void build_uint(struct build *b, uint64_t v)
         build_int(b, (int64_t)v);
         return;
     }
+
     uint8_t form[9];
     store_positive(form, v);
     build_raw(b, form, sizeof form);
@@ -156,11 +157,13 @@ void build_number(struct build *b, double v)
         build_int(b, (int64_t)v);
         return;
     }
+
     uint64_t bits;
     memcpy(&bits, &v, sizeof bits);
     uint8_t *p = room(b, 9);
     if (!p)
         return;
+
     *p = 0xcb;
     store64(p + 1, bits);
     b->buf->len += 9;
@@ -172,10 +175,12 @@ void build_string(struct build *b, const char *s, size_t len)
         b->err = b->err ? b->err : ERR_TOOLARGE;
         return;
     }
+
     size_t head = len <= 31 ? 1 : len <= UINT8_MAX ? 2 : len <= UINT16_MAX ? 3 : 5;
     uint8_t *p = room(b, head + len);
     if (!p)
         return;
+
     if (head == 1) {
         *p++ = (uint8_t)(0xa0 | len);
     } else if (head == 2) {
@@ -188,6 +193,7 @@ void build_string(struct build *b, const char *s, size_t len)
         *p++ = 0xdb;
         p = store32(p, (uint32_t)len);
     }
+
     if (len > 0)
         memcpy(p, s, len);
     b->buf->len += head + len;
@@ -207,10 +213,12 @@ static void head_of(struct build *b, uint32_t count, uint8_t fix, uint8_t wide)
         one_byte(b, (uint8_t)(fix | count));
         return;
     }
+
     size_t len = count <= UINT16_MAX ? 3 : 5;
     uint8_t *p = room(b, len);
     if (!p)
         return;
+
     *p++ = len == 3 ? wide : (uint8_t)(wide + 1);
     if (len == 3)
         store16(p, (uint16_t)count);
@@ -306,6 +314,7 @@ void build_ext(struct build *b, enum term_ext type, const void *data, size_t len
         b->err = b->err ? b->err : ERR_TOOLARGE;
         return;
     }
+
     uint8_t fix = fixext_tag(len);
     size_t head;
     if (fix)
@@ -314,9 +323,11 @@ void build_ext(struct build *b, enum term_ext type, const void *data, size_t len
         head = 3;
     else
         head = 4;
+
     uint8_t *p = room(b, head + len);
     if (!p)
         return;
+
     if (fix) {
         *p++ = fix;
     } else if (len <= UINT8_MAX) {
@@ -327,6 +338,7 @@ void build_ext(struct build *b, enum term_ext type, const void *data, size_t len
         p = store16(p, (uint16_t)len);
     }
     *p++ = (uint8_t)type;
+
     if (len > 0)
         memcpy(p, data, len);
     b->buf->len += head + len;
@@ -366,6 +378,7 @@ void build_raw(struct build *b, const uint8_t *data, size_t len)
     uint8_t *p = room(b, len);
     if (!p)
         return;
+
     memcpy(p, data, len);
     b->buf->len += len;
 }

@@ -30,6 +30,7 @@ static uint64_t digest_next(struct read *r)
     uint64_t bits;
     int err = read_next(r, &v);
     ASSERT(!err);
+
     switch (v.type) {
     case TERM_ARRAY:
     case TERM_MAP:

@@ -30,6 +30,7 @@ int string_list_push(struct string_list *list, const char *s, size_t len)
     if (!items)
         return ERR_NOMEM;
     list->items = items;
+
     items[list->count] = mem_strndup(s, len);
     if (!items[list->count])
         return ERR_NOMEM;
@@ -105,9 +106,11 @@ int fields_fail(struct fields *x, int code, const char *format, ...)
     va_start(args, format);
     vsnprintf(what, sizeof what, format, args);
     va_end(args);
+
     e->code = code;
     snprintf(e->field, sizeof e->field, "%s", x->path);
     snprintf(e->child_id, sizeof e->child_id, "%.*s", (int)x->child_id_len, x->child_id ? x->child_id : "");
+
     const char *where = "";
     if (e->field[0])
         where = e->field;
@@ -140,9 +143,11 @@ bool fields_recover(struct fields *x, struct read *r, const struct read *value)
 {
     if (!x->on_error)
         return false;
+
     if (x->error->code != OK)
         x->on_error(x->ctx, x->error);
     x->error->code = OK; /* the error has been reported */
+
     *r = *value;
     return read_skip(r, NULL, NULL) == OK;
 }
@@ -156,6 +161,7 @@ bool fields_is(struct read *r, const char *word)
     size_t len;
     if (read_string(&copy, &s, &len) != OK || !ascii_equals(s, len, word))
         return false;
+
     *r = copy;
     return true;
 }
@@ -166,6 +172,7 @@ bool fields_is_infinity(struct read *r)
     double v;
     if (fields_is(r, "infinity"))
         return true;
+
     if (read_number(&copy, &v) != OK || !(isinf(v) && v > 0))
         return false;
     *r = copy;
@@ -181,6 +188,7 @@ static int read_one_string(struct fields *x, struct read *r, const struct field 
         return f->is_secret ? fields_fail(x, x->code, "expected a non-empty string without NUL bytes")
                             : fields_wrong(x, r, "a non-empty string");
     *r = copy;
+
     mem_free(*out);
     *out = mem_strndup(s, len);
     return *out ? OK : fields_no_memory(x);
@@ -193,6 +201,7 @@ static int read_strings(struct fields *x, struct read *r, struct string_list *li
     if (read_array(&copy, &count) || count > LIST_MAX)
         return fields_wrong(x, r, "a list of at most 1024 strings");
     *r = copy;
+
     string_list_fini(list);
     for (uint32_t i = 0; i < count; i++) {
         const char *s;
@@ -202,6 +211,7 @@ static int read_strings(struct fields *x, struct read *r, struct string_list *li
         if (read_string(&copy, &s, &len) || memchr(s, 0, len))
             return fields_wrong(x, r, "a string");
         *r = copy;
+
         if (string_list_push(list, s, len))
             return fields_no_memory(x);
         fields_leave(x, mark);
@@ -215,6 +225,7 @@ static int copy_term(struct fields *x, struct read *r, struct term_copy *out)
     size_t len;
     if (read_skip(r, &data, &len))
         return fields_fail(x, ERR_FORMAT, "malformed data");
+
     mem_free(out->data);
     out->data = (uint8_t *)mem_strndup((const char *)data, len);
     out->len = len;
@@ -230,6 +241,7 @@ static int read_name(struct fields *x, struct read *r, const struct field *f, ch
         return fields_wrong(x, r, "a string of 1 to 255 bytes with no NUL bytes");
     if (f->type == FIELD_REGISTERED && s[0] == '<')
         return fields_wrong(x, r, "a name that does not begin with \"<\"");
+
     ASSERT(*out == NULL);
     *out = mem_strndup(s, len);
     *r = copy;
@@ -246,6 +258,8 @@ static int read_word(struct fields *x, struct read *r, const struct field *f, vo
             return OK;
         }
     }
+
+    /* No word has matched, so the error lists the valid ones. */
     for (int i = 0; f->words[i] && len < sizeof expected; i++) {
         const char *join;
         if (i == 0)
@@ -270,8 +284,10 @@ static int read_time(struct fields *x, struct read *r, const struct field *f, ui
         *out = UINT64_MAX;
         return OK;
     }
+
     if (read_number(&copy, &ms) != OK || !(ceil(ms) >= f->least && ms >= 0 && ms <= TIME_MAX))
         return fields_wrong(x, r, f->expected ? f->expected : "milliseconds (a number >= 0) or \"infinity\"");
+
     *out = (uint64_t)ceil(ms);
     *r = copy;
     return OK;
@@ -283,6 +299,7 @@ static int read_number_field(struct fields *x, struct read *r, const struct fiel
     double v;
     if (read_number(&copy, &v) != OK || !(v >= f->least && v <= f->most))
         return fields_wrong(x, r, f->expected);
+
     *out = v;
     *r = copy;
     return OK;
@@ -297,6 +314,7 @@ static int read_count(struct fields *x, struct read *r, const struct field *f, u
         snprintf(range, sizeof range, "an integer from %.0f to %.0f", f->least, f->most);
         return fields_wrong(x, r, f->expected ? f->expected : range);
     }
+
     *out = v;
     *r = copy;
     return OK;
@@ -366,11 +384,13 @@ static int unknown_key(struct fields *x, const struct field *list, size_t count,
         names[i] = list[i].name;
         snprintf(valid + at, sizeof valid - at, "%s%s", i ? ", " : "", names[i]);
     }
+
     const char *meant = near_misspelt(key, len, names, count);
     if (meant)
         fields_fail(x, x->code, "unknown key '%.*s'; did you mean '%s'?", shown, key, meant);
     else
         fields_fail(x, x->code, "unknown key '%.*s'; the valid keys are %s", shown, key, valid);
+
     size_t mark = enter(x, key, len);
     memcpy(x->error->field, x->path, sizeof x->path);
     fields_leave(x, mark);
@@ -395,10 +415,12 @@ static int read_entry(struct fields *x, struct read *r, const struct field *list
     *end = true;
     if (read_string(r, &key, &len) != OK)
         return fields_wrong(x, r, "a string key");
+
     struct read value = *r;
     const struct field *f = find(list, count, key, len);
     size_t mark = f ? enter(x, key, len) : strlen(x->path);
     uint32_t bit = f ? 1u << (f - list) : 0;
+
     if (!f) {
         err = unknown_key(x, list, count, key, len);
     } else if (*seen & bit) {
@@ -408,6 +430,7 @@ static int read_entry(struct fields *x, struct read *r, const struct field *list
         *marks |= f->mark;
         err = fields_value(x, r, f, record);
     }
+
     fields_leave(x, mark);
     *end = err != OK && !fields_recover(x, r, &value);
     return err;
@@ -420,15 +443,18 @@ int fields_read(struct fields *x, struct read *r, const struct field *list, size
     uint32_t seen = 0, marks = 0;
     bool end = false;
     int err = OK;
+
     ASSERT(count > 0 && count <= FIELDS_MAX);
     if (read_peek(r, &head) != OK ||
         (head.type != TERM_MAP && (head.type != TERM_ARRAY || head.as.count > 0)))
         return fields_wrong(x, r, "a table with named fields");
+
     read_next(r, &head);
     for (uint32_t i = 0; i < head.as.count && !end; i++) {
         int one = read_entry(x, r, list, count, record, &seen, &marks, &end);
         err = err ? err : one;
     }
+
     if (given)
         *given = marks;
     return err;
@@ -440,6 +466,7 @@ int fields_list(struct fields *x, struct read *r, const char *expected, uint32_t
     if (read_peek(r, &head) != OK || (head.type != TERM_ARRAY && head.type != TERM_MAP) ||
         (head.type == TERM_MAP && head.as.count > 0))
         return fields_wrong(x, r, expected);
+
     read_next(r, &head);
     *count = head.as.count;
     return OK;
@@ -501,6 +528,7 @@ void fields_write(struct build *b, const struct field *list, size_t count, const
     uint32_t entries = 0;
     for (size_t i = 0; i < count; i++)
         entries += is_set(&list[i], record);
+
     build_map(b, entries);
     for (size_t i = 0; i < count; i++) {
         if (!is_set(&list[i], record))

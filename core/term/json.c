@@ -50,6 +50,7 @@ static char *prepare_string(char *at)
         at += strcspn(at, "\"\\");
         if (*at != '\\' || !at[1])
             return *at ? at + 1 : at;
+
         enum surrogate first = surrogate_at(at);
         if (first == HIGH_SURROGATE && surrogate_at(at + ESCAPE_LEN) == LOW_SURROGATE)
             at += ESCAPE_LEN;
@@ -89,6 +90,7 @@ static void convert_raw_number(const struct reader *r, const char *text, size_t 
         build_string(r->out, text, len);
         return;
     }
+
     yyjson_read_number(text, &number, YYJSON_READ_ALLOW_INF_AND_NAN, NULL, NULL);
     build_number(r->out, yyjson_get_num(&number));
 }
@@ -102,6 +104,8 @@ static void convert_integer(const struct reader *r, yyjson_val *integer)
         build_number(r->out, is_negative ? -(double)magnitude : (double)magnitude);
         return;
     }
+
+    /* A double might round a larger integer, so it becomes a string. */
     int len = snprintf(text, sizeof text, "%s%" PRIu64, is_negative ? "-" : "", magnitude);
     build_string(r->out, text, (size_t)len);
 }
@@ -116,6 +120,7 @@ static void convert_list(const struct reader *r, yyjson_val *list)
         build_raw(r->out, marked, sizeof marked);
     else
         build_array(r->out, count);
+
     yyjson_arr_iter items = yyjson_arr_iter_with(list);
     for (yyjson_val *item; (item = yyjson_arr_iter_next(&items));)
         convert(r, item);
@@ -167,6 +172,7 @@ static int parse_in_place(struct reader *r, char *text, size_t len)
         r->at = error.pos;
         return ERR_FORMAT;
     }
+
     convert(r, yyjson_doc_get_root(document));
     yyjson_doc_free(document);
     return build_done(r->out);
@@ -179,6 +185,7 @@ static int parse(struct reader *r, const char *text, size_t len)
         return ERR_NOMEM;
     memcpy(copy, text, len);
     memset(copy + len, 0, YYJSON_PADDING_SIZE);
+
     int err = prepare(r, copy);
     err = err ? err : parse_in_place(r, copy, len);
     mem_free(copy);
@@ -258,9 +265,12 @@ int json_write_string(struct buf *out, const char *s, size_t len)
     int err = buf_reserve(out, len + 2);
     if (err)
         return err;
+
+    /* The room for a plain ASCII prefix is reserved, so it is copied without further checks. */
     out->data[out->len++] = '"';
     while (s < end && is_plain_ascii(*s))
         out->data[out->len++] = (uint8_t)*s++;
+
     while (s < end && !err) {
         const char *from = s;
         s += plain_utf8_len(s, (size_t)(end - s));
@@ -268,6 +278,7 @@ int json_write_string(struct buf *out, const char *s, size_t len)
         if (!err && s < end)
             err = write_escape(out, *s++);
     }
+
     return err ? err : put(out, '"');
 }
 
@@ -281,6 +292,7 @@ static int write_int(struct buf *out, int64_t v)
     while ((left /= 10) > 0);
     if (v < 0)
         *--at = '-';
+
     return buf_append(out, at, (size_t)(text + sizeof text - at));
 }
 
@@ -315,6 +327,7 @@ static int write_key(struct buf *out, struct read *r)
         return err;
     if (v.type == TERM_STRING || v.type == TERM_PID || v.type == TERM_REF)
         return json_write_string(out, v.as.str.bytes, v.as.str.len);
+
     *r = before;
     err = put(out, '"');
     err = err ? err : write_next(out, r);
@@ -339,16 +352,20 @@ static int write_sparse(struct buf *out, struct read *r, uint32_t count, uint32_
     struct read *elements = mem_zalloc(length, sizeof *elements);
     int64_t key;
     int err = elements ? put(out, '[') : ERR_NOMEM;
+
+    /* The keys may come in any order, so all elements are located before any is written. */
     for (uint32_t i = 0; i < count && !err; i++) {
         err = read_int(r, &key);
         elements[key - 1] = *r;
         err = err ? err : read_skip(r, NULL, NULL);
     }
+
     for (uint32_t i = 0; i < length && !err; i++) {
         err = i > 0 ? put(out, ',') : OK;
         if (!err)
             err = elements[i].at ? write_next(out, &elements[i]) : buf_append(out, "null", 4);
     }
+
     mem_free(elements);
     return err ? err : put(out, ']');
 }
@@ -358,6 +375,7 @@ static int write_map(struct buf *out, struct read *r, uint32_t count)
     uint32_t length = sparse_length(*r, count);
     if (length > 0)
         return write_sparse(out, r, count, length);
+
     int err = put(out, '{');
     for (uint32_t i = 0; i < count && !err; i++) {
         if (i > 0)
@@ -376,9 +394,11 @@ static int write_next(struct buf *out, struct read *r)
     int err = read_next(r, &v);
     if (err)
         return err;
+
     /* An empty Lua table is written as an object, unless it is marked as a list. */
     if (v.type == TERM_ARRAY && v.as.count == 0)
         return buf_append(out, read_is_empty_list(at, &v) ? "[]" : "{}", 2);
+
     switch (v.type) {
     case TERM_BOOL:
         return v.as.boolean ? buf_append(out, "true", 4) : buf_append(out, "false", 5);

@@ -41,6 +41,7 @@ static inline const uint8_t *bytes(const uint8_t *p, const uint8_t *end, struct 
 {
     if (left(p, end) < len)
         return NULL;
+
     v->type = type;
     v->as.str.bytes = (const char *)p;
     v->as.str.len = (uint32_t)len;
@@ -52,6 +53,7 @@ static inline const uint8_t *table(const uint8_t *p, const uint8_t *end, struct 
 {
     if (left(p, end) < (type == TERM_MAP ? count * 2 : count))
         return NULL;
+
     v->type = type;
     v->as.count = (uint32_t)count;
     return p;
@@ -61,6 +63,7 @@ static const uint8_t *unsigned_int(const uint8_t *p, const uint8_t *end, struct 
 {
     if (left(p, end) < width)
         return NULL;
+
     uint64_t n = load(p, width);
     v->type = n > INT64_MAX ? TERM_UINT : TERM_INT;
     v->as.uinteger = n;
@@ -71,6 +74,7 @@ static const uint8_t *signed_int(const uint8_t *p, const uint8_t *end, struct va
 {
     if (left(p, end) < width)
         return NULL;
+
     unsigned shift = (unsigned)(64 - 8 * width);
     v->type = TERM_INT;
     v->as.integer = (int64_t)(load(p, width) << shift) >> shift;
@@ -81,6 +85,7 @@ static const uint8_t *float64(const uint8_t *p, const uint8_t *end, struct value
 {
     if (left(p, end) < 8)
         return NULL;
+
     uint64_t bits = load(p, 8);
     v->type = TERM_FLOAT;
     memcpy(&v->as.number, &bits, sizeof bits);
@@ -107,6 +112,7 @@ static const uint8_t *ext(const uint8_t *p, const uint8_t *end, struct value *v,
 {
     if (left(p, end) < 1 || left(p + 1, end) < len)
         return NULL;
+
     uint8_t type = *p++;
     switch (type) {
     case EXT_PID:
@@ -201,6 +207,7 @@ static inline const uint8_t *parse(const uint8_t *p, const uint8_t *end, struct 
 {
     if (p == end)
         return NULL;
+
     uint8_t tag = *p++;
     if (tag <= 0x7f || tag >= 0xe0) {
         v->type = TERM_INT;
@@ -250,10 +257,12 @@ static int skip_table(const uint8_t **at, const uint8_t *end, const struct value
             depth--;
             continue;
         }
+
         open[depth - 1]--;
         *at = parse(*at, end, &v);
         if (!*at)
             return ERR_FORMAT;
+
         if (!is_table(&v))
             continue;
         if (depth == TERM_MAX_DEPTH)
@@ -270,11 +279,13 @@ int read_skip(struct read *r, const uint8_t **data, size_t *len)
     const uint8_t *at = parse(from, r->end, &v);
     if (!at)
         return ERR_FORMAT;
+
     if (is_table(&v)) {
         int err = skip_table(&at, r->end, &v);
         if (err)
             return err;
     }
+
     r->at = at;
     if (data)
         *data = from;
@@ -299,6 +310,7 @@ int read_string(struct read *r, const char **s, size_t *len)
     int err = next_of_type(r, &v, TERM_STRING);
     if (err)
         return err;
+
     *s = v.as.str.bytes;
     *len = v.as.str.len;
     return 0;
@@ -311,6 +323,8 @@ static bool int_of(const struct value *v, int64_t *out)
         *out = v->as.integer;
         return true;
     }
+
+    /* Any other type becomes 0.5, which fails the test for a whole number. */
     double d = v->type == TERM_FLOAT ? v->as.number : 0.5;
     if (!(d >= -0x1p63 && d < 0x1p63) || d != (double)(int64_t)d)
         return false;
@@ -324,6 +338,7 @@ static bool uint_of(const struct value *v, uint64_t *out)
         *out = v->as.uinteger;
         return true;
     }
+
     double d = v->type == TERM_FLOAT ? v->as.number : 0.5;
     if (!(d >= 0 && d < 0x1p64) || d != (double)(uint64_t)d)
         return false;
@@ -409,12 +424,14 @@ bool read_find(const uint8_t *data, size_t len, const char *key, struct read *va
     read_init(&r, data, len);
     if (read_map(&r, &pairs))
         return false;
+
     for (uint32_t i = 0; i < pairs; i++) {
         struct value k;
         const uint8_t *bytes_of_value;
         size_t value_len;
         if (read_peek(&r, &k) || read_skip(&r, NULL, NULL) || read_skip(&r, &bytes_of_value, &value_len))
             return false;
+
         if (k.type != TERM_STRING || k.as.str.len != key_len || memcmp(k.as.str.bytes, key, key_len) != 0)
             continue;
         read_init(value, bytes_of_value, value_len);
@@ -442,6 +459,7 @@ int read_error_code(const uint8_t *data, size_t len, int other)
     size_t n;
     if (read_find_string(data, len, "code", &s, &n) && n < sizeof name)
         memcpy(name, s, n);
+
     int err = err_from_name(name);
     return err ? err : other;
 }

@@ -35,6 +35,7 @@ static int take(const char **at, const char *end)
         escape = 3;
     else if (end - s >= 4 && memcmp(s, "\\u00", 4) == 0)
         escape = 6;
+
     int c = escape && (size_t)(end - s) >= escape ? ascii_hex_byte(s + escape - 2) : -1;
     *at += c < 0 ? 1 : escape;
     return ascii_lower(c < 0 ? *s : (char)c);
@@ -151,15 +152,18 @@ static const char *read_assignment(const char **at, const char *end)
     for (int last = 0; *at < end;) {
         const char *next = *at;
         int c = take(&next, end);
+
         if (begins_with_word(*at, end))
             is_place = is_other_word = false;
         else if (last && (*at)[-1] == ' ' && ascii_is_letter(**at))
             is_other_word = true;
         is_place = is_in(c, ".@") || (is_place && !is_in(c, " \"'"));
+
         if (c == ':' && is_place && next < end && ascii_is_digit(*next))
             break;
         if (c == '=' && is_other_word && ascii_is_letter((char)last))
             break;
+
         if (c == '=' || c == ':') {
             *at = next;
             while (*at < end && is_in(**at, " \t\r\n"))
@@ -168,6 +172,7 @@ static const char *read_assignment(const char **at, const char *end)
                 break; /* a second pass must not take what follows for a part of the value */
             return end_of_value(*at, end, is_quoted || (c == '=' && last == ' '));
         }
+
         if (is_in(c, ",;&?{}"))
             break;
         is_quoted |= is_in(**at, "\"'");
@@ -197,6 +202,7 @@ static const char *read_user(const char **at, const char *end)
         host--;
     if (host == colon && !is_truncated_password(colon, stop))
         return NULL;
+
     *at = colon + 1;
     return host == colon ? stop : host - 1;
 }
@@ -218,6 +224,7 @@ static const char *after_key(const char *at, const char *end, const char *names)
     for (size_t len; (len = strlen(names)) > 0; names += len + 1) {
         if ((size_t)(end - at) <= len || memcmp(at, names, len) != 0)
             continue;
+
         const char *sign = at + len;
         while (sign + 1 < end && is_in(*sign, "\\\"'] "))
             sign++;
@@ -239,6 +246,7 @@ bool secret_find(const char *text, size_t len, const char *names, size_t *from, 
         const char *value_end = NULL;
         bool is_parameter = (at == text || is_in(at[-1], "?&")) && begins_with_parameter(at, end);
         const char *key_end = at == text || !is_name_char(at[-1]) ? after_key(at, end, names) : NULL;
+
         if (key_end || is_parameter || begins_with_word(at, end)) {
             at = key_end ? key_end : at;
             value_end = read_assignment(&at, end);
@@ -248,6 +256,7 @@ bool secret_find(const char *text, size_t len, const char *names, size_t *from, 
         } else {
             at++;
         }
+
         if (value_end) {
             *from = (size_t)(at - text);
             *to = (size_t)(value_end - text);

@@ -56,6 +56,7 @@ size_t state_json_size(const uint8_t *data, size_t len)
     size_t size = len;
     if (len == 0 || !memchr(data, FLOAT64_TAG, len))
         return size;
+
     read_init(&r, data, len);
     while (read_next(&r, &v) == OK)
         size += v.type == TERM_FLOAT ? extra_digits(v.as.number) : 0;
@@ -81,6 +82,7 @@ int state_json_write_string(struct buf *out, const char *s, size_t len)
 {
     if (is_text(s, len))
         return json_write_string(out, s, len);
+
     int err = put(out, "{\"$bytes\":\"");
     err = err ? err : buf_reserve(out, 2 * len);
     for (size_t i = 0; i < len && !err; i++) {
@@ -131,6 +133,7 @@ static int write_map(struct buf *out, struct read *r, uint32_t count)
     bool is_first = true;
     int err = put(out, "{");
     buf_init(&pairs);
+
     for (uint32_t i = 0; i < count && !err; i++) {
         if (has_plain_key(r)) {
             err = put_separator(out, &is_first);
@@ -140,11 +143,13 @@ static int write_map(struct buf *out, struct read *r, uint32_t count)
             err = err ? err : write_list(&pairs, r, 2);
         }
     }
+
     if (pairs.len) {
         err = err ? err : put_separator(out, &is_first);
         err = err ? err : buf_append(out, pairs.data, pairs.len);
         err = err ? err : put(out, "]");
     }
+
     buf_fini(&pairs);
     return err ? err : put(out, "}");
 }
@@ -156,6 +161,7 @@ int state_json_write(struct buf *out, struct read *r)
     int err = read_next(r, &v);
     if (err)
         return err;
+
     switch (v.type) {
     case TERM_STRING:
     case TERM_PID:
@@ -199,6 +205,7 @@ static int unwrap_bytes(struct build *out, const char *hex, size_t len)
     build_string(out, hex, len / 2); /* makes room; the bytes are replaced below */
     if (out->err)
         return out->err;
+
     uint8_t *bytes = out->buf->data + out->buf->len - len / 2;
     for (size_t i = 0; i < len / 2; i++) {
         int high = ascii_hex_value(hex[2 * i]);
@@ -217,6 +224,7 @@ static int unwrap_integer(struct build *out, const char *digits, size_t len, boo
     if (len == 0 || len >= sizeof text)
         return ERR_FORMAT;
     memcpy(text, digits, len);
+
     errno = 0;
     if (is_signed)
         build_int64(out, strtoll(text, &end, 10));
@@ -244,10 +252,12 @@ static int unwrap_scalar(struct build *out, struct read *r)
     struct value key, v;
     if (read_next(r, &key) || read_next(r, &v))
         return ERR_FORMAT;
+
     if (is_word(&key, "$nil") && v.type == TERM_BOOL) {
         build_nil(out);
         return OK;
     }
+
     if (v.type != TERM_STRING)
         return ERR_FORMAT;
     if (is_word(&key, "$bytes"))
@@ -264,6 +274,7 @@ static bool enter_pairs(struct read *r, uint32_t *count)
     struct value key;
     if (read_next(&entry, &key) || !is_word(&key, "$pairs") || read_array(&entry, count))
         return false;
+
     *r = entry;
     return true;
 }
@@ -285,6 +296,7 @@ static int correct_header(struct build *out, size_t head, size_t entries, uint32
     build_map(out, count); /* also makes room for the move */
     if (out->err)
         return out->err;
+
     size_t len = b->len - end;
     memcpy(header, b->data + end, len);
     memmove(b->data + head + len, b->data + entries, end - entries);
@@ -299,9 +311,11 @@ static int unwrap_map(struct build *out, struct read *r, uint32_t members)
     struct value key;
     if (members == 1 && read_peek(r, &key) == OK && is_reserved(&key) && !is_word(&key, "$pairs"))
         return unwrap_scalar(out, r);
+
     size_t head = out->buf->len;
     build_map(out, members);
     size_t entries = out->buf->len;
+
     uint32_t count = 0;
     int err = OK;
     for (uint32_t i = 0; i < members && !err; i++) {
@@ -310,6 +324,7 @@ static int unwrap_map(struct build *out, struct read *r, uint32_t members)
         count += is_list ? pairs : 1;
         err = is_list ? unwrap_pairs(out, r, pairs) : unwrap_all(out, r, 2);
     }
+
     return err || count == members ? err : correct_header(out, head, entries, count);
 }
 
@@ -320,6 +335,7 @@ static int unwrap(struct build *out, struct read *r)
     int err = read_next(r, &v);
     if (err)
         return err;
+
     if (v.type == TERM_MAP)
         return unwrap_map(out, r, v.as.count);
     build_raw(out, at, (size_t)(r->at - at)); /* a scalar, or the header of a list */

@@ -71,6 +71,7 @@ static void skip_plain(struct read *r, struct open_table *in)
             break;
         at += size;
     }
+
     r->at = at;
     in->to_come = to_come;
 }
@@ -84,17 +85,21 @@ static int check_value(struct read *r, unsigned flags)
         int err = read_next(r, &v);
         if (err)
             return err;
+
         struct open_table *top = depth > 0 ? &open[depth - 1] : NULL;
         if (!is_allowed(&v, flags) || (top && top->is_map && top->to_come % 2 == 0 && !may_be_key(&v)))
             return ERR_FORMAT;
         if (top)
             top->to_come--;
+
         if (is_table(&v)) {
             if (depth == TERM_MAX_DEPTH)
                 return ERR_TOODEEP;
             bool is_map = v.type == TERM_MAP;
             open[depth++] = (struct open_table){(uint64_t)v.as.count * (is_map ? 2 : 1), is_map};
         }
+
+        /* Close every table that has no elements left. */
         for (; depth > 0; depth--) {
             skip_plain(r, &open[depth - 1]);
             if (open[depth - 1].to_come > 0)
@@ -108,6 +113,7 @@ int term_check(const uint8_t *data, size_t len, unsigned flags)
 {
     if (len > TERM_MAX_BYTES)
         return ERR_TOOLARGE;
+
     struct read r;
     read_init(&r, data, len);
     int err = check_value(&r, flags);
@@ -130,6 +136,7 @@ static const char *skip_name(const char *p, const char *end)
 {
     if (!p || p == end || (!ascii_is_letter(*p) && !ascii_is_digit(*p)))
         return NULL;
+
     const char *from = p++;
     while (p < end && (ascii_is_letter(*p) || ascii_is_digit(*p) || *p == '_' || *p == '-'))
         p++;
@@ -142,6 +149,7 @@ static const char *skip_decimal(const char *p, const char *end, uint64_t max)
         return NULL;
     if (*p == '0')
         return p + 1;
+
     uint64_t v = 0;
     for (; p < end && ascii_is_digit(*p); p++) {
         uint64_t digit = (uint64_t)(*p - '0');
@@ -156,6 +164,7 @@ static const char *skip_host_and_port(const char *p, const char *end)
 {
     if (!p)
         return NULL;
+
     const char *host = p;
     const char *colon = NULL;
     for (; p < end && *p != '/'; p++) {
@@ -165,6 +174,7 @@ static const char *skip_host_and_port(const char *p, const char *end)
         if (c == ':')
             colon = p;
     }
+
     if (!colon || colon == host || colon - host > MAX_HOST)
         return NULL;
     return skip_decimal(colon + 1, end, UINT16_MAX) == p ? p : NULL;
@@ -184,6 +194,7 @@ bool term_is_pid(const char *s, size_t len)
 {
     if (len < 2 || len > TERM_MAX_ID || s[0] != '<' || s[len - 1] != '>')
         return false;
+
     const char *end = s + len - 1;
     return skip_address(s + 1, end) == end;
 }
@@ -192,6 +203,7 @@ bool term_is_ref(const char *s, size_t len)
 {
     if (len < 6 || len > TERM_MAX_ID || memcmp(s, "<ref ", 5) != 0 || s[len - 1] != '>')
         return false;
+
     const char *end = s + len - 1;
     const char *p = skip_char(skip_address(s + 5, end), end, '.');
     return skip_decimal(p, end, UINT64_MAX) == end;
@@ -218,6 +230,7 @@ static void put(struct out *o, const char *s, size_t len)
 {
     if (o->cut || len == 0)
         return;
+
     if (len > o->room - o->len) {
         len = o->room - o->len;
         o->cut = true;
@@ -247,6 +260,7 @@ static size_t finish(struct out *o)
         memcpy(o->text + at, "...", dots);
         o->len = at + dots;
     }
+
     o->text[o->len] = '\0';
     return o->len;
 }
@@ -292,6 +306,7 @@ static void put_redacted(struct out *o, const char *s, size_t len)
         put_escaped(o, s, from);
         put_text(o, SECRET_MARK);
     }
+
     put_escaped(o, s, left);
     if (len > MAX_SEARCHED)
         put_text(o, "...");
@@ -353,6 +368,7 @@ static void put_scalar(struct out *o, const struct value *v)
     case TERM_MAP:
         break;
     }
+
     put(o, text, (size_t)len);
 }
 
@@ -365,11 +381,13 @@ static bool is_identifier(const struct value *v)
 {
     if (v->type != TERM_STRING || v->as.str.len == 0 || ascii_is_digit(v->as.str.bytes[0]))
         return false;
+
     const char *s = v->as.str.bytes;
     size_t len = v->as.str.len;
     for (size_t i = 0; i < len; i++)
         if (!ascii_is_letter(s[i]) && !ascii_is_digit(s[i]) && s[i] != '_')
             return false;
+
     for (size_t i = 0; i < sizeof keywords / sizeof keywords[0]; i++)
         if (ascii_equals(s, len, keywords[i]))
             return false;
@@ -384,6 +402,7 @@ static int print_key(struct out *o, struct read *r, unsigned depth)
     int err = read_peek(r, &key);
     if (err)
         return err;
+
     if (is_identifier(&key)) {
         put(o, key.as.str.bytes, key.as.str.len);
         err = read_next(r, &key);
@@ -392,6 +411,7 @@ static int print_key(struct out *o, struct read *r, unsigned depth)
         err = print_value(o, r, depth);
         put(o, "]", 1);
     }
+
     put(o, " = ", 3);
     return err;
 }
@@ -413,6 +433,7 @@ static bool has_named_values(struct read headers, const char *body, size_t len)
     if (read_find_string(headers.at, size, "content-encoding", &type, &n) ||
         !read_find_string(headers.at, size, "content-type", &type, &n))
         return false;
+
     if (mentions(type, n, "multipart/"))
         return false;
     if (mentions(type, n, "json"))
@@ -431,6 +452,7 @@ static int print_body(struct out *o, struct read *r, struct read map, unsigned d
         !read_find(map.at, (size_t)(map.end - map.at), "headers", &headers) ||
         has_named_values(headers, body, len))
         return print_value(o, r, depth);
+
     put(o, size, (size_t)snprintf(size, sizeof size, "<%zu bytes>", len));
     *r = after;
     return 0;
@@ -449,9 +471,11 @@ static int print_pair(struct out *o, struct read *r, struct read map, unsigned d
     enum redaction outer = o->redaction;
     const char *key;
     size_t len;
+
     int err = print_key(o, r, depth);
     if (err || o->cut)
         return err;
+
     if (outer == REDACT_NOTHING || read_string(&at_key, &key, &len))
         return print_value(o, r, depth);
     if (is_secret(outer, key, len)) {
@@ -460,6 +484,7 @@ static int print_pair(struct out *o, struct read *r, struct read map, unsigned d
     }
     if (ascii_equals(key, len, "body"))
         return print_body(o, r, map, depth);
+
     if (ascii_equals(key, len, "headers"))
         o->redaction = REDACT_HEADERS;
     if (ascii_equals(key, len, "query"))
@@ -475,6 +500,7 @@ static int print_table(struct out *o, struct read *r, struct read whole, const s
 {
     if (depth == TERM_MAX_DEPTH)
         return ERR_TOODEEP;
+
     put(o, "{", 1);
     for (uint32_t i = 0; i < head->as.count && !o->cut; i++) {
         if (i > 0)
@@ -495,9 +521,11 @@ static int print_value(struct out *o, struct read *r, unsigned depth)
     struct read whole = *r;
     if (o->cut)
         return 0;
+
     int err = read_next(r, &v);
     if (err)
         return err;
+
     if (is_table(&v))
         return print_table(o, r, whole, &v, depth);
     put_scalar(o, &v);
@@ -508,6 +536,7 @@ static size_t print(const uint8_t *data, size_t len, char *out, size_t cap, enum
 {
     if (cap == 0)
         return 0;
+
     struct out o = {.text = out, .room = cap - 1, .redaction = redaction};
     struct read r;
     read_init(&r, data, len);
@@ -540,14 +569,17 @@ size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap)
     struct read r;
     if (cap == 0)
         return 0;
+
     read_init(&r, data, len);
     if (read_string(&r, &s, &slen) == 0)
         return copy_text(s, slen, out, cap);
+
     if (!read_find_string(data, len, "code", &s, &slen)) {
         bool has_message =
             read_find(data, len, "code", &r) && read_find_string(data, len, "message", &s, &slen);
         return has_message ? copy_text(s, slen, out, cap) : term_print_redacted(data, len, out, cap);
     }
+
     if (ascii_equals(s, slen, "error")) {
         const char *message;
         size_t message_len;
@@ -587,11 +619,13 @@ static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned d
     const char *code, *s;
     size_t code_len, n;
     struct read r;
+
     read_init(&r, data, len);
     if (read_string(&r, &s, &n) == 0) {
         put_if_new(o, s, n);
         return;
     }
+
     if (!read_find_string(data, len, "code", &code, &code_len)) {
         char text[256];
         if (read_find_string(data, len, "message", &s, &n)) {
@@ -601,16 +635,19 @@ static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned d
         put_if_new(o, text, term_print_redacted(data, len, text, sizeof text));
         return;
     }
+
     bool plain = ascii_equals(code, code_len, "error");
     bool has_message = read_find_string(data, len, "message", &s, &n);
     const char *where;
     size_t where_len;
+
     if (depth == 0 && read_find_string(data, len, "where", &where, &where_len))
         put_part(o, where, where_len);
     if (!has_message || (depth == 0 && !plain))
         put_part(o, code, code_len);
     if (has_message)
         put_if_new(o, s, n);
+
     for (size_t i = 0; i < 2 && depth < TERM_MAX_DEPTH; i++)
         if (read_find(data, len, cause_fields[i], &r))
             put_error(o, r.at, (size_t)(r.end - r.at), depth + 1);
@@ -632,14 +669,18 @@ static void put_traceback(struct out *o, const uint8_t *data, size_t len, unsign
     struct read r;
     const char *s;
     size_t n;
+
+    /* The causes come first, so the innermost frames are at the top. */
     for (size_t i = 0; i < 2 && depth < TERM_MAX_DEPTH; i++)
         if (read_find(data, len, cause_fields[i], &r))
             put_traceback(o, r.at, (size_t)(r.end - r.at), depth + 1);
+
     if (!read_find_string(data, len, "traceback", &s, &n))
         return;
     bool headed = n >= heading_len && memcmp(s, heading, heading_len) == 0;
     if (headed && n == heading_len) /* the traceback has no frames of user code */
         return;
+
     bool goes_on = o->len > 0 && headed;
     put(o, goes_on ? s + heading_len : s, goes_on ? n - heading_len : n);
 }

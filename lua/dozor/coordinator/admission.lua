@@ -42,6 +42,7 @@ local function watch_for_stalls(gate)
     if gate.finished == before and gate.running >= gate.limit then gate.limit = 2 * gate.limit end
     if gate.running < gate.limit then tasks.wake(gate.room) end
   end
+
   gate.limit = gate.usual_limit
   gate.is_watched = false
 end
@@ -55,6 +56,7 @@ function Gate:enter()
     tasks.wait(self.room)
     self.waiting = self.waiting - 1
   end
+
   self.running = self.running + 1
 end
 

@@ -75,6 +75,7 @@ function M.list(accepts) return util.sorted_values(claims, "key", accepts) end
 ---@return integer
 function M.count_units(name)
   if name then return unit_counts[name] or 0 end
+
   local total = 0
   for _, count in pairs(unit_counts) do
     total = total + count
@@ -108,6 +109,7 @@ end
 function M.step(claim, event, value)
   local is_applied, must_clean_up = lifecycle.step(claim, event, value)
   if not is_applied then return false end
+
   if claim.state == "gone" then remove(claim) end
   M.notify(claim)
   return true, must_clean_up
@@ -121,6 +123,7 @@ function M.check()
     assert(claim.key == key and claim.state ~= "gone", "an entry must be indexed by its key until it is gone")
     count_unit(counted, claim, 1)
   end
+
   for name, count in pairs(unit_counts) do
     assert(count == (counted[name] or 0), "a supervisor's count must equal its number of claims")
   end
@@ -163,6 +166,7 @@ local function try_claim(claim, seen_token, was_released)
   local record =
     store.call("claim", claim.key, claim.lease, is_blind and latest_token or seen_token, is_blind)
   if not record then return false end
+
   latest_token = math.max(latest_token, record.token)
   record.read_at = read_at
   if not (was_released or is_blind) then record.follows_crash = true end
@@ -178,6 +182,7 @@ local function compare_and_set(claim, seen_token, was_released)
       local record = try_claim(claim, seen_token, was_released)
       if record then return record end
     end
+
     local seen = store.call("look_up", claim.key)
     if seen.lease ~= claim.lease and (seen.lease or is_blind) then return nil, seen end
     seen_token = seen.token
@@ -201,6 +206,7 @@ function M.acquire(claim, seen_token, was_released)
     claim.token = nil
     return nil, seen
   end
+
   if not M.step(claim, "claim", record.token) then claim.token = record.token end -- it is past "claiming"
   return record
 end
@@ -213,6 +219,7 @@ end
 ---@return boolean
 function M.set_desired_state(claim, desired_state, args, clears_alarms)
   if not M.owns(claim) then return false end
+
   if write(claim, "set_desired_state", claim.token, desired_state, args, clears_alarms) then return true end
   claim.token = nil
   return false
@@ -223,6 +230,7 @@ end
 ---@return boolean
 function M.erase(claim)
   if not M.owns(claim) then return false end
+
   local is_erased = write(claim, "erase", claim.token)
   claim.token = nil
   return is_erased
@@ -233,11 +241,14 @@ end
 ---@param claim dozor.coordinator.Claim
 function M.release(claim)
   assert(not lifecycle.has_process(claim), "a record must not be released while it has a process")
+
   local token = M.owns(claim) and claim.token
   M.step(claim, "release")
+
   local has_crashed = claim.has_run and not ORDERLY_EXITS[claim.reason]
   local new_token = token and write(claim, "release", token, has_crashed or false)
   latest_token = math.max(latest_token, new_token or 0)
+
   M.step(claim, "released")
 end
 

@@ -128,6 +128,7 @@ local function notify_routers(message)
   for i = #routers, 1, -1 do
     if not core.alive_local(routers[i]) then table.remove(routers, i) end
   end
+
   for _, router in ipairs(routers) do
     process.send(router, message)
   end
@@ -142,8 +143,10 @@ end
 function waiting.flush(lease)
   local holder = lease and peers.holder_of(lease)
   if holder then core.drop_routes_to(holder.node) end
+
   local gateway = not lease and core.gateway()
   if gateway then pcall(process.call, gateway, { "flush" }, FLUSH_MS) end
+
   call_routers { flush = lease or true }
 end
 
@@ -210,6 +213,8 @@ function immediate.profile(profile)
   losses.note_profile(profile)
   registrations.compare_kinds()
   lease_driver.on_profile(profile)
+
+  -- A change in what the peer can run may allow the starts that have failed so far.
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
   for name, registration in pairs(profile.registrations) do
     local known = before and before.registrations[name]
@@ -400,6 +405,7 @@ function immediate.status()
   status.scan_outage = me.scan_outage
   status.starting_ms = registrations.starting_ms()
   status.starting_configured = registrations.starting_configured()
+
   for name, registration in pairs(me.registrations) do
     status.registrations[name] = {
       kind = registration.kind,
@@ -427,10 +433,12 @@ end
 function immediate.describe_unit(request)
   local registration = me.registrations[request.name]
     or units.fail(request, "supervisor_not_found", "has no supervisor on this node")
+
   local child, holders = registration.children[request.id], { [me.lease or 0] = core.node() }
   for node, peer in pairs(peers.others) do
     holders[peer.lease or 0] = node
   end
+
   return {
     name = request.name,
     id = request.id,
@@ -450,6 +458,7 @@ end
 local function at_shutdown(stage, fn)
   tasks.start(function()
     if not pcall(core_request.call, core.system(), core_request.ON_SHUTDOWN, stage) then return end
+
     local time_left_ms = process.receive().time_left_ms or 0
     local ok, err = pcall(fn, core.now() + coordinator.WAIT_FRACTION * time_left_ms)
     if not ok then log.error("a shutdown step failed", { cause = tostring(err) }) end
@@ -494,6 +503,7 @@ local function end_lease()
   me.is_leaving = true
   peers.announce()
   tasks.each(peers.list(), function(peer) peers.call(peer, "leaving", core.node()) end, nil, FLUSH_MS)
+
   call_routers { stop = true }
   if not process_claims.are_in_use() then lease_driver.stop() end
 end
@@ -520,8 +530,10 @@ function lease_driver.hooks.ended(lease, node)
   local peer = peers.others[node]
   if peer and peer.lease == lease then core.abandon_calls(peer.pid) end
   losses.on_ended(lease, node)
+
   core.drop_routes_to(node)
   notify_routers { type = "lease_ended", lease = lease, holder = peer and peer.pid }
+
   scan.wake()
   tasks.start(process_claims.retry_pending)
 end
@@ -529,8 +541,10 @@ end
 local function on_event(event)
   if event.type == "store_unavailable" then return lease_driver.on_store_unavailable() end
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
+
   notify_routers { type = "node_down", node = event.node_id }
   lease_driver.on_node_down(event)
+
   -- An earlier scan may have left the node's share of the work to it. Its lease's end also starts a scan.
   if me.lease and not lease_driver.has_lease(event.node_id) then scan.wake() end
 end
@@ -556,11 +570,14 @@ local function start()
   local node = cluster.node(core.node())
   if node and node.status == "draining" and not core.is_stopping() then me.is_draining = true end
   peers.announce()
+
   local types = { "node_up", "node_down", "store_unavailable" }
   events.on_event(function(event) errors.contain(on_event, event) end, { types = types })
+
   at_shutdown(nil, announce_stopping)
   at_shutdown("units", evacuate)
   at_shutdown("last", end_lease)
+
   tasks.start(function()
     peers.greet_all()
     has_greeted = true

@@ -33,9 +33,11 @@ local function edit_record(key, record, edit)
   save.alarms = record.alarms
   save.alarm_at = record.alarm_at
   save.failing_alarms = record.failing_alarms
+
   for page = 1, MAX_PAGES do
     local change, has_more = parking.change_for(key, edit)
     if not change then return page > 1 end
+
     save.version = save.version + 1
     save.handled = change.handled
     save.parked = change.parked
@@ -44,6 +46,7 @@ local function edit_record(key, record, edit)
     if not store.run(save) then fail_busy(key, "has been started meanwhile") end
     if not has_more then break end
   end
+
   return true
 end
 
@@ -55,6 +58,7 @@ local function edit_claimed(claim, edit)
     if result.code == "timeout" then fail_busy(claim.key, "is busy with another message") end
     return nil
   end
+
   -- The child saves nothing, or is waiting for its restart. A new token keeps its next process out.
   local record = not claim.operation and claims.owns(claim) and claims.acquire(claim, claim.token)
   if record then return edit_record(claim.key, record, edit) end
@@ -70,11 +74,15 @@ function M.edit_here(args)
     local pid = claim.pid
     local has_changed = edit_claimed(claim, edit)
     if has_changed ~= nil then return has_changed end
+
     if core.now() >= deadline then fail_busy(key, "is starting or stopping") end
+    -- The attempt may have waited, and a change during that wait has been signalled already.
     if claim.pid == pid and claim.state ~= "gone" then
       tasks.wait(claims.changed(claim), deadline - core.now())
     end
   end
+
+  -- This node has no claim of the record, so it makes one for the edit.
   return process_claims.edit(key, function(_, record) return edit_record(key, record, edit) end)
 end
 
@@ -84,6 +92,7 @@ end
 function M.edit(args)
   local lease = store.call("look_up", args.key).lease
   if not lease or lease == peers.me.lease then return M.edit_here(args) end
+
   local holder = peers.holder_of(lease)
   local has_changed = holder and peers.call(holder, "edit_messages_here", args)
   if has_changed == nil then fail_busy(args.key, "is owned by a node that is not connected") end
@@ -100,9 +109,11 @@ local has_warned = {} -- by hint, because there are only as many hints as superv
 --- and postpones nothing.
 local function without_supervisor(key)
   if coordinator.call "is_starting_shared" then return nil end
+
   local name = paths.split(key)[1]
   local is_valid, pid = pcall(core.whereis_dest, name) -- another program may have enqueued for any name
   if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outbox.UNFIT) end
+
   local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
   local cause = ("unknown receiver: no connected node has the shared supervisor '%s'%s"):format(name, hint)
   if hint ~= "" and not has_warned[hint] then
@@ -131,11 +142,13 @@ end
 ---@return dozor.durable.Edit?
 local function start(key, request)
   if not request then return without_supervisor(key) end
+
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then return not_started(outcome) end
   if outcome.retry_in_ms then return not_started(outcome.cause) end
   if outcome.kind ~= "running" then return nil end
   if not outcome.is_durable then return misdirected(outbox.UNFIT) end
+
   core.notify_activation(outcome.pid, DELIVER)
 end
 

@@ -37,6 +37,7 @@ end
 local function pop(heap)
   local first, last = heap[1], table.remove(heap)
   if last == first then return first end
+
   local i = 1
   while 2 * i <= #heap do
     local child = 2 * i
@@ -56,6 +57,7 @@ end
 
 local function heap_of(name)
   if heaps[name] then return heaps[name] end
+
   local heap = {}
   for _, claim in claims.each() do
     if is_candidate(claim) and claim.registration.name == name then push(heap, claim) end
@@ -74,9 +76,12 @@ function M.add(unit)
   unit.used_at = core.now()
   local name = unit.registration.name
   woken_at[name] = unit.used_at
+
   local heap = heaps[name]
   if not heap then return end
   push(heap, unit)
+
+  -- Units that are gone stay in the heap. If they are the majority, `heap_of` builds a new one.
   local is_mostly_gone = #heap > 2 * claims.count_units(name)
   if is_mostly_gone then heaps[name] = nil end
 end
@@ -85,9 +90,12 @@ end
 local function request_sleep(unit, unused_since)
   local pid = unit.pid
   if unit.state ~= "running" or unit.operation then return "busy" end
+
   local has_replied, info = pcall(process.info, pid) -- its worker may be blocked
   if not has_replied or not info or info.status ~= "idle" then return "busy" end
+  -- A child that has just started is probably about to get the message for which it was woken.
   if info.handled == 0 and core.wall_ms() - info.started_at < FIRST_MESSAGE_MS then return "busy" end
+
   local ok, reply = pcall(peers.call_activation, pid, { unused_since = unused_since }, REPLY_MS)
   if not ok then return "busy" end
   return reply
@@ -111,6 +119,8 @@ local function evict_one(name)
       end
     end
   end
+
+  -- The busy children return to the heap only now, so that this search examines each of them once.
   for _, unit in ipairs(busy) do
     unit.used_at = core.now()
     push(heap, unit)
@@ -128,10 +138,12 @@ function M.make_room(name)
     tasks.wait(searches.ended)
     return false
   end
+
   in_progress[name] = searches
   searches.count = searches.count + 1
   local has_room = evict_one(name)
   searches.count = searches.count - 1
+
   if has_room then M.note_start(name) end
   tasks.wake(searches.ended)
   return has_room

@@ -75,6 +75,7 @@ local function needs_earlier_alarm(row, keep_ms)
   local workflow = saved_state.decode(row.value).fields.workflow
   if row.desired_state == "stopped" then return false end
   if not workflow.ended_at then return false end
+
   local due_at = math.max(workflow.ended_at + keep_ms, workflow.dozor_run.forget_at or 0)
   return (row.alarm_at or huge) > math.ceil(due_at)
 end
@@ -97,6 +98,8 @@ local function handle_page(registration, keep_ms, after)
     if is_workflow and must_wake then wake(row.key) end
     left = left - 1
   end, CONCURRENCY)
+
+  -- If any row was skipped, or its `wake` has raised an error, the whole page is repeated.
   if left == 0 then return rows[1] and rows[#rows].key end
   if is_running(registration) then tasks.wait({}, BUSY_MS) end
   return after
@@ -116,13 +119,16 @@ local function advance(registration, record)
   local name = registration.name
   local progress, keep_ms, used_ms = read_progress(name), longest(name), longest_used[name] or 0
   if not is_running(registration) then return end
+
   if keep_ms < math.max(progress.keep_ms, used_ms) then
     log.debug("keep_ms is being applied to the finished workflows", { supervisor = name, keep_ms = keep_ms })
     progress.after = paths.escape(name) .. "/"
   end
+
   progress.keep_ms = keep_ms
   progress.after = keep_ms < huge and progress.after and handle_page(registration, keep_ms, progress.after)
     or nil
+
   local save = { "save", key = key_of(name), lease = record.lease, token = record.token, at = core.wall_ms() }
   save.version = record.version + 1
   save.requests = { "progress", core.pack(progress), store_operations.FOREVER_MS }
@@ -138,6 +144,7 @@ end
 local function step(registration)
   local progress = read_progress(registration.name)
   if is_applied(registration.name, progress) then return progress end
+
   lease_driver.await_lost_leases() -- a node that is cut off may have other code
   local ok, err = pcall(
     process_claims.edit,
@@ -145,6 +152,7 @@ local function step(registration)
     function(_, record) advance(registration, record) end
   )
   if ok then return nil end
+
   if not IS_TRANSIENT[err.code] then error(err, 0) end
   tasks.wait({}, BUSY_MS)
 end

@@ -50,6 +50,7 @@ local function note(path, cause)
     entries[path] = entry
     entry_count = entry_count + 1
   end
+
   entry.cause = cause or entry.cause
   if type(cause) == "table" and cause.node_id then move_to_end(entry.nodes, cause.node_id) end
   entry.last_at = core.now()
@@ -65,6 +66,7 @@ local function log_start(path, cause)
     log_window_began = core.now()
   end
   log_lines = log_lines + 1
+
   local lacks_node = type(cause) == "table"
     and (cause.code == "no_available_node" or cause.code == "overloaded")
   if log_lines <= MAX_LOG_LINES and lacks_node then
@@ -119,6 +121,7 @@ local function is_over(entry, is_running, will_retry)
   if not seen then return false end
   if seen.desired_state == "stopped" then return true end
   if seen.lease and is_running(entry.path) then return true end
+
   entry.token = entry.token or seen.token
   if core.now() - entry.last_at <= START_KEPT_MS then return false end
   local was_claimed_again, has_record = seen.token ~= entry.token, seen.token ~= 0
@@ -146,6 +149,7 @@ function M.report(is_running, retries)
       remove(key)
     end
   end)
+
   for _, key in ipairs(keys) do
     failing[#failing + 1] = entries[key]
   end

@@ -47,6 +47,7 @@ function M.obstacle(registration, id)
   if not nodes or expected_nodes.is_among(need, peers.nodes_with(registration.name, is_ready)) then
     return nil
   end
+
   return { code = "no_available_node", message = "the cluster is starting; waiting for " .. nodes }
 end
 
@@ -73,6 +74,7 @@ function M.watch(registration)
     tasks.wait(peers.changed, registration.waits_until - core.now())
   end
   if me.registrations[registration.name] ~= registration then return end
+
   local nodes = missing(registration)
   if nodes then
     expected_nodes.note_timeout(registration.name, nodes)

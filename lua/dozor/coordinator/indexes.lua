@@ -21,6 +21,7 @@ local BUSY_MS, LONGEST_PAUSE_MS = 1000, 600000
 ---@return dozor.store.Index[]
 local function indexes_of(registration)
   local by_name, supervisor = {}, paths.escape(registration.name)
+
   local function add(child)
     if child then
       for _, names in ipairs(child.indexes or {}) do
@@ -33,10 +34,12 @@ local function indexes_of(registration)
       end
     end
   end
+
   add(registration.template)
   for _, child in pairs(registration.children) do
     add(child)
   end
+
   return util.sorted_values(by_name, "text")
 end
 
@@ -60,6 +63,7 @@ local function build(registration, index)
         fields
       )
     end
+
     if cause then
       log.warn("an index could not be built, and will be tried again", fields)
       pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS)

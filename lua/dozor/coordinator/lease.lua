@@ -104,6 +104,7 @@ local function end_verifications(state)
   for _, row in pairs(state.others) do
     has_lease[row.holder] = true
   end
+
   for node, holder in pairs(state.verified) do
     if not has_lease[holder] then state.verified[node] = nil end
   end
@@ -145,16 +146,19 @@ end
 --- Returns the lease of a node to which this node must yield: a node that is separated from this one, and is
 --- separated from fewer nodes in total than this one is. The lower node id wins a tie.
 local function stronger_rival(state, mine, others)
+  -- Only the verified nodes that are still renewing take part in the comparison.
   local fresh, counts = { mine }, {}
   for _, row in ipairs(others) do
     if row.still_ms <= M.FRESH_MS and M.is_verified(state, row.holder) then fresh[#fresh + 1] = row end
   end
+
   for _, a in ipairs(fresh) do
     counts[a] = 0
     for _, b in ipairs(fresh) do
       if are_separated(a, b) then counts[a] = counts[a] + 1 end
     end
   end
+
   for _, row in ipairs(fresh) do
     local is_stronger = counts[row] < counts[mine] or counts[row] == counts[mine] and row.holder < mine.holder
     if is_stronger and are_separated(mine, row) then return row end
@@ -167,6 +171,8 @@ local function update_others(state, own_holder, rows, gap_ms, decision)
     local before = state.others[row.id]
     row.still_ms = 0
     if before and before.renewals == row.renewals then row.still_ms = before.still_ms + gap_ms end
+
+    -- The first reply verifies no holder, because it cannot show that a lease has appeared or advanced.
     local has_advanced = state.replied_at and (not before or before.renewals < row.renewals)
     local is_news = has_advanced and row.id ~= state.id and not M.is_verified(state, row.holder)
     if is_news and not M.identities_differ(row.holder, own_holder) then
@@ -174,8 +180,10 @@ local function update_others(state, own_holder, rows, gap_ms, decision)
       state.last_verified[M.node_of(row.holder)] = row.holder
       decision.has_verified = true
     end
+
     if row.id ~= state.id then others[row.id] = row end
   end
+
   for _, row in ipairs(sorted_others(state)) do
     if not others[row.id] then table.insert(decision.ended, row) end
   end
@@ -194,6 +202,7 @@ function M.step(state, sent, reply, now, is_connected)
   local decision = { ended = {}, expire = {}, unreachable = {} }
   update_others(state, sent.holder, reply.leases, gap_ms, decision)
   state.replied_at = now
+
   state.decide_at = math.huge
   local others = sorted_others(state)
   for _, row in ipairs(others) do
@@ -206,17 +215,22 @@ function M.step(state, sent, reply, now, is_connected)
     end
     if not connected then decision.unreachable[#decision.unreachable + 1] = row end
   end
+
+  -- The rest concerns this node's own lease, and applies only if the request was for the current one.
   if not state.id or sent.id ~= state.id then return decision end
   if not reply.renewed then
     decision.give_up = "the store refused to renew the lease"
     return decision
   end
   state.valid_until = sent.at + M.VALID_MS
+
+  -- In a partition, the node on the losing side gives up its lease after SEPARATED_MS.
   local rival = stronger_rival(state, sent, others)
   if not rival then
     state.separated_ms = nil
     return decision
   end
+
   state.separated_ms = state.separated_ms and state.separated_ms + gap_ms or 0
   if state.separated_ms >= M.SEPARATED_MS then
     decision.give_up = "this node is cut off from " .. M.node_of(rival.holder)

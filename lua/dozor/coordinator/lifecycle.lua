@@ -155,6 +155,7 @@ end
 function M.step(claim, event, value)
   local state = TRANSITIONS[claim.state][event]
   if not state then return false end
+
   claim.state = state
   if claim.retry_at then claim.retry_at = nil end
   if event == "claim" then
@@ -172,6 +173,7 @@ function M.step(claim, event, value)
   elseif event == "release" or event == "fence" then
     claim.token = nil
   end
+
   if state == "gone" then claim.operation = nil end
   local must_clean_up = begin_clean_up(claim)
   M.check(claim)

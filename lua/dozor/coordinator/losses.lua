@@ -34,6 +34,7 @@ local leases = {} -- oldest first
 
 local function holder_of(lease, node)
   if holders[lease] then return holders[lease] end
+
   holders[lease] = { node = node, found = {}, reports = {} }
   table.insert(leases, lease)
   if #leases > HOLDERS_KEPT then holders[table.remove(leases, 1)] = nil end
@@ -65,11 +66,14 @@ local function names_lease(key, lease) return store.call("look_up", key).last_le
 local function read_abandoned(registration, lease)
   local root, ids = paths.escape(registration.name), {}
   if registration.kind == "tree" then return { [registration.name] = names_lease(root, lease) or nil } end
+
+  -- A temporary child's record is not marked as always on, so the scan below would miss it.
   for _, id in ipairs(registration.order) do
     if registration.children[id].is_temporary then
       ids[id] = names_lease(paths.join(root, id), lease) or nil
     end
   end
+
   local prefix = root .. "/"
   local after = prefix
   repeat
@@ -85,6 +89,8 @@ end
 
 local function emit(registration, loss)
   local ids = read_abandoned(registration, loss.lease)
+
+  -- A record that has been taken over no longer names the lease, but the node that found it has noted it.
   local is_done = false
   tasks.each(peers.list_on_store(), function(peer)
     local is_lost = peer.lease == loss.lease
@@ -93,9 +99,11 @@ local function emit(registration, loss)
     is_done = is_done or found == "done"
   end)
   if is_done then return end
+
   local is_tree = registration.kind == "tree"
   local may_have_others = registration.template and not is_tree and not loss.is_graceful
   if not next(ids) and not may_have_others then return end
+
   core_request.call(core.events(), core_request.EVENT, {
     type = "node_failure_detected",
     path = paths.escape(loss.name),
@@ -111,14 +119,17 @@ end
 function M.report(loss)
   local registration, reports = me.registrations[loss.name], holder_of(loss.lease, loss.node).reports
   if not registration then return false end
+
   local report = reports[loss.name]
   if type(report) == "table" then tasks.wait(report) end
   if report then return true end
+
   local emitted = {}
   reports[loss.name] = emitted
   local ok, err = pcall(emit, registration, loss)
   reports[loss.name] = "done"
   tasks.wake(emitted)
+
   if not ok then error(err, 0) end
   return true
 end
@@ -135,6 +146,7 @@ local function request_report(holder, loss)
     end
     tasks.wait(peers.changed, ASK_MS)
   end
+
   holder.found[loss.name] = nil
 end
 
@@ -147,6 +159,7 @@ function M.on_ended(lease, node)
   local profile = holder.profile
   if not profile then return end
   holder.profile = nil
+
   for _, name in ipairs(util.sorted_keys(profile.registrations)) do
     local loss = { lease = lease, node = node, name = name, is_graceful = profile.is_leaving }
     holder.found[name] = holder.found[name] or {}
@@ -162,6 +175,7 @@ end
 function M.note_abandoned(lease, request)
   local holder = holders[lease]
   if not holder then return nil end
+
   M.on_ended(lease, holder.node)
   local found = holder.found[request.name]
   if found then found[request.id or request.name] = true end

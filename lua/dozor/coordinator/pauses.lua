@@ -36,6 +36,7 @@ local function sweep()
       if core.now() - streak.crashed_at >= KEEP_MS then streaks[key] = nil end
     end
   end
+
   is_sweeping = false
 end
 
@@ -43,6 +44,7 @@ local function note_crash(key)
   local streak = streaks[key] or { resumes_at = core.now() - AWAITED_MS, is_awaited = false }
   streak.crashed_at = core.now()
   streaks[key] = streak
+
   if not is_sweeping then tasks.start(sweep) end
   is_sweeping = true
   return streak
@@ -70,6 +72,7 @@ function M.before_work(key, has_crashed)
   local streak = has_crashed and note_crash(key) or streaks[key]
   local now = core.now()
   if not streak or now - streak.crashed_at > UNAWAITED_MS then return nil end
+
   local is_repeat = has_crashed and streak.may_repeat
   local interval_ms = (streak.is_awaited or is_repeat) and AWAITED_MS or UNAWAITED_MS
   if now - streak.resumes_at >= interval_ms then
@@ -77,6 +80,7 @@ function M.before_work(key, has_crashed)
     streak.may_repeat = not is_repeat
     streak.is_awaited = false
   end
+
   if streak.resumes_at > now then return streak.resumes_at - now end
 end
 

@@ -153,6 +153,7 @@ function M.announce()
   M.me.pid = coordinator.pid()
   M.me.serial = M.me.serial + 1
   note(M.me)
+
   M.broadcast("profile", outgoing_profile(false))
   for _, registration in pairs(M.me.registrations) do
     registration.is_announced = true
@@ -195,6 +196,7 @@ function M.learn(profile)
     profile.monitor = process.monitor(profile.pid)
     monitors[profile.monitor] = profile.node
   end
+
   M.others[profile.node] = profile
   note(profile)
 end
@@ -203,6 +205,7 @@ end
 function M.on_down(ref)
   local node = monitors[ref]
   if not node then return end
+
   monitors[ref] = nil
   M.others[node] = nil
   M.notify()
@@ -217,6 +220,7 @@ function M.greet(node)
   local ok, profile = pcall(process.call, dest, { "greet", own }, "infinity")
   if not ok then return false end
   coordinator.call("profile", profile)
+
   -- The announcements since the greeting was sent have gone only to the peers that were known then.
   if M.me.serial ~= own.serial then pcall(process.cast, profile.pid, { "profile", M.own_profile() }) end
   return true
@@ -310,6 +314,7 @@ function M.nodes_with(name, accepts)
   if M.me.registrations[name] and is_wanted(M.me, M.me.registrations[name], accepts) then
     nodes[1] = core.node()
   end
+
   for node, peer in pairs(M.others) do
     local registration = peer.registrations[name]
     local is_same_kind = registration and registration.kind == M.kinds[name]
@@ -317,6 +322,7 @@ function M.nodes_with(name, accepts)
       nodes[#nodes + 1] = node
     end
   end
+
   if #nodes > 1 then table.sort(nodes) end
   return nodes
 end

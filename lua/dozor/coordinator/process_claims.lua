@@ -40,6 +40,7 @@ local function retry_when_store_works()
   while not me.is_ready do
     tasks.wait(peers.changed)
   end
+
   is_awaiting_store = false
   M.retry_pending()
 end
@@ -88,12 +89,15 @@ end
 local function acquire(claim)
   local seen, err = store.try("look_up", claim.key)
   if not seen then return fail_unavailable(assert(err).message) end
+
   local is_free = not seen.lease or seen.lease == claim.lease
   local record, owned = claims.acquire(claim, is_free and seen.token or nil, not seen.last_lease)
+
   local holder = owned and peers.holder_of(owned.lease)
   if holder and peers.call(holder, "await_release", claim.key) then
     record, owned = claims.acquire(claim)
   end
+
   if owned then fail_owned(claim.key, holder and holder.node or "a node that is not connected") end
   if not record then fail("fenced", "this node has lost its lease") end
   return record
@@ -105,9 +109,11 @@ end
 local function open_claim(key, requester, operation)
   local lease = M.await_lease()
   if not M.await_release(key) then fail_owned(key, "another process on this node") end
+
   local claim = lifecycle.new(key, "process", lease, operation) --[[@as dozor.coordinator.ProcessClaim]]
   claim.requester = requester
   claims.add(claim)
+
   local ok, result = pcall(acquire, claim)
   if ok then return claim, result end
   claims.release(claim)
@@ -129,10 +135,12 @@ end
 function M.grant(request)
   check_store_of(request.supervisor)
   local claim, record = open_claim(request.key, request.pid, "start")
+
   claims.step(claim, "grant", request.pid)
   claim.has_activation = true
   lifecycle.end_operation(claim)
   process.cast(me.pid, { "watch_activation", request.key })
+
   record.generation = core.lease_generation()
   record.pause_ms = pauses.before_work(request.key, record.follows_crash)
   eager_saves.apply(record, request.key, request.supervisor)
@@ -147,6 +155,7 @@ function M.edit(key, fn)
   local claim, record = open_claim(key, me.pid, "edit")
   local ok, result = pcall(fn, claim, record)
   claims.release(claim)
+
   if not ok then error(result, 0) end
   return result
 end
@@ -197,6 +206,7 @@ function M.on_down(ref, reason)
   local claim = by_monitor[ref]
   if not claim then return end
   by_monitor[ref] = nil
+
   local _, must_clean_up = claims.step(claim, "exit", reason)
   if must_clean_up then tasks.start(claims.release, claim) end
 end

@@ -29,6 +29,7 @@ local function edit(key, fn)
       save.history = history
       if record.receipts and not new.value then record_receipts.move_to_rows(save, record.receipts) end
       save.at = core.wall_ms()
+
       if not store.run(save) then fail("fenced", "this node has lost its lease; %s was not changed", key) end
     end)
   end)
@@ -59,12 +60,14 @@ end
 function M.move(args)
   edit(args.from, function(source, save_source)
     if not source.value and not source.alarms then fail("not_found", "%s has no saved state", args.from) end
+
     edit(args.to, function(target, save_target)
       if target.value or target.alarms then fail("exists", "%s already has saved state", args.to) end
       save_target(source, takeover_of(args.from, source))
     end)
     save_source {}
   end)
+
   retry_everywhere()
 end
 
@@ -75,6 +78,7 @@ function M.create(args)
     if record.value or record.alarms then fail("exists", "%s already has saved state", args.key) end
     save(args.record, args.history)
   end)
+
   retry_everywhere()
 end
 
@@ -84,6 +88,7 @@ end
 function M.adopt(args)
   local former = edit(args.key, function(record, save)
     if not record.value then fail("not_found", "%s has no saved state", args.key) end
+
     local saved = saved_state.decode(record.value)
     local name = saved.behavior
     saved.behavior = args.behavior
@@ -91,6 +96,7 @@ function M.adopt(args)
     save(record)
     return name
   end)
+
   retry_everywhere()
   return former
 end

@@ -41,13 +41,17 @@ M.refused = {}
 --- Removes the registration from this node's profile.
 local function withdraw(registration)
   if me.registrations[registration.name] ~= registration then return end
+
   me.registrations[registration.name] = nil
   shared_specs.withdraw(registration.name)
+
+  -- If a peer still has the supervisor, that peer's kind now applies.
   peers.kinds[registration.name] = nil
   for _, peer in ipairs(peers.list()) do
     local theirs = peer.registrations[registration.name]
     if theirs then peers.kinds[registration.name] = theirs.kind end
   end
+
   peers.announce()
 end
 
@@ -55,6 +59,7 @@ local function stop_supervisor(registration)
   registration.is_stopping = true
   process.stop(registration.supervisor, "normal", "infinity")
   units.on_supervisor_down(registration)
+
   tasks.each(units.list(registration.name), function(unit)
     while unit.registration == registration and unit.state ~= "gone" do
       tasks.wait(claims.changed(unit))
@@ -69,6 +74,7 @@ function M.forget(stop)
     local registration = profile.registrations[stop.name]
     if registration and (profile == me or not stops.applies(stop, registration)) then return end
   end
+
   peers.kinds[stop.name] = nil
 end
 
@@ -83,6 +89,7 @@ function M.stop(stop)
     withdraw(registration)
     stop_supervisor(registration)
   end
+
   M.refused[name] = nil
   restart_counts.forget(name)
   failures.clear_supervisor(units.key(name, false))
@@ -98,6 +105,7 @@ local function save_stop(name)
     local stop = peers.call(peers.others[node], "stop", name)
     if stop then return stop end
   end
+
   return stops.save(me.registrations[name])
 end
 
@@ -116,6 +124,7 @@ local function stop_on_nodes(stop, done)
       log.warn(text, { supervisor = stop.name, peer_node = profile.node })
       done[profile.pid] = true
     end
+
     if not done[profile.pid] and lease_driver.has_lease(profile.node) then is_complete = false end
   end)
   return is_complete
@@ -138,6 +147,7 @@ function M.stop_everywhere(name)
   repeat
     lease_driver.await_lost_leases()
   until stop_on_nodes(stop, done)
+
   peers.broadcast("forget_registration", stop)
   return stop
 end
@@ -186,6 +196,7 @@ function M.is_registered(name)
     registration.last_stop, registration.checked_lease = nil, nil
     peers.notify()
   end
+
   return me.registrations[name] ~= nil
 end
 
@@ -199,6 +210,7 @@ end
 function M.on_down(ref)
   local registration = by_monitor[ref]
   if not registration then return end
+
   by_monitor[ref] = nil
   withdraw(registration)
   units.on_supervisor_down(registration)
@@ -215,16 +227,19 @@ function M.await_first_start(registration, id, revives, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do
     if id and not registration.children[id] then break end -- an update has removed it
+
     local request = requests.new { name = registration.name, id = id, origin = me.node, revives = revives }
     local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
     if not ok and outcome.code ~= "noproc" then failure = outcome end
     if not ok or outcome.kind == "running" then break end
+
     scan.unstarted[key] = { cause = outcome.cause }
     if outcome.retry_in_ms then
       on_pause(outcome.cause)
       tasks.wait(peers.changed, outcome.retry_in_ms)
     end
   end
+
   scan.unstarted[key] = nil
   return failure
 end
@@ -259,6 +274,7 @@ end
 
 local function check_name(registration)
   check_rivals(registration)
+
   local owner = core.whereis_dest(registration.name)
   local is_shared_tree = registration.kind ~= "units" and peers.nodes_with(registration.name)[1]
   if owner and core.is_connected(owner) and not is_shared_tree then
@@ -290,14 +306,17 @@ end
 --- A missing behaviour is not an error, because another node may have it.
 local function warn_of_missing_behaviors(registration)
   local seen = {}
+
   local function check(child)
     local name = child and child.behavior
     if not name or seen[name] then return end
     seen[name] = true
+
     if behaviors.has(name) then return end
     local text = "this node has no behaviour '%s'; children that use it can start only on other nodes%s"
     log.warn(text:format(name, behaviors.hint(name)), { supervisor = registration.name })
   end
+
   check(registration.template)
   for _, id in ipairs(registration.order) do
     check(registration.children[id])
@@ -319,23 +338,29 @@ local function start_listed_units(registration, deadline)
   for _, id in ipairs(ids) do
     tasks.start(function()
       local is_counted = false
+
       local function count(failure)
         if is_counted then return end
         is_counted = true
         left = left - 1
+
         spec_error = spec_error or spec_error_in(failure)
         if failure and not spec_error then failures.note_start(units.key(registration.name, id), failure) end
         if left == 0 then tasks.wake(done) end
       end
+
       count(M.await_first_start(registration, id, true, count))
     end)
   end
+
   if left > 0 then tasks.wait(done, deadline - core.now()) end
   first_placement.finish(registration)
+
   while not (me.is_ready and registration.last_stop) and core.now() < deadline do
     if me.registrations[registration.name] ~= registration then break end
     tasks.wait(peers.changed, deadline - core.now())
   end
+
   return spec_error
 end
 
@@ -364,9 +389,11 @@ local function start_configured(registration)
     while not me.is_ready and me.registrations[registration.name] == registration do
       tasks.wait(peers.changed)
     end
+
     local ok, err = pcall(start_children, registration, math.huge) ---@type boolean, any
     registration.is_starting = nil
     peers.notify()
+
     if not ok and not is_awaited and not core.is_stopping() then
       core.shutdown(1, ("shared supervisor %s: %s"):format(registration.name, errors.text(err)))
     end
@@ -379,6 +406,7 @@ local function start_configured(registration)
     tasks.wait(peers.changed, left_ms > 0 and left_ms or nil)
   end
   is_awaited = false
+
   if failure then error(failure, 0) end
 end
 
@@ -387,6 +415,7 @@ end
 ---@param before table the fields of its previous spec, whose work continues
 function M.start_services(registration, before)
   local function has_workflows(fields) return fields.template and fields.template.keep_ms end
+
   if registration.kind == "units" then tasks.start(indexes.build, registration) end
   if has_workflows(registration) and not has_workflows(before) then
     tasks.start(expiry.watch, registration)
@@ -401,24 +430,31 @@ end
 function M.start_shared(registration)
   first_placement.begin(registration)
   if me.registrations[registration.name] then return false end
+
+  -- Another `start_shared` may register the name during either wait, so the check is repeated after each.
   local holders_ms = registration.start_deadline and registration.start_deadline - core.now() or START_MS
   lease_driver.await_holders(holders_ms) -- another node may have a conflicting registration
   if me.registrations[registration.name] then return false end
+
   check_rivals(registration) -- a rival that is cut off during the greeting is forgotten, but keeps running
   greet_owner(registration.name)
   if me.registrations[registration.name] then return false end
+
   check_name(registration)
   warn_of_missing_behaviors(registration)
+
   M.refused[registration.name] = nil
   me.registrations[registration.name] = registration
   shared_specs.publish(registration)
   peers.announce()
   process.cast(me.pid, { "watch_supervisor", registration.name })
+
   lease_driver.start()
   tasks.start(watch_stops, registration)
   scan.wake()
   M.start_services(registration, {})
   tasks.start(first_placement.watch, registration)
+
   if registration.start_deadline then
     start_configured(registration)
   else
@@ -455,6 +491,7 @@ function M.describe(name)
     supervisors[i] = registration.supervisor
   end
   if not registration then return nil end
+
   return {
     name = name,
     kind = registration.kind,

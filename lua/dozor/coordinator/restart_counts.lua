@@ -16,16 +16,19 @@ local counts = {}
 function M.update(args)
   local known = counts[args.name] or { sums = { total_restarts = 0, node_failure_restarts = 0 }, last = {} }
   counts[args.name] = known
+
   for source, stats in pairs(args.by_source) do
     local last = known.last[source]
     if not last or last.started_at ~= stats.started_at then last = { started_at = stats.started_at } end
     known.last[source] = last
+
     for _, counter in ipairs(COUNTERS) do
       local before = last[counter] or 0
       last[counter] = math.max(before, stats[counter]) -- concurrent readings may arrive out of order
       known.sums[counter] = known.sums[counter] + last[counter] - before
     end
   end
+
   return known.sums
 end
 

@@ -26,6 +26,7 @@ function M.note_reached(address)
   if reached_count > MAX_REACHED then
     grace_ends, reached_count = {}, 1
   end
+
   grace_ends[address] = math.huge
 end
 
@@ -45,6 +46,7 @@ end
 function M.add(address, outcome)
   local pid = assert(outcome.pid)
   if not core.is_connected(pid) then return end
+
   local must_watch = core.put_route(address, pid, outcome.worker, outcome.lease)
   if must_watch then process.cast(me.pid, { "watch_route", { address, pid } }) end
 end
@@ -81,6 +83,7 @@ function M.probe(probe)
     by_node[node] = by_node[node] or {}
     table.insert(by_node[node], pid)
   end
+
   tasks.each(util.sorted_keys(by_node), function(node)
     local peer = peers.get(node)
     local idle = peer and peers.call(peer, "list_idle", by_node[node])

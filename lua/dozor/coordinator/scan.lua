@@ -105,6 +105,7 @@ local function unit_of(key)
   local name = paths.unescape(slash and key:sub(1, slash - 1) or key)
   local kind = peers.kinds[name]
   if kind == "tree" and not slash then return name, false end
+
   local is_child = slash and not key:find("/", slash + 1, true)
   if kind == "units" and is_child then return name, paths.unescape(key:sub(slash + 1)) end
 end
@@ -126,6 +127,7 @@ local function back_off(key, cause, source)
   local pause_ms = before and before.pause_ms or FIRST_PAUSE_MS
   local has_waited = before and before.retry_at > 0 -- see `wake`
   if has_waited then pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS) end
+
   backoffs[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause, source = source }
   backoffs[key].has_failed = before and before.has_failed or delivery.is_own_failure(cause)
   failures.note_start(key, cause)
@@ -168,6 +170,7 @@ end
 ---@return dozor.coordinator.Load
 local function load_of(name)
   if loads[name] then return loads[name] end
+
   local load = { name = name, rested_at = 0 }
   load.first = { load = load, under_way = 0, room = {} }
   load.retries = { load = load, under_way = 0, room = {} }
@@ -194,6 +197,7 @@ end
 ---@param share dozor.coordinator.Share
 local function has_room(share)
   if share.under_way >= share.source.limit then return false end
+
   local load = share.category.load
   local registration = me.registrations[load.name]
   local max_children = registration and registration.max_children or math.huge
@@ -201,6 +205,7 @@ local function has_room(share)
   if share.category == load.first then
     return share.under_way < half and load.retries.under_way < max_children
   end
+
   if load.retries.under_way == 0 and core.now() >= load.rested_at then return true end
   return load.first.under_way + load.retries.under_way < half
 end
@@ -213,11 +218,13 @@ end
 local function run_start(key, request, share)
   local source, load, began = share.source, share.category.load, core.now()
   local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
+
   starting[key] = nil
   count_start(share, -1)
   if share.category == load.retries then
     load.rested_at = core.now() + RETRY_REST_FACTOR * (core.now() - began)
   end
+
   tasks.wake(load.first.room) -- before the retries, which get the room that is left
   tasks.wake(load.retries.room)
   if not ok then error(err, 0) end
@@ -235,6 +242,7 @@ local function begin_start(share, key, request)
     tasks.wait(share.category.room)
   end
   if not needs_start(share.source, key) then return end
+
   starting[key] = true
   count_start(share, 1)
   tasks.start(run_start, key, request, share)
@@ -284,12 +292,14 @@ local function is_mine(source, row, directories)
   if name and not directories[name] then
     directories[name] = scanners_among(peers.nodes_with(name, is_ready))
   end
+
   if name and directories[name][1] then
     if core.rendezvous(id or name, directories[name]) ~= core.node() then return false end
     local request = new_request(source, name, id)
     if row.token then request.progress.scanned = row end
     return true, request
   end
+
   if not source.delivers then return false end
   if name and peers.nodes_with(name)[1] then return false end -- its nodes are about to be ready
   directories[false] = directories[false] or scanners_among(ready_nodes())
@@ -323,15 +333,18 @@ local function scan_once(source)
   each_own_row(source, BEFORE_FIRST, function(row, request)
     local share = share_of(source, row.key, request)
     if backoff_of(source, row.key) then still_failing[row.key] = true end
+
     if not share.has_feeder and not has_room(share) then
       share.has_feeder = true
       tasks.start(feed, share, previous)
     end
+
     if not share.has_feeder then
       begin_start(share, row.key, request)
     elseif source.delivers then
       delivery.wake_if_running(row.key) -- it needs no start, so it does not wait for the feeder
     end
+
     previous = row
   end)
   return still_failing
@@ -341,6 +354,7 @@ end
 local function scan(source)
   local failed_before = util.merge({}, backoffs)
   local still_failing = scan_once(source)
+
   for key, backoff in pairs(failed_before) do
     local is_unchanged = backoff == backoffs[key] and backoff.source == source
     if is_unchanged and not still_failing[key] and not starting[key] then end_backoff(key) end
@@ -372,6 +386,7 @@ local function keep_scanning(source)
     ok, err = pcall(scan, source)
     rest(source, core.now() - began)
   until not ok or source.state == "scanning"
+
   source.state = "idle"
   if not ok then error(err, 0) end
 end
@@ -416,10 +431,12 @@ local function purge(fn)
     local can_purge = peer.store == me.store and peer.is_ready and not peer.scan_outage
     if can_purge and peer.node < core.node() then return end
   end
+
   if is_purging[fn] then return end
   is_purging[fn] = true
   local ok, err = pcall(fn)
   is_purging[fn] = false
+
   if not ok then error(err, 0) end
 end
 
@@ -429,6 +446,7 @@ local function has_work_soon()
     list[i] = { source.operation, core.wall_ms() + HORIZON_MS, -1, "" }
   end
   local results = store.call_all(list)
+
   for i = 1, #list do
     if not results[i] or results[i][1] then return true end
   end
@@ -452,18 +470,22 @@ local function run()
     while not is_ready(me) do
       tasks.wait(peers.changed)
     end
+
     is_due = false
     if next(me.registrations) then begin_scans() end
+
     if core.now() >= purge_at then
       purge_at = core.now() + PURGE_EVERY_MS
       tasks.start(purge, purge_store)
       tasks.start(M.failing) -- removes the failures that are resolved
     end
+
     if core.now() >= histories_at then
       histories_at = core.now() + HISTORIES_EVERY_MS
       removed = claims.removed
       tasks.start(purge, purge_histories)
     end
+
     local may_have_forgotten = removed ~= claims.removed
     pause(may_have_forgotten and math.max(histories_at - core.now(), 0) or HORIZON_MS - EVERY_MS)
   end
@@ -479,6 +501,7 @@ function M.wake()
   for _, source in ipairs(SOURCES) do
     source.previous_cost_ms = nil -- a pass that is under way must not be followed by a rest
   end
+
   tasks.wake(due)
   tasks.wake(claims.on_remove)
   if not is_started then tasks.start_essential(run) end
@@ -496,10 +519,13 @@ end
 ---@return table<string, { count: integer, first: { path: string, cause: any }[] }>
 function M.missing()
   if me.scan_outage then error({ code = "store_unavailable", message = me.scan_outage.cause }, 0) end
+
   local missing = {}
+
   local function add(key)
     local name = unit_of(key)
     if not name then return end
+
     local entry = missing[name] or { count = 0, first = {} }
     missing[name] = entry
     entry.count = entry.count + 1
@@ -507,15 +533,19 @@ function M.missing()
       entry.first[entry.count] = { path = key, cause = (M.failure(key) or {}).cause }
     end
   end
+
   each_page(ALWAYS_ON, BEFORE_FIRST, function(rows)
     for _, row in ipairs(rows) do
       add(row.key)
     end
   end)
+
+  -- The scan misses a listed unit whose record has no desired state yet.
   tasks.each(util.sorted_keys(M.unstarted), function(key)
     local seen = store.call("look_up", key)
     if not seen.lease and not seen.desired_state then add(key) end
   end, store_operations.PAGE)
+
   return missing
 end
 

@@ -16,6 +16,7 @@ local failing = {} -- the set of the reads that have been failing for longer tha
 local function begin_outage(read, cause)
   failing[read] = true
   if me.scan_outage then return end
+
   me.scan_outage = { cause = cause, since = core.wall_ms() }
   peers.announce()
 end
@@ -23,6 +24,7 @@ end
 local function end_outage(read)
   failing[read] = nil
   if next(failing) then return end
+
   me.scan_outage = nil
   log.info "this node can scan the store again"
   peers.announce()
@@ -37,6 +39,7 @@ function M.read(operation)
   local rows, took_ms = store.scan_and_report(operation, function(cause)
     if core.now() - began >= TOLERANCE_MS then begin_outage(operation, cause) end
   end)
+
   if failing[operation] then end_outage(operation) end
   return rows, took_ms
 end

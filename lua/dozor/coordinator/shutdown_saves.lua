@@ -37,6 +37,7 @@ function M.save_here(args)
   local ok, err = pcall(handover.save_node, deadline, args.stage == HOLD_TIMERS)
   finished_stage, running = args.stage, nil
   tasks.wake(ended)
+
   if not ok then error(err, 0) end
   return is_closing
 end

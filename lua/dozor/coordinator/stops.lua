@@ -31,6 +31,7 @@ function M.unsaved(name) return { name = name, token = math.huge } end
 ---@return dozor.coordinator.Stop
 function M.save(registration)
   if not registration.has_shared_store then return M.unsaved(registration.name) end
+
   local key = key_of(registration.name)
   while true do -- another node may be saving a stop as well
     local record = store.call("claim", key, NO_LEASE, store.call("look_up", key).token, false)
@@ -50,6 +51,7 @@ end
 ---@return dozor.coordinator.Stop? stop nil if `store.try` has failed
 function M.read(registration, run)
   if not registration.has_shared_store then return { name = registration.name, token = 0 } end
+
   local saved, err = run("find_request", key_of(registration.name), "token")
   if err then return nil end
   return { name = registration.name, token = saved and core.unpack(saved) or 0 }

@@ -61,6 +61,7 @@ local function share_of(name)
   for registration in pairs(shares) do
     if me.registrations[registration.name] ~= registration then shares[registration] = nil end
   end
+
   local registration = me.registrations[name]
     or units.fail({ name = name, id = false }, "supervisor_not_found", "has no supervisor on this node")
   shares[registration] = shares[registration]
@@ -131,6 +132,7 @@ function M.begin(args)
   while share.updater and core.alive_local(share.updater) do
     tasks.wait(share.turn, directory.ROUND_MS) -- the timeout is for an updater whose worker has died
   end
+
   share.updater = args.updater
   M.await_starts(args.name)
 end
@@ -181,11 +183,13 @@ local function replace_fields(share, fields, start)
   local registration = share.registration
   local before = copy_spec_fields({}, registration)
   copy_spec_fields(registration, fields)
+
   registration.updated_at = math.max(core.wall_ms(), (registration.updated_at or 0) + 1)
   for _, peer in ipairs(peers.list()) do -- its clock may be ahead
     local theirs = peer.registrations[registration.name]
     registration.updated_at = math.max(registration.updated_at, (theirs and theirs.updated_at or 0) + 1)
   end
+
   registration.is_announced = nil
   registration.removed = registration.removed or {}
 
@@ -289,6 +293,7 @@ end
 
 local function note_failure(run, id, cause, has_crashed)
   if run.failure then return end
+
   run.failure = cause
   if code_of(cause) ~= "child_start_failed" then
     local request = { name = run.share.registration.name, id = id }
@@ -296,14 +301,17 @@ local function note_failure(run, id, cause, has_crashed)
     run.failure = select(2, pcall(units.fail, request, "child_start_failed", text, cause))
     run.failure.has_crashed = has_crashed
   end
+
   tasks.wake(run.has_failed)
 end
 
 --- Returns why a child's process has crashed, or nil if it has not, or if the restart limit ignores that.
 local function crash_of(name, id, pid, reason)
   if IS_NO_CRASH[code_of(reason)] then return nil end
+
   local profile = peers.get(core.node_of(pid))
   local registration = profile and profile.registrations[name]
+
   local function ask(operation)
     if not registration then return {} end
     local ok, reply = pcall(core_request.call, registration.supervisor, operation, id or name)
@@ -327,6 +335,7 @@ local function watch_children(run)
   while true do
     local message = process.receive()
     if message == "stop" or message.ref == owner_ref then return end
+
     if message.type == "down" then
       local id = ids[message.ref]
       local reason = crash_of(run.share.registration.name, id, message.pid, message.reason)
@@ -354,6 +363,7 @@ local function remove(run, id)
     local seen = not units.find(request) and (store.try("look_up", key) or { token = 0 })
     local is_not_ours = seen and (seen.token == 0 or seen.lease and seen.lease ~= me.lease)
   until is_not_ours or units.change(request).kind ~= "retry_now"
+
   scan.unstarted[key] = nil
   failures.clear_start(key)
 end
@@ -370,6 +380,7 @@ local function start(run, id, revives)
   local request = requests.new { name = registration.name, id = id, origin = me.node, revives = revives }
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then return IS_NOT_WANTED[outcome.code] or note_failure(run, id, outcome) end
+
   local reason = outcome.exit_reason -- no supervisor remembers it for a temporary child
   if reason and not IS_NO_CRASH[code_of(reason)] then return note_failure(run, id, reason, true) end
   if outcome.kind == "running" then return watch(run, id, outcome.pid) end
@@ -401,6 +412,7 @@ local function restart(run, unit, stale_pid)
     units.end_operation(unit)
     return ok and result and watch(run, unit.id, result)
   end
+
   table.insert(run.share.failed, unit)
   note_failure(run, unit.id, result)
 end
@@ -409,6 +421,7 @@ local function move(run, unit)
   local result = mover.displace(unit) or {}
   local is_moved, cause = result.kind == "moved", result.kind == "failed" and result.cause
   if unit.has_finished then return end
+
   if cause and not LACKS_NODE[code_of(cause.cause)] then return note_failure(run, unit.id, cause) end
   if is_moved or unit.mode == "always_on" then start(run, unit.id) end -- to watch it, or to make it pending
   return is_moved
@@ -433,6 +446,7 @@ local function stop_removed(share)
     if share.due[unit.id] ~= "remove" or is_stopped[unit] or not units.begin_operation(unit, "change") then
       return
     end
+
     mover.prepare_stop(unit, core.now() + core.shutdown_timeout_ms)
     units.stop(unit)
     table.insert(share.removed, unit)
@@ -454,11 +468,13 @@ local function retry_down(registration, failed)
   for _, unit in ipairs(failed) do
     if unit.mode == "always_on" then table.insert(ids, unit.id) end
   end
+
   tasks.each(ids, function(id)
     local ok, outcome =
       pcall(directory.locate, "start", requests.new { name = registration.name, id = id, origin = me.node })
     if ok and outcome.pid then failures.clear_start(units.key(registration.name, id)) end
   end, AT_ONCE)
+
   scan.wake()
 end
 
@@ -470,6 +486,7 @@ local function hold_failed(share, owner)
     process.monitor(owner)
     process.receive()
     if share.failed ~= failed then return end
+
     for _, unit in ipairs(failed) do -- there was no undo, so the next update must try them
       if unit.mode == "always_on" then share.due[unit.id] = share.due[unit.id] or "start" end
     end
@@ -493,6 +510,7 @@ function M.open(args)
   local share = share_of(args.name)
   local registration = share.registration
   if share.run then process.send(share.run.watcher, "stop") end
+
   if args.starts_all then
     for _, id in ipairs(listed_ids(registration)) do
       share.due[id] = "start"
@@ -515,9 +533,11 @@ function M.open(args)
     watch_children(run)
     run.started = {} -- the share keeps the run until its next update
   end)
+
   release_failed(share)
   if args.is_undo then release_removed(share) end
   stop_removed(share)
+
   tasks.each(registration.kind == "units" and registration.order or {}, function(id)
     local unit = units.find { name = args.name, id = id }
     if unit then units.refresh_mode(unit) end
@@ -539,9 +559,11 @@ local steps = {} -- see dozor.planned.Target
 
 function steps.turn(run, index)
   if run.failure and not run.is_undo then return end
+
   local unit = run.stale[index]
   local stale = run.share.stale[unit]
   run.share.stale[unit] = nil
+
   if stale.moves then return move(run, unit) end
   return restart(run, unit, stale.pid)
 end
@@ -555,6 +577,7 @@ function steps.start_added(run)
       if unit.mode == "always_on" then run.share.due[unit.id] = run.share.due[unit.id] or "restore" end
     end
   end
+
   process_due(run, false, function(id, due) start(run, id, due == "restore" and "undo" or true) end)
   if run.is_undo or not run.failure then retry_down(run.share.registration, run.failed_before) end
   return #run.started > count
@@ -562,6 +585,7 @@ end
 
 function steps.check(run, wait_ms)
   if not run.failure then tasks.wait(run.has_failed, wait_ms) end
+
   local supervisors = {}
   tasks.each(run.started, function(child)
     if pcall(core_request.call, child.pid, core_request.IS_SUPERVISOR) then
@@ -574,6 +598,7 @@ end
 function steps.close(run, has_failed)
   local share = run.share
   run.stale = {}
+
   if run.is_undo then release_failed(share) end
   if run.is_undo or not has_failed then remove_due(run) end
   if share.failed[1] or share.removed[1] then hold_failed(share, run.owner) end
@@ -586,6 +611,7 @@ function M.step(args)
   local name, step, value = unpack(args, 1, 3)
   local run = share_of(name).run
   if not run then return fail_as_stopped(name) end
+
   local result = steps[step](run, value)
 
   local reports_failure = step ~= "close"

@@ -113,9 +113,11 @@ local function take_retry(call, interruption)
     call.pause_ms = math.min(math.max(2 * pause_ms, FIRST_PAUSE_MS), LONGEST_PAUSE_MS)
     return true
   end
+
   local node = core.node_of(core.last_callee())
   local is_back = call.lost and (call.lost == node or is_up(call.lost))
   if call.interruption and call.interruption ~= "harmless" and not is_back then return false end
+
   call.interruption = interruption
   call.lost = interruption == "lost" and node or nil
   return true
@@ -127,6 +129,7 @@ end
 local function mark_as_repeat(call, err)
   local request, began_at = call.message, core.wall_ms() - (now() - call.began)
   if not call.has_id then return end
+
   if request.slot then
     request.id = automatic_id(request.slot, request.number)
     request.slot = nil
@@ -136,6 +139,7 @@ local function mark_as_repeat(call, err)
     request.saves_refusal = true
     request.first_sent_at = request.first_sent_at or began_at
   end
+
   if request.first_sent_at and UNCHANGED[err.interrupted] then request.first_sent_at = core.wall_ms() end
 end
 
@@ -149,6 +153,7 @@ local function after_failure(call, err, is_repeatable)
     err.is_reply = true
     error(err, 0)
   end
+
   if err.code == "noproc" then return end -- no process has begun to handle the call
   if err.code == "timeout" then fail_timeout(address, call.timeout_ms) end
 
@@ -160,6 +165,7 @@ local function after_failure(call, err, is_repeatable)
   if interruption and is_repeatable and take_retry(call, interruption) then
     return mark_as_repeat(call, err)
   end
+
   if interruption == "lost" then
     local message = "the connection to the node was lost before the reply arrived"
     errors.raise("call_failed", message, { dest = address, reason = "noconnection" })
@@ -196,11 +202,13 @@ local function call_slowly(call)
       error(pid, 0)
     end
     if not is_found then after_failure(call, pid, false) end
+
     if now() >= call.deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
     if is_found then
       local remaining_ms, age_ms = math.max(call.deadline - now(), 0), now() - call.began
       local ok, reply, has_reply = pcall(send, pid, call.message, remaining_ms, call.has_id, true, age_ms)
       if ok and has_reply then return reply end
+
       gone = nil
       if not ok then
         after_failure(call, reply, call.is_repeatable)
@@ -219,10 +227,12 @@ end
 local function check_options(options, dest)
   check.options("options", options, OPTIONS)
   local id, retry = options.id, options.retry
+
   if options.timeout_ms ~= nil then check.time("options.timeout_ms", options.timeout_ms) end
   if id ~= nil and (type(id) ~= "string" or #id < 1 or #id > 255) then
     check.fail("options.id", "a string of 1 to 255 bytes", id)
   end
+
   if options.first_sent_at ~= nil and not (id and type(options.first_sent_at) == "number") then
     check.fail(
       "options.first_sent_at",
@@ -231,6 +241,7 @@ local function check_options(options, dest)
     )
   end
   if options.first_sent_at then times.check_at("options.first_sent_at", options.first_sent_at) end
+
   if retry ~= nil and type(retry) ~= "boolean" then check.fail("options.retry", "true or false", retry) end
   if retry and not is_address(dest) then check.fail("dest", "an address when options.retry is set", dest) end
 end
@@ -240,6 +251,7 @@ local function call_address(address, message, timeout_ms, has_id, is_repeatable)
   local began, lapsed_ms = now(), core.lapsed_ms()
   local ok, reply, has_reply = pcall(send, address, message, timeout_ms, has_id, true)
   if ok and has_reply then return reply end
+
   local call = new_call(address, message, timeout_ms, has_id, is_repeatable, began, lapsed_ms)
   if not ok then after_failure(call, reply, is_repeatable) end
   return call_slowly(call)
@@ -255,14 +267,17 @@ function M.call(dest, message, options)
     )
   end
   check_options(options, dest)
+
   local has_id = options.id ~= nil
   if has_id then
     message = { id = options.id, message = message, first_sent_at = options.first_sent_at }
     message.caller = core.own_path()
   end
+
   if not is_address(dest) then
     return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
   end
+
   local is_repeatable = options.retry
   if is_repeatable == nil then is_repeatable = has_id end
   return call_address(dest, message, limit(options.timeout_ms, TIMEOUT_MS), has_id, is_repeatable)
@@ -281,15 +296,18 @@ local function new_slot() return core.pack { core.random_id(), core.random_id() 
 function M.call_once(address, message, timeout_ms, sender, caller)
   timeout_ms = limit(timeout_ms, TIMEOUT_MS)
   local keep_ms = timeout_ms < 2 ^ 40 and math.ceil(timeout_ms) + M.ID_MARGIN_MS or UNLIMITED_ID_MS
+
   local slot = table.remove(free_slots) or new_slot()
   last_number = last_number + 1
   local request = { slot = slot, number = last_number, keep_ms = keep_ms, message = message }
   if sender then request.sender = sender end
   caller = caller or core.own_path()
   if caller then request.caller = caller end
+
   local ok, reply = pcall(call_address, address, request, timeout_ms, true, true)
   local was_repeated = request.id ~= nil -- the repeat may still be on its way
   if not was_repeated then free_slots[#free_slots + 1] = slot end
+
   if not ok then error(reply, 0) end
   return reply
 end
@@ -305,6 +323,7 @@ function M.call_for_step(address, request) return call_address(address, request,
 function M.finish(address, message, timeout_ms)
   local ok, reply = pcall(result)
   if ok then return reply end
+
   local call = new_call(address, message, limit(timeout_ms, TIMEOUT_MS), false, false, core.called_at())
   after_failure(call, reply, false)
   return call_slowly(call)

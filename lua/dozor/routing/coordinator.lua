@@ -28,6 +28,7 @@ function M.runs() return core.alive_local(M.NAME) == true end
 function M.pid(node)
   local pid = (not node or node == core.node()) and core.whereis_dest(M.NAME)
   if pid then return pid end
+
   local options = { name = M.NAME, node = node, own_worker = not core.simulated, timeout_ms = "infinity" }
   options.rank = "essential"
   return spawn.unless_running("@coordinator", nil, options)

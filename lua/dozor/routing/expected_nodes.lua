@@ -61,6 +61,7 @@ function M.set_listed(ids, count)
   for _, id in ipairs(ids) do
     unlisted[id] = nil
   end
+
   runtime_settings.set("unlisted_nodes", unlisted)
   runtime_settings.set("listed_nodes", ids)
   if count then runtime_settings.set("expect_nodes", count) end
@@ -122,6 +123,7 @@ function M.missing(nodes)
     if not is_present[node] then absent[#absent + 1] = node end
   end
   if absent[1] then return table.concat(absent, ", ") end
+
   if #nodes >= M.count() then return nil end
   return ("%d of %d nodes"):format(M.count() - #nodes, M.count())
 end
@@ -168,12 +170,14 @@ end
 ---@param missing string the result of `missing`
 function M.note_timeout(supervisor, missing)
   timed_out_at = core.now()
+
   local text = "some expected nodes are missing; placing the children without them"
   local is_up, causes = util.set_of(nodes_up()), {}
   for node in missing:gmatch "[^, ]+" do
     local cause = node .. " is connected, but has not started the supervisor or has no lease"
     if is_up[node] then table.insert(causes, cause) end
   end
+
   log.warn(
     text,
     { supervisor = supervisor, missing = missing, cause = causes[1] and table.concat(causes, "; ") }
@@ -192,6 +196,7 @@ local function needs_of(spec)
   local needs, is_known = {}, { [false] = true }
   specs.each_child(spec, function(entry)
     if entry.is_template then return end
+
     local need = need_of(entry)
     if type(entry.definition) == "function" then need = need or true end -- its children are not known yet
     if not is_known[need] then needs[#needs + 1] = need end
@@ -216,6 +221,7 @@ local function await(need, timeout_ms)
     unsubscribe = cluster.on_node_up(check)
     check()
   end, timeout_ms)
+
   if unsubscribe then unsubscribe() end
   if not ok and err.code ~= "timeout" then error(err, 0) end
   return not ok and missing_for(need) or nil
@@ -251,12 +257,14 @@ end
 function M.reply_when_registered(names)
   local until_ms, call = core.now() + 2 * WAIT_MS, process.receive(WAIT_MS)
   if not call then return end
+
   for _, name in ipairs(names) do
     while not behaviors.has(name) and is_script_starting() do
       if core.now() >= until_ms then return end
       process.sleep(SCRIPT_POLL_MS)
     end
   end
+
   process.reply(call.from, true)
 end
 
@@ -265,6 +273,7 @@ end
 local function await_behaviors(node, spec)
   local names = names_needed_on(node, spec)
   if not names[1] then return true end
+
   local ok, result = pcall(function()
     local pid = spawn.hidden("@await_behaviors", { names }, { node = node, timeout_ms = M.time_left() })
     return pid and process.call(pid, true, M.time_left())
@@ -278,6 +287,7 @@ end
 ---@param spec table
 function M.await(spec)
   if M.time_left() == 0 then return end
+
   local needs = needs_of(spec)
   for _, need in ipairs(needs) do
     local missing = missing_for(need) and await(need, M.time_left())
@@ -306,6 +316,7 @@ end
 function M.missing_pinned(spec, listed)
   listed = listed or M.listed()
   if #listed < 2 then return nil end
+
   local up = nodes_up()
   for _, need in ipairs(needs_of(spec)) do
     if M.is_among(need, listed) and not M.is_among(need, up) then

@@ -78,6 +78,7 @@ end
 function M.run(supervisor_api, query_api)
   supervisor = supervisor_api
   query = query_api
+
   while true do
     local message = process.receive()
     if message.type == "call" then

@@ -39,10 +39,12 @@ local is_compared, compared_count = {}, 0
 local function durable_behaviors(name)
   local supervisor = shared_specs.get(name)
   if not supervisor then return nil end
+
   local children, list = { supervisor.template }, {}
   for _, child in pairs(supervisor.children) do
     children[#children + 1] = child
   end
+
   for _, child in ipairs(children) do
     if child.is_durable ~= false then
       local behavior = shared_specs.behavior_of(child)
@@ -78,6 +80,7 @@ end
 function M.check_status_field(argument, name)
   local field = type(name) == "string" and name:match "^workflow%.([^.]*)"
   if not field or util.contains(STATUS_FIELDS, field) then return end
+
   local advice = spelling.hint(field, STATUS_FIELDS)
   if advice == "" then advice = "; the fields are " .. table.concat(STATUS_FIELDS, ", ") end
   local text = ("%s: workflow has no field '%s'%s"):format(argument, field, advice)
@@ -91,6 +94,7 @@ function M.check_status_values(condition, name)
   local field = condition.field
   if field[1] ~= "workflow" or field[2] ~= "status" or not IS_EXACT[condition.operator] then return end
   if not are_workflows(durable_behaviors(name) or {}) then return end
+
   for _, value in ipairs(condition.values) do
     if type(value) == "string" and not util.contains(M.STATUSES, value) then
       local text = "'%s' is not a status of a workflow; the statuses are %s"
@@ -107,9 +111,11 @@ local function last_state(query, order_by)
   local last =
     { supervisor = query.supervisor, where = {}, order_by = order_by, descending = true, limit = 1 }
   last.timeout_ms = query.timeout_ms
+
   local has_run, page = pcall(store.query, "query", last)
   if not has_run or not page then return false end
   if not page.rows[1] then return true end
+
   local is_valid, saved = pcall(saved_state.decode, page.rows[1].value)
   return is_valid, is_valid and saved.fields or nil
 end
@@ -127,11 +133,13 @@ local function namesake_in(state, field)
     state = state[field[depth]]
     depth = depth + 1
   end
+
   local word, names = field[depth], {}
   if type(state) ~= "table" or state[word] ~= nil then return nil end
   for key in pairs(state) do
     if type(key) == "string" then names[#names + 1] = key end
   end
+
   local meant = util.first(field, #field)
   meant[depth] = spelling.meant(word, names)
   return meant[depth] and table.concat(meant, ".")
@@ -142,10 +150,13 @@ local function warn_if_misspelt(field, name, query)
   local text = table.concat(field, ".")
   local key = text .. " " .. name
   if is_compared[key] or compared_count == MAX_COMPARED then return end
+
+  -- The query waits, so another process may have compared the field meanwhile.
   local _, state = last_state(query)
   if state == nil or is_compared[key] or compared_count == MAX_COMPARED then return end
   is_compared[key] = true
   compared_count = compared_count + 1
+
   local meant = namesake_in(state, field)
   if not meant or not is_in_no_record(query, field) then return end
   local warning = "a query uses the field '%s', which no record has; did you mean '%s'?"
@@ -161,6 +172,7 @@ end
 function M.check(argument, field, name, query)
   local known = durable_behaviors(name) or {}
   if are_workflows(known) then M.check_status_field(argument, table.concat(field, ".")) end
+
   local declared = declared_fields(known)
   if declared and not declared[field[1]] then
     if is_in_no_record(query, field) then

@@ -54,8 +54,10 @@ function M.publish(registration)
     spec.children[id] = summary_of(child)
     spec.has_entities = spec.has_entities or spec.children[id].is_entity
   end
+
   spec.template = registration.template and summary_of(registration.template)
   spec.has_entities = spec.has_entities or spec.template and spec.template.is_entity
+
   runtime_settings.set("shared:" .. registration.name, spec)
 end
 

@@ -38,6 +38,7 @@ local function child_info(spec, child, found)
   local selector = child.node_selector or spec.node_selector or "hash"
   local info = { is_hashed = selector == "hash", is_temporary = child.restart == "temporary" }
   info.needs_nodes = expected_nodes.needed_by(selector)
+
   local name = child.behavior
   if type(name) ~= "string" then
     info.is_supervisor = child.supervisor ~= nil or nil
@@ -45,9 +46,11 @@ local function child_info(spec, child, found)
     info.is_durable = false -- a function, a supervisor or a behaviour without a name
     return info
   end
+
   if found[name] == nil then found[name] = find_behavior(name) or false end
   info.behavior = name
   if not found[name] then return info end
+
   info.is_durable = not not found[name].durable
   info.is_supervisor = found[name] == A_SPEC or nil
   info.is_entity = found[name][behaviors.ENTITY] and true
@@ -107,6 +110,7 @@ function M.registration_of(spec)
     registration.order[i] = child.id
     registration.children[child.id] = child_info(spec, child, found)
   end
+
   registration.template = spec.child_template and child_info(spec, spec.child_template, found)
   local template = registration.template and found[registration.template.behavior]
   local idle_ms = spec.idle_timeout_ms or template and template[behaviors.IDLE_TIMEOUT] or nil
@@ -150,6 +154,7 @@ local function grouping_of(entry)
   if entry.parent then
     return entry.parent.field .. ".supervisor", "a nested supervisor fails over as a whole"
   end
+
   if kind_of(entry.spec) == "units" then return nil end
   local field = is_independent(entry.spec) and "auto_shutdown" or "strategy"
   return field, ("with %q, the children fail over together"):format(tostring(entry.spec[field]))
@@ -161,6 +166,7 @@ local function check_entity(entry)
   if type(behavior) ~= "table" or not behavior[behaviors.ENTITY] then return end
   local field, effect = grouping_of(entry)
   if not field then return end
+
   local text = "%s, but %s is %s, which must fail over by itself. Make it a direct child of a shared "
     .. 'supervisor that has the strategy "one_for_one" or a child_template, and no auto_shutdown'
   invalid(
@@ -235,6 +241,7 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
     invalid("name", "supervisor.start_shared requires a name, which identifies the supervisor on all nodes")
   end
   ---@cast name string
+
   if coordinator.runs() and coordinator.call("is_registered", name) then return name end
   if core.is_clustered() and not store.shared() then
     local text = "in a cluster, supervisor.start_shared requires a store that all nodes share: PostgreSQL "
@@ -243,10 +250,12 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
     invalid("store", text)
   end
   specs.each_child(given, check_child)
+
   local coordinator_pid = coordinator.pid()
   core.spawn_share(spec, coordinator_pid, kind_of(spec))
   local supervisor = core.result()
   M.warn_of_idle_timeout(spec)
+
   local registration = M.registration_of(spec)
   registration.supervisor = supervisor
   registration.has_shared_store = store.shared()
@@ -254,7 +263,10 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   registration.start_deadline = start_deadline
   local limit = start_deadline and expected_nodes.placement_deadline(start_deadline) or waits_until
   registration.waits_until = limit or math.huge
+
   local ok, is_new = pcall(coordinator.call, "start_shared", registration)
+  -- The new share is not needed if its registration has failed, or another call has registered the name
+  -- first.
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
   if not ok then error(is_new, 0) end
   return name
@@ -303,6 +315,7 @@ function M.pending_children(shared)
   local function query(supervisor)
     return process.call(coordinator.pid(core.node_of(supervisor)), { "unmatched", shared.name }, "infinity")
   end
+
   local by_id, list = {}, {}
   for _, children in ipairs(call_supervisors(shared, query)) do
     for _, child in ipairs(children) do
@@ -324,9 +337,11 @@ function M.children(shared, children_of, status)
   for _, children in ipairs(call_supervisors(shared, children_of)) do
     util.append(all, children)
   end
+
   for _, child in ipairs(all) do
     pending[child.id] = nil -- it has started meanwhile
   end
+
   util.append(all, util.sorted_values(pending, "id"))
   table.sort(all, function(a, b) return a.id < b.id end)
   return all
@@ -342,6 +357,7 @@ function M.count_children(shared)
   for _, counts in ipairs(call_each(shared, core_request.COUNT_CHILDREN)) do
     util.add_counts(total, counts)
   end
+
   if shared.has_template then total.specs = 1 end -- every share has the same template
   return total
 end
@@ -395,11 +411,13 @@ end
 ---@return dozor.SupervisorStats?
 function M.stats(shared)
   local by_source = {}
+
   local function read(supervisor)
     local stats = core_request.public_stats(core_request.call(supervisor, core_request.STATS))
     by_source[core.node_of(supervisor) .. (stats.is_local_supervisor and "" or " tree")] = stats
     return stats
   end
+
   local all = call_supervisors(shared, read)
   local tree = shared.kind == "tree" and core.whereis_dest(shared.name) or nil
   local of_tree = call_supervisors({ supervisors = { tree } }, read)[1]
@@ -410,6 +428,7 @@ function M.stats(shared)
     total = M.is_paused(shared) and paused_stats(shared, total) or nil
   end
   if not total then return nil end
+
   total.is_local_supervisor = nil
   return util.merge(total, sums)
 end
@@ -440,10 +459,12 @@ function M.ensure_child(shared, id, with, is_manual)
       .. "so they cannot contain functions or behaviour tables; use a behaviour name"
     invalid(field, text)
   end
+
   local request = { always_on = true, with = with, is_manual = is_manual }
   local ok, outcome = pcall(on_unit, "start", shared, id, request)
   if ok then return outcome.pid, outcome.created == true end
   if outcome.code ~= "noproc" then error(outcome, 0) end
+
   local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped manually" }
   errors.raise("child_start_failed", outcome.message, fields)
 end
@@ -454,9 +475,11 @@ function M.start_child(shared, child)
   if not shared.has_template and not paths.is_id(child.id) then
     invalid("id", "a child spec must have an id: " .. ID)
   end
+
   local id = shared.has_template and ("child_%.0f"):format(core.random_id()) or child.id
   local pid, created = M.ensure_child(shared, id, child, true)
   if created then return pid, id end
+
   local fields = { supervisor_id = shared.name, child_id = id, pid = pid }
   errors.raise("duplicate_child", ("%s already has a child %s"):format(shared.name, id), fields)
 end

@@ -39,6 +39,7 @@ local function new_context(name, options)
     local text = "this node has not called supervisor.start_shared for %s, so it has no share to update"
     errors.raise("supervisor_not_found", text:format(name), { supervisor = name })
   end
+
   local context = util.merge({ name = name, kind = own.kind, supervisor = own.supervisor }, options)
   context.reload = core.self()
   if not options.spec then return context end
@@ -52,6 +53,7 @@ local function new_context(name, options)
       .. "config, reload, add it back, and reload again (in a script, stop it and call start_shared)"
     invalid(field, text:format(name, unpack(kinds)))
   end
+
   shared_supervisor.check_spec(options.spec)
   return context
 end
@@ -70,6 +72,7 @@ local function plan(context, kinds)
     local text = "a child with the id %s was added at run time; terminate it first, or use another id"
     invalid("children", text:format(checked.taken))
   end
+
   for _, id in ipairs(checked.unstarted) do
     local start = { action = "start", supervisor = paths.escape(context.name), id = id, fields = {} }
     start.path = paths.join(start.supervisor, id)
@@ -82,6 +85,7 @@ end
 local function fields_of(spec)
   local fields = shared_supervisor.registration_of(spec)
   if fields.kind == "tree" then return fields end
+
   local node = cluster.node(core.node()) or { id = core.node() }
   for _, child in ipairs(spec.children or { spec.child_template }) do
     local info = fields.template or fields.children[child.id]
@@ -127,6 +131,7 @@ local function target_of(context, starts_all)
       coordinator.call("await_starts", context.name)
       nested = take(context, options)
     end
+
     local args =
       { name = context.name, owner = context.reload, is_undo = options.undo, starts_all = starts_all }
     args.purpose = context.is_public and "update" or "reload"
@@ -183,6 +188,7 @@ end
 function M.update(name, options, watch)
   local context = new_context(name, options)
   if options.dry_run then return plan(context, {}) end
+
   run_serialized(context, function()
     local kinds = {}
     if options.undo then -- an undo is never refused

@@ -15,6 +15,7 @@ local MAX_CAUSES, MAX_CAUSE_BYTES = 20, 500 -- for one record
 function M.note(alarm, cause)
   alarm.is_unfinished = nil
   if cause == nil then return end
+
   local text = errors.reason_text(cause)
   local code = type(cause) == "table" and cause.message and cause.code
   if code and code ~= "error" then text = ("%s: %s"):format(code, text) end
@@ -57,6 +58,7 @@ function M.prepare_save(alarms)
     if M.is_failing(alarm) then failing = failing + 1 end
     if alarm.cause then causes = causes + 1 end
   end
+
   if causes > MAX_CAUSES then
     causes = 0
     for _, name in ipairs(util.sorted_keys(alarms)) do
@@ -64,6 +66,7 @@ function M.prepare_save(alarms)
       if causes > MAX_CAUSES then alarms[name].cause = nil end
     end
   end
+
   return failing > 0 and failing or nil
 end
 

@@ -36,12 +36,14 @@ function M.date(day)
   while M.first_day(year, 1) > day do
     year = year - 1
   end
+
   local month = 1
   local rest = day - M.first_day(year, 1)
   while rest >= M.month_days(year, month) do
     rest = rest - M.month_days(year, month)
     month = month + 1
   end
+
   return year, month, rest + 1
 end
 

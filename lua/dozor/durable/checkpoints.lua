@@ -69,6 +69,7 @@ end
 function M.schedule(activation)
   local checkpoint, period_ms = assert(activation.checkpoint), activation.class.behavior.checkpoint_ms
   if checkpoint.due_at or checkpoint.phase == "exiting" then return end
+
   checkpoint.due_at = now() + period_ms
   core.set_activation_timer(CHECKPOINT, period_ms)
 end

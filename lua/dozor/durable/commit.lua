@@ -77,6 +77,7 @@ local function commit_alone(activation, must_save, sent, requests)
     local trace = recorded_trace()
     if not save(activation, requests, sent, nil, trace and { trace }) then core.exit_as "superseded" end
   end
+
   local time
   repeat
     time = flush_outgoing() -- it returns nothing after it has waited for a full link to another node
@@ -102,6 +103,7 @@ local function add_handled(group, message)
   group.handled = group.handled or {}
   table.insert(group.handled, message.seq)
   table.insert(group.handled, message.id)
+
   local parked, successor = group.parked, message.successor
   if parked and parked[#parked].seq == message.seq then table.remove(parked) end -- it was the last successor
   if successor then parked = util.append(parked or {}, { parking.promoted(successor.seq, successor.id) }) end
@@ -115,6 +117,7 @@ local function join_group(activation, ended, requests)
     activation.group = { state = "open", began = time, turns = 0, messages = 0, bytes = 0 }
     core.set_unsaved(true)
   end
+
   local group, sent = activation.group, ended.sent
   if sent then
     bytes = bytes + take_size(sent)
@@ -126,10 +129,12 @@ local function join_group(activation, ended, requests)
   if requests then add_requests(group, requests) end
   local trace = recorded_trace()
   if trace then group.traces = util.append(group.traces or {}, { trace }) end
+
   group.turns = group.turns + 1
   group.messages = group.messages + messages
   group.bytes = group.bytes + bytes
   if activation.idle_ms then activation.used_at = time end
+
   if math.max(group.turns, group.messages) >= MAX_GROUP_COUNT then return true end
   local rows = activation.history and activation.history.unsaved
   return group.bytes + (rows and rows.bytes or 0) >= MAX_GROUP_BYTES or time - group.began >= MAX_GROUP_MS
@@ -141,6 +146,7 @@ local function commit_group(activation)
   local group = activation.group
   group.state = "saving"
   core.set_unsaved(false)
+
   local was_retaining = retain_outgoing(true)
   local ok, result = pcall(save, activation, group.requests, group.sent, group, group.traces)
   retain_outgoing(was_retaining)
@@ -148,10 +154,12 @@ local function commit_group(activation)
     core.set_unsaved(true)
     error(result, 0)
   end
+
   if not result then
     group.state = "rejected"
     return false
   end
+
   activation.group = nil
   repeat
   until core.flush_sealed()
@@ -174,6 +182,7 @@ local function has_backlog(activation) return core.has_backlog(activation.checkp
 function M.commit_unless_backlog(activation)
   if not activation.group then return end
   if not has_backlog(activation) then return M.commit_finished_turns(activation) end
+
   if not activation.is_commit_queued then core.mark_backlog() end
   activation.is_commit_queued = true
 end
@@ -192,15 +201,18 @@ end
 ---@return boolean
 function M.on_exit(activation)
   if not (activation.group or turns.is_retried(activation)) then return false end
+
   local has_given_up = core.set_interruptible(false)
   local can_commit = not has_given_up and not core.is_fenced()
   if not activation.group then return can_commit end
+
   local is_committed = false
   if can_commit and activation.group.state ~= "rejected" then
     -- `terminate` must run even if the store cannot be opened.
     local ok, result = pcall(commit_group, activation)
     is_committed = ok and result
   end
+
   activation.group = nil
   core.set_unsaved(false)
   return is_committed
@@ -226,6 +238,7 @@ end
 local function commit_if_closed(activation, request)
   local is_too_large = request and #request[2] > MAX_GROUP_BYTES
   if activation.group.state ~= "saving" and not is_too_large then return end
+
   core.end_operation()
   M.commit_finished_turns(activation)
 end
@@ -243,13 +256,16 @@ end
 local function apply_changes(activation, value)
   if turns.kind(activation) == "skipped" and not activation.answered then return false end
   if turns.is_forgetting(activation) then return record.forget(activation) end
+
   if activation.class.history and activation.key then
     value = value or record.encode(activation)
     history_rows.add(activation, value)
   end
+
   local running = activation.turn or PLAIN_TURN
   -- Only a record that has a value can have a history.
   if running.history and not activation.saved_value then activation.first_save = "due" end
+
   local has_changed = record.note_changes(activation, value)
   if running.history then history.finish_turn(activation, running.history) end
   return has_changed or running.sent ~= nil or running.history ~= nil
@@ -282,6 +298,7 @@ local function add_late_requests(activation, requests, has_changed)
       requests = util.append(requests or {}, { id, call.receipt, call.keep_ms })
     end
   end
+
   activation.answered = nil
   return requests
 end
@@ -310,16 +327,20 @@ end
 function M.end_turn(activation, reply, value, requests, receipt)
   if activation.group then commit_if_closed(activation, requests) end
   if activation.group then reply = hold_reply(reply) end -- before the group can save this turn's changes
+
   local apply = activation.checkpoint and apply_or_postpone or apply_changes
   local has_changed = apply(activation, value)
   local ended = close_turn(activation)
+
   if activation.answered then requests = add_late_requests(activation, requests, has_changed) end
   if receipt and activation.key then record_receipts.add(activation, receipt) end
   local must_save = has_changed or requests ~= nil or receipt ~= nil
+
   if not needs_group(activation, ended, must_save) then
     commit_alone(activation, must_save, ended.sent, requests)
     return reply
   end
+
   hold_reply(reply)
   local is_full = join_group(activation, ended, requests)
   commit_when_due(activation, ended, is_full)

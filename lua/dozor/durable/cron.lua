@@ -69,6 +69,7 @@ local function parse_value(field, text, min)
     local value = tonumber(text)
     return value >= min and value <= field.max and value or nil
   end
+
   for value = min, field.names and field.max or -1 do
     if field.names[value - field.min + 1] == text:lower() then return value end
   end
@@ -79,6 +80,7 @@ local function parse_item(field, item)
   local range, step = item:match "^(.+)/(%d+)$"
   range = range or item
   if range == "*" then return field.min, field.max, tonumber(step or 1) end
+
   local first_text, last_text = range:match "^(%w+)%-(%w+)$"
   if not first_text and step then return nil end
   local first = parse_value(field, first_text or range, field.min)
@@ -98,6 +100,7 @@ local function parse_field(field, text)
     if step < 1 or step > field.max then
       fail_field(field, ("a range with a step from 1 to %d"):format(field.max), item)
     end
+
     for value = first, last, step do
       set[value] = true
     end
@@ -126,6 +129,7 @@ function M.parse(expression, zone)
   for word in (type(expression) == "string" and expression or ""):gmatch "%S+" do
     words[#words + 1] = word
   end
+
   if #words == 1 and NICKNAMES[words[1]:lower()] then return M.parse(NICKNAMES[words[1]:lower()], zone) end
   if #words ~= 5 then
     check.fail(
@@ -135,6 +139,7 @@ function M.parse(expression, zone)
       expression
     )
   end
+
   local schedule = {
     minutes = parse_field(MINUTE, words[1]),
     hours = parse_field(HOUR, words[2]),
@@ -145,10 +150,12 @@ function M.parse(expression, zone)
     is_hourly = true,
     zone = zones.get("zone", zone == nil and "UTC" or zone),
   }
+
   schedule.weekdays[0] = schedule.weekdays[0] or schedule.weekdays[7]
   for hour = HOUR.min, HOUR.max do
     if not schedule.hours[hour] then schedule.is_hourly = false end
   end
+
   if not schedule.is_either_day and not has_date(schedule) then
     fail_field(DAY_OF_MONTH, ("a day that exists in the month %s"):format(words[4]), words[3])
   end
@@ -160,6 +167,7 @@ end
 local function matches_day(schedule, day)
   local _, month, day_of_month = calendar.date(day)
   if not schedule.months[month] then return false end
+
   local has_day, has_weekday = schedule.days[day_of_month], schedule.weekdays[calendar.weekday(day)]
   if schedule.is_either_day then return has_day or has_weekday end
   return has_day and has_weekday
@@ -177,6 +185,7 @@ local function first_match(schedule, from)
         end
       end
     end
+
     day = day + 1
     first_minute = 0
   end
@@ -203,6 +212,7 @@ function M.next(schedule, after_ms)
   if type(after_ms) ~= "number" or not (after_ms >= 0 and after_ms <= MAX_MS) then
     check.fail("after_ms", "a time from 1970 to 9999, in milliseconds", after_ms)
   end
+
   local from = math.floor(after_ms / 1000) + 1
   local due = not schedule.is_hourly and first_match(schedule, latest_shown(schedule.zone, from - 1) + 1)
   while true do -- once for each period that has a constant offset
@@ -222,6 +232,7 @@ end
 function M.last(schedule, after, until_ms)
   local last, bound = M.next(schedule, after), until_ms -- there is no time after `bound`, up to `until_ms`
   if last > until_ms then return nil end
+
   while M.next(schedule, last) <= until_ms do
     local middle = (last + bound) / 2
     local later = M.next(schedule, middle)

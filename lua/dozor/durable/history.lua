@@ -69,6 +69,7 @@ function M.append(activation, row)
     local text = "the history rows of this turn are more than 20 MiB together"
     errors.raise("too_large", text, { bytes = change.bytes + bytes })
   end
+
   change.bytes = change.bytes + bytes
   change.rows[#change.rows + 1] = body
   return M.last_seq(activation), bytes
@@ -80,6 +81,7 @@ end
 ---@param row table
 function M.replace(activation, seq, row)
   assert(seq >= 1 and seq <= M.last_seq(activation), "the history has no such row")
+
   local body, bytes = encode(row)
   local change = change_of(activation)
   change.bytes = change.bytes + bytes
@@ -121,9 +123,11 @@ function M.finish_turn(activation, change)
   local unsaved = history.unsaved or { id = history.id, rows = {}, bytes = 0, keep_ms = change.keep_ms }
   activation.history = history
   history.unsaved = unsaved
+
   history.last_seq = history.last_seq + #change.rows
   unsaved.last_seq = history.last_seq
   unsaved.bytes = unsaved.bytes + change.bytes
+
   util.append(unsaved.rows, change.rows)
   if change.replaced then add_replacements(unsaved, change.replaced) end
   if change.expiries then unsaved.expiries = util.merge(unsaved.expiries or {}, change.expiries) end
@@ -158,6 +162,7 @@ end
 
 local function without(value, is_listed)
   if type(value) ~= "table" then return value, false end
+
   local copy, has_changed = {}, false
   for key, item in pairs(value) do
     if is_listed[key] then

@@ -32,8 +32,10 @@ local NOTHING = {}
 function M.rules_of(behavior)
   local options = behavior.history
   if type(options) ~= "table" or not behavior.durable then return nil end
+
   local rules = { is_excepted = util.set_of(options.except or {}) }
   rules.is_left_out = util.set_of(options.redact or {})
+
   local keep_ms = options.keep_ms or KEEP_MS
   if keep_ms ~= "infinity" and keep_ms < store_operations.FOREVER_MS then
     rules.keep_ms = math.ceil(keep_ms)
@@ -69,6 +71,7 @@ local function differences(old, new)
       added[key] = new[key]
     end
   end
+
   for key, item in pairs(new) do
     if old[key] == nil then added[key] = item end
   end
@@ -82,8 +85,10 @@ local function change_of(rules, name, old, new)
     local new_copy, is_new_truncated = redaction.copy(name, after, VALUE_BYTES, rules.is_left_out)
     return { old = old_copy, new = new_copy, is_cut = is_old_truncated or is_new_truncated or nil }
   end
+
   local change = copy(old, new)
   if not change.is_cut or type(old) ~= "table" or type(new) ~= "table" then return change end
+
   change = copy(differences(old, new))
   change.is_cut = true
   return change
@@ -104,8 +109,10 @@ end
 local function add_changes(row, rules, before, after)
   row.changes = {}
   if before == after then return false end
+
   local old, new = differences(fields_of(before), fields_of(after))
   local count = 0
+
   local function add(name)
     count = count + 1
     if count > MAX_CHANGES then
@@ -116,6 +123,7 @@ local function add_changes(row, rules, before, after)
       row.is_cut = row.is_cut or change.is_cut
     end
   end
+
   for name in pairs(old) do
     add(name)
   end
@@ -132,9 +140,11 @@ end
 ---@param upgraded string the record's value before `restored`
 function M.note_load(activation, upgraded)
   local rows = {}
+
   local function add(row, before, after)
     if add_changes(row, activation.class.history, before, after) then table.insert(rows, row) end
   end
+
   local stored = activation.saved_value --[[@as string]]
   local is_upgraded = saved_state.decode(stored).version < (activation.class.behavior.version or 1)
   if is_upgraded then add({ type = "upgrade" }, stored, upgraded) end
@@ -156,6 +166,7 @@ local function cause_of(activation, running)
     local cause = running.cause or { type = "other" }
     return { type = cause.type, sender = cause.sender }, operation_of(cause.message)
   end
+
   local row, message = { type = "alarm", alarm = running.name }, running.retry.message
   if message and activation.class.operations then return row, operation_of(message) end
   return row, running.name, message and core.unpack(message, true)
@@ -175,11 +186,14 @@ function M.add(activation, value)
     append(activation, row)
   end
   activation.load_rows = nil
+
   local running, rules = activation.turn or NOTHING, activation.class.history ---@cast rules -?
   local has_effects = running.sent ~= nil or running.cause ~= nil and activation.has_new_alarms
   if value == activation.value and not has_effects then return end
+
   local row, operation, argument = cause_of(activation, running)
   if rules.is_excepted[operation] then return end
+
   local copy, is_truncated = redaction.copy(operation, argument, VALUE_BYTES, rules.is_left_out)
   row.operation = operation and shortened(operation)
   row.argument = copy

@@ -25,9 +25,11 @@ local function pin(sup, child_path)
   local id = paths.last(child_path)
   local pinned_to = core_request.call(sup, core_request.PIN_OF, id)
   if pinned_to == "none" then return false end
+
   local sup_path = child_path:match "^(.*)/"
   local follows_movable_supervisor = pinned_to == "supervisor" and sup_path:find "/"
   if follows_movable_supervisor and not pin(process.info(sup).supervisor, sup_path) then return false end
+
   core_request.call(sup, core_request.PIN_CHILD, id)
   return true
 end
@@ -46,6 +48,7 @@ end
 ---@param has_generated_id boolean?
 function M.check_key(name, behavior, key, has_generated_id)
   if not key then return warn_of_missing_supervisor(name) end
+
   if behavior[behaviors.ENTITY] then
     local text = "an entity or a workflow must fail over by itself. Make it a direct child of "
       .. 'supervisor.start_shared, with the strategy "one_for_one" or a child_template'
@@ -55,6 +58,8 @@ function M.check_key(name, behavior, key, has_generated_id)
   if has_generated_id then
     invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
   end
+
+  -- In a cluster without a shared store, the record exists only on this node, so the child must not move.
   if store.shared() or not core.is_clustered() then return end
   if not pin(core.own_info().supervisor, key) then
     local text = "the child could start on %s without its saved state. Configure a shared store "

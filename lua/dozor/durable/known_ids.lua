@@ -31,6 +31,7 @@ local function new_filter(capacity, after)
   for i = 1, capacity / IDS_PER_WORD do
     filter[i] = 0
   end
+
   filter.capacity = capacity
   filter.count = 0
   filter.after = after
@@ -77,6 +78,7 @@ function M.is_new(activation, id)
   local filter, unsaved = activation.known_ids, activation.group and activation.group.positions
   if not filter or filter.after or is_full(filter) then return false end
   if unsaved and unsaved[id] then return false end
+
   local at, bits = bits_of(filter, id)
   return band(filter[at], bits) ~= bits
 end
@@ -96,6 +98,7 @@ end
 function M.next_read(activation)
   local filter = activation.known_ids
   if not filter or not filter.after or is_full(filter) then return nil end
+
   return {
     "list_requests",
     activation.key,

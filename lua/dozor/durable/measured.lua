@@ -26,6 +26,7 @@ local function of_operations(handler, metric, is_durable, class)
     local name = message
     if type(message) == "table" then name = next(message) end
     if not operations[name] then name = name_of_internal and name_of_internal(message) or "other" end
+
     begin_operation(metric, name, is_durable, wait_ms)
     return handler(message, state, context)
   end
@@ -49,6 +50,7 @@ local function of_info(handler, metric, is_durable, operations)
       if type(name) == "table" then name = next(name) end
       if not (operations and operations[name]) then name = "alarm" end
     end
+
     begin_operation(metric, name, is_durable, wait_ms)
     return handler(message, state)
   end
@@ -70,6 +72,7 @@ function M.handlers_of(class)
   local is_durable = behavior.durable ~= nil
   local handlers = { info = of_info(behavior.handle_info, metric, is_durable, class.operations) }
   if class.has_private_info then handlers.info = unmeasured(behavior.handle_info) end
+
   if class.operations then
     handlers.call = of_operations(behavior.handle_call, metric, is_durable, class)
     handlers.cast = of_operations(behavior.handle_cast, metric, is_durable, class)

@@ -58,6 +58,7 @@ local function behavior_of(name, native, is_unit)
   local function handle_call(message, _, from)
     local result, reply = run(C.NATIVE_CALL, message, token(), from)
     local state = save()
+
     if result == C.NATIVE_UNHANDLED then
       if state == nil then return end
       process.reply_error(from, request_ids.UNHANDLED_CALL)
@@ -106,15 +107,18 @@ end
 function M.wrap(name, is_unit)
   local behavior = behavior_of(name, core.describe_native(name), is_unit)
   local callbacks = activations.wrap(name, behavior, is_unit, { is_busy = is_waiting })
+
   local wrapped = {}
   for key, callback in pairs(callbacks) do
     if type(callback) == "function" then wrapped[key] = function(...) return end_turn(callback(...)) end end
   end
+
   function wrapped.init(...)
     local state = end_turn(callbacks.init(...))
     core.check_exiting()
     return state
   end
+
   wrapped.terminate = callbacks.terminate
   return wrapped
 end

@@ -36,6 +36,7 @@ function M.parse(message)
   local kind = type(message)
   if kind == "string" then return message end
   if kind ~= "table" then return nil end
+
   local name, argument = next(message)
   if type(name) ~= "string" or next(message, name) ~= nil then return nil end
   return name, argument
@@ -65,6 +66,7 @@ end
 ---@return string
 function M.describe_unknown(entity, behavior_name, message)
   if not M.parse(message) then return NOT_AN_OPERATION:format(behavior_name) end
+
   local name = M.name_of(message)
   local advice = M.advice(name, entity.names, "operations")
   return ("the entity '%s' has no operation '%s'; %s"):format(behavior_name, name, advice)
@@ -81,8 +83,10 @@ function M.error_of(entity, behavior_name, message)
   if not operation then
     return { code = "unhandled_call", message = M.describe_unknown(entity, behavior_name, message) }
   end
+
   local err = operation.error_of and operation.error_of(argument)
   if not err then return nil end
+
   local text = ("the operation '%s' of '%s' would refuse: %s"):format(name, behavior_name, err.message)
   return { code = err.code, message = text, field = err.field }
 end

@@ -48,6 +48,7 @@ local function encode(address, message)
       { argument = "address" }
     )
   end
+
   local body = core.pack(message, "message")
   if #body > MAX_BYTES then
     local text = ("the message for %s is %d bytes; the limit is 1 MiB"):format(key, #body)
@@ -71,6 +72,7 @@ function M.add(activation, address, message, options)
     check.fail("options", "absent in a durable handler, whose commit saves the message exactly once", options)
   end
   if not activation.is_unit then check_store() end
+
   local key, body = encode(address, message)
   local running = turns.of(activation)
   local sent = running.sent or table_new(3, 1)
@@ -79,6 +81,7 @@ function M.add(activation, address, message, options)
     local text = ("the %d messages of this turn are more than 16 MiB together"):format(#sent / 3 + 1)
     errors.raise("too_large", text, { bytes = bytes })
   end
+
   sent.bytes = bytes
   sent[#sent + 1] = key
   sent[#sent + 1] = process.unique_id()
@@ -95,6 +98,7 @@ function M.before_save()
   if core.now() - expected_at < EXPECT_EVERY_MS or not store.is_exclusive() then return end
   local pid = core.whereis_dest(coordinator.NAME)
   if not pid then return end
+
   expected_at = core.now()
   core.post(pid, true, EXPECT_MESSAGES)
 end
@@ -103,6 +107,7 @@ end
 ---@param sent string[] see dozor.store.Save
 function M.after_save(sent)
   if #sent == 3 then return router.wake { "<@" .. sent[1] .. ">" } end
+
   local addresses, is_listed = {}, {}
   for i = 1, #sent, 3 do
     if not is_listed[sent[i]] then addresses[#addresses + 1] = "<@" .. sent[i] .. ">" end
@@ -119,14 +124,17 @@ function M.send(address, message, options)
   if request_id ~= nil and (type(request_id) ~= "string" or #request_id < 1 or #request_id > 255) then
     check.fail("options.id", "a string of 1 to 255 bytes", request_id)
   end
+
   check_store()
   local key, body = encode(address, message)
   local id = process.unique_id()
+
   M.before_save()
   local digest = request_id and core.digest(message) or false
   local operation = { "enqueue", key, id, body, request_id or id, core.wall_ms(), digest }
   local result = store.enqueue(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
   if result == true then return router.wake { address } end
+
   if result == store_operations.ID_CONFLICT then
     local text = ("the request id %q was already used for a different message to %s"):format(request_id, key)
     errors.raise("id_conflict", text, { id = request_id })

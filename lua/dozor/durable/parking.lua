@@ -86,6 +86,7 @@ function M.postponed(message, edit)
   local now_ms = core.wall_ms()
   local waited_ms = math.max(now_ms - message.enqueued_at, FIRST_POSTPONEMENT_MS)
   local pause_ms = backoff.delay_ms({ first_ms = waited_ms, max_ms = LONGEST_POSTPONEMENT_MS }, 1)
+
   return {
     seq = message.seq,
     id = message.id,
@@ -121,6 +122,7 @@ function edits.postpone(key, edit)
       has_failed[message.sender] = true
     end
   end
+
   local has_more = math.max(#page.ready, #page.retries) >= store_operations.MESSAGE_PAGE
   return parked[1] and { parked = parked }, has_more
 end
@@ -130,6 +132,7 @@ function edits.retry() return { retries_now = true } end
 function edits.discard(key, edit)
   local message = store.call("find_message", key, edit.seq)
   if not message or message.id ~= edit.id then return nil end
+
   local change = { handled = { message.seq, message.id }, discards = true }
   if message.retry_at and message.next_seq then
     change.parked = { M.promoted(message.next_seq, message.next_id) }

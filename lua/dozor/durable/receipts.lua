@@ -101,6 +101,7 @@ local kept = {} -- reused by every save
 function M.prepare_save(activation)
   local list = entries_of(activation)
   local first = first_kept(activation, list)
+
   table_clear(kept)
   for i = 1, #list, WIDTH do
     if is_needed(list, i) and i >= first then
@@ -110,6 +111,7 @@ function M.prepare_save(activation)
       activation.look_ahead = nil -- it may have found that there is no such row
     end
   end
+
   activation.new_receipts = false
   activation.receipts = core.pack(kept)
   return activation.receipts

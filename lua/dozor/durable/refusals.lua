@@ -26,6 +26,7 @@ local last_reports = {}
 function M.note(activation, err)
   local running = turns.of(activation)
   running.refusal = running.refusal or err
+
   if not core.exports_spans then return end
   local is_name = running.refusal.code:find "^[%a_][%w_]*$" -- any other text may quote a client's data
   core.describe_span(nil, "dozor.rejection", is_name and running.refusal.code or "other")
@@ -39,6 +40,7 @@ end
 function M.of_schema(err)
   local call = identified_calls[core.handled_from()]
   if not (call and call.fits_schema and err.code == "invalid_input") then return err end
+
   local text = "the code on %s refuses an argument that the caller's code accepts (invalid_input: %s)"
   return { code = "unhandled_call", message = text:format(core.node(), err.message), field = err.field }
 end
@@ -56,6 +58,7 @@ local function describe_change(activation, value)
   if activation.turn.is_forgetting then return "has called dozor.forget" end
   if activation.turn.history then return "has changed its history" end
   if activation.has_new_alarms then return "has changed an alarm" end
+
   local field = changed_field(activation, value)
   return field and ("has changed the field '%s'"):format(field) or "has changed its state"
 end
@@ -75,6 +78,7 @@ function M.take(activation)
     if turns.kind(activation) ~= "alarm" then activation.turn.kind = "skipped" end -- an alarm saves its retry
     return err
   end
+
   local text = "a handler of '%s' refuses with '%s', but %s; a refusal must change nothing, so write "
     .. "`return dozor.reject(...)`, and make the calls that may refuse, before the first change. "
     .. "To keep a change, fail a call with dozor.reply_error, or give a message up with a plain `return`"
@@ -97,6 +101,7 @@ local function report_drop(behavior, err)
     if core.now() - last.at < REPORT_EVERY_MS then return end
     count = last.unreported
   end
+
   last_reports[behavior] = { code = err.code, at = core.now(), unreported = 0 }
   log.warn("a message was refused and dropped", { code = err.code, reason = err.message, dropped = count })
 end

@@ -111,6 +111,7 @@ end
 --- abandoned one must not become the receipt of their id.
 local function remove_deferred(call)
   identified_calls[call.from] = nil
+
   local deferred = call.activation.deferred
   if deferred.calls[call.id] ~= call then return end
   deferred.calls[call.id] = nil
@@ -125,6 +126,7 @@ function Call:on_reply(ok, value)
   self.uses_id = self.digest ~= nil and (ok or self.saves_refusal and value.code ~= "unhandled_call")
   identified_calls[self.from] = nil
   if not self.deferred_at then return end
+
   local activation = self.activation
   remove_deferred(self)
   if self.digest or not self.is_read then
@@ -133,6 +135,7 @@ function Call:on_reply(ok, value)
     activation.answered[self.id] = self
     update_look_ahead(activation, self.id, self.receipt)
   end
+
   local send = ok and core.reply or core.reply_error
   for _, from in ipairs(self.repeats or {}) do
     send(from, value)
@@ -170,6 +173,7 @@ local function defer(call, has_changed)
     or { calls = {}, count = 0, sweep_at = FIRST_SWEEP_AT, pid = core.self() }
   call.activation.deferred = deferred
   if deferred.count >= deferred.sweep_at then sweep(deferred) end
+
   deferred.calls[call.id] = call
   deferred.count = deferred.count + 1
   call.deferred_at = core.now()
@@ -195,6 +199,7 @@ local function look_up(activation, id)
   commit.commit_finished_turns(activation) -- so that the store has every id that this process has handled
   local ids, page = core.waiting_ids(LOOK_AHEAD), known_ids.next_read(activation)
   if not ids and not page then return store.call("find_request", activation.key, id) end
+
   local reads, receipts = { page }, { [id] = false }
   for _, other in ipairs(ids or {}) do
     if receipts[other] == nil and not known_ids.is_new(activation, other) then
@@ -203,11 +208,13 @@ local function look_up(activation, id)
     receipts[other] = false
   end
   table.insert(reads, { "find_request", activation.key, id })
+
   local results = store.call_all(reads)
   if page and results[1] then known_ids.note_page(activation.known_ids, page, results[1]) end
   for i = page and 2 or 1, #reads do
     receipts[reads[i][3]] = results[i]
   end
+
   if ids then activation.look_ahead = { receipts = receipts, calls = #ids } end
   return receipts[id]
 end
@@ -220,9 +227,11 @@ local function find_receipt(activation, id)
     if look_ahead then activation.look_ahead = nil end
     return not known_ids.is_new(activation, id) and look_up(activation, id)
   end
+
   look_ahead.calls = look_ahead.calls - 1
   if look_ahead.calls == 0 then activation.look_ahead = nil end
   if receipt ~= TOO_LARGE then return receipt end
+
   commit.commit_finished_turns(activation)
   return store.call("find_request", activation.key, id)
 end
@@ -262,9 +271,11 @@ local function reply_to_repeat(call, request)
   local receipt = not call.digest and record_receipts.find(activation, id)
     or activation.key and find_receipt(activation, id)
   core.hold_outgoing()
+
   local pending = activation.deferred and activation.deferred.calls[id]
   if pending and pending.digest ~= call.digest then return true, refuse_conflict(call) end
   if pending then return true, join(pending, call.from) end
+
   local answered = activation.answered and activation.answered[id]
   if answered then receipt = answered.receipt end
   if receipt == NOT_APPLIED then return false end
@@ -287,6 +298,7 @@ local function finish_refused(call, request)
   local activation = call.activation
   local reply = process.reply_error(call.from, refusals.take(activation))
   if not (call.uses_id or activation.turn.has_replied) then return commit.end_turn(activation, reply) end
+
   call.id = id_of(request)
   update_look_ahead(activation, call.id, call.receipt)
   return commit.end_turn(activation, reply, nil, { call.id, call.receipt, call.keep_ms })
@@ -302,18 +314,23 @@ local function finish(call, request, ...)
   local reply, state = ...
   if state ~= nil then turns.take_state(activation, state, "handle_call") end
   if activation.turn and activation.turn.refusal then return finish_refused(call, request) end
+
   if call.receipt then
     reply = NOREPLY
   elseif select("#", ...) == 0 then
     reply = process.reply_error(call.from, M.UNHANDLED_CALL)
   end
+
   local value = record.encode(activation)
   local has_changed = value ~= activation.value or record.has_effects(activation)
   if has_changed and request.sender and record.has_changed(activation, value) then
     report_nested_change(activation, request)
   end
+
   local receipt, has_replied = call.receipt, activation.turn and activation.turn.has_replied
   if reply == NOREPLY and not receipt then
+    -- The reply is deferred. If the turn has changed something, the receipt is an error until the reply
+    -- replaces it.
     has_changed = has_replied or has_changed and record.has_changed(activation, value)
     call.id = id_of(request)
     defer(call, has_changed)
@@ -328,11 +345,13 @@ local function finish(call, request, ...)
     local needs_receipt = has_changed or has_replied or uses_explicit_id
     if not needs_receipt then return commit.end_turn(activation, reply, value) end
     receipt = receipt or pack({ true, reply, call.digest }, "reply")
+
     if request.slot and #receipt <= record_receipts.MAX_BYTES then
       return commit.end_turn(activation, reply, value, nil, record_receipts.new_entry(request, receipt))
     end
     call.id = id_of(request)
   end
+
   update_look_ahead(activation, call.id, receipt)
   return commit.end_turn(activation, reply, value, { call.id, receipt, call.keep_ms })
 end
@@ -362,13 +381,17 @@ function M.handle_call(activation, request, from)
   if not accepts_ids then return refuse_volatile(request, from) end
   local handler = activation.class.handlers.call
   if not handler then return refuse(from, M.UNHANDLED_CALL) end
+
   local call = { activation = activation, id = request.id, from = from, keep_ms = request.keep_ms }
+  -- Only an automatic id comes with its lifetime. Any other gets a digest, to detect its reuse for another
+  -- message.
   if not request.keep_ms then
     call.keep_ms = activation.keep_ids_ms or KEEP_IDS_MS
     call.digest = core.digest(request.message)
     call.saves_refusal = request.saves_refusal
     call.fits_schema = request.fits_schema
   end
+
   if request.slot then
     record_receipts.note_call(request.slot, request.number)
   else
@@ -378,6 +401,7 @@ function M.handle_call(activation, request, from)
       return commit.end_turn(activation, reply)
     end
   end
+
   identified_calls[from] = setmetatable(call, Call)
   return finish(call, request, handler(request.message, activation.state, from))
 end

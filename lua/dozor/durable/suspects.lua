@@ -79,6 +79,7 @@ function server.handle_call(request, state, from)
     table.insert(state.callers, request)
     return process.NOREPLY
   end
+
   if not state.needs_wakeup[request.pid] then table.insert(state.refused, request.pid) end
   state.needs_wakeup[request.pid] = true
   return false

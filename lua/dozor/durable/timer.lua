@@ -15,6 +15,7 @@ function M.wake_within(activation, delay_ms)
   delay_ms = math.max(delay_ms, 0)
   local at = now() + delay_ms
   if activation.timer_at and activation.timer_at <= at then return end
+
   core.set_activation_timer(TIMER, delay_ms)
   activation.timer_at = at
 end

@@ -71,6 +71,7 @@ function M.take_state(activation, state, callback)
       .. "only be changed in place; return nothing instead, or refuse a call with dozor.reject { code = ... }"
     error(text:format(fn.short_src, fn.linedefined, callback, type(state)), 0)
   end
+
   activation.state = state
 end
 
@@ -84,6 +85,7 @@ function M.take_results(activation, callback, state, err)
   if state == core.NOREPLY and activation.turn and activation.turn.refusal then return end
   if state ~= nil then return M.take_state(activation, state, callback) end
   if err == nil or not activation.layout then return end
+
   local fn = debug.getinfo(activation.class.behavior[callback], "S")
   local text = "%s:%d: %s returned nil and an error: %s; raise it to fail, or return nothing to succeed"
   error(text:format(fn.short_src, fn.linedefined, callback, tostring(err)), 0)

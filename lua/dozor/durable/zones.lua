@@ -53,6 +53,7 @@ local function parse_day(text)
       return first + (days < calendar.month_days(year, month) and days or days - 7)
     end
   end
+
   local julian, count = text:match "^(J?)(%d%d?%d?)$"
   count = tonumber(count or "")
   if not count then return nil end
@@ -76,6 +77,7 @@ local function parse_rule(text)
   local west = west_text and parse_time(west_text)
   if not west then return nil end
   if rest == "" then return { standard = -west } end
+
   local summer_text, begins_text, ends_text = rest:match "^%a+([%d:+-]*),([^,]+),([^,]+)$"
   if not summer_text then return nil end
   local summer_west = summer_text == "" and west - HOUR or parse_time(summer_text)
@@ -89,7 +91,9 @@ end
 ---@param rule dozor.zones.Rule
 local function rule_offset_at(rule, time)
   if not rule.summer then return rule.standard, math.huge end
+
   local offset, since, changes_at = rule.standard, -math.huge, math.huge
+
   local function consider(year, change, before, after)
     local at = change.day_in(year) * DAY + change.time - before
     if at > time then
@@ -99,6 +103,7 @@ local function rule_offset_at(rule, time)
       offset = after
     end
   end
+
   local this_year = calendar.date(math.floor(time / DAY))
   for year = this_year - 2, this_year + 2 do
     consider(year, rule.begins, rule.standard, rule.summer)
@@ -123,11 +128,13 @@ end
 --- local time types. Returns nil if the header is invalid, or the block is incomplete.
 local function read_header(data, time_bytes)
   if #data < HEADER_BYTES or not data:find "^TZif[2-9]" then return nil end
+
   local counts = {}
   for i = 1, 6 do
     counts[i] = integer_at(data, 16 + 4 * i, 4) % 2 ^ 32
   end
   local ut_flags, standard_flags, leaps, times, types, characters = unpack(counts)
+
   local size = HEADER_BYTES + times * (time_bytes + 1) + types * 6 + characters
   size = size + leaps * (time_bytes + 4) + standard_flags + ut_flags
   if size > #data or types == 0 then return nil end
@@ -143,6 +150,9 @@ function M.decode(data)
   data = data:sub(legacy_size + 1)
   local size, time_count, type_count = read_header(data, 8)
   if not size then return nil end
+
+  -- Each transition has an 8-byte time and a 1-byte type index. A type has 6 bytes, and begins with its
+  -- offset.
   local types_at = HEADER_BYTES + time_count * 9
   local zone = { times = {}, offsets = { [0] = integer_at(data, types_at, 4) } }
   for i = 1, time_count do
@@ -151,6 +161,7 @@ function M.decode(data)
     zone.times[i] = integer_at(data, HEADER_BYTES + (i - 1) * 8, 8)
     zone.offsets[i] = integer_at(data, types_at + type_index * 6, 4)
   end
+
   local footer = data:match("^\n([^\n]*)\n", size + 1)
   zone.rule = footer and parse_rule(footer)
   return (zone.rule or footer == "") and zone or nil
@@ -168,6 +179,7 @@ end
 local function list_directories()
   local chosen = os.getenv "TZDIR"
   if chosen and chosen ~= "" then return { chosen } end
+
   local directories = { unpack(DIRECTORIES) }
   local prefix = (core.program_path() or ""):match "^(.*)/bin/[^/]+$"
   if prefix then table.insert(directories, prefix .. "/share/dozor/zoneinfo") end
@@ -201,12 +213,14 @@ local loaded = { UTC = { times = {}, offsets = { [0] = 0 } } }
 ---@return dozor.Zone
 function M.get(argument, name)
   if loaded[name] then return loaded[name] end
+
   local directories = list_directories()
   local data, path = find_file(directories, name)
   if not data then
     local expected = 'a time zone in %s (from the package tzdata; see TZDIR), such as "Europe/Prague"'
     check.fail(argument, expected:format(directories[1]), name)
   end
+
   loaded[name] = M.decode(data --[[@as string]])
   if not loaded[name] then errors.raise("bad_format", path .. " is not a valid time zone file") end
   return loaded[name]
@@ -222,6 +236,7 @@ function M.offset_at(zone, time)
   while passed > 0 and times[passed] > time do
     passed = passed - 1
   end
+
   if passed == #times and zone.rule then return rule_offset_at(zone.rule, time) end
   return zone.offsets[passed], times[passed + 1] or math.huge
 end

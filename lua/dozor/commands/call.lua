@@ -18,6 +18,7 @@ local KEYWORDS = { ["nil"] = true, ["true"] = true, ["false"] = true }
 --- Parses the MESSAGE argument as a Lua expression. A single word is taken as a string.
 local function message_of(source)
   if source:find "^[%a_][%w_]*$" and not KEYWORDS[source] then return source end
+
   local ok, result = pcall(nodes.query_isolated, "evaluate", source)
   local err = not ok and text.reason(result) or result.error
   if err then
@@ -66,14 +67,17 @@ function M.call(client)
   local on_demand = address_on_demand(word)
   local target = on_demand and { path = word } or find.one(word, client.options.node)
   local message = message_of(client.words[2])
+
   local unit, dest = target.unit, on_demand or target.pid
   if target.local_supervisors then
     serve.refuse("%s is a shared supervisor; call one of its children", target.path)
   end
+  -- A unit is called by its address, so that the call wakes it if it is sleeping.
   if unit and unit.id and target.child.status ~= "stopped" then dest = paths.address(unit.name, unit.id) end
   if not dest then
     serve.refuse("%s is not running; see dozor why %s", target.path, text.quoted(target.path))
   end
+
   client.audit("call", target.path, client.words[2])
   timings.begin_trace "dozor call"
   local ok, reply = pcall(send, client, unit, dest, message)
@@ -81,6 +85,7 @@ function M.call(client)
     client.err("dozor: %s%s\n", target.path, failure_text(reply))
     return 1
   end
+
   if client.options.json then
     client.json(reply)
   else

@@ -28,6 +28,7 @@ local function node_named(word)
     if node.id == word or node.name == word then return node end
     known[#known + 1] = node.name
   end
+
   table.sort(known)
   serve.refuse("node '%s' is unknown or not up; available nodes: %s", word, table.concat(known, ", "))
 end
@@ -63,6 +64,7 @@ local function print_failed(client, moves)
     cause
   )
   client.err("  for details: dozor why %s\n", text.quoted(first.path))
+
   for _, move in ipairs(moves) do
     local form = "  %s is now stopped; to start it again: dozor undrain %s; dozor start %s\n"
     if move.is_stopped then client.err(form, move.path, text.short(move.from), text.quoted(move.path)) end
@@ -88,6 +90,7 @@ local function print_drained(client, all, began, totals)
     else
       print_failed(client, moves)
     end
+
     restart.print_losses(client, moves)
     local total = totals[first.kind] and first.kind or "left"
     totals[total] = totals[total] + #moves
@@ -159,6 +162,7 @@ local function move_children(client, sup, node, moves, totals)
 
   local ok, result, are_siblings_ok = pcall(restart.run_command, client, sup.pid, command)
   if ok and not are_siblings_ok then totals.left = totals.left + 1 end
+
   for _, move in ipairs(moves) do
     local visit = { error = result }
     if ok then visit = result[move.id] or {} end
@@ -174,6 +178,7 @@ local function drain_children(client, sup, node, is_temporary, totals)
   local began, moves, spared = core.now(), {}, {}
   pcall(find.each_child, sup.pid, function(child) -- the supervisor may have moved with its parent
     if child.node_id ~= node.id or not child.pid then return end
+
     local move = { kind = "moved", supervisor = sup.path, from = node.id, id = child.id }
     move.path = child_path(sup.path, child.id)
     if is_temporary or child.spec.restart == "temporary" then
@@ -187,6 +192,7 @@ local function drain_children(client, sup, node, is_temporary, totals)
     sup.path,
     function() return move_children(client, sup, node, moves, totals) end
   )
+
   for _, move in ipairs(spared) do
     if not visits[move.id] then table.insert(moves, move) end
   end
@@ -253,6 +259,7 @@ function M.drain(client)
   local pid = nodes.query_one("drain", true, node.id)
   client.audit("drain", node.id)
   client.out("%s  no longer accepting new children\n", node.name)
+
   if pid then drain_units(client, pid, node, totals) end
   local supervisors, silent = list_supervisors("supervisors_of", node.id)
   drain_supervisors(client, supervisors, node, totals)
@@ -260,6 +267,7 @@ function M.drain(client)
     totals.left = totals.left + 1
     client.out("  %s  not moved: this root supervisor is not shared, and stops with %s\n", path, node.name)
   end
+
   if #silent > 0 then
     nodes.print_silent(client.err, silent)
     local form = "%s  may still be running children whose supervisors are on the nodes that did not respond; "
@@ -271,6 +279,7 @@ function M.drain(client)
     client.out(form, node.name, node.name)
     return 1
   end
+
   local state = totals.pinned > 0 and "is running only pinned children" or "is empty"
   client.out("%s  %s and can be stopped\n", node.name, state)
   return 0
@@ -303,10 +312,12 @@ function M.move(client)
     serve.refuse("%s is %s, so there is nothing to move", target.path, target.child.status)
   end
   if node.status ~= "up" then serve.refuse("%s is %s and cannot accept children", node.name, node.status) end
+
   if target.child.node == node.id and target.pid then
     client.out("%s  running on %s (no move needed)\n", target.path, node.name)
     return 0
   end
+
   restart.refuse_in_outage(target)
   client.audit("move", target.path .. " to " .. node.name)
   return restart.run(client, target, "move", node.id)
@@ -319,6 +330,7 @@ local function must_be_shared(name)
     if all.name == name then return end
     names[i] = all.name
   end
+
   local hint = "start one with supervisor.start_shared"
   if #names > 0 then hint = "shared supervisors: " .. table.concat(names, ", ") end
   serve.refuse("there is no shared supervisor '%s'; %s", name, hint)
@@ -347,6 +359,7 @@ end
 function M.rebalance(client)
   local name, dry_run = client.words[1], client.options["dry-run"]
   if name then must_be_shared(name) end
+
   local function stop_of(sup)
     return sup.is_local_supervisor and (not name or sup.id == name) and { supervisor = sup.pid }
   end
@@ -354,12 +367,14 @@ function M.rebalance(client)
 
   local replies, silent = nodes.query "coordinator"
   if not dry_run then client.audit("rebalance", name) end
+
   local verb = dry_run and "would move" or "moved"
   local arrived, totals = {}, {}
   for _, reply in ipairs(replies) do
     if missed_saves.first(client.saves) then break end
     local options = { name = name, dry_run = dry_run, except = arrived[reply.node] }
     local moves = reply.value and call_coordinator(reply.value, "rebalance", options) or {}
+
     for _, move in ipairs(moves) do
       if move.to then
         arrived[move.to] = arrived[move.to] or {}
@@ -368,6 +383,7 @@ function M.rebalance(client)
     end
     print_rebalanced(client, moves, verb, totals)
   end
+
   nodes.print_silent(client.err, silent)
   if totals.moved then
     client.out("%s %s in total\n", count_children(totals.moved), verb)

@@ -12,6 +12,7 @@ local function show_turn(out, turn)
     turn.child or turn.pid or "a process",
     text.duration(turn.ms or 0)
   )
+
   if not turn.traceback then
     return out "  no traceback: the process is in C code or cannot be interrupted\n"
   end
@@ -35,6 +36,7 @@ function M.dump(client)
       end
     end
   end
+
   nodes.print_silent(client.err, silent)
   return #silent > 0 and 1 or 0
 end

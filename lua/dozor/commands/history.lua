@@ -40,16 +40,19 @@ end
 local function workflow_parts(row, label)
   local parts = { title_of(row), outcome_of(row) }
   local function add(...) table.insert(parts, string.format(...)) end
+
   if row.type == "start" and row.run > 1 then add("run %d", row.run) end
   if row.to or row.supervisor then add("to %s", row.to or row.supervisor) end
   if row.items then add("%s", workflow_view.items_text(row.items)) end
   for _, field in ipairs(WORKFLOW_VALUES) do
     if row[field] ~= nil then add("%s %s", label or field, brief(row[field])) end
   end
+
   if row.error ~= nil then add("error: %s", workflow_records.error_text(row.error, ERROR_BYTES)) end
   if row.last_error then
     add("earlier error: %s", workflow_records.error_text(row.last_error, ERROR_BYTES))
   end
+
   if row.is_carried_over then add "from the previous run" end
   if row.unread_signals then add("%s never taken", text.plural(row.unread_signals, "signal")) end
   if row.cancellation == "requested" then add "a cancellation was never raised" end
@@ -81,6 +84,7 @@ local function entity_parts(row)
     changes[i] = ("%s %s -> %s"):format(change.name, change.old, change.new)
   end
   if changes[1] then table.insert(parts, table.concat(changes, ", ")) end
+
   if row.is_truncated then table.insert(parts, "(truncated)") end
   if row.sender then table.insert(parts, "from " .. text.line(row.sender)) end
   return parts
@@ -113,6 +117,7 @@ function M.history(client)
   local args = { since = client.options.since and since(client) }
   local record = state.find_record(client, client.words[1])
   args.path = record.path
+
   local count = 0
   repeat
     local page = nodes.query_one("history_page", args, record.node)
@@ -123,6 +128,7 @@ function M.history(client)
     args.after = page.after
   until not args.after
   if count > 0 or client.options.json then return end
+
   local has_older = args.since
     and nodes.query_one("history_page", { path = record.path }, record.node).rows[1]
   if has_older then return client.out("%s has no history since %s\n", record.path, text.clock(args.since)) end

@@ -45,6 +45,8 @@ function M.readable(line)
   if not clock then return line end
   local ok, entry = pcall(core.json_decode, line)
   if not ok then return line end
+
+  -- Decoding loses the order of the fields, so they are sorted by their positions in the line.
   local names, position = {}, {}
   for name in pairs(entry) do
     if not HEAD[name] then
@@ -53,9 +55,11 @@ function M.readable(line)
     end
   end
   table.sort(names, function(a, b) return position[a] < position[b] end)
+
   local function one_line(words)
     return (words:gsub("%c", function(c) return field_text(c):sub(2, -2) end))
   end
+
   local parts = { ("%s %-5s %s"):format(clock, entry.level, one_line(entry.text)) }
   for i, name in ipairs(names) do
     parts[i + 1] = one_line(name) .. "=" .. field_text(entry[name])
@@ -91,6 +95,7 @@ function M.logs(client)
   local replies, silent = nodes.query("log", { words = words }, client.options.node)
   local several, after = #replies + #silent > 1, {}
   nodes.print_silent(client.err, silent)
+
   local lines = merge(replies, since_ms)
   show_lines(client, lines, several)
   if #lines == 0 and not client.options.follow then
@@ -99,6 +104,7 @@ function M.logs(client)
         or "dozor: no log lines\n"
     )
   end
+
   while client.options.follow do
     for _, reply in ipairs(replies) do
       after[reply.value.host] = reply.value.total
@@ -159,12 +165,14 @@ local function follow_one(client, node)
       { types = { "node_up", "node_down" } }
     )
   end
+
   while true do
     local event = process.receive "infinity"
     if event.ref == watch then break end
     event.node = node
     show_events(client, { event })
   end
+
   client.err("dozor: %s has exited or is unreachable\n", node)
   return 2
 end
@@ -175,12 +183,15 @@ function M.events(client)
   local replies, silent =
     nodes.query("history", { since = since(client, DEFAULT_AGE_MS) }, client.options.node)
   nodes.print_silent(client.err, silent)
+
   local events = M.collect(replies)
   show_events(client, events)
+
   if client.options.follow and client.options.node then
     return replies[1] and follow_one(client, replies[1].node) or 2
   end
   if client.options.follow then return follow(client) end
+
   if #events == 0 and not client.options.json then
     client.out("no events since %s\n", text.clock(since(client, DEFAULT_AGE_MS)))
   end

@@ -25,10 +25,12 @@ local function collect()
     by_id[id] = by_id[id] or { id = id, name = text.short(id), status = status }
     return by_id[id]
   end
+
   local replies, silent = nodes.query "node"
   for _, member in ipairs(cluster.nodes()) do
     record(member.id, member.status).attributes = member.attributes
   end
+
   for _, reply in ipairs(replies) do
     local node, found = record(reply.node, "up"), reply.value
     node.os_pid = found.os_pid
@@ -39,6 +41,7 @@ local function collect()
     node.lease = found.lease and found.lease.state
     node.detail = shared_view.lease_problem(found.lease)
   end
+
   for _, one in ipairs(silent) do
     local node = record(one.node, "down")
     if node.status == "up" then node.status = "silent" end
@@ -47,6 +50,7 @@ local function collect()
   for _, lost in ipairs(nodes.concat_replies(replies, "lost")) do
     if not by_id[lost.node] then record(lost.node, "down").detail = loss_text(lost) end
   end
+
   return json.list(util.sorted_values(by_id, "id"))
 end
 
@@ -56,11 +60,13 @@ local function forget(client, word)
   local is_forgotten = util.set_of(nodes.concat_replies(replies))
   local ids = json.list(util.sorted_keys(is_forgotten))
   if not ids[1] and not silent[1] then refuse("%s is not a lost node; see dozor nodes", word) end
+
   for _, id in ipairs(ids) do
     client.audit("nodes forget", id)
     if not client.options.json then client.out("%s  forgotten\n", id) end
   end
   if client.options.json then client.json { forgotten = ids } end
+
   for _, node in ipairs(silent) do
     client.err("dozor: %s %s, and may still remember %s; try again later\n", node.node, node.why, word)
   end
@@ -74,8 +80,10 @@ function M.nodes(client)
     return forget(client, word or refuse "missing NODE; usage: dozor nodes forget NODE")
   end
   if action then refuse("unexpected argument '%s'; usage: dozor nodes [forget NODE]", action) end
+
   local list = collect()
   if client.options.json then return client.json(list) end
+
   local rows = { { "NODE", "STATUS", "OS PID", "PROCESSES", "MEMORY", "UPTIME", "VERSION", "LEASE" } }
   for _, node in ipairs(list) do
     rows[#rows + 1] = {

@@ -28,6 +28,7 @@ end
 ---@return table<string, string>
 function M.by_node(only)
   local function probe(node) return nodes.query_one("store_error", nil, node, PROBE_MS) end
+
   local outages = {}
   for _, reply in ipairs((nodes.on_each(only, PROBE_MS, probe))) do
     outages[reply.node] = reply.value and M.describe(reply.node, reply.value)
@@ -67,6 +68,7 @@ function M.refuse_durable(stops, outages)
   tasks.each(members, function(member)
     local outage = outages[core.node_of(member.pid)]
     if refusal or not outage then return end
+
     local ok, info = pcall(core_request.info, member.pid, INFO_MS) ---@type boolean, any
     if ok and info and info.is_durable then
       refusal = { "%s is durable, and cannot stop while %s", member.path, outage }

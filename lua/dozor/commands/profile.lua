@@ -43,6 +43,7 @@ local function merged(replies, name)
       parts[#parts + 1] = entry
     end
   end
+
   for _, part in ipairs(ranked(parts)) do
     local entry = entries[part.name]
     if entry then entry.ms = entry.ms + part.ms end
@@ -57,9 +58,11 @@ local function merge(replies, seconds)
     table.insert(profile.nodes, reply.node)
     profile.cpu_ms = profile.cpu_ms + reply.value.cpu_ms
   end
+
   for _, name in ipairs { "lines", "supervisors", "children", "stacks" } do
     profile[name] = merged(replies, name)
   end
+
   for _, line in ipairs(profile.lines) do
     profile.lua_ms = profile.lua_ms + line.ms
   end
@@ -82,11 +85,13 @@ local function print_profile(out, profile)
   out(form, profile.seconds, text.plural(#profile.nodes, "node"), text.number(profile.cpu_ms))
   if profile.lua_ms == 0 then return out ", none of it in Lua code\n" end
   out(", %s of it in Lua code\n", percent(profile.lua_ms, profile))
+
   local function line_cells(line) return { line.name, text.line(line.source or "", 80) } end
   local function supervisor_cells(supervisor) return { supervisor.name } end
   local function child_cells(child)
     return { text.line(child.name, 300), text.short(child.node), child.line, text.line(child.message or "") }
   end
+
   local supervisors = util.first(profile.supervisors, SHOWN_SUPERVISORS)
   local children = util.first(profile.children, SHOWN_CHILDREN)
   print_table(out, profile, util.first(profile.lines, SHOWN_LINES), { "LINE", "SOURCE" }, line_cells)
@@ -99,9 +104,11 @@ function M.profile(client)
   local options = client.options
   local seconds = seconds_of(options.seconds)
   if options.json and options.folded then serve.refuse "--json and --folded cannot be combined" end
+
   local replies, silent = sample_nodes(options.node, seconds * 1000)
   nodes.print_silent(client.err, silent)
   if not replies[1] then return 1 end
+
   local is_complete = #silent == 0
   for _, reply in ipairs(replies) do
     local missed = reply.value.missed_workers
@@ -110,6 +117,7 @@ function M.profile(client)
       is_complete = false
     end
   end
+
   local profile = merge(replies, seconds)
   if options.json then
     client.json(profile)

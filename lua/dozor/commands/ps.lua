@@ -19,6 +19,7 @@ local function options_of(client, count)
   if not KEYS[by] then
     serve.refuse("--by: expected mailbox, cpu, handled, memory or restarts, got '%s'", by)
   end
+
   local limit = tonumber(count or 20)
   if not util.is_integer(limit, 1, 1000) then
     serve.refuse("COUNT: expected an integer from 1 to 1000, got '%s'", count)
@@ -38,6 +39,7 @@ local function collect(options, only)
       found.list[#found.list + 1] = info
     end
   end
+
   found.list = util.top(found.list, "score", options.limit)
   found.nodes = #replies
   found.silent = silent
@@ -55,6 +57,7 @@ local function table_of(options, list)
     end
     return text.columns(rows, { true })
   end
+
   local rows = { { KEYS[by], "status", "node", "behavior", "child or name", "process" } }
   for _, p in ipairs(list) do
     rows[#rows + 1] = {
@@ -81,6 +84,7 @@ end
 function M.ps(client)
   local options = options_of(client, client.words[1])
   local found = collect(options, client.options.node)
+
   if client.options.json then
     client.json(require("dozor.json").list(found.list))
   else
@@ -98,14 +102,17 @@ end
 function M.top(client)
   local columns, lines = tostring(client.options.terminal or ""):match "^(%d+)x(%d+)$"
   local options = options_of(client, client.words[1] or math.max(1, tonumber(lines or ROWS) - 4))
+
   while true do
     local began = core.now()
     local found = collect(options, client.options.node)
+
     local totals = text.plural(found.count, "process", "processes")
       .. " on "
       .. text.plural(found.nodes, "node")
     local page = { ("%s  %s\n"):format(text.clock(core.wall_ms()), totals), table_of(options, found.list) }
     print_missing(function(...) page[#page + 1] = text.format(...) end, found)
+
     local screen = table.concat(page)
     if client.options.json then
       client.json(require("dozor.json").list(found.list))
@@ -114,6 +121,7 @@ function M.top(client)
     else
       client.out(screen)
     end
+
     process.sleep(math.max(1, UPDATE_MS - (core.now() - began)))
   end
 end

@@ -36,6 +36,7 @@ function actions.ls(client, path)
     local subject = path and " for " .. subject_of(path) .. find.hint(path) or ""
     return client.out("no messages are waiting%s\n", subject)
   end
+
   local rows = { { "receiver", "id", "status", "age", "attempts", "retry", "error" } }
   for _, message in ipairs(backlog.messages) do
     rows[#rows + 1] = {
@@ -49,6 +50,7 @@ function actions.ls(client, path)
     }
   end
   client.out(text.columns(rows))
+
   if backlog.count == #backlog.messages then return end
   local waiting = messages.waiting_text(backlog.count, backlog.is_partial)
   client.out("%s; only the first %d are listed\n", waiting, #backlog.messages)
@@ -57,12 +59,14 @@ end
 --- Returns a child's message with its `body`. Without an id, returns the first one that `ls` would list.
 local function read(path, id)
   if not path:find "/" then serve.refuse("%s is not the path of a child, such as accounts/ann", path) end
+
   local message
   if id then
     message = messages.find(path, id)
   else
     message = messages.backlog(path).messages[1]
   end
+
   local bytes, is_json
   if message then
     bytes, is_json = messages.body(message)
@@ -71,6 +75,7 @@ local function read(path, id)
     local what = id and "message " .. id or "messages"
     return serve.refuse("%s has no %s; see dozor queue ls%s", path, what, find.hint(path))
   end
+
   local is_valid, body = pcall(message_body.decode, bytes, is_json)
   if is_valid then
     message.body = body
@@ -83,11 +88,13 @@ end
 
 local function print_message(client, message)
   if client.options.json then return client.json(message) end
+
   local sender = message.sender and " from " .. text.name(message.sender) or ""
   local age = text.duration(message.age_ms)
   client.out("message %s%s to %s, enqueued %s ago\n", message.id, sender, text.name(message.receiver), age)
   if message.status == "failing" then client.out("  %s\n", messages.failure_text(message)) end
   if message.status == "blocked" then client.out "  is behind an earlier message of the same sender\n" end
+
   local label = message.is_damaged and "body (cannot be decoded)" or "body"
   client.out("  %s: %s\n", label, text.lines(show(message.body, "  ")))
 end
@@ -111,6 +118,7 @@ function actions.retry(client, path)
       client.err("dozor: %s\n", errors[#errors])
     end
   end
+
   if client.options.json then
     client.json { receivers = retried, errors = errors }
   elseif retried > 0 then
@@ -127,6 +135,7 @@ function actions.discard(client, path, id)
   if not edit(path, { action = "discard", seq = message.seq, id = message.id }) then
     error(("message %s was handled or discarded meanwhile"):format(id), 0)
   end
+
   if not client.options.json then client.out "discarded " end
   print_message(client, message)
 end
@@ -143,11 +152,13 @@ function M.queue(client)
   local name, path, id = unpack(client.words)
   local syntax = SYNTAX[name]
   if not syntax then serve.refuse "unknown subcommand; usage: dozor queue ls | show | retry | discard" end
+
   local count = #client.words - 1
   if count < syntax.least or count > syntax.most then
     local problem = count < syntax.least and "missing argument" or "too many arguments"
     serve.refuse("%s; usage: dozor queue %s %s", problem, name, syntax.usage)
   end
+
   records.must_be_available()
   return actions[name](client, path and path:gsub("%f[/]/+$", ""), id)
 end

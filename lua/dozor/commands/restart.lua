@@ -41,6 +41,7 @@ local function with_progress_note(client, path, work, hint)
     if process.receive(PATIENCE_MS) then return end
     client.out("%s  still in progress; for details: %s\n", path, hint)
   end)
+
   local ok, result = pcall(work)
   if printer then process.send(printer, "done") end
   if not ok then error(result, 0) end
@@ -207,6 +208,7 @@ local function restart_unit(client, target, purpose, node)
   else
     pid = shared_supervisor.restart_child(unit, unit.id or false, node, purpose)
   end
+
   if pid then M.print_losses(client, { { losses = losses } }) end
   return pid, true
 end
@@ -236,6 +238,7 @@ local function restart_child(client, target, purpose, node)
     report_failure(client, target, result)
     return false
   end
+
   if not result then
     local outcome = purpose == "kill" and "killed" or "has finished, so it was not started again"
     client.out("%s  %s\n", target.path, outcome)
@@ -263,6 +266,7 @@ local function restart_units(client, target)
       table.insert(children, { path = path, sup = sup, unit = unit, child = child, pid = child.pid })
     end)
   end
+
   for _, child in ipairs(children) do
     if not restart_child(client, child, "restart") or missed_saves.first(client.saves) then return 1 end
   end
@@ -273,13 +277,16 @@ end
 local function restart_fresh(client, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is not a child, so it has no saved state", target.path) end
+
   local has_node, err = pcall(M.check_node, target.sup, child.id) ---@type boolean, any
   if target.pid and not has_node and err.code == "no_available_node" then
     serve.refuse("%s was left running: %s", target.path, why_no_node(err))
   end
+
   local set_aside = state.prepare_set_aside(client, target)
   client.audit("restart --fresh", target.path)
   shared_view.stop_child(target)
+
   local ok, aside = pcall(set_aside)
   if ok then
     local hint = "dozor state show " .. text.quoted(aside)
@@ -288,6 +295,8 @@ local function restart_fresh(client, target)
     client.err("dozor: cannot reset the saved state of %s: %s\n", target.path, text.reason(aside))
   end
   print_messages(client, target)
+
+  -- The child is started again even if its state could not be set aside.
   if not restart_child(client, target, "restart") then return 1 end
   return ok and 0 or 1
 end
@@ -313,13 +322,16 @@ local function start_ended(client, word)
       word
     )
   end
+
   client.audit("start", word)
   local began = core.now()
+
   local function start()
     local retry = last.value.retry
     if retry then return start_order.request_start(retry.keeper) end
     return nodes.query_one("start_ended", word, last.node)
   end
+
   local ok, result = pcall(with_progress_note, client, word, start) ---@type boolean, any
   if not ok then
     local child_id = not last.value.parent and result.child_id -- a parent's error names the supervisor itself
@@ -384,11 +396,13 @@ function M.restart(client)
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor to restart it", target.path)
   end
+
   M.refuse_in_outage(target)
   if client.options.fresh then
     return with_progress_note(client, target.path, function() return restart_fresh(client, target) end)
   end
   if target.child and shared_view.is_at_rest(target.child) then return print_at_rest(client, target) end
+
   client.audit("restart", target.path)
   if target.child and not target.local_supervisors then return M.run(client, target, "restart") end
   return with_progress_note(client, target.path, function()
@@ -423,6 +437,7 @@ end
 --- Cancels the retries of a root that has given up, and aborts the one in progress.
 local function stop_retries(client, path, target, keeper)
   client.audit("stop", path)
+
   local last_path = with_progress_note(client, path, function()
     local starting = target and target.path == path and target.inner
     if starting then update.unless_gone(supervisor.stop, starting, BY_HAND) end
@@ -443,6 +458,7 @@ function M.stop(client)
   target = target or find.one(word, client.options.node) -- raises the "not found" error
   client.audit("stop", target.path)
   if target.local_supervisors then return stop_everywhere(client, target) end
+
   stop_announced(client, target, function()
     if target.child then
       shared_view.stop_child(target)
@@ -452,6 +468,7 @@ function M.stop(client)
       process.stop(target.pid, "shutdown")
     end
   end)
+
   local can_start = target.child or target.inner
   client.out("%s  stopped%s\n", target.path, can_start and start_hint(target) or "")
   if target.inner and not target.child then
@@ -469,6 +486,7 @@ function M.start(client)
   local target = find.maybe(client.words[1], client.options.node)
   if not target and start_absent(client, client.words[1]) then return 0 end
   target = target or find.one(client.words[1]) -- raises the "not found" error
+
   if not target.child or target.child.status == "running" then
     local may_have_ended = target.path ~= client.words[1] or retrying_keeper(target.path, target)
     if may_have_ended and start_ended(client, client.words[1]) then return 0 end
@@ -478,6 +496,7 @@ function M.start(client)
   if shared_view.is_at_rest(target.child) then
     return start_ended(client, target.path) and 0 or print_at_rest(client, target)
   end
+
   client.audit("start", target.path)
   return M.run(client, target, "start")
 end
@@ -492,8 +511,10 @@ function M.kill(client)
   if not target.pid then
     serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
   end
+
   client.audit("kill", target.path)
   if target.child then return M.run(client, target, "kill") end
+
   process.kill(target.pid)
   client.out("%s  killed%s\n", target.path, target.inner and start_hint(target) or "")
   return 0

@@ -18,6 +18,7 @@ local function show_all(write, ok, ...)
     write(text.reason((...)) .. "\n")
     return false
   end
+
   for i = 1, select("#", ...) do
     parts[i] = show((select(i, ...)), "")
   end
@@ -27,8 +28,10 @@ end
 
 --- Compiles the input. On failure, returns nil, whether the input is incomplete, and the syntax error.
 local function compile(source)
+  -- The input is first tried as an expression, so that its value can be printed.
   local chunk = loadstring("return " .. source, "=shell")
   if chunk then return chunk end
+
   local err
   chunk, err = loadstring(source, "=shell")
   if chunk then return chunk end
@@ -46,9 +49,11 @@ local function keys_of(value, start)
         seen[key] = true
       end
     end
+
     local meta = getmetatable(value)
     value = type(meta) == "table" and meta.__index or nil
   end
+
   table.sort(found)
   return found
 end
@@ -61,11 +66,14 @@ local function complete(env, before)
     path = ""
     start = word
   end
+
   local value = env
   for name in path:gmatch "[%w_]+" do
     local ok, inner = pcall(function() return value[name] end)
     value = ok and inner or nil
   end
+
+  -- The text to insert is the rest of the candidates' longest common prefix.
   local found = keys_of(value, start)
   local common = found[1] or start
   for _, name in ipairs(found) do
@@ -80,6 +88,7 @@ end
 ---@param front dozor.Pid
 function M.evaluate(front)
   local env = setmetatable({ dozor = require "dozor" }, { __index = _G })
+
   local function write(bytes) process.send(front, { out = bytes }) end
   function env.print(...)
     local words = { ... }
@@ -88,15 +97,18 @@ function M.evaluate(front)
     end
     write(table.concat(words, "\t") .. "\n")
   end
+
   while true do
     local call = process.receive("infinity")
     local is_call = type(call) == "table" and call.type == "call"
     local message = is_call and call.message or {}
+
     if message.complete then
       process.reply(call.from, complete(env, message.complete))
     elseif message.line then
       local chunk, more, err = compile(message.line)
       more = more and not message.last
+
       local ok = more
       if chunk then
         setfenv(chunk, env)
@@ -127,6 +139,7 @@ local function run_line(client, me, worker, line, is_last)
     reply = ok and result or { ended = true }
     process.send(me, { done = true })
   end)
+
   while true do
     local message = process.receive("infinity")
     if type(message) == "table" and message.out then client.out(message.out) end
@@ -140,6 +153,7 @@ local function read_line(client, worker)
     local kind, bytes = client.read()
     if kind == "l" then return bytes end
     if kind == "z" then return nil end
+
     local ok, found = pcall(process.call, worker, { complete = bytes }, 1000)
     client.complete(ok and found or "")
   end
@@ -150,19 +164,23 @@ function M.shell(client)
   local me, prompt, lines = process.self(), text.short(core.node()) .. "> ", {}
   local worker, failed = start(me), false
   client.audit("shell", core.node())
+
   while true do
     client.prompt(#lines == 0 and prompt or (" "):rep(#prompt - 2) .. "> ")
     local line = read_line(client, worker)
     if not line and #lines == 0 then break end
+
     lines[#lines + 1] = line
     local source = table.concat(lines, "\n")
     if source:find "%S" and compile(source) then client.audit("shell", core.node(), source) end
     local reply = run_line(client, me, worker, source, not line)
     failed = failed or reply.failed or reply.ended
+
     if reply.ended then
       client.err "the shell process exited; continuing in a new process (variables were lost)\n"
       worker = start(me)
     end
+
     if not line then break end
     if not reply.more or line == "" then lines = {} end
   end

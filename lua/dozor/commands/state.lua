@@ -25,6 +25,7 @@ local M = {}
 local function query_stores(client, query, args, only)
   local replies, silent = nodes.query(query, args, store.shared() and core.node() or only)
   if store.shared() or client.options.node then return replies, silent end
+
   for _, lost in ipairs(nodes.query_one("node", nil, core.node()).lost) do
     silent[#silent + 1] = { node = lost.node, why = "was lost" }
   end
@@ -43,6 +44,7 @@ local function record_of(client, path, target)
   local replies, silent = query_stores(client, "record", path)
   local child = target and target.child or {}
   local preferred = client.options.node or child.node
+
   local found, names = nil, {}
   for _, reply in ipairs(replies) do
     if reply.value then
@@ -52,6 +54,7 @@ local function record_of(client, path, target)
       if reply.node == preferred or text.short(reply.node) == preferred then return found end
     end
   end
+
   if #names > 1 then
     serve.refuse("%s each have a record of %s; choose one with --node", table.concat(names, " and "), path)
   end
@@ -85,9 +88,11 @@ local function print_records(client, list, is_first)
     end
     return
   end
+
   local rows =
     { is_first and { "path", "behavior", "version", "bytes", "desired state", "next alarm" } or nil }
   if is_first and list[1].node then rows[1][7] = "node" end
+
   for _, record in ipairs(list) do
     local behavior = record.behavior or "-"
     rows[#rows + 1] = {
@@ -119,6 +124,7 @@ end
 function actions.ls(client, path)
   path = path and path:gsub("%f[/]/+$", "")
   if client.options.where then return require("dozor.commands.state_where").list(client, path) end
+
   local is_named, count = not store.shared() and #require("dozor.cluster").nodes() > 1, 0
   local silent = each_page(client, path, function(list, node)
     for _, record in ipairs(list) do
@@ -127,6 +133,7 @@ function actions.ls(client, path)
     if #list > 0 then print_records(client, list, count == 0) end
     count = count + #list
   end)
+
   nodes.print_silent(client.err, silent)
   if #silent > 0 then return 1 end
   if count > 0 or client.options.json then return end
@@ -139,6 +146,7 @@ local function show_live(client, pid)
   nodes.print_silent(client.err, silent)
   local found = replies[1] and replies[1].value
   if not found then return false end
+
   if client.options.json then
     client.json(found)
   else
@@ -163,11 +171,13 @@ function actions.show(client, word)
     if ok and record and not client.options.json then print_extras(client, record) end
     return
   end
+
   local record = record_of(client, path, target)
   if not record and not target and not path:find "/" then
     serve.refuse("%s is not running, so its full path is required; see dozor state ls", path)
   end
   record = must_exist(record, path)
+
   record.state = workflow_records.without_run(record.state)
   if client.options.json then return client.json(record) end
   if record.behavior then
@@ -216,6 +226,7 @@ function M.prepare_set_aside(client, target)
   local path = target.path
   local record = path:find "/" and record_of(client, path, target)
   if not record or record.bytes == 0 then return serve.refuse("--fresh: %s has no saved state", path) end
+
   return function()
     local n = 0
     local aside
@@ -223,6 +234,7 @@ function M.prepare_set_aside(client, target)
       n = n + 1
       aside = path:gsub("/", "~" .. n .. "/", 1)
     until not nodes.query_one("record", aside, record.node)
+
     change(record, "move_record", { from = path, to = aside })
     return aside
   end
@@ -232,23 +244,27 @@ end
 function actions.forget(client, path)
   must_be_child_path(path)
   local target = resting_child(path)
+
   local record = record_of(client, path, target)
   local below = not record and query_stores(client, "records", { path = path }, client.options.node)
   for _, reply in ipairs(below or {}) do
     record = record or reply.value.list[1] and { node = reply.node } -- a supervisor has no record itself
   end
+
   local waiting = messages.count(path)
   if not record and waiting > 0 then
     local form = "%s has no saved state, but %s for it; see dozor queue ls %s"
     serve.refuse(form, path, messages.waiting_text(waiting), text.quoted(path))
   end
   must_exist(record, path)
+
   client.audit("state forget", path)
   if target and target.unit then
     supervisor.forget_child(target.unit.name, target.unit.id)
   else
     change(record, "erase", { path = path })
   end
+
   client.out("deleted the saved state of %s\n", path)
   messages.print_left(client.out, path, waiting)
 end
@@ -258,15 +274,18 @@ function actions.mv(client, from, to)
   if not to then serve.refuse "missing destination; usage: dozor state mv PATH PATH" end
   must_be_child_path(to)
   if from == to then serve.refuse "the two paths are the same" end
+
   local target = resting_child(from)
   resting_child(to)
   local record = must_exist(record_of(client, from, target), from)
+
   local waiting = messages.count(from)
   if waiting > 0 and record.alarm_at then
     local form = "%s for %s, and its alarms would fire without them, because messages do not move; "
       .. "let the child handle them first, or discard them; see dozor queue ls %s"
     serve.refuse(form, messages.waiting_text(waiting), from, text.quoted(from))
   end
+
   client.audit("state mv", from .. " " .. to)
   change(record, "move_record", { from = from, to = to })
   client.out("%s will start with the saved state of %s\n", to, from)
@@ -277,11 +296,13 @@ end
 function actions.adopt(client, path, behavior)
   if not behavior then serve.refuse "missing behaviour; usage: dozor state adopt PATH BEHAVIOR" end
   local record = must_exist(record_of(client, path, resting_child(path)), path)
+
   local is_known = false
   for _, reply in ipairs((nodes.query("has_behavior", behavior))) do
     is_known = is_known or reply.value
   end
   if not is_known then serve.refuse("no node has a behaviour '%s'", behavior) end
+
   client.audit("state adopt", path .. " " .. behavior)
   local former = change(record, "adopt", { key = path, behavior = behavior })
   client.out("%s now belongs to the behaviour %s; it was saved by %s\n", path, behavior, former)
@@ -298,6 +319,7 @@ local function check_same_folder(folder, client_folder_id)
   if own and ("%d:%d"):format(own.dev, own.ino) == client_folder_id and uv.fs_access(folder, "W") then
     return
   end
+
   local writable = os.getenv "STATE_DIRECTORY" -- set by systemd
   local hint = writable and "; it can write to " .. writable or ""
   serve.refuse("the backup is written by the node, which cannot write to %s%s", folder, hint)
@@ -319,6 +341,7 @@ local function must_be_chosen(client)
   for _, node in ipairs(silent) do
     table.insert(others, ("%s (which %s)"):format(text.short(node.node), node.why))
   end
+
   if not others[1] then return end
   local problem = "the nodes do not share a store, so a backup of %s would omit %s; back up each with --node"
   serve.refuse(problem, text.short(core.node()), table.concat(others, ", "))
@@ -330,6 +353,7 @@ function actions.backup(client, file)
   if not store.may_exist() then
     serve.refuse("%s has no store because none of its processes save state", core.node())
   end
+
   if file:sub(1, 1) ~= "/" then
     serve.refuse("the backup path must be absolute, because the node writes the file")
   end
@@ -338,9 +362,11 @@ function actions.backup(client, file)
   if there and (there.size > 0 or there.type ~= "file") then
     serve.refuse("%s already exists; a backup never overwrites a file", file)
   end
+
   client.audit("state backup", file)
   local failure = require("dozor.store.service").backup(file)
   if failure then serve.refuse("%s", failure) end
+
   local whose = is_one_of_many and (" (the store of %s)"):format(text.short(core.node())) or ""
   client.out("saved to %s%s\n", file, whose)
 end
@@ -358,6 +384,7 @@ function M.state(client)
   if client.words[3] and action ~= actions.mv and action ~= actions.adopt then
     serve.refuse("unexpected argument '%s'; usage: dozor state %s PATH", client.words[3], client.words[1])
   end
+
   local only_reads_file = action == actions.backup and store.is_open() -- so it works while the disk is full
   if action ~= actions.show and not only_reads_file then records.must_be_available() end
   return action(client, client.words[2], client.words[3])

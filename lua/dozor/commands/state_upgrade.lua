@@ -32,11 +32,13 @@ local LISTED, MAX_CAUSES = 20, 1000
 ---@param run dozor.commands.Upgrade
 local function newest_version(run, behavior)
   if run.versions[behavior] ~= nil then return run.versions[behavior] end
+
   local replies, silent = nodes.query("behavior_version", behavior)
   local newest = false ---@type number|false
   for _, reply in ipairs(replies) do
     if reply.value and (not newest or reply.value > newest) then newest = reply.value end
   end
+
   for _, reply in ipairs(replies) do
     if reply.value and reply.value < newest then
       local form = "%s has version %s of %s, not version %s"
@@ -46,6 +48,7 @@ local function newest_version(run, behavior)
   for _, node in ipairs(silent) do
     run.warnings[text.short(node.node) .. " " .. node.why] = true
   end
+
   run.versions[behavior] = newest
   return newest
 end
@@ -86,6 +89,8 @@ local function upgrade_child(run, record, is_retry)
     if is_retry or version.code == "timeout" then error(version, 0) end
     return upgrade_child(run, record, true) -- it may just have moved or gone to sleep
   end
+
+  -- A child that was woken only for the upgrade is asked to go back to sleep.
   if was_woken then pcall(peers.call_activation, pid, { unused_since = math.huge }, SLEEP_MS) end
   if version < run.versions[record.behavior] then
     error(("the child runs version %s on %s"):format(version, text.short(process.node_of(pid))), 0)
@@ -96,6 +101,7 @@ end
 local function upgrade_batch(run, batch)
   local began = core.now()
   local results = nodes.at_once(batch, function(record) upgrade_child(run, record) end, "infinity")
+
   for i, record in ipairs(batch) do
     if results[i].ok then
       run.upgraded = run.upgraded + 1
@@ -104,6 +110,7 @@ local function upgrade_batch(run, batch)
       if run.failed <= MAX_CAUSES then run.causes[record.path] = text.cause(results[i].value) end
     end
   end
+
   process.sleep(core.now() - began)
 end
 
@@ -114,6 +121,7 @@ local function upgrade_all(client, run, each_page)
     for _, record in ipairs(list) do
       if is_older(run, record) and not obstacle(run, record) then due[#due + 1] = record end
     end
+
     for from = 1, #due, AT_ONCE do
       upgrade_batch(run, table.move(due, from, math.min(from + AT_ONCE - 1, #due), 1, {}))
       if not client.options.json then
@@ -128,6 +136,7 @@ local function verify(run, each_page)
   local result = { records = 0, upgraded = run.upgraded, remaining = 0, examples = json.list {} }
   run.versions = {}
   run.warnings = {}
+
   local silent = each_page(function(list)
     result.records = result.records + #list
     for _, record in ipairs(list) do
@@ -139,9 +148,11 @@ local function verify(run, each_page)
       end
     end
   end)
+
   for _, node in ipairs(silent) do
     run.warnings[text.short(node.node) .. " " .. node.why] = true
   end
+
   result.warnings = json.list(util.sorted_keys(run.warnings))
   result.ok = result.remaining == 0 and #result.warnings == 0
   return result
@@ -149,6 +160,7 @@ end
 
 local function print_result(out, result)
   out("upgraded %s of %s\n", text.number(result.upgraded), text.plural(result.records, "record"))
+
   local rows = {}
   for i, example in ipairs(result.examples) do
     rows[i] = { "  " .. example.path, "version " .. (example.version or "?"), text.line(example.cause, 120) }
@@ -157,6 +169,7 @@ local function print_result(out, result)
   for _, warning in ipairs(result.warnings) do
     out("  %s\n", text.line(warning))
   end
+
   if result.remaining > 0 then
     local remaining = text.plural(result.remaining, "older record remains", "older records remain")
     out("%s; keep the upgrade code\n", remaining)
@@ -178,11 +191,14 @@ function M.run(client, path, each_page)
   if not is_shared_root and not (target and target.inner and target.path == path) then
     serve.refuse("%s is not the path of a running supervisor; see dozor tree", path)
   end
+
   local run = { versions = {}, warnings = {}, causes = {}, upgraded = 0, failed = 0 }
   run.has_units = shared ~= nil and shared.kind == "units"
+
   client.audit("state upgrade", path)
   upgrade_all(client, run, each_page)
   local result = verify(run, each_page)
+
   if client.options.json then
     client.json(result)
   else

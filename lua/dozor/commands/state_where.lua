@@ -32,6 +32,7 @@ local function condition_of(word)
   if not pcall(saved_state.parse_field, "--where", field) then
     serve.refuse("--where %s: a field consists of letters, digits and _, or is nested, as in a.b", word)
   end
+
   local value = value_of(rest)
   if not saved_state.is_comparable(value) then
     local expected = "a finite number, true, false, or text of at most 512 bytes with balanced quotes"
@@ -84,6 +85,7 @@ function M.list(client, path)
   if not path or path:find "/" then
     return serve.refuse "--where requires a root supervisor, as in: dozor state ls orders --where status=held"
   end
+
   local options, count = { where = M.conditions(client.options.where), limit = PAGE }, 0
   local has_more = store.may_exist()
   while has_more do
@@ -93,6 +95,7 @@ function M.list(client, path)
     options.after = cursor
     has_more = cursor ~= nil
   end
+
   if count == 0 and not client.options.json then client.out "no saved state matches\n" end
 end
 

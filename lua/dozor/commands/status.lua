@@ -24,6 +24,7 @@ local function headline(sum)
     local elapsed = text.duration(core.wall_ms() - sum.since)
     state = ("%s since %s (%s)"):format(state, text.clock(sum.since), elapsed)
   end
+
   return ("%s  %d of %s up, %s of %s%s%s\n"):format(
     state,
     sum.up,
@@ -52,6 +53,7 @@ local function expected_by(client)
   if client.options.node then
     refuse "--expect-nodes asks every node, so it cannot be combined with --node"
   end
+
   local count = tonumber(value)
   if util.is_integer(count, 1, 4096) then return count end
   return refuse("--expect-nodes must be an integer from 1 to 4096, not '%s'", value)
@@ -87,6 +89,7 @@ local function dismiss_ended(client, path)
     if reply.value then client.out("%s  dismissed on %s\n", text.name(path), text.short(reply.node)) end
     is_found = is_found or reply.value
   end
+
   if not is_found then return nil end
   client.audit("dismiss", path)
 
@@ -116,6 +119,7 @@ local function dismiss_problems(client, subject, code)
       end
     end
   end
+
   if not next(chosen) and unready then
     local form = "%s of %s cannot be dismissed, because it means that a node is not ready; see %s"
     refuse(form, unready.code, subject, unready.command)
@@ -127,6 +131,7 @@ local function dismiss_problems(client, subject, code)
 
   client.audit("dismiss", subject)
   nodes.query("dismiss_problems", chosen)
+
   for _, key in ipairs(util.sorted_keys(chosen)) do
     client.out(
       "%s  %s dismissed; it is reported again if it clears and returns\n",
@@ -144,6 +149,7 @@ function M.dismiss(client)
     nodes.print_silent(client.err, silent)
     return silent[1] and 1 or 0
   end
+
   dismiss_problems(client, subject, code)
   return 0
 end

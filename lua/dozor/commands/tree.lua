@@ -71,12 +71,15 @@ local function show(out, trees, tree, indent)
   if tree.count > #tree.children then
     out("%s... %s more\n", indent, text.number(tree.count - #tree.children))
   end
+
   local has_given_up = show_given_up(out, tree.given_up or {}, indent)
   local all = tree.local_supervisors and tree.shared
   if not all then return end
+
   for _, id in ipairs(all.stopped_ids) do
     if not has_given_up[id] then out("%s%s  stopped\n", indent, text.name(id)) end
   end
+
   local rest = { shared_view.sleeping_text(all) }
   local unnamed = all.stopped - #all.stopped_ids
   rest[#rest + 1] = unnamed > 0 and text.number(unnamed) .. " more stopped" or nil
@@ -105,6 +108,7 @@ local function pending_tree(all)
   for i, child in ipairs(supervisor.children(all.name)) do
     children[i] = { id = child.id, status = child.status, restarts = 0, cause = cause }
   end
+
   local strategy = supervisor.stats(all.name).strategy
   return { path = all.path, strategy = strategy, count = #children, children = children, shared = all }
 end
@@ -130,6 +134,7 @@ function M.tree(client)
     if target.unit and not target.pid then what = "is not running" end
     serve.refuse("%s %s; see dozor why %s", only, what, text.quoted(only))
   end
+
   local replies, silent = nodes.query("trees", { fold = FOLD }, client.options.node)
   local trees, roots = {}, {}
   local list, all_shared = shared_view.merge_trees(replies, FOLD)
@@ -141,14 +146,17 @@ function M.tree(client)
     if is_pending then trees[all.path] = trees[all.path] or pending_tree(all) end
   end
   add_given_up(trees, replies)
+
   for path, tree in pairs(trees) do
     local is_root = path == only
     if not only then is_root = not trees[paths.parent_of(path)] end
     if is_root then roots[#roots + 1] = tree end
   end
   table.sort(roots, function(a, b) return a.path < b.path end)
+
   nodes.print_silent(client.err, silent)
   local is_partial = warn_of_partial(client, replies)
+
   if client.options.json then
     for _, tree in pairs(trees) do
       tree.parts = tree.local_supervisors -- the key in the output of --json
@@ -160,6 +168,7 @@ function M.tree(client)
     client.json(require("dozor.json").list(roots))
     return 0
   end
+
   for _, root in ipairs(roots) do
     client.out("%s  %s%s\n", root.path, root.strategy, place_of(root))
     show(client.out, trees, root, "  ")

@@ -69,6 +69,7 @@ local function crashes_of(runs, only)
     pids[#pids + 1] = run.event.ended
   end
   if #pids == 0 then return crashes end
+
   for _, crash in ipairs(nodes.concat_replies((nodes.query("crashes", pids, only)))) do
     crashes[crash.pid] = crash
   end
@@ -112,6 +113,7 @@ local function print_past(out, runs, crashes, with_names)
     if run.type ~= "child_migrated" then
       what = what .. (run.is_planned and " " or "  ") .. text.line(run.reason)
     end
+
     out("  %s  %s\n", text.clock(event.timestamp), what)
     if crash then print_crash(out, crash) end
     if crash and i == 1 then print_traceback(out, crash) end
@@ -158,6 +160,7 @@ end
 local function print_last_exit(out, child, last)
   local has_code = last and type(child.last_exit) == "table" and child.last_exit.code == last.reason
   if child.last_exit == nil or child.status ~= "restarting" and not has_code then return end
+
   local reason = text.reason(child.last_exit)
   if not last or last.reason ~= reason and not last.is_planned then
     out("  last exit: %s\n", text.line(reason))
@@ -171,6 +174,7 @@ local function print_silence(out, child)
       return out("  but %s is not responding    dozor status\n", node.name)
     end
   end
+
   if not nodes.at_once({ child.pid }, process.info, BUSY_MS)[1] then
     out "  but its worker is not responding; to see what the worker is running: dozor dump\n"
   end
@@ -233,6 +237,7 @@ local function print_child(out, target, known)
   local is_tree = target.unit and not target.unit.id
   local policy = is_tree and "a shared tree, which fails over as a whole" or limit_of(known.stats)
   out("%s  %s%s%s%s; %s\n", target.path, status, text.place(child), more or "", restarts, policy)
+
   if target.activity then out("  %s\n", target.activity.text) end
   if target.sql then inspect_sql.print(out, target.sql) end
   inspect_timings.print_child(out, target.timings or {}, target.path)
@@ -242,9 +247,11 @@ local function print_child(out, target, known)
       out("  %s\n", text.alarm(alarm))
     end
   end
+
   if target.workflow then workflow_view.print(out, target.path, target.workflow) end
   if target.queue then print_messages(out, target.path, target.queue) end
   if child.pid then print_silence(out, child) end
+
   if child.status ~= "running" and child.last_failure ~= nil then print_failure(out, child.last_failure) end
   print_last_exit(out, child, known.runs[1])
   print_orderly_end(out, child, known.runs[1])
@@ -272,6 +279,7 @@ local function states_of(stats, all)
     states[#states + 1] = text.number(count) .. " " .. status
   end
   table.sort(states)
+
   if all then
     states[#states + 1] = all.unlisted > 0 and shared_view.missing_text(all, all.unlisted) or nil
     states[#states + 1] = all.stopped > 0 and text.number(all.stopped) .. " stopped" or nil
@@ -287,13 +295,16 @@ local function print_supervisor(out, target)
     places[i] = text.short(process.node_of(sup))
   end
   table.sort(places)
+
   local stats = shared_supervisor.merge_stats(all)
   local form = "%s  supervisor on %s, %s; %s\n"
   if target.local_supervisors then form = "%s  supervisor shared by %s; %s; %s\n" end
   out(form, target.path, table.concat(places, ", "), states_of(stats, target.shared), limit_of(stats))
+
   local function refer(path, status)
     out("  %s is %s    dozor why %s\n", last_id(path), status, text.quoted(path))
   end
+
   local missing = target.shared and target.shared.first_missing
   if missing then refer(missing.path, shared_view.missing_status(target.shared)) end
   for _, status in ipairs { "pending", "restarting" } do
@@ -303,11 +314,13 @@ local function print_supervisor(out, target)
       end
     end
   end
+
   for _, child in ipairs(target.restarted) do
     local at, reason = text.clock(child.at), text.line(text.reason(child.reason), 100)
     local verb = child.is_gone and "ended" or "restarted"
     out("  %s  %s %s: %s    dozor why %s\n", at, child.id, verb, reason, text.quoted(child.path))
   end
+
   inspect_timings.print(out, target.timings or {})
   if target.neighbour then inspect_timings.print_neighbour(out, target.neighbour) end
 end
@@ -316,8 +329,10 @@ end
 local function add_timings(target, node)
   local root, is_root = root_label(target.path), not target.path:find "/"
   if (target.inner ~= nil) ~= is_root then return end
+
   local all =
     inspect_timings.merge(nodes.concat_replies((nodes.query("timings", not is_root and root or nil, node))))
+
   target.timings = require("dozor.json").list {}
   for _, timing in ipairs(all) do
     if timing.supervisor == root then table.insert(target.timings, timing) end
@@ -330,6 +345,7 @@ local function print_process(out, target)
   local info, is_busy = nodes.try(process.info, target.pid, 1000)
   if is_busy then return out("%s  is busy in a long-running callback; see dozor dump\n", target.path) end
   if not info then return out("%s has just exited\n", target.path) end
+
   local form = "%s  %s on %s, %s waiting, no supervisor\n"
   out(form, target.path, info.status, text.short(info.node_id), text.plural(info.mailbox, "message"))
   if target.activity then out("  %s\n", target.activity.text) end
@@ -341,6 +357,7 @@ local function print_departed(client, word)
   local replies = nodes.query("departed", { word = word, limit = PAST })
   local function ended_at(reply) return reply.value.ended and reply.value.ended.at or 0 end
   table.sort(replies, function(a, b) return ended_at(a) > ended_at(b) end)
+
   for _, reply in ipairs(replies) do
     local ended, runs = reply.value.ended, runs_of(reply.value.events)
     if ended or #runs > 0 then
@@ -348,6 +365,7 @@ local function print_departed(client, word)
         client.json(reply.value)
         return true
       end
+
       if ended then
         local cause = type(ended.reason) == "table" and ended.reason.cause or ended.reason
         client.out(
@@ -397,10 +415,12 @@ function M.why(client)
   local found = find.maybe(client.words[1], client.options.node) or pending_tree_of(client.words[1])
   if not found and print_departed(client, client.words[1]) then return 0 end
   if not found then refuse_unknown_receiver(client.words[1]) end
+
   -- A copy of the target, to which the results are added. find.one raises the "not found" error.
   local target = util.merge({}, found or find.one(client.words[1]))
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
+
   if target.inner or not client.options.json then add_timings(target, client.options.node) end
   target.shared = target.local_supervisors and describe_shared(target)
   target.explanation = explain_unit(target)
@@ -410,6 +430,7 @@ function M.why(client)
     target.queue = messages.brief_backlog(target.path)
     target.workflow = store.is_open() and workflow_view.read(target.path) or nil
   end
+
   if client.options.json then
     if known then
       target.past = known.runs
@@ -418,15 +439,18 @@ function M.why(client)
         run.crash = known.crashes[run.event.ended]
       end
     end
+
     target.nodes = nil
     target.parts = target.local_supervisors -- --json uses the keys `parts` and `placement`
     target.local_supervisors = nil
     target.placement = target.unit
     target.unit = nil
     if target.placement then target.placement.kind = nil end -- `id` is false for a tree
+
     client.json(target)
     return 0
   end
+
   if target.child then print_child(client.out, target, known) end
   if target.inner then print_supervisor(client.out, target) end
   if not target.child and not target.inner then print_process(client.out, target) end

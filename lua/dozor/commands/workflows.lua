@@ -52,6 +52,7 @@ local function group_records(list)
   for _, group in ipairs(GROUPS) do
     groups[group] = {}
   end
+
   for _, record in ipairs(list) do
     local workflow = record.workflow
     if groups[workflow.status] then table.insert(groups[workflow.status], record) end
@@ -75,17 +76,21 @@ local function causes_of(problem, list)
       by_text[words] = { problem = problem, text = words, count = 0, example = record.path }
       by_text[words].can_retry = problem == "stuck" or not machine.retry_error(workflow)
     end
+
     local cause = by_text[words]
     cause.count = cause.count + 1
     if workflow.ended_at then
       cause.since = math.min(cause.since or math.huge, workflow.ended_at)
       cause.last_at = math.max(cause.last_at or 0, workflow.ended_at)
     end
+
+    -- The workflow with the most failures becomes the example.
     if (workflow.failures or 0) > (most_failures[words] or 0) then
       most_failures[words] = workflow.failures
       cause.example = record.path
     end
   end
+
   local causes = util.first(util.ranked(by_text, "count", "text"), CAUSES)
   if problem == "stuck" then
     for _, cause in ipairs(causes) do
@@ -103,6 +108,7 @@ local function complete(summary, groups)
     local count = core.now() < deadline and workflow_records.count(path, where, deadline - core.now())
     if not count then table.insert(summary.lower_bounds, group) end
     summary.counts[group] = count or summary.counts[group]
+
     local is_problem = group == "stuck" or group == "failed"
     if is_problem and summary.counts[group] > #groups[group] then
       local options = { limit = SAMPLE, timeout_ms = deadline - core.now() }
@@ -116,12 +122,14 @@ end
 function M.summarize(path)
   local list, has_more = workflow_records.page(path, {}, { limit = SAMPLE, timeout_ms = SAMPLE_MS })
   if not list then error("the store is not responding", 0) end
+
   local summary = { supervisor = path, counts = {}, lower_bounds = json.list {}, causes = json.list {} }
   local groups = group_records(list)
   for group, members in pairs(groups) do
     summary.counts[group] = #members
   end
   if has_more then complete(summary, groups) end
+
   for _, problem in ipairs(PROBLEMS) do
     util.append(summary.causes, causes_of(problem, groups[problem]))
   end
@@ -140,11 +148,13 @@ local function problem_rows(summary, problem)
   for _, cause in ipairs(summary.causes) do
     if cause.problem == problem then table.insert(causes, cause) end
   end
+
   for i, cause in ipairs(util.first(causes, SHOWN_CAUSES)) do
     local words = causes[2] and ("%s (%s)"):format(cause.text, text.number(cause.count)) or cause.text
     rows[i] = { "", "", words, cause.since and "since " .. text.clock(cause.since) or "" }
   end
   if #causes > SHOWN_CAUSES then table.insert(rows, { "", "", "and other causes; see --json", "" }) end
+
   if summary.counts[problem] == 0 then return {} end
   rows[1] = rows[1] or { "", "", "", "" }
   rows[1][1] = summary.supervisor
@@ -154,11 +164,13 @@ end
 
 local function rows_of(summary)
   local rows = util.append(problem_rows(summary, "stuck"), problem_rows(summary, "failed"))
+
   local others = {}
   for _, status in ipairs(workflow_records.STATUSES) do
     local is_shown = status ~= "failed" and summary.counts[status] > 0
     if is_shown then table.insert(others, count_text(summary, status)) end
   end
+
   if not rows[1] then
     return { { summary.supervisor, "", others[1] and table.concat(others, ", ") or "no workflows" } }
   end
@@ -174,6 +186,7 @@ local function print_summaries(out, summaries)
     is_partial = is_partial or summary.lower_bounds[1] ~= nil
   end
   out(rows[1] and text.columns(rows, { [2] = true }) or "no shared supervisor has workflows\n")
+
   for _, summary in ipairs(summaries) do
     for _, stalled in ipairs(summary.stalled or {}) do
       local steps, age = text.plural(stalled.count, "step is", "steps are"), text.duration(stalled.age_ms)
@@ -183,6 +196,7 @@ local function print_summaries(out, summaries)
   if is_partial then
     out 'counting took too long, so some may be missing; add indexes = { { "workflow.status" } }\n'
   end
+
   if not example then return end
   local supervisor = text.quoted(root_of(example.example))
   out("to see one: dozor why %s\n", text.quoted(example.example))
@@ -208,6 +222,7 @@ local function overview(client)
   local supervisors, silent = workflow_records.supervisors_everywhere()
   local summaries = json.list(nodes.run_all(util.sorted_keys(supervisors), M.summarize))
   add_stalled(summaries)
+
   nodes.print_silent(client.err, silent)
   if client.options.json then return client.json { supervisors = summaries } end
   print_summaries(client.out, summaries)
@@ -217,6 +232,7 @@ end
 function M.workflows(client)
   local subcommand = client.words[1]
   if actions.exists(subcommand) then return actions.run(client) end
+
   if subcommand and subcommand ~= "check" then
     local usage = "dozor workflows [retry | cancel | pause | resume | abort | check]"
     serve.refuse("unknown subcommand '%s'; usage: %s", subcommand, usage)
@@ -226,6 +242,7 @@ function M.workflows(client)
       serve.refuse("--%s is valid only with retry, cancel, pause, resume and abort", name)
     end
   end
+
   if subcommand then return workflows_check.command(client) end
   return overview(client)
 end

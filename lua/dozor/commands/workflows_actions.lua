@@ -72,12 +72,14 @@ local function read_target(client)
   if not word then serve.refuse("missing SUPERVISOR; usage: dozor workflows %s SUPERVISOR [ID]", action) end
   local supervisor, escaped_id = word:match "^([^/]*)/?(.*)$"
   if id and escaped_id ~= "" then serve.refuse("give either %s or SUPERVISOR ID, not both", word) end
+
   local known = workflow_records.supervisors_everywhere()
   if not known[supervisor] then
     local names = table.concat(util.sorted_keys(known), ", ")
     local advice = names ~= "" and "these have: " .. names or "nor has any other"
     serve.refuse("no shared supervisor '%s' has workflows; %s", supervisor, advice)
   end
+
   if id then return supervisor, paths.join(supervisor, id) end
   return supervisor, escaped_id ~= "" and word or nil
 end
@@ -101,6 +103,7 @@ local function check_filters(action, options, path)
     local choices = action == "retry" and "--failed, --stuck" or "--stuck"
     serve.refuse("choose the workflows to %s: give an ID, %s, --where CONDITION or --all", action, choices)
   end
+
   if options.all and filters[2] then serve.refuse "--all cannot be combined with another filter" end
   if options.failed and action ~= "retry" then
     serve.refuse "--failed is valid only with retry, because a failed workflow has ended"
@@ -114,6 +117,7 @@ local function selections_of(action, options)
   if action == "retry" and (options.failed or not options.stuck) then
     table.insert(selections, util.append({ FAILED }, own))
   end
+
   if options.stuck or not options.failed then
     local where = { UNFINISHED, ACTIONS[action].where }
     if options.stuck then table.insert(where, STUCK) end
@@ -129,6 +133,7 @@ local function note_error(result, path, err)
   for _, other in ipairs(result.errors) do
     if other.text == words then entry = other end
   end
+
   if not entry and #result.errors == LISTED then
     entry = result.errors[LISTED]
     entry.text = "other errors"
@@ -143,6 +148,7 @@ end
 local function call_batch(run, batch)
   local message = ACTIONS[run.action].message
   local function call(path) address.call_once("<@" .. path .. ">", message) end
+
   for i, outcome in ipairs(nodes.at_once(batch, call, "infinity")) do
     local is_lost = not outcome.ok and type(outcome.value) == "table" and outcome.value.code == "timeout"
     run.lost_calls = is_lost and run.lost_calls + 1 or 0
@@ -162,13 +168,16 @@ local function apply(run, list)
   result.matched = result.matched + #list
   util.append(result.examples, util.first(list, LISTED - #result.examples))
   if run.client.options["dry-run"] then return end
+
   local size = math.min(math.ceil(run.rate / 20), AT_ONCE)
   for from = 1, #list, size do
     if run.lost_calls >= MAX_LOST_CALLS then return end
     local batch = table.move(list, from, math.min(from + size - 1, #list), 1, {})
+
     if run.next_at > core.now() then process.sleep(math.max(run.next_at - core.now(), 0)) end
     run.next_at = core.now() + #batch * 1000 / run.rate
     call_batch(run, batch)
+
     if not run.client.options.json then
       run.print_progress("  %s %s so far\n", text.number(result.changed), ACTIONS[run.action].done)
     end
@@ -188,8 +197,10 @@ local function apply_to_selections(run, selections)
       for _, row in ipairs(rows) do
         local is_repeat = is_seen[row.id] or run.action == "cancel" and row.state.workflow.cancellation
         if not is_repeat then table.insert(list, paths.join(run.supervisor, row.id)) end
+        -- A workflow may also match the next query, and must not be changed twice.
         if selections[i + 1] then is_seen[row.id] = true end
       end
+
       apply(run, list)
       options.after = cursor
     until not cursor or run.lost_calls >= MAX_LOST_CALLS
@@ -201,6 +212,7 @@ local function print_result(run)
   local client, result = run.client, run.result
   local matched = text.plural(result.matched, "workflow")
   if result.matched == 0 then return client.out("no workflow to %s matches\n", run.action) end
+
   if client.options["dry-run"] then
     client.out("would %s %s\n", run.action, matched)
     for _, path in ipairs(result.examples) do
@@ -209,6 +221,7 @@ local function print_result(run)
     if result.matched > LISTED then client.out("  and %s more\n", text.number(result.matched - LISTED)) end
     return
   end
+
   if result.ok then return client.out("%s %s\n", ACTIONS[run.action].done, matched) end
   client.out("%s %s of %s\n", ACTIONS[run.action].done, text.number(result.changed), matched)
   for _, entry in ipairs(result.errors) do
@@ -232,12 +245,14 @@ function M.run(client)
   local supervisor, path = read_target(client)
   check_filters(action, options, path)
   if path then must_be_started(path) end
+
   local selections = selections_of(action, options)
   local result = { matched = 0, changed = 0, examples = json.list {}, errors = json.list {} }
   local run = { client = client, action = action, supervisor = supervisor, result = result, lost_calls = 0 }
   run.rate = rate_of(options.rate)
   run.next_at = core.now()
   run.print_progress = serve.progress_printer(client, PROGRESS_MS)
+
   if not options["dry-run"] then
     local filters = not path and table.concat(filter_words(options), " ") or nil
     client.audit("workflows " .. action, path or supervisor, filters)
@@ -247,6 +262,7 @@ function M.run(client)
   else
     apply_to_selections(run, selections)
   end
+
   result.ok = result.errors[1] == nil
   if options.json then
     client.json(result)

@@ -58,6 +58,7 @@ end
 local function add_finding(result, supervisor, path, bug)
   result.failed = result.failed + 1
   local message = workflow_records.error_text(bug, 300)
+
   for _, finding in ipairs(result.findings) do
     local is_same = finding.message == message or bug.where and finding.where == bug.where
     if is_same and finding.supervisor == supervisor then
@@ -65,6 +66,7 @@ local function add_finding(result, supervisor, path, bug)
       return
     end
   end
+
   if #result.findings == KINDS then return end
   local finding = { supervisor = supervisor, code = bug.code, message = message, example = path, count = 1 }
   finding.step = bug.step
@@ -92,11 +94,13 @@ local function check_page(ask, check, result, supervisor, paths)
     local ok, bug = pcall(replay, ask, index, "new")
     result.checked = result.checked + 1
     if not ok then bug = bug_of_lost_replay(bug) end
+
     if ok and bug and check.is_reload then
       local running_bug
       ok, running_bug = pcall(replay, ask, index, "running")
       if ok and is_known(bug, running_bug) then bug = nil end
     end
+
     if bug then add_finding(result, supervisor, path, bug) end
     result.is_partial = not ok
     if result.is_partial then return end
@@ -106,6 +110,7 @@ end
 local function check_all(client, ask, check, result)
   local print_progress = serve.progress_printer(client, PROGRESS_MS)
   ask("begin", { directory = check.directory, is_reload = check.is_reload, undo = check.undo }, REPLAY_MS)
+
   for _, supervisor in ipairs(check.supervisors) do
     local args = { supervisor = supervisor, behavior = check.behavior }
     repeat
@@ -114,11 +119,13 @@ local function check_all(client, ask, check, result)
       util.merge(result.files, page.files)
       check_page(ask, check, result, supervisor, page.paths)
       args.after = page.after
+
       if not client.options.json then
         print_progress("  %s checked so far\n", text.plural(result.checked, "workflow"))
       end
     until not args.after
   end
+
   if not result.is_partial then ask("finish", nil, REPLAY_MS) end
 end
 
@@ -128,9 +135,11 @@ end
 ---@param result dozor.commands.CheckResult
 function M.run(client, check, result)
   local runner = nodes.new_runner(check.node)
+
   local function ask(name, args, timeout_ms)
     return runner.query("replay_workflows", { name, args }, timeout_ms)
   end
+
   local ok, err = pcall(check_all, client, ask, check, result)
   runner.close()
   if not ok then error(err, 0) end
@@ -147,6 +156,7 @@ function M.print_findings(write, result)
     unlisted = unlisted - finding.count
   end
   if unlisted > 0 then write("  and %s with other errors\n", text.number(unlisted)) end
+
   if result.is_partial then
     write "  the check has ended there, so other workflows have not been replayed\n"
   end
@@ -154,12 +164,14 @@ end
 
 local function print_result(out, result)
   if result.checked == 0 then return out "no workflow is unfinished, so nothing was replayed\n" end
+
   local files = {}
   for i, name in ipairs(util.sorted_keys(result.files)) do
     files[i] = result.files[name]
   end
   local checked = text.plural(result.checked, "unfinished workflow")
   out("replayed %s against %s\n", checked, table.concat(files, ", "))
+
   if result.failed == 0 then return out "all can continue\n" end
   out("%s cannot continue:\n", text.number(result.failed))
   M.print_findings(out, result)
@@ -169,15 +181,18 @@ end
 ---@return integer exit_code
 function M.command(client)
   if client.words[3] then serve.refuse "unexpected argument; usage: dozor workflows check [DIR]" end
+
   local supervisors, silent = workflow_records.supervisors_everywhere()
   local result, by_node = M.new_result(), {}
   for _, path in ipairs(util.sorted_keys(supervisors)) do
     local node = client.words[2] and core.node() or supervisors[path] -- DIR is on this node's machine
     by_node[node] = util.append(by_node[node] or {}, { path })
   end
+
   for _, node in ipairs(util.sorted_keys(by_node)) do
     M.run(client, { node = node, supervisors = by_node[node], directory = client.words[2] }, result)
   end
+
   nodes.print_silent(client.err, silent)
   result.ok = result.failed == 0 and #silent == 0
   if client.options.json then

@@ -36,6 +36,7 @@ function M.first(text, most)
     if is_malformed or #text > 12 then return false end
     return nil
   end
+
   if tonumber(length) > most then return false end
   if #text - from + 1 < tonumber(length) then return nil end
   return kind, text:sub(from, from + length - 1), text:sub(from + length)

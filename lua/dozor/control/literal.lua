@@ -10,8 +10,10 @@ local M = {}
 function M.evaluate(source)
   local chunk, err = loadstring("return " .. source, "=message")
   if not chunk then return { error = (tostring(err):gsub("^message:%d+: ", "")) } end
+
   local function refuse(_, name) error(name .. " is not defined; put strings in quotes", 0) end
   setfenv(chunk, setmetatable({}, { __index = refuse }))
+
   local ok, value = pcall(function()
     local message = chunk()
     core.pack(message) -- raises if the value cannot be sent as a message

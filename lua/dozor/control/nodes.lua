@@ -50,6 +50,7 @@ local function call_runner(query)
   idle_runners[query.node] = idle
   local pid = query.again and table.remove(idle)
   if not pid or not process.alive(pid) then pid = start_runner(query.node, "infinity") end
+
   if core.now() >= query.deadline then -- the command has reported a timeout, so the query must not act now
     close_runner(pid)
     raise_timeout(query.node)
@@ -95,12 +96,14 @@ end
 function M.at_once(items, work, timeout_ms)
   local results, left, finish = {}, #items, nil
   if left == 0 then return results end
+
   local function run(i)
     local ok, value = pcall(work, items[i])
     results[i] = { ok = ok, value = value }
     left = left - 1
     if left == 0 and finish then finish() end
   end
+
   pcall(process.await, function(done)
     finish = done
     for i = 1, #items do
@@ -184,6 +187,7 @@ function M.on_each(only, timeout_ms, run)
       end
     end
   end
+
   local results = M.at_once(wanted, run, timeout_ms)
   for i, node in ipairs(wanted) do
     local result = results[i]
@@ -227,6 +231,7 @@ end
 ---@param timeout_ms? number by default LIMIT_MS on another node, and no limit on this one
 function M.query_one(query, args, node, timeout_ms)
   if node == core.node() and not timeout_ms then return ports.queries[query](args) end
+
   timeout_ms = timeout_ms or M.LIMIT_MS
   local request = { node = node, name = query, args = args, deadline = core.now() + timeout_ms }
   local result = M.at_once({ request }, run_query, timeout_ms)[1] or raise_timeout(node)
@@ -248,12 +253,14 @@ end
 ---@return { query: (fun(query: string, args: any, timeout_ms: number): any), close: fun() }
 function M.new_runner(node)
   local pid = start_runner(node, M.LIMIT_MS)
+
   local function query(name, args, timeout_ms)
     local function call(request) return call_or_kill(pid, request, timeout_ms) end
     local reply = M.run_all({ { query = name, args = args, again = true } }, call)[1]
     if reply.error then error(reply.error, 0) end
     return reply.value
   end
+
   return { query = query, close = function() close_runner(pid) end }
 end
 
@@ -272,6 +279,7 @@ function M.run_queries()
   repeat
     local call = process.receive(IDLE_MS)
     if type(call) ~= "table" or not call.from then return end
+
     local request = call.message
     local ok, value = pcall(function() return ports.queries[request.query](request.args) end)
     process.reply(call.from, ok and { value = value } or { error = value })

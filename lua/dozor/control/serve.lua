@@ -36,6 +36,7 @@ local function connect(fd)
     local kind, bytes, rest = frames.first(text, FRAME_BYTES)
     if kind == false then core.exit "normal" end
     if not rest then return end
+
     local done = waiting
     text = rest
     waiting = nil
@@ -57,12 +58,14 @@ local function connect(fd)
   end
 
   function connection.write(kind, bytes)
+    -- An empty payload is still sent as one frame.
     for from = 1, math.max(#bytes, 1), CHUNK_BYTES do
       local part = bytes:sub(from, from + CHUNK_BYTES - 1)
       local err = await(function(done) pipe:write(frames.pack(kind, part), done) end, WRITE_MS)
       if err then core.exit "normal" end
     end
   end
+
   return connection
 end
 
@@ -70,6 +73,7 @@ end
 local function cluster_ids()
   local cluster = require "dozor.cluster"
   if cluster.status() ~= "running" then return ("local-%d "):format(require("dozor.uv").os_getpid()) end
+
   local ids = {}
   for _, node in ipairs(cluster.nodes()) do
     ids[#ids + 1] = node.id .. " "
@@ -184,6 +188,7 @@ local function exit_code(client, ok, result)
   if ok then return result end
   local is_usage = type(result) == "table" and result.is_usage -- `refuse` has formatted its message
   client.err("dozor: %s\n", is_usage and mark_lines(result.message) or reason_text(result))
+  -- For `dozor status`, the exit codes 1 and 2 mean "degraded" and "down".
   if client.command == "status" then return 3 end
   return is_usage and 2 or 1
 end
@@ -202,11 +207,13 @@ local function execute(client)
   local command = command_of(client)
   local has_steps = command and (command.steps or (command.subcommand_steps or {})[client.words[1]])
   if not (client.options.json and has_steps) then return exit_code(client, pcall(M.run, client)) end
+
   local json = require "dozor.json"
   local out, steps, errors = client.out, json.list {}, json.list {}
   client.out = collector(steps)
   client.err = collector(errors)
   local code = exit_code(client, pcall(M.run, client))
+
   local result = {
     command = client.command,
     args = json.list(client.words),
@@ -255,6 +262,7 @@ function M.serve(fd)
   connection.write("n", cluster_ids())
   local kind, bytes = connection.read(REQUEST_MS)
   if kind ~= "q" then return end
+
   local client = parse(bytes)
   client.read = connection.read
   function client.out(...) connection.write("o", printable(format(...))) end
@@ -264,6 +272,7 @@ function M.serve(fd)
   function client.complete(text) connection.write("c", printable(text)) end
   function client.json(value) client.out(json_line(value)) end
   function client.audit(...) M.audit(client.options.user or "somebody", ...) end
+
   connection.write("x", tostring(execute(client)))
 end
 

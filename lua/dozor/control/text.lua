@@ -18,6 +18,7 @@ function M.lines(text) return setmetatable({ text = text }, Lines) end
 function M.format(template, ...)
   local count, arguments = select("#", ...), { ... }
   if count == 0 then return template end
+
   for i = 1, count do
     if type(arguments[i]) == "string" then arguments[i] = arguments[i]:gsub("\n", "\\n") end
   end
@@ -76,6 +77,7 @@ function M.alarm(alarm)
     time = ("%s %s"):format(time, os.date("%Z", math.floor(alarm.at / 1000)))
     schedule = (", repeats at '%s' in %s"):format(alarm.cron, alarm.zone)
   end
+
   local cause = alarm.cause and "; last error: " .. M.line(alarm.cause, 160) or ""
   return ("alarm %s at %s%s%s%s"):format(M.name(alarm.name), time, tries, schedule, cause)
 end
@@ -153,6 +155,7 @@ function M.columns(rows, right)
       widths[i] = math.max(widths[i] or 0, #M.name(cell))
     end
   end
+
   for _, row in ipairs(rows) do
     local cells = {}
     for i, cell in ipairs(row) do

@@ -179,12 +179,14 @@ function M.rows(events)
     while group and events[i + count] and group_of(events[i + count]) == group do
       count = count + 1
     end
+
     local subject, what
     if count > 1 then
       subject, what = MANY[first.type](first, count, count_children(events, i, count))
     else
       subject, what = describe(first)
     end
+
     local is_one_child = count == 1 and first.child_id
     if subject then
       rows[#rows + 1] = {
@@ -212,6 +214,7 @@ function M.without_duplicates(events)
   for _, event in ipairs(events) do
     if event.ended then reported[event.ended] = true end
   end
+
   for _, event in ipairs(events) do
     local key = event.node_id and event.incarnation and event.node_id .. "/" .. event.incarnation
     local is_reported = event.type == "process_crashed" and reported[event.pid]

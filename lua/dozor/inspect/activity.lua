@@ -35,6 +35,7 @@ local function activity_of(pid) return deadlock.activity(pid, nil, QUERY_MS) end
 local function name_of(pid)
   local activity = activity_of(pid)
   if activity and activity.path then return activity.path end
+
   local info = process.info(pid)
   if not info then return pid end
   return info.name or info.global or pid
@@ -47,6 +48,8 @@ local function targets_of(activity)
   if waits_for == "route" then return { paths.of_address(target) } end
   if waits_for == "name" then return { ("%s on %s"):format(target.name, text.short(target.node)) } end
   if waits_for ~= "call_all" then return { query_all({ target }, name_of)[1] or target } end
+
+  -- The targets of `call_all` are its helper processes, so each is asked what it is waiting for.
   local names = {}
   local of_helpers = query_all(target, function(helper) return targets_of(activity_of(helper))[1] end)
   for i = 1, #target do
@@ -74,12 +77,14 @@ end
 function M.of(pid)
   local activity = activity_of(pid)
   if not activity or not activity.callback and not activity.waits_for then return nil end
+
   local parts, targets = {}, targets_of(activity)
   if activity.callback then
     parts[1] = ("in %s for %s"):format(activity.callback, text.duration(activity.callback_ms))
   end
   if activity.waits_for then parts[#parts + 1] = wait_text(activity.waits_for, targets) end
   if activity.exit_reason then parts[#parts + 1] = "exiting with " .. text.line(activity.exit_reason) end
+
   return {
     callback = activity.callback,
     callback_ms = activity.callback_ms,

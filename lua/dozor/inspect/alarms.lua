@@ -47,6 +47,7 @@ local function root_states(rows)
   for _, row in ipairs(rows) do
     roots[paths.root_of(row.key)] = true
   end
+
   if rows[1] then
     for name, registration in pairs(shared_view.registrations()) do
       if registration.kind == "units" then -- the usual case, for which no node has to be asked
@@ -56,12 +57,14 @@ local function root_states(rows)
     end
   end
   if not next(roots) then return all end
+
   local ids = { core.node() }
   if store.shared() then
     for _, node in ipairs(require("dozor.cluster").nodes()) do
       if node.id ~= core.node() then ids[#ids + 1] = node.id end
     end
   end
+
   local function states_of(id) return nodes.query_one("root_states", roots, id) end
   local replies = nodes.try_all(ids, states_of, NODES_MS)
   for i = 1, #ids do
@@ -93,6 +96,7 @@ end
 local function add_examples(examples, row)
   local ok, alarms = pcall(core.unpack, row.alarms)
   if not ok then return table.insert(examples, { path = row.key, count = row.count }) end
+
   local listed = 0
   for _, name in ipairs(util.sorted_keys(alarms)) do
     local alarm = alarms[name]
@@ -107,6 +111,7 @@ end
 
 local function group_overdue(rows, states)
   local function active_root(row) return not is_stopped(states, row.key) and paths.root_of(row.key) end
+
   local list = {}
   for i, group in ipairs(util.group_by(rows, active_root)) do
     local oldest = group[1]
@@ -122,6 +127,7 @@ function M.totals()
   local failing = records.inspect "list_failing"
   local overdue = records.inspect("list_overdue", math.floor(core.wall_ms()) - OVERDUE_MS)
   local states = root_states(util.append(util.append({}, failing), overdue))
+
   local totals = { failing = failing[1] and failing[1].total or 0, examples = {} }
   for _, row in ipairs(failing) do
     if is_stopped(states, row.key) then

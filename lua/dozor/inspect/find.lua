@@ -57,6 +57,7 @@ local function add_found(target, found)
     target.child = found.child or target.child
     target.pid = (found.child or found).pid or target.pid
   end
+
   if not found.unit then return end
   local unit = target.unit or found.unit
   for field, value in pairs(found.unit) do
@@ -82,12 +83,14 @@ local function merge(replies)
       add_found(target, found)
     end
   end
+
   local children = {}
   for _, target in ipairs(targets) do
     if target.unit or target.local_supervisors then target.nodes = replied end
     if target.unit and not target.child then target.child = shared_view.absent_child(target.unit, replied) end
     if target.child and target.pid then children[tostring(target.pid)] = true end
   end
+
   local distinct = {}
   for _, target in ipairs(targets) do
     local is_other_process = target.pid and not children[tostring(target.pid)]
@@ -129,6 +132,7 @@ function M.select_children(sup, describe)
       is_seen[child.id] = true
     end
   end
+
   for _, page in ipairs(pages) do
     util.append(all, page)
   end
@@ -161,6 +165,8 @@ local function descend(path)
   if not first then return end
   local second, below = rest:match "^([^/]+)/?(.*)$"
   if not second then return end
+
+  -- The first two levels are resolved together, because they may name a unit, which can be on any node.
   local sup, target
   for _, found in ipairs(merge((search(id_in(first), id_in(second))))) do
     if found.inner and found.path == first and not found.local_supervisors then sup = found.inner end
@@ -169,6 +175,7 @@ local function descend(path)
   if target then
     sup, rest = target.pid, below ~= "" and below or nil
   end
+
   while sup and rest do
     local id
     id, rest = rest:match "^([^/]+)/?(.*)$"
@@ -180,6 +187,7 @@ local function descend(path)
     target = { path = path, sup = sup, child = child, pid = child.pid }
     if rest then sup = child.pid end
   end
+
   if rest and target and target.unit then return end
   if target and target.pid and is_supervisor(target.pid) then target.inner = target.pid end
   return target
@@ -204,13 +212,16 @@ end
 function M.maybe(word, node)
   local target = descend(word)
   if target then return target, {} end
+
   local replies, silent = search(word)
   local targets = merge(replies)
   if node and #targets > 1 then targets = prefer(targets, node) end
   if #targets <= 1 then return targets[1], silent end
+
   for _, one in ipairs(targets) do
     if (one.inner or one.unit) and one.path == word then return one, silent end -- a root's path is exact
   end
+
   local lines = {}
   for i, one in ipairs(targets) do
     lines[i] = "\n  " .. text.name(one.path)
@@ -259,6 +270,7 @@ local function refuse_ended(word)
     local form = "%s is not running because %s is not running; see dozor why %s%s"
     serve.refuse(form, word, above, text.quoted(above), checked_hint(word))
   end
+
   for _, reply in ipairs((nodes.query("departed", { word = word, limit = 0 }))) do
     local ended, withdrawn = reply.value.ended, reply.value.withdrawn
     if ended and not M.maybe(ended.path) then
@@ -292,10 +304,12 @@ end
 function M.one(word, node)
   local target, silent = M.maybe(word, node)
   if target then return target end
+
   if #silent == 0 then refuse_ended(word) end -- do not wait for a silent node a second time
   for _, member in ipairs(cluster.nodes()) do
     if word == member.id or word == member.name then serve.refuse("%s is a node; see dozor nodes", word) end
   end
+
   local silent_nodes = {}
   for i, one in ipairs(silent) do
     silent_nodes[i] = one.node
@@ -322,6 +336,7 @@ function M.lineage_finder(timeout_ms)
   local known = {}
   local function lineage_of(pid)
     if known[pid] then return known[pid] end
+
     local info = unless_gone(pcall(core_request.info, pid, timeout_ms))
     local parent = info and info.supervisor
     local above = parent and lineage_of(parent) or { nodes = {} }
@@ -336,6 +351,7 @@ function M.lineage_finder(timeout_ms)
       or above
     return known[pid]
   end
+
   return lineage_of
 end
 

@@ -30,9 +30,11 @@ local function first_group(rows)
     group.since = math.min(group.since, row.at)
     if row.at > newest.at then newest = row end
   end
+
   group.is_partial = group.count == store_operations.FLAGGED_PAGE
   group.example = newest.key
   group.size = newest.size
+
   local workflow = group.flag ~= "large" and workflow_records.read(newest.key)
   if workflow and workflow.error ~= nil then group.cause = workflow_records.cause_of(workflow) end
   return group
@@ -45,6 +47,7 @@ function M.totals()
   while true do
     local rows = records.inspect("list_flagged", flag, after)
     if not rows[1] then return { groups = groups, is_shared = store.shared() } end
+
     table.insert(groups, first_group(rows))
     flag, after = rows[1].flag, root_of(rows[1].key) .. "0" -- "0" is the byte after "/"
   end

@@ -23,6 +23,7 @@ function M.read(pid)
   local options = { worker = info.worker, timeout_ms = "infinity" }
   local reader = nodes.try(function() return spawn.hidden("@inspect", {}, options) end, true, LIVE_MS)
   if not reader then error("cannot read the live state: the process's worker thread is busy", 0) end
+
   local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES }, LIVE_MS)
   if not found then return false end
   return {

@@ -38,6 +38,7 @@ function M.find(events, is_forgotten)
     if event.type == "node_up" then life.up_at = event.timestamp end
     life.has_left = event.type == "node_down" and event.reason == "goodbye"
   end
+
   local losses, replaced = {}, 0
   for position = #events, 1, -1 do
     local event = events[position]
@@ -46,6 +47,7 @@ function M.find(events, is_forgotten)
     if is_loss and not is_forgotten(event) then
       local loss = { node = event.node_id, at = event.timestamp, reason = event.reason, roots = event.roots }
       loss.up_at = life.up_at or 0
+      -- A new node replaces only one lost node, and the newest losses take precedence.
       loss.is_replaced = growth_after(position, lives) > replaced
       if loss.is_replaced then replaced = replaced + 1 end
       losses[#losses + 1] = loss

@@ -32,6 +32,7 @@ local ended_at, took_ms = 0, 0 -- of the last search, on the clock of `core.now`
 function M.awaited(workflow)
   local list, children = {}, workflow and steps.children_of(workflow.dozor_run)
   if not children then return list end
+
   for i, id in ipairs(children.ids) do
     list[i] = paths.join(paths.escape(children.supervisor), id)
   end
@@ -57,6 +58,7 @@ function M.problem_of(parent, child)
   local condition = condition_of(child)
   if condition == "live" then return nil end
   if not condition and (has_message or messages.count(parent) > 0) then return nil end
+
   if not util.set_of(M.awaited(workflow_records.read(parent)))[child] then return nil end
   return condition and "stopped" or "lost"
 end
@@ -65,6 +67,7 @@ local function examine(pair)
   if suspects[pair.parent] or condition_of(pair.child) == "live" then return end
   local problem = M.problem_of(pair.parent, pair.child)
   if not problem then return end
+
   if #util.sorted_keys(suspects) < REMEMBERED then
     suspects[pair.parent] = util.merge(pair, { problem = problem })
   end
@@ -74,12 +77,14 @@ local function search_supervisor(path)
   local options = { limit = PARENTS, timeout_ms = QUERY_MS, after = cursors[path] }
   local parents, after = workflow_records.page(path, { workflow_records.UNFINISHED, HAS_CHILDREN }, options)
   if not parents then log.warn("the search for lost child workflows has timed out", { supervisor = path }) end
+
   local families = {}
   for _, record in ipairs(parents or {}) do
     for _, child in ipairs(M.awaited(record.workflow)) do
       table.insert(families, { parent = record.path, child = child })
     end
   end
+
   for from = 1, #families, AT_ONCE do
     nodes.run_all(table.move(families, from, from + AT_ONCE - 1, 1, {}), examine)
   end
@@ -95,8 +100,10 @@ end
 --- Runs a search, and records its outcome. A failed search is repeated without a pause.
 local function search()
   local began = core.now()
+  -- The infinite end time keeps `find` from starting a second search while this one runs.
   ended_at = math.huge
   local ok, err = pcall(search_all)
+
   failure = not ok and err
   ended_at = core.now()
   took_ms = ok and math.min(ended_at - began, QUERY_MS) or 0
@@ -110,9 +117,11 @@ function M.find(is_polled)
   local pause_ms = took_ms * (is_polled and POLLED_PAUSE_FACTOR or PAUSE_FACTOR)
   if core.now() >= ended_at + pause_ms then nodes.try(search, true, WAIT_MS) end
   if failure then error(failure, 0) end
+
   local list, found = util.sorted_values(suspects, "parent"), {}
   local function reexamine(pair) pair.problem = M.problem_of(pair.parent, pair.child) end
   nodes.at_once(list, reexamine, WAIT_MS)
+
   for _, pair in ipairs(list) do
     if pair.problem then
       table.insert(found, pair)

@@ -49,6 +49,7 @@ local function describe(row, is_parked)
   elseif is_parked and not row.retry_at then
     status = "blocked"
   end
+
   return {
     receiver = row.key,
     id = row.id,
@@ -73,6 +74,7 @@ end
 --- been read. Returns true if it has reached their end.
 local function each(path, is_parked, max_pages, visit)
   if not store.may_exist() then return true end
+
   local after, before = range_of(path)
   local after_seq = 0
   for _ = 1, max_pages do
@@ -80,6 +82,7 @@ local function each(path, is_parked, max_pages, visit)
     for _, row in ipairs(rows) do
       if visit(describe(row, is_parked)) then return false end
     end
+
     if #rows < store_operations.PAGE then return true end
     after = rows[#rows].key
     after_seq = rows[#rows].seq
@@ -104,19 +107,23 @@ function M.backlog(path, max_pages)
   max_pages = max_pages or store_operations.MAX_COUNTED / store_operations.PAGE
   local by_status, is_seen = { failing = {}, blocked = {}, waiting = {} }, {}
   local backlog = { count = 0, failing = 0 }
+
   local function add(message)
     if is_seen[message.seq] then return end
     is_seen[message.seq] = true
+
     backlog.count = backlog.count + 1
     if message.status == "failing" then backlog.failing = backlog.failing + 1 end
     local list = by_status[message.status]
     if #list < LISTED then list[#list + 1] = message end
   end
+
   -- A ready message may be parked meanwhile, but never the reverse, so this order misses none.
   local has_all_ready = each(path, false, max_pages, add)
   local has_all_parked = each(path, true, max_pages, add)
   if not has_all_parked then each_example(path, add) end
   backlog.is_partial = not (has_all_ready and has_all_parked)
+
   local all = util.append(util.append(by_status.failing, by_status.blocked), by_status.waiting)
   backlog.messages = require("dozor.json").list(util.first(all, LISTED))
   return backlog
@@ -147,6 +154,7 @@ function M.find(path, id)
     if message.id == id then found = message end
     return found
   end
+
   for _, is_parked in ipairs { false, true } do
     if not found then each(path, is_parked, math.huge, is_wanted) end
   end
@@ -168,15 +176,18 @@ end
 function M.parked_receivers(path)
   local after, before = range_of(path)
   local after_seq, rows, at = 0, {}, 1
+
   return function()
     while rows[at] and rows[at].key == after do
       at = at + 1
     end
+
     if not rows[at] and store.may_exist() then
       rows = records.inspect("list_messages", core.wall_ms(), true, after, after_seq, before)
       at = 1
     end
     if not rows[at] then return nil end
+
     after = rows[at].key
     after_seq = LAST_SEQ
     return after

@@ -48,6 +48,7 @@ end
 local function each_outdated(thread, revisions, timeout_ms, visit)
   local args = { thread = thread.index, by = "outdated", limit = 1, first_slot = 0 }
   args.marks = core.pack(revisions, "revisions")
+
   repeat
     local page = core_request.call(core.system(), core_request.PROCESSES, args, timeout_ms)
     for _, entry in ipairs(page.list) do
@@ -76,6 +77,7 @@ local function child_finder(timeout_ms)
     while owner and not owner.supervisor do
       owner = owner.spawner and info_of(owner.spawner)
     end
+
     if owner and owner ~= entry then
       entry.pid, entry.supervisor, entry.is_spawned = owner.pid, owner.supervisor, true
     end
@@ -100,6 +102,7 @@ local function ask_connection(pid, is_dry_run)
       core_request.call(pid, core_request.REPLACE_HANDLER, { dry_run = is_dry_run }, WORKER_MS)
     return is_replaced and "request" or "stream"
   end)
+
   if not ok and result.code == "timeout" then error(result, 0) end
   return ok and result or nil
 end
@@ -126,6 +129,7 @@ function M.list(reading, replaces_handlers)
       parents[#parents + 1], is_parent[sup] = sup, true
     end
   end
+
   local connections = {}
   nodes.run_all(parents, function(pid) connections[pid] = ask_connection(pid, not replaces_handlers) end)
 
@@ -169,8 +173,10 @@ function M.behaviors()
   nodes.at_once(threads(), function(thread)
     each_outdated(thread, revisions, STATUS_MS, function(entry)
       if found[entry.behavior] or core.now() > deadline then return end
+
       find_child(entry)
       if not entry.supervisor then return end
+
       local ok, lineage = pcall(lineage_of, entry.pid)
       local is_child = ok and next(lineage.nodes) ~= nil
       if is_child and not lineage.is_temporary then found[entry.behavior] = true end

@@ -26,10 +26,12 @@ local function add(tally, key, ms, limit)
     end
     tally.count = limit / 2
   end
+
   if not tally.entries[key] then
     tally.entries[key] = { name = key, ms = 0 }
     tally.count = tally.count + 1
   end
+
   local entry = tally.entries[key]
   entry.ms = entry.ms + ms
   return entry
@@ -55,9 +57,11 @@ local function add_sample(tallies, sample, ms)
   local line = blamed_line(sample.stack)
   local behavior = (sample.behavior or "function"):match "[^()]+"
   local group = sample.child and sample.child:match "^(.*)/" or ("(%s)"):format(behavior)
+
   add(tallies.lines, line, ms, MAX_ENTRIES)
   add(tallies.stacks, folded(group, sample.stack), ms, MAX_ENTRIES)
   add(tallies.supervisors, group, ms, MAX_ENTRIES)
+
   local child = add(tallies.children, sample.child or ("%s %s"):format(sample.pid, group), ms, MAX_ENTRIES)
   child.lines = child.lines or new_tally()
   child.messages = child.messages or new_tally()
@@ -72,6 +76,7 @@ local function source_of(place)
   local stat = path and require("dozor.uv").fs_stat(path)
   local file = stat and stat.type == "file" and io.open(path)
   if not file then return nil end
+
   local text
   for _ = 1, tonumber(number) do
     text = file:read "*l"
@@ -85,9 +90,11 @@ local function report(tallies, cpu_ms, missed_workers)
   for name, tally in pairs(tallies) do
     profile[name] = M.ranked(tally.entries)
   end
+
   for i = 1, math.min(#profile.lines, SOURCES) do
     profile.lines[i].source = source_of(profile.lines[i].name)
   end
+
   for _, child in ipairs(profile.children) do
     child.line = hottest_name(child.lines)
     child.message = hottest_name(child.messages)
@@ -104,15 +111,18 @@ function M.run(command, duration_ms)
   process.monitor(command)
   local call = process.receive()
   if not call.from then return end
+
   local tallies =
     { lines = new_tally(), stacks = new_tally(), supervisors = new_tally(), children = new_tally() }
   local ends_at = core.now() + duration_ms
   local period_ms, missed_workers = core.profile()
+
   while core.now() < ends_at do
     local message = process.receive(math.max(ends_at - core.now(), 1))
     if message and not message.stack then return end
     if message then add_sample(tallies, message, message.periods * period_ms) end
   end
+
   process.reply(call.from, report(tallies, core.profiled_periods() * period_ms, missed_workers))
 end
 

@@ -30,6 +30,7 @@ function M.note(rings, now_ms, mailbox, response_ms)
       ring[#ring + 1] = slot
       if #ring > SLOTS then table.remove(ring, 1) end
     end
+
     slot.mailbox = math.max(slot.mailbox, mailbox)
     slot.response_ms = math.max(slot.response_ms, response_ms)
   end
@@ -51,6 +52,7 @@ end
 ---@param first dozor.Pid
 function M.run(first)
   local rings, servers = { hour = {}, day = {} }, { [first] = process.monitor(first) }
+
   local function keep_probing()
     while true do
       probe(rings)
@@ -58,6 +60,7 @@ function M.run(first)
     end
   end
   local prober = assert(spawn.hidden(keep_probing, nil, { link = true }))
+
   while next(servers) do
     local msg = process.receive "infinity"
     if msg.type == "call" then
@@ -67,6 +70,7 @@ function M.run(first)
       servers[msg.pid] = nil
     end
   end
+
   process.unlink(prober)
   process.kill(prober)
 end

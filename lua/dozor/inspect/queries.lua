@@ -46,10 +46,12 @@ local STATE_BYTES, ALARMS = 16000, 25
 function M.saved_state(path)
   local record = require("dozor.store.client").is_open() and records.read(path)
   if not record then return nil end
+
   if record.behavior then
     local state = workflow_records.without_run(record.state)
     record.state, record.is_truncated = require("dozor.inspect.values").text(state, STATE_BYTES)
   end
+
   record.alarm_count = #(record.alarms or {})
   record.alarms = util.first(record.alarms or {}, ALARMS)
   return record

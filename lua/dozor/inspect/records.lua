@@ -61,11 +61,13 @@ local function describe(path, row, with_state)
   local record = { path = path, bytes = #(row.value or ""), desired_state = row.desired_state or nil }
   record.alarm_at = row.alarm_at or nil
   if not row.value then return record end
+
   local ok, saved = pcall(saved_state.decode, row.value)
   if not ok then
     record.is_damaged = true
     return record
   end
+
   record.behavior = saved.behavior
   record.version = saved.version
   if with_state then record.state = saved.fields end
@@ -77,6 +79,7 @@ end
 ---@return dozor.inspect.Alarm[]?
 function M.alarms(packed)
   if not packed then return end
+
   local list = {}
   for name, alarm in pairs(core.unpack(packed)) do
     list[#list + 1] =
@@ -84,6 +87,7 @@ function M.alarms(packed)
     list[#list].cause = alarm.cause
     list[#list].since = alarm.since
   end
+
   table.sort(list, function(a, b) return a.at < b.at or a.at == b.at and a.name < b.name end)
   return list
 end
@@ -94,6 +98,7 @@ end
 function M.read(path)
   local row = store.may_exist() and try("read", path)
   if not row or is_empty(row) then return end
+
   local record = describe(path, row, true)
   record.alarms = M.alarms(row.alarms)
   return record
@@ -115,14 +120,17 @@ end
 ---@return { list: dozor.inspect.Record[], after: string? }
 function M.page(args)
   if not store.may_exist() then return { list = {} } end
+
   local path, list = args.path, {}
   local own = path and not args.after and try("read", path)
   if own and not is_empty(own) then list[1] = describe(path, own) end
+
   local after, before = "", ("\255"):rep(256)
   if path then
     after = path .. "/"
     before = path .. "0" -- "0" is the byte after "/"
   end
+
   local rows, has_more = M.rows(args.after or after, before)
   for _, row in ipairs(rows) do
     if not is_empty(row) then list[#list + 1] = describe(row.key, row) end
@@ -139,6 +147,7 @@ function M.is_of_workflow(row) return row.changes == nil end
 --- name of its value.
 local function without_secrets(row)
   if not M.is_of_workflow(row) then return row end
+
   local copy = redaction.copy(nil, row, math.huge)
   copy.value = redaction.copy(row.name, row.value, math.huge)
   copy.result = redaction.copy(row.name, row.result, math.huge)

@@ -36,6 +36,7 @@ function M.group(events, subject_of)
       local series = by_subject[subject]
         or { subject = subject, count = 0, since = event.timestamp, times = {}, worked_at = 0 }
       by_subject[subject] = series
+
       series.count = series.count + 1
       series.reason = event.reason
       series.path = event.path or ""
@@ -55,6 +56,7 @@ function M.merge(list)
   for _, series in ipairs(list) do
     local all = by_subject[series.subject] or util.merge(util.merge({}, series), { count = 0, times = {} })
     by_subject[series.subject] = all
+
     all.count = all.count + series.count
     all.worked_at = math.max(all.worked_at, series.worked_at)
     all.since = math.min(all.since, series.since)

@@ -64,6 +64,7 @@ end
 local function count_resting(name)
   local known = large_counts[name]
   if known and core.now() < known.expires_at then return known.counts end
+
   local root, bytes = paths.escape(name), 0
   local rows, is_partial = records.rows(root .. "/", root .. "0") -- "0" is the byte after "/"
   local counts = { sleeping = 0, stopped = 0, stopped_ids = {}, is_partial = is_partial }
@@ -81,6 +82,7 @@ local function count_resting(name)
       counts.sleeping = counts.sleeping + 1
     end
   end
+
   local entry = { counts = counts, expires_at = core.now() + LARGE_KEPT_MS }
   large_counts[name] = bytes > LARGE_BYTES and entry or nil
   return counts
@@ -108,6 +110,7 @@ local function read_store(registrations)
   for name, registration in pairs(registrations) do
     if registration.is_first then reads[#reads + 1] = function() read_records(name, registration) end end
   end
+
   local results = nodes.at_once(reads, function(read) return read() end, STORE_MS)
   for i = 1, #reads do
     if not results[i] or not results[i].ok then return false end
@@ -128,6 +131,7 @@ end
 function M.report(store_error)
   local status = query_coordinator "detailed_status"
   if not status then return { registrations = {}, is_complete = not coordinator.runs() } end
+
   for name, registration in pairs(status.registrations) do
     if registration.kind ~= "units" then
       local ok, tree =
@@ -139,6 +143,7 @@ function M.report(store_error)
       registration.is_running = core.global_whereis(name) ~= nil or nil
     end
   end
+
   local is_complete = not next(status.registrations) or not store_error and read_store(status.registrations)
   local failing = not store_error and read_failing() or nil
   return {
@@ -172,6 +177,7 @@ local function read_unit(unit, key, holders)
   if unit.desired_state == "stopped" and unit.id and is_removed(unit.name, key) then
     unit.desired_state = nil
   end
+
   unit.alarms = record and record.alarms
   unit.is_claimed = lease ~= nil
   unit.holder = lease and holders[lease]
@@ -192,6 +198,7 @@ function M.find(word, id)
     local searches_all = candidate.id and not id
     if name == word or searches_all then candidates[#candidates + 1] = candidate end
   end
+
   nodes.at_once(candidates, function(candidate)
     local unit = coordinator.call("describe_unit", candidate, COORDINATOR_MS)
     local path, holders = paths.escape(candidate.name), unit.holders
@@ -200,10 +207,13 @@ function M.find(word, id)
     candidate.entry.child =
       core_request.call(candidate.supervisor, core_request.CHILD, candidate.id or candidate.name)
     unit.holders = nil
+
+    -- This error remains if `at_once` times out before the store replies. `read_unit` clears it.
     unit.store_error = "the store is not responding"
     local ok, err = pcall(read_unit, unit, path, holders)
     if not ok then unit.store_error = text.reason(err) end
   end, STORE_MS)
+
   for _, candidate in ipairs(candidates) do
     local entry = candidate.entry
     if entry and (id or exists(entry)) then
@@ -307,6 +317,7 @@ function M.merge(replies)
         all.stopped_ids = {}
         by_name[name] = all
       end
+
       all.nodes[#all.nodes + 1] = reply.node
       all.missing = all.missing + registration.starting
       all.unlisted = all.unlisted + registration.queued
@@ -317,6 +328,7 @@ function M.merge(replies)
       util.merge(all, registration.resting or {})
     end
   end
+
   for _, all in pairs(by_name) do
     all.missing = all.missing + all.unclaimed
     all.unlisted = all.unlisted + all.unclaimed
@@ -355,6 +367,7 @@ function M.merge_trees(replies, fold)
       end
     end
   end
+
   for _, tree in ipairs(list) do
     if tree.is_local_supervisor then
       table.sort(tree.children, function(a, b) return a.id < b.id end)
@@ -362,6 +375,7 @@ function M.merge_trees(replies, fold)
       tree.is_local_supervisor = nil
     end
   end
+
   for _, all in ipairs(shared) do
     if by_path[all.path] then by_path[all.path].shared = all end
   end

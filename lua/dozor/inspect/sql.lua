@@ -35,6 +35,7 @@ local function describe_pool(running)
   for _, statement in ipairs(running) do
     sessions[#sessions + 1] = statement.session
   end
+
   local stats = first.pool and nodes.try(pool.stats, first.pool, REPLY_MS)
   local blockers, list = locks.blockers(first.url, sessions), {}
   for i, group in ipairs(util.group_by(running, function(statement) return statement.text end)) do
@@ -43,10 +44,12 @@ local function describe_pool(running)
       list[i].blocker = list[i].blocker or blockers[statement.session]
     end
   end
+
   table.sort(list, function(a, b)
     if (a.blocker == nil) ~= (b.blocker == nil) then return a.blocker ~= nil end
     return a.since < b.since
   end)
+
   local queued = stats and stats.queued or 0
   return { name = first.pool_name, pid = first.pool, queued = queued, statements = util.first(list, SHOWN) }
 end
@@ -56,6 +59,7 @@ end
 ---@return dozor.inspect.SlowPool[]
 function M.slow_pools(only)
   if not core.whereis_dest(statements.LIST) then return {} end
+
   local ok, running = pcall(process.call, statements.LIST, "list", REPLY_MS)
   local groups = util.group_by(ok and running or {}, function(statement)
     if not only or statement.pool == only then return statement.pool or statement.url end
@@ -88,6 +92,7 @@ function M.print(out, slow)
     out("  %s\n", M.statement_text(statement, 400))
     if statement.blocker then out("    blocked by %s\n", locks.describe(statement.blocker)) end
   end
+
   if slow.queued > 0 then
     out("  %s waiting for a connection\n", text.plural(slow.queued, "call is", "calls are"))
   end

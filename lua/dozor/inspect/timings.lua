@@ -48,16 +48,19 @@ local SHOWN_ROWS, SHOWN_CHILDREN = 12, 3
 ---@return dozor.inspect.RecentSeries[]
 function M.of_node(supervisor, host)
   local list, uptime_ms = {}, (host or core_request.call(core.system(), core_request.STATS_HOST)).uptime_ms
+
   local function add(kind, labels)
     local series = core.metric_series(assert(timings.metric(kind)), table.concat(labels, "\0"))
     local cells, slowest, window_ms = core.recent_timings(series)
     local count = timings.count(cells, DURATION)
     if count == 0 then return end
+
     local rate = 1000 * count / math.max(math.min(window_ms, uptime_ms), 1000)
     local recent = { kind = kind, supervisor = labels[1], name = labels[2], cells = cells, rate = rate }
     recent.slowest = slowest
     table.insert(list, recent)
   end
+
   for _, metric in ipairs(metrics.read()) do
     if metric.type == "timings" then
       for _, series in ipairs(metric.series or {}) do
@@ -72,6 +75,7 @@ end
 local function quantile_ms(cells, at, fraction)
   local rank = fraction * timings.count(cells, at)
   if rank == 0 then return nil end
+
   for i, bound in ipairs(BUCKETS) do
     local lower, count = BUCKETS[i - 1] or 0, cells[at + i]
     if rank <= count then return 1000 * (lower + (bound - lower) * rank / count) end
@@ -91,6 +95,8 @@ local function combine(all, name)
     timing.rate = timing.rate + series.rate
   end
   table.sort(timing.slowest, function(a, b) return a.duration_ms > b.duration_ms end)
+
+  -- An estimate from a wide bucket can exceed the longest measured duration, so it is capped at that.
   local longest_ms = timing.slowest[1] and timing.slowest[1].duration_ms or math.huge
   timing.count = timings.count(cells, DURATION)
   timing.failures = cells[FAILURES]
@@ -114,6 +120,7 @@ function M.merge(list, is_total)
       table.insert(groups[key], series)
     end
   end
+
   for i, key in ipairs(util.sorted_keys(groups)) do
     merged[i] = combine(groups[key], not is_total and groups[key][1].name or nil)
   end
@@ -144,6 +151,7 @@ local function print_slowest(out, timing)
   local slowest = util.first(timing.slowest, 8)
   local groups = util.group_by(slowest, function(work) return work.child end)
   util.stable_sort(groups, function(group) return -#group end)
+
   if groups[1] then out("  the %d slowest of %s:\n", #slowest, title_of(timing)) end
   for _, group in ipairs(util.first(groups, SHOWN_CHILDREN)) do
     out("    %d by %s, up to %s\n", #group, text.name(group[1].child), work_text(group[1]))
@@ -154,6 +162,7 @@ end
 ---@param merged dozor.inspect.Timing[]
 function M.print(out, merged)
   if not merged[1] then return end
+
   local rows = { { "  IN THE LAST 1-2 MINUTES", "PER S", "P50", "P99", "WAIT P99", "FAILED" } }
   for i, timing in ipairs(merged) do
     if i <= SHOWN_ROWS or timing.failures > 0 and #rows <= 2 * SHOWN_ROWS then
@@ -162,8 +171,10 @@ function M.print(out, merged)
       table.insert(rows, util.append(row, { latency(timing.wait_p99_ms), text.number(timing.failures) }))
     end
   end
+
   out(text.columns(rows, { [2] = true, [3] = true, [4] = true, [5] = true, [6] = true }))
   if #merged >= #rows then out("  and %s faster ones\n", text.number(#merged - #rows + 1)) end
+
   for _, timing in ipairs(util.first(merged, 2)) do
     print_slowest(out, timing)
   end
@@ -199,6 +210,7 @@ function M.find_neighbour(all, supervisor)
       found = { title = title_of(timing), work = work }
     end
   end
+
   if has_waited and found and found.work.duration_ms > own_ms then return found end
 end
 

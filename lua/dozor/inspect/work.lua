@@ -61,6 +61,7 @@ local LISTED = 20 -- of a node's supervisors with stalled work
 local function describe(stalled)
   local function activity_of(work) return deadlock.activity(work.pid, nil, ACTIVITY_MS) end
   local activities, list = nodes.try_all(stalled, activity_of, ACTIVITY_MS), {}
+
   for i, work in ipairs(stalled) do
     local activity = activities[i] or {}
     work.callback, work.waits_for = activity.callback, activity.waits_for
@@ -83,6 +84,7 @@ function M.of_node()
         work[account.path].former = { finished = account.former_finished, failed = account.former_failed }
       end
     end
+
     if account.recent then
       local since = account.recent.first_ms and core.wall_ms() - account.recent.first_ms
       table.insert(
@@ -90,6 +92,7 @@ function M.of_node()
         util.merge(account.recent, { path = account.path, name = account.name, since = since })
       )
     end
+
     if account.stalled then
       table.insert(stalled, util.merge(account.stalled, { supervisor = account.path }))
     end
@@ -103,16 +106,19 @@ end
 ---@return table<string, dozor.inspect.Work>
 function M.by_root(max_roots)
   local roots, count = {}, 0
+
   local function add(label, account)
     if not roots[label] and count >= max_roots then label = "other" end
     if not roots[label] then
       roots[label], count = { finished = 0, failed = 0, oldest_ms = 0 }, count + 1
     end
+
     local root = roots[label]
     root.finished = root.finished + account.finished + account.former_finished
     root.failed = root.failed + account.failed + account.former_failed
     root.oldest_ms = math.max(root.oldest_ms, account.oldest_ms)
   end
+
   for _, account in ipairs(core.work_accounts()) do
     if account.path then add(root_label(account.path), account) end
   end

@@ -75,6 +75,7 @@ local function run_query(operation, query)
     where[i] = { field = saved_state.parse_field("field", field), operator = operator }
     where[i].values = operator == "in" and value or { value }
   end
+
   query.where = where
   query.timeout_ms = math.max(math.ceil(query.timeout_ms), 1)
   return store.query(operation, query)
@@ -92,6 +93,7 @@ function M.page(supervisor, where, options)
   query.after = options.after and { key = options.after }
   local page, list = run_query("query", query), {}
   if not page then return nil end
+
   for _, row in ipairs(page.rows) do
     local saved = saved_state.decode(row.value)
     local workflow = M.workflow_of(saved.fields)
@@ -119,16 +121,19 @@ end
 local function has_workflows(name)
   local spec, is_certain = shared_specs.get(name), true
   if not spec or spec.kind ~= "units" then return false end
+
   local children = { spec.template }
   for _, child in pairs(spec.children) do
     table.insert(children, child)
   end
+
   for _, child in ipairs(children) do
     local behavior = shared_specs.behavior_of(child)
     if behavior and behavior[behaviors.WORKFLOW] then return true end
     if not behavior and child.is_durable ~= false then is_certain = false end
   end
   if is_certain then return false end
+
   local page = M.page(paths.escape(name), {}, { limit = 1, timeout_ms = PEEK_MS })
   return page ~= nil and page[1] ~= nil
 end
@@ -172,8 +177,10 @@ function M.cause_of(workflow)
   if fields.code == "history_mismatch" and fields.step then
     return ("history_mismatch at '%s'"):format(text.line(fields.step, 100))
   end
+
   local is_bug = workflow.dozor_run and workflow.dozor_run.bug -- a row of `dozor.query` has no run
   if is_bug or fields.code == "aborted" or not step then return M.error_text(err, 100) end
+
   if fields.code == "step_failed" and fields.cause ~= nil then
     err = fields.cause
     step = fields.step or step

@@ -40,14 +40,17 @@ local check ---@type dozor.inspect.Replayer
 --- Returns a `require` that loads private, fresh copies of a project's own modules.
 local function private_require(root)
   local modules, environment = {}, setmetatable({}, { __index = _G })
+
   function environment.require(name)
     if modules[name] ~= nil then return modules[name] end
     local path = package.searchpath(name, ("%s/?.lua;%s/?/init.lua"):format(root, root))
     if not path or name:find "^dozor%f[.%z]" then return require(name) end
+
     local value = setfenv(assert(loadfile(path)), environment)(name)
     modules[name] = value == nil or value
     return modules[name]
   end
+
   return environment.require
 end
 
@@ -60,11 +63,13 @@ local function new_source(name)
     if not path then
       error(("%s has neither behaviors/%s.lua nor %s.lua"):format(directory, name, name), 0)
     end
+
     local file = assert(io.open(path, "rb"))
     source = file:read "*a"
     file:close()
     return source, path
   end
+
   if kind ~= "file" then error(("the behaviour '%s' is not in a file of %s"):format(name, core.node()), 0) end
   return path:sub(1, 1) ~= "=" and snapshots.read(path) or source, path
 end
@@ -78,6 +83,7 @@ end
 
 local function load_code(name)
   if check.loaded.new[name] then return end
+
   local source, path = new_source(name)
   check.loaded.new[name] = check.reading and code.evaluate(check.reading, behaviors.get, name)
     or behaviors.compile(name, source, path, { require = check.require })
@@ -92,10 +98,12 @@ local handle = {}
 function handle.begin(args)
   require "dozor"
   runtime_settings.catch_up()
+
   local directory = args.directory
   if directory and not uv.fs_access(directory, "R") then
     error(("the check is made by the node %s, which cannot read %s"):format(core.node(), directory), 0)
   end
+
   check = { directory = directory, page = {}, loaded = { new = {}, running = {} }, files = {} }
   local root = not args.is_reload and (directory or core.script_dir)
   if args.undo then
@@ -113,6 +121,7 @@ local function read_rows(record)
   local run = record.workflow.dozor_run
   record.rows = journals.read_rows(record.path, run, {})
   if record.rows then return end
+
   local current = workflow_records.read(record.path)
   record.has_ended = not current or current.ended_at ~= nil or current.dozor_run.first_seq ~= run.first_seq
 end
@@ -124,9 +133,11 @@ function handle.read(args)
   local page, files = {}, check.files
   check.page = page
   if not store.may_exist() then return { paths = {}, files = files } end
+
   local options = { limit = PAGE, timeout_ms = QUERY_MS, after = args.after }
   local list, after = workflow_records.page(args.supervisor, { workflow_records.UNFINISHED }, options)
   if not list then error("the store is not responding", 0) end
+
   local reply, bytes = { paths = {}, after = after, files = files }, 0
   for _, record in ipairs(list) do
     if bytes > PAGE_BYTES then
@@ -140,6 +151,7 @@ function handle.read(args)
       load_code(record.behavior)
     end
   end
+
   nodes.run_all(page, read_rows)
   return reply
 end
@@ -152,17 +164,20 @@ local function unusable_data(replay, command)
   local definition, journal = replay.definition, replay.journal
   local bytes, state_error = values.measure(replay.state, "state", values.LIMITS.state)
   if not bytes then return state_error end
+
   if command.kind == "wait" then
     for _, name in ipairs(command.names or { command.name }) do
       local err = definitions.unknown_signal(definition, name)
       if err then return err end
     end
   end
+
   for _, signal in ipairs(journal.waiting) do
     if definitions.unknown_signal(definition, signal.name) then
       return mismatch("the signal '%s' has been accepted, but is no longer declared", signal.name)
     end
   end
+
   if definition.version ~= journal.start.version then return nil end
   local _, err = definitions.measure_input(definition, journal.start.input)
   return err and mismatch("the saved input is no longer valid (%s); raise the version", err.message)
@@ -173,9 +188,11 @@ local function bug_in(record, behavior)
   if not definition then
     return { code = "bad_argument", message = ("'%s' is no longer a workflow"):format(record.behavior) }
   end
+
   local refusal = saved_state.refusal("its record", record, record.behavior, behavior)
   if refusal then return refusal end
   if not record.rows then return LACKS_ROWS end
+
   local workflow = { id = paths.last(record.path), open_step = record.workflow.dozor_run.step }
   local replay = check.unfinished or replays.new(definition, journals.of(record.rows), workflow)
   local command = replay:resume()
@@ -191,10 +208,12 @@ end
 function handle.replay(args)
   local record, known = check.page[args.index], check.loaded[args.version]
   if record.has_ended then return nil end
+
   local name = record.behavior
   known[name] = known[name]
     or check.undone and code.evaluate(check.undone, behaviors.get, name)
     or behaviors.compile(name, running_source(name))
+
   local bug = bug_in(record, known[name])
   if not bug then return check.unfinished and "unfinished" end
   local message = bug.where and ("%s: %s"):format(bug.where, bug.message) or bug.message

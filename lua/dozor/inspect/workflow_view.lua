@@ -59,6 +59,7 @@ local function error_text(err) return err ~= nil and workflow_records.error_text
 --- Returns the last rows of the current run, oldest first, and how much of the run they are.
 local function read_rows(path, run)
   if not run.first_seq then return {}, "complete" end
+
   local reversed, deadline = {}, core.now() + HISTORY_MS
   local extent = "complete"
   while #reversed < run.rows and extent == "complete" do
@@ -70,6 +71,7 @@ local function read_rows(path, run)
     if #reversed < run.rows and core.now() > deadline then extent = "partial" end
     if #reversed < run.rows and not page.has_more then extent = "expired" end
   end
+
   local rows = {}
   for i, row in ipairs(reversed) do
     rows[#reversed + 1 - i] = row
@@ -92,6 +94,7 @@ local function new_step(source, failed_items, key)
   step.failed_items = failed_items[1] and failed_items
   step.to = source.to
   if not source.supervisor or not key then return step end
+
   local child = paths.join(paths.escape(source.supervisor), key)
   if not source.items then step.to = child end
   for _, item in ipairs(failed_items) do
@@ -106,6 +109,7 @@ local function open_step(run, failed_items)
   local step = new_step(open, failed_items, key_of(run))
   step.status = "waiting"
   step.wake_at = open.deadline
+
   if not open.supervisor then
     for _, task in ipairs(open.tasks) do
       if not open.items then step.attempts = task.attempts end
@@ -114,6 +118,7 @@ local function open_step(run, failed_items)
     end
   end
   if step.status == "running" then step.wake_at = nil end
+
   if open.items then step.items = util.merge({ running = #open.tasks }, open.items) end
   return step
 end
@@ -134,6 +139,7 @@ local function add_rows(view, rows, run)
       signals[row.number] = { name = row.name, sent_at = row.sent_at }
     end
   end
+
   if run.step then table.insert(view.steps, open_step(run, failed_items)) end
   for i, number in ipairs(util.sorted_keys(signals)) do
     view.signals[i] = signals[number]
@@ -143,6 +149,7 @@ end
 local function child_status(parent, child)
   local problem = lost_children.problem_of(parent, child)
   if problem then return problem end
+
   local workflow = workflow_records.read(child)
   if not workflow then return "starting" end
   return workflow_records.is_stuck(workflow) and "stuck" or workflow.status
@@ -153,16 +160,19 @@ local function add_children(view, path, workflow)
   local awaited, lost, troubled, others = lost_children.awaited(workflow), {}, {}, {}
   local lists = { lost = lost, stopped = troubled, stuck = troubled, paused = troubled }
   local statuses = nodes.try_all(awaited, function(child) return child_status(path, child) end, HISTORY_MS)
+
   for i, child in ipairs(awaited) do
     local status = statuses[i] or "unknown"
     table.insert(lists[status] or others, { path = child, status = status })
   end
+
   view.child_count = #awaited
   view.children = json.list(util.first(util.append(util.append(lost, troubled), others), EXAMPLES))
 end
 
 local function can_retry(workflow, view)
   if machine.is_unfinished(workflow) then return workflow.failures ~= nil end
+
   local last = view.steps[#view.steps]
   if machine.retry_error(workflow) or not last then return false end
   return last.status == "failed" and last.kind ~= "child" and last.kind ~= "children"
@@ -181,6 +191,7 @@ local function describe(path, workflow)
   view.run = run.number
   view.taken_signals = json.list {}
   view.signal_count = run.signals
+
   local rows, extent = read_rows(path, run)
   view.history = extent
   add_rows(view, rows, run)
@@ -232,6 +243,7 @@ local function print_steps(out, path, workflow)
   elseif workflow.history == "partial" or #workflow.steps > LISTED then
     out("    for earlier steps: dozor history %s\n", text.quoted(path))
   end
+
   for i, step in ipairs(steps) do
     rows[i] = row_of(step)
   end
@@ -250,6 +262,7 @@ local function print_headline(out, workflow)
   if workflow.ended_at then table.insert(parts, "ended at " .. text.clock(workflow.ended_at)) end
   if workflow.run > 1 then table.insert(parts, "run " .. text.number(workflow.run)) end
   if workflow.failures then table.insert(parts, text.plural(workflow.failures, "failure") .. " in a row") end
+
   out("  %s%s\n", table.concat(parts, ", "), workflow.error and ": " .. text.line(workflow.error, 240) or "")
   if workflow.parent then out("  its parent: dozor why %s\n", text.quoted(workflow.parent)) end
 end
@@ -258,11 +271,13 @@ local function is_final(workflow) return machine.HAS_ENDED[workflow.status] and 
 
 local function print_signals(out, workflow)
   if workflow.signal_count == 0 then return end
+
   local examples = {}
   for i, signal in ipairs(util.first(workflow.signals, EXAMPLES)) do
     examples[i] = ("%s at %s"):format(text.line(signal.name, 100), text.clock(signal.sent_at))
   end
   if examples[1] and workflow.signal_count > #examples then table.insert(examples, "...") end
+
   local subject = text.plural(workflow.signal_count, "signal is", "signals are") .. " waiting"
   if is_final(workflow) then
     subject = text.plural(workflow.signal_count, "signal was", "signals were") .. " never taken"
@@ -283,6 +298,7 @@ end
 local function print_children(out, workflow)
   if workflow.child_count == 0 then return end
   out("  waiting for %s:\n", text.plural(workflow.child_count, "child", "children"))
+
   local rows = {}
   for i, child in ipairs(workflow.children) do
     local status = child.status == "lost" and "lost: it has no unfinished record, and no message"
@@ -296,6 +312,7 @@ local function print_advice(out, path, workflow)
   local function advise(purpose, action)
     out("  %s: dozor workflows %s %s\n", purpose, action, text.quoted(path))
   end
+
   if workflow.status == "paused" then advise("to let it continue", "resume") end
   if workflow.can_retry then advise("to try again now", "retry") end
   local has_lost_child = workflow.children[1] and workflow.children[1].status == "lost"

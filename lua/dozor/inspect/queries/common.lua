@@ -26,6 +26,7 @@ function M.cached(key, types, concerns, compute)
   if core.now() - cache_since > CACHE_MS then
     cache, cache_since = {}, core.now()
   end
+
   local known = cache[key]
   local valid = known and known.at <= now
   if valid then
@@ -33,6 +34,7 @@ function M.cached(key, types, concerns, compute)
       valid = valid and not concerns(event)
     end
   end
+
   local value = valid and known.value or compute()
   cache[key] = { at = now, value = value }
   return value

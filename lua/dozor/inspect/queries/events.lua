@@ -30,6 +30,7 @@ function M.restarts(args)
     local last = group[#group]
     list[i] = { path = last.path, score = #group, reason = timeline.planned_cause(last) or last.reason }
   end
+
   list = util.top(list, "score", args.limit)
   return { count = #list, list = list, silent = 0 }
 end
@@ -85,10 +86,12 @@ function M.departed(args)
   local root = word:match "^[^/]+" or word
   local ended, withdrawn =
     supervisor_queries.ended_above(word), shared_specs.is_withdrawn(last_id(root)) and root or nil
+
   for _, past in ipairs(common.history(PAST_TYPES)) do
     local is_below = past.supervisor_id == word or ended and ended.parent and parent_of(past.path) == word
     if past.child_id == word or past.path == word or is_below then events[#events + 1] = past end
   end
+
   if not ended and #events > 0 then ended = supervisor_queries.ended_above(events[#events].path) end
   return { events = util.last(events, args.limit), ended = ended, withdrawn = withdrawn }
 end

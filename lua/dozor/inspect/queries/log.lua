@@ -62,10 +62,12 @@ end
 function M.log(args)
   local host = tostring(core.system())
   local reply = core_request.call(core.system(), core_request.LOG_LINES, (args.after or {})[host] or 0)
+
   local all, lines, times = {}, {}, {}
   for line in reply.text:gmatch "[^\n]+" do
     all[#all + 1] = line
   end
+
   for i, at in ipairs(M.times_of(all, core.wall_ms())) do
     if M.contains_any(all[i], args.words) then
       lines[#lines + 1] = all[i]

@@ -29,10 +29,12 @@ local function moved_from(loss)
   local node, since = loss.node, loss.at
   local key = node .. since
   if moves[key] then return unpack(moves[key]) end
+
   local function is_move(event)
     if event.type ~= "child_migrated" or event.from_node ~= node then return false end
     return event.timestamp >= since or event.reason == "node_down"
   end
+
   local found = common.cached(key, { "child_migrated" }, is_move, function()
     local count, last, events = 0, since, common.history(nil, math.max(loss.up_at, since - MOVE_MS))
     for _, event in ipairs(events) do
@@ -42,6 +44,7 @@ local function moved_from(loss)
     end
     return { count, last - since, #events >= HISTORY_CHILDREN }
   end)
+
   if core.wall_ms() - since > MOVE_MS then moves[key] = found end
   return unpack(found)
 end
@@ -69,6 +72,7 @@ end
 function M.lost_nodes()
   local list = inspect_losses.find(common.history { "node_up", "node_down" }, is_forgotten)
   local required = expected_nodes.required(expected_nodes.listed(), expected_nodes.count()) or {}
+
   local reported = {}
   for _, loss in ipairs(list) do
     if required[loss.node] then loss.is_replaced = false end
@@ -101,6 +105,7 @@ function M.membership()
     view.left[event.node_id] = has_just_left and event.timestamp or nil
     view.changed_at[event.node_id] = event.timestamp
   end
+
   view.deaths = recurrence.group(events, function(event)
     local is_loss = event.type == "node_down" and event.reason ~= "goodbye"
     local is_recent = view.at - event.timestamp < DEATHS_MS
@@ -165,6 +170,7 @@ function M.metrics()
       metrics.define("gauge", "dozor_store_lease_left_seconds", { help = help }):set(left_ms / 1000)
     end
   end
+
   return metrics.read()
 end
 

@@ -20,16 +20,19 @@ local NAME_MS = 300 -- the timeout for looking up the paths of processes in thei
 --- Sends a PROCESSES request to all threads in parallel. Returns the threads and their replies.
 local function scan_threads(by, limit, marks)
   local threads = core_request.call(core.system(), core_request.STATS_HOST).workers
+
   local function scan(thread)
     local args = { thread = thread.index, by = by, limit = limit, marks = marks and marks[thread.index] }
     return core_request.call(core.system(), core_request.PROCESSES, args, common.QUERY_MS / 2)
   end
+
   return threads, nodes.try_all(threads, scan, common.QUERY_MS / 2 + 50)
 end
 
 --- Collects the top processes of each thread. A thread that is stuck in a turn is counted in `silent`.
 local function rank(args, marks)
   local threads, replies = scan_threads(args.by, args.limit, marks)
+
   local found = { count = 0, list = {}, silent = 0, marks = {} }
   for i, thread in ipairs(threads) do
     local reply = replies[i]
@@ -80,6 +83,7 @@ local function busiest()
   local seen, samples = sample()
   local found = { count = #process.processes(), list = {}, silent = 0 }
   local pids = util.sorted_keys(seen)
+
   -- A process that is stuck in a turn does not reply to process.info.
   local infos = nodes.try_all(pids, process.info, BUSY_MS)
   for i, pid in ipairs(pids) do
@@ -101,6 +105,7 @@ local function name_children(list)
       process_info.child = found and found.path or nil
       return
     end
+
     local child = core_request.call(sup, core_request.CHILD, pid, NAME_MS)
     if child then process_info.child = child_path(supervisor.stats(sup).path, child.id) end
   end, NAME_MS)
@@ -115,6 +120,7 @@ function M.processes(args)
   else
     found = rank(args)
     if args.by == "handled" then
+      -- The rate is the difference between two scans, scaled to one second.
       local began = core.now()
       process.sleep(BUSY_MS)
       local took = core.now() - began
@@ -124,6 +130,7 @@ function M.processes(args)
       end
     end
   end
+
   found.marks = nil
   found.list = util.top(found.list, "score", args.limit)
   name_children(found.list)
@@ -139,6 +146,7 @@ function M.longest_backlogs()
     if info.mailbox > 0 then table.insert(list, info) end
   end
   list = util.top(list, "mailbox", BACKLOGS)
+
   nodes.at_once(
     list,
     function(info) info.child = (deadlock.activity(info.pid, nil, NAME_MS) or {}).path end,
@@ -154,6 +162,7 @@ function M.dump()
   local began = core.wall_ms()
   local found = { text = core_request.call(core.system(), core_request.DUMP), turns = {} }
   process.sleep(TRACE_MS)
+
   for _, event in ipairs(common.history({ "long_turn" }, began)) do
     if event.pid ~= core.self() then
       found.turns[#found.turns + 1] = {
@@ -165,6 +174,7 @@ function M.dump()
       }
     end
   end
+
   name_children(found.turns)
   return found
 end

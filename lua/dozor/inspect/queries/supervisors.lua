@@ -47,6 +47,7 @@ function M.trees_of(args)
       node = core.node(),
       children = {},
     }
+
     for _, child in ipairs(supervisor.children(pid, { limit = args.fold })) do
       tree.children[#tree.children + 1] =
         { id = child.id, status = child.status, node = child.node_id, restarts = child.restart_count }
@@ -77,6 +78,7 @@ function M.find(args)
   for _, entry in ipairs(found) do
     entry.child = find.plain(entry.child)
   end
+
   local ok, named = pcall(core.whereis_dest, word)
   if ok and named and core.alive_local(named) then pid = named end
 
@@ -90,6 +92,7 @@ function M.find(args)
         is_local_supervisor = stats.is_local_supervisor,
       }
     end
+
     local child = core_request.call(sup, core_request.CHILD, word, "infinity")
     if not child and pid then child = core_request.call(sup, core_request.CHILD, pid, "infinity") end
     if child then
@@ -128,6 +131,7 @@ function M.roots_reaching_out()
       if node ~= core.node() then reaches_out[root] = true end
     end
   end)
+
   local paths, registrations = {}, shared_view.registrations()
   for _, root in ipairs(roots) do
     if reaches_out[root] and not registrations[last_id(root)] then paths[#paths + 1] = root end
@@ -229,6 +233,7 @@ function M.root_states(roots)
     local root = root_of(stats.path)
     running[root] = roots[root]
     if not roots[root] or not stats.children_by_status.stopped then return end
+
     for _, child in ipairs(supervisor.children(pid, { status = "stopped", limit = MAX_STOPPED })) do
       stopped[child_path(stats.path, child.id)] = true
     end

@@ -34,6 +34,7 @@ local function check_lost(add, lost, expected)
     local count = (lost.more and "at least " or "") .. text.plural(lost.moved, "child", "children")
     what = ("%s; %s moved in %s"):format(what, count, text.duration(lost.moved_ms))
   end
+
   local name = text.short(lost.node)
   local next_command = expected > 0 and "dozor nodes" or "dozor nodes forget " .. text.quoted(name)
   add("node_lost", name, what .. lost_roots_text(lost), next_command, lost.at)
@@ -47,6 +48,7 @@ local function check_left(add, replies)
       if not is_member[id] then left[id] = math.max(at, left[id] or 0) end
     end
   end
+
   for _, id in ipairs(util.sorted_keys(left)) do
     add("node_left", text.short(id), "left the cluster at " .. text.clock(left[id]), "dozor nodes", left[id])
   end
@@ -72,6 +74,7 @@ local function check_flapping(add, replies)
     local is_credible = (witnesses[seen.observer] or 0) <= witnesses[series.subject]
     if is_longer and is_credible then longest[series.subject] = series end
   end
+
   for _, series in ipairs(util.sorted_values(longest, "subject")) do
     local form = "has been lost %s since %s: %s"
     local cause =
@@ -115,6 +118,7 @@ local function check_partitions(add, replies)
     views[reply.node] = reply.value.membership
     util.merge(is_member, reply.value.membership.members)
   end
+
   for a, view in pairs(views) do
     for b in pairs(is_member) do
       local since = not view.members[b] and apart_since(views, a, b)
@@ -129,6 +133,7 @@ local function check_partitions(add, replies)
       end
     end
   end
+
   for _, pair in ipairs(util.sorted_values(found, "key")) do
     local cause = ("%s and %s are not connected to each other, but another node reaches both"):format(
       unpack(pair)
@@ -184,6 +189,7 @@ local function check_unresponsive(add, seen, is_lost)
     add("node_stopping", text.short(name), "is stopping", "dozor nodes")
     return name
   end
+
   local next_command = state == "stopped" and "kill -CONT " .. pid or "dozor dump --node " .. text.short(name)
   local process = pid == "0" and "it" or "its process " .. pid
   local what = ("is not responding; %s is %s"):format(process, state)
@@ -227,6 +233,7 @@ end
 function M.losses(replies)
   local expected, list = largest_expected(replies), {}
   if expected > 0 and M.count_expected(nodes.responding(), expected, replies) >= expected then return list end
+
   for _, lost in ipairs(merge_losses(replies)) do
     if not lost.is_replaced then list[#list + 1] = lost end
   end
@@ -286,11 +293,13 @@ function M.check(add, replies, silent, unresponsive)
   for _, lost in ipairs(losses) do
     is_lost[lost.node] = lost
   end
+
   local left, is_apart = check_left(add, replies), check_partitions(add, replies)
   for _, line in ipairs(unresponsive) do
     local name = check_unresponsive(add, line, is_lost)
     if name then absent[name] = true end
   end
+
   for _, node in ipairs(silent) do
     if not absent[node.node] and not left[node.node] then
       local code = node.stopping and "node_stopping" or "node_not_responding"
@@ -298,14 +307,18 @@ function M.check(add, replies, silent, unresponsive)
     end
     absent[node.node] = true
   end
+
   for _, lost in ipairs(losses) do
     -- Another node still reaches it, so it is the partition that needs attention.
     if not absent[lost.node] and not is_apart[lost.node] then check_lost(add, lost, expected) end
     absent[lost.node] = true
   end
+
   check_count(add, expected, left, replies)
   check_flapping(add, replies)
   check_code(add, replies)
+
+  -- A node that has replied is not absent, even if another node has lost it.
   for _, reply in ipairs(replies) do
     absent[reply.node] = nil
   end

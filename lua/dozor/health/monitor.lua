@@ -64,6 +64,7 @@ local function gather()
     local ok, copy = pcall(process.call, { name = NAME, node = first }, "facts", REPLY_MS)
     if ok and copy.replies[1] and copy.age_ms < 2 * GATHER_MS then return copy end
   end
+
   local replies, silent = nodes.query("summary", { reader = messages.reader(), is_polled = true }, nil, true)
   return { replies = replies, silent = silent }
 end
@@ -77,6 +78,7 @@ local function review_dismissals(gathered)
   for _, reply in ipairs(gathered.replies) do
     facts_at = math.min(facts_at, reply.value.membership.at)
   end
+
   local is_complete = report.complete and not gathered.silent[1]
   for _, problem in ipairs(report.problems) do
     local key = dismissals.key(problem)
@@ -106,6 +108,7 @@ end
 ---@param is_permanent boolean
 function M.run(is_permanent)
   local gathered, gathered_at = { replies = {}, silent = {} }, core.now()
+
   local function keep_gathering()
     while true do
       gathered = gather()
@@ -115,6 +118,7 @@ function M.run(is_permanent)
     end
   end
   spawn.hidden(keep_gathering, nil, { link = true })
+
   while true do
     local call = process.receive(is_permanent and "infinity" or UNUSED_MS)
     if not call then return process.exit "shutdown" end
@@ -141,6 +145,7 @@ end
 function M.report(host)
   local own, ok, gathered = summary_queries.local_summary(host), pcall(read_gathered)
   local replies, silent = { { node = core.node(), value = own } }, {}
+
   if not ok then
     own.local_failure = "cannot check the store and the other nodes: " .. text.reason(gathered)
   else
@@ -151,6 +156,7 @@ function M.report(host)
         table.insert(replies, reply)
       end
     end
+
     for _, node in ipairs(gathered.silent) do
       if node.node ~= core.node() then
         table.insert(silent, node)
@@ -159,6 +165,7 @@ function M.report(host)
       end
     end
   end
+
   return reports.build(replies, silent), own
 end
 

@@ -37,6 +37,7 @@ end
 local function check_script(add, node, facts)
   local cause, stated = script_obstacle(facts), facts.stated_readiness
   if not cause then return end
+
   local starting_ms = not stated and facts.coordinator.starting_ms or facts.uptime_ms
   local is_start = starting_ms < M.STARTING_MS and not (stated and stated.has_been_ready)
   local since = stated and stated.since or facts.started_at + facts.uptime_ms - starting_ms
@@ -47,6 +48,7 @@ end
 local function check_configured(add, node, facts)
   local waiting_for = facts.coordinator.starting_configured or facts.unstarted_entry
   if not waiting_for then return false end
+
   local code = facts.uptime_ms < M.STARTING_MS and "node_starting" or "node_not_ready"
   local cause = ("is not ready: %s of the config has not started yet"):format(waiting_for)
   add(code, node, cause, "dozor logs", facts.started_at)
@@ -58,6 +60,7 @@ local function check_store(add, node, facts)
   local has_had_lease = lease and lease.last_valid_at
   local is_start = facts.uptime_ms < M.STARTING_MS and not has_had_lease
   local has_failed = facts.store_error and facts.store_error ~= store.OPENING
+
   if facts.store_error then
     local code = is_start and not has_failed and "node_starting" or "store_unavailable"
     local cause = "cannot save state: " .. text.line(facts.store_error, 240)
@@ -66,6 +69,7 @@ local function check_store(add, node, facts)
     local cause = "cannot scan the store for alarms and messages: " .. text.line(outage.cause, 240)
     add("scan_failing", node, cause, "dozor logs scan", outage.since)
   end
+
   local cause = lease and shared_view.lease_problem(shared_view.lease(facts.coordinator))
   if not cause then return end
   local is_obstructed = has_failed or lease.other_stores[1]
@@ -119,10 +123,12 @@ function M.check_readiness(add, node, facts)
       "dozor undrain " .. text.quoted(node)
     )
   end
+
   check_store(add, node, facts)
   for _, root in ipairs(facts.missed_roots) do
     if not root.is_dynamic then check_ended_root(add, node, root) end
   end
+
   if facts.is_coordinator_silent and not facts.has_been_ready then
     add("node_starting", node, "is not ready: its lease is not known yet", "dozor logs", facts.started_at)
   end
@@ -138,10 +144,12 @@ local function check_database(add, node, facts)
     local cause = "cannot open new connections to the store: " .. text.line(login.cause, 240)
     add("store_login_failing", node, cause, "dozor logs connections", login.since)
   end
+
   if lease.other_stores and lease.other_stores[1] then
     local cause = "does not use the same store as " .. text.line(table.concat(lease.other_stores, ", "), 160)
     add("stores_differ", node, cause, "dozor logs store")
   end
+
   if facts.clock_offset_ms ~= 0 then
     local direction = facts.clock_offset_ms > 0 and "behind" or "ahead of"
     local cause = ("its clock is %s %s the database's"):format(
@@ -166,6 +174,7 @@ local function check_workers(add, node, facts)
     local subject = turn.process_name or turn.pid or node
     add("worker_blocked", subject, cause, "dozor dump", core.wall_ms() - turn.ms)
   end
+
   local lost = facts.worker_lost
   if not lost then return end
   local cause = "abandoned " .. text.plural(facts.workers_lost, "stuck worker")
@@ -186,6 +195,7 @@ local function check_certificate(add, node, certificate)
   local left_ms = certificate.expires_at - core.wall_ms()
   local margin_ms = math.min(RENEWAL_MS, (certificate.expires_at - certificate.issued_at) / 3)
   if left_ms > 0 and left_ms >= margin_ms then return end
+
   local when = (left_ms > 0 and "expires in %s" or "expired %s ago"):format(text.duration(math.abs(left_ms)))
   local cause = ("the certificate %s %s; replace %s"):format(certificate.name, when, certificate.file)
   local since = certificate.expires_at - math.max(margin_ms, 0)
@@ -211,11 +221,13 @@ local function check_slow_pool(add, node, slow)
   local statement = slow.statements[1]
   local cause = ("on %s, %s"):format(node, inspect_sql.statement_text(statement, 80))
   if slow.queued > 0 then cause = ("%s; %s queued"):format(cause, text.plural(slow.queued, "call")) end
+
   local command = "dozor logs SQL"
   if slow.pid then
     local word = slow.name == NO_POOL_NAME and slow.pid or slow.name
     command = ("dozor why %s --node %s"):format(text.quoted(word), text.quoted(node))
   end
+
   local is_harmful = statement.blocker or slow.queued > 0
   add(is_harmful and "sql_blocked" or "sql_slow", slow.name, cause, command, statement.since)
 end
@@ -228,6 +240,7 @@ local function check_mailboxes(add, facts)
     local subject = fullest.child or fullest.name or fullest.behavior or fullest.pid
     add(code, subject, text.plural(fullest.mailbox, "message") .. " waiting", "dozor ps")
   end
+
   for _, event in ipairs(facts.overloads) do
     local name = event.process_name or event.pid
     if not is_reported[name] then
@@ -270,11 +283,13 @@ function M.check(add, node, facts)
   for _, certificate in ipairs(facts.certificates) do
     check_certificate(add, node, certificate)
   end
+
   check_mailboxes(add, facts)
   check_ended_parts(add, node, facts.missed_roots)
   for _, slow in ipairs(facts.slow_pools or {}) do
     check_slow_pool(add, node, slow)
   end
+
   for _, err in pairs(facts.coordinator.refused or {}) do
     add("supervisor_conflict", node, text.line(err.message, 160), "dozor logs")
   end
@@ -282,6 +297,7 @@ function M.check(add, node, facts)
     local cause = "has children that still run other code of " .. table.concat(facts.outdated, ", ")
     add("children_outdated", node, text.line(cause, 200), "dozor reload")
   end
+
   local failure = facts.local_failure or facts.read_failure
   if failure then add("check_failed", node, text.line(failure, 200), "dozor logs") end
 end

@@ -74,6 +74,7 @@ local function add_up(replies, absent, all_shared)
       sum.running = sum.running - (facts.by_node[node] or 0)
     end
   end
+
   add_resting(sum, all_shared)
   sum.queue = add_up_queues(replies)
   return sum
@@ -103,6 +104,7 @@ local function check_any_ready(add, replies, problems)
     local is_latest = not last or (outage.since or 0) > (last.since or 0)
     if is_latest then last = outage end
   end
+
   add("no_node_ready", "cluster", "no node is ready", last.command, last.since)
 end
 
@@ -119,6 +121,7 @@ local function ready_nodes(replies, problems)
   for _, problem in ipairs(problems) do
     if problem.node and checks.BY_CODE[problem.code].is_unready then is_unready[problem.node] = true end
   end
+
   for _, reply in ipairs(replies) do
     if not is_unready[reply.node] then table.insert(ids, reply.node) end
   end
@@ -155,6 +158,7 @@ local function check_any_running(add, replies, problems)
       if registration.has_template then return end
     end
   end
+
   for _, problem in ipairs(problems) do
     if STOPS_CHILDREN[problem.code] then
       return add("no_child_running", "cluster", "no child is running", problem.command, problem.since)
@@ -172,6 +176,7 @@ local function apply_dismissals(problems, replies)
       seen_at[key] = math.max(at, seen_at[key] or 0)
     end
   end
+
   for _, problem in ipairs(problems) do
     local last_seen = seen_at[dismissals.key(problem)]
     if last_seen and (problem.since or 0) <= last_seen then
@@ -186,6 +191,7 @@ local first_seen, reported_at = {}, -math.huge
 local function fill_in_times(problems)
   local before = core.now() - reported_at < REMEMBERED_MS and first_seen or {}
   first_seen, reported_at = {}, core.now()
+
   for _, problem in ipairs(problems) do
     local key = dismissals.key(problem)
     problem.since = math.floor(problem.since or before[key] or core.wall_ms())
@@ -204,6 +210,7 @@ function M.build(replies, silent, unresponsive, awaited_nodes)
   local problems = json.list {}
   local add = checks.adder(problems)
   local notable, all_shared = supervision.merge_notable(replies), shared_view.merge(replies)
+
   local absent, size = membership.check(add, replies, silent, unresponsive or {})
   for _, reply in ipairs(replies) do
     node_checks.check(checks.adder(problems, reply.node), text.short(reply.node), reply.value)
@@ -212,7 +219,9 @@ function M.build(replies, silent, unresponsive, awaited_nodes)
   local restarts = supervision.check(add, replies, notable, all_shared, restart)
   if awaited_nodes then check_awaited(add, replies, problems, awaited_nodes) end
   health_work.check(add, replies)
+
   local report = add_up(replies, absent, all_shared)
+  -- The cluster can be declared down only if all of its nodes have been asked.
   local covers_cluster = replies[1] and #replies + #silent >= #cluster.nodes()
   if covers_cluster then
     local count = #problems
@@ -221,9 +230,11 @@ function M.build(replies, silent, unresponsive, awaited_nodes)
       check_any_running(add, replies, util.append(util.append({}, problems), restarts))
     end
   end
+
   apply_dismissals(problems, replies)
   checks.sort(problems)
   fill_in_times(problems)
+
   for _, problem in ipairs(problems) do
     local sets_state = problem.severity ~= "info" and problem.severity == problems[1].severity
     if sets_state then report.since = math.min(report.since or math.huge, problem.since) end

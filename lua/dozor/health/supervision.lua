@@ -49,6 +49,7 @@ end
 --- Returns true if the children are reported as down.
 local function check_group(add, sup, status, group)
   if not group or #group.children == 0 then return end
+
   local child = group.children[1]
   local cause = cause_of(child)
   local what = ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or "")
@@ -60,6 +61,7 @@ end
 
 local function check_stopped(add, sup)
   if not sup.stopped then return end
+
   for _, child in ipairs(sup.stopped.children or {}) do
     local path = child_path(sup.path, child.id)
     if child.is_stopped_manually then
@@ -73,6 +75,7 @@ end
 
 local function check_limit(add, sup)
   if not sup.left or sup.left >= sup.most then return end
+
   local within = sup.within_ms >= 0 and " in " .. text.duration(sup.within_ms) or ""
   local form = "restarted children %s%s; %d more allowed before the supervisor gives up"
   local what = form:format(text.plural(sup.most - sup.left, "time"), within, sup.left)
@@ -85,6 +88,7 @@ local function check_tree(add, all, awaits_start)
   local tree, next_command = all.tree, command("why", all.path)
   if all.is_running and not tree then return end
   if all.is_stopped then return add("child_stopped", all.path, "stopped", command("start", all.path)) end
+
   if tree and tree.retry_in_ms then
     local reason = tree.last_failure or tree.last_exit
     local gave_up = type(reason) == "table" and reason.code == "max_restarts_exceeded"
@@ -116,6 +120,7 @@ local function check_shared(add, all, is_restarting)
   local first = all.first_missing or { path = all.path }
   local awaits_start = is_restarting and (lacks_node(first.cause) or not first.cause)
   if all.is_tree then return check_tree(add, all, awaits_start) end
+
   if all.missing > 0 and not awaits_start then
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
     local what = ("%s: %s"):format(shared_view.missing_text(all, all.missing), cause)
@@ -184,12 +189,14 @@ local function merge_work(replies)
     local key = work.path or ("/" .. work.name)
     local all = totals[key] or { path = work.path, name = work.name, finished = 0, failed = 0 }
     totals[key] = all
+
     if work.failed > 0 then
       local has_other_child = all.failed > 0 and not (all.is_one_child and all.child == work.child)
       all.is_one_child = work.is_one_child and not has_other_child
       all.child, all.reason = work.child, work.reason
       all.since = math.min(all.since or math.huge, work.since)
     end
+
     all.finished, all.failed = all.finished + work.finished, all.failed + work.failed
     all.finished_calls = (all.finished_calls or 0) + (work.finished_calls or 0)
     all.failed_calls = (all.failed_calls or 0) + (work.failed_calls or 0)
@@ -215,6 +222,7 @@ end
 local function check_flapping(add, replies, work)
   local flapping, has_flapping, has_flapped, now = {}, {}, {}, core.wall_ms()
   local restarts = recurrence.merge(nodes.concat_replies(replies, "restarts"))
+
   -- A child comes before the supervisors above it, which may only be restarting because they give up on it.
   util.stable_sort(restarts, function(series) return -#split_path(series.subject) end)
   for _, series in ipairs(restarts) do
@@ -296,34 +304,41 @@ end
 function M.check(add, replies, notable, all_shared, restart)
   local work, restarts = merge_work(replies), {}
   local has_flapping, has_flapped = check_flapping(add, replies, work)
+
   for _, sup in ipairs(notable) do
     local pending = sup.pending and sup.pending.children[1]
     local awaits_node = restart == "away" and pending and is_recent(pending.since)
     if not awaits_node then check_group(add, sup, "pending", sup.pending) end
+
     check_group(adder(restarts), sup, "restarting", sup.restarting)
     local others = sup.restarting and without_flapping(sup.restarting, sup.path, has_flapping)
     local is_down = check_group(add, sup, "restarting", others)
     if not (is_down or has_flapping[sup.path]) then check_limit(add, sup) end
     check_stopped(add, sup)
   end
+
   local is_reported, is_remembered = {}, {}
   for _, ended in ipairs(nodes.concat_replies(replies, "missed_roots")) do
     is_remembered[ended.path] = true
   end
+
   local failures, failing_since = shared_view.merge_failing(replies), {}
   for _, failure in ipairs(failures) do
     failing_since[failure.path] = failure.since
   end
+
   for _, all in ipairs(all_shared) do
     local first = all.first_missing or {}
     check_shared(add, all, restart and is_recent(failing_since[first.path]))
     check_stopped_units(add, all, is_remembered)
     if first.cause then is_reported[first.path] = true end
   end
+
   for _, failure in ipairs(failures) do
     local awaits_node = restart and lacks_node(failure.cause) and is_recent(failure.since)
     if not (is_reported[failure.path] or awaits_node) then check_failing(add, failure) end
   end
+
   for _, key in ipairs(util.sorted_keys(work)) do
     local is_explained = work[key].is_one_child and nearest(has_flapped, work[key].child)
     if not is_explained then check_work_failing(add, work[key]) end

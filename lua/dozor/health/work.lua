@@ -43,6 +43,7 @@ local function add_failing_messages(add, list, total, is_named, is_info)
       named = named + 1
     end
   end
+
   if total <= named or is_named.queue then return end
   local more = text.plural(total - named, "more message is", "more messages are")
   local what = (total >= MAX_COUNTED and "at least " or "") .. more .. " failing"
@@ -60,6 +61,7 @@ local function check_queue(add, totals)
     table.insert(is_first_retry and totals.failing <= #totals.examples and retrying or stuck, message)
   end
   add_failing_messages(add, stuck, totals.failing - #retrying, is_named, false)
+
   local oldest = totals.oldest
   if oldest and oldest.age_ms >= LATE_MS and not is_named[oldest.key] then
     local waiting = messages.waiting_text(totals.count, totals.is_partial)
@@ -67,6 +69,7 @@ local function check_queue(add, totals)
     add("message_retrying", oldest.key, what, command("queue ls", oldest.key), now - oldest.age_ms + LATE_MS)
     is_named[oldest.key] = true
   end
+
   add_failing_messages(add, retrying, #retrying, is_named, true)
 end
 
@@ -84,6 +87,7 @@ end
 ---@param alarm dozor.inspect.FailingAlarm
 local function failing_text(alarm)
   if not alarm.name then return text.plural(alarm.count, "alarm is", "alarms are") .. " failing" end
+
   local cause = alarm.cause and ": " .. text.line(alarm.cause, 100) or ""
   if alarm.is_workflow then
     return ("the workflow is stuck after %s%s"):format(
@@ -100,6 +104,7 @@ end
 local function check_overdue(add, overdue, is_partial)
   local late_ms = core.wall_ms() - overdue.at
   if late_ms < LATE_MS and not overdue.is_orphaned then return end
+
   local what = ("an alarm is %s overdue"):format(text.duration(late_ms))
   if overdue.is_orphaned then what = what .. ": no node runs its supervisor" end
   if overdue.count > 1 then
@@ -168,6 +173,7 @@ local function check_flagged(add, group)
     if group.count > 1 then what = ("%s; %s%d records are that large"):format(what, bound, group.count) end
     return add("record_near_limit", group.example, what, command("state show", group.example))
   end
+
   local needs_person = group.flag == "step" and group.count >= FAILED_WORKFLOWS
   local what = bound .. text.plural(group.count, "workflow has failed", "workflows have failed")
   if group.cause then what = ("%s; the last cause: %s"):format(what, group.cause) end
@@ -228,13 +234,16 @@ function M.check(add, replies)
   check_store_lock(add, replies)
   check_lost_children(add, replies)
   check_waiting_steps(add, replies)
+
   for _, totals in ipairs(totals_of(replies, "alarms")) do
     check_alarms(add, totals)
   end
+
   for _, totals in ipairs(totals_of(replies, "queue")) do
     check_queue(add, totals)
     if totals.old_snapshot then check_snapshot(add, totals.old_snapshot) end
   end
+
   for _, totals in ipairs(totals_of(replies, "flagged")) do
     for _, group in ipairs(totals.groups) do
       check_flagged(add, group)

@@ -37,6 +37,7 @@ end
 local function duration_ms(default, value, name)
   if not value then return default end
   if util.is_integer(tonumber(value), 1, 2 ^ 31) then return tonumber(value) end
+
   log.warn(("%s must be a number of milliseconds; using %d"):format(name, default), { value = value })
   return default
 end
@@ -61,9 +62,11 @@ local function read_request()
   if protocol and protocol ~= "http/protobuf" then
     error(("%s is %s, but only http/protobuf is supported"):format(protocol_name, protocol), 0)
   end
+
   local url, url_name = option "ENDPOINT" ---@cast url -?
   if not url:lower():find "^https?://" then error(url_name .. " must begin with http:// or https://", 0) end
   if not url_name:find "TRACES" then url = url:gsub("/$", "") .. "/v1/traces" end
+
   local headers = http_client.read_headers(pairs_of(option "HEADERS"))
   headers["content-type"] = "application/x-protobuf"
   return {
@@ -83,6 +86,7 @@ local function read_resource()
   resource["service.name"] = variable "OTEL_SERVICE_NAME"
     or resource["service.name"]
     or "unknown_service:dozor"
+
   resource["telemetry.sdk.name"] = "dozor"
   resource["telemetry.sdk.language"] = "lua"
   resource["telemetry.sdk.version"] = core_request.call(core.system(), core_request.STATS_HOST).version
@@ -106,6 +110,7 @@ local function encode(resource, spans)
     local value = field(1, util.to_utf8(attributes[key]))
     key_values[i] = field(1, field(1, util.to_utf8(key)) .. field(2, value))
   end
+
   local scope = field(1, "dozor")
   return field(1, field(1, table.concat(key_values)) .. field(2, field(1, scope) .. spans))
 end
@@ -122,6 +127,7 @@ end
 
 local function drop(self, count, cause)
   self.dropped:inc(count)
+
   if core.now() < self.warned_at + WARN_EVERY_MS then return end
   self.warned_at = core.now()
   log.warn("spans were dropped; dozor_spans_dropped_total counts them", { count = count, cause = cause })
@@ -145,6 +151,7 @@ local function send_batch(self, spans, count)
     process.receive(pause_ms * (0.5 + math.random()), function() return self.is_stopping end)
     cause, is_retryable = post(self, body)
   end
+
   if cause then return drop(self, count, cause) end
   self.exported:inc(count)
 end
@@ -180,20 +187,25 @@ function M.run()
     until type(process.receive()) == "table"
     return
   end
+
   local self = { request = request, resource = read_resource(), warned_at = -math.huge }
   self.exported =
     metrics.define("counter", "dozor_spans_exported", { help = "Spans that the collector took." })
   self.dropped = metrics.define("counter", "dozor_spans_dropped", { help = "Spans that were not exported." })
   local sender = assert(spawn.hidden(function() run_sender(self) end, nil, { link = true }))
+
+  -- The shutdown request is a table. Any other message announces a full batch.
   local message = process.receive()
   while type(message) ~= "table" do
     process.send(sender, "a batch is full")
     message = process.receive()
   end
+
   self.is_stopping = true
   process.unlink(sender)
   process.monitor(sender)
   process.send(sender, "stop")
+
   local limit_ms = math.min(SHUTDOWN_MS, message.time_left_ms)
   if process.receive(limit_ms, function(notice) return type(notice) == "table" end) then return end
   process.kill(sender)

@@ -32,20 +32,24 @@ end
 local function write_family(out, family, node_id, plain)
   local name, kind, help, samples = unpack(family)
   if type(samples) == "number" then samples = { { samples } } end
+
   local sample_name = kind == "counter" and name .. "_total" or name
   if plain then name = sample_name end
   help = plain and escape(help):gsub('\\"', '"') or escape(help)
   out[#out + 1] = ("# TYPE %s %s\n# HELP %s %s\n"):format(name, kind, name, help)
+
   local order, sums = {}, {}
   for _, sample in ipairs(samples) do
     local labels = { ('node="%s"'):format(escape(node_id)) }
     for i = 2, #sample, 2 do
       labels[#labels + 1] = ('%s="%s"'):format(sample[i], escape(sample[i + 1]))
     end
+
     local series = ("%s%s{%s}"):format(sample_name, sample.suffix or "", table.concat(labels, ","))
     if not sums[series] then order[#order + 1] = series end
     sums[series] = (sums[series] or 0) + sample[1]
   end
+
   for _, series in ipairs(order) do
     out[#out + 1] = ("%s %s\n"):format(series, core.format_number(sums[series]))
   end
@@ -73,6 +77,7 @@ local function add_histogram(samples, metric, series, at)
     count = count + series.cells[at + i]
     samples[#samples + 1] = sample_of(metric, series, count, "_bucket", "le", bound)
   end
+
   samples[#samples + 1] = sample_of(metric, series, count, "_count")
   samples[#samples + 1] = sample_of(metric, series, series.cells[at], "_sum")
 end
@@ -89,6 +94,7 @@ local function request_families(add, metric)
     end
     if #requests > before then add_histogram(durations, metric, series, CLASSES + 1) end
   end
+
   add("dozor_http_requests", "counter", "HTTP responses by status class.", requests)
   local help = "Time from receiving a complete request to sending its response."
   add("dozor_http_request_duration_seconds", "histogram", help, durations)
@@ -105,6 +111,7 @@ local function timing_families(add, metric)
       add_histogram(waits, metric, series, timings.WAIT)
     end
   end
+
   add(metric.name .. "_duration_seconds", "histogram", help.duration, durations)
   if help.wait then add(metric.name .. "_wait_duration_seconds", "histogram", help.wait, waits) end
   add(metric.name .. "_" .. help.failures[1], "counter", help.failures[2], failures)
@@ -131,6 +138,7 @@ local function recorded_families(add, recorded)
     if metric.type ~= "restarts" then write(add, metric) end -- see restart_families
     if metric.dropped > 0 then dropped[#dropped + 1] = { metric.dropped, "metric", metric.name } end
   end
+
   add("dozor_metrics_dropped", "counter", "Values dropped because their metric reached max_series.", dropped)
 end
 
@@ -154,10 +162,12 @@ end
 --- Adds the restarts and moves of each root (core/supervisor/info.c), or zeros for a running root with none.
 local function restart_families(add, running, recorded)
   local restarts, moves = {}, {}
+
   local function count(name, restart_count, move_count)
     table.insert(restarts, { restart_count, "supervisor", name })
     table.insert(moves, { move_count, "supervisor", name })
   end
+
   for _, name in ipairs(running) do
     count(name, 0, 0)
   end
@@ -168,6 +178,7 @@ local function restart_families(add, running, recorded)
       end
     end
   end
+
   add("dozor_restarts", "counter", "Child restarts, including moves to another node.", restarts)
   add("dozor_moves", "counter", "Children moved because their node was lost.", moves)
 end
@@ -182,6 +193,7 @@ local function supervisor_families(add, recorded)
     end
     if sup.left then left[#left + 1] = { sup.left, "supervisor", name } end
   end
+
   add("dozor_children", "gauge", "Number of children by state.", children)
   restart_families(add, util.sorted_keys(roots), recorded)
   add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
@@ -195,6 +207,7 @@ local function work_families(add)
     failed[i] = { roots[name].failed, "supervisor", name }
     oldest[i] = { roots[name].oldest_ms / 1000, "supervisor", name }
   end
+
   add("dozor_work_finished", "counter", "Messages, temporary children and attempts that finished.", finished)
   add("dozor_work_failed", "counter", "Work that failed, including dropped messages.", failed)
   add("dozor_work_oldest_age_seconds", "gauge", "Age of the oldest unfinished work.", oldest)
@@ -207,6 +220,7 @@ local function problem_families(add, problems, facts)
     local is_lowered = problem.severity ~= checks.BY_CODE[problem.code].severity -- recent or dismissed
     util.add_counts(is_lowered and lowered or counts, { [problem.code] = 1 })
   end
+
   for _, check in ipairs(checks.ALL) do
     table.insert(samples, { counts[check.code] or 0, "code", check.code, "severity", check.severity })
     if lowered[check.code] or check.begins_as_info then
@@ -214,6 +228,7 @@ local function problem_families(add, problems, facts)
     end
   end
   add("dozor_problems", "gauge", "The cluster's problems, as dozor status lists them.", samples)
+
   for _, root in ipairs(facts.missed_roots) do
     failed = failed + ((root.by_hand or root.parent) and 0 or 1)
   end
@@ -226,6 +241,7 @@ local function failing_families(add, totals, starts)
   samples[#samples + 1] = { #starts, "kind", "start" }
   local help = "Alarms in the store, and starts of children on this node, that keep failing."
   add("dozor_failing", "gauge", help, samples)
+
   if not totals then return end
   local overdue_ms = totals.overdue[1] and core.wall_ms() - totals.overdue[1].at or 0
   help = "Time since the oldest overdue alarm was due; 0 unless an alarm is 10 s late."
@@ -234,10 +250,12 @@ end
 
 local function queue_families(add, totals)
   if not totals then return end
+
   local help = "Durable messages that have not been handled; 100000 means at least that many."
   add("dozor_queue_messages", "gauge", help, totals.count)
   help = "Durable messages that are failing; 100000 means at least that many."
   add("dozor_queue_failing_messages", "gauge", help, totals.failing)
+
   local age_ms = totals.oldest and math.max(totals.oldest.age_ms, 0) or 0
   help = "Age of the oldest of the counted durable messages."
   add("dozor_queue_oldest_age_seconds", "gauge", help, age_ms / 1000)
@@ -249,12 +267,14 @@ local function server_families(add, servers)
     open[i] = { server.connections, "server", server.address }
     limits[i] = { server.max_connections, "server", server.address }
   end
+
   add("dozor_server_connections", "gauge", "Open connections of a TCP or HTTP server.", open)
   add("dozor_server_max_connections", "gauge", "The server's option max_connections.", limits)
 end
 
 local function behavior_families(add)
   local sums = queries.behaviors()
+
   local function samples(key)
     local list = {}
     for i, name in ipairs(util.sorted_keys(sums)) do
@@ -262,6 +282,7 @@ local function behavior_families(add)
     end
     return list
   end
+
   add("dozor_behavior_processes", "gauge", "Number of processes by behaviour.", samples "processes")
   local help = "Messages waiting in process mailboxes, by behaviour."
   add("dozor_behavior_messages", "gauge", help, samples "messages")
@@ -273,8 +294,10 @@ end
 local function count_open_files(uv, max_fds)
   local directory = uv.fs_stat "/proc/self/fd"
   if directory and directory.size > 0 then return directory.size end
+
   local entries, _, code = uv.fs_scandir "/proc/self/fd"
   if not entries then return code == "EMFILE" and max_fds or nil end
+
   local count = 0
   while uv.fs_scandir_next(entries) do
     count = count + 1
@@ -288,13 +311,16 @@ local function process_families(add, recorded, host)
   for _, metric in ipairs(recorded) do
     is_taken[metric.name] = true
   end
+
   local function add_value(name, kind, help, value)
     if value and not (is_taken[name] or is_taken[name .. "_total"]) then add(name, kind, help, value) end
   end
+
   local usage = assert(uv.getrusage())
   local seconds = usage.utime.sec + usage.stime.sec + (usage.utime.usec + usage.stime.usec) / 1e6
   local help = "User and system CPU time, without the store's agents."
   add_value("process_cpu_seconds", "counter", help, seconds)
+
   help = "Number of open file descriptors."
   add_value("process_open_fds", "gauge", help, count_open_files(uv, host.max_fds))
   add_value("process_max_fds", "gauge", "The limit on open file descriptors.", host.max_fds)
@@ -311,6 +337,7 @@ function M.text(node_id, plain)
   for _, worker in ipairs(host.workers) do
     lua_bytes = lua_bytes + worker.memory_bytes
   end
+
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     nodes[record.status] = (nodes[record.status] or 0) + 1
   end
@@ -318,14 +345,17 @@ function M.text(node_id, plain)
   for _, status in ipairs { "up", "suspect", "draining" } do
     states[#states + 1] = { nodes[status] or 0, "status", status }
   end
+
   local report, facts = monitor.report(host)
   local function add(...) write_family(out, { ... }, node_id, plain) end
+
   local help = "Always 1; the label is dozor's version."
   add("dozor_build_info", "gauge", help, { { 1, "version", host.version } })
   add("dozor_uptime_seconds", "gauge", "Time since the host started.", host.uptime_ms / 1000)
   add("dozor_processes", "gauge", "Number of processes on this node.", host.processes)
   add("dozor_lua_memory_bytes", "gauge", "Memory used by Lua.", lua_bytes)
   add("dozor_workers_lost", "counter", "Worker threads abandoned because they were stuck.", host.workers_lost)
+
   add("dozor_nodes", "gauge", "Number of cluster nodes by status, as seen from this node.", states)
   help = "Nodes that are lost, or with expect_nodes, the number that the cluster lacks."
   add("dozor_missing_nodes", "gauge", help, queries.missing_nodes(expected_nodes.count()))
@@ -333,6 +363,7 @@ function M.text(node_id, plain)
   add("dozor_fullest_mailbox_messages", "gauge", help, facts.backlogs[1] and facts.backlogs[1].mailbox or 0)
   add("dozor_messages_received", "counter", "Messages received from other nodes.", host.cluster.messages_in)
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", host.cluster.messages_out)
+
   local recorded = queries.metrics()
   supervisor_families(add, recorded)
   work_families(add)
@@ -341,12 +372,14 @@ function M.text(node_id, plain)
     help = "1 if this node can save state, otherwise 0."
     add("dozor_store_available", "gauge", help, facts.store_error and 0 or 1)
   end
+
   problem_families(add, report.problems, facts)
   failing_families(add, facts.alarms, facts.shared.failing or {})
   queue_families(add, facts.queue)
   behavior_families(add)
   if not core.simulated then process_families(add, recorded, host) end
   recorded_families(add, recorded)
+
   out[#out + 1] = "# EOF\n"
   return table.concat(out)
 end

@@ -34,6 +34,7 @@ function M.handle_call(request)
   if request.method ~= "GET" and request.method ~= "HEAD" then
     return dozor.http.response { status = 405, headers = { allow = "GET" }, body = "only GET is supported\n" }
   end
+
   if request.path == "/metrics" then
     local accept = request.headers and request.headers.accept
     local plain = accept and not accept:find "openmetrics"
@@ -42,6 +43,7 @@ function M.handle_call(request)
       body = telemetry_metrics.text(dozor.node(), plain),
     }
   end
+
   if request.path == "/healthz" then return "ok\n" end
   if request.path == "/readyz" then return readiness() end
   return nil

@@ -18,13 +18,16 @@ function M.dashboard(client)
   if not port:find "^%d+$" or tonumber(port) > 65535 then
     serve.refuse("--port: expected a number from 0 to 65535, got '%s'", port)
   end
+
   local options = { key = new_key(), read_key = new_key(), server = process.self() }
   local address, server = dashboard.listen("127.0.0.1:" .. port, "dashboard", { options })
   serve.on_exit(listener.stop, server)
   client.audit("dashboard", address)
+
   local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
   local form = "http://%s/?key=%s\n%s\nRead-only: http://%s/?key=%s\n"
   client.out(form, address, options.key, warning, address, options.read_key)
+
   require("dozor.control.nodes").query("pulse", process.self())
   client.read "infinity"
   return 0

@@ -17,6 +17,7 @@ local function run(command, words, options, audit)
   function client.json(value) values[#values + 1] = value end
   function client.out(...) output[#output + 1] = text.format(...) end
   client.err = client.out
+
   local ok, result = pcall(serve.run, client)
   if not ok then client.out(text.reason(result) .. "\n") end
   return { values = values, text = table.concat(output), ok = ok and result == 0 }

@@ -30,6 +30,7 @@ local LIST_MS = 30000 -- without an index, a page may need a scan of all records
 local function with_short_strings(value)
   if type(value) == "string" and #value > TEXT_BYTES then return text.cut(value, TEXT_BYTES) .. "..." end
   if type(value) ~= "table" then return value end
+
   local copy = setmetatable({}, getmetatable(value) == core.json_list and core.json_list or nil)
   for key, item in pairs(value) do
     copy[key] = with_short_strings(item)
@@ -60,6 +61,7 @@ local function shorten_lists(found)
   local workflow = found.workflow
   if found.placement then found.placement.alarms = nil end
   if found.queue then found.queue.messages = util.first(found.queue.messages, PAGE) end
+
   if not workflow then return end
   if #workflow.steps > STEPS then workflow.history = "partial" end
   workflow.steps = util.last(workflow.steps, STEPS)
@@ -70,9 +72,11 @@ end
 ---@param params { of: string? }
 function M.why(params)
   if not params.of then return end
+
   local reply = dashboard_commands.read("why", { params.of }, { json = true })
   local found = reply.values[1]
   if not found then return { text = reply.text } end
+
   shorten_lists(found)
   local info = found.pid and nodes.try(process.info, found.pid, INFO_MS)
   found = with_short_strings(found)
@@ -87,8 +91,10 @@ local function history(params)
   if params.after and not util.is_integer(args.after, 0, LAST_SEQ) then
     serve.refuse "after must be the seq of a row"
   end
+
   local replies, silent = nodes.query("history_page", args, params.node or core.node(), true)
   if not replies[1] then serve.refuse("the node %s", silent[1] and silent[1].why or "has left") end
+
   local page = replies[1].value
   for i, row in ipairs(page.rows) do
     page.rows[i] = with_short_strings(saved_history.describe(row))
@@ -102,6 +108,7 @@ M.history = or_text(history)
 function M.message(params)
   local reply = dashboard_commands.read("queue", { "show", params.of or "", params.id }, { json = true })
   if not reply.values[1] then return { text = reply.text } end
+
   local body, is_truncated = inspect_values.text(reply.values[1].body, TEXT_BYTES)
   return { body = body, is_truncated = is_truncated }
 end
@@ -138,6 +145,7 @@ local function words_of(line)
     if char == '"' and not is_escaped then is_quoted = not is_quoted end
     is_escaped = char == "\\" and not is_escaped
   end
+
   if word[1] then table.insert(words, table.concat(word)) end
   return words
 end
@@ -169,6 +177,7 @@ local function refuse_secrets(conditions)
       end
       if name == "headers" or name == "query" then within = name end
     end
+
     if type(condition[3]) == "string" and condition[2] ~= "=" then
       serve.refuse("%s: the dashboard compares text only with =; use dozor state ls --where", condition[1])
     end
@@ -186,6 +195,7 @@ local function describe_row(supervisor, row, has_workflows)
     entry.began_at = workflow.began_at
     entry.ended_at = workflow.ended_at
   end
+
   entry.state = text.line(inspect_values.text(row.state, ROW_BYTES), ROW_BYTES)
   return entry
 end
@@ -197,6 +207,7 @@ local function list(params)
   local supervisor, where = params.of or "", state_where.conditions(words_of(params.where))
   refuse_secrets(where)
   if params.status then util.append(where, workflow_records.conditions_of(params.status)) end
+
   if not store.may_exist() then return { rows = {} } end
   local options = { where = where, limit = PAGE, after = params.after, timeout_ms = LIST_MS }
   local rows, after = state_where.read_page(paths.unescape(supervisor), options)

@@ -40,6 +40,7 @@ end
 local function clean(value, is_user_data)
   if type(value) == "string" then return core.redact(value, packed_names) end
   if type(value) ~= "table" then return value end
+
   local copy = setmetatable({}, getmetatable(value) == core.json_list and core.json_list or nil)
   for key, item in pairs(value) do
     if IS_USER_DATA[key] and not is_user_data then item = redaction.copy(nil, item, math.huge) end

@@ -37,6 +37,7 @@ local IDLE_MS = 60000
 --- Returns a description of each node, with the lost nodes last.
 local function describe_nodes(replies, silent)
   local list, by_id = {}, {}
+
   local function add(id, entry)
     if by_id[id] then return end
     entry.id = id
@@ -45,6 +46,7 @@ local function describe_nodes(replies, silent)
     list[#list + 1] = entry
     by_id[id] = entry
   end
+
   local why = {}
   for _, node in ipairs(silent) do
     why[node.node] = node.why
@@ -53,6 +55,7 @@ local function describe_nodes(replies, silent)
   for _, reply in ipairs(replies) do
     values[reply.node] = reply.value
   end
+
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     local value = values[record.id] or {}
     add(record.id, {
@@ -66,12 +69,14 @@ local function describe_nodes(replies, silent)
       lease = value.shared and value.shared.lease and value.shared.lease.state,
     })
   end
+
   for _, lost in ipairs(membership.losses(replies)) do
     local entry = { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), more = lost.more }
     entry.moved = lost.moved
     entry.moved_ms = lost.moved_ms
     add(lost.node, entry)
   end
+
   for _, reply in ipairs(replies) do
     for id, count in pairs(reply.value.by_node) do
       if by_id[id] then by_id[id].children = by_id[id].children + count end
@@ -86,12 +91,14 @@ local function describe_supervisors(replies, entries)
   for _, entry in ipairs(entries) do
     notable[entry.path] = entry
   end
+
   for _, tree in ipairs(list) do
     local entry = notable[tree.path] or {}
     tree.left = entry.left
     tree.most = entry.most
     tree.within_ms = entry.within_ms
     tree.pid = tree.pid or table.concat(tree.local_supervisors, " ")
+
     tree.unhealthy = {}
     for _, state in ipairs { "pending", "restarting", "stopped" } do
       if entry[state] then
@@ -107,8 +114,10 @@ local function describe_supervisors(replies, entries)
         end
       end
     end
+
     if tree.count > #tree.children then tree.children = {} end
   end
+
   table.sort(list, function(a, b) return a.path < b.path end)
   return list
 end
@@ -122,6 +131,7 @@ local function inactive_roots(trees, summaries)
   for _, all in ipairs(shared_view.merge(summaries)) do
     by_path[all.path] = { path = all.path, status = all.is_stopped and "stopped" or "missing" }
   end
+
   for _, tree in ipairs(trees) do
     by_path[tree.path] = nil
   end
@@ -136,6 +146,7 @@ local function add_restarted(trees, summaries)
     child.restarts = series.count
     by_parent[parent] = util.append(by_parent[parent] or {}, { child })
   end
+
   for _, tree in ipairs(trees) do
     tree.restarted = util.first(by_parent[tree.path] or {}, TROUBLED)
   end
@@ -146,6 +157,7 @@ end
 ---@param selected? string a path
 local function without_calm_subtrees(trees, problems, selected)
   local is_wanted, wanted_below = {}, {}
+
   local function want(path)
     local parent = path and not is_wanted[path] and parent_of(path)
     if not parent then return end
@@ -153,6 +165,7 @@ local function without_calm_subtrees(trees, problems, selected)
     is_wanted[path] = wanted_below[parent] <= TROUBLED
     want(parent)
   end
+
   want(selected)
   for _, problem in ipairs(problems) do
     want(problem.path)
@@ -198,11 +211,13 @@ function M.now(period, selected)
   local args = { fold = FOLD, reader = messages.reader(), is_polled = true }
   args.period_ms = period == "day" and DAY_MS or HOUR_MS
   local replies, silent = nodes.query("board", args, nil, true)
+
   local summaries, has_replied = {}, {}
   for i, reply in ipairs(replies) do
     summaries[i] = { node = reply.node, value = reply.value.summary }
     has_replied[reply.node] = true
   end
+
   local sum, notable = reports.build(summaries, silent)
   sum.node = core.node()
   sum.time = core.wall_ms()
@@ -216,6 +231,7 @@ function M.now(period, selected)
   for _, tree in ipairs(sum.supervisors) do
     tree.work = figures[tree.path] or { finished = 0, failed = 0 }
   end
+
   add_crashes(sum.supervisors, has_replied)
   sum.counts = nodes.concat_replies(replies, "counts")
   sum.work = dashboard_work.describe(sum, replies, summaries)
@@ -241,11 +257,14 @@ local function page_of(of, after, limit, state)
   if not of:find "> <" then
     return supervisor.children(of, { after = after, limit = limit, status = state })
   end
+
   local page = {}
   for sup in of:gmatch "<.->" do
     local stats = supervisor.stats(sup)
     local children = supervisor.children(sup, { after = after, limit = limit - #page, status = state })
     util.append(page, children)
+
+    -- The shares are paged as one list, so the offset in the next share excludes the children of this one.
     local count = stats.child_count
     if state then count = stats.children_by_status[state] or 0 end
     after = math.max(0, after - count)
@@ -260,6 +279,7 @@ function queries.children(params)
   local from = count_of(params.from, 1, 2 ^ 40)
   local ok, found = pcall(page_of, params.of, from - 1, count_of(params.limit, 100, 1000), params.status)
   if not ok then return end
+
   for i, child in ipairs(found) do
     list[i] = {
       id = child.id,
@@ -270,6 +290,7 @@ function queries.children(params)
       behavior = type(child.spec) == "table" and child.spec.behavior or nil,
     }
   end
+
   add_crashes { { path = params.path or "", children = list } }
   return { from = from, children = list }
 end
@@ -333,6 +354,7 @@ function queries.log(params)
       table.insert(all, entry)
     end
   end
+
   local lines = util.last(all, ROWS)
   for _, entry in ipairs(lines) do
     entry.line = logs.readable(entry.line)
@@ -362,6 +384,7 @@ local WORKFLOW_ACTIONS = { retry = true, cancel = true }
 ---@param params { to: string?, status: string?, where: string?, dry_run: string?, counted: string? }
 function M.act_on_workflows(action, params)
   if not WORKFLOW_ACTIONS[action] or not params.to then return end
+
   if params.counted and not params.dry_run then
     local again = assert(M.act_on_workflows(action, util.merge({ dry_run = "1" }, params)))
     if not again.ok then return again end
@@ -370,11 +393,13 @@ function M.act_on_workflows(action, params)
       return { ok = false, text = form:format(text.plural(again.matched, "workflow")) }
     end
   end
+
   local bound = params.dry_run and ("workflow.began_at<=%d"):format(math.ceil(core.wall_ms()))
   local where = ("%s %s"):format(params.where or "", bound or "")
   local options = params.to:find "/" and {} or entities.filters_of { status = params.status, where = where }
   options["dry-run"] = params.dry_run ~= nil
   options.json = params.dry_run ~= nil
+
   local reply = dashboard_commands.change("workflows", { action, params.to }, options)
   local outcome = reply.text:gsub("  [%d,]+ %a+ so far\n", "")
   local matched = reply.values[1] and reply.values[1].matched
@@ -434,6 +459,7 @@ function M.serve(metrics, dashboard, key, read_key)
   local keys = { key = key ~= "" and key or nil, read_key = read_key ~= "" and read_key or nil }
   if dashboard ~= "" then serve_at(dashboard, "dashboard", keys) end
   if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics", {}) end
+
   pcall(require("dozor.inspect.pulse").keep, core.self()) -- the host may be stopping already
   pcall(require("dozor.health.monitor").start, true)
   process.receive "infinity"

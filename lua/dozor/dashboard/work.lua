@@ -35,6 +35,7 @@ local function add_alarms(by_path, totals)
     local entry = by_path[paths.root_of(overdue.path)]
     if entry then entry.overdue = { count = overdue.count, is_partial = totals.is_partial } end
   end
+
   for _, alarm in ipairs(totals.examples) do
     local entry = by_path[paths.root_of(alarm.path)]
     if entry and alarm.is_workflow then
@@ -59,6 +60,7 @@ local function totals_of(replies)
   for _, timing in ipairs(inspect_timings.merge(nodes.concat_replies(replies, "timings"), true)) do
     by_kind[timing.kind][timing.supervisor] = statistics_of(timing)
   end
+
   util.merge(totals, by_kind.operation)
   for path, steps in pairs(by_kind.step) do
     steps.error_rate = steps.error_rate + (totals[path] and totals[path].error_rate or 0)
@@ -72,6 +74,7 @@ end
 ---@return table<string, dozor.inspect.Work>
 function M.figures(summaries)
   local sums = {}
+
   local function add(path, part)
     local sum = sums[path] or { finished = 0, failed = 0 }
     sums[path] = sum
@@ -79,6 +82,7 @@ function M.figures(summaries)
     if part.oldest_ms then sum.oldest_ms = math.max(sum.oldest_ms or 0, part.oldest_ms) end
     if paths.parent_of(path) then add(paths.parent_of(path), part) end
   end
+
   for _, reply in ipairs(summaries) do
     for path, part in pairs(reply.value.work) do
       add(path, part)
@@ -103,6 +107,7 @@ function M.describe(sum, replies, summaries)
       table.insert(list, entry)
     end
   end
+
   for _, of_store in ipairs(health_work.totals_of(summaries, "alarms")) do
     add_alarms(by_path, of_store)
   end
@@ -112,6 +117,7 @@ function M.describe(sum, replies, summaries)
   for _, path in ipairs(nodes.concat_replies(replies, "with_workflows")) do
     if by_path[path] then workflows_of(by_path[path]) end
   end
+
   nodes.at_once(list, function(entry)
     local backlog = sum.queue and sum.queue.count > 0 and messages.brief_backlog(entry.path)
     if backlog then
@@ -126,6 +132,7 @@ end
 function M.timings(params)
   local merged =
     inspect_timings.merge(nodes.concat_replies((nodes.query("timings", params.of or "", nil, true))))
+
   local result, all = { slowest = {} }, {}
   for _, timing in ipairs(merged) do
     result[timing.kind] = result[timing.kind] or {}
@@ -134,6 +141,7 @@ function M.timings(params)
       table.insert(all, util.merge({ name = timing.name }, slow))
     end
   end
+
   table.sort(all, function(a, b) return a.duration_ms > b.duration_ms end)
   local groups = util.group_by(all, function(slow) return slow.child end)
   for i, group in ipairs(util.first(groups, SLOWEST)) do

@@ -53,6 +53,7 @@ local function is_key(given, key) return given ~= nil and given:gsub("%+", " ") 
 
 local function has_key(request, key)
   if not key then return false end
+
   local bearer = (request.headers.authorization or ""):match "^[Bb]earer +(.+)$"
   return is_key(request.query.key, key)
     or is_key(bearer, key)
@@ -77,6 +78,7 @@ local function follow(state)
       state.batch = { events = {}, starts = 0, sleeps = 0, exits = 0 }
       dozor.send_after(GATHER_MS, me, "flush")
     end
+
     local batch = state.batch
     if event.type == "child_started" then
       batch.starts = batch.starts + 1
@@ -95,9 +97,11 @@ function M.handle_info(message, state)
   local batch = state.batch
   if message ~= "flush" or not batch then return end
   state.batch = nil
+
   local news = { rows = timeline.rows(batch.events), starts = batch.starts, sleeps = batch.sleeps }
   news.exits = batch.exits
   if news.rows[1] then redactor.refresh() end
+
   -- json_line replaces invalid UTF-8, which would make the browser close the WebSocket.
   dozor.cast(state.connection, json_line(redactor.clean(news)))
 end
@@ -107,6 +111,7 @@ end
 local function file(name, status)
   local text = name:find "^[%w-]+%.%l+$" and core.embedded("dashboard/assets/" .. name)
   if not text then return nil end
+
   return response {
     status = status,
     headers = {
@@ -153,10 +158,13 @@ local api = dozor.http.routes {
 ---@param options? { key?: string, read_key?: string, server?: dozor.Pid } the nodes record probe results
 ---   (pulse.lua) until the process `server` exits or, by default, until this node stops
 function M.init(options, connection)
+  -- Without `args`, the connection is the only argument.
   if not connection then return M.init({}, options) end
+
   options = options or {}
   if options.key ~= nil then dozor.check.text("key", options.key) end
   if options.read_key ~= nil then dozor.check.text("read_key", options.read_key) end
+
   return {
     key = options.key,
     read_key = options.read_key,
@@ -170,18 +178,22 @@ function M.handle_call(request, state)
   if request.path == "/metrics" or request.path == "/healthz" or request.path == "/readyz" then
     return metrics.handle_call(request)
   end
+
   local access = access_of(request, state)
   request.query.key = nil
+
   if request.method == "GET" or request.method == "HEAD" then
     -- Static files need no key: they contain no data, and the page's script must load to send the key.
     if request.path == "/" then return file("index.html", access and 200 or 403) end
     if request.path:find "^/[^/]+%.%l+$" then return file(request.path:sub(2)) end
   end
+
   if not access then return response { status = 403, body = REFUSED } end
   request.is_read_only = access == "read"
   if request.is_read_only and not (request.method == "GET" and IS_READING[request.path]) then
     return response { status = 403, body = READ_ONLY }
   end
+
   return api(request, state)
 end
 

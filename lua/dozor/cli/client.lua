@@ -49,6 +49,7 @@ local function print_all_silent(request, nodes)
   for _, node in ipairs(nodes) do
     print_silent(request, node)
   end
+
   if #nodes == 0 then
     local hint = luv.getuid() ~= 0 and " as this user; use sudo to reach a system service" or ""
     local directory = running.private_directory()
@@ -71,12 +72,14 @@ local function find_named(request, nodes)
     end
   end
   if silent then return print_silent(request, silent) end
+
   for _, node in ipairs(nodes) do
     if running.knows(node, request.node) then
       request.options.node = request.node
       return node
     end
   end
+
   local hint = #names > 0 and "; running here: " .. table.concat(names, ", ") or ""
   M.print_error("no node %s is running on this machine or in its clusters%s", request.node, hint)
 end
@@ -99,6 +102,7 @@ local function find_any(request, nodes)
   local found = clusters(nodes)
   if #found == 0 then print_all_silent(request, nodes) end
   if #found <= 1 then return found[1], DOWN end
+
   M.print_error "nodes of several clusters are running on this machine; choose one:"
   for _, node in ipairs(found) do
     local words = table.concat({ request.command.name, unpack(request.words) }, " ")
@@ -117,6 +121,7 @@ local function pack(request)
       words[#words + 1] = "--" .. name .. (item == true and "" or "=" .. item)
     end
   end
+
   words[#words + 1] = "--"
   append(words, request.words)
   return table.concat(words, "\0") .. "\0"
@@ -139,6 +144,7 @@ local function write_and_flush(stream, bytes)
     ok, why, errno = stream:flush()
   end
   if ok then return end
+
   if errno == EPIPE then return UNREAD end
   M.print_error("cannot write to standard output: %s", why)
   return FAILED
@@ -161,16 +167,20 @@ local function send(request, node)
   local may_take_long = request.command.acts or request.options.follow
   local limit_ms = not may_take_long and 2 * running.REPLY_MS or nil
   local read_line
+
   if request.command.handles_interrupt then forward_interrupt(node) end
   node:write("q", pack(request))
+
   while true do
     local kind, bytes = node:read(limit_ms)
     if not kind and not node.ended then print_silent({ command = {} }, node) end
     if not kind and node.ended then M.print_error("%s has exited", node.name) end
     if not kind then return DOWN end
     if kind == "x" then return tonumber(bytes) end
+
     local failed = streams[kind] and write_and_flush(streams[kind], bytes)
     if failed then return failed end
+
     if kind == "p" then
       read_line = read_line or require "dozor.cli.line"(completer(node))
       local line = read_line(bytes)
@@ -202,6 +212,7 @@ local function send_to_all(request, nodes)
   for _, node in ipairs(clusters(nodes)) do
     worst = math.max(worst or 0, send(request, node))
   end
+
   if not worst then print_all_silent(request, nodes) end
   return worst or DOWN
 end
@@ -212,6 +223,7 @@ local function add_user_and_terminal(options)
   -- In a container, the user may have no name.
   local name = known and user and user.username
   options.user = os.getenv "SUDO_USER" or name or "somebody"
+
   if luv.guess_handle(1) == "tty" then
     local terminal = luv.new_tty(1, false)
     local columns, rows = terminal:get_winsize()
@@ -228,6 +240,7 @@ function M.run(request, folder)
   local nodes = running.find(folder, request.node)
   add_user_and_terminal(request.options)
   if not request.node and request.command.name == "status" then return send_to_all(request, nodes) end
+
   local node, code
   if request.node then
     node, code = find_named(request, nodes), DOWN
@@ -246,9 +259,11 @@ end
 function M.shell_alone(shell, folder)
   local script = ffi.C.memfd_create("shell", 0)
   luv.fs_write(script, "require('dozor').sleep 'infinity'", 0)
+
   local ended = false
   local options = { args = { "run", "/proc/self/fd/" .. script }, stdio = { 0, 1, 2 } }
   local host, process = luv.spawn("/proc/self/exe", options, function() ended = true end)
+
   local name = "local-" .. tostring(process)
   local function is_up_or_ended() return ended or luv.fs_stat(("%s/%s.sock"):format(folder, name)) ~= nil end
   local late = luv.hrtime() + START_MS * 1e6
@@ -259,6 +274,7 @@ function M.shell_alone(shell, folder)
     M.print_error "cannot start a host for the shell"
     return FAILED
   end
+
   local code = M.run({ command = shell, node = name, options = {}, words = {} }, folder)
   host:kill "sigterm"
   running.wait(function() return ended end)

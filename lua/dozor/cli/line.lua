@@ -45,10 +45,12 @@ end
 local function open_history(lib, editor)
   local history, event, home = lib.history_init(), ffi.new "history_event", os.getenv "HOME"
   local file = home and home .. "/.dozor_history"
+
   lib.history(history, event, H_SETSIZE, int(HISTORY_LINES))
   lib.history(history, event, H_SETUNIQUE, int(1))
   lib.el_set(editor, EL_HIST, lib.history, history)
   if file then lib.history(history, event, H_LOAD, file) end
+
   return function(line)
     lib.history(history, event, H_ENTER, line)
     if file then lib.history(history, event, H_SAVE, file) end -- save now: the program may be killed
@@ -63,6 +65,7 @@ local function on_tab(lib, editor, complete)
     lib.el_insertstr(editor, insert)
     return CC_REFRESH
   end
+
   if candidates == "" then return CC_ERROR end
   io.write("\n", candidates, "\n")
   io.flush()
@@ -77,20 +80,25 @@ end
 return function(complete)
   local found, lib = pcall(ffi.load, "libedit.so.2")
   if not found or luv.guess_handle(0) ~= "tty" or luv.guess_handle(1) ~= "tty" then return read_plainly end
+
   local editor = lib.el_init("dozor", ffi.C.stdin, ffi.C.stdout, ffi.C.stderr)
   if editor == nil then return read_plainly end
+
   local shown, length = nil, ffi.new "int[1]"
   lib.el_set(editor, EL_PROMPT, anchored_cast("const char *(*)(void *)", function() return shown end))
   lib.el_set(editor, EL_EDITOR, "emacs")
   lib.el_set(editor, EL_SIGNAL, int(1))
+
   local function bind(key, name, help, handler)
     lib.el_set(editor, EL_ADDFN, name, help, anchored_cast("unsigned char (*)(void *, int)", handler))
     lib.el_set(editor, EL_BIND, key, name, nil)
   end
+
   bind("^I", "dozor-complete", "complete a name", function()
     local ok, result = pcall(on_tab, lib, editor, complete)
     return ok and result or CC_ERROR
   end)
+
   local dropped = false -- during editing, Ctrl-C discards the line instead of sending SIGINT
   lib.el_set(editor, EL_SETTY, "-d", "-isig", nil)
   bind("^C", "dozor-drop", "give up the line", function()
@@ -99,6 +107,7 @@ return function(complete)
     io.flush()
     return CC_NEWLINE
   end)
+
   local remember = open_history(lib, editor)
 
   local function read(prompt)
@@ -107,10 +116,12 @@ return function(complete)
     local line = lib.el_gets(editor, length)
     if dropped then return "" end
     if line == nil or length[0] <= 0 then return nil end
+
     line = ffi.string(line, length[0])
     if line ~= "\n" then remember(line) end
     return (line:gsub("\n$", ""))
   end
+
   jit.off(read) -- a C function that calls back into Lua must not be called from compiled code
   return read
 end

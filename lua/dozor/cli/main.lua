@@ -61,6 +61,7 @@ local function unknown_option(command, word)
   for _, option in ipairs(command.options) do
     names[#names + 1] = option[1]
   end
+
   local near = nearest(word, names)
   if near then refuse("unknown option %s; did you mean %s?", word, near) end
   refuse("unknown option %s; see dozor %s --help", word, command.name)
@@ -85,6 +86,7 @@ local function parse(command, typed)
     elseif word:find "^%-[^%d]" then
       local name, value = word:match "^([^=]*)=(.*)$"
       name = name or word
+
       local option = find(command.options, name)
       if not option then return unknown_option(command, name) end
       if value and not option.value then refuse("%s does not take a value", name) end
@@ -92,6 +94,7 @@ local function parse(command, typed)
         value = typed[at] or refuse("%s requires a value", name)
         at = at + 1
       end
+
       local key = option.name or name:sub(3)
       if option.repeats then
         options[key] = options[key] or {}
@@ -103,6 +106,7 @@ local function parse(command, typed)
       words[#words + 1] = word
     end
   end
+
   local most = command.most or 0
   if #words > most then
     refuse("unexpected argument '%s'; usage: dozor %s", words[most + 1], command.usage)
@@ -136,6 +140,7 @@ local function unknown_command(word, others)
       names[#names + 1] = command.name
     end
   end
+
   local what, near = is_option and "option" or "command", nearest(word, names)
   if near then refuse("unknown %s %s; did you mean %s?", what, word, near) end
   if word:find "%.lua$" then refuse("unknown command %s; to run a script: dozor run %s", word, word) end
@@ -149,6 +154,7 @@ local function run(command, typed, folder)
     return 0
   end
   if command.run then return command.run(unpack(words)) end
+
   if command.name == "state" and options.where and words[1] ~= "ls" then
     refuse "--where is valid only with `dozor state ls`"
   end
@@ -158,6 +164,7 @@ local function run(command, typed, folder)
   if command.name == "state" and (options.store or options.prefix) then
     refuse "--store and --store-prefix are valid only with `dozor state restore` and `schema`"
   end
+
   if command.prepare then command.prepare(words, options) end
   local node = options.node
   options.node = nil
@@ -178,6 +185,7 @@ end
 function M.main(folder, others, name, ...)
   if name == "--help" then return list_commands() or 0 end
   local command = name and (find(LOCAL, name) or find(control_commands, name))
+
   local ok, result
   if not name then
     ok, result = xpcall(cli_client.shell_alone, trace, find(control_commands, "shell"), folder)
@@ -186,7 +194,9 @@ function M.main(folder, others, name, ...)
   else
     ok, result = xpcall(unknown_command, trace, name, others)
   end
+
   luv.run "nowait" -- finish closing handles, so that luv can free them
+
   if ok then return result or 0 end
   cli_client.print_error("%s", type(result) == "table" and result.misuse or result)
   if type(result) ~= "table" then return FAILED end

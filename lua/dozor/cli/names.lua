@@ -86,6 +86,7 @@ local function find_node(wanted, field, can_wait)
   end
   local hint = spelling.hint(wanted, known)
   local text = ("the config has no node '%s'; its nodes are %s%s"):format(wanted, quoted(known), hint)
+
   local may_join = is_open or is_id or can_wait
   if may_join then
     report("warning", field, text .. MAY_JOIN)
@@ -111,6 +112,7 @@ local function describe_attribute(key, wanted)
     local hint = spelling.hint(key, filter(util.sorted_keys(keys), is_text))
     return ("; no node has the attribute '%s'%s"):format(key, hint)
   end
+
   local known, texts = util.sorted_keys(values), {}
   for _, value in pairs(values) do
     texts[#texts + 1] = tostring(value)
@@ -125,6 +127,7 @@ local function match_nodes(where, field)
     if type(key) ~= "string" then return nodes end
     keys[#keys + 1] = key
   end
+
   local found = filter(nodes, function(node) return util.has_all(node.attributes, where) end)
   if #found > 0 then return found end
 
@@ -134,6 +137,7 @@ local function match_nodes(where, field)
     wanted[i] = key .. " = " .. text_of(where[key])
     details = details .. describe_attribute(key, where[key])
   end
+
   local text = ("no node of the config has %s%s"):format(table.concat(wanted, " and "), details)
   report("warning", field, text .. MAY_JOIN)
   return found
@@ -160,6 +164,7 @@ local function report_unknown(use, missing)
   local name, node, known = use.name, missing[1], node_files.names(missing)
   local text = "%s: there is no %s '%s' on %s; searched %s"
   text = text:format("behavior_not_found", use.kind, name, node.name, table.concat(node.directories, ", "))
+
   if use.kind == "selector" then
     if node_files.registered_selectors[name] then return end
     text = "invalid_spec: expected %s or the name of a file in %s on %s, got %q"
@@ -174,6 +179,7 @@ local function report_unknown(use, missing)
   local hint = spelling.hint(name, known)
   local stem = name:match "^(.+)%.lua$"
   if stem then hint = ("; omit '.lua', and write '%s'"):format(stem) end
+
   local may_be_registered = use.follows_code or (use.is_late and node_files.has_unseen_code)
   local may_be_elsewhere = #missing < #use.nodes and not use.needs_all
   if #use.scripted > 0 then
@@ -192,6 +198,7 @@ end
 local function resolve(use, visit)
   if use.follows_code == nil then use.follows_code = node_files.has_unseen_code end
   if util.contains(request.unchanged, use.name) then return end
+
   local holders, paths, missing = {}, {}, {}
   for _, node in ipairs(use.nodes) do
     local path = node.is_here and node_files.find(node, use.name)
@@ -202,12 +209,14 @@ local function resolve(use, visit)
       missing[#missing + 1] = node
     end
   end
+
   if #missing > 0 and (use.needs_all or #paths == 0) then
     deferred[#deferred + 1] = function() report_unknown(use, missing) end
   end
 
   for _, path in ipairs(paths) do
     local node = holders[path][1]
+
     local function outcome(ok, value, is_certain)
       if ok then return value end
       if not is_certain or #use.scripted > 0 then
@@ -218,10 +227,12 @@ local function resolve(use, visit)
         report(use.kind == "behaviour" and "child_error" or "error", use.field, value)
       end
     end
+
     local function evaluate(fn, args)
       local function call() return behaviors.evaluate(use.name, fn, unpack(args, 1, table.maxn(args))) end
       return outcome(node_files.attempt(node, function() return call() or false end))
     end
+
     local value = outcome(node_files.load(node, use.name, path))
     if value ~= nil then visit(value, path, holders[path], evaluate) end
   end
@@ -232,9 +243,11 @@ end
 ---@param scope dozor.cli.SpecScope
 local function check_selector_name(name, field, scope)
   if type(name) ~= "string" or util.set_of(request.selectors)[name] then return end
+
   local use = { name = name, field = field, kind = "selector", nodes = scope.readers }
   use.scripted, use.needs_all = scope.scripted, not scope.is_nested
   use.follows_code = scope.follows_code or #request.unchanged > 0 -- a running node checks its own selectors
+
   resolve(use, function(value, path)
     if type(value) ~= "function" then
       report("error", field, behaviors.NOT_A_SELECTOR:format(path, type(value)))
@@ -265,8 +278,10 @@ local function check_selector(selector, field, scope)
     check_selector_name(selector, field, scope)
     return nodes
   end
+
   check_selector_keys(selector, field)
   check_selector_name(selector.by, field .. ".by", scope)
+
   local can_wait = scope.is_shared or scope.is_template
   if type(selector.node) == "string" then return find_node(selector.node, field .. ".node", can_wait) end
   return type(selector.where) == "table" and match_nodes(selector.where, field .. ".where") or nodes
@@ -294,6 +309,7 @@ local function check_child(child, field, scope, hosts, is_placed)
     inner.place, inner.hosts = field .. ".supervisor.", hosts
     return walk(child.supervisor, inner)
   end
+
   local key = child.supervisor and "supervisor" or "behavior"
   local name = child[key]
   if type(name) ~= "string" or core.c_behavior(name) then
@@ -326,6 +342,7 @@ local function check_child(child, field, scope, hosts, is_placed)
       if inner.is_template then return end -- its children start only on demand
       return report("error", use.field, "these specs start each other in a cycle: " .. name)
     end
+
     inner.readers, inner.hosts, inner.scripted, inner.is_nested = holders, nil, scripted, true
     check_spec(value, use.field, inner, path)
   end)
@@ -342,6 +359,7 @@ end
 --- Warns if a node that is shutting down cannot give the child the time that its spec states.
 local function check_shutdown_timeout(wanted_ms, field, hosts)
   if type(wanted_ms) ~= "number" then return end
+
   for _, node in ipairs(hosts) do
     local limit_ms = (node.shutdown_timeout_ms or DEFAULT_SHUTDOWN_MS) * CHILDREN_PERCENT / 100
     if wanted_ms > limit_ms then
@@ -356,14 +374,17 @@ function walk(spec, scope)
   if spec.child_template then scope = util.merge(util.merge({}, scope), { is_template = true }) end
   local own = spec.node_selector
   local default = own == "local" and scope.hosts or check_selector(own, scope.place .. "node_selector", scope)
+
   local function enter(child, field)
     if type(child) ~= "table" then return end
+
     local selector, hosts = child.node_selector or own or "local", default
     if child.node_selector == "local" and scope.hosts then
       hosts = scope.hosts
     elseif child.node_selector then
       hosts = check_selector(selector, field .. ".node_selector", scope)
     end
+
     local runners = hosts
     if selector == "local" then runners = scope.hosts or scope.readers or hosts end
     check_shutdown_timeout(child.shutdown_timeout_ms, field, runners)
@@ -384,6 +405,7 @@ function check_spec(given, field, outer, path)
       "invalid_spec: %s must return a table with children or child_template, or a function that does"
     return report("error", field, text:format(path))
   end
+
   field = path and ("%s (%s)"):format(field, path) or field
   local ok, spec = pcall(specs.prepare, given)
   if not ok then return report("error", field, "invalid_spec: " .. tostring(spec.message or spec)) end
@@ -401,6 +423,7 @@ function check_spec(given, field, outer, path)
     local warning = shared_supervisor.check_idle_timeout(spec, node_files.loaded)
     if warning then report("warning", field, warning) end
   end
+
   table.insert(result.specs, { field = field, role = role, spec = spec })
 end
 
@@ -435,6 +458,7 @@ local function check_list(entries, field, starters, is_shared)
     elseif type(entry) == "table" and entry[1] == nil then
       check_spec(entry, at, scope)
     end
+
     node_files.has_children = true
   end
 end
@@ -447,6 +471,7 @@ local function supervisor_name(entry, node)
 
   local path = node.is_here and node_files.find(node, name)
   if not path or util.contains(request.unchanged, name) then return nil end
+
   local ok, spec = node_files.load_for(node, name, path)
   if ok and type(spec) == "function" then
     local make = spec
@@ -458,6 +483,7 @@ end
 --- Refuses a name that two entries use, including those of nodes that do not start here.
 local function check_names_are_unique(config)
   local owners = {}
+
   local function claim(entries, field, node)
     for i, entry in ipairs(list(entries)) do
       local at, name = ("%s[%d]"):format(field, i), supervisor_name(entry, node)
@@ -487,6 +513,7 @@ local function expects_others(config)
   for _, node in ipairs(nodes) do
     is_listed[address_of(node.id)] = true
   end
+
   local function is_unlisted(seed) return not is_listed[address_of(seed)] end
   local has_other_seeds = #filter(request.seeds, is_unlisted) > 0
   return #nodes == 1 or has_other_seeds or type(expected) == "number" and expected > #nodes
@@ -506,6 +533,7 @@ function M.main(given)
   for i, node in ipairs(nodes) do
     check_list(node.supervisors, ("nodes[%d].supervisors"):format(i), { node })
   end
+
   for _, check in ipairs(deferred) do
     check()
   end

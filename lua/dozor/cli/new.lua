@@ -42,6 +42,7 @@ end
 --- Validates the name, which is used for the project's directory, its service and its container.
 local function check_name(name)
   if #name <= 64 and name:find "^%a[%w_-]*$" then return end
+
   local near = name:gsub("[^%w_-]+", "-"):gsub("^[^%a]+", ""):gsub("%-$", ""):sub(1, 64)
   local rule = "use up to 64 letters, digits, _ and -, starting with a letter"
   local example = near ~= "" and (", for example '%s'"):format(near) or ""
@@ -77,10 +78,12 @@ return function(path)
   local name = path:gsub("^.*/", "")
   check_name(name)
   if luv.fs_lstat(path) then refuse("%s already exists; choose a name that is not in use", path) end
+
   for _, folder in ipairs(FOLDERS) do
     local made, why = luv.fs_mkdir(path .. folder, FOLDER_MODE)
     if not made then refuse("%s", why) end
   end
+
   local words = { NAME = name, LABEL = label_of(name) }
   for _, file in ipairs(FILES) do
     local to = (file[2] or file[1]):gsub("@NAME@", name)
@@ -89,6 +92,7 @@ return function(path)
   for _, file in ipairs(DECLARATIONS) do
     write(path .. "/dozor-types/" .. file, core.embedded("_meta/" .. file))
   end
+
   words.PATH = quoted(path)
   words.DOZOR = quoted(program_command())
   print((NEXT:gsub("@(%u+)@", words)))

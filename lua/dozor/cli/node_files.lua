@@ -84,6 +84,7 @@ local function node_of(given, index)
   local script = type(given.script) == "string" and beside_config(given.script) or nil
   local is_starting = not only or index == only
   local directories, is_complete = directories_of(given, script, is_starting)
+
   return {
     id = id,
     name = id:match "^[^@]*",
@@ -107,11 +108,13 @@ end
 --- `dozor check` has. At a start they get this one, but a child may still create a file.
 local function noting_absence(fn)
   local is_file = fn == io.open
+
   local function note(value, ...)
     local may_appear = not request.is_start or (is_file and M.has_children)
     if value == nil and may_appear then lacks_input = true end
     return value, ...
   end
+
   return function(...) return note(fn(...)) end
 end
 
@@ -145,6 +148,7 @@ end
 function M.open(given)
   request = given
   jit.off() -- compiled code would not run the hook that ends a loop
+
   ---@diagnostic disable: duplicate-set-field
   function dozor.node() return current.id end
   function dozor.selectors.register(name) M.registered_selectors[name] = true end
@@ -219,6 +223,7 @@ local function enter_home(home)
   require("dozor.runtime.release.modules").bypass()
   local patterns = ("%s/?.lua;%s/?/init.lua"):format(home, home)
   package.path = patterns .. ";" .. package.path
+
   if not current then return end
   for name in pairs(package.loaded) do
     if package.searchpath(name, patterns) then package.loaded[name] = nil end
@@ -237,12 +242,14 @@ function M.attempt(node, fn)
 
   local limit_ms = node.max_turn_ms or DEFAULT_TURN_MS
   local deadline = os.clock() + limit_ms / 1000
+
   local function end_loop()
     local is_users = debug.getinfo(2, "S").source:find "^@"
     if is_users and limit_ms > 0 and os.clock() > deadline then
       error(("still running after %d ms (max_turn_ms)"):format(limit_ms), 2)
     end
   end
+
   debug.sethook(end_loop, "", HOOK_INSTRUCTIONS)
   core.behavior_find = find_on_node
   local ok, value = pcall(fn) ---@type boolean, any
@@ -265,6 +272,7 @@ function M.load(node, name, path)
     if core.behavior_register_file(name, path) then return behaviors.get(name) end
     return behaviors.compile(name, source_of(path), path)
   end
+
   path_by_name[name] = path_by_name[name] or path
   loaders[path] = loaders[path] or node
   outcomes[path] = outcomes[path] or { M.attempt(node, run) }

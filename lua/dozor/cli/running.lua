@@ -37,9 +37,11 @@ function M.wait(done, ms)
     luv.update_time()
     timer:start(ms, 0, function() late = true end)
   end
+
   while not done() and not late do
     luv.run "once"
   end
+
   if timer then timer:close() end
   return done()
 end
@@ -70,6 +72,7 @@ end
 local function connect(path)
   local node =
     setmetatable({ name = path:match "/([^/]+)%.sock$", pipe = luv.new_pipe(false), text = "" }, Node)
+
   node.pipe:connect(path, function(err)
     if err == "ECONNREFUSED" then os.remove(path) end
     if err then
@@ -77,6 +80,7 @@ local function connect(path)
       node.absent = not node.full
       return
     end
+
     node.process = peer_process(node.pipe)
     node.pipe:read_start(function(_, part)
       node.text = node.text .. (part or "")
@@ -98,6 +102,7 @@ function Node:read(ms)
     return kind or self.ended
   end, ms)
   if not kind then return nil end
+
   self.text = rest
   return kind, bytes
 end
@@ -144,6 +149,7 @@ end
 function M.paths_in(folder)
   local found, names = luv.fs_scandir(folder), {}
   if not found then return names end
+
   for name in luv.fs_scandir_next, found do
     names[#names + 1] = folder .. "/" .. name
   end
@@ -158,6 +164,7 @@ local function all_folders()
       folders[#folders + 1] = path .. "/dozor"
     end
   end
+
   for _, path in ipairs(M.paths_in "/tmp") do
     if path:find "^/tmp/dozor%-" then folders[#folders + 1] = path end
   end
@@ -221,11 +228,13 @@ end
 ---@return dozor.cli.Running[]
 function M.find(folder, wanted)
   if M.private_directory() then return find { folder } end
+
   local own = find(own_folders(folder))
   if ffi.C.geteuid() ~= 0 then return own end
   for _, node in ipairs(own) do
     if not wanted or M.is_called(node.name, wanted) or M.knows(node, wanted) then return own end
   end
+
   local folders = all_folders()
   table.insert(folders, 1, folder)
   return find(folders)
@@ -238,6 +247,7 @@ end
 function M.state_of(node)
   if node.stopping then return "stopping" end
   if not node.process then return "not accepting connections" end
+
   local file = io.open(("/proc/%d/stat"):format(node.process))
   if not file then return "gone" end
   local state = (file:read "*a" or ""):match "^.*%) (%a)"

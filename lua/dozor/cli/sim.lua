@@ -65,13 +65,16 @@ end
 local function start(plan, seed, done)
   local pipe, hash = luv.new_pipe(false), ""
   local process, failure, status, signal
+
   local function finish()
     if not status or not pipe:is_closing() then return end
+
     local passed = status == 0 and signal == 0 and hash ~= ""
     if signal ~= 0 then print_line("seed %s: terminated by signal %d", seed, signal) end
     if not passed and not plan.trace then print_line("  replay: %s", replay_command(plan, seed)) end
     done(passed, hash ~= "" and hash or NO_HASH)
   end
+
   local options = { args = { "sim", "--one", seed, unpack(plan.words) }, stdio = { 0, 1, 2, pipe } }
   process, failure = luv.spawn("/proc/self/exe", options, function(...)
     status, signal = ...
@@ -82,6 +85,7 @@ local function start(plan, seed, done)
     io.stderr:write(("dozor: cannot start the run for seed %s: %s\n"):format(seed, failure))
     os.exit(FAILED)
   end
+
   pipe:read_start(function(_, bytes)
     if bytes then
       hash = hash .. bytes
@@ -107,6 +111,7 @@ local function run_single(plan)
   if plan.replay then
     passed_again, again = run_and_wait(plan)
   end
+
   passed = passed and passed_again
   print_line("seed %s: %s, hash %s", plan.first, passed and "ok" or "FAILED", hash)
   if again ~= hash then print_line("the replay diverged from the first run; its hash is %s", again) end
@@ -116,11 +121,13 @@ end
 local function run_many(plan)
   local began, started, failures = luv.hrtime(), 0, 0
   local finished, reported_at = 0, began
+
   local function report_progress()
     if luv.hrtime() - reported_at < PROGRESS_NS or finished == plan.runs then return end
     reported_at = luv.hrtime()
     print_line("seeds run: %d of %d; failed so far: %d", finished, plan.runs, failures)
   end
+
   local function start_next()
     if started == plan.runs or plan.stop and failures > 0 then return end
     started = started + 1
@@ -131,10 +138,12 @@ local function run_many(plan)
       start_next()
     end)
   end
+
   for _ = 1, plan.jobs do
     start_next()
   end
   luv.run()
+
   local per_second = started / ((luv.hrtime() - began) / 1e9)
   local text = "%d seeds, %d failed; %.0f schedules per minute, %.0f simulated seconds per second"
   print_line(text, started, failures, per_second * 60, per_second * plan.run_ms / 1000)

@@ -38,6 +38,7 @@ local function file_of(where)
   if where:find "%.db$" then return where end
   local found = stores_in(where)
   if #found == 1 then return where .. "/" .. found[1] end
+
   local form = "%s contains %s; specify a store file, which is named after its node or script: --store %s/%s"
   refuse(form, where, #found == 0 and "no store" or "several stores", where, found[1] or "main.db")
 end
@@ -53,11 +54,13 @@ end
 local function restore_to_postgres(file, options)
   local backup, printed_ns = files.open_backup(file, prefix_of(options)), luv.hrtime()
   local settings = { url = options.store, prefix = options.prefix or backup.prefix }
+
   local ok, err = pcall(postgres_admin.restore, settings, backup, function(name, done, total)
     if done < total and luv.hrtime() - printed_ns < PROGRESS_NS then return end
     printed_ns = luv.hrtime()
     io.stderr:write(("%s_%s: %d of %d rows\n"):format(settings.prefix, name, done, total))
   end)
+
   backup:close()
   if not ok then error(err, 0) end
 end
@@ -65,14 +68,17 @@ end
 function M.restore(words, options)
   local backup = words[2] or refuse "missing backup file; usage: dozor state restore FILE [--store WHERE]"
   refuse_extra(words[3])
+
   if options.store and options.store:find "://" then
     attempt("nothing was restored", restore_to_postgres, backup, options)
     print("restored the PostgreSQL store from " .. backup)
     return 0
   end
+
   local path = file_of(options.store or "dozor-state")
   luv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
   local aside = attempt("nothing was restored", files.restore, backup, path)
+
   print(("restored %s from %s"):format(path, backup))
   if aside then print("the previous records were saved in " .. aside) end
   return 0

@@ -90,6 +90,7 @@ local function put(sink, ...)
   if sink.gone then return end
   sink.waiting:put(...)
   flush(sink)
+
   if #sink.waiting == 0 or retry:is_active() then return end
   retry:start(RETRY_MS, RETRY_MS, function()
     flush(sinks[STDOUT])
@@ -125,6 +126,7 @@ local function new_stream(node, sink)
       to = rest:find("\n", from, true)
     end
     rest = rest:sub(from)
+
     if #rest >= LINE_BYTES or part == "" and rest ~= "" then
       lines:put(prefix, rest, "\n")
       rest = ""
@@ -157,6 +159,7 @@ local function new_stream(node, sink)
     if left and left ~= "" then take(left) end
     close()
   end
+
   return stream
 end
 
@@ -168,6 +171,7 @@ local latest_config = "" -- the encoded value of the last good evaluation after 
 --- is stopping. Another OS process does the work, because a config may hang or exit.
 local function evaluate_again(node, done)
   local result, output = evaluator.anonymous_file "", new_stream(node, sinks[STDERR])
+
   local function finish(is_valid)
     local size = luv.fs_fstat(result).size
     output.finish()
@@ -176,6 +180,7 @@ local function evaluate_again(node, done)
     elseif not stopping then
       print_error("cannot use %s; node %s keeps the last good supervisors", plan.path, node.id)
     end
+
     luv.fs_close(result)
     if not stopping then done() end
   end
@@ -189,6 +194,7 @@ local function evaluate_again(node, done)
     finish(status == 0 and signal == 0)
   end)
   if not node.evaluator then return finish(false) end
+
   output.resume()
   node.timer:start(evaluator.TIMEOUT_MS, 0, function()
     print_error("%s has not returned within %d s", plan.path, evaluator.TIMEOUT_MS / 1000)
@@ -222,6 +228,7 @@ local function start_again(node)
   else
     node.delay_ms = RESTART_MS
   end
+
   print_error("restarting node %s", node.id)
   node.timer:start(node.delay_ms, 0, function()
     evaluate_again(node, function() start(node) end)
@@ -240,6 +247,7 @@ local function on_end(node, pid, status, signal)
   node.process:close()
   node.process = nil
   node.timer:stop()
+
   for _, stream in ipairs(node.streams) do
     stream.finish()
   end
@@ -249,6 +257,7 @@ local function on_end(node, pid, status, signal)
   local code = signal ~= 0 and 128 + signal or status
   local is_done = node == leader and code == 0
   if node.restarts and not is_done and not stopping then return start_again(node) end
+
   if node == leader then exit_code = exit_code or code end
   if code ~= 0 then first_failure = first_failure or code end
   if stopping and (signal ~= 0 or status == INTERRUPTED) then killed_code = code end
@@ -259,16 +268,19 @@ end
 function start(node)
   local message = evaluator.anonymous_file(plan.message .. latest_config)
   local args = { "up", "--launcher-fd", "3", "--node", node.id, "--", plan.path }
+
   node.life = luv.new_pipe(false)
   node.streams = { new_stream(node, sinks[STDOUT]), new_stream(node, sinks[STDERR]) }
   node.started_ms = luv.now()
   local stdio = { nil, node.streams[1].pipe, node.streams[2].pipe, message, node.life }
+
   local process, pid
   local function on_exit(status, signal) on_end(node, pid, status, signal) end
   process, pid = luv.spawn(plan.program, { args = args, stdio = stdio, detached = true }, on_exit)
   node.process = process
   luv.fs_close(message)
   if node.process then return resume_reading() end
+
   print_error("cannot start node %s: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
   exit_code = exit_code or FAILED
   for _, stream in ipairs(node.streams) do
@@ -289,6 +301,7 @@ local function close_all()
   for _, handle in ipairs(handles) do
     handle:close()
   end
+
   if not signalled then return end -- only a signal limits the wait for our output to be read
   local deadline = luv.new_timer()
   deadline:start(READER_MS, 0, function()
@@ -307,6 +320,7 @@ local function prepare_stop(node)
     node.timer:stop()
     stop_all()
   end
+
   node.timer:start(math.ceil(PREPARE_FRACTION * node.stop_ms), 0, finish)
   node.life:read_start(finish)
   node.life:try_write "\0"
@@ -360,8 +374,11 @@ end
 local function watch_signals()
   local first_ms, count, limit = nil, 0, luv.new_timer()
   handles[1] = limit
+
+  -- The handler with the address 1 is SIG_IGN.
   local ignored = ffi.cast("void (*)(int)", 1)
   local hangs_up = ffi.C.signal(SIGHUP, ignored) ~= ignored -- false under nohup
+
   for _, name in ipairs { "sigint", "sigterm", hangs_up and "sighup" or nil } do
     local signal = luv.new_signal()
     handles[#handles + 1] = signal

@@ -44,6 +44,7 @@ local function scan(snapshot, directory, on_event)
     local path = directory .. "/" .. name
     if name:find "%.lua$" or snapshot.watchers[path] or is_directory(path) then on_event() end
   end)
+
   if not ok and code ~= "ENOENT" and code ~= "EACCES" then
     local is_limit = code == "ENOSPC" or code == "EMFILE"
     snapshot.problem = ("%s: %s"):format(
@@ -51,6 +52,7 @@ local function scan(snapshot, directory, on_event)
       is_limit and "a limit in fs.inotify has been reached" or why
     )
   end
+
   local entries = ok and luv.fs_scandir(directory)
   if not entries then return end
   for name in luv.fs_scandir_next, entries do
@@ -78,12 +80,15 @@ local function watch_files(root, on_change)
   local timer = luv.new_timer()
   local current ---@type dozor.cli.Snapshot?
   local rescan
+
   local function on_event() timer:start(QUIET_MS, 0, rescan) end
+
   function rescan()
     local old = current
     current = { stamps = {}, watchers = {} }
     scan(current, root, on_event)
     if current.problem then report("some changes will be missed; cannot watch %s", current.problem) end
+
     if not old then return end
     for _, watcher in pairs(old.watchers) do
       watcher:close()
@@ -91,6 +96,7 @@ local function watch_files(root, on_change)
     local path = changed_file(old, current)
     if path then on_change(path) end
   end
+
   rescan()
 end
 
@@ -118,6 +124,7 @@ local function on_exit(status, signal)
   request_stop()
   assert(host).process:close()
   host = nil
+
   if after_exit == "quit" then return quit(signal ~= 0 and 128 + signal or status) end
   if after_exit == "restart" then return start() end
   local how = signal ~= 0 and "was terminated by signal " .. signal or "exited with code " .. status
@@ -150,14 +157,17 @@ end
 --- The first signal stops the host gracefully, and a later one kills it.
 local function watch_signals()
   local first_ms
+
   local function on_signal()
     first_ms = first_ms or luv.now()
     after_exit = "quit"
     if not host then return quit(0) end
     if luv.now() - first_ms < TWIN_MS then return request_stop() end
+
     exit_code = INTERRUPTED
     host.process:kill "sigkill"
   end
+
   local ignored = ffi.cast("void (*)(int)", 1)
   local hangs_up = ffi.C.signal(SIGHUP, ignored) ~= ignored -- false under nohup
   for _, name in ipairs { "sigint", "sigterm", hangs_up and "sighup" or nil } do
@@ -172,10 +182,12 @@ end
 function M.main(plan)
   program = assert(luv.exepath())
   args = { plan.command, "--watcher-fd", "3", unpack(plan.args) }
+
   watch_signals()
   watch_files(plan.directory, restart)
   start()
   luv.run()
+
   -- Closing the event loop restores the default actions, and a late signal would then replace the exit code.
   for _, number in ipairs { SIGHUP, luv.constants.SIGINT, luv.constants.SIGTERM } do
     ffi.C.sighold(number)

@@ -51,6 +51,7 @@ local function find(state, key)
   local entry = key ~= nil and state.by_key[key]
   if not entry then return nil end
   if entry.expires > dozor.now() then return entry end
+
   remove(state, entry)
   state.expired = state.expired + 1
   return nil
@@ -71,6 +72,7 @@ function ops.get(state, msg)
     state.misses = state.misses + 1
     return nil
   end
+
   state.hits = state.hits + 1
   unlink(entry)
   link_first(state.head, entry)
@@ -80,12 +82,15 @@ end
 function ops.put(state, msg)
   check.key("key", msg.key)
   local ttl = msg.ttl_ms ~= nil and lifetime(msg.ttl_ms) or state.ttl
+
   local old = state.by_key[msg.key]
   if old then remove(state, old) end
+
   local entry = { key = msg.key, value = msg.value, expires = dozor.now() + ttl }
   state.by_key[msg.key] = entry
   link_first(state.head, entry)
   state.entries = state.entries + 1
+
   if state.entries > state.max_entries then
     remove(state, state.head.prev)
     state.evicted = state.evicted + 1
@@ -111,6 +116,7 @@ end
 local function apply(state, msg)
   local op = type(msg) == "table" and ops[msg.op]
   if not op then return end
+
   local ok, result = pcall(op, state, msg)
   if not ok then return dozor.reject(result) end
   return result
@@ -119,6 +125,7 @@ end
 function M.init(options)
   options = check.options("options", options, { "max_entries", "ttl_ms", "sweep_ms" })
   if options.max_entries ~= nil then check.positive("max_entries", options.max_entries) end
+
   local head = {}
   head.next = head
   head.prev = head
@@ -134,6 +141,7 @@ function M.init(options)
     evicted = 0,
     expired = 0,
   }
+
   dozor.send_after(state.sweep_ms, dozor.self(), SWEEP)
   return state
 end
@@ -155,6 +163,7 @@ function M.handle_cast(msg, state) apply(state, msg) end
 
 function M.handle_info(msg, state)
   if type(msg) ~= "table" or msg[true] ~= "sweep" then return end
+
   local now = dozor.now()
   local entry = state.head.prev
   while entry ~= state.head do
@@ -165,6 +174,7 @@ function M.handle_info(msg, state)
     end
     entry = newer
   end
+
   dozor.send_after(state.sweep_ms, dozor.self(), SWEEP)
 end
 

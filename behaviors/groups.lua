@@ -27,6 +27,7 @@ local BATCH_MS = 1 -- how long changes are collected before they are reported to
 --- exit costs each monitor few messages.
 local function note_change(state, report_type, group, pid)
   if not state.monitors[group] then return end
+
   local reports = state.reports[group] or {}
   state.reports[group] = reports
   if #reports == 0 or reports[#reports].type ~= report_type then
@@ -40,6 +41,7 @@ end
 
 local function send_reports(state)
   if not state.timer then return end
+
   for group, reports in pairs(state.reports) do
     for pid in pairs(state.monitors[group] or {}) do
       for _, report in ipairs(reports) do
@@ -48,6 +50,7 @@ local function send_reports(state)
       end
     end
   end
+
   dozor.cancel_timer(state.timer)
   state.reports, state.timer = {}, nil
 end
@@ -99,6 +102,7 @@ local function send_members(state, node, needs_reply)
       table.insert(groups[group], pid)
     end
   end
+
   notify(node, { op = "all", groups = groups, needs_reply = needs_reply })
 end
 
@@ -114,10 +118,12 @@ end
 local function leave(state, pid, group)
   local member = state.here[pid]
   if not member or not member.groups[group] then return false end
+
   member.groups[group] = nil
   member.group_count = member.group_count - 1
   remove(state, group, pid)
   notify_others { op = "changed", group = group, pid = pid, joined = false }
+
   if member.group_count == 0 then
     dozor.demonitor(member.watch)
     state.here[pid] = nil
@@ -130,12 +136,14 @@ local ops = {}
 function ops.join(state, msg)
   check.key("group", msg.group)
   check.text("pid", msg.pid)
+
   local member = state.here[msg.pid]
   if not member then
     member = { groups = {}, group_count = 0, watch = dozor.monitor(msg.pid) }
     state.here[msg.pid] = member
   end
   if member.groups[msg.group] then return true end
+
   member.groups[msg.group] = true
   member.group_count = member.group_count + 1
   add(state, msg.group, msg.pid, "here")
@@ -152,6 +160,7 @@ function ops.members(state, msg, from)
     table.insert(state.deferred, { msg = msg, from = from })
     return dozor.NOREPLY
   end
+
   local list = {}
   for pid in pairs(state.groups[msg.group] or {}) do
     list[#list + 1] = pid
@@ -163,6 +172,7 @@ function ops.demonitor(state, msg)
   local monitors = state.monitors[msg.group]
   local watch = monitors and monitors[msg.pid]
   if not watch then return false end
+
   dozor.demonitor(watch)
   monitors[msg.pid], state.monitor_requests[watch] = nil, nil
   if add_to_count(state.monitor_counts, msg.group, -1) == 0 then state.monitors[msg.group] = nil end
@@ -173,6 +183,7 @@ function ops.monitor(state, msg, from)
   check.key("group", msg.group)
   check.text("pid", msg.pid)
   if state.deferred then return ops.members(state, msg, from) end
+
   ops.demonitor(state, msg)
   send_reports(state) -- the reply includes these changes, so the new monitor must not get them
 
@@ -198,6 +209,7 @@ end
 function casts.all(state, msg)
   check.text("node", msg.node)
   if type(msg.groups) ~= "table" then check.fail("groups", "a table of lists", msg.groups) end
+
   local kept = {} -- a member that stays must not be reported as leaving and joining
   for group, pids in pairs(msg.groups) do
     if type(pids) ~= "table" then check.fail("groups", "a table of lists", pids) end
@@ -207,6 +219,7 @@ function casts.all(state, msg)
       add(state, group, pid, msg.node)
     end
   end
+
   forget_node(state, msg.node, kept)
   if msg.needs_reply then send_members(state, msg.node, false) end
 end
@@ -231,6 +244,7 @@ local function request_members(state)
     end
   end
   if #others == 0 then return end
+
   state.deferred = {}
   dozor.spawn(function()
     dozor.call_all(others, { op = "ping" }, FIRST_SYNC_MS)
@@ -242,6 +256,7 @@ function M.init()
   local me = dozor.self()
   local function forward(event) dozor.send(me, { [EVENT] = event.type, node_id = event.node_id }) end
   dozor.on_event(forward, { types = { "node_up", "node_down" } })
+
   local state = {
     groups = {}, -- group -> pid -> its node, or "here"
     member_counts = {}, -- group -> the number of its members
@@ -251,6 +266,7 @@ function M.init()
     monitor_requests = {}, -- watch -> { group, pid }
     reports = {}, -- group -> the messages that its monitors have yet to be sent
   }
+
   request_members(state)
   return state
 end
@@ -259,6 +275,7 @@ end
 local function dispatch(handlers, msg, state, from)
   local op = type(msg) == "table" and handlers[msg.op]
   if not op then return end
+
   local ok, result = pcall(op, state, msg, from)
   if ok then return result end
   if type(result) ~= "table" then result = { code = "bad_argument", message = tostring(result) } end
@@ -271,6 +288,7 @@ function M.handle_cast(msg, state) dispatch(casts, msg, state) end
 
 function M.handle_info(msg, state)
   if type(msg) ~= "table" then return end
+
   if msg[EVENT] == "node_up" then
     send_members(state, msg.node_id, true)
   elseif msg[EVENT] == "node_down" then

@@ -68,6 +68,7 @@ local function execute(msg, state)
   if msg.inside and not connection:in_transaction() then
     error({ code = "connection_lost", message = "PostgreSQL: the transaction has already ended" }, 0)
   end
+
   local rows, count, command = connection:query(msg.sql, msg.parameters, state.timeout_ms)
   if not msg.stays and connection:in_transaction() then
     check.fail("sql", "a statement that leaves no transaction open (see postgres.transaction)", msg.sql)
@@ -79,8 +80,10 @@ end
 --- the size limit may not fit into a message.
 local function reply(from, ok, result)
   if not ok and type(result) ~= "table" then error(result, 0) end
+
   local is_sent, err = pcall(ok and dozor.reply or dozor.reply_error, from, result)
   if is_sent then return end
+
   ---@cast err dozor.Error
   local message = "PostgreSQL: the result does not fit into a message; use LIMIT or a cursor: " .. err.message
   dozor.reply_error(from, { code = "too_large", message = message })
@@ -89,6 +92,7 @@ end
 --- The session is reset after the reply has been sent, so that the caller does not wait for the reset.
 function member.handle_call(msg, state, from)
   if type(msg) ~= "table" or msg[OP] ~= "postgres.query" then return end
+
   reply(from, pcall(execute, msg, state))
   if not msg.stays then state.connection:reset(state.timeout_ms) end
   return dozor.NOREPLY
@@ -135,11 +139,13 @@ local function transaction_of(db)
     if not db.member then check.fail("db", "an open transaction", db) end
     return db
   end
+
   local transactions = open[dozor.self()]
   if not transactions or not next(transactions) then return nil end
   for tx in pairs(transactions) do
     if is_same_dest(tx.db, db) then return tx end
   end
+
   local pid = dozor.call(db, { [OP] = "postgres.pid" }, "infinity")
   local orphan
   for tx in pairs(transactions) do
@@ -167,6 +173,7 @@ end
 ---@return integer count the number of rows that were returned or changed
 function M.query(db, sql, ...)
   check.text("sql", sql)
+
   local tx, parameters = transaction_of(db), { n = select("#", ...), ... }
   local result
   if tx then
@@ -182,6 +189,7 @@ local function end_savepoint(tx, ok, ...)
     in_transaction(tx, "RELEASE dozor")
     return ...
   end
+
   pcall(in_transaction, tx, "ROLLBACK TO dozor; RELEASE dozor")
   error((...), 0)
 end
@@ -190,11 +198,14 @@ local function end_transaction(tx, ok, ...)
   local connection = tx.member
   tx.member = nil
   tx.siblings[tx] = nil
+
   local ending = { sql = ok and "COMMIT" or "ROLLBACK", inside = true }
   if not ok then
     pcall(send, connection, ending) -- a failed rollback closes the connection
     error((...), 0)
   end
+
+  -- After a failed statement, the server answers COMMIT with the tag ROLLBACK instead of an error.
   if send(connection, ending).command ~= "COMMIT" then
     local message = "PostgreSQL: the transaction was rolled back because one of its statements failed"
     error({ code = "sql_error", sqlstate = "25P02", message = message }, 0)
@@ -204,12 +215,14 @@ end
 
 local function run_transaction(db, connection, fn)
   local begun = send(connection, { sql = "BEGIN", stays = true })
+
   local me = dozor.self()
   local siblings = open[me] or {}
   local tx = { db = db, pool = begun.pool, member = connection, siblings = siblings }
   setmetatable(tx, Transaction)
   open[me] = siblings
   siblings[tx] = true
+
   return end_transaction(tx, pcall(fn, tx))
 end
 
@@ -226,11 +239,13 @@ end
 ---@param fn fun(tx: table): ...
 function M.transaction(db, fn)
   check.func("fn", fn)
+
   local outer = transaction_of(db)
   if outer then
     in_transaction(outer, "SAVEPOINT dozor")
     return end_savepoint(outer, pcall(fn, outer))
   end
+
   -- Raise any error outside `with`. Otherwise the pool would replace a connection that the rollback has
   -- already cleaned up.
   local function run(connection) return pcall(run_transaction, db, connection, fn) end

@@ -154,9 +154,11 @@ end
 --- Returns the host and the port of a probe, and the request if it has a URL.
 local function address_of(argument, target)
   if target.port then return target.host or "127.0.0.1", target.port end
+
   local host, port, path = tostring(target.http):match "^http://(%d+%.%d+%.%d+%.%d+):?(%d*)(%S*)$"
   port = tonumber(port) or 80
   if path == "" then path = "/" end
+
   local has_valid_port = port >= 1 and port <= 65535
   local is_valid = host and has_valid_port and path:find "^/"
   for octet in (host or ""):gmatch "%d+" do
@@ -166,6 +168,7 @@ local function address_of(argument, target)
     local expected = "a URL with an IPv4 address, such as http://127.0.0.1:8080/healthz"
     check.fail(argument .. ".http", expected, target.http)
   end
+
   local request = "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n"
   return host, port, request:format(path, host)
 end
@@ -187,10 +190,12 @@ end
 --- Returns the only one of `kinds` that is a field of the option `ready` or `alive`.
 local function kind_of(argument, option, kinds)
   check.options(argument, option, KNOWN[argument] --[[@as string[] ]])
+
   local found = {}
   for _, kind in ipairs(kinds) do
     if option[kind] ~= nil then found[#found + 1] = kind end
   end
+
   if #found ~= 1 then
     check.fail(argument, "a table with exactly one of " .. table.concat(kinds, ", "), option)
   end
@@ -206,6 +211,7 @@ local function check_probe(argument, probe)
   elseif type(port) ~= "number" or port % 1 ~= 0 or port < 1 or port > 65535 then
     check.fail(argument .. ".port", "an integer from 1 to 65535", port)
   end
+
   if probe.host and not (port and tostring(probe.host):find "^[%x.:]+$") then
     check.fail(argument .. ".host", "an IP address, and only given with port", probe.host)
   end
@@ -226,12 +232,14 @@ local function check_ready(ready)
   else
     return check_probe("ready", ready)
   end
+
   check.options("ready", ready, { kind }) -- the other fields belong to probes
 end
 
 local function check_watches(o)
   check_count("max_memory_mb", o.max_memory_mb, "512")
   if o.alive ~= nil then check_probe("alive", o.alive) end
+
   local name = o.alive and "alive" or "max_memory_mb"
   if o[name] and o.ready and o.ready.exit then
     check.fail(name, "absent with ready.exit, because it applies once the program is ready", o[name])
@@ -248,6 +256,7 @@ local function check_all(o)
   check_command("command", o.command)
   local is_valid_cwd = type(o.cwd) == "string" and (IS_SIMULATED or is_directory(o.cwd))
   if not is_valid_cwd then check.fail("cwd", "an existing directory", o.cwd) end
+
   if o.env ~= nil and type(o.env) ~= "table" then
     check.fail("env", "a table of environment variables", o.env)
   end
@@ -256,11 +265,13 @@ local function check_all(o)
       check.fail("env", "a table of environment variables, { NAME = value }", name)
     end
   end
+
   if o.user ~= nil then check.text("user", o.user) end
   check_signal("stop_signal", o.stop_signal)
   if o.log_level and not LEVELS[o.log_level] then
     check.fail("log_level", '"debug", "info", "warn", "error" or false', o.log_level)
   end
+
   if o.ready ~= nil then check_ready(o.ready) end
   check_watches(o)
 end
@@ -301,6 +312,7 @@ end
 --- second result is true if double quotes contain a substitution, inside which quoting begins again.
 local function mask_quoted(command)
   local quote, is_escaped, is_nested
+
   local function mask(at, char)
     if quote == '"' and (char == "`" or command:find("^%$[({]", at)) then is_nested = true end
     if is_escaped then
@@ -315,6 +327,7 @@ local function mask_quoted(command)
     end
     return "%"
   end
+
   local masked = command:gsub("()(.)", mask)
   return masked, is_nested
 end
@@ -359,6 +372,7 @@ local function command_of(options)
     local script, name = script_of(command, options)
     return { "/bin/sh", "-c", script }, name
   end
+
   local list = {}
   for i, word in ipairs(command) do
     list[i] = text_of(word)
@@ -421,43 +435,51 @@ end
 --- remaining output synchronously.
 local function read_lines(program, pipe, stream)
   local rest = "" ---@type string? the unfinished line; nil while the end of a truncated line is skipped
+
   local function take(line)
     if #line > MAX_LINE_BYTES then line = line:sub(1, MAX_LINE_BYTES) .. " [truncated]" end
     program.last_line = line
     if program.on_line then program.on_line(line) end
     if program.log then program.log(line, { program = program.name, stream = stream }) end
   end
+
   local function flush()
     if rest and rest ~= "" then take(rest) end
     rest = rest and ""
   end
+
   local function read(_, data)
     if not data then
       flush()
       pipe:close()
       return
     end
+
     local from, stop = 1, data:find("\n", 1, true)
     while stop do
       if rest then take(rest .. data:sub(from, stop - 1)) end
       rest, from, stop = "", stop + 1, data:find("\n", stop + 1, true)
     end
+
     rest = rest and rest .. data:sub(from)
     if rest and #rest > MAX_LINE_BYTES then
       take(rest)
       rest = nil
     end
   end
+
   -- libuv reads up to 2 MiB at a time, which may be a million lines. Pause after each full buffer, so that
   -- the worker's other processes can run.
   local pause = dozor.uv.new_timer()
   local function read_and_pause(err, data)
     read(err, data)
     if not data or #data < READ_BYTES then return end
+
     pipe:read_stop()
     pause:start(1, 0, function() pipe:read_start(read_and_pause) end)
   end
   pipe:read_start(read_and_pause)
+
   return function()
     for _ = 1, LAST_READS do
       local data = not pipe:is_closing() and dozor.uv.fs_read(pipe:fileno(), READ_BYTES, -1)
@@ -477,6 +499,7 @@ local function output_pipe(options)
   local reader, writer = dozor.uv.new_pipe(false), dozor.uv.new_pipe(false)
   reader:open(ends.read)
   writer:open(ends.write)
+
   if options.setpriv then assert(dozor.uv.fs_fchmod(ends.write, WRITABLE_BY_ALL)) end
   return reader, writer
 end
@@ -491,13 +514,16 @@ local function start(options)
     { name = (name or "sh"):gsub("^.*/", ""), started = dozor.now(), stop_signal = options.stop_signal }
   if not name then program.script = options.command end
   if options.log_level ~= false then program.log = dozor.log[options.log_level] end
+
   local out, child_out = output_pipe(options)
   local err, child_err = output_pipe(options)
   local guard = uv.new_pipe(false)
+
   local args = { "-c", GUARD, "sh" }
   for _, words in ipairs { options.setpriv or {}, env_prefix, command } do
     table.move(words, 1, #words, #args + 1, args)
   end
+
   local handle, pid = uv.spawn("/bin/sh", {
     args = args,
     cwd = cwd,
@@ -508,6 +534,7 @@ local function start(options)
     for _, drain in ipairs(program.drains) do
       drain()
     end
+
     program.ended = signal ~= 0 and { signal = signal } or { exit_code = code }
     if program.on_end then program.on_end() end
     dozor.send(program.owner, "program_ended")
@@ -515,6 +542,7 @@ local function start(options)
   child_out:close()
   child_err:close()
   if not handle then error(("cannot start %s: %s"):format(program.name, pid), 0) end
+
   program.owner = dozor.self()
   program.success_code = options.ready and options.ready.exit or 0
   program.pid = pid
@@ -535,6 +563,7 @@ end
 local function read_proc(pid, name)
   local file = io.open(("/proc/%d/%s"):format(pid, name))
   if not file then return "" end
+
   local text = file:read "*a"
   file:close()
   return text or ""
@@ -560,6 +589,7 @@ local function orphans_of(program)
     local pid = tonumber(name)
     if pid then parents[pid] = parent_of(pid, program.pid) end
   end
+
   for pid, parent in pairs(parents) do
     if not parents[parent] then orphans[#orphans + 1] = pid end
   end
@@ -589,6 +619,7 @@ end
 --- of its own runs the command, so that all handles are closed afterwards.
 local function run_command(options, timeout_ms)
   local caller, has_started, run = dozor.self(), false, nil ---@type dozor.Pid, boolean, any
+
   local _, ref = dozor.spawn(function()
     dozor.monitor(caller)
     has_started, run = pcall(start, with_defaults({ log_level = false }, options))
@@ -670,10 +701,12 @@ end
 local function send_request(socket, done, request)
   local response = "" ---@type string? nil while the rest of the response is skipped
   socket:write(request)
+
   socket:read_start(function(read_error, data)
     if not response then return end
     response = response .. (data or "")
     if data and #response < #"HTTP/1.1 200" then return end
+
     local status = tonumber(response:match "^HTTP/%d%.%d (%d%d%d)")
     response = nil
     if not status then return done(false, read_error or "no HTTP response") end
@@ -685,6 +718,7 @@ end
 --- not the program's fault.
 local function probe_socket(socket, probe)
   local host, port, request = address_of("probe", probe)
+
   local function await(step)
     local ok, result, cause = pcall(dozor.await, step, probe.timeout_ms)
     if ok then return result, cause end
@@ -745,11 +779,13 @@ end
 --- ready has started successfully, even if it has also exited by the time this process runs again.
 local function wait_until_ready(program, o)
   local ready = o.ready
+
   local function announce(is_ready, cause)
     program.unready_cause = not is_ready and cause or nil
     if is_ready then dozor.send(program.owner, "program_ready") end
     return is_ready
   end
+
   if ready.line then
     program.on_line = function(line)
       if announce(line:find(ready.line)) then program.on_line = nil end
@@ -819,9 +855,11 @@ end
 --- Returns the set of the pids in the program's group, and of their descendants, which may have left it.
 local function family_of(program)
   local family = {}
+
   local function add(pid)
     if family[pid] then return end
     family[pid] = true
+
     for thread in names_in(("/proc/%d/task"):format(pid)) do
       for child in read_proc(pid, "task/" .. thread .. "/children"):gmatch "%d+" do
         add(tonumber(child))
@@ -852,6 +890,7 @@ local function watch_memory(program, o)
   local limit = o.max_memory_mb * MIB
   while true do
     dozor.sleep(MEMORY_INTERVAL_MS)
+
     -- A process that forks or exits during a measurement can be counted twice, so a second one must agree.
     local is_suspect = memory_of(program, false) > limit and memory_of(program, true) > limit
     local bytes = is_suspect and memory_of(program, true) or 0
@@ -889,6 +928,7 @@ end
 --- this process would replace the exit reason.
 local function fail(program, reason, kill_after_ms)
   dozor.log.error("program failed a check; stopping it", { program = program.name, cause = reason.message })
+
   if kill_after_ms ~= "infinity" then
     dozor.uv.new_timer():start(kill_after_ms, 0, function()
       local fields = { program = program.name, shutdown_timeout_ms = kill_after_ms }
@@ -896,6 +936,7 @@ local function fail(program, reason, kill_after_ms)
       kill_group(program)
     end)
   end
+
   dozor.exit(reason)
 end
 
@@ -918,6 +959,7 @@ function M.init(options)
   check_executables(o)
   if o.user then apply_user(o) end
   local program = start(o)
+
   if o.ready then
     dozor.set_early_state(program) -- so that `terminate` stops the program if the start is cancelled
     local ok, err = pcall(wait_until_ready, program, o)
@@ -926,6 +968,7 @@ function M.init(options)
       error(err, 0)
     end
   end
+
   dozor.trap_exit(true)
   start_watchers(program, o)
   return program
@@ -938,14 +981,17 @@ end
 
 function M.handle_call(msg, program)
   if msg == "status" then return { pid = program.pid, uptime_ms = dozor.now() - program.started } end
+
   if type(msg) == "table" and msg.op == "signal" then
     local is_valid, problem = pcall(check_signal, "signal", msg.signal)
     if not is_valid then return dozor.reject(problem) end
     if IS_SIMULATED then return true end
+
     if is_behind_shell(program) then
       local text = 'the signal would only reach sh; use exec in command, as in "cd app && exec ./app"'
       return dozor.reject { code = "bad_argument", message = text }
     end
+
     local ok, err = dozor.uv.kill(program.pid, msg.signal)
     return ok == 0 or err
   end
@@ -957,6 +1003,7 @@ local function on_notice(msg, program)
   if msg.type == "exit" and (msg.reason or "normal") ~= "normal" then
     dozor.spawn(dozor.stop, { dozor.self(), msg.reason })
   end
+
   if msg.warning then dozor.log.warn(msg.warning, msg.fields) end
   if msg.failed_check then fail(program, msg.failed_check, msg.kill_after_ms) end
 end
@@ -965,6 +1012,7 @@ function M.handle_info(msg, program)
   if type(msg) == "table" then return on_notice(msg, program) end
   if msg ~= "program_ended" or not program.ended then return end
   kill_group(program)
+
   local reason = reason_of(program)
   if reason ~= "normal" then
     dozor.log.error(reason.signal and "program was terminated by a signal" or "program exited", {
@@ -974,6 +1022,7 @@ function M.handle_info(msg, program)
       last_line = program.last_line,
     })
   end
+
   dozor.exit(reason)
 end
 
@@ -981,6 +1030,7 @@ end
 --- without passing the signal on to the command that it runs.
 local function stop_orphans(program)
   local is_signalled, orphans = {}, orphans_of(program)
+  -- The guard is always among the orphans, and ends only when the group is killed.
   while #orphans > 1 do
     for _, pid in ipairs(orphans) do
       if not is_signalled[pid] then dozor.uv.kill(pid, program.stop_signal) end
@@ -996,8 +1046,10 @@ function M.terminate(_, program)
   for _, watcher in ipairs(program.watchers or {}) do
     dozor.stop(watcher)
   end
+
   local cause = program.unready_cause
   if cause then dozor.log.warn("readiness probe failed", { program = program.name, cause = cause }) end
+
   if not program.ended and not IS_SIMULATED then
     dozor.await(function(done)
       program.on_end = done

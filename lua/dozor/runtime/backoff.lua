@@ -40,6 +40,7 @@ function M.delay_ms(policy, failures, err)
     requested_ms = math.min(math.max(requested_ms, least_ms), LONGEST_MS)
     return between(requested_ms, requested_ms * REQUESTED_SPREAD)
   end
+
   policy = policy or DEFAULT
   local first_ms = policy.first_ms or FIRST_MS
   local max_ms = policy.max_ms or math.max(MAX_MS, first_ms * SPREAD)

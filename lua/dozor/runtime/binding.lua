@@ -26,6 +26,7 @@ local function interpret(fn, seen)
   if seen[fn] then return end
   seen[fn] = true
   jit.off(fn, true)
+
   for i = 1, 255 do
     local name, value = debug.getupvalue(fn, i)
     if not name then break end
@@ -50,6 +51,7 @@ local function spawn_spec(name, value)
     local text = "'%s' is not a behaviour or a supervisor spec: a spec must have children or child_template"
     errors.raise("invalid_spec", text:format(name), { field = "", name = name })
   end
+
   core.start_other(0, require("dozor.runtime.spec").prepare(value, name))
   return core.result()
 end
@@ -69,6 +71,7 @@ local function callbacks_of(name, behavior, is_unit)
   local function before_move(_, state, from)
     return behavior.before_move(state, from) == core.NOREPLY and core.NOREPLY or true
   end
+
   return setmetatable(
     { ["\nbefore_move"] = before_move, ["\nhas_live_state"] = true },
     { __index = behavior }
@@ -83,6 +86,7 @@ local function bind_value(name, value, is_local, is_unit)
 
   -- `wrap` may wait. If a reload has come meanwhile, the start resolves the name again.
   if revision ~= sources.revision(name) then return end
+
   local has_from, has_count = takes_from(value), counts_args(value.init)
   core.behavior_bind(name, 0, run, has_from, is_local, has_count, is_unit, routes, revision)
 end
@@ -98,16 +102,19 @@ function M.bind(name, is_unit)
     core.behavior_bind(name, 0, run, true, false, true, is_unit)
     return
   end
+
   local kind, thread, is_here = core.behavior_find(name)
   if not kind then behaviors.not_found(name) end
   if kind == "table" and not is_here then
     return function() return spawn_elsewhere(thread) end
   end
+
   local value = behaviors.get(name)
   if kind == "table" and type(value) == "table" and value.jit == false then interpret_table(value) end
   if type(value) == "function" or behaviors.is_spec(value) then
     return function() return spawn_spec(name, value) end
   end
+
   bind_value(name, value, kind == "table", is_unit)
 end
 
@@ -119,6 +126,7 @@ function M.bind_table(behavior, number, is_unit)
     local fields = { argument = "durable", expected = "a behaviour with a name", got = "a table" }
     errors.raise("bad_argument", text, fields)
   end
+
   if behavior.jit == false then interpret_table(behavior) end
   local run = callbacks_of("(table)", behavior, is_unit)
   core.behavior_bind(nil, number, run, takes_from(behavior), true, counts_args(behavior.init), is_unit)

@@ -89,6 +89,7 @@ local function find_cycle(graph, first)
     if before[first] then break end
   end
   if not before[first] then return nil end
+
   local cycle = { before[first] }
   while cycle[1] ~= first do
     table.insert(cycle, 1, before[cycle[1]])
@@ -117,11 +118,13 @@ local function check_wait(waiter, other)
   local is_sent = waiter.waits_for == "call" or waiter.waits_for == "name"
   local now = M.activity(other.pid, is_sent and waiter.call or nil)
   if not now or now.waits_for ~= other.waits_for or now.call ~= other.call then return "over" end
+
   if waiter.waits_for == "call_all" then return "held" end
   if waiter.waits_for == "route" then
     local is_same_start = now.is_starting and now.path == paths.of_address(waiter.target)
     return is_same_start and "queued" or "over"
   end
+
   if now.progress == "queued" then return "queued" end
   if now.progress == "handling" then return "held" end
   return now.progress == "deferred" and "over" or "in_transit"
@@ -152,6 +155,7 @@ local function refuse(cycle, i)
   if #names > NAMED_MEMBERS then text = ("%s -> ... -> %s"):format(text, names[1]) end
   local message = "the call was not handled, because it is part of a cycle of calls: " .. text
   local refusal = { call = victim.call, error = { code = "deadlock", message = message, cycle = names } }
+
   local holder = victim.waits_for == "route" and victim or after(cycle, i)
   local ok, is_refused =
     pcall(core_request.call, holder.pid, core_request.REFUSE_CALL, refusal, REQUEST_TIMEOUT_MS)
@@ -164,6 +168,7 @@ end
 --- member must be removed from the graph, or nil if the cycle must be checked again.
 local function resolve(cycle)
   if not has_address(cycle) then return 1 end
+
   local victim
   for i, waiter in ipairs(cycle) do
     local state = check_wait(waiter, after(cycle, i))
@@ -171,6 +176,7 @@ local function resolve(cycle)
     if state == "over" then return i end
     if state == "queued" and (not victim or is_better_victim(waiter, cycle[victim])) then victim = i end
   end
+
   if victim then refuse(cycle, victim) end
   return victim or 1
 end
@@ -202,15 +208,18 @@ local function explore(graph, dest)
   local key = key_of(dest)
   if graph[key] ~= nil then return end
   graph[key] = false
+
   spawn.hidden(function()
     local vertex = M.activity(dest)
     if not vertex then return end
+
     local dests = awaited_dests(vertex)
     vertex.edges = {}
     for i, awaited in ipairs(dests) do
       vertex.edges[i] = key_of(awaited)
       explore(graph, awaited)
     end
+
     graph[key] = vertex
     break_cycles(graph, vertex)
   end)

@@ -13,10 +13,12 @@ local is_logged, logged_count = {}, 0
 ---@param text string
 function M.warn_once(text)
   if is_logged[text] then return end
+
   if logged_count == MAX_REMEMBERED then
     is_logged = {}
     logged_count = 0
   end
+
   is_logged[text] = true
   logged_count = logged_count + 1
   core.log("warn", text)

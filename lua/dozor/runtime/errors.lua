@@ -31,6 +31,7 @@ function M.as_refusal(err)
   if type(code) ~= "string" or code == "" or type(err.message or "") ~= "string" then
     check.fail("err", "a code, or a table with the string fields code and, optionally, message", err)
   end
+
   if err.message then return err end
   return util.merge({ message = (code:gsub("_", " ")) }, err)
 end
@@ -68,6 +69,7 @@ M.reason_text = reason_text
 function M.contain(handler, message)
   local ok, err = pcall(handler, message)
   if ok then return end
+
   core.log("error", "an internal process could not handle a message", { "cause" }, { reason_text(err) })
   core.count_crash(err, reason_text(err))
   if type(message) == "table" and message.type == "call" then
@@ -88,10 +90,13 @@ function M.text(err)
   if err.where then parts[#parts + 1] = err.where end
   parts[#parts + 1] = tostring(err.code)
   if err.message ~= nil then parts[#parts + 1] = tostring(err.message) end
+
+  -- Append each detail only if the message does not already contain it.
   local dest = err.dest ~= nil and dest_text(err.dest)
   if dest and not tostring(err.message):find(dest, 1, true) then
     parts[#parts] = ("%s (destination: %s)"):format(parts[#parts], dest)
   end
+
   if err.reason ~= nil and (err.code == "call_failed" or err.code == "init_failed") then
     local reason = reason_text(err.reason)
     if not tostring(err.message):find(reason, 1, true) then parts[#parts + 1] = reason end
@@ -109,6 +114,7 @@ local function own_text(err)
   local metatable = metatable_of(err)
   local to_text = type(metatable) == "table" and rawget(metatable, "__tostring")
   if not to_text then return nil end
+
   local ok, text = pcall(to_text, err)
   if ok and type(text) == "string" then return text end
 end
@@ -134,9 +140,11 @@ function M.reason(err, traceback, brief)
   else
     reason.message = "(error object is a " .. type(err) .. " value)"
   end
+
   if reason.code == nil then reason.code = "error" end
   if reason.traceback == nil then reason.traceback = traceback end
   if not brief then return reason end
+
   local short = { code = "error", message = "the error is too large for an exit reason" }
   for _, key in ipairs { "code", "message", "traceback" } do
     if type(reason[key]) == "string" then short[key] = reason[key]:sub(1, BRIEF_BYTES) end

@@ -22,6 +22,7 @@ local function copy_of(value, name, ancestors, depth, budget)
     return budget.left < 0 and text:sub(1, budget.size) or text
   end
   if ancestors[value] then return "<" .. ancestors[value] .. ">" end
+
   local copy = {}
   ancestors[value] = name
   for key, element in next, value do
@@ -29,6 +30,7 @@ local function copy_of(value, name, ancestors, depth, budget)
       copy[#copy > 0 and #copy + 1 or "..."] = "..."
       break
     end
+
     local inside = type(key) == "string" and name .. "." .. key or ("%s[%s]"):format(name, as_text(key))
     if type(key) ~= "string" and type(key) ~= "number" then key = as_text(key) end
     if type(key) == "string" then
@@ -38,6 +40,7 @@ local function copy_of(value, name, ancestors, depth, budget)
     copy[key] = copy_of(element, inside, ancestors, depth + 1, budget)
   end
   ancestors[value] = nil
+
   return getmetatable(value) == core.json_list and setmetatable(copy, core.json_list) or copy
 end
 

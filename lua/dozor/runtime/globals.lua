@@ -18,6 +18,7 @@ function M.capture()
   for _, name in ipairs(LIBRARIES) do
     M.own[name] = util.merge({}, _G[name])
   end
+
   -- A function that a user adds to `string` still becomes a method of strings.
   getmetatable("").__index = setmetatable(M.own.string, { __index = _G.string, __newindex = _G.string })
 end

@@ -66,6 +66,7 @@ local function adopt(handle, detached)
     handles = setmetatable({}, { __mode = "k" })
     owned[pid] = handles
   end
+
   handles[handle] = detached or false
 end
 
@@ -117,10 +118,12 @@ local function spawn(path, options, on_exit)
 
   -- Let luv raise the error for an invalid callback.
   if on_exit ~= nil and type(on_exit) ~= "function" then return luv.spawn(path, options, on_exit) end
+
   local function ended(...)
     exits[ended] = nil
     if on_exit then on_exit(...) end
   end
+
   local program, pid, name = luv.spawn(path, options, own(ended))
   if program then
     exits[ended] = program
@@ -179,6 +182,7 @@ local function unless_empty(name, fn)
     local handle, data = ...
     if type(data) ~= "table" or #data > 0 then return fn(...) end
     if name:find "send" and luv.handle_get_type(handle) == "async" then return fn(...) end -- it takes values
+
     if next(data) ~= nil then
       errors.raise("bad_argument", ("uv.%s: data must be a string or a list of strings"):format(name))
     end
@@ -199,6 +203,7 @@ local function unless_refused(operation, fn)
     if ok and operation == "open" and not core.can_poll(fd) then refusals[stream] = FOR_FILE end
     return ok, ...
   end
+
   return function(stream, ...)
     local why = refusals[stream] and refusals[stream][operation]
     if why then return nil, "EINVAL: " .. why, "EINVAL" end
@@ -218,17 +223,20 @@ local function wrap(name, fn)
   if name:find "^new_" then
     return function(...) return track_handle(fn(own(...))) end
   end
+
   if name == "thread_join" or name == "join" then
     return function(thread, ...)
       mark_joined(thread)
       return notify_watcher(fn(thread, ...))
     end
   end
+
   local verb = name:gsub("^.*_", "")
   if TAKES_DATA[verb] then fn = unless_empty(name, fn) end
   local operation = name:gsub("^tcp_", ""):gsub("^pipe_", "")
   if IS_GUARDED[operation] then fn = unless_refused(operation, fn) end
   if NEEDS_OPEN[verb] then fn = unless_closed(verb, fn) end
+
   local reads_clock = name:find "start" or name:find "again" or name:find "due_in" or name == "now"
   if reads_clock then
     return function(...)
@@ -261,6 +269,7 @@ local IS_OF_ENVIRONMENT = { os_environ = true, os_getenv = true, os_setenv = tru
 --- the module, and use luv's constants, synchronous file functions and environment variables.
 local function without_loop(name, fn)
   if IS_OF_ENVIRONMENT[name] then return fn end
+
   local is_file_function = name:find "^fs_" and not name:find "^fs_event" and not name:find "^fs_poll"
   return function(...)
     local has_callback = false
@@ -268,6 +277,7 @@ local function without_loop(name, fn)
       if type((select(i, ...))) == "function" then has_callback = true end
     end
     if is_file_function and not has_callback then return fn(...) end
+
     local message = ("uv.%s needs an event loop"):format(name)
     if not core.simulated then
       debug.getregistry().needs_host = true -- see vm_note_needs_host
@@ -286,11 +296,13 @@ if not has_loop then
   end
   return M
 end
+
 M.uv = wrap_all(luv, {})
 M.uv.kill_at_end = kill_at_end
 for _, name in ipairs { "run", "stop", "walk", "loop_close", "loop_configure" } do
   M.uv[name] = refuse(name)
 end
+
 -- A finalised handle can still be reached, as a weak key or from another finaliser, and luv 1.48 would
 -- dereference its null pointer. Once the metatable is removed, luv rejects the handle like any other
 -- userdata.
@@ -301,6 +313,8 @@ for metatable in pairs(debug.getregistry().uv_handle) do
     debug.setmetatable(handle, nil)
   end
 end
+
+-- Wrap the methods too, so that `timer:start(...)` behaves like `uv.timer_start(timer, ...)`.
 local methods = {} -- a set, because several kinds of handle may share one method table
 for name, metatable in pairs(debug.getregistry()) do
   local is_luvs = type(name) == "string"

@@ -83,10 +83,12 @@ function M.input_meter(fd)
     local info = socket_option(fd, IPPROTO_TCP, TCP_INFO, "dozor_tcp_info[1]")
     return info and tonumber(info[0].bytes_received)
   end
+
   local before = tcp_bytes()
   if before then
     return function() return (tcp_bytes() or before) - before end
   end
+
   local offset = 2 ^ 31 - 1
   C.dozor_io_setsockopt(fd, SOL_SOCKET, SO_PEEK_OFF, ffi.new("int[1]", offset), ffi.sizeof "int")
   return function()
@@ -109,6 +111,7 @@ function M.may_read_late(reader, operation, fd, read_bytes)
     reader.late_operation = operation
     reader.late_reads = math.ceil((waiting[0] + BUFFERED_BYTES) / read_bytes)
   end
+
   reader.late_reads = reader.late_reads - 1
   return reader.late_reads >= 0
 end
@@ -128,6 +131,7 @@ end
 local function park(token, timeout_ms, about)
   describe_wait(about)
   await_park(token, timeout_ms < huge and timeout_ms or "infinity")
+
   local ok, err = pcall(result)
   if ok then return true end
   if err.code == "timeout" then return false end
@@ -143,17 +147,20 @@ function M.poll(wanted, timeout_ms)
   for _ in pairs(wanted) do
     count = count + 1
   end
+
   local fds, i = ffi.new("dozor_pollfd[?]", count), 0
   for fd, events in pairs(wanted) do
     fds[i].fd = fd
     fds[i].events = events
     i = i + 1
   end
+
   local deadline = core.now() + timeout_ms
   while C.dozor_poll(fds, count, timeout_ms < 2 ^ 31 and math.ceil(timeout_ms) or -1) < 0 do
     if ffi.errno() ~= EINTR then errors.raise("io", "poll failed with errno " .. ffi.errno()) end
     timeout_ms = math.max(0, deadline - core.now())
   end
+
   local ready = {}
   for j = 0, count - 1 do
     if fds[j].revents ~= 0 then ready[fds[j].fd] = fds[j].revents end
@@ -179,6 +186,7 @@ function M.wait(fd, events, timeout_ms, waiter)
     watch(token, fd, events)
     woken = park(token, timeout_ms, "socket")
   end
+
   if woken == nil then return next(M.poll({ [fd] = events }, timeout_ms)) ~= nil end
   return woken
 end
@@ -197,6 +205,7 @@ function M.wait_any(wanted, timeout_ms, waiter)
     end
     woken = park(token, timeout_ms, "socket")
   end
+
   if woken == nil then return next(M.poll(wanted, timeout_ms)) ~= nil end
   return woken
 end
@@ -228,9 +237,11 @@ end
 function M.run(start, read, timeout_ms, ...)
   local token = try_token()
   if not token then return "cannot_wait" end
+
   local resources = M.resources()
   local request = start(token, ...)
   resources[request] = core.io_request_delete
+
   local woken = park(token, timeout_ms, "network")
   if woken then return finish(resources, request, "done", read(request)) end
   return finish(resources, request, woken == false and "timeout" or "cannot_wait")

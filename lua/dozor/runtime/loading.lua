@@ -86,6 +86,7 @@ function M.once(loaded)
       local value = run_file(fn, name)
       return value -- not a tail call, so that is_loading finds `call` on the stack
     end
+
     loads[name] = { process = core.current(), coroutine = running(), fn = call }
     local value = call()
     loads[name] = nil

@@ -56,6 +56,7 @@ local function series_of(metric, labels)
     key = key_of(metric, labels)
   end
   if metric.series[key] then return metric.series[key] end
+
   local series, refusals = core.metric_series(metric.handle, key)
   metric.series[key] = series
   if refusals == 1 then
@@ -112,6 +113,7 @@ function Histogram:observe(value, labels)
   check_finite("value", value)
   local series, buckets, cell = series_of(self, labels), self.buckets, 1
   if not series then return end
+
   while buckets[cell] and value > buckets[cell] do
     cell = cell + 1
   end
@@ -165,6 +167,7 @@ function M.define(kind, name, options)
   end
   local known = { "help", "labels", "max_series", kind == "histogram" and "buckets" or nil }
   options = check.options("options", options, known)
+
   local labels, limit = options.labels or {}, options.max_series or DEFAULT_SERIES
   local buckets = {}
   if kind == "histogram" then buckets = options.buckets or SECONDS end
@@ -174,6 +177,7 @@ function M.define(kind, name, options)
   if not util.is_integer(limit, 1, MAX_SERIES) then
     check.fail("max_series", "an integer from 1 to " .. MAX_SERIES, limit)
   end
+
   if kind == "counter" then name = name:gsub("(.)_total$", "%1") end
   local about = { type = kind, help = options.help, labels = labels, buckets = buckets }
   local cells = kind == "histogram" and #buckets + 2 or 1
@@ -181,6 +185,8 @@ function M.define(kind, name, options)
   if not handle then
     check.fail("name", "the name of an existing metric (the limit of 1000 metrics has been reached)", name)
   end
+
+  -- An earlier definition takes precedence, so this one must agree with it.
   first = core.json_decode(first)
   if first_name ~= name then
     local expected = 'a name that does not clash with the %s "%s" (a %s)'
@@ -192,6 +198,7 @@ function M.define(kind, name, options)
       "the metric %s is %s, and cannot become %s while the node runs; use another name, or restart the node"
     errors.raise("bad_argument", text:format(name, signature(first), signature(about)), { argument = "name" })
   end
+
   local metric = {
     name = name,
     handle = handle,
@@ -222,6 +229,7 @@ function M.read()
     end
     list[#list + 1] = metric
   end
+
   table.sort(list, function(a, b) return a.name < b.name end)
   return list
 end

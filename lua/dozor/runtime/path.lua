@@ -117,6 +117,7 @@ function M.parse_address(address)
   if not M.is_address(address) then return end
   local slash = address:find("/", 4, true)
   if not slash or slash + 1 >= #address or address:find("\0", 1, true) then return end
+
   local name, id = address:sub(3, slash - 1), address:sub(slash + 1, -2)
   name, id = M.unescape(name), M.unescape(id)
   if #name <= 255 and #id <= 255 and M.address(name, id) == address then return name, id end

@@ -38,6 +38,7 @@ function M.keys(value, most)
     keys[#keys + 1] = key
     key = next(value, key)
   end
+
   table.sort(keys, by_type_and_value)
   return keys, key ~= nil
 end
@@ -53,6 +54,7 @@ local function layout_of(value, indent, seen, is_brief)
   if is_brief and rawget(value, "method") and rawget(value, "headers") then return "<an HTTP request>" end
   if is_brief and indent == 2 * BRIEF_LEVELS then return "{ ... }" end
   if seen[value] then return seen[value] end
+
   seen[value] = "{ ... }"
   local keys, has_more = M.keys(value, is_brief and BRIEF_ENTRIES or nil)
   local items, labels, position = {}, {}, 1
@@ -65,12 +67,14 @@ local function layout_of(value, indent, seen, is_brief)
     end
   end
   if has_more then items[#items + 1] = "..." end
+
   local parts, width = {}, indent + 2
   for i, item in ipairs(items) do
     width = width + #(labels[i] or "") + (type(item) == "string" and #item or math.huge) + 2
     if width > LINE_BYTES then return { labels = labels, items = items } end
     parts[i] = (labels[i] or "") .. item
   end
+
   seen[value] = "{ " .. table.concat(parts, ", ") .. " }"
   return seen[value]
 end
@@ -79,6 +83,7 @@ local function write_layout(out, layout, indent)
   if type(layout) == "string" then return out:put(layout) end
   local is_flat, inner = #indent >= MAX_INDENT, indent .. "  "
   local space = is_flat and " " or "\n" .. inner
+
   out:put "{"
   for i, item in ipairs(layout.items) do
     out:put(i > 1 and "," or "", space, layout.labels[i] or "")

@@ -30,6 +30,8 @@ local function copy_text(redaction, text)
   text = redact(is_long and text:sub(1, room + SEARCHED_BYTES) or text)
   redaction.room = room - #text
   if #text <= room and not is_long then return text end
+
+  -- The cut may split a UTF-8 character, so a multi-byte character at the end is removed.
   redaction.is_truncated = true
   return text:sub(1, room):gsub("[\192-\255][\128-\191]*$", "") .. "..."
 end
@@ -39,6 +41,7 @@ end
 local function is_opaque_body(message)
   local headers = message.headers
   if type(message.body) ~= "string" or type(headers) ~= "table" then return false end
+
   local kind = tostring(headers["content-type"]):lower()
   if headers["content-encoding"] or kind:find("multipart/", 1, true) then return true end
   if kind:find("json", 1, true) then return not message.body:find "[{[]" end
@@ -55,6 +58,7 @@ local function copy_table(redaction, value, within, depth)
       redaction.is_truncated = true
       break
     end
+
     redaction.room = redaction.room - key_bytes - ITEM_BYTES
     if key == "body" and is_opaque_body(value) then item = ("<%d bytes>"):format(#item) end
     copy[key] = copy_field(redaction, key, item, within, depth + 1)
@@ -119,6 +123,7 @@ function M.check_names(names, declared, schemas)
       add_properties(known, schema, 0)
     end
   end
+
   for _, name in ipairs(names or NOTHING) do
     local meant = not known[name] and spelling.meant(name, util.sorted_keys(known))
     if meant and not is_listed[meant] then

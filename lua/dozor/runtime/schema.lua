@@ -71,6 +71,7 @@ local function compile_type(rule, at)
   local names = is_string(rule.type) and { rule.type } or rule.type
   local expected = ("one of %s, or a list of those"):format(table.concat(util.sorted_keys(TYPES), ", "))
   check_list(at .. ".type", expected, names, is_type_name, 1)
+
   local texts = {}
   for i, name in ipairs(names) do
     texts[i] = TYPES[name]
@@ -84,6 +85,7 @@ local function check_keyword(rule, keyword, at)
   if types and not (types[kind] or kind == "number" and types.integer) then
     check.fail(at, ("absent, because it applies only to %s"):format(TYPES[kind]), value)
   end
+
   if kind == "number" and not is_finite(value) then check.fail(at, "a number", value) end
   local is_count = keyword:find "Length$" or keyword:find "Items$"
   if is_count and not util.is_integer(value, 0) then check.fail(at, "an integer >= 0", value) end
@@ -96,6 +98,7 @@ local compile
 local function compile_properties(properties, at, depth)
   local expected = "a table that maps field names to schemas"
   if type(properties) ~= "table" then check.fail(at, expected, properties) end
+
   local rules = {}
   for name, schema in pairs(properties) do
     if not is_string(name) then check.fail(at, expected, properties) end
@@ -115,22 +118,26 @@ function compile(schema, at, depth)
   if type(schema) == "boolean" then return schema end
   if type(schema) ~= "table" then check.fail(at, "a schema (a table or a boolean)", schema) end
   if depth > MAX_DEPTH then check.fail(at, ("nested at most %d levels deep"):format(MAX_DEPTH), schema) end
+
   local rule = util.merge({}, check.options(at, schema, KEYWORDS))
   if rule.type ~= nil then compile_type(rule, at) end
   if rule.enum ~= nil then
     check_list(at .. ".enum", "a list of strings, numbers, booleans or null", rule.enum, is_scalar, 1)
     rule.allowed = util.set_of(rule.enum)
   end
+
   if rule.description ~= nil then check.text(at .. ".description", rule.description) end
   for keyword in pairs(APPLIES_TO) do
     if rule[keyword] ~= nil then check_keyword(rule, keyword, at .. "." .. keyword) end
   end
+
   if rule.properties ~= nil then
     rule.properties = compile_properties(rule.properties, at .. ".properties", depth + 1)
   end
   for _, keyword in ipairs { "items", "additionalProperties" } do
     if rule[keyword] ~= nil then rule[keyword] = compile(rule[keyword], at .. "." .. keyword, depth + 1) end
   end
+
   rule.expects_list = expects_list(rule)
   return rule
 end
@@ -154,6 +161,7 @@ local function table_type(rule, value, source)
     end
   end
   if names > 0 then return others == 0 and "object" or nil end
+
   for i = 1, others do
     if rawget(value, i) == nil then return nil end
   end
@@ -193,9 +201,11 @@ end
 function PROBLEM_BY_TYPE.number(rule, value)
   local text = core.format_number
   if not is_finite(tonumber(value)) then return "is out of range" end -- 1e999 is decoded as infinity
+
   local min, max = rule.minimum, rule.maximum
   if min and difference(value, min) < 0 then return "must be at least " .. text(min) end
   if max and difference(value, max) > 0 then return "must be at most " .. text(max) end
+
   local above, below = rule.exclusiveMinimum, rule.exclusiveMaximum
   if above and difference(value, above) <= 0 then return "must be greater than " .. text(above) end
   if below and difference(value, below) >= 0 then return "must be less than " .. text(below) end
@@ -212,6 +222,7 @@ function PROBLEM_BY_TYPE.array(rule, list, source)
   local size = #list
   local wrong_size = size_problem(size, rule.minItems, rule.maxItems, "item")
   if wrong_size or rule.items == nil then return wrong_size end
+
   for i = 1, size do
     local problem, path = problem_of(rule.items, list[i], source)
     if problem then return problem, ("[%d]%s"):format(i - 1, path or "") end
@@ -228,11 +239,13 @@ local function find_typo(rule, object, wanted)
   for _, name in ipairs(wanted) do
     if rawget(object, name) == nil and known[name] then absent[#absent + 1] = name end
   end
+
   for name in next, object do
     if known[name] == nil then unknown[#unknown + 1] = name end
     if #unknown > MAX_TYPO_CANDIDATES then return nil end
   end
   table.sort(unknown)
+
   for _, typo in ipairs(unknown) do
     local meant = spelling.suggestion(typo, absent)
     if meant then return typo, meant end
@@ -249,6 +262,7 @@ end
 local function missing_problem(rule, object, name)
   local problem, path = typo_problem(rule, object)
   if problem then return problem, path end
+
   local typo = find_typo(rule, object, { name })
   if typo then return ("is required; did you mean it instead of '%s'?"):format(typo), step(name) end
   return "is required", step(name)
@@ -261,6 +275,7 @@ function PROBLEM_BY_TYPE.object(rule, object, source)
   for i = 1, required and #required or 0 do
     if rawget(object, required[i]) == nil then return missing_problem(rule, object, required[i]) end
   end
+
   local first, first_problem, first_path
   for name, value in next, object do
     if first == nil or name < first then
@@ -275,6 +290,7 @@ function PROBLEM_BY_TYPE.object(rule, object, source)
     end
   end
   if first == nil then return nil end
+
   local problem, path = typo_problem(rule, object)
   if problem then return problem, path end
   return first_problem, step(first) .. (first_path or "")
@@ -302,6 +318,7 @@ local function other_type_problem(rule, value, kind)
   elseif kind == "string" and (types.integer or types.number) and value:find "^%-?%d+$" then
     is_too_large = math.abs(tonumber(value) or math.huge) > MAX_INTEGER -- JSON decodes it as a string
   end
+
   if not is_too_large then return "must be " .. rule.type_text end
   local text = "must be %s; an integer outside the range from -%d to %d would lose digits"
   return text:format(rule.type_text, MAX_INTEGER, MAX_INTEGER)
@@ -310,15 +327,18 @@ end
 function problem_of(rule, value, source)
   if rule == nil or rule == true then return nil end
   if rule == false then return "is not allowed" end
+
   local kind, types = type_of(rule, value, source), rule.types
   if not kind then return type_problem(rule, value) end
   if types and not types[kind] then
     local problem = other_type_problem(rule, value, kind)
     if problem then return problem end
   end
+
   if rule.allowed and not is_allowed(rule.allowed, value) then
     return "must be one of " .. core.json_encode_lossy(rule.enum)
   end
+
   local problem_by_type = PROBLEM_BY_TYPE[kind]
   if problem_by_type then return problem_by_type(rule, value, source) end
 end
@@ -326,6 +346,7 @@ end
 local function error_of(rule, value, source, subject)
   local problem, path = problem_of(rule, value, source)
   if not problem then return nil end
+
   local field = path and path:gsub("^%.", "")
   local message = ("%s %s"):format(field or subject, problem)
   return setmetatable({ code = "invalid_input", message = message, field = field }, errors.META)
@@ -361,6 +382,7 @@ function M.validate(value, schema)
     rule = compile(schema, "schema", 1)
     rules[schema] = rule
   end
+
   local err = error_of(rule, value, "lua", "the value")
   if err then return nil, err end
   return true

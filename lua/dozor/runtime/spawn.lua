@@ -43,10 +43,12 @@ function M.start(what, args, opts, timeout_ms, is_hidden)
   if opts.own_worker then flags = flags + OWN_WORKER end
   if opts.computes then flags = flags + C.SPAWN_COMPUTE end
   if opts[M.MEMBER] then flags = flags + C.SPAWN_MEMBER end
+
   local messages, bytes = opts.mailbox_limit, nil
   if type(messages) == "table" then
     messages, bytes = messages.messages, messages.bytes
   end
+
   local is_remote = opts.node and opts.node ~= core.node()
   local place = is_remote and opts.node or opts.worker or opts.spread
   local pid, ref = core_spawn(what, args, opts.name, opts.global, flags, timeout_ms, messages, bytes, place)
@@ -67,6 +69,7 @@ function M.hidden(what, args, opts)
     core.spawn_hidden(what)
     return core.result()
   end
+
   opts = opts or NO_OPTIONS
   return (M.start(what, args, opts, opts.timeout_ms or 5000, true))
 end

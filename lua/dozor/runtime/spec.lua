@@ -28,6 +28,7 @@ local function with_inherited(fields)
       .. "because its fields must be enumerable"
     errors.raise("invalid_spec", text, { field = "" })
   end
+
   local copy = {}
   for key, value in pairs(with_inherited(inherited)) do
     if key ~= "__index" and (type(value) ~= "function" or FUNCTIONS[key]) then copy[key] = value end
@@ -79,6 +80,7 @@ function M.named(name, args)
     if behaviors.has(name) then return nil end
     behaviors.not_found(name)
   end
+
   local spec = found
   if type(found) == "function" then
     spec = behaviors.evaluate(name, found, unpack(args, 1, table.maxn(args)))
@@ -105,6 +107,7 @@ local function visit(name, where, chain, seen)
     local text = ("%s: these specs start each other in a cycle: %s"):format(where.field, cycle)
     errors.raise("invalid_spec", text, { field = where.field, child_id = where.child_id, cycle = cycle })
   end
+
   seen[name] = true
   chain[#chain + 1] = name
   walk(spec, "", where, chain, seen)
@@ -125,6 +128,7 @@ end
 local function walk_child(child, field, where, chain, seen)
   local prefix = field == "" and "" or field .. "."
   local function at(name) return where or { field = prefix .. name, child_id = child.id } end
+
   if type(child.supervisor) == "table" then
     walk(child.supervisor, field .. ".supervisor", where, chain, seen)
   end
@@ -165,6 +169,7 @@ local function definition_of(child, get, known)
   local named = child.supervisor or child.behavior
   if type(named) == "table" then return named end
   if type(named) ~= "string" then return nil end
+
   if known[named] == nil then
     local ok, found = pcall(get or behaviors.get, named)
     known[named] = ok and found or false
@@ -187,16 +192,19 @@ end
 ---@param parent? dozor.runtime.SpecEntry
 function M.each_child(spec, visit_child, get, parent)
   local prefix, known = parent and parent.field .. ".supervisor." or "", {}
+
   local function enter(child, field, is_template)
     if type(child) ~= "table" then return end
     local inner = definition_of(child, get, known)
     local entry = { child = child, spec = spec, field = prefix .. field, parent = parent, definition = inner }
     entry.is_template = is_template or parent and parent.is_template
     visit_child(entry)
+
     if behaviors.is_spec(inner) and not is_enclosing(inner, parent) then
       M.each_child(inner --[[@as table]], visit_child, get, entry)
     end
   end
+
   if type(spec.children) == "table" then
     for i, child in ipairs(spec.children) do
       enter(child, ("children[%d]"):format(i), false)
@@ -236,6 +244,7 @@ local function child_to_send(child, level)
   child = flatten(child)
   local behavior, inner = child.behavior, child.supervisor
   if type(behavior) ~= "table" and type(inner) ~= "table" then return child end
+
   local copy = util.merge({}, child)
   if type(behavior) == "table" then copy.behavior = behavior_value(behavior) end
   if type(inner) == "table" then copy.supervisor = M.prepare(inner, nil, level or 1) end
@@ -263,6 +272,7 @@ function M.prepare(spec, name, level)
     local text = "inline supervisors are nested more than %d levels deep; refer to a deeper spec by its name"
     errors.raise("invalid_spec", text:format(MAX_INLINE_LEVELS), { field = "supervisor" })
   end
+
   spec = flatten(spec)
   local copy = util.merge({}, spec)
   if type(copy.children) == "table" then
@@ -273,6 +283,7 @@ function M.prepare(spec, name, level)
     copy.children = children
   end
   if copy.child_template ~= nil then copy.child_template = child_to_send(copy.child_template, level) end
+
   if level == 1 then check_cycles(spec, name) end
   return copy
 end

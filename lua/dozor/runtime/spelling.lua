@@ -63,6 +63,7 @@ function M.meant(word, names)
     if math.abs(#name - #word) <= 2 then candidates[#candidates + 1] = name end
   end
   table.sort(candidates)
+
   local near, edits = M.nearest(word, candidates)
   if edits <= 2 and edits <= edits_allowed(word, near) then return near end
 end

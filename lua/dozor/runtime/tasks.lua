@@ -21,6 +21,7 @@ function M.start(fn, a, b, c)
   queue[last + 3] = b
   queue[last + 4] = c
   last = last + 4
+
   local runner = idle[#idle]
   if not runner then return core.launch("@task", true) end
   idle[#idle] = nil
@@ -49,6 +50,7 @@ local function run_next()
   if first > last then
     first, last = 1, 0
   end
+
   local ok, err = pcall(fn, a, b, c)
   if not ok and not core.is_stopping() then log_failure(err) end
 end
@@ -58,6 +60,7 @@ end
 function M.run()
   local runner = { pid = core.self(), token = 0 }
   run_next()
+
   while #idle < MAX_IDLE do
     runner.token = await_token()
     idle[#idle + 1] = runner
@@ -75,8 +78,11 @@ function M.wait(condition, timeout_ms)
   local waiter = { pid = core.self(), token = core.await_token() }
   local n = #condition + 1
   condition[n] = waiter
+
   core.await_park(waiter.token, timeout_ms and math.max(timeout_ms, 0))
   if pcall(core.result) then return true end
+
+  -- Leave `false` in the slot, because the other waiters rely on their positions.
   if condition[n] == waiter then
     condition[n] = false
     while condition[#condition] == false do
@@ -105,6 +111,7 @@ end
 function M.each(list, fn, limit, timeout_ms)
   list = table.move(list, 1, #list, 1, {}) -- the caller's list may change meanwhile
   local taken, left, done = 0, #list, {}
+
   local function work()
     while taken < #list do
       taken = taken + 1
@@ -114,6 +121,7 @@ function M.each(list, fn, limit, timeout_ms)
     end
     if left == 0 then M.wake(done) end
   end
+
   for _ = 1, math.min(limit or left, left) do
     M.start(work)
   end

@@ -61,9 +61,11 @@ local handles = {}
 ---@return lightuserdata?
 function M.metric(kind)
   if handles[kind] then return handles[kind] end
+
   local about = { type = "timings", kind = kind, labels = { "supervisor", METRICS[kind].label } }
   about.families = METRICS[kind]
   about.buckets = BUCKETS
+
   local handle = core.metric_define(METRICS[kind].prefix, core.json_encode(about), CELLS, MAX_SERIES)
   if handle then core.metric_series(handle, "other\0other") end -- for the work that finds no room
   handles[kind] = handle

@@ -15,6 +15,7 @@ local function suggest(module, key, fields)
     words[i] = field:lower()
     field_of[words[i]] = field_of[words[i]] or field
   end
+
   local near = spelling.suggestion(key:lower(), words)
   return near and module .. "." .. field_of[near]
 end
@@ -27,6 +28,7 @@ end
 ---@return nil
 function M.read(module, key, fields)
   if type(key) ~= "string" or not key:find "^%a" then return nil end
+
   local name = module .. "." .. key
   local meant = MEANT[name] or suggest(module, key, fields)
   local hint = meant and ("; did you mean %s?"):format(meant) or ""

@@ -56,6 +56,7 @@ end
 --- True if the value is a list without holes or other keys.
 function M.is_list(value)
   if type(value) ~= "table" then return false end
+
   local count = 0
   for _ in next, value do
     count = count + 1
@@ -105,6 +106,7 @@ function M.sorted_values(map, field, accepts)
   for _, value in pairs(map) do
     if not accepts or accepts(value) then list[#list + 1] = value end
   end
+
   table.sort(list, function(a, b) return a[field] < b[field] end)
   return list
 end
@@ -116,6 +118,7 @@ function M.ranked(map, field, tie_field)
   for _, value in pairs(map) do
     list[#list + 1] = value
   end
+
   table.sort(list, function(a, b)
     if a[field] ~= b[field] then return a[field] > b[field] end
     return a[tie_field] < b[tie_field]
@@ -129,6 +132,7 @@ function M.stable_sort(list, key_of)
   for i, item in ipairs(list) do
     position[item] = i
   end
+
   table.sort(list, function(a, b)
     if key_of(a) ~= key_of(b) then return key_of(a) < key_of(b) end
     return position[a] < position[b]

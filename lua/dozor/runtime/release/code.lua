@@ -92,6 +92,7 @@ local function candidate(reading, name, path)
   local copy = sources.new_copy(name, reading.release)
   local overrides = { require = modules.require_for(copy) }
   local function run() return behaviors.compile(name, source, path, overrides) end
+
   reading.copies[name] = copy
   local ok, value = pcall(loading.run, sources.track(run, copy))
   if not ok then
@@ -257,6 +258,7 @@ local function compare_files(reading)
       compare[input.kind](reading, input)
     end
   end
+
   mark_users(reading)
   table.sort(reading.report.changed)
 end
@@ -372,6 +374,7 @@ end
 local function check_modules(reading)
   local snapshot = reading.release.snapshot
   local require_new = modules.require_for(sources.new_copy(MODULES, reading.release))
+
   for _, input in ipairs(sources.inputs()) do
     local path, source = snapshot:get_module(input.name)
     if input.kind == "source" and path then
@@ -461,6 +464,7 @@ local function new_reading(snapshot)
   } do
     report[list] = {}
   end
+
   local reading = { report = report, reasons = {}, values = {}, copies = {} }
   reading.release = { snapshot = snapshot, modules = {}, globals = {}, inputs = {}, copies = {} }
   function reading.get(name, path) return candidate(reading, name, path) end
@@ -506,6 +510,7 @@ local function publish(revisions)
   if not next(revisions) then return end
   local current = util.merge({}, sources.facts().reloads.current --[[@as table]])
   sources.publish("reloads", "current", util.merge(current, revisions))
+
   for key, revision in pairs(revisions) do
     if revision.source then core.behavior_replace(key, revision.source) end
   end
@@ -568,6 +573,7 @@ local function read_back(reading)
   local old, new = reading.old_snapshot, reading.release.snapshot
   local back = new_reading(old)
   util.merge(back.reasons, reading.reasons)
+
   local function add_to_old_snapshot(key, path, text)
     if old:add(path, text) ~= text then note_change(back, key, path) end
   end
@@ -576,6 +582,7 @@ local function read_back(reading)
     local source, path = sources.find(name)
     if not reading.reasons[name] then add_to_old_snapshot(name, path, source) end
   end
+
   for _, input in ipairs(sources.inputs()) do
     local is_spared = not reading.reasons[sources.revision_key(input.key)]
     local path, source = new:get_module(input.name)
@@ -586,6 +593,7 @@ local function read_back(reading)
       add_to_old_snapshot(input.key, old:add_module(input.name, path, source), source)
     end
   end
+
   mark_users(back)
   return back
 end
@@ -617,6 +625,7 @@ end
 function M.take(reading)
   local report = reading.report
   assert(not reading.taken and not report.errors[1] and not report.obstacles[1])
+
   take(reading)
   for _, name in ipairs(util.sorted_keys(report.behaviors)) do
     note_keep_ms(name, reading.values[name])
@@ -628,6 +637,7 @@ end
 ---@param reading dozor.runtime.Reading
 function M.undo(reading)
   if not reading.old_snapshot then return end
+
   core.snapshot_use(reading.old_snapshot.handle)
   module_globals.hide(reading.release.globals)
   publish(old_revisions(reading))
@@ -647,6 +657,7 @@ function M.settle()
       settled[key].previous, settled[key].is_undone = nil, nil
     end
   end
+
   publish(settled)
 end
 

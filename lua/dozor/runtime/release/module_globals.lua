@@ -128,6 +128,7 @@ function M.fallback(globals)
     if variables[name] ~= nil and rawget(_G, name) == nil then return variables end
     return _G
   end
+
   local metatable = { is_global_environment = true }
   function metatable.__index(_, name) return table_with(name)[name] end
   function metatable.__newindex(_, name, value) table_with(name)[name] = value end

@@ -37,10 +37,12 @@ local function new_environment(copy)
       return nil -- not a tail call, so that this function is the caller
     end
     declare(...)
+
     local metatable = getmetatable(getfenv(declare))
     if metatable and metatable.__index == _G then metatable.__index = environment end
     setfenv(2, getfenv(declare))
   end
+
   return setmetatable(environment, copy.release and copy.release.fallback or GLOBALS)
 end
 
@@ -148,11 +150,13 @@ end
 ---@param why_once? string makes the module and what it requires stay loaded
 local function as_module(fn, name, why_once)
   local copy = sources.new_copy(sources.module_key(name))
+
   local function call()
     copy.is_from_searcher = true -- set here, because `track` needs a function that refers to the copy
     if why_once then sources.note_once(why_once) end
     return (fn(name))
   end
+
   return sources.track(call, copy)
 end
 
@@ -167,6 +171,7 @@ function M.run_searcher(searcher, name)
   else
     found = loading.run(as_module(searcher, name))
   end
+
   if type(found) ~= "function" then return found end
   if not is_own then return as_module(found, name, "is loaded by a searcher in package.loaders") end
 
@@ -238,6 +243,7 @@ local function require_as(copy, name, is_loading)
       sources.note_input(copy, "position", copy.require_count .. " " .. name)
     end
   end
+
   if copy.release and copy.release.copies then copy.release.copies[copy.key] = copy end
   copy.required[name] = true
   if copy.release then return require_from(copy.release, name) end
@@ -251,6 +257,7 @@ end
 ---@param caller? dozor.runtime.Copy
 local function require_by(caller, name)
   if type(name) ~= "string" or loaded[name] and is_dozor_module(name) then return require_current(name) end
+
   local outer = sources.loading()
   if not outer then
     if caller then return require_as(caller, name, false) end
@@ -296,6 +303,7 @@ local function observe_ffi()
     local is_candidate = has_types and is_candidate_loading()
     if is_declared[text] then return end
     if not is_candidate then return cdef(text, ...) end
+
     cdef(text, ...)
     is_declared[text] = select("#", ...) == 0
   end
@@ -322,6 +330,7 @@ local missed_by = setmetatable({}, { __mode = "v" })
 local function note_read(path)
   local copy = type(path) == "string" and not is_bypassed and sources.loading()
   if not copy or is_written[path] or not select(2, sources.file_of(path)) then return nil end
+
   local snapshot, place = (copy.release or sources.release()).snapshot, snapshots.locate(path)
   sources.note_input(copy, "file", place)
   local text = snapshot:read_data(place)
@@ -352,6 +361,7 @@ end
 ---@diagnostic disable: duplicate-set-field
 local function observe_files()
   local loadfile, open, lines = loadfile, io.open, io.lines
+
   function _G.loadfile(path, ...)
     local text, missing = note_read(path)
     if missing then return nil, "cannot open " .. missing end

@@ -142,11 +142,13 @@ end
 ---@return string? warning if a limit has been reached
 function Snapshot:add_folders(folders)
   local queue, is_queued, added, bytes = {}, {}, {}, 0
+
   local function enqueue(folder)
     folder = folder:gsub("^%./(.)", "%1")
     if not is_queued[folder] then table.insert(queue, folder) end
     is_queued[folder] = true
   end
+
   for _, folder in ipairs(folders) do
     enqueue(folder)
   end

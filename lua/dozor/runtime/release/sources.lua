@@ -130,6 +130,7 @@ function M.file_of(path)
       file = file or rest and paths.last((directory:gsub("/$", ""))) .. "/" .. rest
     end
   end
+
   file = (file or path):gsub("^%./", "")
   return file, not (file:find "^/" or file:find "^%.%./" or file:find "%f[^/%z]lua_modules/")
 end
@@ -216,6 +217,7 @@ local function switch_modules(old, new)
   for name in pairs(M.file_modules) do
     current.modules[name] = loaded[name]
   end
+
   local undone = new.number < number_of(old) and current
   if undone then module_globals.hide(undone.globals) end
 
@@ -236,6 +238,7 @@ local function switch(olds, news)
   for copy in pairs(live_copies) do
     if copy.revision then copy.release = is_outdated(copy) and (copy.release or current) or nil end
   end
+
   for key, new in pairs(news) do
     if key == MODULES then
       switch_modules(olds[key], new)
@@ -255,6 +258,7 @@ runtime_settings.on_code(function(name, value)
   local kind, key = name:match "^(%a+):(.*)$"
   local old = facts[kind][key]
   facts[kind][key] = value
+
   if kind == "reloads" and key == "current" then switch(old, value) end
   if kind == "reloads" and key == "relative_base" then snapshots.relative_base = value end
   if kind == "once" then module_globals.forget(key) end
@@ -352,10 +356,12 @@ end
 ---@param release? dozor.runtime.Release
 function M.call_for(key, fn, release)
   local copy = M.new_copy(key, release)
+
   local function run()
     copy.is_call = true -- set here, because `track` needs a function that refers to the copy
     return (fn())
   end
+
   return loading.run(M.track(run, copy))
 end
 
@@ -431,6 +437,7 @@ function M.adopt(release)
     if input.kind == "source" then M.note_loaded(input.key, (release.snapshot:get_module(input.name))) end
     publish_input(input.key, input.kind, input.name, M.revision(input.key))
   end
+
   for copy in pairs(live_copies) do
     if copy.release == release then
       copy.release, copy.revision = nil, M.revision(copy.key)
@@ -468,6 +475,7 @@ runtime_settings.on_run(function(fn) M.call_for(EVERY_WORKER, fn) end)
 function M.note_once(what)
   local copy = M.loading()
   if not copy or copy.is_call then return false end
+
   if not copy.release then
     M.publish("once", copy.key, what)
     for name in pairs(copy.required) do

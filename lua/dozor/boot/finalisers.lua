@@ -17,6 +17,7 @@ local function report(err)
     left_out = left_out + 1
     return
   end
+
   local values = { tostring(err), tostring(left_out) }
   core.log("error", "a finaliser raised an error", { "error", "left_out" }, values)
   next_ms, left_out = now + REPORT_INTERVAL_MS, 0

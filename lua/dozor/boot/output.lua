@@ -25,9 +25,11 @@ function os.exit(code)
   if type(code) ~= "number" then
     core.raise(("bad argument #1 to 'exit' (number expected, got %s)"):format(type(code)))
   end
+
   if require("dozor.runtime.release.sources").readings[core.current()] then
     core.raise(("calls os.exit(%d) while a reload checks it"):format(code))
   end
+
   core.shutdown(code % 256)
   core.exit "shutdown"
 end
@@ -65,6 +67,7 @@ function print(...)
     at = write_out(line, at, true)
   end
   if not at then return reader_gone() end
+
   lines = lines + 1
   if lines % LINES_IN_A_ROW == 0 and can_wait then pause(0) end
 end

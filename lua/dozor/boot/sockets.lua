@@ -54,6 +54,7 @@ local function new_state(sock)
   if not methods then
     core.raise "socket method called on a value that is not a socket; use ':' instead of '.'"
   end
+
   methods.settimeout(sock, 0)
   states[sock] = { block = -1, total = -1, input = "", at = 1 }
   return states[sock]
@@ -63,6 +64,7 @@ end
 local function idle_state_of(sock)
   local state = states[sock] or new_state(sock)
   if not state.waiter then return state end
+
   local message = "process %s is already waiting on this socket; give each process its own connection, "
     .. 'or share connections through the "pool" behaviour'
   errors.raise("socket_busy", message:format(state.waiter.pid))
@@ -108,6 +110,7 @@ end
 local function run_as_waiter(sock, state, fn, ...)
   local pid = current()
   if not pid then return fn(...) end
+
   state.waiter = { pid = pid }
   local resources = io.resources(pid)
   local was_owned = resources[sock]
@@ -131,8 +134,10 @@ end
 local function begin(sock)
   core.check_effect "LuaSocket"
   gate.pass()
+
   calls = calls + OPERATION_COST
   yield_if_due()
+
   local state = idle_state_of(sock)
   local has_timeout = state.block >= 0 or state.total >= 0
   return state, has_timeout and now() or 0
@@ -144,9 +149,11 @@ local function wait_for(state, fd, events, ms) return io.wait(fd, events, ms, st
 local function wait(sock, state, events, began)
   local timeout_ms, fd = time_left(state, began), sock:getfd()
   if timeout_ms <= 0 then return false end
+
   if not state.is_watched then -- a child program must not inherit the connection and keep it open
     state.is_watched = ffi.C.dozor_fcntl(fd, F_SETFD, FD_CLOEXEC) == 0
   end
+
   calls = 0
   return run_as_waiter(sock, state, wait_for, state, fd, events, timeout_ms)
 end
@@ -160,6 +167,7 @@ local function retry(method, events, sock, ...)
     local result, err, more = method(sock, ...)
     if result and err == nil then return result end
     if result then return result, err, more end -- receivefrom also returns the sender's address and port
+
     local want = events_to_await(err, events)
     if not (want and wait(sock, state, want, began)) then return result, err end
   end
@@ -175,14 +183,17 @@ end
 local function sending(send)
   return function(sock, data, first, last)
     local state, began = begin(sock)
+
     if type(data) ~= "string" then data = type(data) == "number" and tostring(data) or send(sock, data) end
     first, last = tonumber(first) or 1, tonumber(last) or -1
     first = math.max(first < 0 and #data + first + 1 or first, 1)
     last = min(last < 0 and #data + last + 1 or last, #data)
+
     while true do
       calls = calls + 1
       local sent, err, partial = send(sock, data, first, math.max(min(last, first + CHUNK_BYTES - 1), 0))
       if sent and sent >= last then return sent, nil, nil end
+
       first = (sent or partial) + 1
       local want = events_to_await(err, WRITE)
       if err and not (want and wait(sock, state, want, began)) then return nil, err, partial end
@@ -196,6 +207,7 @@ end
 local function fill(receive, sock, state, began, is_first)
   local is_late = not is_first and state.block ~= 0 and time_left(state, began) <= 0
   if is_late and not io.may_read_late(state, began, sock:getfd(), CHUNK_BYTES) then return "timeout" end
+
   if not is_first then yield_if_due(sock, state) end
   calls = calls + 1
   while not state.failure do
@@ -210,6 +222,7 @@ local function fill(receive, sock, state, began, is_first)
     end
     if want and not wait(sock, state, want, began) then return err end
   end
+
   local failure = state.failure
   state.failure = nil
   return failure
@@ -221,11 +234,13 @@ local function take(state, bytes, to_newline)
   local input, at = state.input, state.at
   local newline = to_newline and find(input, "\n", at, true)
   local last = newline or min(#input, at + bytes - 1)
+
   state.at = last + 1
   if last == #input then
     state.input = ""
     state.at = 1
   end
+
   local piece = sub(input, at, newline and last - 1 or last)
   if to_newline and find(piece, "\r", 1, true) then piece = piece:gsub("\r", "") end
   return piece, newline
@@ -237,6 +252,7 @@ local function read_pattern(pattern)
   if pattern == nil then return huge, true end
   local count = tonumber(pattern)
   if count and count >= 0 then return math.floor(count), false end
+
   local kind = type(pattern) == "string" and sub(pattern, 1, 2)
   if kind ~= "*l" and kind ~= "*a" then
     core.raise "bad argument #1 to 'receive' (invalid receive pattern)"
@@ -251,14 +267,17 @@ local function receiving(receive)
     local reads_to_end = size == huge and not is_line
     local got, is_first = prefix and #tostring(prefix) or 0, true
     local pieces = got > 0 and { prefix } or nil -- most results are a single piece, and need no table
+
     -- As in LuaSocket, receive(0) waits for input without consuming it, and so detects a closed connection.
     while got < size or got == 0 do
       local err = state.input == "" and fill(receive, sock, state, began, is_first)
       if err == "closed" and reads_to_end and not is_first then break end
       if err then return nil, err, concat(pieces or {}) end
+
       local piece, is_complete = take(state, size - got, is_line)
       got, is_first = got + #piece, false
       if not pieces and (is_complete or got == size) then return piece, nil, nil end
+
       pieces = pieces or {}
       pieces[#pieces + 1] = piece
       if is_complete then break end
@@ -266,6 +285,7 @@ local function receiving(receive)
         return nil, "received more than 256 MB without a terminator", ""
       end
     end
+
     return concat(pieces or {}), nil, nil
   end
 end
@@ -296,6 +316,7 @@ local function resolve_for(sock, state, host, began)
   local timeout_ms = state.block == 0 and huge or math.max(0, time_left(state, began))
   local addresses, err = run_as_waiter(sock, state, resolve, host, timeout_ms)
   if not addresses or #addresses < 2 or sock:getfd() < 0 then return addresses, err end
+
   local usable, family = {}, sock:getfamily() == "inet6" and "inet6" or "inet"
   for _, address in ipairs(addresses) do
     if family_of(address) == family then usable[#usable + 1] = address end
@@ -308,6 +329,7 @@ local function resolving(method)
   return function(sock, host, port)
     local addresses, err = resolve_for(sock, idle_state_of(sock), host, now())
     if not addresses then return nil, err end
+
     local ok
     for i = 1, math.max(#addresses, 1) do
       ok, err = method(sock, addresses[i], port)
@@ -324,6 +346,7 @@ local function adapt_dns(dns)
   function dns.getaddrinfo(host)
     local addresses, err = resolve(host, huge)
     if not addresses then return nil, err end
+
     local found = {}
     for i = 1, math.max(#addresses, 1) do
       local entries, why = getaddrinfo(addresses[i])
@@ -338,11 +361,13 @@ local function adapt_dns(dns)
       if type(host) ~= "string" then return fallback(host) end
       local addresses, canonical = io.resolve(host, huge, true)
       if not addresses and canonical == "cannot_wait" then return fallback(host) end
+
       local info = { name = canonical, ip = {}, alias = {} }
       for _, address in ipairs(addresses or {}) do
         if family_of(address) == "inet" then table.insert(info.ip, address) end
       end
       if not (info.ip[1] and canonical) then return nil, "host not found" end
+
       if canonical ~= host and not io.is_address(host) then info.alias[1] = host end
       return name == "toip" and info.ip[1] or canonical, info
     end
@@ -352,11 +377,13 @@ local function adapt_dns(dns)
     if host == nil then return getnameinfo(host, service) end
     local names, err = resolve(host, huge)
     if not names then return nil, err end
+
     for i, address in ipairs(names) do
       local found, name = io.resolve(address, huge, true)
       if name == "cannot_wait" then return getnameinfo(host, service) end
       names[i] = found and name or address
     end
+
     if service == nil then return names end
     local ok, service_name = getnameinfo(nil, service)
     return ok and names, service_name
@@ -372,11 +399,13 @@ local function connect_to(sock, state, address, port, began)
   local connect = original(sock).connect
   local ok, err = connect(sock, address, port)
   if err ~= "timeout" then return ok, err end
+
   repeat
     if not wait(sock, state, WRITE, began) then return nil, "timeout" end
     if sock:getfd() < 0 then return nil, "closed" end
     ok, err = connect(sock, address, port)
   until err ~= "Operation already in progress"
+
   if err == "already connected" then return 1 end
   return ok, err
 end
@@ -389,6 +418,7 @@ local function connect_by_trial(sock, state, address, port, began)
   trial_state.block = state.block
   trial_state.total = state.total
   local ok, err = run_as_waiter(sock, state, connect_to, trial, trial_state, address, port, began)
+
   local methods = original(sock)
   if ok then
     ok, err = methods.bind(sock, family_of(address) == "inet" and "0.0.0.0" or "::", 0)
@@ -399,6 +429,7 @@ local function connect_by_trial(sock, state, address, port, began)
     trial:setfd(-1)
     methods.connect(sock, address, port) -- fails with "already connected", but makes it a client object
   end
+
   trial:close()
   return ok, err
 end
@@ -407,6 +438,7 @@ local function connect(sock, host, port)
   local state, began = begin(sock)
   local addresses, err = resolve_for(sock, state, host, began)
   if not addresses then return nil, err end
+
   local count = math.max(#addresses, 1)
   local ok
   for i = 1, count do
@@ -427,6 +459,7 @@ local function settimeout(sock, seconds, mode)
   if seconds ~= nil and not tonumber(seconds) or not find(kind, "^[brt]") then
     return original(sock).settimeout(sock, seconds, mode) -- let the library raise the error
   end
+
   local field = kind == "b" and "block" or "total"
   state[field] = tonumber(seconds) or -1
   return 1
@@ -461,6 +494,7 @@ local function adapt_classes(names, adapt)
       local own = util.merge({}, meta.__index)
       local methods = util.merge({}, own)
       originals[meta] = own
+
       methods.settimeout = settimeout
       methods.gettimeout = own.gettimeout and gettimeout
       methods.close = closing(own.close)
@@ -474,10 +508,12 @@ local function adapt_stream(methods, own)
   methods.send = sending(own.send)
   methods.receive = receiving(own.receive)
   function methods.dirty(sock) return unread_bytes(sock) > 0 or own.dirty(sock) end
+
   function methods.getstats(sock)
     local received, sent, age = own.getstats(sock)
     return received - unread_bytes(sock), sent, age
   end
+
   if own.accept then
     function methods.accept(sock) return adopt(retry(own.accept, READ, sock)) end
   end
@@ -523,7 +559,9 @@ local function wait_any(sockets, wanted_events, timeout_ms)
     owned[sock] = resources[sock]
     resources[sock] = close
   end
+
   local ok, err = pcall(io.wait_any, wanted_events, timeout_ms, waiter)
+
   for sock, state in pairs(sockets) do
     state.waiter = nil
     resources[sock] = owned[sock]
@@ -537,6 +575,7 @@ local function select_sockets(readers, writers, seconds)
   local lists = { [READ] = readers or {}, [WRITE] = writers or {} }
   local deadline = huge
   if seconds and seconds >= 0 then deadline = now() + seconds * 1000 end
+
   io.sleep(0)
   while true do
     local wanted_events, sockets = {}, {}
@@ -547,11 +586,13 @@ local function select_sockets(readers, writers, seconds)
         if fd >= 0 and original(object) then sockets[object] = idle_state_of(object) end
       end
     end
+
     local ready = io.poll(wanted_events, 0)
     local readable = ready_list(lists[READ], READ, ready)
     local writable = ready_list(lists[WRITE], WRITE, ready)
     if readable[1] or writable[1] then return readable, writable end
     if now() >= deadline then return readable, writable, "timeout" end
+
     wait_any(sockets, wanted_events, math.max(0, deadline - now()))
   end
 end
@@ -592,11 +633,13 @@ M["socket.core"] = function(socket)
     methods.setpeername = methods.connect
     methods.setsockname = methods.bind
   end)
+
   adapt_classes({ "udp{connected}", "udp{unconnected}" }, function(methods, own)
     adapt_datagram(methods, own)
     methods.setpeername = resolving(own.setpeername)
     methods.setsockname = resolving(own.setsockname)
   end)
+
   for _, name in ipairs { "tcp", "tcp4", "tcp6", "udp", "udp4", "udp6" } do
     socket[name] = constructor(socket[name])
   end
@@ -609,6 +652,7 @@ M["socket.core"] = function(socket)
   function socket.sleep(seconds)
     if not (tonumber(seconds) and io.sleep(math.max(0, seconds * 1000))) then sleep(seconds) end
   end
+
   if core.simulated then
     function socket.gettime() return core.wall_ms() / 1000 end
   end
@@ -617,6 +661,7 @@ M["socket.core"] = function(socket)
   function socket.connect(host, port, local_host, local_port, family)
     local create = by_family[family or "unspec"]
     if not create then core.raise "bad argument #5 to 'connect' (invalid option)" end
+
     local sock, err = create()
     local ok = sock
     if ok and local_host then
@@ -626,6 +671,7 @@ M["socket.core"] = function(socket)
       ok, err = sock:connect(host, port)
     end
     if ok then return sock end
+
     if sock then sock:close() end
     return nil, err
   end
@@ -661,10 +707,12 @@ end
 --- write with an errno of 0. LuaSec takes that for success, and would repeat the operation for ever.
 local function stop_after_fatal_error(own)
   local send, receive = own.send, own.receive
+
   function own.send(sock, data, first, last)
     if is_broken[sock] then return nil, "closed", (first or 1) - 1 end
     return note_failure(sock, send(sock, data, first, last))
   end
+
   function own.receive(sock, bytes)
     if is_broken[sock] then return nil, "closed", "" end
     return note_failure(sock, receive(sock, bytes))

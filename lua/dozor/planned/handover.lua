@@ -74,6 +74,7 @@ local function add_children(tree, nested, parent, ids)
   local query = { ids = ids, is_leaving = not ids and handover.deadline ~= nil }
   local ok, reply = pcall(core_request.call, parent.pid, core_request.HAND_OVER, query, timeout_ms)
   if not ok then return end
+
   add_paths(tree.forgotten, reply.path, reply.forgotten)
   add_paths(tree.repeated, reply.path, reply.repeated)
 
@@ -100,11 +101,13 @@ end
 --- several nodes lists its members too, if they are few enough.
 local function complete_group(tree)
   if #tree.group + #tree.members > MAX_GROUP then return end
+
   local is_spread = false
   for _, member in ipairs(tree.members) do
     is_spread = is_spread or core.node_of(member.pid) ~= core.node_of(tree.group[1])
   end
   if not is_spread then return end
+
   for _, member in ipairs(tree.members) do
     table.insert(tree.group, member.pid)
   end
@@ -156,6 +159,7 @@ local function ask(tree, members, mode, round_ms)
     local options = { mode = mode, group = tree.group, limit_ms = limit_ms, is_final = member.is_final }
     options.serves_names = round_ms > LONGEST_NAME_HOLD_MS
     options.backlog_ms = math.floor(BACKLOG_FRACTION * math.min(member.limit_ms, time_left(tree, member)))
+
     local timeout_ms = math.max(math.min(round_end - core.now(), time_left(tree, member)), LAST_ROUND_MS)
     local ok, err = pcall(core_request.call, member.pid, core_request.HAND_OVER, options, timeout_ms)
     member.is_ready = ok or err.code ~= "timeout" -- a process that has exited needs no more time
@@ -270,6 +274,7 @@ end
 ---@param holds_timers boolean their own timers no longer fire, unless they have deferred calls
 function M.save_node(deadline, holds_timers)
   local options = { mode = "save", holds_timers = holds_timers }
+
   local function save(entry)
     local timeout_ms = deadline - core.now()
     if timeout_ms > 0 then

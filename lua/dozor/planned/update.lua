@@ -112,6 +112,7 @@ function M.send(sup, value)
   ---@type boolean, any
   local ok, reply = pcall(core_request.call, sup, core_request.UPDATE, value, "infinity", true)
   if ok then return reply end
+
   if reply.code ~= "noproc" and reply.code ~= "unhandled_call" then error(reply, 0) end
   errors.raise("supervisor_not_found", "no such supervisor: " .. tostring(sup), { supervisor = sup })
 end
@@ -135,13 +136,16 @@ end
 ---@return dozor.planned.Target
 local function target_of(sup)
   local target, is_open = { supervisor = sup }, false
+
   function target.open(options)
     local visits = M.send(sup, is_open and { step = "revert" } or options)
     is_open = true
     return visits
   end
+
   function target.visit(visit) return M.send(sup, { step = "turn", id = visit.id }) end
   function target.close() M.send(sup, { step = "close" }) end
+
   function target.check(wait_ms)
     if wait_ms > 0 then pcall(core_request.call, sup, core_request.UPDATE, { step = "watch" }, wait_ms) end
     local pids = {}
@@ -239,6 +243,7 @@ local function make_visits(run, target, visits, options)
   end
 
   local has_started = false
+
   local function take(visit, step)
     if run.failure and not options.undo then return false end
 
@@ -255,6 +260,7 @@ local function make_visits(run, target, visits, options)
     has_started = has_started or started
     return started
   end
+
   local function watch()
     if not options.undo then watch_first_ones(run, target) end
   end
@@ -292,6 +298,7 @@ function M.direct(root, options, kinds, watch)
   local is_reload = options.reload and not options.is_public
   run.saves = watch and watch.saves
   if not is_reload then run.saves = watch_saves(root.supervisor) end
+
   make_visits(run, root, root.open(options), options)
 
   if watch then
@@ -339,6 +346,7 @@ local function direct_command(target, command)
 
   local visits, has_failed = target.open(command), false
   local saves = unless_gone(watch_saves, target.supervisor)
+
   local function take(visit)
     local is_known, is_alive = pcall(process.alive, command.caller)
     local is_wanted = is_known and is_alive and not has_failed
@@ -373,6 +381,7 @@ function M.apart(fn)
     ok, result = pcall(fn)
     process.reply(call.from, true)
   end)
+
   process.call(assert(director), true, "infinity")
   if not ok then error(result, 0) end
   return result
@@ -395,6 +404,7 @@ end
 function M.serve()
   local call = process.receive(START_MS)
   if not call then return end
+
   local ok, result = pcall(direct_on_its_node, unpack(call.message))
   process.reply(call.from, { ok = ok, result = result })
 end
@@ -410,6 +420,7 @@ function M.request(sup, options, watch)
   local kinds = {}
   local changes = M.plan(sup, options, kinds)
   if options.dry_run then return changes end
+
   M.check_caller(changes, core.own_path())
   direct_on_its_node(sup, options, kinds, watch)
   return changes

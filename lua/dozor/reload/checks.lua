@@ -46,6 +46,7 @@ end
 ---@param ask dozor.reload.Ask
 function M.refuse_store_users(outage, steps, ask)
   local is_storeless = {}
+
   local function may_be_durable(name)
     if not name then return true end -- such as a nested supervisor, whose children the plan does not list
     is_storeless[name] = is_storeless[name] or first_true(ask("is_storeless", name))
@@ -131,11 +132,13 @@ function M.strands_workflows(client, readings, steps, outage)
     if not ok then M.refuse_on(check.node, err) end
     if result.failed > 0 then break end
   end
+
   local checked = text.plural(result.checked, "unfinished workflow")
   if result.failed == 0 then
     if result.checked > 0 then client.out("replayed %s against the new code\n", checked) end
     return false
   end
+
   client.err(
     "dozor: nothing was changed; the new code would stop %s of %s\n",
     text.number(result.failed),

@@ -69,11 +69,13 @@ end
 --- Waits until each node has replied to the last request or is lost. Returns the replies by pid.
 local function await_replies(reload, deadline)
   local replies, print_progress = {}, serve.progress_printer(reload.client, PROGRESS_MS)
+
   local function awaited()
     for _, member in ipairs(reload.members) do
       if not member.lost and not replies[member.pid] then return member end
     end
   end
+
   for late in awaited do
     local msg = process.receive(CHECK_MS)
     local is_responding = not msg and util.set_of(nodes.responding())
@@ -88,6 +90,7 @@ local function await_replies(reload, deadline)
         member.lost = "is stopping" -- its supervisors may be gone, so a success means nothing
       end
     end
+
     if msg and msg.number == reload.number then replies[msg.pid] = msg end
     if reload.activity then print_progress("  still %s on %s\n", reload.activity, text.short(late.node)) end
   end
@@ -107,6 +110,7 @@ local function try_all(reload, name, args, timeout_ms)
     pcall(process.send, member.pid, { pid = core.self(), number = reload.number, name = name, args = args })
   end
   local by_pid = await_replies(reload, core.now() + (timeout_ms or math.huge))
+
   local replies, failure = {}, nil
   for _, member in ipairs(reload.members) do
     local reply = by_pid[member.pid]
@@ -164,6 +168,7 @@ end
 ---@return table<dozor.Pid, dozor.inspect.Outdated>
 local function outdated_of(reload, replies)
   local pids, by_pid, is_grouped = {}, {}, all_accept_groups(reload.readings)
+
   local function add(entry)
     if not is_grouped then return table.insert(pids, entry.pid) end
     pids[entry.supervisor] = pids[entry.supervisor] or {}
@@ -229,6 +234,7 @@ local function add_nodes(reload, readings)
   for _, member in ipairs(reload.members) do
     is_down[member.node] = nil
   end
+
   for _, node in ipairs(util.sorted_keys(is_down)) do
     if not changed[node] then
       table.insert(reload.plan.down, node)
@@ -243,6 +249,7 @@ local function refuse_removed_files(readings, steps, outdated)
   for _, reply in ipairs(readings) do
     util.merge(removed, reply.value.code.removed)
   end
+
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do
       -- With another spec, a child may spawn other behaviours than it has so far.
@@ -266,6 +273,7 @@ local function note_untried(plan, readings, steps, outdated)
       if starts and change.behavior then is_done[change.behavior] = true end
     end
   end
+
   for _, reply in ipairs(readings) do
     local report = reply.value.code
     for _, name in ipairs(util.sorted_keys(report.behaviors)) do
@@ -298,6 +306,7 @@ local function note_losses(plan, steps)
       if pid then handover.add_losses(losses, handover.walk { supervisor = pid }) end
     end
   end
+
   for _, line in ipairs(handover.describe_losses(losses)) do
     table.insert(plan.notes, line.text .. ": " .. line.children)
   end
@@ -317,10 +326,12 @@ local function make_plan(reload, readings)
   for _, step in ipairs(all_steps) do
     reload.labels[step.path] = step.label
   end
+
   local steps, errors = project.review(all_steps)
   if errors[1] then refuse("%s", line_of(errors[1])) end
   reload_checks.refuse_unconfigured_shares(all_steps, function(...) return read_all(reload, ...) end)
   refuse_removed_files(readings, steps, outdated)
+
   plans.add_steps(reload.plan, steps, outdated)
   note_losses(reload.plan, steps)
   note_untried(reload.plan, readings, steps, nodes.concat_replies(listings))
@@ -355,6 +366,7 @@ local function apply_steps(reload, steps)
       begin_activity(reload, (step.action == "remove" and "stopping " or "updating ") .. step.path)
       pids = outdated_now(reload)
     end
+
     for _, reply in ipairs(change_all(reload, "apply", request_for(round, pids, tried))) do
       util.merge(tried, reply.value)
     end
@@ -368,6 +380,7 @@ local function error_scope(reload, steps)
     scope.nodes[i] = reply.node
     util.merge(scope.behaviors, reply.value.code.behaviors)
   end
+
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do
       local is_changed = change.action == "start" or change.action == "restart" and not change.because
@@ -401,6 +414,7 @@ end
 local function apply(reload, steps)
   local scope, is_forced = error_scope(reload, steps), reload.client.options.force
   local failed_before = failed_starts(reload, scope.behaviors)
+
   change_all(reload, "take", not is_forced and scope or nil)
   apply_steps(reload, steps)
   change_all(reload, "watch")
@@ -416,6 +430,7 @@ end
 --- failure, and returns the failures.
 local function undo(reload, steps)
   local failures = {}
+
   local function ask(name, args)
     local replies, failure = try_all(reload, name, args)
     failures[#failures + 1] = failure
@@ -428,6 +443,7 @@ local function undo(reload, steps)
     local pids = round[1].action ~= "prepare" and outdated_of(reload, ask("outdated", "apply")) or {}
     ask("undo", request_for(round, pids))
   end
+
   ask("refresh", (outdated_of(reload, ask("outdated", "apply"))))
   if not failures[1] then ask "settle" end
   return failures
@@ -436,6 +452,7 @@ end
 --- A workflow may have taken a step that only the new code has. Asks only the nodes that remain.
 local function undo_strands_workflows(reload, steps)
   if not reload_checks.changed_workflow(reload.readings) then return false end
+
   local outage, readings = reload_checks.outage_of((try_all(reload, "store_error", nil, READ_MS))), {}
   for i, member in ipairs(reload.members) do
     if not member.lost then table.insert(readings, reload.readings[i]) end
@@ -506,11 +523,13 @@ local function abandon(reload, steps, failure)
   can_undo = can_undo and not stops_for_save
   reload.phase = "ending"
   can_undo = can_undo and not undo_strands_workflows(reload, steps)
+
   local undo_failures = can_undo and undo(reload, steps) or {}
   local is_cut_off = core.is_stopping() and first_lost(reload) -- the undo may not have reached the others
   local is_undone = can_undo and not undo_failures[1] and not is_cut_off
   reload.plan.outcome = is_undone and "undone" or "stopped"
   client.audit("reload " .. reload.plan.outcome)
+
   if is_cut_off then
     client.err("  the reload may be unfinished on the other nodes; run again on one of them: dozor reload\n")
   elseif stops_for_save then
@@ -529,9 +548,11 @@ local function abandon(reload, steps, failure)
   else
     client.err "  the reload was undone; all nodes run the old code and specs\n"
   end
+
   if can_undo and (failure.error or failure).is_new_error then
     client.err "  to accept such crashes: dozor reload --force\n"
   end
+
   if can_undo then undo_strands_workflows(reload, steps) end -- they have gone on since the first check
   await_requests(reload)
   return 1
@@ -575,6 +596,7 @@ local function carry_out(reload, steps)
   if not ok then
     return abandon(reload, reversible, type(failure) == "table" and failure or { error = failure })
   end
+
   await_requests(reload)
   reload.plan.outcome = "applied"
   print_result(reload, core.now() - began)
@@ -622,6 +644,7 @@ local function run(reload)
   start_members(reload)
   local readings = read_all(reload, "read", client.options.all)
   reload.readings = readings
+
   refuse_errors(readings)
   refuse_different_files(readings)
   refuse_diverging_modules(readings)
@@ -629,6 +652,7 @@ local function run(reload)
   local outage = reload_checks.outage_of(read_all(reload, "store_error"))
   local steps = make_plan(reload, readings)
   client.out(plans.text(plan, reload.labels))
+
   if plan.obstacles[1] then refuse "the changes that are marked with ! need a restart of the nodes" end
   if outage then
     reload_checks.refuse_store_users(outage, steps, function(...) return read_all(reload, ...) end)
@@ -645,6 +669,7 @@ local function run(reload)
     return 0
   end
   if not client.options["dry-run"] then return carry_out(reload, steps) end
+
   plan.outcome = "planned"
   client.out "dry run: nothing was changed\n"
   return 0
@@ -673,10 +698,12 @@ function M.reload(client)
     ok, result = pcall(run, reload)
     close_members(reload)
   end))
+
   local function interrupt()
     if reload.phase == "reading" then process.kill(pid) end
     if reload.phase == "applying" then reload.phase = "interrupted" end
   end
+
   serve.on_exit(interrupt, pid)
   local listener = spawn.hidden(function()
     client.read "infinity" -- the client's only further frame stands for Ctrl-C
@@ -689,6 +716,7 @@ function M.reload(client)
     local msg = process.receive "infinity"
     if msg.stream then client[msg.stream](msg.text) end
   until msg.type == "down"
+
   if not ok then error(result, 0) end
   return result
 end

@@ -55,6 +55,7 @@ local start = start_order.config
 function M.is_same(a, b)
   if a ~= a then return b ~= b end -- NaN
   if type(a) ~= "table" or type(b) ~= "table" then return a == b end
+
   for key, value in pairs(a) do
     if not M.is_same(value, b[key]) then return false end
   end
@@ -79,6 +80,7 @@ local function run_evaluator(origin, exchange_fd, errors_fd)
   local options = evaluator.spawn_options(start.path, exchange_fd, errors_fd)
   options.cwd = options.cwd or origin.directory
   options.env = util.append({ LIST_MODULES }, origin.environment)
+
   local handle, failure
   local has_ended, status, signal = pcall(process.await, function(done)
     handle, failure = uv.spawn("/proc/self/exe", options, done)
@@ -158,6 +160,7 @@ local function fixed_settings(config, node, origin)
   for key, value in pairs(cluster) do
     if key ~= "attributes" and not origin.overrides[key] then fixed["cluster." .. key] = value end
   end
+
   for key, value in pairs(util.merge(util.merge({}, config.host or {}), node.host or {})) do
     fixed["host." .. key] = value
   end
@@ -209,6 +212,7 @@ end
 --- Returns the nodes that the new list adds and removes. This node's change of its id is an obstacle instead.
 local function node_changes(ids, own_id, new_id)
   local changes, old = {}, expected_nodes.listed()
+
   local function add(action, from, others)
     for _, id in ipairs(from) do
       local is_renamed = new_id ~= own_id and (id == own_id or id == new_id) or nil
@@ -217,6 +221,7 @@ local function node_changes(ids, own_id, new_id)
       end
     end
   end
+
   add("add", ids, old)
   add("remove", old, ids)
   return changes
@@ -240,6 +245,7 @@ end
 ---@return dozor.reload.NewConfig?
 function M.read(unchanged, removed)
   if not start.origin then return nil end
+
   local origin = core.unpack(start.origin) ---@type dozor.commands.Origin
   local own, running, old_index = origin.config.nodes[start.index], running_config(origin)
   local file, digest = start_order.read_digest()
@@ -255,6 +261,7 @@ function M.read(unchanged, removed)
   for i, node in ipairs(value.nodes) do
     new.nodes[i] = node.id
   end
+
   if not origin.is_launched then
     local is_set = util.contains(origin.host_options, "--expect-nodes")
       or fixed_settings(origin.config, own, origin)["host.expect_nodes"]
@@ -273,6 +280,7 @@ function M.read(unchanged, removed)
     local is_own = option and ((own.host or {})[option] ~= nil or (node.host or {})[option] ~= nil)
     if is_own then obstacle.subject = text.short(core.node()) .. "." .. obstacle.subject end
   end
+
   local moves_supervisors = next(running.supervisors or {}) and next(value.supervisors or {})
   if moves_supervisors and (index == 1) ~= (old_index == 1) then
     local change = "%s -> %s, and the first node runs the config's supervisors"

@@ -67,6 +67,7 @@ local function printable(changes)
       local name = field.field
       fields[j] = { field = name, old = value_text(name, field.old), new = value_text(name, field.new) }
     end
+
     copies[i] = util.merge(util.merge({}, change), { fields = fields })
     local stops_behavior = change.action == "stop" and change.behavior
     copies[i].keeps_state = stops_behavior and is_durable(change.behavior) or nil
@@ -88,6 +89,7 @@ function handle.read(reload, is_all)
   local read = project.read(reading, reload.owner)
   reload.project = read
   if #read.errors > 0 then return { code = report, errors = read.errors } end
+
   return {
     code = report,
     errors = report.errors,
@@ -139,6 +141,7 @@ function handle.take(reload, scope)
   reload.taken_at = core.wall_ms()
   new_errors.note_take()
   code.take(reload.reading)
+
   reload.watch = util.merge(update.new_watch(), { roots = {}, started_at = core.now() })
   reload.watch.is_forced = not scope
   reload.watch.check = scope and function() new_errors.check(scope) end
@@ -253,6 +256,7 @@ function handle.protect_until_running(_, down)
     update.protect()
     process.send(core.self(), "check")
   end
+
   local function check()
     for _, path in ipairs(down) do
       while is_down(path) and not core.is_stopping() do
@@ -261,6 +265,7 @@ function handle.protect_until_running(_, down)
     end
     process.exit "normal"
   end
+
   spawn.hidden({ init = init, handle_info = check }, nil, {})
 end
 
@@ -288,9 +293,11 @@ function handle.settle() code.settle() end
 function M.run(owner)
   local reload = { owner = owner }
   local function is_from_owner(msg) return type(msg) == "table" and msg.pid == owner end
+
   while true do
     local request = process.receive("infinity", is_from_owner)
     if request.type == "exit" or request.name == "close" then return sockets.release() end
+
     local ok, value = pcall(handle[request.name], reload, request.args)
     local reply = { type = "reply", pid = core.self(), number = request.number, ok = ok, value = value }
     reply.is_stopping = core.is_stopping()

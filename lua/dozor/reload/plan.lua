@@ -70,12 +70,14 @@ function M.add_reading(plan, read, notes)
   for _, kept in ipairs(read.code.kept) do
     add_kept(plan, kept)
   end
+
   for _, obstacle in ipairs(read.code.obstacles) do
     add_obstacle(plan, obstacle.subject, obstacle.message)
   end
   for _, obstacle in ipairs(read.obstacles) do
     add_obstacle(plan, obstacle.subject, obstacle.text .. "; needs a rolling restart")
   end
+
   for _, note in ipairs(notes) do
     add_once(plan.notes, ("%s: %s"):format(note.subject, note.text))
   end
@@ -83,6 +85,7 @@ function M.add_reading(plan, read, notes)
     add_once(plan.notes, "the last reload has stopped, so this one cannot be undone either")
     plan.is_reversible = false
   end
+
   for _, version in ipairs(read.code.versions) do
     local is_raised = version.new > version.old
     add_once(plan.notes, (is_raised and RAISED or LOWERED):format(version.behavior, version.old, version.new))
@@ -108,8 +111,10 @@ local function merge(steps, outdated)
       local known = by_key[key] or { action = "apply", path = change.path, nodes = json.list {} }
       if not by_key[key] then merged[#merged + 1] = known end
       by_key[key] = known
+
       if change.action ~= "apply" then known.action = change.action end
       if change.node then add_once(known.nodes, change.node) end
+
       -- A child that stops for good does so whether or not its code has changed.
       local process = change.action ~= "stop" and outdated[change.outdated]
       util.merge(known, {
@@ -135,6 +140,7 @@ end
 ---@param outdated table<dozor.Pid, { file: string, keeps: string? }>
 function M.add_steps(plan, steps, outdated)
   plan.changes = merge(steps, outdated)
+
   local streams = 0
   for _, entry in pairs(outdated) do
     if entry.keeps == "stream" then streams = streams + 1 end
@@ -199,6 +205,7 @@ local function group(changes)
   end
 
   local lines, by_path, by_reason, siblings = {}, {}, {}, {}
+
   local function add(change)
     local all = (change.path:match "^.*/" or "") .. "*"
     if subtrees[pattern_of(change.path)] > MOST_SIBLINGS then all = pattern_of(change.path) end
@@ -209,6 +216,7 @@ local function group(changes)
     line.count = line.count + 1
     by_path[change.path] = line
   end
+
   for _, change in ipairs(changes) do
     if change.because and is_plain_restart(change) then
       siblings[#siblings + 1] = change
@@ -216,6 +224,7 @@ local function group(changes)
       add(change)
     end
   end
+
   for _, change in ipairs(siblings) do
     local line = by_path[change.because]
     if line then
@@ -236,6 +245,7 @@ local function row_of(line, labels)
     local named = #siblings <= MOST_SIBLINGS and table.concat(siblings, ", ")
     parts[#parts + 1] = "also restarts " .. (named or text.plural(#siblings, "sibling"))
   end
+
   local path = line.count > 1 and line.all or change.path
   path = path:gsub("^[^/]+", labels)
   return { SIGNS[change.action] .. " " .. path, table.concat(parts, "; ") }
@@ -280,6 +290,7 @@ function M.text(plan, labels)
     rows[i] = row_of(line, labels)
   end
   add_file_rows(rows, plan)
+
   for _, change in ipairs(plan.nodes) do
     local start = "unless it is running, start it with dozor up --node "
       .. text.short(change.node)
@@ -287,6 +298,7 @@ function M.text(plan, labels)
     rows[#rows + 1] = change.action == "add" and { "+ " .. change.node, "is added to the nodes; " .. start }
       or { "- " .. change.node, "is removed from the nodes; if it is running, drain it and stop it" }
   end
+
   for _, obstacle in ipairs(plan.obstacles) do
     rows[#rows + 1] = { "! " .. obstacle.subject, obstacle.message }
   end
@@ -308,6 +320,7 @@ function M.totals(plan)
     local kind = change.pending and "pending" or change.action
     if is_child then counts[kind] = counts[kind] + 1 end
   end
+
   for _, kind in ipairs { { "start", "started" }, { "restart", "restarted" }, { "stop", "stopped" } } do
     local count = counts[kind[1]]
     if count > 0 then parts[#parts + 1] = text.plural(count, "child", "children") .. " " .. kind[2] end

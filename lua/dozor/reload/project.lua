@@ -111,13 +111,16 @@ end
 --- Loads the behaviours that this node may have to run for a spec, and raises the first error.
 local function load_behaviors(spec)
   local node, loaded = cluster.nodes()[1], {}
+
   local function get(name)
     loaded[name] = loaded[name] or behaviors.get(name) or true
     return loaded[name]
   end
+
   specs.each_child(spec, function(entry)
     local name = entry.child.behavior or entry.child.supervisor
     if entry.definition or type(name) ~= "string" then return end
+
     while entry do
       local selector = entry.child.node_selector or entry.spec.node_selector
       if node and not expected_nodes.allows(selector, node) then return end
@@ -186,6 +189,7 @@ local function match_entries(p, reading, entries)
     free[i] = { entry = entry, name = name_of(entry) }
   end
   local olds = util.append({}, free)
+
   for i, entry in ipairs(entries) do
     p.targets[i] = { entry = util.merge({}, entry), is_shared = is_shared(entry) or nil }
   end
@@ -226,6 +230,7 @@ local function running_supervisors()
   for _, name in ipairs(util.sorted_keys(registrations)) do
     roots[#roots + 1] = { root = name, name = name, path = paths.escape(name), is_shared = true }
   end
+
   for _, pid in ipairs(supervisor.list()) do
     local stats = unless_gone(supervisor.stats, pid)
     if stats and paths.root_of(stats.path) ~= stats.path then
@@ -244,6 +249,7 @@ local function find_roots(p, roots)
     target.started = target.old and start_order.started(target.old)
     local named_path = target.name and paths.escape(target.name)
     target.path = target.started and target.started.path or named_path
+
     for i, running in ipairs(roots) do
       if running.path == target.path and running.is_shared == target.is_shared then
         target.root = table.remove(roots, i).root
@@ -314,6 +320,7 @@ local function find_nested(p)
       local parent = not p.known[target.root] and (process.info(target.root) or {}).supervisor
       local child = parent and unless_gone(supervisor.child, parent, id)
       local name = child and (child.spec.supervisor or child.spec.behavior)
+
       local details = p.changed_specs[name]
         and unless_gone(core_request.call, parent, core_request.CHILD_DETAILS, id)
       if details then
@@ -350,6 +357,7 @@ end
 local function find_targets(p, reading)
   match_entries(p, reading, p.config and p.config.entries or p.old_entries)
   if p.errors[1] then return end
+
   find_roots(p, (running_supervisors()))
   check_kinds(p)
 
@@ -411,6 +419,7 @@ function M.read(reading, release)
   local p = { errors = {}, obstacles = {}, notes = {}, digests = {}, nodes = expected_nodes.listed() }
   p.outdated, p.targets, p.steps, p.entries, p.old_entries = {}, {}, {}, {}, start_order.entries()
   p.release, p.nested, p.known = release, {}, {}
+
   local busy = start_order.pause(START_MS)
   if busy then
     p.errors[1] = ("the node is still starting %s; try again later"):format(busy)
@@ -433,11 +442,13 @@ function M.read(reading, release)
   if not reload_config.is_same(p.removed, runtime_settings.get "removed_behaviors" or {}) then
     unchanged = {}
   end
+
   local ok, config = pcall(reload_config.read, unchanged, util.sorted_keys(p.removed)) ---@type boolean, any
   if not ok then
     p.errors = util.words(message_of(config), "[^\n]+")
     return p
   end
+
   p.config = config
   if p.config then
     p.obstacles, p.nodes = p.config.obstacles, p.config.nodes
@@ -448,6 +459,7 @@ function M.read(reading, release)
     p.entries[entry.key] = entry
   end
   find_targets(p, reading)
+
   for _, name in ipairs(report.specs) do
     if runtime_settings.get("script_spec:" .. name) then
       local note =
@@ -467,6 +479,7 @@ local function request(target, fields, watch)
     fields.spec_name = target.spec_name
     return unless_gone(shared_update.update, target.root, fields, watch) or {}
   end
+
   fields.spec = fields.spec and specs.prepare(fields.spec, target.spec_name)
   return unless_gone(update.request, target.root, fields, watch) or {}
 end
@@ -528,6 +541,7 @@ end
 ---@return dozor.reload.Step[]
 function M.plan(p, outdated)
   local steps, counts = {}, {}
+
   local function add(step, target)
     step.index = #steps + 1
     steps[step.index], p.steps[step.index] = step, { step = step, target = target }
@@ -538,14 +552,17 @@ function M.plan(p, outdated)
     local is_removed = target.old and not target.entry
     local rank = RANKS[is_removed and "removed" or entry.list]
     counts[rank] = (counts[rank] or 0) + 1
+
     local step = { action = "update", changes = {}, is_shared = target.is_shared }
     step.field, step.path = entry.field, path_of(target)
     if entry.field and not paths.is_named(step.path) then step.label = spec_name_of(entry) or entry.field end
     step.order = rank * RANK + counts[rank]
+    -- Removals come last, in the reverse of the order in which the supervisors start.
     if rank == RANKS.removed then step.order = (rank - RANKS[entry.list]) * RANK - counts[rank] end
 
     local ok, err = pcall(plan_target, p, target, step, outdated)
     if not ok then step.failure = ("%s: %s"):format(place_of(target), message_of(err)) end
+
     if target.is_shared and target.spec and target.root and step.action == "update" then
       local prepare =
         { action = "prepare", path = step.path, order = step.order, changes = {}, is_shared = true }
@@ -592,6 +609,7 @@ function M.review(steps)
       kept[#kept + 1] = step
     end
   end
+
   util.stable_sort(kept, function(step) return step.order end)
   return kept, errors
 end
@@ -604,12 +622,14 @@ local function publish(p, is_undone)
   for _, target in ipairs(p.targets) do
     new[#new + 1] = target.entry
   end
+
   for _, entries in ipairs(is_undone and { p.old_entries, new } or { new, p.old_entries }) do
     for _, entry in ipairs(entries) do
       if not is_listed[entry.key] then list[#list + 1] = p.entries[entry.key] end
       is_listed[entry.key] = true
     end
   end
+
   start_order.set_entries(list)
 end
 
@@ -661,6 +681,7 @@ end
 function M.apply(p, index, outdated, watch)
   local step, target = p.steps[index].step, p.steps[index].target
   target.is_begun = true
+
   if step.action == "remove" then
     stop(target)
     p.entries[target.old.key] = nil
@@ -693,6 +714,7 @@ function M.undo(p, index, outdated)
   local step, target = p.steps[index].step, p.steps[index].target
   if not target.is_begun then return end
   if step.action == "add" and target.is_joined then return end -- a stop would end the other nodes' shares too
+
   if target.entry then
     p.entries[target.entry.key] = target.old
     publish(p, true)
@@ -734,6 +756,7 @@ function M.commit(p)
     if target.entry then p.entries[target.entry.key] = target.entry end
     if target.entry and target.root then note_started(target) end
   end
+
   for _, planned in ipairs(p.steps) do
     local started = planned.step.state == "ended" and start_order.started(planned.target.entry)
     if started then
@@ -745,6 +768,7 @@ function M.commit(p)
   for _, target in ipairs(p.targets) do
     if target.entry and not target.is_shared then start_order.note_reloaded(target.entry, target.root) end
   end
+
   runtime_settings.set("removed_behaviors", p.removed)
   if p.config then reload_config.commit(p.config) end
 end

@@ -47,6 +47,7 @@ local function add_turns(rounds, steps)
         room[kind] = waves.width(totals[kind])
       end
     end
+
     table.insert(counts[ALL] and rounds[#rounds] or quiet, step)
     for kind, count in pairs(counts) do
       room[kind] = (room[kind] or 0) - waves.width(count)

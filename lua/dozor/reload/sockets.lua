@@ -16,6 +16,7 @@ local function keep_if_it_stays(change)
     local old, new = field.old, field.new
     if field.field == "args" and (old[1].host ~= new[1].host or old[1].port ~= new[1].port) then return end
   end
+
   for _, target in ipairs(find.all(change.path)) do
     local is_here = target.child.node == core.node()
     if is_here and core_request.call(target.sup, core_request.PIN_OF, target.child.id) ~= "none" then
